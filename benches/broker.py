@@ -1,9 +1,12 @@
-"""One broker beside Apache Kafka 4.3, by Apache Kafka's own perf tools, in turns in one run: records of three sizes, latency
-at two steady rates, memory, and how long a start takes that must recover a log after kill -9."""
+"""One broker beside Apache Kafka 4.3, in turns in one run: records of three sizes by Apache Kafka's own perf tools, latency
+at two steady rates by a client of ours that takes little time itself, memory, and how long a start takes that must recover a
+log after kill -9."""
 import os
 import pathlib
+import re
 import shutil
 import statistics
+import subprocess
 import sys
 import tempfile
 import time
@@ -51,6 +54,28 @@ def recover(server):
     return took
 
 
+def latency(server, topic, rate):
+    """(p99 from send to read, p99 from send to acknowledgement) in ms"""
+    command = [os.environ["ANDIRON_LATENCY"], server.bootstrap, topic, str(rate), str(SECONDS)]
+    out = subprocess.run(command, capture_output=True, text=True, timeout=SECONDS + 120)
+    if out.returncode:
+        sys.exit(f"the latency at {rate} records/s could not be measured: {out.stderr}")
+    return tuple(float(re.search(rf"{what}: .*p99 ([\d.]+) ms", out.stdout)[1]) for what in ("send to read", "send to acknowledgement"))
+
+
+def disk_latency(folder):
+    """p99 in ms of writing 16 KiB and waiting for fdatasync, two hundred times a second: what the disk itself takes."""
+    block, times = os.urandom(16_384), []
+    with open(folder / "probe", "wb", buffering=0) as file:
+        for _ in range(2_000):
+            began = time.monotonic()
+            file.write(block)
+            os.fdatasync(file.fileno())
+            times.append(time.monotonic() - began)
+            time.sleep(max(0.0, 0.005 - times[-1]))
+    return statistics.quantiles(times, n=100)[98] * 1e3
+
+
 def turn(server, topic):
     """A topic for one server's turn, which begins when nothing that was written in another's still waits for the disk: an
     fdatasync would wait for that too."""
@@ -91,9 +116,12 @@ def main():
             for n in range(RATE_ROUNDS):
                 for name, server in servers.items():
                     with turn(server, f"rate-{rate}-{n}") as topic:
-                        p99[name].append(produce(server, topic, rate * SECONDS, 1024, throughput=rate)[1])
-            median = {name: statistics.median(turns) for name, turns in p99.items()}
-            row(f"p99 at {rate:,} records/s of 1 KiB, ms", median, "{:.0f}")
+                        p99[name].append(latency(server, topic, rate))
+            for at, what in enumerate(("send to read", "send to acknowledgement")):
+                median = {name: statistics.median(turn[at] for turn in turns) for name, turns in p99.items()}
+                row(f"{rate:,} records/s of 1 KiB: {what}, p99 in ms", median, "{:.1f}")
+        disk = disk_latency(folder)
+        row("fdatasync of the disk itself, p99 in ms", dict.fromkeys(servers, disk), "{:.1f}")
         row("peak resident, MB", {n: measure.memory_mb(s.process.pid, "VmHWM") for n, s in servers.items()}, "{:.0f}")
         row("recovery of 5 GB after kill -9, s", {name: recover(server) for name, server in servers.items()}, "{:.1f}")
     finally:

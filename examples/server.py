@@ -24,23 +24,27 @@ class Andiron:
         self.log_dir = self.folder / "log"
         self.overrides = [
             f"listeners=PLAINTEXT://127.0.0.1:{kafka_port},CONTROLLER://127.0.0.1:0",
-            f"spark.connect.grpc.binding.port={connect_port}", f"log.dirs={self.log_dir}", *overrides]
-        self.process = self.bootstrap = self.remote = None
+            f"spark.connect.grpc.binding.port={connect_port}", f"log.dirs={self.log_dir}",
+            "schema.registry.listeners=http://127.0.0.1:0", *overrides]
+        self.process = self.bootstrap = self.remote = self.registry = None
 
     def start(self):
         self.folder.mkdir(parents=True, exist_ok=True)
-        self.bootstrap = self.remote = None
+        self.bootstrap = self.remote = self.registry = None
         command = [self.binary, "serve", *(word for o in self.overrides for word in ("--override", o))]
         self.process = subprocess.Popen(
             command, stdout=subprocess.PIPE, stderr=open(self.folder / "andiron.log", "a"), text=True,
             env={"PYSPARK_PYTHON": sys.executable, **os.environ})
         wants_remote = "ANDIRON_BROKER_ONLY" not in os.environ
+        wants_registry = "schema.registry.listeners=" not in self.overrides
         for line in self.process.stdout:
             if found := re.match(r"PLAINTEXT listens on (\S+:\d+)", line):
                 self.bootstrap = found[1]
+            if found := re.match(r"Schema Registry listens on (\S+:\d+)", line):
+                self.registry = f"http://{found[1]}"
             if found := re.match(r"Spark Connect listens on (\S+:\d+)", line):
                 self.remote = f"sc://{found[1].replace('*', 'localhost')}"
-            if self.bootstrap and (self.remote or not wants_remote):
+            if self.bootstrap and (self.remote or not wants_remote) and (self.registry or not wants_registry):
                 return self
         self.process.wait()
         raise RuntimeError(f"Andiron did not start (exit code {self.process.returncode}):\n{self.said()[-4000:]}")

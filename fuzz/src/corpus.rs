@@ -128,6 +128,11 @@ fn compaction() {
     replay("compaction", crate::compaction::compaction);
 }
 
+#[test]
+fn schemas() {
+    replay("schemas", crate::schemas::schemas);
+}
+
 /// How many stories are told to find those that say something new, and how many bytes each is made of.
 const STORIES: u64 = 400;
 const STORY_BYTES: usize = 260;

@@ -6,6 +6,7 @@ pub mod frame;
 pub mod groups;
 mod memory;
 pub mod recovery;
+pub mod schemas;
 pub mod transactions;
 
 #[cfg(test)]

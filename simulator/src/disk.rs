@@ -8,6 +8,7 @@ use std::io::{self, IoSlice};
 use std::path::{Component, Path};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use andiron_storage::disk::Space;
 use andiron_storage::{DirEntry, DirLock, Disk, DiskFile, OpenMode};
 
 /// What is written at once: a torn write is torn between such pieces. Hardware's are 512 bytes and more; smaller ones tear the
@@ -39,12 +40,49 @@ struct Inner {
     crashed: bool,
     locked: Vec<std::path::PathBuf>,
     fail_next_sync: bool,
+    /// Bytes that may be written to all files together.
+    capacity: Option<u64>,
+    /// Whether anybody who asks is told how many are left.
+    tells_space: bool,
 }
 
 #[derive(Clone, Debug)]
 enum Node {
-    File { durable: Vec<u8>, current: Vec<u8>, pending: Vec<Change> },
+    File { durable: Contents, current: Contents, pending: Vec<Change> },
     Dir { durable: BTreeMap<String, usize>, current: BTreeMap<String, usize>, pending: Vec<NameChange> },
+}
+
+/// What is in a file. What it was extended by and nobody has written to, as most of an index, takes no space.
+#[derive(Clone, Debug, Default)]
+struct Contents {
+    written: Vec<u8>,
+    len: usize,
+}
+
+impl Contents {
+    fn set_len(&mut self, len: usize) {
+        self.written.truncate(len);
+        self.len = len;
+    }
+
+    fn write(&mut self, at: usize, part: &[u8]) {
+        let end = at + part.len();
+        if self.written.len() < end {
+            self.written.resize(end, 0);
+        }
+        self.written[at..end].copy_from_slice(part);
+        self.len = self.len.max(end);
+    }
+
+    /// How many bytes there are at `at` for `buf`.
+    fn read(&self, buf: &mut [u8], at: usize) -> usize {
+        let count = buf.len().min(self.len.saturating_sub(at));
+        let written = self.written.get(at..).unwrap_or_default();
+        let there = written.len().min(count);
+        buf[..there].copy_from_slice(&written[..there]);
+        buf[there..count].fill(0);
+        count
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -54,10 +92,10 @@ enum Change {
 }
 
 impl Change {
-    fn apply(&self, bytes: &mut Vec<u8>) {
+    fn apply(&self, contents: &mut Contents) {
         match self {
-            Change::Write(at, part) => write_into(bytes, *at, part),
-            Change::Len(len) => set_len(bytes, *len),
+            Change::Write(at, part) => contents.write(*at, part),
+            Change::Len(len) => contents.set_len(*len),
         }
     }
 }
@@ -105,24 +143,6 @@ fn apply_name(names: &mut BTreeMap<String, usize>, change: &NameChange) {
             }
         }
     }
-}
-
-/// As `Vec::resize` with zeroes; those of a large file, an index say, come from the system.
-fn set_len(bytes: &mut Vec<u8>, len: usize) {
-    if len > bytes.capacity() {
-        let mut longer = vec![0; len];
-        longer[..bytes.len()].copy_from_slice(bytes);
-        *bytes = longer;
-    } else {
-        bytes.resize(len, 0);
-    }
-}
-
-fn write_into(bytes: &mut Vec<u8>, at: usize, part: &[u8]) {
-    if bytes.len() < at + part.len() {
-        bytes.resize(at + part.len(), 0);
-    }
-    bytes[at..at + part.len()].copy_from_slice(part);
 }
 
 fn power_lost() -> io::Error {
@@ -207,7 +227,7 @@ impl Inner {
                             match change {
                                 Change::Write(place, bytes) if at + 1 == keep => {
                                     let torn = self.draw(bytes.len() as u64 + 1) as usize;
-                                    write_into(&mut durable, *place, &bytes[..torn]);
+                                    durable.write(*place, &bytes[..torn]);
                                 }
                                 whole => whole.apply(&mut durable),
                             }
@@ -223,23 +243,41 @@ impl Inner {
                                         let sector_end = ((place + from) / SECTOR_BYTES + 1) * SECTOR_BYTES - place;
                                         let to = sector_end.min(bytes.len());
                                         if self.draw(2) == 0 {
-                                            write_into(&mut durable, place + from, &bytes[from..to]);
+                                            durable.write(place + from, &bytes[from..to]);
                                         }
                                         from = to;
                                     }
                                 }
-                                Change::Len(len) if self.draw(2) == 0 => set_len(&mut durable, *len),
+                                Change::Len(len) if self.draw(2) == 0 => durable.set_len(*len),
                                 Change::Len(_) => {}
                             }
                         }
-                        if self.draw(2) == 0 && durable.len() < current.len() {
-                            set_len(&mut durable, current.len());
+                        if self.draw(2) == 0 && durable.len < current.len {
+                            durable.set_len(current.len);
                         }
                     }
                 }
                 Node::File { current: durable.clone(), durable, pending: Vec::new() }
             }
         }
+    }
+
+    /// Bytes that the files of a directory take, with those below it.
+    fn used(&self, node: usize) -> u64 {
+        match &self.nodes[node] {
+            Node::File { current, .. } => current.written.len() as u64,
+            Node::Dir { current, .. } => current.values().map(|node| self.used(*node)).sum(),
+        }
+    }
+
+    fn usable(&self) -> Option<u64> {
+        self.capacity.map(|capacity| capacity.saturating_sub(self.used(0)))
+    }
+
+    /// How many of the bytes to be written there find space.
+    fn fitting(&self, node: usize, at: usize, len: usize) -> usize {
+        let (Some(usable), Node::File { current, .. }) = (self.usable(), &self.nodes[node]) else { return len };
+        len.min((current.written.len() + usable as usize).saturating_sub(at))
     }
 }
 
@@ -257,6 +295,8 @@ impl SimDisk {
                 crashed: false,
                 locked: Vec::new(),
                 fail_next_sync: false,
+                capacity: None,
+                tells_space: true,
             })),
         }
     }
@@ -288,6 +328,26 @@ impl SimDisk {
         self.lock().crash_at = Some(operation);
     }
 
+    /// All files together may take so many bytes, or any number; a write of more is cut off (ENOSPC).
+    pub fn set_capacity(&self, bytes: Option<u64>) {
+        self.lock().capacity = bytes;
+    }
+
+    /// How many that are.
+    pub fn capacity(&self) -> Option<u64> {
+        self.lock().capacity
+    }
+
+    /// Nobody is told how much space is left, as where a quota is less than the disk has.
+    pub fn hide_space(&self) {
+        self.lock().tells_space = false;
+    }
+
+    /// Bytes that all files take.
+    pub fn used(&self) -> u64 {
+        self.lock().used(0)
+    }
+
     /// Whether that has happened.
     pub fn crashed(&self) -> bool {
         self.lock().crashed
@@ -317,6 +377,7 @@ impl SimDisk {
             Loss::Power => (0..old.nodes.len()).map(|node| old.settle(node)).collect(),
         };
         let random = old.draw(u64::MAX);
+        let (capacity, tells_space) = (old.capacity, old.tells_space);
         SimDisk {
             inner: Arc::new(Mutex::new(Inner {
                 nodes,
@@ -327,6 +388,8 @@ impl SimDisk {
                 crashed: false,
                 locked: Vec::new(),
                 fail_next_sync: false,
+                capacity,
+                tells_space,
             })),
         }
     }
@@ -345,26 +408,28 @@ impl DiskFile for SimFile {
         let Node::File { current, .. } = &inner.nodes[self.node] else {
             return Err(io::ErrorKind::IsADirectory.into());
         };
-        let from = (at as usize).min(current.len());
-        let n = buf.len().min(current.len() - from);
-        buf[..n].copy_from_slice(&current[from..from + n]);
-        Ok(n)
+        Ok(current.read(buf, at as usize))
     }
 
     fn write_at(&self, parts: &[IoSlice<'_>], at: u64) -> io::Result<()> {
         let bytes: Vec<u8> = parts.iter().flat_map(|p| p.iter().copied()).collect();
         let mut inner = self.disk.lock();
-        let counted = inner.count(Operation::Write);
+        let mut counted = inner.count(Operation::Write);
+        let fitting = inner.fitting(self.node, at as usize, bytes.len());
+        if counted.is_ok() && fitting < bytes.len() {
+            counted = Err(io::ErrorKind::StorageFull.into());
+        }
         // A write that is cut off may have got somewhere.
         let written = match &counted {
             Ok(()) => bytes.len(),
+            Err(error) if error.kind() == io::ErrorKind::StorageFull => fitting,
             Err(_) if inner.crash_at == Some(inner.operations) => inner.draw(bytes.len() as u64 + 1) as usize,
             Err(_) => 0,
         };
         if let Node::File { current, pending, .. } = &mut inner.nodes[self.node]
             && written > 0
         {
-            write_into(current, at as usize, &bytes[..written]);
+            current.write(at as usize, &bytes[..written]);
             pending.push(Change::Write(at as usize, bytes[..written].to_vec()));
         }
         counted
@@ -386,7 +451,7 @@ impl DiskFile for SimFile {
         let inner = self.disk.lock();
         inner.alive()?;
         match &inner.nodes[self.node] {
-            Node::File { current, .. } => Ok(current.len() as u64),
+            Node::File { current, .. } => Ok(current.len as u64),
             Node::Dir { .. } => Err(io::ErrorKind::IsADirectory.into()),
         }
     }
@@ -395,7 +460,7 @@ impl DiskFile for SimFile {
         let mut inner = self.disk.lock();
         inner.count(Operation::SetLen)?;
         if let Node::File { current, pending, .. } = &mut inner.nodes[self.node] {
-            set_len(current, len as usize);
+            current.set_len(len as usize);
             pending.push(Change::Len(len as usize));
         }
         Ok(())
@@ -436,7 +501,7 @@ impl Disk for SimDisk {
                 if mode == OpenMode::Truncate {
                     inner.count(Operation::Empty)?;
                     if let Node::File { current, pending, .. } = &mut inner.nodes[node] {
-                        current.clear();
+                        current.set_len(0);
                         pending.push(Change::Len(0));
                     }
                 }
@@ -446,7 +511,11 @@ impl Disk for SimDisk {
             None => {
                 let (dir, name) = inner.split(path)?;
                 inner.count(Operation::Create)?;
-                let node = inner.add(Node::File { durable: Vec::new(), current: Vec::new(), pending: Vec::new() });
+                if inner.usable() == Some(0) {
+                    return Err(io::ErrorKind::StorageFull.into());
+                }
+                let (durable, current) = (Contents::default(), Contents::default());
+                let node = inner.add(Node::File { durable, current, pending: Vec::new() });
                 inner.change_name(dir, NameChange::Set(name.to_owned(), node));
                 node
             }
@@ -528,6 +597,12 @@ impl Disk for SimDisk {
 
     fn exists(&self, path: &Path) -> bool {
         self.lock().find(path).is_some()
+    }
+
+    fn space(&self, _dir: &Path) -> Option<Space> {
+        let inner = self.lock();
+        inner.tells_space.then_some(())?;
+        Some(Space { total: inner.capacity?, usable: inner.usable()? })
     }
 
     fn file_size(&self, path: &Path) -> io::Result<u64> {

@@ -174,6 +174,56 @@ def test_queries_of_a_script_that_is_gone_are_shown_and_stopped(binary, tmp_path
         assert (code, err) == (1, f"andiron: query {query[:5]} has ended already\n")
 
 
+FAILS = """
+import sys
+from pyspark.sql import SparkSession
+spark = SparkSession.builder.remote(sys.argv[1]).getOrCreate()
+rows = spark.readStream.format("kafka").option("kafka.bootstrap.servers", sys.argv[2]).option("subscribe", "orders") \\
+    .option("startingOffsets", "earliest").load().selectExpr("raise_error('no such flight')")
+query = rows.writeStream.format("console").queryName("broken").start()
+try:
+    query.awaitTermination()
+finally:
+    spark.stop()
+"""
+
+
+@SPARK
+@pytest.mark.spark
+def test_the_error_of_a_query_outlives_its_script(binary, tmp_path):
+    with Serving(binary, tmp_path) as server:
+        bootstrap, remote = f"localhost:{server.port('PLAINTEXT')}", f"sc://localhost:{server.port('Spark Connect')}"
+        subprocess.run([binary, "kafka-console-producer", "--bootstrap-server", bootstrap, "--topic", "orders"], input="a\n",
+                       text=True, check=True)
+        script = tmp_path / "fails.py"
+        script.write_text(FAILS)
+        assert subprocess.run([sys.executable, script, remote, bootstrap], capture_output=True, timeout=120).returncode == 1
+        out = run(binary, "queries", "--remote", remote)[1]
+        assert re.search(r"broken +failed", out) and re.search(r"^\w+ failed: .*no such flight", out, re.M), out
+
+
+ASKS = """
+import os, subprocess
+from pyspark.sql import SparkSession
+spark = SparkSession.builder.getOrCreate()
+kafka = {"kafka.bootstrap.servers": "localhost:9092"}
+spark.createDataFrame([("a",)], ["value"]).write.format("kafka").options(**kafka, topic="ticks").save()
+query = spark.readStream.format("kafka").options(**kafka, subscribe="ticks").load().writeStream.format("noop").queryName("ticks").start()
+print(subprocess.run([os.environ["ANDIRON"], "status"], capture_output=True, text=True).stdout)
+query.stop()
+"""
+
+
+@SPARK
+@pytest.mark.spark
+@pytest.mark.usefixtures("kafka_port")
+def test_status_finds_the_queries_of_a_script_that_runs(binary, tmp_path):
+    script = tmp_path / "asks.py"
+    script.write_text(ASKS)
+    code, out, err = run(binary, "run", script, cwd=tmp_path, ANDIRON=binary, PYSPARK_PYTHON=sys.executable)
+    assert code == 0 and re.search(r"ticks +running", out), out + err
+
+
 def test_without_a_server_one_sentence_says_so(binary):
     port = free_port()
     assert run(binary, "status", "--bootstrap-server", f"localhost:{port}") == (1, "", (
@@ -254,3 +304,18 @@ def test_files_that_do_not_fit_are_refused_with_the_remedy(binary, tmp_path):
         create = ["--create", "--topic", "t", "--replication-factor", 3, "--bootstrap-server", f"localhost:{server.port('PLAINTEXT')}"]
         code, out, err = run(binary, "kafka-topics", *create)
         assert code == 1 and "only 1 broker(s) are registered" in out and "Did you mean --replication-factor 1?" in err, out + err
+
+
+def test_files_of_any_editor_are_read(binary, tmp_path):
+    """The last value is wrong: its complaint shows that all before it was understood."""
+    text = ("# größe\nprocess.roles=broker,controller\nnode.id=1\ncontroller.listener.names=CONTROLLER\n"
+            "listeners=PLAINTEXT://localhost:0,CONTROLLER://localhost:0\nlog.retention.ms=soon\n")
+    file = tmp_path / "server.properties"
+    for encoding, ends in ("utf-8-sig", "\n"), ("utf-16", "\r\n"), ("latin-1", "\n"), ("utf-8", "\r"):
+        file.write_bytes(text.replace("\n", ends).encode(encoding))
+        for command in ["serve", file], ["kafka-storage", "info", "--config", file]:
+            code, out, err = run(binary, *command)
+            assert code == 1 and "log.retention.ms" in out + err and "soon" in out + err, f"{encoding}: {out}{err}"
+    file.write_bytes(text.encode("utf-16-le"))
+    code, _, err = run(binary, "serve", file)
+    assert code == 1 and f"cannot read {file}" in err and "save it in UTF-8" in err, err

@@ -28,6 +28,10 @@ enum What {
     Broker,
     /// 10,000 connections, 10,000 partitions, 500 members of a group, a reader that hardly reads: the broker's memory
     Crowd,
+    /// The schema registry: schemas registered and read a second, memory with 10,000 of them
+    Registry,
+    /// Sort, join, aggregation and distinct over up to 50 million rows in 2 GB, while a producer and a consumer go on
+    Memory,
 }
 
 /// Runs one benchmark and prints its table.
@@ -49,5 +53,8 @@ pub fn run(bench: &Bench) -> anyhow::Result<()> {
         Some(old) => command.arg(scripts.join("against.py")).arg(what).arg(binary).arg(old),
         None => command.arg(scripts.join(format!("{what}.py"))).arg(binary),
     };
+    if matches!(bench.what, What::Broker) {
+        command.env("ANDIRON_LATENCY", crate::python::latency()?);
+    }
     crate::python::run(command.env("ANDIRON_CACHE", crate::python::cache()?))
 }

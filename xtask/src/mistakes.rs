@@ -28,12 +28,12 @@ const CLEANER: &str = "cleaning_crash";
 const DELETION: &str = "deletion_crash";
 const JOURNAL: &str = "journal_crash";
 
-const MISTAKES: [Mistake; 30] = [
+const MISTAKES: [Mistake; 31] = [
     Mistake {
         name: "what is not durable is acknowledged",
         file: "crates/replication/src/partition.rs",
-        right: "Durability::Synced => self.durable,",
-        wrong: "Durability::Synced => self.log_end,",
+        right: "Durability::Synced => self.durable.min(self.high_watermark),",
+        wrong: "Durability::Synced => self.high_watermark,",
         found_by: POWER,
     },
     Mistake {
@@ -72,10 +72,17 @@ const MISTAKES: [Mistake; 30] = [
         found_by: POWER,
     },
     Mistake {
+        name: "what is acknowledged outlives what was read before it",
+        file: "crates/broker/src/sync.rs",
+        right: "let (records, syncs) = shard.sync(now);",
+        wrong: "let (records, syncs) = shard.sync(now);\n        shard.commit(i64::MAX, now());",
+        found_by: POWER,
+    },
+    Mistake {
         name: "the end is told before it is known",
         file: "crates/broker/src/shard.rs",
-        right: "lags: self.replica.epoch_start().is_some_and(|start| high_watermark < start),",
-        wrong: "lags: false,",
+        right: "let waits = core.replica.committed() < end;",
+        wrong: "let waits = core.replica.committed() > end;",
         found_by: POWER,
     },
     Mistake {
@@ -172,7 +179,7 @@ const MISTAKES: [Mistake; 30] = [
     Mistake {
         name: "the journal is not synced",
         file: "crates/storage/src/journal.rs",
-        right: "            current.file.sync_data()?;\n",
+        right: "            current.file.sync_data().map_err(io::Error::other)?;\n",
         wrong: "",
         found_by: JOURNAL,
     },

@@ -65,6 +65,12 @@ pub fn client_tests() -> anyhow::Result<PathBuf> {
     built("the tests of our client", tested()?, "andiron-client", "it")
 }
 
+/// Builds the program that measures latencies and returns where it is.
+pub fn latency() -> anyhow::Result<PathBuf> {
+    let build = crate::verify::command(&["build", "--release", "-p", "andiron-client", "--example", "latency"])?;
+    built("the program that measures latencies", build, "andiron-client", "latency")
+}
+
 /// What builds the programs under test: the build of verify, so that nothing is compiled twice.
 fn tested() -> anyhow::Result<Command> {
     crate::verify::linting(&[&["build"], &crate::verify::TESTED[..]].concat())

@@ -129,6 +129,8 @@ impl Node {
             Err(CleanError::Stopped | CleanError::Superseded) => false,
             // Its files went away under the cleaner.
             Err(_) if shard.is_retired() => false,
+            // There may be space the next time.
+            Err(CleanError::Log(error)) if error.is_no_space() => false,
             Err(error) => {
                 self.set_aside(shard, &error);
                 false

@@ -251,6 +251,13 @@ impl BrokerConfig {
         (log, usize::try_from(long("min.insync.replicas")).unwrap_or(1))
     }
 
+    /// Whether keys, and whether values, of a topic's records must name a schema of the registry.
+    pub(crate) fn schema_validation(&self, image: &Image, topic: &str) -> (bool, bool) {
+        let effective = Effective::new(&self.settings, image);
+        let is_on = |name: &str| effective.topic_bool(topic, name);
+        (is_on("confluent.key.schema.validation"), is_on("confluent.value.schema.validation"))
+    }
+
     /// The settings of transaction coordinators.
     pub(crate) fn transaction_config(&self) -> TransactionConfig {
         let (int, long) = (|key: &str| self.settings.int(key), |key: &str| i64::from(self.settings.int(key)));

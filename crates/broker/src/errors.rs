@@ -28,6 +28,8 @@ fn log_append(error: &AppendError) -> (ErrorCode, Option<String>, Vec<RecordErro
         AppendError::UnsupportedCompression(_) => ErrorCode::UnsupportedCompressionType,
         AppendError::TooLarge { .. } => ErrorCode::MessageTooLarge,
         AppendError::LargerThanSegment { .. } => ErrorCode::RecordListTooLarge,
+        // Kafka has words for a client only where it names records.
+        AppendError::InvalidRecord { records, .. } if records.is_empty() => ErrorCode::InvalidRecord,
         AppendError::InvalidRecord { message, records } => {
             return (ErrorCode::InvalidRecord, Some(message.clone()), records.clone());
         }
@@ -38,9 +40,32 @@ fn log_append(error: &AppendError) -> (ErrorCode, Option<String>, Vec<RecordErro
         AppendError::InvalidProducerEpoch(_) => ErrorCode::InvalidProducerEpoch,
         AppendError::InvalidTxnState(_) => ErrorCode::InvalidTxnState,
         AppendError::TransactionCoordinatorFenced(_) => ErrorCode::TransactionCoordinatorFenced,
-        AppendError::Log(error) => return (log(error), None, Vec::new()),
+        AppendError::Log(error) => {
+            return (log(error), error.is_no_space().then(|| error.to_string()), Vec::new());
+        }
     };
     (code, None, Vec::new())
+}
+
+/// Whether the answer to a refused append says where the log begins (ReplicaManager.appendToLocalLog).
+pub(crate) fn tells_log_start(refused: &AppendRefused) -> bool {
+    match refused {
+        AppendRefused::Partition(Refusal::NotEnoughReplicas { .. }) => true,
+        AppendRefused::Partition(Refusal::NotLeader | Refusal::Busy) | AppendRefused::Gone => false,
+        AppendRefused::Log(error) => match error {
+            AppendError::Corrupt(_)
+            | AppendError::TooLarge { .. }
+            | AppendError::LargerThanSegment { .. }
+            | AppendError::Log(_) => false,
+            AppendError::UnsupportedCompression(_)
+            | AppendError::InvalidRecord { .. }
+            | AppendError::InvalidTimestamp { .. }
+            | AppendError::OutOfOrderSequence(_)
+            | AppendError::InvalidProducerEpoch(_)
+            | AppendError::InvalidTxnState(_)
+            | AppendError::TransactionCoordinatorFenced(_) => true,
+        },
+    }
 }
 
 /// The code of a refused read.
@@ -56,6 +81,8 @@ pub(crate) fn read(refused: &ReadRefused) -> ErrorCode {
 /// The code of a log that does not work.
 pub(crate) fn log(error: &LogError) -> ErrorCode {
     match error {
+        // Clients try again after it, so that writes go on when there is space.
+        LogError::NoSpace(_) => ErrorCode::KafkaStorageError,
         LogError::Io { .. } | LogError::Offline(_) | LogError::Inconsistent { .. } => ErrorCode::KafkaStorageError,
     }
 }

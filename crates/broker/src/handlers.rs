@@ -31,6 +31,7 @@ mod named;
 mod offset_for_leader_epoch;
 mod partition_reassignments;
 mod produce;
+mod sasl;
 mod scram_credentials;
 mod topic_partitions;
 mod txn_offset_commit;
@@ -48,7 +49,7 @@ use andiron_protocol::ErrorCode;
 use andiron_protocol::api::{self, Offered};
 use andiron_protocol::frame::{self, FrameError, Header};
 use andiron_protocol::kafka::protocol::{Encodable, HeaderVersion, Request, StrBytes};
-use andiron_protocol::messages::ApiKey;
+use andiron_protocol::messages::{ApiKey, SaslAuthenticateRequest, SaslHandshakeRequest};
 
 use crate::answer::{Answer, Reply};
 use crate::node::Node;
@@ -259,6 +260,14 @@ fn dispatch_admin(key: ApiKey, call: &Call<'_>, body: Bytes, owed: Owed) -> Resu
         ApiKey::UpdateFeatures => update_features::handle(call, decoded(call, body)?, owed),
         ApiKey::UnregisterBroker => unregister_broker::handle(call, decoded(call, body)?, owed),
         ApiKey::ListConfigResources => list_config_resources::handle(call, decoded(call, body)?, owed),
+        ApiKey::SaslHandshake => {
+            decoded::<SaslHandshakeRequest>(call, body)?;
+            sasl::handshake(owed);
+        }
+        ApiKey::SaslAuthenticate => {
+            decoded::<SaslAuthenticateRequest>(call, body)?;
+            sasl::authenticate(owed);
+        }
         other => return Err(Refusal::UnknownApi(other as i16)),
     }
     Ok(())

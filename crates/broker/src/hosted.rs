@@ -1,9 +1,9 @@
-//! A state machine on a partition: requests go through the harness, records into the partition's log, answers out when the
-//! high watermark has passed them. The controller and every group coordinator live here, and nothing in this file knows
+//! A state machine on a partition: requests go through the harness, records into the partition's log, answers out when they
+//! are committed. The controller and every group coordinator live here, and nothing in this file knows
 //! which of them it keeps.
 
 use std::collections::HashMap;
-use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
@@ -45,6 +45,9 @@ pub(crate) struct Host<M: StateMachine> {
     next_ticket: AtomicU64,
     next_deadline: AtomicI64,
     now: AtomicI64,
+    /// The end of the state, to be looked at without waiting for whoever has the harness.
+    end: AtomicI64,
+    overtaken: AtomicBool,
 }
 
 /// One batch of these records.
@@ -62,9 +65,18 @@ pub(crate) fn batch<E: ToString>(
 }
 
 /// Hands every record of a machine's log to `each`, with the header of its batch; returns the log's end.
-pub(crate) fn read_log(shard: &Arc<Shard>, mut each: impl FnMut(&BatchHeader, &Record<'_>)) -> Result<i64, String> {
+pub(crate) fn read_log(shard: &Arc<Shard>, each: impl FnMut(&BatchHeader, &Record<'_>)) -> Result<i64, String> {
+    read_log_from(shard, 0, each)
+}
+
+/// As `read_log`, from an offset on; the batch that holds it may begin earlier.
+pub(crate) fn read_log_from(
+    shard: &Arc<Shard>,
+    from: i64,
+    mut each: impl FnMut(&BatchHeader, &Record<'_>),
+) -> Result<i64, String> {
     let mut scratch = Vec::new();
-    let (mut at, end) = shard.bounds().map_or((0, 0), |b| (b.log_start, b.log_end));
+    let (mut at, end) = shard.bounds().map_or((0, 0), |b| (b.log_start.max(from), b.log_end));
     while at < end {
         let bytes = shard.read_batches(at, REPLAY_STEP_BYTES).map_err(|e| format!("{e:?}"))?;
         let before = at;
@@ -177,6 +189,8 @@ where
             published,
             unasked,
             next_deadline: AtomicI64::new(harness.next_deadline().unwrap_or(NEVER)),
+            end: AtomicI64::new(harness.end()),
+            overtaken: AtomicBool::new(false),
             harness: Mutex::new(harness),
             waiting: Mutex::new(HashMap::new()),
             next_ticket: AtomicU64::new(1),
@@ -194,7 +208,31 @@ where
 
     /// The offset behind the last record of the state.
     pub(crate) fn end(&self) -> i64 {
-        self.harness.lock().end()
+        self.end.load(Ordering::Acquire)
+    }
+
+    /// Whether a client's records came between a decision and its own: the state lacks them and is to be built again.
+    pub(crate) fn is_overtaken(&self) -> bool {
+        self.overtaken.load(Ordering::Acquire)
+    }
+
+    /// Takes in what clients have written to the log since, for a machine on a topic that is theirs too.
+    pub(crate) fn follow(&self, decode: fn(&Record<'_>) -> M::Record) -> Result<(), String> {
+        let mut harness = self.harness.lock();
+        let from = harness.end();
+        read_log_from(&self.shard, from, |_, record| {
+            if record.offset >= from {
+                harness.replay(record.offset, &decode(record));
+            }
+        })?;
+        let committed = harness.committed(self.shard.committed());
+        self.end.store(harness.end(), Ordering::Release);
+        if let Some(published) = &self.published {
+            published(harness.view());
+        }
+        drop(harness);
+        self.tell(committed.into_iter());
+        Ok(())
     }
 
     /// Asks the machine. `waiter` is called once, perhaps before this returns, perhaps much later on another thread.
@@ -213,7 +251,14 @@ where
         let ticket = Ticket(self.next_ticket.fetch_add(1, Ordering::Relaxed));
         self.waiting.lock().insert(ticket, waiter);
         let mut harness = self.harness.lock();
-        let outcome = harness.request(now, ticket, request, |records| self.append(now, records, proof));
+        let expected = harness.end();
+        let outcome = harness.request(now, ticket, request, |records| {
+            let base = self.append(now, records, proof)?;
+            if base != expected {
+                self.overtaken.store(true, Ordering::Release);
+            }
+            Ok(base)
+        });
         self.finish(harness, now, outcome);
     }
 
@@ -252,7 +297,9 @@ where
             Err(refused) => {
                 let (topic, partition) = (&self.shard.topic, self.shard.partition);
                 let (code, ..) = errors::append(&refused);
-                if code == ErrorCode::KafkaStorageError {
+                if refused.is_no_space() {
+                    tracing::debug!(%topic, partition, "no space for an append");
+                } else if code == ErrorCode::KafkaStorageError {
                     tracing::error!(%topic, partition, ?refused, "cannot append");
                 } else {
                     tracing::warn!(%topic, partition, ?refused, "an append was refused");
@@ -270,8 +317,9 @@ where
     fn finish(&self, mut harness: MutexGuard<'_, Harness<M>>, now: i64, outcome: Outcome<M::Response>) {
         self.now.fetch_max(now, Ordering::Relaxed);
         let before = harness.high_watermark();
-        let committed = harness.committed(self.shard.high_watermark());
+        let committed = harness.committed(self.shard.committed());
         self.note_deadline(&harness);
+        self.end.store(harness.end(), Ordering::Release);
         let changed = (harness.high_watermark() > before).then(|| harness.view().clone());
         // The view is published under the harness lock, so that an older one can never overtake a newer one.
         if let (Some(view), Some(published)) = (changed, &self.published) {
@@ -324,7 +372,7 @@ where
         self.abandon(ErrorCode::KafkaStorageError);
     }
 
-    fn committed(&self, _high_watermark: i64) {
+    fn committed(&self) {
         let harness = self.harness.lock();
         let nothing = Outcome { replies: Vec::new(), appended: false, failed: None };
         self.finish(harness, self.now.load(Ordering::Relaxed), nothing);

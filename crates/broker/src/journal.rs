@@ -4,6 +4,7 @@
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
+use andiron_storage::disk::is_no_space;
 use andiron_storage::{Journal, Leftover, LogDir, LogDirError, Tail};
 use parking_lot::Mutex;
 
@@ -97,7 +98,6 @@ impl DirJournal {
     pub(crate) fn commit(
         &self,
         tails: Vec<(Arc<Shard>, Tail)>,
-        now: &dyn Fn() -> i64,
         settle: &dyn Fn(Vec<Arc<Shard>>),
         settled: &dyn Fn(),
     ) -> Vec<Arc<Shard>> {
@@ -105,7 +105,7 @@ impl DirJournal {
         let State { journal: place, current, previous, file } = &mut *state;
         let Some(journal) = place.as_mut() else { return tails.into_iter().map(|(shard, _)| shard).collect() };
         let mut alone = Vec::new();
-        let mut taken = Vec::with_capacity(tails.len());
+        let mut taken: Vec<(Arc<Shard>, Tail)> = Vec::with_capacity(tails.len());
         let bytes = tails.iter().map(|(_, tail)| tail.bytes()).sum();
         let mut written = Ok(());
         if journal.is_full(tails.len(), bytes) {
@@ -126,7 +126,14 @@ impl DirJournal {
                 Err(_) => alone.push(shard),
             }
         }
-        written = written.and_then(|()| journal.write());
+        written = written.and_then(|()| match journal.write() {
+            // It can be used again when there is space; this time the logs are synced.
+            Err(error) if is_no_space(&error) => {
+                alone.extend(taken.drain(..).map(|(shard, _)| shard));
+                Ok(())
+            }
+            other => other,
+        });
         if let Err(error) = written {
             tracing::error!(%error, "the journal cannot be used any more; each log is synced by itself");
             // What only the journal had must be durable where it belongs.
@@ -139,7 +146,7 @@ impl DirJournal {
             if shard.journal_file.swap(*file, Ordering::Relaxed) != *file {
                 current.push(Arc::downgrade(&shard));
             }
-            shard.journaled(&tail, now);
+            shard.journaled(&tail);
         }
         alone
     }

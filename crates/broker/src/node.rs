@@ -25,7 +25,7 @@ use andiron_protocol::messages::create_topics_request::{CreatableTopic, Creatabl
 use andiron_protocol::messages::{AllocateProducerIdsRequest, BrokerId, CreateTopicsRequest, TopicName};
 use andiron_protocol::{ErrorCode, KafkaUuid as _, Uuid};
 use andiron_replication::quorum::Voter;
-use andiron_storage::{Disk, LogDir};
+use andiron_storage::{Disk, LogDir, LogError};
 
 use crate::answer::Reply;
 use crate::cleaner::Cleaners;
@@ -39,6 +39,7 @@ use crate::journal::Journals;
 use crate::loggers::Loggers;
 use crate::purgatory::{Delayed, Purgatory, Ticket};
 use crate::quotas::Quotas;
+use crate::registry::Schemas;
 use crate::session::{Door, Session};
 use crate::shard::Shard;
 use crate::sync::SyncQueue;
@@ -67,6 +68,9 @@ pub(crate) struct Quorum {
     pub(crate) voters: Vec<(i32, Uuid)>,
 }
 
+/// How many replicas the schema registry's topic has where there are as many brokers: as with Confluent's.
+const SCHEMAS_REPLICATION_FACTOR: i16 = 3;
+
 /// What happens when topics that were missing are there, or why they are not.
 pub(crate) type Created = Box<dyn FnOnce(BTreeMap<String, ErrorCode>) + Send>;
 
@@ -85,6 +89,7 @@ pub struct Node {
     fetch_sessions: FetchSessions,
     coordinators: groups::Coordinators,
     transactions: transactions::Coordinators,
+    registry: Schemas,
     turns: Turns,
     loggers: Loggers,
     quotas: Quotas,
@@ -105,6 +110,8 @@ pub struct Node {
     stopped: Mutex<bool>,
     stopping: Condvar,
     house: Mutex<house::House>,
+    /// Why a log could not be opened, where it may be possible when there is space.
+    unopened: Mutex<Option<LogError>>,
     cleaners: Cleaners,
 }
 
@@ -242,6 +249,7 @@ impl Node {
         self.draining.store(true, Ordering::Release);
         self.coordinators.abandon();
         self.transactions.abandon();
+        self.registry.abandon();
         self.purgatory.expire(i64::MAX);
     }
 
@@ -280,6 +288,10 @@ impl Node {
 
     pub(crate) fn transactions(&self) -> &transactions::Coordinators {
         &self.transactions
+    }
+
+    pub(crate) fn registry(&self) -> &Schemas {
+        &self.registry
     }
 
     /// The order of the requests of transactional producers.
@@ -344,7 +356,7 @@ impl Node {
         Quorum {
             leader: self.config.node_id,
             epoch: self.metadata_shard.bounds().map_or(-1, |bounds| bounds.leader_epoch),
-            high_watermark: self.metadata_shard.high_watermark(),
+            high_watermark: self.metadata_shard.committed(),
             log_end: self.metadata_shard.log_end(),
             voters,
         }
@@ -419,6 +431,13 @@ impl Node {
                     ),
                     config("unclean.leader.election.enable", "false".to_owned()),
                 ]),
+            andiron_registry::TOPIC => {
+                let brokers = i16::try_from(self.snapshot().image.brokers().count()).unwrap_or(i16::MAX);
+                topic
+                    .with_num_partitions(1)
+                    .with_replication_factor(brokers.clamp(1, SCHEMAS_REPLICATION_FACTOR))
+                    .with_configs(vec![config("cleanup.policy", "compact".to_owned())])
+            }
             _ => topic,
         }
     }
@@ -442,7 +461,10 @@ impl Node {
         let created: Created = Box::new(move |errors| match errors.get(name) {
             None => then(Ok(())),
             Some(error) => {
-                tracing::error!(topic = name, %error, "cannot create an internal topic");
+                // A log that cannot be written has said so itself.
+                if *error != ErrorCode::KafkaStorageError {
+                    tracing::error!(topic = name, %error, "cannot create an internal topic");
+                }
                 then(Err(ErrorCode::CoordinatorNotAvailable));
             }
         });

@@ -44,7 +44,7 @@ impl std::fmt::Debug for Token {
 /// A state machine whose log this partition is.
 pub(crate) trait Hosted: Send + Sync {
     /// The log is committed up to here.
-    fn committed(&self, high_watermark: i64);
+    fn committed(&self);
     /// The log failed: nothing that waits for it will ever be committed.
     fn lost(&self);
 }
@@ -66,8 +66,6 @@ pub(crate) struct Bounds {
     pub(crate) last_stable: i64,
     pub(crate) log_end: i64,
     pub(crate) leader_epoch: i32,
-    /// The high watermark is not yet where the last leader's, or the last run's, may have been.
-    pub(crate) lags: bool,
 }
 
 /// What a read found.
@@ -85,6 +83,13 @@ pub(crate) enum AppendRefused {
     Partition(Refusal),
     Log(AppendError),
     Gone,
+}
+
+impl AppendRefused {
+    /// Whether the file system is full, which has its own line in the log of the node.
+    pub(crate) fn is_no_space(&self) -> bool {
+        matches!(self, AppendRefused::Log(error) if error.is_no_space())
+    }
 }
 
 /// Why a read was refused.
@@ -132,7 +137,7 @@ struct After {
     replies: Vec<Token>,
     abandoned: Vec<Token>,
     readers: Vec<Weak<DelayedFetch>>,
-    committed: Option<(Weak<dyn Hosted>, i64)>,
+    committed: Option<Weak<dyn Hosted>>,
     lost: Option<Weak<dyn Hosted>>,
 }
 
@@ -144,10 +149,8 @@ impl After {
         for token in self.abandoned {
             token.waiter.failed(token.place, ErrorCode::NotLeaderOrFollower);
         }
-        if let Some((hosted, high_watermark)) = self.committed
-            && let Some(hosted) = hosted.upgrade()
-        {
-            hosted.committed(high_watermark);
+        if let Some(hosted) = self.committed.and_then(|committed| committed.upgrade()) {
+            hosted.committed();
         }
         if let Some(hosted) = self.lost.and_then(|lost| lost.upgrade()) {
             hosted.lost();
@@ -171,10 +174,8 @@ impl Core {
                         log.on_high_watermark(high_watermark);
                     }
                     after.readers.append(&mut self.readers);
-                    if let Some(hosted) = &self.hosted {
-                        after.committed = Some((Weak::clone(hosted), high_watermark));
-                    }
                 }
+                Effect::Committed(_) => after.committed.clone_from(&self.hosted),
                 Effect::Reply { token } => after.replies.push(token),
                 Effect::Abandon { token } => after.abandoned.push(token),
                 // There is one replica: nobody follows, and the in-sync set is what it is.
@@ -200,7 +201,6 @@ impl Core {
             last_stable: log.last_stable_offset(high_watermark),
             log_end: log.log_end_offset(),
             leader_epoch: self.replica.leader_epoch()?,
-            lags: self.replica.epoch_start().is_some_and(|start| high_watermark < start),
         })
     }
 }
@@ -239,10 +239,10 @@ impl Shard {
             let log_end = log.log_end_offset();
             let durable = log.durable_offset();
             let high_watermark = checkpointed.max(log.log_start_offset());
+            self.ask_for_sync();
             core.step(now, Event::Lead { leadership, log_end, durable, high_watermark }, &mut after);
         }
         after.run(self, now);
-        self.ask_for_sync();
     }
 
     /// Another node leads, or none.
@@ -262,6 +262,8 @@ impl Shard {
         self.core.lock().hosted = Some(hosted);
     }
 
+    /// To be called under the lock, before anybody can read what is to be synced: what is written after it was read must not be
+    /// committed first.
     fn ask_for_sync(self: &Arc<Self>) {
         if let Some(syncs) = &self.syncs {
             syncs.push(self);
@@ -296,16 +298,16 @@ impl Shard {
             let acks = if token.is_some() { Acks::All } else { Acks::Leader };
             core.online().map_err(|error| AppendRefused::Log(AppendError::Log(error)))?;
             let epoch = core.replica.check_append(acks, isr_min).map_err(AppendRefused::Partition)?;
+            core.touched = true;
             let Some(log) = core.log.as_mut() else { return Err(AppendRefused::Gone) };
             let appended = log.append_in_transaction(batches, epoch, origin, proof, now).map_err(AppendRefused::Log)?;
             let end = log.log_end_offset();
-            core.touched = true;
+            self.ask_for_sync();
             core.step(now, Event::Appended { end, token }, &mut after);
             appended
         };
-        self.ask_for_sync();
         if origin != AppendOrigin::Client {
-            // The machine itself appends and asks for the high watermark when it is done; it cannot be told in between.
+            // The machine itself appends and asks what is committed when it is done; it cannot be told in between.
             after.committed = None;
         }
         after.run(self, now);
@@ -333,34 +335,34 @@ impl Shard {
     }
 
     /// What of the log is not durable, with the journal that may take it.
-    pub(crate) fn unsynced(self: &Arc<Self>, now: &dyn Fn() -> i64) -> (Unsynced, Option<Arc<DirJournal>>) {
-        let (unsynced, journal) = {
-            let core = self.core.lock();
-            (core.log.as_ref().map_or(Unsynced::Nothing, Log::unsynced), core.journal.clone())
-        };
-        if matches!(unsynced, Unsynced::Nothing) {
-            self.durable(now, |_| {});
-        }
-        (unsynced, journal)
+    pub(crate) fn unsynced(&self) -> (Unsynced, Option<Arc<DirJournal>>) {
+        let core = self.core.lock();
+        (core.log.as_ref().map_or(Unsynced::Nothing, Log::unsynced), core.journal.clone())
     }
 
     /// The journal has the tail.
-    pub(crate) fn journaled(self: &Arc<Self>, tail: &Tail, now: &dyn Fn() -> i64) {
-        self.durable(now, |log| log.journaled(tail));
+    pub(crate) fn journaled(&self, tail: &Tail) {
+        if let Some(log) = self.core.lock().log.as_mut() {
+            log.journaled(tail);
+        }
     }
 
-    /// Notes what has become durable, and tells the partition how far the log is.
-    fn durable(self: &Arc<Self>, now: &dyn Fn() -> i64, note: impl FnOnce(&mut Log)) {
+    /// A round of syncs is over, in which everything before `end` became durable, and all that could be read when it was written.
+    pub(crate) fn commit(&self, end: i64, now: i64) {
         let mut after = After::default();
         {
             let mut core = self.core.lock();
-            let to = core.log.as_mut().map_or(0, |log| {
-                note(log);
-                log.durable_offset()
-            });
-            core.step(now(), Event::Synced { to }, &mut after);
+            let to = core.log.as_ref().map_or(0, |log| log.durable_offset().min(end));
+            core.step(now, Event::Synced { to }, &mut after);
         }
-        after.run(self, now());
+        after.run(self, now);
+    }
+
+    /// Syncs and commits what was appended, outside of the rounds: for the metadata log, before clients are served.
+    pub(crate) fn sync_alone(self: &Arc<Self>, now: i64) {
+        let end = self.log_end();
+        self.sync(&|| now);
+        self.commit(end, now);
     }
 
     /// Makes what was appended durable in the log; says how many records that were and how often it took an fdatasync. Runs on a
@@ -370,13 +372,13 @@ impl Shard {
             Some(log) => (log.sync_ticket(), log.durable_offset()),
             None => return (0, 0),
         };
-        let Some(ticket) = ticket else {
-            // Nothing to write out, yet what the log knows to be durable may be news to the partition.
-            self.durable(now, |_| {});
-            return (0, 0);
-        };
+        let Some(ticket) = ticket else { return (0, 0) };
         match ticket.run() {
-            Ok(()) => self.durable(now, |log| log.synced(&ticket)),
+            Ok(()) => {
+                if let Some(log) = self.core.lock().log.as_mut() {
+                    log.synced(&ticket);
+                }
+            }
             Err(error) => {
                 tracing::error!(topic = %self.topic, partition = self.partition, %error, "cannot sync the log; it takes no more");
                 let mut after = After::default();
@@ -479,8 +481,19 @@ impl Shard {
     }
 
     /// Everything before it is committed.
-    pub(crate) fn high_watermark(&self) -> i64 {
-        self.core.lock().replica.high_watermark()
+    pub(crate) fn committed(&self) -> i64 {
+        self.core.lock().replica.committed()
+    }
+
+    /// Has `token` told when all that is in the log now is committed. False if it is.
+    pub(crate) fn await_commit(&self, now: i64, token: Token) -> bool {
+        let mut core = self.core.lock();
+        let end = core.replica.log_end();
+        let waits = core.replica.committed() < end;
+        if waits {
+            core.step(now, Event::Appended { end, token: Some(token) }, &mut After::default());
+        }
+        waits
     }
 
     /// How many bytes the log has.
@@ -537,10 +550,10 @@ impl Shard {
     pub(crate) fn keep_house(&self, now: i64) -> Result<Option<DeletedFiles>, LogError> {
         let Some(_alone) = self.maintain_alone() else { return Ok(None) };
         let mut core = self.core.lock();
-        let high_watermark = core.replica.high_watermark();
+        let committed = core.replica.committed();
         let Some(log) = core.log.as_mut() else { return Ok(None) };
         log.expire_producers(now);
-        let deleted = log.delete_old_segments(high_watermark, now);
+        let deleted = log.delete_old_segments(committed, now);
         core.touched |= !matches!(deleted, Ok(None));
         deleted
     }
@@ -555,13 +568,18 @@ impl Shard {
         self.core.lock().log.as_ref().is_some_and(|log| log.config().compact)
     }
 
+    /// Whether `cleanup.policy` is `compact` alone: the last record of a key is never deleted but by a tombstone.
+    pub(crate) fn is_only_compacted(&self) -> bool {
+        self.core.lock().log.as_ref().is_some_and(|log| log.config().compact && !log.config().delete)
+    }
+
     /// What is dirty in a log that was compacted up to `checkpoint`, and whether it is to be compacted now. None when there is no
     /// log, or one that takes nothing more.
     pub(crate) fn cleanable(&self, checkpoint: Option<i64>, now: i64) -> Result<Option<(Cleanable, bool)>, LogError> {
         let mut core = self.core.lock();
-        let high_watermark = core.replica.high_watermark();
+        let committed = core.replica.committed();
         let Some(log) = core.log.as_mut().filter(|log| !log.is_offline()) else { return Ok(None) };
-        let cleanable = log.cleanable(checkpoint, log.last_stable_offset(high_watermark), now)?;
+        let cleanable = log.cleanable(checkpoint, log.last_stable_offset(committed), now)?;
         Ok(Some((cleanable, cleanable.is_due(log.config()))))
     }
 
@@ -603,7 +621,7 @@ impl Shard {
     pub(crate) fn checkpoint(&self) -> Option<(i64, i64, i64)> {
         let core = self.core.lock();
         let log = core.log.as_ref()?;
-        Some((log.synced_offset(), core.replica.high_watermark(), log.log_start_offset()))
+        Some((log.synced_offset(), core.replica.committed(), log.log_start_offset()))
     }
 
     /// Brings everything to the disk at the end of a run.

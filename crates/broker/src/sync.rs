@@ -3,8 +3,11 @@
 //! a long batch) have one each, all at the same time, so that the file system commits once for all of them. Before a round begins it
 //! waits a moment for the producers that the last one answered: they are about to send again, and together they cost one
 //! sync where they would cost one for the first and one for the rest. A lone producer never waits here.
+//!
+//! Records can be read before they are durable. What is appended by whoever has read them must not survive a loss of power without them,
+//! so appends are committed when a whole round is over, in every log directory.
 
-use std::collections::VecDeque;
+use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -48,14 +51,19 @@ struct Queue {
     stopped: bool,
 }
 
-impl Queue {
-    fn begin_round(&mut self) -> Vec<Arc<Shard>> {
-        let round = std::mem::take(&mut self.dirty);
-        for shard in &round {
-            // Whatever is appended from here on finds its place in the next round, though this one may serve it too.
-            shard.sync_is_due.store(false, Ordering::Release);
+/// Partitions that are synced together.
+struct Round {
+    shards: Vec<Arc<Shard>>,
+    /// Up to where they are committed when all of that is done.
+    ends: Vec<(Arc<Shard>, i64)>,
+}
+
+impl Round {
+    /// Everything has been synced.
+    fn over(self, now: &dyn Fn() -> i64) {
+        for (shard, end) in self.ends {
+            shard.commit(end, now());
         }
-        round
     }
 }
 
@@ -63,11 +71,11 @@ impl Queue {
 type OfJournal = (Arc<DirJournal>, Vec<(Arc<Shard>, Tail)>);
 
 /// What of a round goes into which journal, and who is synced by himself.
-fn sorted(round: Vec<Arc<Shard>>, now: &dyn Fn() -> i64) -> (Vec<OfJournal>, Vec<Arc<Shard>>) {
+fn sorted(round: Vec<Arc<Shard>>) -> (Vec<OfJournal>, Vec<Arc<Shard>>) {
     let mut tails: Vec<OfJournal> = Vec::new();
     let mut alone = Vec::new();
     for shard in round {
-        match shard.unsynced(now) {
+        match shard.unsynced() {
             (Unsynced::Nothing, _) => {}
             (Unsynced::Tail(tail), Some(journal)) if tail.bytes() <= JOURNAL_TAIL_BYTES_MAX => {
                 match tails.iter_mut().find(|(known, _)| Arc::ptr_eq(known, &journal)) {
@@ -137,14 +145,31 @@ impl SyncQueue {
         }
     }
 
+    fn begin_round(&self) -> Round {
+        let due = std::mem::take(&mut self.queue.lock().dirty);
+        for shard in &due {
+            // Whatever is appended from here on finds its place in the next round, though this one may serve it too.
+            shard.sync_is_due.store(false, Ordering::Release);
+        }
+        let ends: Vec<(Arc<Shard>, i64)> = due.iter().map(|shard| (Arc::clone(shard), shard.log_end())).collect();
+        let mut shards = due;
+        // Before the last of these ends, something may have been read that was appended elsewhere a moment ago.
+        let known: HashSet<*const Shard> = shards.iter().map(Arc::as_ptr).collect();
+        let late =
+            self.queue.lock().dirty.iter().filter(|shard| !known.contains(&Arc::as_ptr(shard))).cloned().collect();
+        shards.extend::<Vec<_>>(late);
+        Round { shards, ends }
+    }
+
     /// One round on this thread alone; false when nothing was due.
     pub(crate) fn run_round(&self, now: &dyn Fn() -> i64) -> bool {
-        let round = self.queue.lock().begin_round();
-        let any = !round.is_empty();
-        let (tails, alone) = sorted(round, now);
+        let mut round = self.begin_round();
+        let any = !round.ends.is_empty();
+        let (tails, alone) = sorted(std::mem::take(&mut round.shards));
         for shard in self.commit(tails, now).into_iter().chain(alone) {
             self.sync(&shard, now);
         }
+        round.over(now);
         any
     }
 
@@ -169,10 +194,10 @@ impl SyncQueue {
                 self.awaited.store(0, Ordering::SeqCst);
             }
             let served = self.appends.swap(0, Ordering::AcqRel);
-            let round = queue.begin_round();
             drop(queue);
             let began = Instant::now();
-            let (tails, alone) = sorted(round, now);
+            let mut round = self.begin_round();
+            let (tails, alone) = sorted(std::mem::take(&mut round.shards));
             let mut queue = self.queue.lock();
             queue.unfinished = alone.len();
             let helpers = if tails.is_empty() { alone.len().saturating_sub(1) } else { alone.len() };
@@ -196,6 +221,8 @@ impl SyncQueue {
             while queue.unfinished > 0 {
                 self.lead.wait(&mut queue);
             }
+            drop(queue);
+            round.over(now);
             took = began.elapsed();
             answered = served + self.appends.load(Ordering::Acquire);
         }
@@ -208,7 +235,7 @@ impl SyncQueue {
             let records: i64 = tails.iter().map(|(_, tail)| tail.end_offset() - tail.begin_offset()).sum();
             self.records_synced.fetch_add(records.unsigned_abs(), Ordering::Relaxed);
             self.syncs.fetch_add(1, Ordering::Relaxed);
-            alone.extend(journal.commit(tails, now, &|shards| self.settle(shards), &|| self.wait_until_settled(now)));
+            alone.extend(journal.commit(tails, &|shards| self.settle(shards), &|| self.wait_until_settled(now)));
         }
         alone
     }

@@ -5,9 +5,10 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use andiron_metadata::image::Image;
-use andiron_protocol::Uuid;
+use andiron_protocol::{ErrorCode, Uuid};
 
 use crate::groups::OFFSETS_TOPIC;
+use crate::schema_check::SchemaCheck;
 use crate::shard::Shard;
 use crate::transactions::STATE_TOPIC;
 
@@ -25,13 +26,25 @@ pub(crate) struct TopicEntry {
     pub(crate) id: Uuid,
     /// `min.insync.replicas`.
     pub(crate) min_isr: usize,
+    pub(crate) schemas: SchemaCheck,
     pub(crate) shards: Vec<Option<Arc<Shard>>>,
+    /// Partitions that are this node's and whose logs could not be opened.
+    pub(crate) unopened: Vec<i32>,
 }
 
 impl TopicEntry {
     /// The partition of this number, if it is here.
     pub(crate) fn shard(&self, partition: i32) -> Option<&Arc<Shard>> {
         self.shards.get(usize::try_from(partition).ok()?)?.as_ref()
+    }
+
+    /// The same, or why it is not.
+    pub(crate) fn served(&self, partition: i32) -> Result<&Arc<Shard>, ErrorCode> {
+        self.shard(partition).ok_or(if self.unopened.contains(&partition) {
+            ErrorCode::KafkaStorageError
+        } else {
+            ErrorCode::UnknownTopicOrPartition
+        })
     }
 }
 

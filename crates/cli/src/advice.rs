@@ -3,7 +3,9 @@
 use std::path::Path;
 
 use andiron_metadata::config::properties;
-use andiron_server::{BrokerConfig, SPARK_CONNECT, SPARK_CONNECT_PORT, StartError};
+use andiron_server::{
+    BrokerConfig, SCHEMA_REGISTRY, SCHEMA_REGISTRY_LISTENERS, SPARK_CONNECT, SPARK_CONNECT_PORT, StartError,
+};
 
 /// A properties file that cannot be read.
 pub(crate) fn unreadable(file: &Path, error: &std::io::Error) -> anyhow::Error {
@@ -21,6 +23,8 @@ pub(crate) fn not_started(error: StartError) -> anyhow::Error {
     let StartError::PortInUse { listener, .. } = &error else { return error.into() };
     let other = if listener == SPARK_CONNECT {
         format!("--override {SPARK_CONNECT_PORT}=0")
+    } else if listener == SCHEMA_REGISTRY {
+        format!("--override {SCHEMA_REGISTRY_LISTENERS}=http://localhost:0")
     } else {
         "--override listeners=PLAINTEXT://localhost:9192,CONTROLLER://localhost:9193".to_owned()
     };

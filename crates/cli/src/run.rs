@@ -5,6 +5,7 @@ mod kafka;
 mod options;
 mod python;
 
+use std::net::TcpListener;
 use std::process::ExitCode;
 
 use anyhow::{Context as _, bail};
@@ -33,10 +34,18 @@ impl Run {
             .kill_on_drop(true);
         let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().thread_name("andiron-net").build()?;
         runtime.block_on(async {
-            let kafka = Kafka::start().await;
-            let ended = match &self.remote {
-                Some(remote) => finish(command.env("SPARK_REMOTE", remote).env("ANDIRON_RUN_REMOTE", "1")).await,
-                None => beside_spark(&mut command).await,
+            let spark = match &self.remote {
+                Some(remote) => {
+                    command.env("SPARK_REMOTE", remote).env("ANDIRON_RUN_REMOTE", "1");
+                    None
+                }
+                None => Some(TcpListener::bind(("127.0.0.1", 0)).context("cannot listen for Spark Connect")?),
+            };
+            let port = spark.as_ref().map(TcpListener::local_addr).transpose()?.map(|address| address.port());
+            let kafka = Kafka::start(port).await;
+            let ended = match spark {
+                Some(listener) => beside_spark(listener, &mut command).await,
+                None => finish(&mut command).await,
             };
             kafka.stop().await;
             ended.with_context(|| format!("cannot run {python}"))
@@ -46,8 +55,7 @@ impl Run {
 
 /// Runs the script with a Spark Connect server that only this machine can reach.
 #[cfg(feature = "spark")]
-async fn beside_spark(command: &mut tokio::process::Command) -> anyhow::Result<ExitCode> {
-    let listener = std::net::TcpListener::bind(("127.0.0.1", 0)).context("cannot listen for Spark Connect")?;
+async fn beside_spark(listener: TcpListener, command: &mut tokio::process::Command) -> anyhow::Result<ExitCode> {
     let spark = andiron_server::connect::open(listener).context("cannot start Spark Connect")?;
     let remote = format!("sc://localhost:{}", spark.address().port());
     let ended = finish(command.env("SPARK_REMOTE", remote)).await;
@@ -56,7 +64,7 @@ async fn beside_spark(command: &mut tokio::process::Command) -> anyhow::Result<E
 }
 
 #[cfg(not(feature = "spark"))]
-async fn beside_spark(_: &mut tokio::process::Command) -> anyhow::Result<ExitCode> {
+async fn beside_spark(_: TcpListener, _: &mut tokio::process::Command) -> anyhow::Result<ExitCode> {
     bail!("this binary was built without Spark Connect (feature `spark`)")
 }
 

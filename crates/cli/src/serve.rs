@@ -50,7 +50,10 @@ impl Serve {
 
     fn config(&self) -> anyhow::Result<BrokerConfig> {
         let text = match &self.file {
-            Some(file) => Some(std::fs::read_to_string(file).map_err(|error| crate::advice::unreadable(file, &error))?),
+            Some(file) => {
+                let bytes = std::fs::read(file).map_err(|error| crate::advice::unreadable(file, &error))?;
+                Some(config::text::decode(&bytes).with_context(|| format!("cannot read {}", file.display()))?)
+            }
             None => None,
         };
         let mut overrides = Vec::new();
@@ -128,8 +131,7 @@ fn tell(running: &Running, data: &Data, address: &str) {
 fn own_settings() -> String {
     let mut text =
         "Settings that only Andiron has, in the file or by --override (more in docs/configuration.md):\n".to_owned();
-    // Nothing listens there yet.
-    for setting in config::own().iter().filter(|setting| setting.name != "schema.registry.listeners") {
+    for setting in config::own().iter() {
         text.push_str(&format!("  {}={}\n      {}\n", setting.name, setting.default.unwrap_or_default(), setting.doc));
     }
     text

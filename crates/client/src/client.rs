@@ -41,7 +41,8 @@ impl std::fmt::Debug for Client {
 impl Client {
     /// A client over TCP. Nothing is connected yet.
     pub fn new(config: ClientConfig) -> Client {
-        let transport: Arc<dyn Transport> = Arc::new(TcpTransport::new(config.tcp_options()));
+        let transport: Arc<dyn Transport> =
+            Arc::new(TcpTransport::secured(config.tcp_options(), config.security.tls.clone()));
         Client::with_transport(config, transport)
     }
 
@@ -102,7 +103,9 @@ impl Client {
         let reached = async {
             loop {
                 match self.metadata().ask(self.pool(), Some(&[]), false).await {
-                    Err(CallError::Transport(error @ TransportError::Connect { .. })) => last = error.to_string(),
+                    Err(CallError::Transport(
+                        error @ (TransportError::Connect { .. } | TransportError::Interrupted { .. }),
+                    )) => last = error.to_string(),
                     // Somebody answers: what is wrong with the answer, the next call tells.
                     _ => return,
                 }
@@ -119,7 +122,7 @@ impl Client {
         loop {
             match self.metadata().ask(self.pool(), None, false).await {
                 Ok(view) => return Ok(view.topics.into_values().filter_map(Result::ok).collect()),
-                Err(error) if error.is_final() => return Err(MetadataError::Protocol(error.to_string())),
+                Err(error) if error.is_final() => return Err(error.into()),
                 Err(error) => {
                     failures += 1;
                     let wait = self.metadata().backoff().after(failures);
@@ -144,7 +147,9 @@ impl Client {
     /// The brokers of the cluster, asked afresh, sorted by node id.
     pub async fn brokers(&self) -> Result<Vec<BrokerInfo>, MetadataError> {
         let asked = self.metadata().ask(self.pool(), Some(&[]), false).await;
-        let view = asked.map_err(|error| MetadataError::TimedOut { last: error.to_string() })?;
+        let view = asked.map_err(|error| {
+            if error.is_final() { error.into() } else { MetadataError::TimedOut { last: error.to_string() } }
+        })?;
         let mut brokers: Vec<BrokerInfo> = view.brokers.into_values().collect();
         brokers.sort_by_key(|broker| broker.id);
         Ok(brokers)

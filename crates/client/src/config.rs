@@ -14,6 +14,8 @@ use std::time::Duration;
 use andiron_protocol::compression::Codec;
 
 use crate::limits::IDEMPOTENT_IN_FLIGHT_MAX;
+use crate::secret::{HIDDEN, is_secret};
+use crate::security::Security;
 use crate::transport::{Address, TcpOptions};
 pub use consumer::{ConsumerConfig, GroupProtocol, OffsetReset};
 use parse::Given;
@@ -42,7 +44,7 @@ pub enum ConfigError {
         /// The entry as given.
         entry: String,
     },
-    /// Properties that are right one by one and wrong together.
+    /// Properties that are right one by one and wrong together, or with the files that they name.
     #[error("{0}")]
     Conflict(String),
 }
@@ -190,9 +192,11 @@ pub struct ClientConfig {
     pub transactional_id: Option<String>,
     /// `transaction.timeout.ms`.
     pub transaction_timeout_ms: i32,
+    /// `security.protocol` with `ssl.*` and `sasl.*`.
+    pub security: Security,
     /// What only a consumer has.
     pub consumer: ConsumerConfig,
-    /// Everything that was given, as it was given, unknown names included.
+    /// Everything that was given, as it was given, unknown names included; secrets are hidden.
     pub originals: BTreeMap<String, String>,
     /// The names that no Kafka client knows.
     pub unknown: Vec<String>,
@@ -205,7 +209,7 @@ impl ClientConfig {
     ) -> Result<ClientConfig, ConfigError> {
         let originals: BTreeMap<String, String> = properties.into_iter().map(|(k, v)| (k.into(), v.into())).collect();
         let mut given = Given::new(&originals);
-        given.check_security()?;
+        let security = given.security()?;
         let codec = given.codec("compression.type", Codec::None)?;
         let levels = [
             (Codec::Gzip, given.gzip_level()?),
@@ -265,6 +269,7 @@ impl ClientConfig {
                 id => id.map(str::to_owned),
             },
             transaction_timeout_ms: given.int("transaction.timeout.ms", 60_000, i32::MIN)?,
+            security,
             consumer: ConsumerConfig::parse(&mut given)?,
             unknown: Vec::new(),
             originals: BTreeMap::new(),
@@ -276,6 +281,7 @@ impl ClientConfig {
             tracing::warn!("The configuration '{name}' was supplied but isn't a known config.");
         }
         config.originals = originals;
+        config.originals.iter_mut().filter(|(name, _)| is_secret(name)).for_each(|(_, value)| HIDDEN.clone_into(value));
         Ok(config)
     }
 

@@ -124,6 +124,7 @@ impl Coordinator {
                     return Ok(address);
                 }
                 Err(CallError::Unsupported(_)) => return Err(ErrorCode::UnsupportedVersion),
+                Err(CallError::Authentication(_)) => return Err(ErrorCode::SaslAuthenticationFailed),
                 Err(error) => tracing::debug!("no coordinator of {} from {address}: {error}", self.key),
             }
         }
@@ -166,6 +167,7 @@ impl Coordinator {
         match asked.await {
             Ok(answer) => Ok(answer),
             Err(CallError::Unsupported(_)) => Err(ErrorCode::UnsupportedVersion),
+            Err(CallError::Authentication(_)) => Err(ErrorCode::SaslAuthenticationFailed),
             Err(error) => {
                 tracing::debug!("the coordinator of {} at {address}: {error}", self.key);
                 self.forget();

@@ -14,6 +14,37 @@ pub enum Determinacy {
     MayHaveHappened,
 }
 
+/// Why a broker and this client do not trust one another. The same settings will fail again.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum AuthenticationError {
+    /// No connection by TLS comes about (`SslAuthenticationException`); the text is the cause.
+    #[error("SSL handshake failed: {0}")]
+    Ssl(String),
+    /// The broker does not take the client for whom it says it is (`SaslAuthenticationException`), in the broker's words.
+    #[error("{0}")]
+    Sasl(String),
+    /// The broker knows other mechanisms only (`UnsupportedSaslMechanismException`).
+    #[error("{0}")]
+    UnsupportedMechanism(String),
+    /// The listener has no SASL (`IllegalSaslStateException`).
+    #[error("{0}")]
+    IllegalState(String),
+}
+
+impl AuthenticationError {
+    /// The class of Java's client for it.
+    pub fn class(&self) -> &'static str {
+        match self {
+            AuthenticationError::Ssl(_) => "org.apache.kafka.common.errors.SslAuthenticationException",
+            AuthenticationError::Sasl(_) => "org.apache.kafka.common.errors.SaslAuthenticationException",
+            AuthenticationError::UnsupportedMechanism(_) => {
+                "org.apache.kafka.common.errors.UnsupportedSaslMechanismException"
+            }
+            AuthenticationError::IllegalState(_) => "org.apache.kafka.common.errors.IllegalSaslStateException",
+        }
+    }
+}
+
 /// Why topics or partitions could not be learned.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum MetadataError {
@@ -54,6 +85,9 @@ pub enum MetadataError {
     /// Bytes that are not an answer to what was asked.
     #[error("{0}")]
     Protocol(String),
+    /// The brokers do not talk to this client.
+    #[error(transparent)]
+    Authentication(#[from] AuthenticationError),
 }
 
 /// Why offsets could not be listed.

@@ -15,7 +15,7 @@ use crate::client::Client;
 use crate::cluster::TopicPartition;
 use crate::config::{ClientConfig, Isolation};
 use crate::consume::{AbortedTransaction, Fetched, ListedOffset, OffsetSpec};
-use crate::error::{FetchError, ListOffsetsError};
+use crate::error::{FetchError, ListOffsetsError, MetadataError};
 use crate::metadata::Leader;
 use crate::session::Turn;
 use crate::wire::{BrokerConnection, CallError, error_code};
@@ -238,6 +238,7 @@ pub(crate) async fn once(
                 Err(CallError::Unsupported(key)) => {
                     return Err(FetchError::Protocol(CallError::Unsupported(key).to_string()));
                 }
+                Err(CallError::Authentication(error)) => return Err(MetadataError::from(error).into()),
                 Err(error) => error.to_string(),
             },
             None => "no leader".to_owned(),

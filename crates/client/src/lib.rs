@@ -18,12 +18,17 @@ mod coordinator;
 pub mod error;
 mod fetch;
 mod fetcher;
+pub mod http;
 pub mod limits;
+mod login;
 mod metadata;
 mod offsets;
 mod pool;
 pub mod producer;
 mod reader;
+mod sasl;
+pub mod secret;
+mod security;
 mod session;
 mod throttle;
 pub mod transport;
@@ -43,7 +48,10 @@ pub use consumer::{
     RebalanceListener,
 };
 pub use error::{
-    AdminError, Determinacy, FetchError, ListOffsetsError, MetadataError, ProduceError, SendError, TransactionError,
+    AdminError, AuthenticationError, Determinacy, FetchError, ListOffsetsError, MetadataError, ProduceError, SendError,
+    TransactionError,
 };
 pub use producer::{Delivery, Header, Producer, ProducerRecord, RecordMetadata};
+pub use secret::Secret;
+pub use security::Security;
 pub use transport::{Address, Connection, Transport, TransportError};

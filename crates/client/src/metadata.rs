@@ -97,7 +97,14 @@ impl Metadata {
         let mut last = CallError::Protocol("no address to ask".to_owned());
         for address in self.addresses() {
             let answer = match broker(pool, &address).await {
-                Ok(connection) => connection.call(&request).await,
+                Ok(connection) => {
+                    let answer = connection.call(&request).await;
+                    answer.inspect_err(|error| {
+                        if matches!(error, CallError::Transport(_)) {
+                            pool.warn_disconnected(&address, error);
+                        }
+                    })
+                }
                 Err(error) => Err(error),
             };
             match answer {
@@ -110,6 +117,8 @@ impl Metadata {
                     pool.learn(view.brokers.values());
                     return Ok(view);
                 }
+                // The others have the same users.
+                Err(error @ CallError::Authentication(_)) => return Err(error),
                 // The one error that names its remedy is not lost behind others.
                 Err(error) if !matches!(last, CallError::Controller(_)) => last = error,
                 Err(_) => {}
@@ -193,7 +202,7 @@ impl Metadata {
                     Ok(topics) => return Ok(topics),
                     Err(trouble) => trouble,
                 },
-                Err(error) if error.is_final() => return Err(MetadataError::Protocol(error.to_string())),
+                Err(error) if error.is_final() => return Err(error.into()),
                 Err(error) => error.to_string(),
             };
             let wait = self.backoff.after(attempts);

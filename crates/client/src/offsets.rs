@@ -13,7 +13,7 @@ use crate::client::Client;
 use crate::cluster::TopicPartition;
 use crate::config::Isolation;
 use crate::consume::{ListedOffset, OffsetSpec};
-use crate::error::ListOffsetsError;
+use crate::error::{ListOffsetsError, MetadataError};
 use crate::metadata::Leader;
 use crate::pool::Purpose;
 use crate::wire::{CallError, error_code};
@@ -64,6 +64,7 @@ pub(crate) async fn list(
                 Err(CallError::Unsupported(key)) => {
                     return Err(ListOffsetsError::Protocol(CallError::Unsupported(key).to_string()));
                 }
+                Err(CallError::Authentication(error)) => return Err(MetadataError::from(error).into()),
                 Err(error) => {
                     last = error.to_string();
                     wanted.iter().for_each(|at| client.metadata().invalidate(&asked[*at].0.topic));

@@ -14,6 +14,7 @@ use crate::backoff::Backoff;
 use crate::cluster::BrokerInfo;
 use crate::config::ClientConfig;
 use crate::limits::IDLE_FETCH_CONNECTIONS_PER_ADDRESS_MAX;
+use crate::sasl::Sasl;
 use crate::transport::{Address, Transport, TransportError};
 use crate::wire::{BrokerConnection, CallError};
 
@@ -40,6 +41,7 @@ type Slot = Arc<tokio::sync::Mutex<Option<Arc<BrokerConnection>>>>;
 /// Connections by address and purpose.
 pub(crate) struct Pool {
     transport: Arc<dyn Transport>,
+    sasl: Option<Arc<Sasl>>,
     client_id: String,
     request_timeout: Duration,
     idle_max: Option<Duration>,
@@ -56,6 +58,7 @@ impl Pool {
     pub(crate) fn new(config: &ClientConfig, transport: Arc<dyn Transport>) -> Self {
         Pool {
             transport,
+            sasl: config.security.sasl.clone(),
             client_id: config.client_id.clone(),
             request_timeout: Duration::from_millis(u64::from(config.request_timeout_ms.unsigned_abs())),
             idle_max: u64::try_from(config.connections_max_idle_ms).ok().map(Duration::from_millis),
@@ -132,7 +135,9 @@ impl Pool {
             tokio::time::sleep_until(not_before).await;
         }
         let connected = match self.transport.connect(address).await {
-            Ok(connection) => BrokerConnection::negotiate(connection, &self.client_id, self.request_timeout).await,
+            Ok(connection) => {
+                BrokerConnection::negotiate(connection, &self.client_id, self.request_timeout, self.sasl.as_ref()).await
+            }
             Err(error) => Err(error.into()),
         };
         if let Err(error) = &connected {
@@ -159,22 +164,46 @@ impl Pool {
         let node = self.nodes.lock().get(address).copied().unwrap_or(-1);
         match error {
             CallError::Transport(TransportError::Connect { .. }) => {
-                // `InetSocketAddress.toString`: the name, if there is one, and the address.
-                let name = if address.host.parse::<std::net::IpAddr>().is_ok() { "" } else { &address.host };
-                let place = match self.transport.resolve(address).await {
-                    Some(resolved) => format!("{name}/{resolved}"),
-                    None => address.to_string(),
-                };
+                let place = self.place(address).await;
                 self.warn(format_args!(
                     "Connection to node {node} ({place}) could not be established. Node may not be available."
                 ));
             }
-            _ if node < 0 => {
+            CallError::Transport(TransportError::Interrupted { reason, .. }) => {
+                let place = self.place(address).await;
                 self.warn(format_args!(
-                    "Bootstrap broker {address} (id: {node} rack: null isFenced: false) disconnected"
+                    "Connection to node {node} ({place}) terminated during authentication: {reason}"
                 ));
             }
-            _ => {}
+            CallError::Authentication(reason) => {
+                let (place, context) = (self.place(address).await, self.log_context.get().map_or("", String::as_str));
+                tracing::error!(
+                    target: crate::NETWORK_LOG,
+                    "{context}Connection to node {node} ({place}) failed authentication due to: {reason}"
+                );
+            }
+            error => self.warn_disconnected(address, error),
+        }
+    }
+
+    /// `InetSocketAddress.toString`: the name, if there is one, and the address.
+    async fn place(&self, address: &Address) -> String {
+        let name = if address.host.parse::<std::net::IpAddr>().is_ok() { "" } else { &address.host };
+        match self.transport.resolve(address).await {
+            Some(resolved) => format!("{name}/{resolved}"),
+            None => address.to_string(),
+        }
+    }
+
+    /// Says that a bootstrap broker was reached and has not told of its cluster. The setting to look at comes with it.
+    pub(crate) fn warn_disconnected(&self, address: &Address, error: &CallError) {
+        let node = self.nodes.lock().get(address).copied().unwrap_or(-1);
+        if node < 0 {
+            let text = error.to_string();
+            let hint = if text.ends_with("(security.protocol)") { format!(": {text}") } else { String::new() };
+            self.warn(format_args!(
+                "Bootstrap broker {address} (id: {node} rack: null isFenced: false) disconnected{hint}"
+            ));
         }
     }
 }

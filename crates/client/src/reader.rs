@@ -157,8 +157,16 @@ impl Part {
     }
 
     fn later(&mut self, reason: String, now: Instant, backoff: Backoff) {
-        self.failures = self.failures.saturating_add(1);
+        self.failed_once_more(reason, now);
         self.not_before = Some(now + backoff.after(self.failures));
+    }
+
+    /// Who follows a partition for ever may have waited for long without anything being wrong: that time does not count.
+    fn failed_once_more(&mut self, reason: String, now: Instant) {
+        if self.failures == 0 && self.range.end == i64::MAX {
+            self.waiting_since = Some(now);
+        }
+        self.failures = self.failures.saturating_add(1);
         self.last = reason;
     }
 }
@@ -298,13 +306,12 @@ impl Reading {
             let view = match &refreshed.view {
                 Ok(view) => view,
                 Err(error) if error.is_final() => {
-                    part.fail(FetchError::Protocol(error.to_string()));
+                    part.fail(MetadataError::from(error.clone()).into());
                     continue;
                 }
                 Err(error) => {
                     if self.client.metadata().leader(partition).is_none() {
-                        part.failures = part.failures.saturating_add(1);
-                        part.last = error.to_string();
+                        part.failed_once_more(error.to_string(), now);
                     }
                     continue;
                 }
@@ -322,9 +329,8 @@ impl Reading {
                 }
                 Some(Err(code)) => *code,
             };
-            part.failures = part.failures.saturating_add(1);
-            part.last = code.to_string();
             let topic = partition.topic.to_string();
+            part.failed_once_more(code.to_string(), now);
             if code == ErrorCode::UnknownTopicOrPartition {
                 let since = *part.unknown_since.get_or_insert(now);
                 if now.saturating_duration_since(since) >= certain {

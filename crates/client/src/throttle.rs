@@ -37,5 +37,5 @@ calls! {
     ListTransactionsRequest MetadataRequest OffsetCommitRequest OffsetDeleteRequest OffsetFetchRequest
     OffsetForLeaderEpochRequest ProduceRequest RemoveRaftVoterRequest SyncGroupRequest TxnOffsetCommitRequest
     UnregisterBrokerRequest UpdateFeaturesRequest;
-    without throttle time: DescribeQuorumRequest WriteTxnMarkersRequest
+    without throttle time: DescribeQuorumRequest SaslAuthenticateRequest SaslHandshakeRequest WriteTxnMarkersRequest
 }

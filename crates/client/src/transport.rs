@@ -15,6 +15,8 @@ use std::task::{Context, Poll};
 use bytes::Bytes;
 use tokio::sync::oneshot;
 
+use crate::error::AuthenticationError;
+
 pub use tcp::{TcpOptions, TcpTransport};
 
 /// Where a broker listens, as `bootstrap.servers` or the metadata give it; names are resolved at connect time.
@@ -121,6 +123,17 @@ pub enum TransportError {
         /// The system's words.
         reason: Arc<str>,
     },
+    /// The connection ended, or something else went wrong that may pass, before both sides knew one another.
+    #[error("Connection to {address} terminated during authentication: {reason}")]
+    Interrupted {
+        /// Whom we tried to reach.
+        address: Address,
+        /// What ended it.
+        reason: Arc<str>,
+    },
+    /// One side refuses the other, as it will again.
+    #[error(transparent)]
+    Authentication(#[from] AuthenticationError),
     /// The connection ended while the request was on its way or unanswered: it may have been carried out.
     #[error("Connection lost before the response was read: {reason}")]
     Lost {
@@ -143,6 +156,9 @@ impl TransportError {
 
     /// False if the broker surely never saw the request.
     pub fn may_have_been_sent(&self) -> bool {
-        !matches!(self, TransportError::Connect { .. })
+        !matches!(
+            self,
+            TransportError::Connect { .. } | TransportError::Interrupted { .. } | TransportError::Authentication(_)
+        )
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
 use std::time::Duration;
 
 use andiron_protocol::error::ErrorCode;
@@ -12,6 +12,9 @@ use bytes::{Bytes, BytesMut};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use crate::error::{AuthenticationError, MetadataError};
+use crate::login::Login;
+use crate::sasl::Sasl;
 use crate::throttle::Call;
 use crate::transport::{Address, Connection, PendingResponse, RequestFrame, TransportError};
 
@@ -19,7 +22,10 @@ use crate::transport::{Address, Connection, PendingResponse, RequestFrame, Trans
 #[derive(Debug, Clone, thiserror::Error)]
 pub(crate) enum CallError {
     #[error(transparent)]
-    Transport(#[from] TransportError),
+    Transport(TransportError),
+    /// The broker and this client do not trust one another: asking again does not help.
+    #[error(transparent)]
+    Authentication(#[from] AuthenticationError),
     /// The broker offers no version of the API that we speak: asking again does not help.
     #[error("The node does not support {0:?}")]
     Unsupported(ApiKey),
@@ -36,7 +42,26 @@ pub(crate) enum CallError {
 impl CallError {
     /// Whether asking again does not help.
     pub(crate) fn is_final(&self) -> bool {
-        matches!(self, CallError::Unsupported(_) | CallError::Controller(_))
+        matches!(self, CallError::Unsupported(_) | CallError::Controller(_) | CallError::Authentication(_))
+    }
+}
+
+impl From<TransportError> for CallError {
+    fn from(error: TransportError) -> Self {
+        match error {
+            TransportError::Authentication(error) => CallError::Authentication(error),
+            error => CallError::Transport(error),
+        }
+    }
+}
+
+/// For errors after which asking again does not help.
+impl From<CallError> for MetadataError {
+    fn from(error: CallError) -> Self {
+        match error {
+            CallError::Authentication(error) => MetadataError::Authentication(error),
+            error => MetadataError::Protocol(error.to_string()),
+        }
     }
 }
 
@@ -55,6 +80,10 @@ pub(crate) struct BrokerConnection {
     features: HashMap<String, i16>,
     request_timeout: Duration,
     usage: Mutex<Usage>,
+    /// With SASL: who the broker takes this client for, and for how long.
+    login: Option<Login>,
+    /// Whether the broker has answered anything but what it answers to everybody.
+    is_welcome: AtomicBool,
 }
 
 /// When a connection was used last, and when it may be used again.
@@ -71,11 +100,12 @@ impl std::fmt::Debug for BrokerConnection {
 }
 
 impl BrokerConnection {
-    /// Asks for the broker's versions over a fresh connection.
+    /// Asks for the broker's versions over a fresh connection, and says who this client is if it is to.
     pub(crate) async fn negotiate(
         connection: Arc<dyn Connection>,
         client_id: &str,
         request_timeout: Duration,
+        sasl: Option<&Arc<Sasl>>,
     ) -> Result<Self, CallError> {
         let now = Instant::now();
         let mut broker = BrokerConnection {
@@ -86,6 +116,8 @@ impl BrokerConnection {
             features: HashMap::new(),
             request_timeout,
             usage: Mutex::new(Usage { sent: now, throttled_until: now }),
+            login: None,
+            is_welcome: AtomicBool::new(false),
         };
         let newest = ApiVersionsRequest::VERSIONS.max.min(ApiVersionsResponse::VERSIONS.max);
         let mut answer = broker.ask_versions(newest).await?;
@@ -101,6 +133,9 @@ impl BrokerConnection {
         broker.versions = answer.api_keys.iter().map(|api| (api.api_key, (api.min_version, api.max_version))).collect();
         let finalized = answer.finalized_features.iter();
         broker.features = finalized.map(|feature| (feature.name.to_string(), feature.max_version_level)).collect();
+        if let Some(sasl) = sasl {
+            broker.login = Some(Login::new(&broker, sasl.clone()).await?);
+        }
         Ok(broker)
     }
 
@@ -179,8 +214,23 @@ impl BrokerConnection {
         while let Some(until) = self.throttled_until() {
             tokio::time::sleep_until(until).await;
         }
+        match &self.login {
+            Some(login) => login.send(self, frame).await,
+            None => self.hand_over(frame).await,
+        }
+    }
+
+    /// Hands a frame over, whoever the broker takes this client for.
+    pub(crate) async fn hand_over(&self, frame: RequestFrame) -> Result<PendingResponse, CallError> {
         self.usage.lock().sent = Instant::now();
         Ok(self.connection.send(frame).await?)
+    }
+
+    /// Asks as part of an authentication.
+    pub(crate) async fn call_before_login<R: Call>(&self, request: &R) -> Result<R::Response, CallError> {
+        let version = self.version::<R>()?;
+        let pending = self.hand_over(self.encode(version, request)?).await?;
+        self.read_response::<R>(self.wait(pending).await?, version)
     }
 
     /// How long nothing has been sent.
@@ -213,7 +263,7 @@ impl BrokerConnection {
 
     async fn wait_for(&self, pending: PendingResponse, timeout: Duration) -> Result<Bytes, CallError> {
         let answer = match tokio::time::timeout(timeout, pending).await {
-            Ok(answer) => answer?,
+            Ok(answer) => answer.map_err(|error| self.explain(error))?,
             Err(_) => {
                 self.close();
                 return Err(TransportError::TimedOut { timeout_ms: timeout.as_millis() as u64 }.into());
@@ -223,7 +273,20 @@ impl BrokerConnection {
             self.close();
             return Err(CallError::Protocol("a response without a header".to_owned()));
         }
+        self.is_welcome.store(!self.versions.is_empty(), Ordering::Relaxed);
         Ok(answer)
+    }
+
+    /// A listener with SASL tells everybody its versions, and closes the connection at the next request without a login.
+    fn explain(&self, error: TransportError) -> TransportError {
+        let is_unwelcome =
+            !self.versions.is_empty() && !self.is_welcome.load(Ordering::Relaxed) && self.login.is_none();
+        match error {
+            TransportError::Lost { reason } if is_unwelcome => TransportError::lost(&format!(
+                "{reason} at the first request, as a listener with SASL does to a client without it (security.protocol)"
+            )),
+            error => error,
+        }
     }
 
     /// Asks in the newest common version.

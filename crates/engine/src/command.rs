@@ -1,12 +1,13 @@
 //! Commands that change something: views, writes, SQL statements. Streaming queries are the query driver's matter.
 
 use andiron_plan::spec::{
-    Command, CreateTable, DropKind, Relation, RelationNode, SaveMode, Statement, ViewScope, Write, WriteTarget,
-    WriteV2, WriteV2Mode,
+    Command, DropKind, Expr, MergeIntoTable, Relation, RelationNode, SaveMode, Statement, ViewScope, Write,
+    WriteTarget, WriteV2, WriteV2Mode,
 };
 
-use crate::formats::SinkWrite;
-use crate::{CommandOutcome, Options, Session, SparkError};
+use crate::formats::{Replaced, SinkWrite, TableWrite, delta};
+use crate::table_command::{self, Place};
+use crate::{CommandOutcome, Options, Resolved, Session, SparkError};
 
 /// Runs a command.
 pub(crate) async fn run(session: &Session, command: &Command) -> Result<CommandOutcome, SparkError> {
@@ -36,8 +37,11 @@ pub(crate) async fn run(session: &Session, command: &Command) -> Result<CommandO
         | Command::StreamingListenerBus { .. } => {
             Err(SparkError::internal("a streaming command is the query driver's and came to the session"))
         }
-        Command::RegisterFunction(udf) => Err(SparkError::unsupported(format!("the Python function {}", udf.name))),
-        Command::MergeIntoTable(_) => Err(SparkError::unsupported("MERGE INTO")),
+        Command::RegisterFunction(udf) => {
+            session.user_code().register(udf.clone());
+            Ok(CommandOutcome::Done)
+        }
+        Command::MergeIntoTable(merge) => merge_into(session, merge).await,
         Command::Extension(extension) => Err(SparkError::unsupported(format!("the extension {}", extension.type_url))),
         Command::Other { name } => Err(SparkError::unsupported(format!("the command {name}"))),
     }
@@ -63,35 +67,7 @@ async fn create_view(
     Ok(CommandOutcome::Done)
 }
 
-async fn save(session: &Session, write: &Write) -> Result<CommandOutcome, SparkError> {
-    if write.bucket_by.is_some() || !write.sort_columns.is_empty() {
-        return Err(SparkError::unsupported("bucketBy and sortBy"));
-    }
-    let mut options = Options::new(write.options.iter().cloned());
-    let mut format = write.source.clone().filter(|f| !f.is_empty());
-    let mut mode = write.mode;
-    match &write.target {
-        WriteTarget::None => {}
-        WriteTarget::Path(path) => options.set("path", path),
-        WriteTarget::SaveAsTable(name) | WriteTarget::InsertInto(name) => {
-            let table = name.last().ok_or_else(|| SparkError::table_not_found(""))?;
-            if let [named, path] = name.as_slice()
-                && session.engine().sink(named).is_ok()
-            {
-                format = Some(named.clone());
-                options.set("path", path);
-            } else {
-                format.get_or_insert_with(|| "delta".to_owned());
-                options.set("path", session.table_path(table));
-                if matches!(write.target, WriteTarget::InsertInto(_)) && mode == SaveMode::ErrorIfExists {
-                    mode = SaveMode::Append;
-                }
-            }
-        }
-    }
-    let format = format.unwrap_or_else(|| session.conf().default_format());
-    let sink = session.engine().sink(&format)?;
-    let rows = session.resolve(&write.input).await?;
+pub(crate) fn refuse_streaming(rows: &Resolved) -> Result<(), SparkError> {
     if rows.is_streaming() {
         return Err(SparkError::analysis(
             "CALL_ON_STREAMING_DATASET_UNSUPPORTED",
@@ -100,36 +76,95 @@ async fn save(session: &Session, write: &Write) -> Result<CommandOutcome, SparkE
         )
         .with("methodName", "`write`"));
     }
-    let request = SinkWrite { options, mode, partition_by: write.partitioning_columns.clone() };
-    sink.write(session, &rows, &request).await?;
+    Ok(())
+}
+
+async fn save(session: &Session, write: &Write) -> Result<CommandOutcome, SparkError> {
+    if write.bucket_by.is_some() || !write.sort_columns.is_empty() {
+        return Err(SparkError::unsupported("bucketBy and sortBy"));
+    }
+    if !write.clustering_columns.is_empty() {
+        return Err(SparkError::unsupported("clusterBy"));
+    }
+    let mut options = Options::new(write.options.iter().cloned());
+    match &write.target {
+        WriteTarget::None => {}
+        WriteTarget::Path(path) => options.set("path", path),
+        WriteTarget::SaveAsTable(name) => {
+            return table_command::save_as_table(session, write, name, &[], false).await;
+        }
+        WriteTarget::InsertInto(name) => {
+            let entry = table_command::find(session, name)?;
+            let entry = entry.ok_or_else(|| SparkError::table_not_found(&name.join(".")))?;
+            return table_command::insert(session, write, &entry, Place::ByPosition).await;
+        }
+    }
+    let format = write.source.clone().filter(|f| !f.is_empty()).unwrap_or_else(|| session.conf().default_format());
+    let sink = session.engine().sink(&format)?;
+    let rows = session.resolve(&write.input).await?;
+    refuse_streaming(&rows)?;
+    let (mode, partition_by) = (write.mode, write.partitioning_columns.clone());
+    sink.write(session, &rows, &SinkWrite { options, mode, partition_by, table: TableWrite::default() }).await?;
     Ok(CommandOutcome::Done)
 }
 
 async fn save_v2(session: &Session, write: &WriteV2) -> Result<CommandOutcome, SparkError> {
-    let mode = match write.mode {
-        WriteV2Mode::Create => SaveMode::ErrorIfExists,
-        WriteV2Mode::Append => SaveMode::Append,
-        WriteV2Mode::Replace | WriteV2Mode::CreateOrReplace => SaveMode::Overwrite,
-        WriteV2Mode::Overwrite(_) | WriteV2Mode::OverwritePartitions => {
-            return Err(SparkError::unsupported("writeTo with a condition"));
+    let known = table_command::find(session, &write.table)?;
+    let missing = || SparkError::table_not_found(&write.table.join("."));
+    let (mode, mut options) = (&write.mode, write.options.clone());
+    match mode {
+        WriteV2Mode::Create => {}
+        WriteV2Mode::Append | WriteV2Mode::Replace | WriteV2Mode::Overwrite(_) | WriteV2Mode::OverwritePartitions => {
+            known.as_ref().ok_or_else(missing)?;
         }
-    };
-    let mut options = write.options.clone();
-    if mode == SaveMode::Overwrite {
+        WriteV2Mode::CreateOrReplace => {}
+    }
+    let partition_by = write.partitioning.iter().map(|column| match column {
+        Expr::Attribute { name, .. } => Ok(name.join(".")),
+        _ => Err(SparkError::unsupported("partitionedBy with anything but columns")),
+    });
+    let partitioning_columns = partition_by.collect::<Result<Vec<_>, _>>()?;
+    let replaces = matches!(mode, WriteV2Mode::Replace | WriteV2Mode::CreateOrReplace);
+    if replaces {
         options.push(("overwriteSchema".to_owned(), "true".to_owned()));
     }
-    let write = Write {
+    if *mode == WriteV2Mode::OverwritePartitions {
+        options.push(("partitionOverwriteMode".to_owned(), "dynamic".to_owned()));
+    }
+    let own = Write {
         input: write.input.clone(),
         source: write.provider.clone(),
         target: WriteTarget::SaveAsTable(write.table.clone()),
-        mode,
+        mode: match mode {
+            WriteV2Mode::Create => SaveMode::ErrorIfExists,
+            WriteV2Mode::Append => SaveMode::Append,
+            _ => SaveMode::Overwrite,
+        },
         sort_columns: Vec::new(),
-        partitioning_columns: Vec::new(),
+        partitioning_columns,
         bucket_by: None,
         options,
-        clustering_columns: Vec::new(),
+        clustering_columns: write.clustering_columns.clone(),
     };
-    save(session, &write).await
+    if !own.clustering_columns.is_empty() {
+        return Err(SparkError::unsupported("clusterBy"));
+    }
+    match (mode, known) {
+        (WriteV2Mode::Overwrite(condition), Some(entry)) => {
+            let replaced = Replaced { sql: "overwrite(condition)".to_owned(), condition: condition.clone() };
+            table_command::insert_where(session, &own, &entry, Place::ByName, Some(replaced)).await
+        }
+        (WriteV2Mode::OverwritePartitions, Some(entry)) => {
+            table_command::insert(session, &own, &entry, Place::ByName).await
+        }
+        _ => table_command::save_as_table(session, &own, &write.table, &write.properties, replaces).await,
+    }
+}
+
+async fn merge_into(session: &Session, merge: &MergeIntoTable) -> Result<CommandOutcome, SparkError> {
+    let changed = table_command::changed(session, &merge.target, merge.target_alias.as_deref())?;
+    delta::merge(session, &changed, merge).await?;
+    Ok(CommandOutcome::Done)
 }
 
 async fn run_statement(session: &Session, statement: &Statement) -> Result<CommandOutcome, SparkError> {
@@ -150,7 +185,7 @@ async fn run_statement(session: &Session, statement: &Statement) -> Result<Comma
             };
             create_view(session, &query, view, *temporary == ViewScope::Global, *replace).await
         }
-        Statement::CreateTable(create) => create_table(session, create).await,
+        Statement::CreateTable(create) => table_command::create_table(session, create).await,
         Statement::Drop { kind: DropKind::View, name, if_exists, .. } => {
             let view = name.last().ok_or_else(|| SparkError::table_not_found(""))?;
             if !session.catalog().drop_view(view) && !if_exists {
@@ -159,46 +194,18 @@ async fn run_statement(session: &Session, statement: &Statement) -> Result<Comma
             Ok(CommandOutcome::Done)
         }
         Statement::Drop { kind: DropKind::Table, name, if_exists, .. } => {
-            let table = name.last().ok_or_else(|| SparkError::table_not_found(""))?;
-            let path = std::path::PathBuf::from(session.table_path(table));
-            if path.join("_delta_log").is_dir() {
-                tokio::fs::remove_dir_all(&path).await?;
-            } else if !if_exists {
-                return Err(SparkError::table_not_found(&name.join(".")));
-            }
-            Ok(CommandOutcome::Done)
+            table_command::drop_table(session, name, *if_exists).await
         }
-        Statement::Insert { table, columns, query, overwrite } => {
-            if !columns.is_empty() {
-                return Err(SparkError::unsupported("INSERT with a list of columns"));
-            }
-            // INSERT goes by position: the rows take the table's names.
-            let target = session
-                .analyze_schema(&Relation::new(RelationNode::ReadTable {
-                    name: table.clone(),
-                    options: Vec::new(),
-                    is_streaming: false,
-                }))
-                .await?;
-            let names = target.fields.iter().map(|f| f.name.clone()).collect();
-            let write = Write {
-                input: Relation::new(RelationNode::ToDf { input: query.clone(), columns: names }),
-                source: None,
-                target: WriteTarget::InsertInto(table.clone()),
-                mode: if *overwrite { SaveMode::Overwrite } else { SaveMode::Append },
-                sort_columns: Vec::new(),
-                partitioning_columns: Vec::new(),
-                bucket_by: None,
-                options: Vec::new(),
-                clustering_columns: Vec::new(),
-            };
-            save(session, &write).await
+        Statement::Insert { table, columns, partition, query, overwrite } => {
+            table_command::insert_statement(session, table, columns, partition, query, *overwrite).await
         }
-        Statement::ShowTables { .. } => {
-            let operation = andiron_plan::spec::CatalogOperation::ListTables { database: None, pattern: None };
-            Ok(CommandOutcome::Rows(Box::new(RelationNode::Catalog(operation).into())))
+        Statement::ShowTables { database, pattern } => {
+            let database = database.as_ref().and_then(|name| name.last()).map(String::as_str);
+            Ok(table_command::show_tables(session, database, pattern.as_deref()))
         }
+        Statement::DescribeTable { table, extended } => table_command::describe(session, table, *extended).await,
         Statement::Set { key: Some(key), value: Some(value) } => {
+            crate::conf::check_setting(key, value)?;
             session.conf().set(key, value);
             Ok(CommandOutcome::Done)
         }
@@ -215,45 +222,27 @@ async fn run_statement(session: &Session, statement: &Statement) -> Result<Comma
                 RelationNode::Project { input: Box::new(RelationNode::OneRow.into()), expressions: vec![literal] };
             Ok(CommandOutcome::Rows(Box::new(project.into())))
         }
-        Statement::Truncate { .. } => Err(SparkError::unsupported("TRUNCATE TABLE")),
-        Statement::Delete { .. } => Err(SparkError::unsupported("DELETE FROM")),
+        Statement::Truncate { table } => {
+            delta::delete(session, &table_command::changed(session, table, None)?, None).await?;
+            Ok(CommandOutcome::Done)
+        }
+        Statement::Delete { table, alias, condition } => {
+            let changed = table_command::changed(session, table, alias.as_deref())?;
+            delta::delete(session, &changed, condition.as_ref()).await?;
+            Ok(CommandOutcome::Done)
+        }
+        Statement::Update { table, alias, assignments, condition } => {
+            let changed = table_command::changed(session, table, alias.as_deref())?;
+            delta::update(session, &changed, assignments, condition.as_ref()).await?;
+            Ok(CommandOutcome::Done)
+        }
+        Statement::Merge(merge) => merge_into(session, merge).await,
         Statement::Drop { kind: DropKind::Database, .. } => Err(SparkError::unsupported("DROP DATABASE")),
         Statement::CreateDatabase { .. } => Err(SparkError::unsupported("CREATE DATABASE")),
         Statement::ShowDatabases { .. } => Err(SparkError::unsupported("SHOW DATABASES")),
         Statement::ShowColumns { .. } => Err(SparkError::unsupported("SHOW COLUMNS")),
-        Statement::DescribeTable { .. } | Statement::DescribeQuery { .. } => Err(SparkError::unsupported("DESCRIBE")),
+        Statement::DescribeQuery { .. } => Err(SparkError::unsupported("DESCRIBE")),
         Statement::Set { .. } | Statement::Reset { .. } => Err(SparkError::unsupported("SET without a value")),
         Statement::Other { name } => Err(SparkError::unsupported(format!("the statement {name}"))),
     }
-}
-
-async fn create_table(session: &Session, create: &CreateTable) -> Result<CommandOutcome, SparkError> {
-    let input = match (&create.query, &create.schema) {
-        (Some(query), _) => (**query).clone(),
-        (None, Some(schema)) => {
-            let local = andiron_plan::spec::LocalRelation { data: None, schema: Some(schema.clone()) };
-            RelationNode::LocalRelation(local).into()
-        }
-        (None, None) => return Err(SparkError::unsupported("CREATE TABLE without columns")),
-    };
-    let mut options = create.options.clone();
-    let target = match &create.location {
-        Some(path) => WriteTarget::Path(path.clone()),
-        None => WriteTarget::SaveAsTable(create.name.clone()),
-    };
-    if create.mode == SaveMode::Overwrite {
-        options.push(("overwriteSchema".to_owned(), "true".to_owned()));
-    }
-    let write = Write {
-        input,
-        source: create.provider.clone().or_else(|| Some("delta".to_owned())),
-        target,
-        mode: create.mode,
-        sort_columns: Vec::new(),
-        partitioning_columns: create.partitioning.clone(),
-        bucket_by: None,
-        options,
-        clustering_columns: Vec::new(),
-    };
-    save(session, &write).await
 }

@@ -4,6 +4,45 @@ use std::collections::BTreeMap;
 
 use parking_lot::RwLock;
 
+use crate::SparkError;
+use crate::options::OptionUse::{Harmless, Honoured, Only};
+use crate::options::{OptionTable, refuse};
+
+/// Spark's settings that change the rows of a query or what is written, each with what is done with it. What a setting of
+/// Delta's or of a format changes is looked at where it is used; settings that are nowhere change how fast something is done.
+pub const SETTINGS: &OptionTable = &[
+    ("spark.sql.ansi.enabled", Honoured),
+    ("spark.sql.ansi.doubleQuotedIdentifiers", Only("false")),
+    ("spark.sql.ansi.relationPrecedence", Only("false")),
+    ("spark.sql.caseSensitive", Honoured),
+    ("spark.sql.charAsVarchar", Only("false")),
+    ("spark.sql.columnNameOfCorruptRecord", Honoured),
+    ("spark.sql.defaultCatalog", Only("spark_catalog")),
+    ("spark.sql.files.maxRecordsPerFile", Harmless),
+    ("spark.sql.function.concatBinaryAsString", Only("false")),
+    ("spark.sql.function.eltOutputAsString", Only("false")),
+    ("spark.sql.jsonGenerator.ignoreNullFields", Honoured),
+    ("spark.sql.parquet.binaryAsString", Only("false")),
+    ("spark.sql.parquet.compression.codec", Honoured),
+    ("spark.sql.parquet.fieldId.read.enabled", Only("false")),
+    ("spark.sql.parquet.int96AsTimestamp", Only("true")),
+    ("spark.sql.parquet.int96TimestampConversion", Only("false")),
+    ("spark.sql.parquet.mergeSchema", Honoured),
+    ("spark.sql.parquet.outputTimestampType", Harmless),
+    ("spark.sql.parser.quotedRegexColumnNames", Only("false")),
+    ("spark.sql.session.timeZone", Honoured),
+    ("spark.sql.sources.default", Honoured),
+    ("spark.sql.sources.partitionColumnTypeInference.enabled", Honoured),
+    ("spark.sql.sources.partitionOverwriteMode", Honoured),
+    ("spark.sql.storeAssignmentPolicy", Only("ANSI")),
+    ("spark.sql.timestampType", Only("TIMESTAMP_LTZ")),
+];
+
+/// Refuses by name a setting that would change results and is not done.
+pub fn check_setting(key: &str, value: &str) -> Result<(), SparkError> {
+    refuse("setting", key, value, "a session", SETTINGS)
+}
+
 /// Which release of Spark a session behaves as: the one its client belongs to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SparkVersion {
@@ -56,6 +95,11 @@ impl Conf {
     /// Everything that was set, by key.
     pub fn all(&self) -> BTreeMap<String, String> {
         self.values.read().clone()
+    }
+
+    /// Refuses by name a setting that was set and that the table does not have done, where it would change the result.
+    pub fn check(&self, what: &str, known: &OptionTable) -> Result<(), SparkError> {
+        self.values.read().iter().try_for_each(|(key, value)| refuse("setting", key, value, what, known))
     }
 
     /// Which release the session behaves as.

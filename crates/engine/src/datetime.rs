@@ -1,12 +1,15 @@
 //! Dates and timestamps as Spark reads and prints them: ISO 8601 with everything optional behind the year, either `T` or a
 //! blank before the time, any zone form behind it.
 
+mod pattern;
+
 use std::fmt::Write;
 
-use chrono::{DateTime, LocalResult, NaiveDate, NaiveDateTime, Offset, TimeZone, Utc};
-use chrono_tz::Tz;
+use chrono::{DateTime, LocalResult, NaiveDateTime, Offset, TimeZone, Utc};
+use chrono_tz::{OffsetName, Tz};
 
 use crate::SparkError;
+pub use pattern::Pattern;
 
 /// Microseconds of a second.
 pub(crate) const SECOND_US: i64 = 1_000_000;
@@ -22,6 +25,41 @@ pub enum Zone {
     Named(Tz),
 }
 
+/// Java's short names of zones.
+fn short_zone(name: &str) -> Option<&'static str> {
+    Some(match name {
+        "ACT" => "Australia/Darwin",
+        "AET" => "Australia/Sydney",
+        "AGT" => "America/Argentina/Buenos_Aires",
+        "ART" => "Africa/Cairo",
+        "AST" => "America/Anchorage",
+        "BET" => "America/Sao_Paulo",
+        "BST" => "Asia/Dhaka",
+        "CAT" => "Africa/Harare",
+        "CNT" => "America/St_Johns",
+        "CST" => "America/Chicago",
+        "CTT" => "Asia/Shanghai",
+        "EAT" => "Africa/Addis_Ababa",
+        "ECT" => "Europe/Paris",
+        "EST" => "-05:00",
+        "HST" => "-10:00",
+        "IET" => "America/Indiana/Indianapolis",
+        "IST" => "Asia/Kolkata",
+        "JST" => "Asia/Tokyo",
+        "MIT" => "Pacific/Apia",
+        "MST" => "-07:00",
+        "NET" => "Asia/Yerevan",
+        "NST" => "Pacific/Auckland",
+        "PLT" => "Asia/Karachi",
+        "PNT" => "America/Phoenix",
+        "PRT" => "America/Puerto_Rico",
+        "PST" => "America/Los_Angeles",
+        "SST" => "Pacific/Guadalcanal",
+        "VST" => "Asia/Ho_Chi_Minh",
+        _ => return None,
+    })
+}
+
 impl Zone {
     /// UTC.
     pub const UTC: Self = Self::Fixed(0);
@@ -34,6 +72,10 @@ impl Zone {
         }
         let offset = ["UTC", "GMT", "UT"].iter().find_map(|p| text.strip_prefix(p)).unwrap_or(text);
         if let Some(seconds) = offset_seconds(offset) {
+            return Some(Self::Fixed(seconds));
+        }
+        let text = short_zone(text).unwrap_or(text);
+        if let Some(seconds) = offset_seconds(text) {
             return Some(Self::Fixed(seconds));
         }
         text.parse::<Tz>().ok().map(|tz| match tz {
@@ -69,6 +111,28 @@ impl Zone {
     /// The wall-clock time in this zone, in microseconds as if it were UTC.
     pub fn to_local(self, utc_us: i64) -> i64 {
         utc_us + i64::from(self.offset_at(utc_us)) * SECOND_US
+    }
+
+    /// The zone's short name at an instant, as Java prints it: `CET`, `CEST`.
+    pub(crate) fn short_name(self, utc_us: i64) -> String {
+        match self {
+            Self::Fixed(_) => self.id(),
+            Self::Named(tz) => naive(utc_us)
+                .and_then(|utc| tz.offset_from_utc_datetime(&utc).abbreviation().map(str::to_owned))
+                .unwrap_or_else(|| self.id()),
+        }
+    }
+
+    /// The zone's identifier: `Europe/Berlin`, `+02:00`, `UTC`.
+    pub(crate) fn id(self) -> String {
+        match self {
+            Self::Fixed(0) => "UTC".to_owned(),
+            Self::Fixed(seconds) => {
+                let minutes = seconds.abs() / 60;
+                format!("{}{:02}:{:02}", if seconds < 0 { '-' } else { '+' }, minutes / 60, minutes % 60)
+            }
+            Self::Named(tz) => tz.name().to_owned(),
+        }
     }
 
     /// Seconds east of UTC at an instant.
@@ -331,191 +395,4 @@ pub(crate) fn write_json_timestamp(out: &mut String, utc_us: i64, zone: Option<Z
             let _ = write!(out, "{sign}{:02}:{:02}", minutes / 60, minutes % 60);
         }
     }
-}
-
-/// A date and time pattern in Java's letters, as the options `timestampFormat` and `dateFormat` and `date_format` take it.
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub struct Pattern {
-    text: String,
-    parts: Vec<Part>,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
-enum Part {
-    Literal(String),
-    Field(char, usize),
-}
-
-impl Pattern {
-    /// Reads a pattern; letters that are not known are refused by name.
-    pub fn parse(text: &str) -> Result<Self, SparkError> {
-        let mut parts: Vec<Part> = Vec::new();
-        let mut chars = text.chars().peekable();
-        while let Some(c) = chars.next() {
-            if c == '\'' {
-                let mut literal = String::new();
-                while let Some(c) = chars.next() {
-                    if c == '\'' {
-                        if chars.peek() == Some(&'\'') && chars.next().is_some() {
-                            literal.push('\'');
-                            continue;
-                        }
-                        break;
-                    }
-                    literal.push(c);
-                }
-                parts.push(Part::Literal(if literal.is_empty() { "'".to_owned() } else { literal }));
-            } else if c.is_ascii_alphabetic() {
-                let mut count = 1;
-                while chars.peek() == Some(&c) && chars.next().is_some() {
-                    count += 1;
-                }
-                if !"yuMLdHhmsSaXxZVzEDk".contains(c) {
-                    return Err(SparkError::new(
-                        crate::Exception::IllegalArgument,
-                        "INVALID_DATETIME_PATTERN.ILLEGAL_CHARACTER",
-                        "22007",
-                        format!(
-                            "Unrecognized datetime pattern: {text}. Illegal pattern character found in datetime pattern: {c}."
-                        ),
-                    ));
-                }
-                parts.push(Part::Field(c, count));
-            } else if !matches!(c, '[' | ']') {
-                parts.push(Part::Literal(c.to_string()));
-            }
-        }
-        Ok(Self { text: text.to_owned(), parts })
-    }
-
-    /// The pattern as written.
-    pub fn text(&self) -> &str {
-        &self.text
-    }
-
-    /// Reads text by the pattern: wall-clock microseconds and the zone, if the pattern has one. Missing fields are those of
-    /// 1970-01-01 00:00.
-    pub fn read(&self, text: &str) -> Option<(i64, Option<Zone>)> {
-        let mut reader = Reader { rest: text.trim().as_bytes() };
-        let (mut year, mut month, mut day) = (1970i32, 1u32, 1u32);
-        let (mut us, mut afternoon, mut zone) = (0i64, None, None);
-        for (i, part) in self.parts.iter().enumerate() {
-            match part {
-                Part::Literal(literal) => reader.rest = reader.rest.strip_prefix(literal.as_bytes())?,
-                Part::Field(letter, count) => {
-                    let tight = matches!(self.parts.get(i + 1), Some(Part::Field(next, _)) if !matches!(next, 'X' | 'x' | 'Z' | 'V' | 'z'));
-                    let max = if tight { *count } else { (*count).max(2) };
-                    match letter {
-                        'y' | 'u' => {
-                            let value =
-                                i32::try_from(reader.digits((*count).min(4), if tight { *count } else { 6 })?).ok()?;
-                            year = if *count == 2 { 2000 + value } else { value };
-                        }
-                        'M' | 'L' if *count >= 3 => month = month_of(&mut reader)?,
-                        'M' | 'L' => month = reader.digits((*count).min(2), max)?,
-                        'd' => day = reader.digits((*count).min(2), max)?,
-                        'H' | 'h' | 'k' => us += i64::from(reader.digits((*count).min(2), max)?) * 3600 * SECOND_US,
-                        'm' => us += i64::from(reader.digits((*count).min(2), max)?) * 60 * SECOND_US,
-                        's' => us += i64::from(reader.digits((*count).min(2), max)?) * SECOND_US,
-                        'S' => us += reader.fraction(),
-                        'a' => {
-                            let head = reader.rest.get(..2)?;
-                            afternoon = Some(head.eq_ignore_ascii_case(b"PM"));
-                            reader.rest = &reader.rest[2..];
-                        }
-                        'X' | 'x' | 'Z' | 'V' | 'z' => {
-                            zone = Some(Zone::parse(std::str::from_utf8(reader.rest).ok()?)?);
-                            reader.rest = &[];
-                        }
-                        _ => return None,
-                    }
-                }
-            }
-        }
-        if !reader.rest.is_empty() {
-            return None;
-        }
-        if let Some(afternoon) = afternoon {
-            us = us % (DAY_US / 2) + if afternoon { DAY_US / 2 } else { 0 };
-        }
-        if us >= DAY_US {
-            return None;
-        }
-        Some((i64::from(days_of(year, month, day)?) * DAY_US + us, zone))
-    }
-
-    /// Appends a wall-clock time by the pattern; `offset` is the zone's at that time, in seconds.
-    pub fn write(&self, out: &mut String, local_us: i64, offset: i32) {
-        let (year, month, day) = civil(local_us.div_euclid(DAY_US));
-        let us = local_us.rem_euclid(DAY_US);
-        let seconds = us / SECOND_US;
-        let (hour, minute, second) = (seconds / 3600, seconds / 60 % 60, seconds % 60);
-        let date = i32::try_from(year).ok().and_then(|year| NaiveDate::from_ymd_opt(year, month, day));
-        for part in &self.parts {
-            let _ = match part {
-                Part::Literal(text) => {
-                    out.push_str(text);
-                    Ok(())
-                }
-                Part::Field(letter, count) => match letter {
-                    'y' | 'u' if *count == 2 => write!(out, "{:02}", year.rem_euclid(100)),
-                    'y' | 'u' => write!(out, "{year:0count$}"),
-                    'M' | 'L' if *count >= 4 => {
-                        write!(out, "{}", date.map_or(String::new(), |d| d.format("%B").to_string()))
-                    }
-                    'M' | 'L' if *count == 3 => {
-                        write!(out, "{}", date.map_or(String::new(), |d| d.format("%b").to_string()))
-                    }
-                    'M' | 'L' => write!(out, "{month:0count$}"),
-                    'd' => write!(out, "{day:0count$}"),
-                    'D' => write!(out, "{:0count$}", date.map_or(0, |d| chrono::Datelike::ordinal(&d))),
-                    'E' if *count >= 4 => write!(out, "{}", date.map_or(String::new(), |d| d.format("%A").to_string())),
-                    'E' => write!(out, "{}", date.map_or(String::new(), |d| d.format("%a").to_string())),
-                    'H' => write!(out, "{hour:0count$}"),
-                    'k' => write!(out, "{:0count$}", if hour == 0 { 24 } else { hour }),
-                    'h' => write!(out, "{:0count$}", if hour % 12 == 0 { 12 } else { hour % 12 }),
-                    'm' => write!(out, "{minute:0count$}"),
-                    's' => write!(out, "{second:0count$}"),
-                    'S' => {
-                        let digits = format!("{:06}000", us % SECOND_US);
-                        write!(out, "{}", &digits[..(*count).min(9)])
-                    }
-                    'a' => write!(out, "{}", if hour < 12 { "AM" } else { "PM" }),
-                    'X' if offset == 0 => write!(out, "Z"),
-                    'X' | 'x' | 'Z' | 'V' | 'z' => {
-                        let sign = if offset < 0 { '-' } else { '+' };
-                        let (h, m) = (offset.abs() / 3600, offset.abs() / 60 % 60);
-                        match (letter, count) {
-                            ('X' | 'x', 1) if m == 0 => write!(out, "{sign}{h:02}"),
-                            ('X' | 'x', 2) | ('Z', 1..=3) => write!(out, "{sign}{h:02}{m:02}"),
-                            _ => write!(out, "{sign}{h:02}:{m:02}"),
-                        }
-                    }
-                    _ => Ok(()),
-                },
-            };
-        }
-    }
-}
-
-fn month_of(reader: &mut Reader<'_>) -> Option<u32> {
-    const NAMES: [&str; 12] = [
-        "January",
-        "February",
-        "March",
-        "April",
-        "May",
-        "June",
-        "July",
-        "August",
-        "September",
-        "October",
-        "November",
-        "December",
-    ];
-    let letters = reader.rest.iter().take_while(|b| b.is_ascii_alphabetic()).count();
-    let word = std::str::from_utf8(&reader.rest[..letters]).ok()?;
-    let at = NAMES.iter().position(|name| name.eq_ignore_ascii_case(word) || name[..3].eq_ignore_ascii_case(word))?;
-    reader.rest = &reader.rest[letters..];
-    u32::try_from(at + 1).ok()
 }

@@ -3,11 +3,12 @@
 
 use std::collections::HashMap;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use parking_lot::{Mutex, RwLock};
 
 use crate::formats::{self, SinkFormat, SourceFormat};
+use crate::memory::QueryMemory;
 use crate::resolved::{Resolved, StreamingSource};
 use crate::source::MicroBatchSource;
 use crate::source::kafka::{KafkaConnector, Sockets};
@@ -20,8 +21,11 @@ pub struct EngineOptions {
     pub partitions: usize,
     /// Where tables without a path live, as Spark's `spark.sql.warehouse.dir`.
     pub warehouse_dir: PathBuf,
-    /// Memory that sorts, joins and aggregations may hold together before they spill; none means no bound.
+    /// Memory that the queries of all sessions may hold together before they spill; none means half of what the process may use.
     pub memory_bytes_max: Option<usize>,
+    /// Where queries put what does not fit into memory, as Spark's `spark.local.dir`; without any, the system's folder for temporary
+    /// files.
+    pub local_dirs: Vec<PathBuf>,
 }
 
 impl Default for EngineOptions {
@@ -30,6 +34,7 @@ impl Default for EngineOptions {
             partitions: std::thread::available_parallelism().map_or(2, std::num::NonZero::get),
             warehouse_dir: PathBuf::from("spark-warehouse"),
             memory_bytes_max: None,
+            local_dirs: Vec::new(),
         }
     }
 }
@@ -43,6 +48,7 @@ pub struct Engine {
     global_views: RwLock<HashMap<String, Resolved>>,
     kafka: RwLock<Arc<dyn KafkaConnector>>,
     connect_url: RwLock<Option<String>>,
+    memory: OnceLock<QueryMemory>,
 }
 
 impl Engine {
@@ -56,6 +62,7 @@ impl Engine {
             global_views: RwLock::default(),
             kafka: RwLock::new(Arc::new(Sockets::default())),
             connect_url: RwLock::default(),
+            memory: OnceLock::new(),
         });
         formats::register_builtin(&engine);
         engine
@@ -64,6 +71,11 @@ impl Engine {
     /// How the engine was set up.
     pub fn options(&self) -> &EngineOptions {
         &self.options
+    }
+
+    /// What queries share, made when the first one runs.
+    pub(crate) fn memory(&self) -> &QueryMemory {
+        self.memory.get_or_init(|| QueryMemory::new(self.options.memory_bytes_max, &self.options.local_dirs))
     }
 
     /// Makes a source known under its name, in place of one of the same name.

@@ -29,6 +29,8 @@ pub enum Exception {
     NoSuchElement,
     /// Something that is not offered.
     Unsupported,
+    /// A value that Spark 2 read otherwise.
+    Upgrade,
     /// The protobuf plan is not one Spark would make.
     InvalidPlan,
     /// A streaming query ended with an error.
@@ -113,6 +115,9 @@ impl Exception {
                 END[1],
                 END[2],
             ],
+            Self::Upgrade => {
+                &["org.apache.spark.SparkUpgradeException", "java.lang.RuntimeException", END[0], END[1], END[2]]
+            }
             Self::InvalidPlan => &[
                 "org.apache.spark.sql.connect.common.InvalidPlanInput",
                 "java.lang.RuntimeException",
@@ -274,7 +279,9 @@ impl From<DataFusionError> for SparkError {
             DataFusionError::ArrowError(inner, _) if matches!(**inner, arrow::error::ArrowError::DivideByZero) => {
                 Self::divide_by_zero()
             }
-            DataFusionError::ResourcesExhausted(text) => Self::plain(Exception::Spark, text.clone()),
+            DataFusionError::ResourcesExhausted(text) => {
+                Self::new(Exception::Spark, "UNABLE_TO_ACQUIRE_MEMORY", "53200", text.clone())
+            }
             DataFusionError::NotImplemented(text) => Self::unsupported(text),
             DataFusionError::Plan(text) => Self::plain(Exception::Analysis, text.clone()),
             other => Self::plain(Exception::Spark, other.strip_backtrace()),

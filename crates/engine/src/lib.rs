@@ -2,8 +2,10 @@
 //! (protobuf or SQL text is `andiron-plan`'s matter) nor how records reach it (Kafka is asked through a small trait).
 
 pub mod catalog;
+mod codec;
 mod command;
 pub mod conf;
+mod context;
 pub mod datetime;
 pub mod engine;
 pub mod error;
@@ -12,8 +14,10 @@ pub mod functions;
 pub mod ipc;
 pub mod json;
 pub mod limits;
+pub mod memory;
 mod number;
 pub mod options;
+mod physical;
 pub mod python;
 pub mod query;
 pub mod resolve;
@@ -22,7 +26,9 @@ pub mod session;
 pub mod show;
 pub mod sink;
 pub mod source;
+mod table_command;
 mod table_scan;
+pub mod tables;
 pub mod types;
 
 pub use engine::{Engine, EngineOptions};

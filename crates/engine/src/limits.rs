@@ -51,11 +51,26 @@ pub const WORKER_TEXT_BYTES_MAX: usize = 16 << 20;
 /// How long a Python worker may take to start: it imports PySpark and pandas, on a machine that may be busy.
 pub const WORKER_START_SECONDS_MAX: u64 = 120;
 
+/// A Python worker's results for one batch.
+pub const WORKER_ANSWER_BYTES_MAX: u64 = 2 << 30;
+
+/// Functions that one worker keeps before it forgets them all.
+pub const WORKER_FUNCTIONS_MAX: usize = 1_000;
+
+/// Workers for Python functions that are kept for the next call.
+pub const WORKERS_IDLE_MAX: usize = 8;
+
+/// How long they are kept.
+pub const WORKERS_IDLE_SECONDS: u64 = 60;
+
 /// Rows of a foreachBatch frame that are kept for its second action; a larger frame is computed anew each time.
 pub const FOREACH_BATCH_KEPT_BYTES_MAX: usize = 96 << 20;
 
 /// Bytes of encoded rows after which a Delta file is closed and the next one begun; a file is built in memory.
 pub const DELTA_FILE_BYTES_TARGET: usize = 128 * 1024 * 1024;
+
+/// Rows of a MERGE's source that are kept in memory; a larger source is read anew for each of its steps.
+pub const MERGE_SOURCE_KEPT_BYTES_MAX: usize = 128 << 20;
 
 /// Files of different partition values that one writing task keeps open.
 pub const DELTA_PARTITIONS_OPEN_MAX: usize = 64;
@@ -65,3 +80,54 @@ pub const CLIENT_CHUNK_BYTES: usize = 2 * 1024 * 1024;
 
 /// The most rows of one Arrow message to a client.
 pub const CLIENT_CHUNK_ROWS_MAX: usize = 100_000;
+
+/// Rows that several partitions may have ready, in bytes, while they are taken one after another.
+pub const CONCATENATE_AHEAD_BYTES: usize = 64 << 20;
+
+/// Rows that may be ready for a writer that is the only one at work, in bytes.
+pub const WRITE_AHEAD_BYTES: usize = 16 << 20;
+
+/// Batches of one partition that may wait there, however small.
+pub const CONCATENATE_AHEAD_BATCHES: usize = 1_000;
+
+/// Up to this size one side of a join is given to every partition of the other: Spark's `autoBroadcastJoinThreshold`.
+pub const BROADCAST_BYTES_MAX: usize = 10 << 20;
+
+/// The same for a side of which only the number of rows is known.
+pub const BROADCAST_ROWS_MAX: usize = 256 * 1024;
+
+/// Parts into which both sides of a join are split when one does not fit into memory.
+pub const JOIN_PARTS: usize = 16;
+
+/// How often a part is split again before its rows are taken for those of one key.
+pub const JOIN_LEVELS_MAX: u32 = 3;
+
+/// Rows of a batch that is written to a part; there are as many unfinished ones as parts.
+pub const JOIN_PART_BATCH_ROWS: usize = 2048;
+
+/// What a sort keeps free so that it can merge when memory ends, in bytes: a part of what queries share, between these.
+pub const SORT_MERGE_BYTES_MIN: usize = 1 << 20;
+
+/// See [`SORT_MERGE_BYTES_MIN`].
+pub const SORT_MERGE_BYTES_MAX: usize = 10 << 20;
+
+/// The fewest and the most sorted files that are merged at a time.
+pub const SORT_MERGE_FILES: (usize, usize) = (8, 64);
+
+/// Spilled rows are written and read in pieces of this size.
+pub const SPILL_CHUNK_BYTES: usize = 256 << 10;
+
+/// How much of a spilled file is written between two looks at the room on its disk.
+pub const SPILL_DISK_CHECK_BYTES: u64 = 64 << 20;
+
+/// A query that spills stops when less is free on the disk, or less than a twentieth of a small one: a broker may need it.
+pub const SPILL_DISK_FREE_BYTES_MIN: u64 = 1 << 30;
+
+/// What the unfinished row group of a parquet file may hold before it is written.
+pub const PARQUET_GROUP_BYTES_MAX: usize = 128 << 20;
+
+/// Rows of a batch that is sorted; the sorted batches are merged.
+pub const SORT_BATCH_ROWS: usize = 65_536;
+
+/// The same in bytes, for long rows.
+pub const SORT_BATCH_BYTES: usize = 4 << 20;

@@ -131,3 +131,121 @@ pub(crate) fn parse_decimal(text: &str, precision: u8, scale: i8) -> Option<i128
     let limit = 10i128.checked_pow(u32::from(precision))?;
     (value < limit).then_some(if negative { -value } else { value })
 }
+
+/// How a number that stands between two is rounded.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Half {
+    Up,
+    Even,
+}
+
+/// A finite number as its shortest decimal digits, with so many of them before the point: what Java's `BigDecimal` makes of
+/// `Double.toString`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Digits {
+    pub(crate) negative: bool,
+    pub(crate) digits: Vec<u8>,
+    pub(crate) point: i32,
+}
+
+impl Digits {
+    pub(crate) fn of(value: f64) -> Self {
+        let text = format!("{:e}", value.abs());
+        let (digits, exponent) = text.split_once('e').unwrap_or((&text, "0"));
+        let digits = digits.bytes().filter(u8::is_ascii_digit).map(|b| b - b'0').collect();
+        Self { negative: value.is_sign_negative(), digits, point: exponent.parse::<i32>().unwrap_or(0) + 1 }
+    }
+
+    /// Cuts off what lies behind so many places after the point.
+    pub(crate) fn round(&mut self, scale: i32, half: Half) {
+        let keep = i64::from(self.point) + i64::from(scale);
+        let Ok(keep) = usize::try_from(keep) else {
+            self.digits.clear();
+            return;
+        };
+        if keep >= self.digits.len() {
+            return;
+        }
+        let odd = keep.checked_sub(1).is_some_and(|last| self.digits[last] % 2 == 1);
+        let exact_half = self.digits[keep] == 5 && self.digits[keep + 1..].iter().all(|d| *d == 0);
+        let up = self.digits[keep] >= 5 && (half == Half::Up || !exact_half || odd);
+        self.digits.truncate(keep);
+        if !up {
+            return;
+        }
+        for digit in self.digits.iter_mut().rev() {
+            if *digit < 9 {
+                *digit += 1;
+                return;
+            }
+            *digit = 0;
+        }
+        self.digits.insert(0, 1);
+        self.point += 1;
+    }
+
+    /// The number as an unscaled decimal, half rounded up; none if it has more than 38 digits.
+    pub(crate) fn unscaled(mut self, scale: i32) -> Option<i128> {
+        self.round(scale, Half::Up);
+        let digits = i32::try_from(self.digits.len()).ok()?;
+        let size = self.digits.iter().try_fold(0i128, |size, d| size.checked_mul(10)?.checked_add(i128::from(*d)))?;
+        if size == 0 {
+            return Some(0);
+        }
+        let size = size.checked_mul(10i128.checked_pow(u32::try_from(self.point + scale - digits).ok()?)?)?;
+        Some(if self.negative { -size } else { size })
+    }
+
+    /// The digits before the point and those of `scale` places behind it.
+    pub(crate) fn parts(&self, scale: usize) -> (String, String) {
+        let at =
+            |place: i32| usize::try_from(place).ok().and_then(|place| self.digits.get(place)).copied().unwrap_or(0);
+        let digit = |place: i32| char::from(b'0' + at(place));
+        let whole = if self.point <= 0 { "0".to_owned() } else { (0..self.point).map(digit).collect() };
+        let fraction = (0..i32::try_from(scale).unwrap_or(0)).map(|i| digit(self.point + i)).collect();
+        (whole, fraction)
+    }
+}
+
+/// A number rounded to so many places after the point, before it if negative.
+pub(crate) fn round_double(value: f64, scale: i32, half: Half) -> f64 {
+    if !value.is_finite() || value == 0.0 {
+        return value;
+    }
+    let mut digits = Digits::of(value);
+    digits.round(scale, half);
+    let text: String = digits.digits.iter().map(|d| char::from(b'0' + d)).collect();
+    let exponent = digits.point - i32::try_from(digits.digits.len()).unwrap_or(0);
+    let size: f64 = if text.is_empty() { 0.0 } else { format!("{text}e{exponent}").parse().unwrap_or(value.abs()) };
+    if digits.negative && size != 0.0 { -size } else { size }
+}
+
+/// Puts a comma before every three digits from the end.
+pub(crate) fn grouped(digits: &str) -> String {
+    let mut out = String::with_capacity(digits.len() * 4 / 3);
+    for (i, c) in digits.chars().enumerate() {
+        if i > 0 && (digits.len() - i).is_multiple_of(3) {
+            out.push(',');
+        }
+        out.push(c);
+    }
+    out
+}
+
+/// An unscaled decimal brought to another scale.
+pub(crate) fn rescale(unscaled: i128, from: i32, to: i32, half: Half) -> Option<i128> {
+    if to >= from {
+        return unscaled.checked_mul(10i128.checked_pow(u32::try_from(to - from).ok()?)?);
+    }
+    let Some(unit) = u32::try_from(from - to).ok().and_then(|places| 10i128.checked_pow(places)) else {
+        return Some(0);
+    };
+    let (quotient, rest) = (unscaled / unit, (unscaled % unit).abs());
+    // The unit is at most 10^38, its double within an i128 only below that.
+    let up = match rest.cmp(&(unit - rest)) {
+        std::cmp::Ordering::Less => false,
+        std::cmp::Ordering::Greater => true,
+        std::cmp::Ordering::Equal => half == Half::Up || quotient % 2 != 0,
+    };
+    Some(if up { quotient + unscaled.signum() } else { quotient })
+}

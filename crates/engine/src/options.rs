@@ -2,12 +2,22 @@
 
 use std::collections::BTreeMap;
 
+use andiron_client::secret::{HIDDEN, is_secret};
+
 use crate::SparkError;
 
 /// Options of a source or a sink, by lower-case key.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Clone, Default, PartialEq, Eq)]
 pub struct Options {
     by_key: BTreeMap<String, (String, String)>,
+}
+
+/// Passwords are not shown: what holds options may be printed.
+impl std::fmt::Debug for Options {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let shown = |(key, value)| (key, if is_secret(key) { HIDDEN } else { value });
+        f.debug_map().entries(self.iter().map(shown)).finish()
+    }
 }
 
 impl Options {
@@ -82,20 +92,18 @@ impl Options {
     /// Refuses by name what the table does not have done. An option that Spark does not know either is ignored, as Spark
     /// does. `what` says whose options these are, for example `reading delta`.
     pub fn check(&self, what: &str, known: &OptionTable) -> Result<(), SparkError> {
-        for (key, value) in self.iter() {
-            match known.iter().find(|(name, _)| name.eq_ignore_ascii_case(key)).map(|(_, usage)| usage) {
-                Some(OptionUse::Refused) => {
-                    return Err(SparkError::unsupported(format!("the option `{key}` for {what}")));
-                }
-                Some(OptionUse::Only(only)) if !value.trim().eq_ignore_ascii_case(only) => {
-                    return Err(SparkError::unsupported(format!(
-                        "the value `{value}` of the option `{key}` for {what}: it can only be `{only}`"
-                    )));
-                }
-                _ => {}
-            }
-        }
-        Ok(())
+        self.iter().try_for_each(|(key, value)| refuse("option", key, value, what, known))
+    }
+}
+
+/// Refuses an option or setting that the table does not have done; `kind` says which of the two it is.
+pub fn refuse(kind: &str, key: &str, value: &str, what: &str, known: &OptionTable) -> Result<(), SparkError> {
+    match known.iter().find(|(name, _)| name.eq_ignore_ascii_case(key)).map(|(_, usage)| usage) {
+        Some(OptionUse::Refused) => Err(SparkError::unsupported(format!("the {kind} `{key}` for {what}"))),
+        Some(OptionUse::Only(only)) if !value.trim().eq_ignore_ascii_case(only) => Err(SparkError::unsupported(
+            format!("the value `{value}` of the {kind} `{key}` for {what}: it can only be `{only}`"),
+        )),
+        _ => Ok(()),
     }
 }
 

@@ -2,15 +2,18 @@
 
 use std::sync::{Arc, OnceLock};
 
-use andiron_plan::spec::{Command, Relation, StructType};
+use andiron_plan::spec::{Command, Relation, RelationNode, StructType};
 use arrow::datatypes::SchemaRef;
 use datafusion::execution::context::SessionContext;
-use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
 use datafusion::physical_plan::{ExecutionPlan, execute_stream, execute_stream_partitioned};
 use futures::StreamExt;
+use tokio::task::JoinSet;
 
 use crate::catalog::Catalog;
 use crate::conf::Conf;
+use crate::limits::WRITE_AHEAD_BYTES;
+use crate::physical::{ConcatenateExec, ahead};
+use crate::python::UserCode;
 use crate::query::QueryManager;
 use crate::resolved::{BatchStream, Resolved, streaming_must_be_started};
 use crate::{Engine, SparkError, resolve, show, types};
@@ -24,6 +27,7 @@ pub struct Session {
     catalog: Catalog,
     context: OnceLock<SessionContext>,
     queries: QueryManager,
+    user_code: UserCode,
 }
 
 /// Rows on their way to a client, in the types that Spark's clients expect.
@@ -77,6 +81,7 @@ impl Session {
             catalog: Catalog::default(),
             context: OnceLock::new(),
             queries: QueryManager::default(),
+            user_code: UserCode::default(),
         }
     }
 
@@ -89,6 +94,7 @@ impl Session {
             catalog: self.catalog.clone(),
             context: OnceLock::new(),
             queries: QueryManager::default(),
+            user_code: self.user_code.clone(),
         }
     }
 
@@ -117,6 +123,11 @@ impl Session {
         &self.catalog
     }
 
+    /// The functions and files that its programs gave it.
+    pub fn user_code(&self) -> &UserCode {
+        &self.user_code
+    }
+
     /// Its streaming queries. Whoever ends the session stops them first.
     pub fn queries(&self) -> &QueryManager {
         &self.queries
@@ -143,12 +154,39 @@ impl Session {
 
     /// DataFusion's side of the session, made at its first use.
     pub fn context(&self) -> &SessionContext {
-        self.context.get_or_init(|| crate::functions::context(&self.engine))
+        self.context.get_or_init(|| crate::context::context(&self.engine))
     }
 
     /// Resolves a relation: names, types and functions are known afterwards, sources have been looked at, nothing has run.
     pub async fn resolve(&self, relation: &Relation) -> Result<Resolved, SparkError> {
         resolve::relation(self, relation).await
+    }
+
+    /// Resolves what `make` makes of rows that are resolved already.
+    pub(crate) async fn resolved_over(
+        &self,
+        rows: Resolved,
+        make: impl FnOnce(Relation) -> Relation,
+    ) -> Result<Resolved, SparkError> {
+        self.resolved_over_all([rows], |[rows]| make(rows)).await
+    }
+
+    /// Resolves what `make` makes of several relations that are resolved already.
+    pub(crate) async fn resolved_over_all<const N: usize>(
+        &self,
+        rows: [Resolved; N],
+        make: impl FnOnce([Relation; N]) -> Relation,
+    ) -> Result<Resolved, SparkError> {
+        let ids: [String; N] = std::array::from_fn(|_| uuid::Uuid::new_v4().to_string());
+        for (id, rows) in ids.iter().zip(rows) {
+            self.catalog.remember(id, rows)?;
+        }
+        let named = ids.each_ref().map(|id| RelationNode::CachedRemoteRelation { relation_id: id.clone() }.into());
+        let resolved = self.resolve(&make(named)).await;
+        for id in &ids {
+            self.catalog.forget(id);
+        }
+        resolved
     }
 
     /// The schema of a relation.
@@ -195,11 +233,11 @@ impl Session {
         Ok(self.context().state().create_physical_plan(&rows.plan).await?)
     }
 
-    /// Runs a resolved relation; the batches have the user's column names and the engine's own types.
+    /// Runs a resolved relation, partition after partition; the batches have the user's column names and the engine's own types.
     pub async fn run(&self, rows: &Resolved) -> Result<BatchStream, SparkError> {
         let plan = self.physical_plan(rows).await?;
         let plan: Arc<dyn ExecutionPlan> = if plan.properties().output_partitioning().partition_count() > 1 {
-            Arc::new(CoalescePartitionsExec::new(plan))
+            Arc::new(ConcatenateExec::new(plan, 1))
         } else {
             plan
         };
@@ -212,8 +250,36 @@ impl Session {
         let plan = self.physical_plan(rows).await?;
         let schema = rows.arrow_schema();
         let streams = execute_stream_partitioned(plan, self.context().task_ctx())?;
-        Ok(streams.into_iter().map(|stream| renamed(stream, Arc::clone(&schema))).collect())
+        // On few partitions the next rows are computed while the last ones are written.
+        let is_alone = streams.len() < self.engine.options().partitions;
+        let streams = streams.into_iter().map(|stream| {
+            let stream = match is_alone {
+                true => ahead(stream.schema(), WRITE_AHEAD_BYTES, move || Ok(stream)),
+                false => stream,
+            };
+            renamed(stream, Arc::clone(&schema))
+        });
+        Ok(streams.collect())
     }
+}
+
+/// Runs a relation whose rows nobody wants, its partitions side by side: how many there were.
+pub(crate) async fn count_rows(session: &Session, rows: &Resolved) -> Result<i64, SparkError> {
+    let mut tasks = JoinSet::new();
+    for mut stream in session.run_partitioned(rows).await? {
+        tasks.spawn(async move {
+            let mut rows = 0;
+            while let Some(batch) = stream.next().await {
+                rows += batch?.num_rows() as i64;
+            }
+            Ok::<_, SparkError>(rows)
+        });
+    }
+    let mut rows = 0;
+    while let Some(done) = tasks.join_next().await {
+        rows += done.map_err(|e| SparkError::internal(format!("a task of the query ended: {e}")))??;
+    }
+    Ok(rows)
 }
 
 /// Gives batches the names the user sees; the types are those of the batches.

@@ -51,7 +51,7 @@ async fn cells(session: &Session, rows: &Resolved, num_rows: i32, truncate: usiz
     let plan = LogicalPlanBuilder::from(rows.plan.clone()).limit(0, Some(wanted + 1))?.build()?;
     let limited = Resolved { plan, columns: rows.columns.clone() };
     let batches: Vec<RecordBatch> = session.run(&limited).await?.try_collect().await?;
-    let header = rows.columns.iter().map(|c| escaped(&c.name)).map(|c| cut(c, truncate)).collect();
+    let header = rows.columns.iter().map(|c| escaped(&c.name)).collect();
     cells_of(&batches, header, wanted, truncate, Zone::of_session(&session.conf().time_zone_name())?)
 }
 
@@ -103,7 +103,7 @@ pub fn show_batches(
     truncate: usize,
     zone: &str,
 ) -> Result<String, SparkError> {
-    let header = names.iter().map(|n| cut(escaped(n), truncate)).collect();
+    let header = names.iter().map(|n| escaped(n)).collect();
     let cells = cells_of(batches, header, num_rows, truncate, Zone::of_session(zone)?)?;
     Ok(table_text(&cells, truncate))
 }

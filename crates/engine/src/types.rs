@@ -34,6 +34,8 @@ pub fn to_arrow(data_type: &SparkType) -> Result<DataType, SparkError> {
         SparkType::Time { .. } => DataType::Time64(TimeUnit::Nanosecond),
         SparkType::CalendarInterval => DataType::Interval(IntervalUnit::MonthDayNano),
         SparkType::YearMonthInterval { .. } => DataType::Interval(IntervalUnit::YearMonth),
+        // Intervals of whole days are told from others by their unit.
+        SparkType::DayTimeInterval { start: 0, end: 0 } => DataType::Duration(TimeUnit::Second),
         SparkType::DayTimeInterval { .. } => DataType::Duration(TimeUnit::Microsecond),
         SparkType::Array { element, contains_null } => {
             DataType::List(Arc::new(Field::new("element", to_arrow(element)?, *contains_null)))
@@ -91,6 +93,7 @@ pub fn from_arrow_type(data_type: &DataType) -> Result<SparkType, SparkError> {
         DataType::Time32(_) | DataType::Time64(_) => SparkType::Time { precision: 6 },
         DataType::Interval(IntervalUnit::MonthDayNano) => SparkType::CalendarInterval,
         DataType::Interval(IntervalUnit::YearMonth) => SparkType::YearMonthInterval { start: 0, end: 1 },
+        DataType::Duration(TimeUnit::Second) => SparkType::DayTimeInterval { start: 0, end: 0 },
         DataType::Interval(IntervalUnit::DayTime) | DataType::Duration(_) => {
             SparkType::DayTimeInterval { start: 0, end: 3 }
         }
@@ -148,6 +151,7 @@ fn client_type(data_type: &DataType, time_zone: &str) -> DataType {
         DataType::BinaryView | DataType::LargeBinary | DataType::FixedSizeBinary(_) => DataType::Binary,
         DataType::Timestamp(_, Some(_)) => DataType::Timestamp(TimeUnit::Microsecond, Some(time_zone.into())),
         DataType::Timestamp(_, None) => DataType::Timestamp(TimeUnit::Microsecond, None),
+        DataType::Duration(_) => DataType::Duration(TimeUnit::Microsecond),
         DataType::UInt8 => DataType::Int16,
         DataType::UInt16 => DataType::Int32,
         DataType::UInt32 => DataType::Int64,

@@ -1,4 +1,5 @@
 """Writes into files.json what Apache Spark reads from its small files: `python record.py` with PySpark 3.5 and Java."""
+
 import json
 import pathlib
 import tempfile

@@ -6,6 +6,7 @@ mod broker;
 mod definition;
 mod effective;
 pub mod properties;
+pub mod text;
 
 #[cfg(test)]
 mod tests;

@@ -14,8 +14,8 @@ use crate::messages::{
     HeartbeatRequest, IncrementalAlterConfigsRequest, InitProducerIdRequest, JoinGroupRequest, LeaveGroupRequest,
     ListConfigResourcesRequest, ListGroupsRequest, ListOffsetsRequest, ListPartitionReassignmentsRequest,
     ListTransactionsRequest, MetadataRequest, OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest,
-    OffsetForLeaderEpochRequest, ProduceRequest, SyncGroupRequest, TxnOffsetCommitRequest, UnregisterBrokerRequest,
-    UpdateFeaturesRequest, WriteTxnMarkersRequest,
+    OffsetForLeaderEpochRequest, ProduceRequest, SaslAuthenticateRequest, SaslHandshakeRequest, SyncGroupRequest,
+    TxnOffsetCommitRequest, UnregisterBrokerRequest, UpdateFeaturesRequest, WriteTxnMarkersRequest,
 };
 
 /// An API and the versions of it that are offered.
@@ -66,6 +66,7 @@ pub const BROKER: &[Offered] = &[
     Offered::of::<SyncGroupRequest>(ApiKey::SyncGroup),
     Offered::of::<DescribeGroupsRequest>(ApiKey::DescribeGroups),
     Offered::of::<ListGroupsRequest>(ApiKey::ListGroups),
+    Offered::of::<SaslHandshakeRequest>(ApiKey::SaslHandshake),
     Offered::of::<ApiVersionsRequest>(ApiKey::ApiVersions),
     Offered::of::<CreateTopicsRequest>(ApiKey::CreateTopics),
     Offered::of::<DeleteTopicsRequest>(ApiKey::DeleteTopics),
@@ -84,6 +85,7 @@ pub const BROKER: &[Offered] = &[
     Offered::of::<AlterConfigsRequest>(ApiKey::AlterConfigs),
     Offered::of::<AlterReplicaLogDirsRequest>(ApiKey::AlterReplicaLogDirs),
     Offered::of::<DescribeLogDirsRequest>(ApiKey::DescribeLogDirs),
+    Offered::of::<SaslAuthenticateRequest>(ApiKey::SaslAuthenticate),
     Offered::of::<CreatePartitionsRequest>(ApiKey::CreatePartitions),
     Offered::of::<DeleteGroupsRequest>(ApiKey::DeleteGroups),
     Offered::of::<ElectLeadersRequest>(ApiKey::ElectLeaders),
@@ -110,6 +112,7 @@ pub const BROKER: &[Offered] = &[
 
 /// What the controller's listener offers to operators, by key; what controllers say to each other is not among it.
 pub const CONTROLLER: &[Offered] = &[
+    Offered::of::<SaslHandshakeRequest>(ApiKey::SaslHandshake),
     Offered::of::<ApiVersionsRequest>(ApiKey::ApiVersions),
     Offered::of::<CreateTopicsRequest>(ApiKey::CreateTopics),
     Offered::of::<DeleteTopicsRequest>(ApiKey::DeleteTopics),
@@ -118,6 +121,7 @@ pub const CONTROLLER: &[Offered] = &[
     Offered::of::<DeleteAclsRequest>(ApiKey::DeleteAcls),
     Offered::of::<DescribeConfigsRequest>(ApiKey::DescribeConfigs),
     Offered::of::<AlterConfigsRequest>(ApiKey::AlterConfigs),
+    Offered::of::<SaslAuthenticateRequest>(ApiKey::SaslAuthenticate),
     Offered::of::<CreatePartitionsRequest>(ApiKey::CreatePartitions),
     Offered::of::<ElectLeadersRequest>(ApiKey::ElectLeaders),
     Offered::of::<IncrementalAlterConfigsRequest>(ApiKey::IncrementalAlterConfigs),

@@ -123,13 +123,15 @@ pub struct Harness<M: StateMachine> {
     view: M::View,
     parked: VecDeque<Parked<M::Response, M::View>>,
     waiting: usize,
+    /// Records were replayed that the view may not show.
+    followed: bool,
 }
 
 impl<M: StateMachine> Harness<M> {
     /// A harness around a machine whose log has been replayed into it up to `end`; all of that counts as committed.
     pub fn new(machine: M, end: i64) -> Self {
         let view = machine.view();
-        Self { machine, end, high_watermark: end, view, parked: VecDeque::new(), waiting: 0 }
+        Self { machine, end, high_watermark: end, view, parked: VecDeque::new(), waiting: 0, followed: false }
     }
 
     /// The latest state, part of which may not be committed.
@@ -233,12 +235,13 @@ impl<M: StateMachine> Harness<M> {
     pub fn replay(&mut self, offset: i64, record: &M::Record) {
         self.machine.replay(offset, record);
         self.end = offset + 1;
+        self.followed = true;
     }
 
     /// The log is committed up to here: the answers that waited for it, in order. What was replayed without a decision
     /// of this harness becomes visible when all of it is committed.
     pub fn committed(&mut self, high_watermark: i64) -> Vec<(Ticket, M::Response)> {
-        let advanced = high_watermark > self.high_watermark;
+        let advanced = high_watermark > self.high_watermark || self.followed;
         self.high_watermark = self.high_watermark.max(high_watermark);
         let mut answers = Vec::new();
         while self.parked.front().is_some_and(|first| first.until <= self.high_watermark) {
@@ -251,6 +254,7 @@ impl<M: StateMachine> Harness<M> {
         self.waiting -= answers.len();
         if self.parked.is_empty() && advanced && self.high_watermark >= self.end {
             self.view = self.machine.view();
+            self.followed = false;
         }
         answers
     }

@@ -1,9 +1,8 @@
 //! One partition as its leader sees it: who is in sync, how far the log goes, how much of it is durable, and from that the
 //! high watermark. Events go in, effects come out; the log itself is storage's matter, the clock the caller's.
 //!
-//! The leader counts for the high watermark with what it has on disk, as a follower does with what it has fetched. With a
-//! single replica the high watermark is therefore the durable offset; when durability is relaxed (`andiron.fsync=false`)
-//! it is the end of the log, as with Kafka.
+//! The leader counts for the high watermark with the end of its log, as in Kafka. What is below it can be read. It is committed,
+//! which is what acks=all waits for, when the leader has it on disk too; when durability is relaxed (`andiron.fsync=false`), at once.
 
 use std::collections::BTreeMap;
 use std::collections::VecDeque;
@@ -13,12 +12,12 @@ use crate::limits::WAITING_APPENDS_MAX;
 #[cfg(test)]
 mod tests;
 
-/// What the leader's own copy counts with.
+/// What the leader's own copy must have for records to be committed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Durability {
-    /// Up to where fdatasync has been.
+    /// They are on disk.
     Synced,
-    /// Up to the end of the log, as Kafka does.
+    /// They are in the log, as in Kafka.
     Appended,
 }
 
@@ -27,7 +26,7 @@ pub enum Durability {
 pub enum Acks {
     /// Nothing: acks=0 or 1.
     Leader,
-    /// The high watermark: acks=all.
+    /// That the records are committed: acks=all.
     All,
 }
 
@@ -46,7 +45,7 @@ pub enum Refusal {
         min: usize,
     },
     /// Too many producers wait already.
-    #[error("too many appends wait for the high watermark")]
+    #[error("too many appends wait to be committed")]
     Busy,
 }
 
@@ -74,7 +73,7 @@ pub enum Event<T> {
         log_end: i64,
         /// Up to where it is on disk.
         durable: i64,
-        /// What was known to be committed before, from the checkpoint.
+        /// The one known before, from the checkpoint.
         high_watermark: i64,
     },
     /// This node leads no more.
@@ -86,7 +85,7 @@ pub enum Event<T> {
         /// Who waits, with acks=all.
         token: Option<T>,
     },
-    /// fdatasync ended; everything before `to` is on disk.
+    /// Everything before `to` is on disk, with all that its writers may have read before.
     Synced {
         /// The durable end.
         to: i64,
@@ -110,10 +109,12 @@ pub enum Event<T> {
 /// What is to be done.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect<T> {
-    /// There is more to read for followers (and, with relaxed durability, for consumers).
+    /// There is more to read for followers.
     WakeFetchers,
     /// The high watermark is now this; consumers that wait may go on.
     HighWatermark(i64),
+    /// Everything before this is committed.
+    Committed(i64),
     /// The append is committed.
     Reply {
         /// Who waits.
@@ -162,13 +163,15 @@ pub struct Partition<T> {
     log_end: i64,
     durable: i64,
     high_watermark: i64,
+    committed: i64,
     waiting: VecDeque<(i64, T)>,
 }
 
 impl<T> Partition<T> {
     /// A partition on this node, of which nothing is known yet.
     pub fn new(node: i32, durability: Durability) -> Self {
-        Self { node, durability, lead: None, log_end: 0, durable: 0, high_watermark: 0, waiting: VecDeque::new() }
+        let (log_end, durable, high_watermark, committed) = (0, 0, 0, 0);
+        Self { node, durability, lead: None, log_end, durable, high_watermark, committed, waiting: VecDeque::new() }
     }
 
     /// The leader epoch, while this node leads.
@@ -176,15 +179,14 @@ impl<T> Partition<T> {
         self.lead.as_ref().map(|lead| lead.leadership.epoch)
     }
 
-    /// Where the log ended when this node began to lead: until the high watermark has come that far it may be lower than
-    /// what the last leader told (KIP-207).
-    pub fn epoch_start(&self) -> Option<i64> {
-        self.lead.as_ref().map(|lead| lead.start)
-    }
-
-    /// Everything before it is committed: a consumer may read it.
+    /// Every in-sync replica has everything before it: a consumer may read it.
     pub fn high_watermark(&self) -> i64 {
         self.high_watermark
+    }
+
+    /// Everything before it is below the high watermark and survives a loss of power.
+    pub fn committed(&self) -> i64 {
+        self.committed
     }
 
     /// The end of the local log.
@@ -248,6 +250,7 @@ impl<T> Partition<T> {
         self.log_end = log_end;
         self.durable = durable.min(log_end);
         self.high_watermark = self.high_watermark.max(high_watermark).min(log_end);
+        self.committed = self.committed.min(log_end);
         let old = if new_epoch { None } else { self.lead.take() };
         let (mut known, start) = old.map_or((BTreeMap::new(), log_end), |lead| (lead.followers, lead.start));
         let followers = leadership.replicas.iter().filter(|id| **id != node);
@@ -301,18 +304,22 @@ impl<T> Partition<T> {
     /// The high watermark is the least that any replica has of those in sync or about to be.
     fn advance(&mut self, effects: &mut Vec<Effect<T>>) {
         let Some(lead) = &self.lead else { return };
-        let own = match self.durability {
-            Durability::Synced => self.durable,
-            Durability::Appended => self.log_end,
-        };
         let in_sync = lead.leadership.isr.iter().chain(lead.asked.iter().flatten());
         let others = in_sync.filter_map(|id| lead.followers.get(id)).map(|follower| follower.end);
-        let least = others.min().unwrap_or(own).min(own);
+        let least = others.min().unwrap_or(self.log_end).min(self.log_end);
         if least > self.high_watermark {
             self.high_watermark = least;
             effects.push(Effect::HighWatermark(least));
         }
-        while self.waiting.front().is_some_and(|(end, _)| *end <= self.high_watermark) {
+        let committed = match self.durability {
+            Durability::Synced => self.durable.min(self.high_watermark),
+            Durability::Appended => self.high_watermark,
+        };
+        if committed > self.committed {
+            self.committed = committed;
+            effects.push(Effect::Committed(committed));
+        }
+        while self.waiting.front().is_some_and(|(end, _)| *end <= self.committed) {
             if let Some((_, token)) = self.waiting.pop_front() {
                 effects.push(Effect::Reply { token });
             }

@@ -10,12 +10,14 @@ mod net;
 mod node;
 #[cfg(feature = "spark")]
 pub mod queries;
+mod registry;
 
 pub use andiron_broker::config::{BrokerConfig, ConfigError};
 pub use andiron_broker::{Level, Loggers, ROOT_LOGGER};
 pub use error::StartError;
 pub use instance::{Instance, Starter};
-pub use node::{Address, Running, SPARK_CONNECT, SPARK_CONNECT_PORT, start, start_by};
+pub use node::{Address, Running, SPARK_CONNECT, SPARK_CONNECT_PORT, start, start_for_script};
+pub use registry::{SCHEMA_REGISTRY, SCHEMA_REGISTRY_LISTENERS};
 
 /// The wall clock in milliseconds since 1970, which every room below gets as an argument.
 pub fn now_ms() -> i64 {

@@ -32,3 +32,18 @@ pub(crate) const DRAIN_MS_MAX: u64 = 300;
 
 /// The longest sleep of the timer thread, so that a clock that was set is noticed.
 pub(crate) const TIMER_SLEEP_MS_MAX: i64 = 1_000;
+
+/// Connections to the schema registry; the next waits until one ends.
+pub(crate) const REGISTRY_CONNECTIONS_MAX: usize = 1_024;
+
+/// Requests to the schema registry that parse or compare schemas at the same time.
+pub(crate) const REGISTRY_WORKERS_MAX: usize = 4;
+
+/// How much of a body that is too large is read and thrown away before the client is told.
+pub(crate) const REGISTRY_BODY_DRAINED_MAX: usize = 64 * 1024 * 1024;
+
+/// How long a body may take to arrive.
+pub(crate) const REGISTRY_BODY_MS_MAX: u64 = 30_000;
+
+/// How long a change of what is registered may take to be committed.
+pub(crate) const REGISTRY_ANSWER_MS_MAX: u64 = 30_000;

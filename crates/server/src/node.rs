@@ -14,7 +14,7 @@ use andiron_broker::{Door, Node, RealDisk};
 use crate::instance::{self, Instance, Starter};
 use crate::limits::{DRAIN_MS_MAX, SYNC_THREADS, TIMER_SLEEP_MS_MAX};
 use crate::net::{self, Context, Listening};
-use crate::{StartError, now_ms};
+use crate::{StartError, now_ms, registry};
 
 /// The name of Spark Connect's listener among those of Kafka.
 pub const SPARK_CONNECT: &str = "Spark Connect";
@@ -110,13 +110,20 @@ impl Running {
 
 /// Starts a node within the current runtime, until it is stopped.
 pub fn start(config: BrokerConfig) -> Result<Running, StartError> {
-    start_by(Starter::Serve, config)
+    start_by(Starter::Serve, config, None)
 }
 
-/// Starts a node within the current runtime. What keeps it from starting is told with the process that has its folder.
-pub fn start_by(starter: Starter, config: BrokerConfig) -> Result<Running, StartError> {
+/// Starts a node for as long as a script runs. `spark_connect` is the port of the script's Spark Connect server in this process;
+/// the node opens none of its own.
+pub fn start_for_script(mut config: BrokerConfig, spark_connect: Option<u16>) -> Result<Running, StartError> {
+    Arc::make_mut(&mut config.settings).found(SPARK_CONNECT_PORT, String::new());
+    start_by(Starter::Run, config, spark_connect)
+}
+
+/// What keeps a node from starting is told with the process that has its folder.
+fn start_by(starter: Starter, config: BrokerConfig, spark_connect: Option<u16>) -> Result<Running, StartError> {
     let log_dirs = config.log_dirs.clone();
-    open(starter, config).map_err(|error| match error {
+    open(starter, config, spark_connect).map_err(|error| match error {
         StartError::PortInUse { .. } | StartError::Node(_) => match instance::find_any(&log_dirs) {
             Some((log_dir, instance)) => StartError::Running { reason: Box::new(error), log_dir, instance },
             None => error,
@@ -125,19 +132,20 @@ pub fn start_by(starter: Starter, config: BrokerConfig) -> Result<Running, Start
     })
 }
 
-fn open(starter: Starter, mut config: BrokerConfig) -> Result<Running, StartError> {
+fn open(starter: Starter, mut config: BrokerConfig, spark_connect: Option<u16>) -> Result<Running, StartError> {
     let mut doors = Vec::new();
     for listener in &config.listeners {
         doors.push((listener.clone(), net::bind(listener)?));
     }
+    let schemas = registry::bind(&config)?;
     #[cfg(feature = "spark")]
     let spark = bind_spark(&config)?;
     #[cfg(feature = "spark")]
-    if let Some((_, at)) = &spark {
+    let spark_connect = spark.as_ref().map(|(_, at)| at.port).or(spark_connect);
+    if let Some(port) = spark_connect {
         // `andiron status` asks the broker for it.
-        Arc::make_mut(&mut config.settings).found(SPARK_CONNECT_PORT, at.port.to_string());
+        Arc::make_mut(&mut config.settings).found(SPARK_CONNECT_PORT, port.to_string());
     }
-    #[cfg_attr(not(feature = "spark"), expect(unused_mut, reason = "one door more with Spark"))]
     let mut addresses: Vec<Address> = doors.iter().map(|(listener, at)| address(listener, at)).collect();
     let ports: Vec<(String, u16)> = addresses.iter().map(|a| (a.listener.clone(), a.port)).collect();
     config.resolve(&ports, &host_name());
@@ -165,12 +173,20 @@ fn open(starter: Starter, mut config: BrokerConfig) -> Result<Running, StartErro
             accepting.push(tokio::spawn(net::accept(socket, context)));
         }
     }
+    let registry = registry::Context::new(&node);
+    for (listener, at) in schemas {
+        addresses.push(address(&listener, &at));
+        for socket in at.sockets {
+            let socket = tokio::net::TcpListener::from_std(socket).map_err(StartError::Socket)?;
+            accepting.push(tokio::spawn(registry::accept(socket, Arc::clone(&registry), drained.clone())));
+        }
+    }
     #[cfg(feature = "spark")]
     let spark = match spark {
         None => None,
         Some((listener, at)) => {
             let address = address(&listener, &at);
-            let engine = andiron_engine::Engine::new(andiron_engine::EngineOptions::default());
+            let engine = andiron_engine::Engine::new(engine_options(node.config()));
             let server = crate::connect::serve(at.sockets, Arc::clone(&engine)).map_err(StartError::Socket)?;
             // Workers of foreachBatch come back by it, also where loopback is not among the addresses.
             engine.set_connect_url(address.spark_remote());
@@ -190,6 +206,16 @@ fn open(starter: Starter, mut config: BrokerConfig) -> Result<Running, StartErro
         #[cfg(feature = "spark")]
         spark,
     })
+}
+
+/// What the broker's settings say of queries.
+#[cfg(feature = "spark")]
+fn engine_options(config: &BrokerConfig) -> andiron_engine::EngineOptions {
+    andiron_engine::EngineOptions {
+        memory_bytes_max: usize::try_from(config.settings.long("andiron.query.memory.bytes")).ok(),
+        local_dirs: config.settings.list("spark.local.dir").into_iter().map(Into::into).collect(),
+        ..Default::default()
+    }
 }
 
 /// How long a connection may be idle; none for ever.

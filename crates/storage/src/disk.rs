@@ -44,6 +44,11 @@ pub struct Space {
     pub usable: u64,
 }
 
+/// Whether an operation failed because the file system, or the quota of this user, is full: a state that passes.
+pub fn is_no_space(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+}
+
 /// A place for files.
 pub trait Disk: Send + Sync + std::fmt::Debug {
     /// Opens a file. The handle stays good for reading and writing while the disk may close and reopen the descriptor behind it.
@@ -181,7 +186,11 @@ pub fn replace_small(disk: &dyn Disk, path: &Path, bytes: &[u8]) -> io::Result<(
     name.push(".tmp");
     let tmp = Path::new(&name);
     let file = disk.open(tmp, OpenMode::Truncate)?;
-    file.write_at(&[IoSlice::new(bytes)], 0)?;
+    if let Err(error) = file.write_at(&[IoSlice::new(bytes)], 0) {
+        // On a full file system it has taken what was left.
+        let _ = disk.remove_file(tmp);
+        return Err(error);
+    }
     file.sync_data()?;
     file.close();
     disk.rename(tmp, path)?;

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use crate::disk::{Disk, DiskFile, OpenMode};
+use crate::disk::{Disk, DiskFile, OpenMode, is_no_space};
 use crate::limits::INDEX_TAIL_ENTRIES_MAX;
 
 /// So many entries are read at once by a search in a file.
@@ -147,7 +147,12 @@ impl<E: Entry> Index<E> {
     pub fn push(&mut self, entry: E) -> io::Result<()> {
         self.tail.push(entry);
         self.last = Some(entry);
-        if self.tail.len() >= INDEX_TAIL_ENTRIES_MAX { self.write_out() } else { Ok(()) }
+        if self.tail.len() >= INDEX_TAIL_ENTRIES_MAX { self.try_write_out() } else { Ok(()) }
+    }
+
+    /// As `write_out`; when the file system is full, the entries go on waiting.
+    pub fn try_write_out(&mut self) -> io::Result<()> {
+        self.write_out().or_else(|error| if is_no_space(&error) { Ok(()) } else { Err(error) })
     }
 
     /// Writes the waiting entries to the file.

@@ -169,8 +169,15 @@ impl Journal {
         Ok(())
     }
 
-    /// Writes what was added, durably. After an error the journal must not be used any more.
+    /// Writes what was added, durably. After an error the logs have to be synced themselves, and the journal must not be used any
+    /// more; unless the file system was full ([`crate::disk::is_no_space`]): what that leaves is written over by the next.
     pub fn write(&mut self) -> io::Result<()> {
+        let written = self.write_entries();
+        self.entries.clear();
+        written
+    }
+
+    fn write_entries(&mut self) -> io::Result<()> {
         if self.entries.is_empty() {
             return Ok(());
         }
@@ -183,10 +190,10 @@ impl Journal {
         }
         if let Some(current) = &mut self.current {
             current.file.write_at(&[IoSlice::new(&self.entries)], current.at)?;
-            current.file.sync_data()?;
+            // After a failed sync nothing is known about the file, whatever the reason.
+            current.file.sync_data().map_err(io::Error::other)?;
             current.at += self.entries.len() as u64;
         }
-        self.entries.clear();
         Ok(())
     }
 

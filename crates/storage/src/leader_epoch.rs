@@ -11,7 +11,7 @@ use crate::disk::{Disk, DiskFile, OpenMode, read_small};
 const FILE: &str = "leader-epoch-checkpoint";
 
 /// Epochs and where they begin, both strictly ascending (offsets may repeat for an epoch without records).
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct LeaderEpochs {
     path: PathBuf,
     entries: Vec<(i32, i64)>,

@@ -5,6 +5,7 @@ mod checkpoint;
 pub mod cleaner;
 pub mod config;
 pub mod disk;
+mod free_space;
 mod index;
 pub mod inspect;
 pub mod journal;
@@ -22,12 +23,13 @@ mod validate;
 pub use cleaner::{CleanError, CleanJob, CleanStats, Cleanable, CleanedGroup, CleanerSettings};
 pub use config::{CompressionType, LogConfig};
 pub use disk::{DirEntry, DirLock, Disk, DiskFile, FileRange, OpenMode, RealDisk};
+pub use free_space::FreeSpace;
 pub use journal::{Journal, Leftover, Tail, Unsynced};
 pub use log::{Log, OpenLog, remove_deleted};
 pub use log_dir::{LogDir, LogDirError, MetaProperties};
 pub use producer_state::{ProducerBatch, ProducerEntry};
 pub use txn_index::AbortedTransaction;
 pub use types::{
-    AppendError, AppendOrigin, Appended, DeletedFiles, LogError, ReadError, ReadOutcome, RecordError, Recovered,
-    SyncTicket, TimestampAndOffset, TopicPartition, TransactionProof, VerificationGuard,
+    AppendError, AppendOrigin, Appended, DeletedFiles, LogError, ReadError, ReadOutcome, RecordError, RecordErrors,
+    Recovered, SyncTicket, TimestampAndOffset, TopicPartition, TransactionProof, VerificationGuard,
 };

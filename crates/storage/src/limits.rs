@@ -24,7 +24,17 @@ pub const TEXT_FILE_BYTES_MAX: u64 = 64 << 20;
 /// Producers of which a partition waits to hear whether it belongs to their transaction; the oldest question is forgotten
 /// for a new one, and its records are refused.
 pub const VERIFYING_PRODUCERS_MAX: usize = 10_000;
+/// How long after a batch found no space a new producer must begin with its first batch: until it has sent that again.
+pub const REFUSED_RETRY_MS: i64 = 10_000;
 /// A cleaner tells of its progress, and may be stopped or slowed, every so many bytes.
 pub const CLEANER_PROGRESS_BYTES: u64 = 64 << 10;
+/// Clients' records are refused when less than this is left on the file system of a log directory, ...
+pub const FREE_SPACE_BYTES_MIN: u64 = 32 << 20;
+/// ... or, of a small file system, less than this part.
+pub const FREE_SPACE_SHARE: u64 = 16;
+/// How often a file system is asked how much is left, ...
+pub const FREE_SPACE_CHECK_MS: i64 = 100;
+/// ... and after how many bytes of records at the latest. The journal takes as many again.
+pub const FREE_SPACE_CHECK_BYTES: usize = 256 << 10;
 /// Records of a refused batch that are named one by one in the answer.
 pub const RECORD_ERRORS_MAX: usize = 10_000;

@@ -9,7 +9,8 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 use crate::config::LogConfig;
-use crate::disk::{Disk, DiskFile};
+use crate::disk::{Disk, DiskFile, is_no_space};
+use crate::free_space::FreeSpace;
 use crate::journal::{Tail, Unsynced};
 use crate::leader_epoch::LeaderEpochs;
 use crate::limits::MARKS_MAX;
@@ -52,7 +53,13 @@ pub struct Log {
     marks: VecDeque<(i64, i64, u32)>,
     /// Counts truncations: a sync that began before one says nothing about what came after.
     generation: u64,
+    /// A roll was begun and found no space: nothing may be appended before it is done.
+    rolling: bool,
+    /// When a client's batch last found no space.
+    refused_at: Option<i64>,
     offline: bool,
+    /// Of the log directory; none for a log by itself.
+    space: Option<Arc<FreeSpace>>,
 }
 
 /// A place in the log up to which the journal has it.
@@ -120,6 +127,11 @@ impl Log {
     /// Changes the settings, effective at once.
     pub fn set_config(&mut self, config: LogConfig) {
         self.config = config;
+    }
+
+    /// The free space of the log directory, by which clients' records are refused in time.
+    pub fn set_free_space(&mut self, space: Arc<FreeSpace>) {
+        self.space = Some(space);
     }
 
     /// First offset that is served. To be kept in the `log-start-offset-checkpoint` when it is not the first segment's base.
@@ -200,8 +212,20 @@ impl Log {
     /// This node became leader in `epoch`: what it appends from the log's end on is of that epoch.
     pub fn assign_epoch(&mut self, epoch: i32, start_offset: i64) -> Result<(), LogError> {
         self.online()?;
-        if self.epochs.assign(epoch, start_offset) {
-            self.write_epochs()?;
+        self.begin_epoch(epoch, start_offset)
+    }
+
+    /// Notes where a leader's epoch begins. When the file system is full, it has not begun.
+    fn begin_epoch(&mut self, epoch: i32, start_offset: i64) -> Result<(), LogError> {
+        if self.latest_epoch() == Some(epoch) {
+            return Ok(());
+        }
+        let before = self.epochs.clone();
+        if self.epochs.assign(epoch, start_offset)
+            && let Err(source) = self.replace_epochs()
+        {
+            self.epochs = before;
+            return self.unless_full("writing leader-epoch-checkpoint", Err(source));
         }
         Ok(())
     }
@@ -352,13 +376,28 @@ impl Log {
         })
     }
 
+    /// As `fail`, for an operation that leaves everything as it was: when the file system is full, the log goes on later.
+    fn unless_full<T>(&mut self, what: &'static str, result: io::Result<T>) -> Result<T, LogError> {
+        match result {
+            Err(error) if is_no_space(&error) => {
+                self.space.iter().for_each(|space| space.exhausted());
+                Err(LogError::NoSpace(self.partition.clone()))
+            }
+            other => self.fail(what, other),
+        }
+    }
+
     fn io<T>(&self, what: &'static str, result: io::Result<T>) -> Result<T, LogError> {
         result.map_err(|source| LogError::Io { what, path: self.dir.clone(), source })
     }
 
     fn write_epochs(&mut self) -> Result<(), LogError> {
-        let written = self.epochs.write(&*self.disk);
-        let file = self.fail("writing leader-epoch-checkpoint", written)?;
+        let written = self.replace_epochs();
+        self.fail("writing leader-epoch-checkpoint", written)
+    }
+
+    fn replace_epochs(&mut self) -> io::Result<()> {
+        let file = self.epochs.write(&*self.disk)?;
         self.pending.file(file);
         self.pending.dir(&self.dir.clone());
         Ok(())
@@ -372,7 +411,7 @@ impl Log {
         }
         let path = snapshot::path(&self.dir, offset);
         let written = snapshot::write(&*self.disk, &path, self.producers.producers());
-        let file = self.fail("writing a producer snapshot", written)?;
+        let file = self.unless_full("writing a producer snapshot", written)?;
         self.pending.file(file);
         self.pending.dir(&self.dir.clone());
         self.snapshots.insert(offset);

@@ -9,7 +9,8 @@ use base64::Engine;
 use uuid::Uuid;
 
 use crate::checkpoint;
-use crate::disk::{DirLock, Disk, read_small, replace_small};
+use crate::disk::{DirLock, Disk, is_no_space, read_small, replace_small};
+use crate::free_space::FreeSpace;
 use crate::types::TopicPartition;
 
 #[cfg(test)]
@@ -59,6 +60,13 @@ pub enum LogDirError {
     },
 }
 
+impl LogDirError {
+    /// Whether the file system is full, which passes.
+    pub fn is_no_space(&self) -> bool {
+        matches!(self, LogDirError::Io { source, .. } if is_no_space(source))
+    }
+}
+
 /// A log directory, locked.
 #[derive(Debug)]
 pub struct LogDir {
@@ -67,6 +75,7 @@ pub struct LogDir {
     _lock: Box<dyn DirLock>,
     /// The broker epoch that a clean shutdown left.
     clean: Option<i64>,
+    space: Arc<FreeSpace>,
 }
 
 impl LogDir {
@@ -93,7 +102,8 @@ impl LogDir {
         if let (None, Some(parent)) = (clean, path.parent().filter(|parent| !parent.as_os_str().is_empty())) {
             disk.sync_dir(parent).map_err(at)?;
         }
-        Ok(LogDir { disk, path: path.to_path_buf(), _lock: lock, clean })
+        let space = FreeSpace::new(Arc::clone(&disk), path);
+        Ok(LogDir { disk, path: path.to_path_buf(), _lock: lock, clean, space })
     }
 
     /// The directory.
@@ -104,6 +114,11 @@ impl LogDir {
     /// The disk.
     pub fn disk(&self) -> &Arc<dyn Disk> {
         &self.disk
+    }
+
+    /// Its free space, for [`crate::Log::set_free_space`].
+    pub fn free_space(&self) -> &Arc<FreeSpace> {
+        &self.space
     }
 
     /// Whether the last shutdown was clean.
@@ -214,6 +229,17 @@ impl LogDir {
         self.write_offsets(LOG_STARTS, offsets)
     }
 
+    /// Removes the checkpoints of recovery points, log starts and high watermarks: logs are then read from their begin after a crash.
+    pub fn remove_checkpoints(&self) -> Result<(), LogDirError> {
+        let gone = |name: &str| match self.disk.remove_file(&self.path.join(name)) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+            _ => Ok(()),
+        };
+        let removed = [RECOVERY_POINTS, LOG_STARTS, HIGH_WATERMARKS].into_iter().try_for_each(gone);
+        let removed = removed.and_then(|()| self.disk.sync_dir(&self.path));
+        removed.map_err(|source| LogDirError::Io { path: self.path.clone(), source })
+    }
+
     /// Reads `cleaner-offset-checkpoint`: up to where logs are compacted.
     pub fn cleaner_offsets(&self) -> Result<BTreeMap<TopicPartition, i64>, LogDirError> {
         self.read_offsets(CLEANED_OFFSETS)
@@ -242,7 +268,11 @@ impl LogDir {
 
     fn replace(&self, name: &str, bytes: &[u8]) -> Result<(), LogDirError> {
         let path = self.path.join(name);
-        replace_small(&*self.disk, &path, bytes).map_err(|source| LogDirError::Io { path, source })
+        let written = replace_small(&*self.disk, &path, bytes);
+        if written.as_ref().is_err_and(is_no_space) {
+            self.space.exhausted();
+        }
+        written.map_err(|source| LogDirError::Io { path, source })
     }
 
     fn read_offsets(&self, name: &str) -> Result<BTreeMap<TopicPartition, i64>, LogDirError> {

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, HashMap};
 use andiron_protocol::batch::{BatchHeader, NO_PRODUCER_EPOCH, NO_SEQUENCE};
 
 use crate::limits::{PRODUCER_BATCHES_RETAINED, VERIFYING_PRODUCERS_MAX};
+use crate::txn_index::AbortedTransaction;
 use crate::types::{AppendError, AppendOrigin, TopicPartition, TransactionProof, VerificationGuard};
 
 pub(crate) mod snapshot;
@@ -340,8 +341,25 @@ impl ProducerState {
         Some(CompletedTxn { producer_id: header.producer_id, first_offset, last_offset, aborted })
     }
 
+    /// What the index is to say of the transaction that an abort marker is about to end, if one is open.
+    pub fn to_be_aborted(&self, header: &BatchHeader) -> Option<AbortedTransaction> {
+        let first_offset = self.producers.get(&header.producer_id)?.current_txn_first_offset?;
+        let (producer_id, last_offset) = (header.producer_id, header.last_offset());
+        Some(self.indexed(&CompletedTxn { producer_id, first_offset, last_offset, aborted: true }))
+    }
+
+    /// The entry of an aborted transaction in the index.
+    pub fn indexed(&self, completed: &CompletedTxn) -> AbortedTransaction {
+        AbortedTransaction {
+            producer_id: completed.producer_id,
+            first_offset: completed.first_offset,
+            last_offset: completed.last_offset,
+            last_stable_offset: self.last_stable_offset_after(completed),
+        }
+    }
+
     /// The last stable offset once `completed` counts as ended: what goes into the aborted-transaction index.
-    pub fn last_stable_offset_after(&self, completed: &CompletedTxn) -> i64 {
+    fn last_stable_offset_after(&self, completed: &CompletedTxn) -> i64 {
         let next = self.ongoing.keys().find(|first| **first != completed.first_offset);
         next.copied().unwrap_or(completed.last_offset.saturating_add(1))
     }

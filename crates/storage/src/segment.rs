@@ -114,7 +114,11 @@ impl Segment {
     ) -> io::Result<Segment> {
         let mut segment = Segment::existing(disk, dir, base, 0, now);
         segment.stage = CLEANED;
-        segment.begin(config)?;
+        if let Err(error) = segment.begin(config) {
+            // A start takes any that are left for those of a clean that was cut off, and gives up what is to take their place.
+            let _ = segment.discard();
+            return Err(error);
+        }
         Ok(segment)
     }
 
@@ -241,6 +245,14 @@ impl Segment {
         self.log()?.write_at(parts, u64::from(self.size))
     }
 
+    /// Cuts off what a write that failed has left behind the segment's end, durably: when the next segment has begun, a start may take
+    /// all of this one for whole.
+    pub fn cut_failed_write(&self) -> io::Result<()> {
+        let log = self.log()?;
+        log.set_len(u64::from(self.size))?;
+        log.sync_data()
+    }
+
     /// Takes a batch into account that stands at the segment's end: indexes, timestamps, size.
     pub fn note(&mut self, header: &BatchHeader, config: &LogConfig) -> io::Result<()> {
         let last = header.last_offset();
@@ -363,11 +375,12 @@ impl Segment {
         Ok(())
     }
 
-    /// Writes the index entries that wait in memory to their files, so that tools see them while the segment is active.
+    /// Writes the index entries that wait in memory to their files, so that tools see them while the segment is active. When the
+    /// file system is full they go on waiting: indexes of an active segment are built again after a crash.
     pub fn write_out_indexes(&mut self) -> io::Result<()> {
         if let (Some(index), Some(time)) = (self.index.get_mut(), self.time.get_mut()) {
-            index.write_out()?;
-            time.write_out()?;
+            index.try_write_out()?;
+            time.try_write_out()?;
         }
         Ok(())
     }

@@ -7,7 +7,8 @@ use std::sync::Arc;
 use andiron_protocol::Uuid;
 use andiron_protocol::batch::BatchError;
 
-use crate::disk::{Disk, DiskFile, FileRange};
+use crate::disk::{Disk, DiskFile, FileRange, is_no_space};
+use crate::limits::RECORD_ERRORS_MAX;
 
 /// Bytes of a file's name (`NAME_MAX`).
 const FILE_NAME_BYTES_MAX: usize = 255;
@@ -115,6 +116,37 @@ pub struct RecordError {
     pub message: String,
 }
 
+/// The records for which a batch is refused.
+#[derive(Debug, Default)]
+pub struct RecordErrors {
+    count: usize,
+    /// As many as the answer names.
+    first: Vec<RecordError>,
+}
+
+impl RecordErrors {
+    /// One more is at fault.
+    pub fn add(&mut self, batch_index: i32, message: &str) {
+        self.count += 1;
+        if self.first.len() < RECORD_ERRORS_MAX {
+            self.first.push(RecordError { batch_index, message: message.to_owned() });
+        }
+    }
+
+    /// Why the batch is refused; none if no record is at fault.
+    pub fn refusal(self) -> Option<AppendError> {
+        let told = self.first.iter().take(3);
+        let told: Vec<String> =
+            told.map(|e| format!("RecordError(batchIndex={}, message='{}')", e.batch_index, e.message)).collect();
+        let message = format!(
+            "One or more records have been rejected due to {} record errors in total, and only showing the first three errors at most: [{}]",
+            self.count,
+            told.join(", ")
+        );
+        (self.count > 0).then_some(AppendError::InvalidRecord { message, records: self.first })
+    }
+}
+
 /// Why an append was refused. All but `Log` surely did not happen.
 #[derive(Debug, thiserror::Error)]
 pub enum AppendError {
@@ -176,7 +208,7 @@ pub enum AppendError {
     /// TRANSACTION_COORDINATOR_FENCED
     #[error("{0}")]
     TransactionCoordinatorFenced(String),
-    /// KAFKA_STORAGE_ERROR: the append may have happened, and the log takes no more.
+    /// KAFKA_STORAGE_ERROR: the append may have happened, and the log takes no more; unless the file system was full.
     #[error(transparent)]
     Log(#[from] LogError),
 }
@@ -184,7 +216,12 @@ pub enum AppendError {
 impl AppendError {
     /// Whether the batch may be in the log all the same.
     pub fn may_have_happened(&self) -> bool {
-        matches!(self, AppendError::Log(_))
+        matches!(self, AppendError::Log(error) if !matches!(error, LogError::NoSpace(_)))
+    }
+
+    /// Whether it was refused because the file system is full, which passes.
+    pub fn is_no_space(&self) -> bool {
+        matches!(self, AppendError::Log(error) if error.is_no_space())
     }
 }
 
@@ -201,6 +238,9 @@ pub enum LogError {
         /// What the system said.
         source: io::Error,
     },
+    /// The file system is full. Nothing has happened; the log goes on when there is space.
+    #[error("No space left on device for {0}")]
+    NoSpace(TopicPartition),
     /// An earlier failure closed the log.
     #[error("The log of {0} is offline after a failed write or sync")]
     Offline(TopicPartition),
@@ -212,6 +252,17 @@ pub enum LogError {
         /// What is wrong.
         message: String,
     },
+}
+
+impl LogError {
+    /// Whether the file system is full, which passes.
+    pub fn is_no_space(&self) -> bool {
+        match self {
+            LogError::NoSpace(_) => true,
+            LogError::Io { source, .. } => is_no_space(source),
+            LogError::Offline(_) | LogError::Inconsistent { .. } => false,
+        }
+    }
 }
 
 /// Why a read was refused.

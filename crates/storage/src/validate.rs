@@ -2,15 +2,14 @@
 //! compression when the topic asks. A batch that is not changed beyond its header is never copied.
 
 use andiron_protocol::batch::{
-    Batch, BatchBuilder, BatchError, BatchHeader, BatchOptions, Batches, HEADER_BYTES, NO_TIMESTAMP, TimestampType,
-    patch_crc, walk_records,
+    Attributes, Batch, BatchBuilder, BatchError, BatchHeader, BatchOptions, Batches, HEADER_BYTES, NO_TIMESTAMP,
+    Record, RecordFacts, TimestampType, patch_crc, walk_records,
 };
 use andiron_protocol::compression::{Codec, CompressionError};
 use bytes::Bytes;
 
 use crate::config::{CompressionType, LogConfig};
-use crate::limits::RECORD_ERRORS_MAX;
-use crate::types::{AppendError, AppendOrigin, RecordError, TopicPartition};
+use crate::types::{AppendError, AppendOrigin, RecordErrors, TopicPartition};
 
 /// A batch that may be appended: its header to be patched, and its records as they came or anew.
 #[derive(Debug)]
@@ -95,6 +94,12 @@ fn check_one<'a>(
     let mut header = batch.header;
     let size = batch.bytes.len();
     let too_large = |size| AppendError::TooLarge { partition: partition.clone(), size, max: config.max_message_bytes };
+    if origin == AppendOrigin::Client && header.base_offset != 0 {
+        let base = header.base_offset;
+        return Err(invalid(format!(
+            "The baseOffset of the record batch in the append to {partition} should be 0, but it is {base}"
+        )));
+    }
     if origin == AppendOrigin::Client && size > config.max_message_bytes as usize {
         return Err(too_large(size));
     }
@@ -126,8 +131,9 @@ fn check_one<'a>(
             facts.count
         )));
     }
-    if config.compact && !attributes.is_control() && facts.first_without_key.is_some() {
-        return Err(without_keys(batch, partition).unwrap_or_else(broken));
+    let rules = RecordRules::new(config, partition, origin, attributes, now);
+    if rules.may_refuse(&facts) {
+        rules.check(batch)?;
     }
     let target = match config.compression_type {
         CompressionType::Codec(target, level) if target != codec && !attributes.is_control() => Some((target, level)),
@@ -139,13 +145,10 @@ fn check_one<'a>(
         header.max_timestamp = now;
         header.attributes = attributes.with_timestamp_type(TimestampType::LogAppendTime);
         stale_crc = true;
-    } else {
-        check_times(facts.min_timestamp, facts.max_timestamp, config, origin, offset, now)?;
-        if facts.max_timestamp != header.max_timestamp || attributes.timestamp_type() != TimestampType::CreateTime {
-            header.max_timestamp = facts.max_timestamp;
-            header.attributes = attributes.with_timestamp_type(TimestampType::CreateTime);
-            stale_crc = true;
-        }
+    } else if facts.max_timestamp != header.max_timestamp || attributes.timestamp_type() != TimestampType::CreateTime {
+        header.max_timestamp = facts.max_timestamp;
+        header.attributes = attributes.with_timestamp_type(TimestampType::CreateTime);
+        stale_crc = true;
     }
     if let Some((target, level)) = target {
         let rebuilt = rebuild(batch, &header, target, level).map_err(broken)?;
@@ -161,28 +164,93 @@ fn check_one<'a>(
     Ok(Checked { header, body: Body::AsCame(batch.body()) })
 }
 
-/// Why a compacted log refuses a batch: every record without a key is named.
-fn without_keys(batch: &Batch<'_>, partition: &TopicPartition) -> Result<AppendError, BatchError> {
-    let message = format!("Compacted topic cannot accept message without key in topic partition {partition}");
-    let (mut scratch, mut count, mut records) = (Vec::new(), 0usize, Vec::new());
-    for (batch_index, record) in (0..).zip(batch.records(&mut scratch)?) {
-        if record?.key.is_none() {
-            count += 1;
-            if records.len() < RECORD_ERRORS_MAX {
-                records.push(RecordError { batch_index, message: message.clone() });
-            }
+/// What a topic asks of each record of a batch.
+struct RecordRules<'a> {
+    partition: &'a TopicPartition,
+    /// Whether each needs a key.
+    keyed: bool,
+    /// The timestamps allowed, where the producer's count.
+    times: Option<(i64, i64)>,
+    /// The producer says that its timestamps are the broker's.
+    claims_append_time: bool,
+}
+
+impl<'a> RecordRules<'a> {
+    fn new(
+        config: &LogConfig,
+        partition: &'a TopicPartition,
+        origin: AppendOrigin,
+        attributes: Attributes,
+        now: i64,
+    ) -> RecordRules<'a> {
+        let is_client = origin == AppendOrigin::Client;
+        let earliest = now.saturating_sub(config.message_timestamp_before_max_ms);
+        let latest = now.saturating_add(config.message_timestamp_after_max_ms);
+        let of_producer = config.message_timestamp_type == TimestampType::CreateTime;
+        RecordRules {
+            partition,
+            keyed: config.compact && !attributes.is_control(),
+            times: (is_client && of_producer).then_some((earliest, latest)),
+            claims_append_time: is_client && attributes.timestamp_type() == TimestampType::LogAppendTime,
         }
     }
-    let first: Vec<String> = records
-        .iter()
-        .take(3)
-        .map(|e| format!("RecordError(batchIndex={}, message='{}')", e.batch_index, e.message))
-        .collect();
-    let message = format!(
-        "One or more records have been rejected due to {count} record errors in total, and only showing the first three errors at most: [{}]",
-        first.join(", ")
-    );
-    Ok(AppendError::InvalidRecord { message, records })
+
+    /// Whether any record of a batch may break them.
+    fn may_refuse(&self, facts: &RecordFacts) -> bool {
+        let out_of_range = |(earliest, latest)| {
+            facts.min_timestamp != NO_TIMESTAMP && (facts.min_timestamp < earliest || facts.max_timestamp > latest)
+        };
+        (self.keyed && facts.first_without_key.is_some())
+            || self.times.is_some_and(out_of_range)
+            || self.claims_append_time
+    }
+
+    /// Names every record that breaks them.
+    fn check(&self, batch: &Batch<'_>) -> Result<(), AppendError> {
+        let (mut scratch, mut errors, mut is_time) = (Vec::new(), RecordErrors::default(), false);
+        for (batch_index, record) in (0..).zip(batch.records(&mut scratch).map_err(broken)?) {
+            if let Some((message, of_time)) = self.objection(&record.map_err(broken)?) {
+                errors.add(batch_index, &message);
+                is_time |= of_time;
+            }
+        }
+        match errors.refusal() {
+            Some(AppendError::InvalidRecord { records, .. }) if is_time => {
+                let message = "One or more records have been rejected due to invalid timestamp".to_owned();
+                Err(AppendError::InvalidTimestamp { message, records })
+            }
+            refusal => refusal.map_or(Ok(()), Err),
+        }
+    }
+
+    /// What is wrong with a record, and whether that is its timestamp.
+    fn objection(&self, record: &Record<'_>) -> Option<(String, bool)> {
+        let (offset, timestamp) = (record.offset, record.timestamp);
+        if self.keyed && record.key.is_none() {
+            let partition = self.partition;
+            let message = format!("Compacted topic cannot accept message without key in topic partition {partition}");
+            return Some((message, false));
+        }
+        match self.times.filter(|_| timestamp != NO_TIMESTAMP) {
+            Some((earliest, latest)) if !(earliest..=latest).contains(&timestamp) => Some((
+                format!(
+                    "Timestamp {timestamp} of message with offset {offset} is out of range. The timestamp should be within [{earliest}, {latest}]"
+                ),
+                true,
+            )),
+            None if self.claims_append_time => {
+                let bytes = |part: Option<&[u8]>| part.map_or(0, <[u8]>::len);
+                let (key, value) = (bytes(record.key), bytes(record.value));
+                Some((
+                    format!(
+                        "Invalid timestamp type in message DefaultRecord(offset={offset}, timestamp={timestamp}, key={key} bytes, value={value} bytes). Producer should not set timestamp type to LogAppendTime."
+                    ),
+                    true,
+                ))
+            }
+            _ => None,
+        }
+    }
 }
 
 /// The checksum over a patched header and a body that stands elsewhere.
@@ -191,35 +259,6 @@ fn crc_of(header: &BatchHeader, body: &[u8]) -> u32 {
     digest.update(&header.to_bytes()[21..]);
     digest.update(body);
     digest.finish()
-}
-
-fn check_times(
-    min: i64,
-    max: i64,
-    config: &LogConfig,
-    origin: AppendOrigin,
-    offset: i64,
-    now: i64,
-) -> Result<(), AppendError> {
-    if origin != AppendOrigin::Client || max == NO_TIMESTAMP {
-        return Ok(());
-    }
-    let earliest = now.saturating_sub(config.message_timestamp_before_max_ms);
-    let latest = now.saturating_add(config.message_timestamp_after_max_ms);
-    let bad = if min != NO_TIMESTAMP && min < earliest {
-        min
-    } else if max > latest {
-        max
-    } else {
-        return Ok(());
-    };
-    let message = format!(
-        "Timestamp {bad} of message with offset {offset} is out of range. The timestamp should be within [{earliest}, {latest}]"
-    );
-    Err(AppendError::InvalidTimestamp {
-        records: vec![RecordError { batch_index: 0, message: message.clone() }],
-        message: "One or more records have been rejected due to invalid timestamp: ".to_owned() + &message,
-    })
 }
 
 /// The same records with another codec.

@@ -14,20 +14,20 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
-use andiron_broker::Node;
 use andiron_broker::config::BrokerConfig;
+use andiron_broker::{Node, NodeError};
 use andiron_protocol::ErrorCode;
 use andiron_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use andiron_protocol::messages::{CreateTopicsRequest, FindCoordinatorRequest, ProduceRequest};
+use andiron_protocol::messages::{CreateTopicsRequest, FindCoordinatorRequest, ListOffsetsRequest, ProduceRequest};
 use andiron_simulator::{Loss, SimClock, SimDisk};
 use andiron_storage::disk::Disk as _;
 use bytes::Bytes;
 
-use clients::{Client, Committer, Idempotent, Reader, produced};
+use clients::{Client, Committer, FILLS, Idempotent, Reader, produced};
 use mover::{DIRS, Mover, to_move};
 use operator::{Operator, record};
 use transactional::Transactional;
-use truth::{Outcome, PARTITIONS, TOPIC, Truth};
+use truth::{Outcome, PARTITIONS, TOPIC, Truth, offset_request};
 use wire::{Draw, Wire, decode, text, topic};
 
 const START: i64 = 1_700_000_000_000;
@@ -35,6 +35,8 @@ const START: i64 = 1_700_000_000_000;
 const CRASHES_A_STORY: u64 = 25;
 /// Disk operations between a start that was checked and the next crash at most.
 const OPERATIONS_MAX: u64 = 500;
+/// What a disk has space for that is not about to be full.
+const PLENTY: u64 = 2 << 20;
 /// Steps that the clients may take to come to an end.
 const PATIENCE: usize = 20_000;
 
@@ -56,6 +58,9 @@ struct Counts {
     /// Partitions that were found in another log directory than before.
     moved: u64,
     operations: u64,
+    /// How often the disk became full, and how often a start had to wait for space.
+    full: u64,
+    full_at_start: u64,
 }
 
 fn config() -> BrokerConfig {
@@ -88,6 +93,11 @@ fn config_of(name: &str, value: &str) -> CreatableTopicConfig {
     CreatableTopicConfig::default().with_name(text(name)).with_value(Some(text(value)))
 }
 
+/// Whether the disk has little space left.
+fn is_tight(disk: &SimDisk) -> bool {
+    disk.capacity().is_some_and(|bytes| bytes != PLENTY)
+}
+
 struct World {
     wire: Wire,
     clock: SimClock,
@@ -95,12 +105,18 @@ struct World {
     truth: Truth,
     /// In which log directory a partition was found the last time.
     homes: BTreeMap<String, &'static str>,
+    /// Whether the disk is full now and then.
+    fills: bool,
     counts: Counts,
 }
 
 impl World {
     fn new(seed: u64) -> World {
         let (disk, clock) = (SimDisk::new(seed), SimClock::new(START));
+        disk.set_capacity(FILLS.get().then_some(PLENTY));
+        if seed % 2 == 1 {
+            disk.hide_space();
+        }
         let node = Node::open(config(), Arc::new(disk.clone()), clock.now()).unwrap();
         let clients: Vec<Box<dyn Client>> = vec![
             Box::new(Idempotent::new("i0")),
@@ -114,8 +130,15 @@ impl World {
             Box::new(Mover::default()),
         ];
         let wire = Wire::new(node, disk, clock.now(), Draw::new(seed ^ 0xa5a5));
-        let mut world =
-            World { wire, clock, clients, truth: Truth::default(), homes: BTreeMap::new(), counts: Counts::default() };
+        let mut world = World {
+            wire,
+            clock,
+            clients,
+            truth: Truth::default(),
+            homes: BTreeMap::new(),
+            fills: FILLS.get(),
+            counts: Counts::default(),
+        };
         world.create_topics();
         world
     }
@@ -143,8 +166,23 @@ impl World {
         self.wire.disk.crash_at(to);
     }
 
+    /// Now and then the disk has little space left, or enough again.
+    fn fill(&mut self) {
+        if !self.fills || !self.wire.draw.one_in(150) {
+            return;
+        }
+        let disk = &self.wire.disk;
+        if is_tight(disk) {
+            disk.set_capacity(Some(PLENTY));
+        } else {
+            disk.set_capacity(Some(disk.used() + self.wire.draw.below(6_000)));
+            self.counts.full += 1;
+        }
+    }
+
     /// Something happens: somebody acts, the disk is synced, time passes.
     fn step(&mut self) {
+        self.fill();
         self.wire.now = self.clock.advance(self.wire.draw.below(6) as i64);
         let now = self.wire.now;
         match self.wire.draw.below(100) {
@@ -171,6 +209,7 @@ impl World {
     fn deliver(&mut self) {
         for answer in self.wire.arrived() {
             let client = &mut self.clients[answer.client];
+            self.truth.read_before = answer.read;
             client.answered(answer.what, &answer.frame, &mut self.wire, &mut self.truth);
         }
     }
@@ -181,6 +220,8 @@ impl World {
         self.counts.operations += self.wire.disk.operations();
         let mut disk = self.wire.disk.restart(Loss::Power);
         self.wire.node.stop();
+        self.truth.forget_the_rest();
+        self.wire.read = self.truth.position;
         let node = loop {
             // A start takes some hundred operations.
             let crashes_again = self.wire.draw.one_in(3);
@@ -188,7 +229,7 @@ impl World {
                 disk.crash_at(1 + self.wire.draw.below(100));
             }
             self.clock.advance(50);
-            match Node::open(config(), Arc::new(disk.clone()), self.clock.now()) {
+            match self.open(&mut disk) {
                 Ok(node) if !disk.crashed() => break node,
                 opened => {
                     assert!(disk.crashed(), "the node does not start: {:?}", opened.err());
@@ -201,6 +242,18 @@ impl World {
         };
         self.wire.reconnect(node, disk);
         self.go_on();
+    }
+
+    /// Opens a node. One for which there is no space ends with its process, and is started again when there is.
+    fn open(&mut self, disk: &mut SimDisk) -> Result<Arc<Node>, NodeError> {
+        let opened = Node::open(config(), Arc::new(disk.clone()), self.clock.now());
+        if opened.is_ok() || disk.crashed() || !is_tight(disk) {
+            return opened;
+        }
+        self.counts.full_at_start += 1;
+        *disk = disk.restart(Loss::Process);
+        disk.set_capacity(Some(PLENTY));
+        Node::open(config(), Arc::new(disk.clone()), self.clock.now())
     }
 
     /// A node has started where one was: its clients connect again. Before they do, everything is checked, but not always: a
@@ -221,13 +274,23 @@ impl World {
 
     /// What the node had prepared is finished; then everything is held against what clients know.
     fn check(&mut self) {
+        self.settle();
+        if is_tight(&self.wire.disk) {
+            // What was acknowledged can be read; what the node has to finish waits for space.
+            self.truth.check_records(&mut self.wire);
+            self.wire.disk.set_capacity(Some(PLENTY));
+            self.settle();
+        }
+        self.truth.check(&mut self.wire);
+        self.check_homes();
+    }
+
+    fn settle(&mut self) {
         for _ in 0..3 {
             while self.wire.node.sync_due(self.wire.now) {}
             self.wire.now = self.clock.advance(100);
             self.wire.node.tick(self.wire.now);
         }
-        self.truth.check(&mut self.wire);
-        self.check_homes();
     }
 
     /// Each partition lies in one log directory.
@@ -258,8 +321,9 @@ impl World {
         }
         self.counts.stops += 1;
         self.counts.operations += self.wire.disk.operations();
-        let disk = self.wire.disk.restart(Loss::Power);
-        let node = Node::open(config(), Arc::new(disk.clone()), self.clock.advance(50)).unwrap();
+        let mut disk = self.wire.disk.restart(Loss::Power);
+        self.clock.advance(50);
+        let node = self.open(&mut disk).unwrap();
         self.wire.reconnect(node, disk);
         self.go_on();
     }
@@ -267,6 +331,10 @@ impl World {
     /// Lets the clients come to an end and checks for the last time.
     fn finish(mut self) -> Counts {
         self.crash_within(None);
+        self.fills = false;
+        if is_tight(&self.wire.disk) {
+            self.wire.disk.set_capacity(Some(PLENTY));
+        }
         for _ in 0..PATIENCE {
             self.step();
             if self.clients.iter_mut().map(|client| client.finish()).fold(true, |all, one| all & one) {
@@ -345,6 +413,17 @@ fn power_lost_again_and_again_loses_nothing_that_was_acknowledged() {
 }
 
 #[test]
+fn a_disk_that_is_full_now_and_then_loses_nothing_that_was_acknowledged() {
+    let first = setting("ANDIRON_SEED").unwrap_or_else(|| u64::from(std::process::id()) << 20);
+    for seed in first..first + setting("ANDIRON_STORIES").unwrap_or(2) {
+        FILLS.set(true);
+        let counts = story(seed, CRASHES_A_STORY);
+        println!("ANDIRON_SEED={seed}: {counts:?}");
+        assert!(counts.full > 0 && counts.acknowledged > 0);
+    }
+}
+
+#[test]
 fn the_same_seed_is_the_same_run() {
     assert_eq!(story(7, 10), story(7, 10));
 }
@@ -362,7 +441,7 @@ impl World {
     fn append(&mut self, partition: usize, number: u64) {
         let value = format!("m:0:{number}");
         let answer = self.send(partition, &value);
-        let offset = produced("the producer", 9, &answer).unwrap();
+        let offset = produced("the producer", 9, &answer, false).unwrap();
         self.truth.acknowledged[partition].insert(offset, value);
     }
 
@@ -381,6 +460,42 @@ impl World {
         self.restart();
         self.crash_within(None);
         self.check();
+    }
+}
+
+/// What is acknowledged does not outlive what could be read when it was appended, and no end is told that may be lost.
+#[test]
+fn power_lost_at_any_operation_of_a_round_of_syncs_leaves_nothing_without_what_came_before() {
+    for seed in 0..4 {
+        for at in 1.. {
+            let mut world = World::new(seed);
+            // Partition 1 is due before partition 0, whose record comes before the last one.
+            for (what, (partition, value)) in (0..).zip([(1, "m:0:0"), (0, "m:0:1"), (1, "m:0:2")]) {
+                world.truth.sent.insert(value.to_owned());
+                world.wire.send(0, what, 9, &record(TOPIC, partition, None, value, world.wire.now));
+            }
+            world.wire.send(0, 3, 7, &offset_request(TOPIC, 0, -1, false));
+            world.wire.disk.crash_at(world.wire.disk.operations() + at);
+            while world.wire.node.sync_due(world.wire.now) {}
+            let mut acknowledged = false;
+            for answer in world.wire.arrived() {
+                if answer.what == 2 {
+                    acknowledged = true;
+                    world.truth.acknowledged[0].insert(0, "m:0:1".to_owned());
+                    world.truth.acknowledged[1].insert(1, "m:0:2".to_owned());
+                } else if answer.what == 3 {
+                    let found = decode::<ListOffsetsRequest>(7, &answer.frame);
+                    world.truth.ends_at(0, false, found.topics[0].partitions[0].offset);
+                }
+            }
+            let crashed = world.wire.disk.crashed();
+            world.lose_power();
+            world.wire.node.stop();
+            if !crashed {
+                assert!(acknowledged);
+                break;
+            }
+        }
     }
 }
 

@@ -36,11 +36,11 @@ fn partition() -> TopicPartition {
 
 /// What the story did so far, as its client knows it.
 #[derive(Default)]
-struct Told {
+pub(crate) struct Told {
     /// Keys that were ever appended at an offset; after a truncation there may be several.
-    appended: BTreeMap<i64, Vec<String>>,
+    pub(crate) appended: BTreeMap<i64, Vec<String>>,
     /// Everything below is promised.
-    durable: i64,
+    pub(crate) durable: i64,
     /// Nothing is promised below.
     start: i64,
     /// A truncation to this offset was begun: what is at and above may be there or not.
@@ -52,14 +52,14 @@ struct Told {
     phases: Phases,
 }
 
-struct Story {
+pub(crate) struct Story {
     disk: Arc<dyn Disk>,
     clock: SimClock,
     dir: LogDir,
-    log: Log,
+    pub(crate) log: Log,
 }
 
-fn open(disk: &Arc<dyn Disk>, clock: &SimClock, from_scratch: bool) -> Result<(Story, Recovered), Stop> {
+pub(crate) fn open(disk: &Arc<dyn Disk>, clock: &SimClock, from_scratch: bool) -> Result<(Story, Recovered), Stop> {
     let dir = LogDir::open(disk.clone(), Path::new(ROOT))?;
     let point = |offsets: BTreeMap<TopicPartition, i64>| offsets.get(&partition()).copied().unwrap_or(0);
     let (recovery_point, log_start_offset) = (point(dir.recovery_points()?), point(dir.log_start_offsets()?));
@@ -120,7 +120,7 @@ impl Story {
         Ok(())
     }
 
-    fn sync(&mut self, told: &mut Told) -> Result<(), Stop> {
+    pub(crate) fn sync(&mut self, told: &mut Told) -> Result<(), Stop> {
         if let Some(ticket) = self.log.sync_ticket() {
             if let Err(error) = ticket.run() {
                 self.log.set_offline();
@@ -236,7 +236,7 @@ fn producers(log: &Log) -> Producers {
 }
 
 /// Every record of the log, by offset; batches must be whole and in order.
-fn records(log: &Log, at_crash: &str) -> BTreeMap<i64, String> {
+pub(crate) fn records(log: &Log, at_crash: &str) -> BTreeMap<i64, String> {
     let mut found = BTreeMap::new();
     let mut at = log.log_start_offset();
     while at < log.log_end_offset() {
@@ -277,7 +277,7 @@ fn is_index(name: &str) -> bool {
 }
 
 /// Starts again on what the crash left and holds it against what was told.
-fn check(left: &SimDisk, clock: &SimClock, told: &Told, at_crash: &str) {
+pub(crate) fn check(left: &SimDisk, clock: &SimClock, told: &Told, at_crash: &str) {
     let disk: Arc<dyn Disk> = Arc::new(left.clone());
     let (s, recovered) = open(&disk, clock, false).unwrap_or_else(|e| panic!("{at_crash}: {e:?}"));
     let log = &s.log;

@@ -3,6 +3,8 @@ package main
 
 import (
 	"context"
+	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"time"
@@ -10,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/sr"
 )
 
 var bootstrap string
@@ -287,11 +290,60 @@ func transactions(ctx context.Context) {
 	that(described["t"].State == "CompleteCommit", described)
 }
 
+// Three languages, each with a schema that refers to another; records are framed as all of Confluent's serializers do.
+func registry(ctx context.Context) {
+	c, err := sr.NewClient(sr.URLs(bootstrap))
+	ok(err, "a client")
+	type price struct{ Units int64 }
+	for _, language := range []struct {
+		of                         sr.SchemaType
+		name, referred, refers, no string
+	}{
+		{sr.TypeAvro, "Money", `{"type":"record","name":"Money","fields":[{"name":"units","type":"long"}]}`,
+			`{"type":"record","name":"Price","fields":[{"name":"of","type":"Money"}]}`,
+			`{"type":"record","name":"Price","fields":[{"name":"of","type":"Money"},{"name":"new","type":"int"}]}`},
+		{sr.TypeProtobuf, "money.proto", `syntax = "proto3"; package shop; message Money { int64 units = 1; }`,
+			`syntax = "proto3"; package shop; import "money.proto"; message Price { Money of = 1; }`,
+			`syntax = "proto3"; package shop; import "money.proto"; message Price { string of = 1; }`},
+		{sr.TypeJSON, "money.json", `{"type":"object","properties":{"units":{"type":"integer"}}}`,
+			`{"type":"object","properties":{"of":{"$ref":"money.json"}}}`,
+			`{"type":"object","properties":{"of":{"$ref":"money.json"}},"required":["of"]}`},
+	} {
+		money, subject := "money-"+language.of.String(), "price-"+language.of.String()
+		_, err := c.CreateSchema(ctx, money, sr.Schema{Schema: language.referred, Type: language.of})
+		ok(err, "register "+money)
+		references := []sr.SchemaReference{{Name: language.name, Subject: money, Version: 1}}
+		made, err := c.CreateSchema(ctx, subject, sr.Schema{Schema: language.refers, Type: language.of, References: references})
+		ok(err, "register "+subject)
+		found, err := c.SchemaByID(ctx, made.ID)
+		ok(err, "by id")
+		that(len(found.References) == 1 && found.References[0] == references[0], "references", found)
+		using, err := c.SchemaReferences(ctx, money, 1)
+		ok(err, "who refers")
+		that(len(using) == 1 && using[0].Subject == subject, "who refers", using)
+		check, err := c.CheckCompatibility(ctx, subject, -1, sr.Schema{Schema: language.no, Type: language.of, References: references})
+		ok(err, "compatibility")
+		that(!check.Is, subject, "takes", language.no)
+		serde := sr.NewSerde(sr.EncodeFn(json.Marshal), sr.DecodeFn(json.Unmarshal))
+		options := []sr.EncodingOpt{}
+		if language.of == sr.TypeProtobuf {
+			options = append(options, sr.Index(0))
+		}
+		serde.Register(made.ID, price{}, options...)
+		var back price
+		ok(serde.Decode(serde.MustEncode(price{7}), &back), "decode")
+		that(back.Units == 7, back)
+	}
+	_, err = c.SchemaByID(ctx, 999)
+	var refused *sr.ResponseError
+	that(errors.As(err, &refused) && refused.ErrorCode == 40403, "an unknown id", err)
+}
+
 func main() {
 	bootstrap = os.Args[2]
 	ctx, cancel := context.WithTimeout(context.Background(), 120*time.Second)
 	defer cancel()
-	stories := map[string]func(context.Context){"admin": administer, "producer": produce, "groups": groups, "transactions": transactions}
+	stories := map[string]func(context.Context){"admin": administer, "producer": produce, "groups": groups, "transactions": transactions, "registry": registry}
 	stories[os.Args[1]](ctx)
 	fmt.Println("held: " + os.Args[1])
 }

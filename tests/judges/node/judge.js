@@ -137,6 +137,30 @@ const stories = {
       assert.strictEqual(partitions[0].offset, '7')
     })
   },
+
+  // Three languages, each with a schema that refers to another.
+  async registry() {
+    const { SchemaRegistry, SchemaType } = require('@kafkajs/confluent-schema-registry')
+    const registry = new SchemaRegistry({ host: bootstrap })
+    const money = { type: 'record', name: 'Money', namespace: 'shop', fields: [{ name: 'units', type: 'long' }] }
+    const price = { type: 'record', name: 'Price', namespace: 'shop', fields: [{ name: 'of', type: 'shop.Money' }] }
+    const languages = [
+      [SchemaType.AVRO, 'shop.Money', JSON.stringify(money), JSON.stringify(price)],
+      [SchemaType.PROTOBUF, 'money.proto', 'syntax = "proto3"; package shop; message Money { int32 units = 1; }',
+        'syntax = "proto3"; package shop; import "money.proto"; message Price { Money of = 1; }'],
+      [SchemaType.JSON, 'https://shop/money.json',
+        '{"$id":"https://shop/money.json","type":"object","properties":{"units":{"type":"integer"}}}',
+        '{"type":"object","properties":{"of":{"$ref":"https://shop/money.json"}},"required":["of"]}']]
+    for (const [type, name, referred, refers] of languages) {
+      await registry.register({ type, schema: referred }, { subject: `money-${type}` })
+      const references = [{ name, subject: `money-${type}`, version: 1 }]
+      const { id } = await registry.register({ type, schema: refers, references }, { subject: `price-${type}` })
+      const framed = await registry.encode(id, { of: { units: 7 } })
+      assert.strictEqual(framed.readInt32BE(1), id)
+      assert.strictEqual(Number((await registry.decode(framed)).of.units), 7)
+      assert.strictEqual(await registry.getLatestSchemaId(`price-${type}`), id)
+    }
+  },
 }
 
 stories[story]().then(

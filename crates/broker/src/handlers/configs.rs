@@ -25,8 +25,9 @@ pub(super) fn handle(call: &Call<'_>, request: DescribeConfigsRequest, owed: Owe
         match entries(call, &snapshot, asked) {
             Ok(entries) => {
                 let wanted = |entry: &Entry| match &asked.configuration_keys {
-                    Some(keys) => keys.iter().any(|key| key.as_str() == entry.name),
-                    None => true,
+                    // No names are all names, as those of null are.
+                    Some(keys) if !keys.is_empty() => keys.iter().any(|key| key.as_str() == entry.name),
+                    _ => true,
                 };
                 let configs = entries.into_iter().filter(wanted);
                 blank.with_configs(
@@ -57,7 +58,7 @@ fn entries(call: &Call<'_>, snapshot: &Snapshot, asked: &DescribeConfigsResource
                 return Err((ErrorCode::InvalidTopicException, Some(reason)));
             }
             if snapshot.image.topic(name).is_none() {
-                return Err((ErrorCode::UnknownTopicOrPartition, None));
+                return Err((ErrorCode::UnknownTopicOrPartition, Some(String::new())));
             }
         }
         ResourceKind::BROKER if !name.is_empty() && name != config.node_id.to_string() => {

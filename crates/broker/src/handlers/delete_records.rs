@@ -18,12 +18,10 @@ pub(super) fn handle(call: &Call<'_>, request: DeleteRecordsRequest, owed: Owed)
         let entry = snapshot.topic(&topic.name);
         let allowed = authorize(&call.session.principal, Operation::Delete, Resource::Topic(&topic.name));
         let partitions = topic.partitions.iter().map(|partition| {
-            let moved = if !allowed {
-                Err(ErrorCode::TopicAuthorizationFailed)
-            } else if is_internal(&topic.name) {
-                Err(ErrorCode::InvalidTopicException)
-            } else {
+            let moved = if allowed {
                 delete(entry.map(AsRef::as_ref), partition.partition_index, partition.offset)
+            } else {
+                Err(ErrorCode::TopicAuthorizationFailed)
             };
             let (error, low_watermark) = match moved {
                 Ok(start) => (ErrorCode::None, start),
@@ -41,11 +39,14 @@ pub(super) fn handle(call: &Call<'_>, request: DeleteRecordsRequest, owed: Owed)
 }
 
 fn delete(entry: Option<&TopicEntry>, partition: i32, offset: i64) -> Result<i64, ErrorCode> {
-    let shard = entry.and_then(|e| e.shard(partition)).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+    let entry = entry.ok_or(ErrorCode::UnknownTopicOrPartition)?;
+    let shard = entry.served(partition)?;
+    if is_internal(&entry.name) {
+        return Err(ErrorCode::InvalidTopicException);
+    }
     let bounds = shard.served()?;
-    if bounds.lags && (offset == HIGH_WATERMARK || offset > bounds.high_watermark) {
-        // Records that were acknowledged before this start are not yet known to be committed: ask again.
-        return Err(ErrorCode::NotLeaderOrFollower);
+    if shard.is_only_compacted() {
+        return Err(ErrorCode::PolicyViolation);
     }
     let to = if offset == HIGH_WATERMARK { bounds.high_watermark } else { offset };
     if to < 0 || to > bounds.high_watermark {

@@ -1,6 +1,8 @@
 //! DescribeProducers: the producers that partitions know, and where their open transactions begin.
 
+use andiron_metadata::controller::invalid_topic_name;
 use andiron_protocol::ErrorCode;
+use andiron_protocol::kafka::protocol::StrBytes;
 use andiron_protocol::messages::describe_producers_response::{PartitionResponse, ProducerState, TopicResponse};
 use andiron_protocol::messages::{DescribeProducersRequest, DescribeProducersResponse, ProducerId};
 use andiron_storage::ProducerEntry;
@@ -11,7 +13,9 @@ use crate::authorize::{Operation, Resource, authorize};
 pub(super) fn handle(call: &Call<'_>, request: DescribeProducersRequest, owed: Owed) {
     let snapshot = call.node.snapshot();
     let topics = request.topics.into_iter().map(|topic| {
-        let entry = if authorize(&call.session.principal, Operation::Read, Resource::Topic(&topic.name)) {
+        let entry = if invalid_topic_name(&topic.name).is_some() {
+            Err(ErrorCode::InvalidTopicException)
+        } else if authorize(&call.session.principal, Operation::Read, Resource::Topic(&topic.name)) {
             snapshot.topic(&topic.name).ok_or(ErrorCode::UnknownTopicOrPartition)
         } else {
             Err(ErrorCode::TopicAuthorizationFailed)
@@ -19,12 +23,14 @@ pub(super) fn handle(call: &Call<'_>, request: DescribeProducersRequest, owed: O
         let partitions = topic.partition_indexes.into_iter().map(|index| {
             let answer = PartitionResponse::default().with_partition_index(index);
             let producers = entry.and_then(|entry| {
-                let shard = entry.shard(index).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+                let shard = entry.served(index)?;
                 shard.producers().ok_or(ErrorCode::NotLeaderOrFollower)
             });
             match producers {
                 Ok(producers) => answer.with_active_producers(producers.iter().map(shown).collect()),
-                Err(error) => answer.with_error_code(error.code()),
+                Err(error) => answer
+                    .with_error_code(error.code())
+                    .with_error_message(Some(StrBytes::from_string(error.message()))),
             }
         });
         TopicResponse::default().with_name(topic.name.clone()).with_partitions(partitions.collect())

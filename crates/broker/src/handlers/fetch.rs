@@ -27,6 +27,8 @@ type Partition = FetchPartition<Arc<dyn DiskFile>>;
 
 /// The first version that names topics by id.
 const TOPIC_IDS_FROM: i16 = 13;
+/// The first version whose clients know KAFKA_STORAGE_ERROR.
+const STORAGE_ERROR_FROM: i16 = 6;
 /// The first version in which a reader says the epoch of its last record.
 const DIVERGENCE_FROM: i16 = 12;
 
@@ -126,7 +128,12 @@ impl DelayedFetch {
                 if matches!(refused, ReadRefused::Log(_)) {
                     tracing::debug!(topic = %item.name, partition = wanted.partition, ?refused, "read refused");
                 }
-                Partition::refused(wanted.partition, errors::read(&refused))
+                let error = match errors::read(&refused) {
+                    // Older clients do not know it, and would not try again.
+                    ErrorCode::KafkaStorageError if self.version < STORAGE_ERROR_FROM => ErrorCode::NotLeaderOrFollower,
+                    error => error,
+                };
+                Partition::refused(wanted.partition, error)
             }
         }
     }
@@ -287,7 +294,7 @@ fn find(call: &Call<'_>, snapshot: &Snapshot, wanted: Wanted) -> Item {
         if !authorize(&call.session.principal, Operation::Read, Resource::Topic(&entry.name)) {
             return Err(ErrorCode::TopicAuthorizationFailed);
         }
-        entry.shard(wanted.partition).cloned().ok_or(ErrorCode::UnknownTopicOrPartition)
+        entry.served(wanted.partition).cloned()
     });
     Item { name: wanted.name.clone(), wanted, shard }
 }

@@ -4,6 +4,7 @@
 use andiron_coordinator::{GroupOffsets, Request, Response};
 use andiron_metadata::features;
 use andiron_protocol::ErrorCode;
+use andiron_protocol::kafka::protocol::StrBytes;
 use andiron_protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use andiron_protocol::messages::offset_fetch_response::{
     OffsetFetchResponseGroup, OffsetFetchResponsePartition, OffsetFetchResponseTopic,
@@ -26,6 +27,13 @@ use crate::authorize::{Operation, Resource, authorize};
 use crate::gather::Gather;
 use crate::groups::{self, Asked};
 
+/// The first version of JoinGroup in which the name of a protocol may be null.
+const NULLABLE_PROTOCOL_NAME_FROM: i16 = 7;
+/// The first version of SyncGroup that must name the protocol.
+const SYNC_NAMES_PROTOCOL_FROM: i16 = 5;
+/// The first version of OffsetFetch whose answer has an error of the whole group.
+const GROUP_ERROR_FROM: i16 = 2;
+
 /// Hands a request about one group to its coordinator; `refuse` makes the answer when there is none.
 fn ask<A>(
     call: &Call<'_>,
@@ -33,12 +41,17 @@ fn ask<A>(
     request: Request,
     owed: Owed,
     pick: fn(Response) -> Option<A>,
-    refuse: fn(ErrorCode) -> A,
+    refuse: impl Fn(ErrorCode) -> A + Send + 'static,
 ) where
     A: andiron_protocol::kafka::protocol::Encodable + andiron_protocol::kafka::protocol::HeaderVersion + 'static,
 {
     if !authorize(&call.session.principal, Operation::Read, Resource::Group(group)) {
         owed.send(&refuse(ErrorCode::GroupAuthorizationFailed));
+        return;
+    }
+    if group.is_empty() && !matches!(request, Request::ConsumerGroupHeartbeat(_)) {
+        // No coordinator has to be there to say so.
+        owed.send(&refuse(ErrorCode::InvalidGroupId));
         return;
     }
     let answer = move |asked: Asked| match asked {
@@ -62,16 +75,34 @@ macro_rules! picked {
 
 pub(super) fn join(call: &Call<'_>, request: JoinGroupRequest, owed: Owed) {
     let group = request.group_id.clone();
-    ask(call, &group, Request::JoinGroup(request), owed, picked!(JoinGroup), |error| {
-        JoinGroupResponse::default().with_error_code(error.code()).with_generation_id(-1)
-    });
+    let nullable = call.version >= NULLABLE_PROTOCOL_NAME_FROM;
+    let member = request.member_id.clone();
+    let refuse = move |error: ErrorCode| {
+        let answer = JoinGroupResponse::default()
+            .with_error_code(error.code())
+            .with_generation_id(-1)
+            .with_protocol_name((!nullable).then(StrBytes::default));
+        let is_invalid = matches!(error, ErrorCode::InvalidGroupId | ErrorCode::InvalidSessionTimeout);
+        if is_invalid { answer.with_member_id(member.clone()) } else { answer }
+    };
+    let config = call.node.config().group_config();
+    let timeouts = config.min_session_timeout_ms..=config.max_session_timeout_ms;
+    if !group.is_empty() && !timeouts.contains(&request.session_timeout_ms) {
+        owed.send(&refuse(ErrorCode::InvalidSessionTimeout));
+        return;
+    }
+    ask(call, &group, Request::JoinGroup(request), owed, picked!(JoinGroup), refuse);
 }
 
 pub(super) fn sync(call: &Call<'_>, request: SyncGroupRequest, owed: Owed) {
+    let refuse = |error: ErrorCode| SyncGroupResponse::default().with_error_code(error.code());
+    if call.version >= SYNC_NAMES_PROTOCOL_FROM && (request.protocol_type.is_none() || request.protocol_name.is_none())
+    {
+        owed.send(&refuse(ErrorCode::InconsistentGroupProtocol));
+        return;
+    }
     let group = request.group_id.clone();
-    ask(call, &group, Request::SyncGroup(request), owed, picked!(SyncGroup), |error| {
-        SyncGroupResponse::default().with_error_code(error.code())
-    });
+    ask(call, &group, Request::SyncGroup(request), owed, picked!(SyncGroup), refuse);
 }
 
 pub(super) fn heartbeat(call: &Call<'_>, request: HeartbeatRequest, owed: Owed) {
@@ -127,12 +158,13 @@ pub(super) fn offset_fetch(call: &Call<'_>, request: OffsetFetchRequest, owed: O
         });
         vec![OffsetFetchRequestGroup::default().with_group_id(request.group_id).with_topics(topics)]
     };
+    let of_first = asked.first().and_then(|group| group.topics.clone()).unwrap_or_default();
     let gather = Gather::new(asked.len(), move |groups: Vec<OffsetFetchResponseGroup>| {
         if owed.version >= 8 {
             owed.send(&OffsetFetchResponse::default().with_groups(groups));
         } else {
             let version = owed.version;
-            owed.send(&single_group(groups.into_iter().next().unwrap_or_default(), version));
+            owed.send(&single_group(groups.into_iter().next().unwrap_or_default(), &of_first, version));
         }
     });
     for (place, group) in asked.into_iter().enumerate() {
@@ -155,7 +187,26 @@ pub(super) fn offset_fetch(call: &Call<'_>, request: OffsetFetchRequest, owed: O
 }
 
 /// The shape of the answer before version 8, when a request named one group.
-fn single_group(group: OffsetFetchResponseGroup, version: i16) -> OffsetFetchResponse {
+fn single_group(
+    group: OffsetFetchResponseGroup,
+    asked: &[OffsetFetchRequestTopics],
+    version: i16,
+) -> OffsetFetchResponse {
+    if group.error_code != 0 && version < GROUP_ERROR_FROM {
+        // The error of the group is that of each partition.
+        let partition = |index: &i32| {
+            OffsetFetchResponsePartition::default()
+                .with_partition_index(*index)
+                .with_committed_offset(-1)
+                .with_error_code(group.error_code)
+        };
+        let topic = |topic: &OffsetFetchRequestTopics| {
+            OffsetFetchResponseTopic::default()
+                .with_name(topic.name.clone())
+                .with_partitions(topic.partition_indexes.iter().map(partition).collect())
+        };
+        return OffsetFetchResponse::default().with_topics(asked.iter().map(topic).collect());
+    }
     let topics = group.topics.into_iter().map(|topic| {
         let partitions = topic.partitions.into_iter().map(|p| {
             OffsetFetchResponsePartition::default()

@@ -1,19 +1,21 @@
 //! ListOffsets: where a partition begins, ends, and what was written at or after a point in time. After a change of leader or a
-//! crash nobody is told an end that is lower than one that was told before (KIP-207).
+//! crash nobody is told an end that is lower than one that was told before (KIP-207): the answer waits until all before the end is
+//! committed.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use andiron_protocol::ErrorCode;
-use andiron_protocol::messages::list_offsets_request::ListOffsetsPartition;
+use andiron_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use andiron_protocol::messages::list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
 use andiron_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
 
 use super::{Call, Owed};
 use crate::authorize::{Operation, Resource, authorize};
 use crate::errors;
-use crate::shard::{Bounds, Shard, check_epoch};
+use crate::gather::Gather;
+use crate::shard::{AwaitsCommit, Bounds, Shard, Token, check_epoch};
 use crate::topics::TopicEntry;
-
-/// The first version that knows OFFSET_NOT_AVAILABLE.
-const NOT_AVAILABLE_FROM: i16 = 5;
 
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
@@ -21,21 +23,45 @@ const MAX_TIMESTAMP: i64 = -3;
 const EARLIEST_LOCAL: i64 = -4;
 const LATEST_TIERED: i64 = -5;
 
+/// The replica id of a tool that looks at one replica alone.
+const DEBUGGING: i32 = -2;
+
+/// The first version in which this special timestamp means something.
+fn supported_from(timestamp: i64) -> i16 {
+    match timestamp {
+        LATEST | EARLIEST => 1,
+        MAX_TIMESTAMP => 7,
+        EARLIEST_LOCAL => 8,
+        LATEST_TIERED => 9,
+        0.. => 0,
+        _ => i16::MAX,
+    }
+}
+
 /// What a partition answers: timestamp, offset, leader epoch; -1 where it has none.
 type Found = (i64, i64, i32);
 const UNKNOWN: Found = (-1, -1, -1);
 
 pub(super) fn handle(call: &Call<'_>, request: ListOffsetsRequest, owed: Owed) {
     let snapshot = call.node.snapshot();
-    let committed = request.isolation_level == 1;
-    let topics = request.topics.into_iter().map(|topic| {
+    let end = match (request.replica_id.0, request.isolation_level) {
+        (DEBUGGING, _) => End::Written,
+        (_, 1) => End::Stable,
+        _ => End::Committed,
+    };
+    let twice = named_twice(&request.topics);
+    let topics = request.topics.iter().map(|topic| {
         let entry = snapshot.topic(&topic.name);
         let allowed = authorize(&call.session.principal, Operation::Describe, Resource::Topic(&topic.name));
         let partitions = topic.partitions.iter().map(|asked| {
-            let found = if allowed {
-                one(entry.map(AsRef::as_ref), asked, committed, call.version)
-            } else {
+            let found = if !allowed {
                 Err(ErrorCode::TopicAuthorizationFailed)
+            } else if twice.contains(&(topic.name.to_string(), asked.partition_index)) {
+                Err(ErrorCode::InvalidRequest)
+            } else if call.version < supported_from(asked.timestamp) {
+                Err(ErrorCode::UnsupportedVersion)
+            } else {
+                one(entry.map(AsRef::as_ref), asked, end, call.version)
             };
             let (error, (timestamp, offset, epoch)) = match found {
                 Ok(found) => (ErrorCode::None, found),
@@ -50,35 +76,76 @@ pub(super) fn handle(call: &Call<'_>, request: ListOffsetsRequest, owed: Owed) {
         });
         ListOffsetsTopicResponse::default().with_name(topic.name.clone()).with_partitions(partitions.collect())
     });
-    let topics = topics.collect();
-    owed.send(&ListOffsetsResponse::default().with_topics(topics));
+    let mut topics: Vec<ListOffsetsTopicResponse> = topics.collect();
+    let mut ends = Vec::new();
+    for (t, (topic, answer)) in request.topics.iter().zip(&topics).enumerate() {
+        for (p, (asked, answer)) in topic.partitions.iter().zip(&answer.partitions).enumerate() {
+            let shard = snapshot.topic(&topic.name).and_then(|entry| entry.shard(asked.partition_index));
+            if let Some(shard) = shard.filter(|_| asked.timestamp == LATEST && answer.error_code == 0) {
+                ends.push((Arc::clone(shard), t, p));
+            }
+        }
+    }
+    let places: Vec<(usize, usize)> = ends.iter().map(|(_, t, p)| (*t, *p)).collect();
+    let gather = Gather::new(ends.len(), move |errors: Vec<ErrorCode>| {
+        for ((t, p), error) in places.into_iter().zip(errors).filter(|(_, error)| !error.is_none()) {
+            let answer = &mut topics[t].partitions[p];
+            (answer.error_code, answer.offset, answer.leader_epoch) = (error.code(), -1, -1);
+        }
+        owed.send(&ListOffsetsResponse::default().with_topics(topics));
+    });
+    for (place, (shard, ..)) in ends.into_iter().enumerate() {
+        if !shard.await_commit(call.now, Token { waiter: Arc::new(gather.clone()), place }) {
+            gather.put(place, ErrorCode::None);
+        }
+    }
 }
 
-fn one(
-    entry: Option<&TopicEntry>,
-    asked: &ListOffsetsPartition,
-    committed: bool,
-    version: i16,
-) -> Result<Found, ErrorCode> {
-    let shard = entry.and_then(|e| e.shard(asked.partition_index)).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+impl AwaitsCommit for Gather<ErrorCode> {
+    fn committed(&self, place: usize) {
+        self.put(place, ErrorCode::None);
+    }
+
+    fn failed(&self, place: usize, error: ErrorCode) {
+        self.put(place, error);
+    }
+}
+
+/// Where a partition ends for whoever asks.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum End {
+    /// For consumers of committed records.
+    Stable,
+    /// For consumers.
+    Committed,
+    /// For tools.
+    Written,
+}
+
+/// The partitions that a request names more than once.
+fn named_twice(topics: &[ListOffsetsTopic]) -> BTreeSet<(String, i32)> {
+    let mut seen = BTreeSet::new();
+    let all = topics.iter().flat_map(|topic| topic.partitions.iter().map(|p| (&topic.name, p.partition_index)));
+    all.filter(|partition| !seen.insert(*partition)).map(|(name, index)| (name.to_string(), index)).collect()
+}
+
+fn one(entry: Option<&TopicEntry>, asked: &ListOffsetsPartition, end: End, version: i16) -> Result<Found, ErrorCode> {
+    let shard = entry.ok_or(ErrorCode::UnknownTopicOrPartition)?.served(asked.partition_index)?;
     let bounds = shard.served()?;
     let epoch = (version >= 4).then_some(asked.current_leader_epoch);
     check_epoch(bounds.leader_epoch, epoch)?;
-    let end = if committed { bounds.last_stable } else { bounds.high_watermark };
-    let known = match bounds.lags {
-        false => Ok(()),
-        true if version >= NOT_AVAILABLE_FROM => Err(ErrorCode::OffsetNotAvailable),
-        true => Err(ErrorCode::LeaderNotAvailable),
+    let end = match end {
+        End::Stable => bounds.last_stable,
+        End::Committed => bounds.high_watermark,
+        End::Written => bounds.log_end,
     };
     match asked.timestamp {
-        LATEST => known.map(|()| (-1, end, bounds.leader_epoch)),
-        EARLIEST => Ok(earliest(shard, &bounds)),
-        EARLIEST_LOCAL if version >= 8 => Ok(earliest(shard, &bounds)),
+        LATEST => Ok((-1, end, bounds.leader_epoch)),
+        EARLIEST | EARLIEST_LOCAL => Ok(earliest(shard, &bounds)),
         // Nothing is tiered.
-        LATEST_TIERED if version >= 9 => Ok(UNKNOWN),
-        MAX_TIMESTAMP if version >= 7 => by_time(shard, None, end, &bounds, known),
-        timestamp if timestamp >= 0 => by_time(shard, Some(timestamp), end, &bounds, known),
-        _ => Err(ErrorCode::UnsupportedVersion),
+        LATEST_TIERED => Ok(UNKNOWN),
+        MAX_TIMESTAMP => by_time(shard, None, end, &bounds),
+        timestamp => by_time(shard, Some(timestamp), end, &bounds),
     }
 }
 
@@ -92,21 +159,13 @@ fn earliest(shard: &Shard, bounds: &Bounds) -> Found {
     (-1, bounds.log_start, epoch)
 }
 
-/// `known`: whether the partition's end is.
-fn by_time(
-    shard: &Shard,
-    timestamp: Option<i64>,
-    end: i64,
-    bounds: &Bounds,
-    known: Result<(), ErrorCode>,
-) -> Result<Found, ErrorCode> {
+fn by_time(shard: &Shard, timestamp: Option<i64>, end: i64, bounds: &Bounds) -> Result<Found, ErrorCode> {
     let found = shard.by_time(timestamp).map_err(|e| errors::read(&e))?;
     match found {
         Some(found) if found.offset < end => {
             Ok((found.timestamp, found.offset, found.leader_epoch.unwrap_or(bounds.leader_epoch)))
         }
-        // What no reader may see yet is not there, unless one may have seen it.
-        Some(_) => known.map(|()| UNKNOWN),
-        None => Ok(UNKNOWN),
+        // What no reader may see yet is not there.
+        _ => Ok(UNKNOWN),
     }
 }

@@ -16,7 +16,7 @@ use andiron_protocol::messages::{BrokerId, MetadataRequest, MetadataResponse, To
 
 use super::{Call, Owed};
 use crate::authorize::{self, NO_OPERATIONS, Operation, Resource, authorize};
-use crate::node::Node;
+use crate::node::{METADATA_TOPIC, Node};
 use crate::session::Principal;
 use crate::topics::{Snapshot, is_internal};
 
@@ -28,14 +28,30 @@ struct Question {
     version: i16,
 }
 
-pub(super) fn handle(call: &Call<'_>, request: MetadataRequest, owed: Owed) {
+/// The first version that may name a topic by its id alone.
+const TOPIC_IDS_FROM: i16 = 12;
+
+pub(super) fn handle(call: &Call<'_>, mut request: MetadataRequest, owed: Owed) {
     let snapshot = call.node.snapshot();
+    let has_id = |topic: &MetadataRequestTopic| !topic.topic_id.is_nil();
+    if let Some(asked) = &mut request.topics {
+        if call.version < TOPIC_IDS_FROM && asked.iter().any(|topic| topic.name.is_none() || has_id(topic)) {
+            owed.send(&invalid(asked));
+            return;
+        }
+        // Where some are named by id, only those are answered.
+        if asked.iter().any(has_id) {
+            asked.retain(has_id);
+            asked.iter_mut().for_each(|topic| topic.name = None);
+        }
+    }
     let create =
         call.node.config().auto_create_topics_enable && (call.version < 4 || request.allow_auto_topic_creation);
     let mut missing = BTreeSet::new();
     if create && !asks_for_all(&request, call.version) {
         for name in request.topics.iter().flatten().filter_map(|topic| topic.name.as_ref()) {
-            let wanted = snapshot.topic(name).is_none() && invalid_topic_name(name).is_none();
+            let is_valid = invalid_topic_name(name).is_none() && name.as_str() != METADATA_TOPIC;
+            let wanted = snapshot.topic(name).is_none() && is_valid;
             if wanted && authorize(&call.session.principal, Operation::Create, Resource::Topic(name)) {
                 missing.insert(name.to_string());
             }
@@ -57,6 +73,17 @@ pub(super) fn handle(call: &Call<'_>, request: MetadataRequest, owed: Owed) {
         call.now,
         Box::new(move |errors| owed.send(&answer(&Node::snapshot(&node), &question, &errors))),
     );
+}
+
+/// The answer to a request whose topics are not named as its version has it.
+fn invalid(asked: &[MetadataRequestTopic]) -> MetadataResponse {
+    let topics = asked.iter().map(|topic| {
+        MetadataResponseTopic::default()
+            .with_name(Some(topic.name.clone().unwrap_or_default()))
+            .with_topic_id(topic.topic_id)
+            .with_error_code(ErrorCode::InvalidRequest.code())
+    });
+    MetadataResponse::default().with_topics(topics.collect())
 }
 
 /// Version 0 asks for all topics with an empty list, later ones with none.

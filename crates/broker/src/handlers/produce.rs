@@ -24,12 +24,21 @@ use crate::authorize::{Operation, Resource, authorize};
 use crate::errors;
 use crate::node::Node;
 use crate::purgatory::{Delayed, Ticket};
-use crate::shard::{AwaitsCommit, Shard, Token};
+use crate::shard::{AppendRefused, AwaitsCommit, Shard, Token};
 use crate::topics::{TopicEntry, is_internal};
 use crate::transactions::verify::{Asking, Support, vouch};
 
 const ALL: i16 = -1;
 const NONE: i16 = 0;
+const LEADER: i16 = 1;
+
+/// Where a batch of any format has its length and its format.
+const LENGTH_AT: usize = 8;
+const MAGIC_AT: usize = 16;
+/// The current format.
+const MAGIC: u8 = 2;
+/// No batch of the oldest format is shorter.
+const OLDEST_BATCH_LENGTH_MIN: usize = 14;
 
 /// The first version in which a client reads zstd.
 const ZSTD_FROM: i16 = 7;
@@ -175,9 +184,6 @@ fn transactional_producer(records: Option<&Bytes>) -> Option<Producer> {
 
 /// What is wrong with the whole request, and else the producer of its transaction, if it is part of one.
 fn check(call: &Call<'_>, request: &ProduceRequest) -> Result<Option<Producer>, ErrorCode> {
-    if !(-1..=1).contains(&request.acks) {
-        return Err(ErrorCode::InvalidRequiredAcks);
-    }
     let data = request.topic_data.iter().flat_map(|topic| &topic.partition_data);
     let mut producers = data.filter_map(|partition| transactional_producer(partition.records.as_ref()));
     let Some(first) = producers.next() else { return Ok(None) };
@@ -214,7 +220,10 @@ pub(super) fn handle(call: &Call<'_>, request: ProduceRequest, owed: Owed) {
         } else {
             snapshot.topic(&topic.name).ok_or(ErrorCode::UnknownTopicOrPartition)
         };
-        let found = found.and_then(|entry| may_write(call, entry));
+        let found = found.and_then(|entry| {
+            let allowed = authorize(&call.session.principal, Operation::Write, Resource::Topic(&entry.name));
+            if allowed { Ok(entry) } else { Err(ErrorCode::TopicAuthorizationFailed) }
+        });
         for (p, partition) in topic.partition_data.into_iter().enumerate() {
             let entry = match (checked, &found) {
                 (Err(error), _) => Err(error),
@@ -222,14 +231,20 @@ pub(super) fn handle(call: &Call<'_>, request: ProduceRequest, owed: Owed) {
                 (Ok(_), Err(error)) => Err(*error),
             };
             let found = entry.and_then(|entry| {
-                let records = sound(call.version, &partition.records)?;
-                let shard = entry.shard(partition.index).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+                let shard = entry.served(partition.index)?;
+                let records = only_batch(call.version, partition.records.as_ref())?;
+                if !(ALL..=LEADER).contains(&acks) {
+                    return Err(ErrorCode::InvalidRequiredAcks);
+                }
+                may_write(call, entry)?;
                 Ok((entry, shard, records))
             });
             match found {
                 Ok((entry, shard, records)) => {
                     let place = Place { topic: t, partition: p, version: call.version, isr_min: entry.min_isr };
-                    if transactional_producer(Some(&records)).is_some() {
+                    if let Some(refused) = unknown_schema(call.node, entry, &records) {
+                        refuse(&delayed, shard, place, &refused);
+                    } else if transactional_producer(Some(&records)).is_some() {
                         let (shard, waits_at) = (Arc::clone(shard), delayed.wait_for(t, p));
                         in_transaction.push(InTransaction { shard, place, waits_at, records });
                     } else {
@@ -270,9 +285,9 @@ fn append_in_transaction(delayed: Arc<DelayedProduce>, asking: Asking, all: Vec<
                     append(&delayed, now, &one.shard, one.place, Some(one.waits_at), proof, one.records, acks);
                 }
                 Err(error) => {
-                    let error = for_producer(error, support);
-                    delayed.note(one.place, error, Some(verification_failed(error)), Vec::new(), None);
-                    delayed.settle(one.waits_at, error);
+                    let (error, message) = for_producer(error, support);
+                    delayed.note(one.place, error, message, Vec::new(), None);
+                    delayed.settle(one.waits_at, ErrorCode::None);
                 }
             }
         }
@@ -284,22 +299,21 @@ fn append_in_transaction(delayed: Arc<DelayedProduce>, asking: Asking, all: Vec<
 }
 
 /// What a producer is told if its partition could not be verified: older ones retry NOT_ENOUGH_REPLICAS as they should.
-fn for_producer(error: ErrorCode, support: Support) -> ErrorCode {
+fn for_producer(error: ErrorCode, support: Support) -> (ErrorCode, Option<String>) {
     match error {
-        ErrorCode::ConcurrentTransactions if support.epoch_bump() => error,
+        ErrorCode::InvalidTxnState => (error, Some("Partition was not added to the transaction".to_owned())),
+        ErrorCode::ConcurrentTransactions if support.epoch_bump() => (error, None),
         ErrorCode::ConcurrentTransactions
         | ErrorCode::CoordinatorLoadInProgress
         | ErrorCode::CoordinatorNotAvailable
-        | ErrorCode::NotCoordinator => ErrorCode::NotEnoughReplicas,
-        other => other,
-    }
-}
-
-fn verification_failed(error: ErrorCode) -> String {
-    match error {
-        ErrorCode::InvalidTxnState => "Partition was not added to the transaction".to_owned(),
-        ErrorCode::NotEnoughReplicas => "Unable to verify the partition has been added to the transaction.".to_owned(),
-        other => other.message(),
+        | ErrorCode::NotCoordinator => {
+            let message = format!(
+                "Unable to verify the partition has been added to the transaction. Underlying error: {}",
+                error.name()
+            );
+            (ErrorCode::NotEnoughReplicas, Some(message))
+        }
+        other => (other, None),
     }
 }
 
@@ -326,36 +340,46 @@ fn blank(topic: &TopicProduceData, version: i16) -> TopicProduceResponse {
     if version >= TOPIC_IDS_FROM { answer.with_topic_id(topic.topic_id) } else { answer.with_name(topic.name.clone()) }
 }
 
-fn may_write<'e>(call: &Call<'_>, entry: &'e Arc<TopicEntry>) -> Result<&'e Arc<TopicEntry>, ErrorCode> {
-    if !authorize(&call.session.principal, Operation::Write, Resource::Topic(&entry.name)) {
-        return Err(ErrorCode::TopicAuthorizationFailed);
-    }
-    // Only Kafka's own admin client may write where coordinators keep their state.
+/// Only Kafka's own admin client may write where coordinators keep their state.
+fn may_write(call: &Call<'_>, entry: &TopicEntry) -> Result<(), ErrorCode> {
     if is_internal(&entry.name) && call.client_id.as_str() != "__admin_client" {
         return Err(ErrorCode::InvalidTopicException);
     }
-    Ok(entry)
+    Ok(())
 }
 
-/// A partition's data is exactly one batch of the current format.
-fn sound(version: i16, records: &Option<Bytes>) -> Result<Bytes, ErrorCode> {
-    let Some(records) = records else { return Err(ErrorCode::InvalidRecord) };
-    let Ok(header) = BatchHeader::read(records) else {
-        // Formats 0 and 1 are gone since Kafka 4, everything else is damaged.
-        let old = records.get(16).is_some_and(|magic| *magic < 2);
-        return Err(if old { ErrorCode::InvalidRecord } else { ErrorCode::CorruptMessage });
-    };
-    let length = usize::try_from(header.batch_length).unwrap_or(0) + LOG_OVERHEAD_BYTES;
-    if length > records.len() {
-        return Err(ErrorCode::CorruptMessage);
-    }
-    if length < records.len() {
+/// The batch that a partition's data must consist of, in the current format. What is cut off behind it does not count, as for
+/// Apache Kafka (ProduceRequest.validateRecords).
+fn only_batch(version: i16, records: Option<&Bytes>) -> Result<Bytes, ErrorCode> {
+    let records = records.ok_or(ErrorCode::InvalidRecord)?;
+    let size = batch_size(records)?.ok_or(ErrorCode::InvalidRecord)?;
+    if records.get(MAGIC_AT) != Some(&MAGIC) {
         return Err(ErrorCode::InvalidRecord);
     }
+    let header = BatchHeader::read(records).map_err(|_| ErrorCode::CorruptMessage)?;
     if version < ZSTD_FROM && matches!(header.attributes.codec(), Ok(Codec::Zstd)) {
         return Err(ErrorCode::UnsupportedCompressionType);
     }
-    Ok(records.clone())
+    match batch_size(records.get(size..).unwrap_or_default())? {
+        Some(_) => Err(ErrorCode::InvalidRecord),
+        None => Ok(records.slice(..size)),
+    }
+}
+
+/// Bytes of the first batch, of any format; none when it is not whole (ByteBufferLogInputStream).
+fn batch_size(bytes: &[u8]) -> Result<Option<usize>, ErrorCode> {
+    let Some(length) = bytes.get(LENGTH_AT..LOG_OVERHEAD_BYTES).and_then(|b| b.try_into().ok()) else {
+        return Ok(None);
+    };
+    let length = usize::try_from(i32::from_be_bytes(length)).unwrap_or(0);
+    if length < OLDEST_BATCH_LENGTH_MIN {
+        return Err(ErrorCode::CorruptMessage);
+    }
+    match bytes.get(MAGIC_AT) {
+        Some(magic) if *magic > MAGIC => Err(ErrorCode::CorruptMessage),
+        Some(_) => Ok(Some(length + LOG_OVERHEAD_BYTES).filter(|size| *size <= bytes.len())),
+        None => Ok(None),
+    }
 }
 
 /// Appends a batch. `waits_at`: its number among those that are waited for, if it has one already.
@@ -389,14 +413,33 @@ fn append(
             }
         }
         Err(refused) => {
-            let (error, message, records) = errors::append(&refused);
-            tracing::debug!(topic = %shard.topic, partition = shard.partition, ?refused, "append refused");
-            // Where the log begins is told with the records that are at fault, as Kafka does.
-            let log_start = if records.is_empty() { None } else { shard.bounds().map(|bounds| bounds.log_start) };
-            delayed.note(place, error, message, records, log_start);
+            refuse(delayed, shard, place, &refused);
             if let Some(at) = waits_at {
-                delayed.settle(at, error);
+                // The answer has its error already, with all that belongs to it.
+                delayed.settle(at, ErrorCode::None);
             }
+        }
+    }
+}
+
+/// Puts a refusal into the answer.
+fn refuse(delayed: &DelayedProduce, shard: &Shard, place: Place, refused: &AppendRefused) {
+    let (error, message, records) = errors::append(refused);
+    tracing::debug!(topic = %shard.topic, partition = shard.partition, ?refused, "append refused");
+    let log_start = errors::tells_log_start(refused).then(|| shard.bounds().map(|bounds| bounds.log_start));
+    delayed.note(place, error, message, records, log_start.flatten());
+}
+
+/// Why a topic whose records must name schemas does not take a batch.
+fn unknown_schema(node: &Node, entry: &TopicEntry, records: &Bytes) -> Option<AppendRefused> {
+    if entry.schemas.is_off() {
+        return None;
+    }
+    match node.schemas() {
+        Ok(state) => entry.schemas.refusal(&state, records).map(AppendRefused::Log),
+        Err(error) => {
+            tracing::warn!(topic = %entry.name, %error, "records cannot be checked: the schema registry does not answer");
+            Some(AppendRefused::Gone)
         }
     }
 }

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use andiron_metadata::features::TRANSACTION_VERSION;
-use andiron_metadata::image::{Image, Topic};
+use andiron_metadata::image::{Image, Partition, Topic};
 use andiron_protocol::Uuid;
 use andiron_replication::partition::{Durability, Leadership, Partition as Replica};
 use andiron_storage::{Log, LogConfig, LogDir, LogError, OpenLog, TopicPartition};
@@ -15,6 +15,7 @@ use andiron_storage::{Log, LogConfig, LogDir, LogError, OpenLog, TopicPartition}
 use super::Node;
 use crate::groups::{self, OFFSETS_TOPIC};
 use crate::limits::log_threads;
+use crate::schema_check::SchemaCheck;
 use crate::shard::Shard;
 use crate::topics::{Snapshot, TopicEntry};
 use crate::transactions::{self, STATE_TOPIC};
@@ -55,13 +56,30 @@ impl Node {
         if image.offset() <= before.image.offset() && before.image.offset() >= 0 {
             return;
         }
-        let mut opened = self.open_missing(image, &before, now);
+        self.bring_in_line(image, &before, now);
+    }
+
+    /// Opens new partitions whose logs found no space.
+    pub(super) fn open_refused(&self, now: i64) {
+        if self.unopened.lock().take().is_none() {
+            return;
+        }
+        let _one_at_a_time = self.applying.lock();
+        let before = self.snapshot.load_full();
+        // Beside an empty image every topic counts as changed.
+        let (image, topics, by_id) =
+            (Image::new(before.image.cluster_id()), before.topics.clone(), before.by_id.clone());
+        self.bring_in_line(&before.image, &Snapshot { image, topics, by_id }, now);
+    }
+
+    fn bring_in_line(&self, image: &Image, before: &Snapshot, now: i64) {
+        let mut opened = self.open_missing(image, before, now);
         let mut topics = HashMap::with_capacity(image.topic_count());
         let mut by_id = HashMap::with_capacity(image.topic_count());
         let mut coordinators = Vec::new();
         for topic in image.topics() {
             let known = before.topic_by_id(topic.id);
-            let entry = self.entry(image, topic, known, &before, now, &mut opened, &mut coordinators);
+            let entry = self.entry(image, topic, known, before, now, &mut opened, &mut coordinators);
             topics.insert(Arc::clone(&topic.name), Arc::clone(&entry));
             by_id.insert(topic.id, entry);
         }
@@ -89,11 +107,7 @@ impl Node {
             self.retire(entry, now);
         }
         if !gone.is_empty() {
-            // A topic of the same name must not be taken for the old one after a crash: not for what of it was durable, nor for
-            // where it began.
-            self.write_recovery_points();
-            self.write_log_starts();
-            self.write_high_watermarks();
+            self.renew_checkpoints();
         }
     }
 
@@ -115,6 +129,7 @@ impl Node {
         }
         let (log_config, min_isr) = self.config.topic(image, &topic.name);
         let mut shards = Vec::with_capacity(topic.partitions.len());
+        let mut unopened = Vec::new();
         for (number, partition) in (0..).zip(&topic.partitions) {
             if !partition.replicas.contains(&self.config.node_id) {
                 shards.push(None);
@@ -153,12 +168,18 @@ impl Node {
                     shards.push(Some(shard));
                 }
                 Err(error) => {
-                    tracing::error!(topic = %topic.name, partition = number, %error, "cannot open the log");
+                    if error.is_no_space() {
+                        *self.unopened.lock() = Some(error);
+                    } else {
+                        tracing::error!(topic = %topic.name, partition = number, %error, "cannot open the log");
+                    }
+                    unopened.push(number);
                     shards.push(None);
                 }
             }
         }
-        Arc::new(TopicEntry { name: Arc::clone(&topic.name), id: topic.id, min_isr, shards })
+        let schemas = SchemaCheck::new(&topic.name, self.config.schema_validation(image, &topic.name));
+        Arc::new(TopicEntry { name: Arc::clone(&topic.name), id: topic.id, min_isr, schemas, shards, unopened })
     }
 
     /// Opens the logs that this image has and the one before had not, on several threads if they are many: a log that was
@@ -222,7 +243,15 @@ impl Node {
             journal: leftover,
             now,
         };
-        let (log, recovered) = Log::open(Arc::clone(&self.disk), partition.clone(), open)?;
+        let (new_dir, space) = (open.dir.clone(), Arc::clone(dir.free_space()));
+        let opened = Log::open(Arc::clone(&self.disk), partition.clone(), open);
+        if opened.is_err() && !known {
+            // Nothing was ever written to it. It is begun anew, perhaps where there is space.
+            let _ = self.disk.remove_dir_all(&new_dir);
+            self.house.lock().homes.remove(partition);
+        }
+        let (mut log, recovered) = opened?;
+        log.set_free_space(space);
         if recovered.truncated_bytes > 0 {
             tracing::warn!(%partition, bytes = recovered.truncated_bytes, "cut off a torn end of the log");
         }
@@ -236,7 +265,7 @@ impl Node {
     }
 
     /// Takes over who leads, and says whether it is this node.
-    fn lead_or_resign(&self, shard: &Arc<Shard>, partition: &andiron_metadata::image::Partition, now: i64) -> bool {
+    fn lead_or_resign(&self, shard: &Arc<Shard>, partition: &Partition, now: i64) -> bool {
         if partition.leader != self.config.node_id {
             shard.resign(now);
             return false;

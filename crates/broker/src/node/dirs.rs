@@ -135,9 +135,7 @@ impl Node {
         }
         // In no directory's checkpoints is a partition that has left it, lest another of its name be taken for it.
         self.move_cleaned(name, to);
-        self.write_recovery_points();
-        self.write_log_starts();
-        self.write_high_watermarks();
+        self.renew_checkpoints();
         self.tell_directory(topic.id, name.partition, to, now);
         Ok(true)
     }
@@ -153,7 +151,10 @@ impl Node {
             journal: None,
             now,
         };
+        let space = self.dirs.iter().find(|home| open.dir.starts_with(home.path())).map(|home| home.free_space());
+        let space = space.map(Arc::clone);
         let (mut log, _) = Log::open(Arc::clone(&self.disk), name.clone(), open)?;
+        space.into_iter().for_each(|space| log.set_free_space(space));
         // A sync of the old log that is still under way must find nothing to do here.
         if let Some(ticket) = log.sync_ticket() {
             ticket.run().map_err(|source| LogError::Io { what: "syncing", path: log.dir().to_path_buf(), source })?;

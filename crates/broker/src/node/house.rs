@@ -5,13 +5,13 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use andiron_storage::{DeletedFiles, LogDirError, TopicPartition};
+use andiron_storage::{DeletedFiles, LogDir, LogDirError, TopicPartition};
 
 use super::Node;
 use super::apply::Checkpoints;
 use super::metadata_log;
 use crate::config::BrokerConfig;
-use crate::limits::{DELETIONS_PER_ROUND_MAX, MOVE_RETRY_MS, log_threads};
+use crate::limits::{DELETIONS_PER_ROUND_MAX, MOVE_RETRY_MS, OPEN_RETRY_MS, log_threads};
 use crate::shard::Shard;
 
 /// What housekeeping remembers.
@@ -51,6 +51,7 @@ impl Node {
     /// Does what is due of the housekeeping, and says when it is to be called again.
     pub fn keep_house(&self, now: i64) -> i64 {
         self.make_moves(now);
+        self.open_refused(now);
         let (retention, high_watermarks, recovery_points, log_starts) = {
             let mut house = self.house.lock();
             let due = |next: &mut i64, interval: i64| {
@@ -91,6 +92,9 @@ impl Node {
         if !house.moves.is_empty() {
             next = next.min(now + MOVE_RETRY_MS);
         }
+        if self.unopened.lock().is_some() {
+            next = next.min(now + OPEN_RETRY_MS);
+        }
         next = house.deleted_dirs.iter().map(|(at, _)| *at).min().map_or(next, |at| next.min(at));
         house.deleted_files.iter().map(|files| files.remove_at).min().map_or(next, |at| next.min(at))
     }
@@ -113,6 +117,8 @@ impl Node {
         house.snapshot_at_bytes = bytes;
         match written {
             Ok(end) => house.snapshot_end = end,
+            // Tried again when the log has grown.
+            Err(_) if self.metadata_dir.free_space().is_full() => {}
             Err(error) => tracing::error!(%error, "cannot write a snapshot of the metadata"),
         }
     }
@@ -140,6 +146,7 @@ impl Node {
                 self.remove_files_later(files);
                 true
             }
+            Err(error) if error.is_no_space() => false,
             Err(error) => {
                 tracing::error!(topic = %shard.topic, partition = shard.partition, %error, "retention failed");
                 false
@@ -213,9 +220,12 @@ impl Node {
         let House { checkpoints, homes, .. } = &mut *house;
         for (at, dir) in self.dirs.iter().enumerate() {
             let here = |name: &TopicPartition| homes.get(name) == Some(&at);
-            forget(dir.recovery_points(), here, |left| dir.write_recovery_points(left));
-            forget(dir.log_start_offsets(), here, |left| dir.write_log_start_offsets(left));
-            forget(dir.high_watermarks(), here, |left| dir.write_high_watermarks(left));
+            let whole = forget(dir.recovery_points(), here, |left| dir.write_recovery_points(left))
+                & forget(dir.log_start_offsets(), here, |left| dir.write_log_start_offsets(left))
+                & forget(dir.high_watermarks(), here, |left| dir.write_high_watermarks(left));
+            if !whole {
+                warn(dir.remove_checkpoints(), "the checkpoints");
+            }
             self.forget_cleaned(at, here);
         }
         for offsets in [&mut checkpoints.recovery_points, &mut checkpoints.log_starts, &mut checkpoints.high_watermarks]
@@ -224,28 +234,48 @@ impl Node {
         }
     }
 
-    pub(super) fn write_recovery_points(&self) {
-        for (dir, offsets) in self.dirs.iter().zip(self.by_dir(|(recovery, _, _)| recovery, false)) {
-            warn(dir.write_recovery_points(&offsets), "recovery-point-offset-checkpoint");
-        }
-    }
-
-    pub(crate) fn write_log_starts(&self) {
-        for (dir, mut offsets) in self.dirs.iter().zip(self.by_dir(|(_, _, start)| start, false)) {
-            offsets.retain(|_, start| *start > 0);
-            warn(dir.write_log_start_offsets(&offsets), "log-start-offset-checkpoint");
-        }
-    }
-
-    pub(super) fn write_high_watermarks(&self) {
-        let all = self.by_dir(|(_, high_watermark, _)| high_watermark, false);
-        if self.house.lock().written_high_watermarks == all {
+    /// Writes the checkpoints without partitions that have gone: another topic of the same name must not be taken for the old one after
+    /// a crash, not for what of it was durable, nor for where it began. Those for which there is no space go.
+    pub(super) fn renew_checkpoints(&self) {
+        if self.write_recovery_points() & self.write_log_starts() & self.write_high_watermarks() {
             return;
         }
-        for (dir, offsets) in self.dirs.iter().zip(&all) {
-            warn(dir.write_high_watermarks(offsets), "replication-offset-checkpoint");
+        self.house.lock().written_high_watermarks.clear();
+        for dir in &self.dirs {
+            warn(dir.remove_checkpoints(), "the checkpoints");
         }
-        self.house.lock().written_high_watermarks = all;
+    }
+
+    fn write_recovery_points(&self) -> bool {
+        let all = self.by_dir(|(recovery, _, _)| recovery, false);
+        let write = |(dir, offsets): (&Arc<LogDir>, _)| {
+            warn(dir.write_recovery_points(offsets), "recovery-point-offset-checkpoint")
+        };
+        self.dirs.iter().zip(&all).map(write).fold(true, |all, one| all & one)
+    }
+
+    pub(crate) fn write_log_starts(&self) -> bool {
+        let mut all = self.by_dir(|(_, _, start)| start, false);
+        all.iter_mut().for_each(|offsets| offsets.retain(|_, start| *start > 0));
+        let write = |(dir, offsets): (&Arc<LogDir>, _)| {
+            warn(dir.write_log_start_offsets(offsets), "log-start-offset-checkpoint")
+        };
+        self.dirs.iter().zip(&all).map(write).fold(true, |all, one| all & one)
+    }
+
+    fn write_high_watermarks(&self) -> bool {
+        let all = self.by_dir(|(_, high_watermark, _)| high_watermark, false);
+        if self.house.lock().written_high_watermarks == all {
+            return true;
+        }
+        let write = |(dir, offsets): (&Arc<LogDir>, _)| {
+            warn(dir.write_high_watermarks(offsets), "replication-offset-checkpoint")
+        };
+        let written = self.dirs.iter().zip(&all).map(write).fold(true, |all, one| all & one);
+        if written {
+            self.house.lock().written_high_watermarks = all;
+        }
+        written
     }
 
     /// The clean end: everything is on the disk, the checkpoints say so, and last of all the mark is set. To be called when
@@ -281,6 +311,8 @@ fn close(shard: &Arc<Shard>, now: i64) -> bool {
     shard.sync(&|| now);
     match shard.close() {
         Ok(()) => true,
+        // The next start reads it again.
+        Err(error) if error.is_no_space() => false,
         Err(error) => {
             tracing::error!(topic = %shard.topic, partition = shard.partition, %error, "cannot close the log");
             false
@@ -293,17 +325,22 @@ fn forget(
     offsets: Result<BTreeMap<TopicPartition, i64>, LogDirError>,
     here: impl Fn(&TopicPartition) -> bool,
     write: impl Fn(&BTreeMap<TopicPartition, i64>) -> Result<(), LogDirError>,
-) {
+) -> bool {
     let left = offsets.and_then(|mut offsets| {
         let before = offsets.len();
         offsets.retain(|name, _| here(name));
         if offsets.len() < before { write(&offsets) } else { Ok(()) }
     });
-    warn(left, "a checkpoint");
+    warn(left, "a checkpoint")
 }
 
-fn warn(result: Result<(), LogDirError>, what: &str) {
-    if let Err(error) = result {
+/// Whether it was written.
+fn warn(result: Result<(), LogDirError>, what: &str) -> bool {
+    // That there is no space has its own line.
+    if let Err(error) = &result
+        && !error.is_no_space()
+    {
         tracing::error!(%error, "cannot write {what}");
     }
+    result.is_ok()
 }

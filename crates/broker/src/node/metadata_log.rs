@@ -113,6 +113,7 @@ pub(super) fn open(
         now,
     };
     let (mut log, _) = Log::open(disk, partition, open)?;
+    log.set_free_space(Arc::clone(dir.free_space()));
     if log.log_end_offset() < replayed.from {
         // The snapshot stands for more than the log holds.
         log.truncate_fully_and_start_at(replayed.from, now)?;
@@ -159,7 +160,7 @@ fn lead(
     shard
         .append(now, &batch, AppendOrigin::RaftLeader, 1, None)
         .map_err(|e| NodeError::Replay(format!("the epoch cannot begin: {e:?}")))?;
-    shard.sync(&|| now);
+    shard.sync_alone(now);
     Ok(shard)
 }
 

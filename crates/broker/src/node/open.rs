@@ -167,6 +167,7 @@ impl Node {
             purgatory: Purgatory::default(),
             fetch_sessions: FetchSessions::new(seed, fetch_sessions_max),
             coordinators: Default::default(),
+            registry: Default::default(),
             transactions: Default::default(),
             turns: Default::default(),
             loggers: Loggers::default(),
@@ -186,6 +187,7 @@ impl Node {
             stopped: Mutex::new(false),
             stopping: Condvar::new(),
             house: Mutex::new(house),
+            unopened: Mutex::new(None),
             cleaners: Cleaners::new(cleaned),
             config,
         });
@@ -209,6 +211,10 @@ impl Node {
         );
         let _ = node.controller.set(host);
         node.join_cluster(metadata.bootstrap, &identity, now)?;
+        // What the run before has left in the journals is for all logs of it.
+        if let Some(error) = node.unopened.lock().take() {
+            return Err(error.into());
+        }
         node.journals.forget_leftover(&node.snapshot());
         Ok(node)
     }
@@ -263,7 +269,7 @@ impl Node {
         let answer = Arc::clone(&place);
         self.ask_controller(now, request, Box::new(move |answered| *answer.lock() = Some(answered)));
         if place.lock().is_none() {
-            self.metadata_shard.sync(&|| now);
+            self.metadata_shard.sync_alone(now);
         }
         let answered = place.lock().take();
         match answered {

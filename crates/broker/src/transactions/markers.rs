@@ -75,8 +75,10 @@ fn append(
     written: impl FnOnce(ErrorCode) + Send + 'static,
 ) {
     let snapshot = node.snapshot();
-    let Some((entry, shard)) = snapshot.topic(topic).and_then(|entry| Some((entry, entry.shard(partition)?))) else {
-        return written(ErrorCode::UnknownTopicOrPartition);
+    let Some(entry) = snapshot.topic(topic) else { return written(ErrorCode::UnknownTopicOrPartition) };
+    let shard = match entry.served(partition) {
+        Ok(shard) => shard,
+        Err(error) => return written(error),
     };
     let Ok(batch) = batch(now, marker.end) else { return written(ErrorCode::UnknownServerError) };
     let appending = Arc::new(Appending { written: Mutex::new(Some(Box::new(written))) });
@@ -84,7 +86,9 @@ fn append(
     let proof = TransactionProof::Marker(marker.transaction_version);
     let origin = AppendOrigin::Coordinator;
     if let Err(refused) = shard.append_in_transaction(now, &batch, origin, proof, entry.min_isr, Some(token)) {
-        tracing::warn!(%topic, partition, ?refused, "a transaction marker was refused");
+        if !refused.is_no_space() {
+            tracing::warn!(%topic, partition, ?refused, "a transaction marker was refused");
+        }
         appending.settle(errors::append(&refused).0);
     }
 }
@@ -190,7 +194,8 @@ impl Finishing {
         let answered = move |answer: Result<Response, ErrorCode>| match answer {
             Ok(_) | Err(ErrorCode::NotCoordinator) => {}
             Err(error) => {
-                tracing::warn!(error = %error.name(), "{STATE_TOPIC} does not take the end of a transaction");
+                // The log itself has said why.
+                tracing::debug!(error = %error.name(), "{STATE_TOPIC} does not take the end of a transaction");
                 self.again_later();
             }
         };

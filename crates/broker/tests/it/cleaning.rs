@@ -194,7 +194,7 @@ fn a_topic_that_is_deleted_while_it_is_cleaned_is_made_anew_only_when_the_cleane
 }
 
 #[test]
-fn a_compacted_log_obeys_retention_when_it_is_asked_to_and_delete_records_always() {
+fn a_compacted_log_obeys_retention_and_delete_records_when_it_is_asked_to() {
     let mut f = Fixture::new();
     create(&f, "both", &[("cleanup.policy", "compact,delete"), ("segment.ms", "2500"), ("retention.ms", "20000")]);
     create(&f, "compacted", &[("cleanup.policy", "compact"), ("segment.ms", "2500"), ("retention.ms", "20000")]);
@@ -213,9 +213,9 @@ fn a_compacted_log_obeys_retention_when_it_is_asked_to_and_delete_records_always
     let partition = DeleteRecordsPartition::default().with_partition_index(0).with_offset(4);
     let topic = DeleteRecordsTopic::default().with_name(name_of("compacted")).with_partitions(vec![partition]);
     let answer = f.ask(2, &DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(1_000));
-    assert_eq!(answer.topics[0].partitions[0].error_code, ErrorCode::None.code());
+    assert_eq!(answer.topics[0].partitions[0].error_code, ErrorCode::PolicyViolation.code());
     clean(&f);
-    assert_eq!(bytes(&f, "compacted"), before / 5, "what was cleaned into one segment goes as one");
+    assert_eq!(bytes(&f, "compacted"), before, "not even by DeleteRecords");
 }
 
 #[test]

@@ -3,9 +3,11 @@
 
 mod admin;
 mod cleaning;
+mod full_disk;
 mod journal;
 mod node;
 mod produce_and_fetch;
+mod refusals;
 mod topics;
 mod transactions;
 mod versions;

@@ -2,13 +2,12 @@
 
 use andiron_protocol::ErrorCode;
 use andiron_protocol::batch::{BatchBuilder, BatchOptions, Batches};
-use andiron_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use andiron_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use andiron_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use andiron_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use andiron_protocol::messages::produce_response::PartitionProduceResponse;
 use andiron_protocol::messages::{
-    DeleteRecordsRequest, FetchRequest, FetchResponse, InitProducerIdRequest, ListOffsetsRequest, ProduceRequest,
+    FetchRequest, FetchResponse, InitProducerIdRequest, ListOffsetsRequest, ProduceRequest,
 };
 use bytes::Bytes;
 
@@ -174,49 +173,31 @@ fn offsets_are_found_by_time() {
 
 /// KIP-207: whoever was told an end before the crash must not be told a lower one.
 #[test]
-fn after_a_crash_nobody_is_told_an_end_before_it_is_durable() {
+fn the_end_is_told_when_what_is_before_it_is_durable() {
     let mut f = Fixture::new();
     f.metadata(&["orders"]);
     produce(&f, batch(BatchOptions::default(), &[START, START + 10, START + 20]));
     f.crash(&[("andiron.fsync", "true")]);
-    let ask = |version: i16, timestamp: i64, isolation: i8| {
+    let request = |timestamp: i64, isolation: i8| {
         let partition = ListOffsetsPartition::default().with_timestamp(timestamp).with_current_leader_epoch(-1);
         let topic = ListOffsetsTopic::default().with_name(name_of("orders")).with_partitions(vec![partition]);
-        let request = ListOffsetsRequest::default().with_isolation_level(isolation).with_topics(vec![topic]);
-        let answer = f.ask(version, &request).topics[0].partitions[0].clone();
-        (ErrorCode::from_code(answer.error_code).unwrap(), answer.offset)
+        ListOffsetsRequest::default().with_isolation_level(isolation).with_topics(vec![topic])
     };
-    let rows = [
-        ("latest", 9, -1, ErrorCode::OffsetNotAvailable, 3),
-        ("latest, of the first version that knows it", 5, -1, ErrorCode::OffsetNotAvailable, 3),
-        ("latest, of one that does not", 4, -1, ErrorCode::LeaderNotAvailable, 3),
-        ("the greatest timestamp", 7, -3, ErrorCode::OffsetNotAvailable, 2),
-        ("a time with a record", 5, START + 10, ErrorCode::OffsetNotAvailable, 1),
-        ("the same, of an old version", 2, START + 10, ErrorCode::LeaderNotAvailable, 1),
-        ("a time after every record", 5, START + 21, ErrorCode::None, -1),
-        ("earliest", 5, -2, ErrorCode::None, 0),
-    ];
-    let delete = |offset: i64| {
-        let partition = DeleteRecordsPartition::default().with_offset(offset);
-        let topic = DeleteRecordsTopic::default().with_name(name_of("orders")).with_partitions(vec![partition]);
-        let answer = f.ask(2, &DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(1_000));
-        let partition = &answer.topics[0].partitions[0];
-        (ErrorCode::from_code(partition.error_code).unwrap(), partition.low_watermark)
-    };
-    for isolation in [0, 1] {
-        for (what, version, timestamp, at_first, _) in rows {
-            assert_eq!(ask(version, timestamp, isolation).0, at_first, "{what}");
-        }
+    for (what, timestamp, offset) in
+        [("the greatest timestamp", -3, 2), ("a time with a record", START + 10, 1), ("earliest", -2, 0)]
+    {
+        assert_eq!(f.ask(7, &request(timestamp, 0)).topics[0].partitions[0].offset, offset, "{what}");
     }
-    for offset in [-1, 2] {
-        assert_eq!(delete(offset).0, ErrorCode::NotLeaderOrFollower, "up to {offset}");
-    }
+    assert_eq!(count(&f.ask(11, &fetch_request(0, 0, (0, -1)))), 3, "a consumer does not wait");
+    let ends = [0, 1].map(|isolation| f.send(7, &request(-1, isolation)));
+    assert!(ends.iter().all(|answer| answer.try_recv().is_err()));
     while f.node.sync_due(f.now) {}
-    for (what, version, timestamp, _, offset) in rows {
-        assert_eq!(ask(version, timestamp, 0), (ErrorCode::None, offset), "{what}");
+    for answer in ends {
+        let answer = decode::<ListOffsetsRequest>(7, answer.try_recv().unwrap());
+        let partition = &answer.topics[0].partitions[0];
+        assert_eq!((partition.error_code, partition.offset), (0, 3));
     }
-    assert_eq!(delete(4).0, ErrorCode::OffsetOutOfRange);
-    assert_eq!(delete(2), (ErrorCode::None, 2));
+    assert_eq!(f.ask(7, &request(-1, 0)).topics[0].partitions[0].offset, 3, "and then at once");
 }
 
 #[test]

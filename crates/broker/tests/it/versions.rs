@@ -82,6 +82,12 @@ fn try_version(f: &Fixture, key: ApiKey, v: i16) {
             };
             assert_eq!(f.ask(v, &request).error_code, 0);
         }
+        // This listener has no SASL.
+        ApiKey::SaslHandshake => {
+            let answer = f.ask(v, &SaslHandshakeRequest::default().with_mechanism(text("PLAIN")));
+            assert_eq!(answer.error_code, 34);
+        }
+        ApiKey::SaslAuthenticate => assert_eq!(f.ask(v, &SaslAuthenticateRequest::default()).error_code, 34),
         ApiKey::CreateTopics => {
             let topic = create_topics_request::CreatableTopic::default()
                 .with_name(name_of(&format!("created-{v}")))

@@ -38,11 +38,12 @@ enum Broker {
 }
 
 impl Kafka {
-    /// Returns when Kafka is there. If it cannot be, that is told on standard error: not every script needs it.
-    pub(super) async fn start() -> Kafka {
-        let broker = found(find_or_start(None).await);
+    /// Returns when Kafka is there. If it cannot be, that is told on standard error: not every script needs it. A broker of our
+    /// own tells others of the script's Spark Connect server.
+    pub(super) async fn start(spark_connect: Option<u16>) -> Kafka {
+        let broker = found(find_or_start(None, spark_connect).await);
         let (stop, stopped) = oneshot::channel();
-        Kafka { stop, keeping: tokio::spawn(keep(broker, stopped)) }
+        Kafka { stop, keeping: tokio::spawn(keep(broker, spark_connect, stopped)) }
     }
 
     /// Stops the broker if it is ours.
@@ -56,13 +57,13 @@ fn found(broker: Result<Broker, String>) -> Option<Broker> {
     broker.inspect_err(|why| eprintln!("andiron: no Kafka on localhost:{PORT}: {why}")).ok()
 }
 
-async fn keep(mut broker: Option<Broker>, mut stopped: oneshot::Receiver<()>) {
+async fn keep(mut broker: Option<Broker>, spark_connect: Option<u16>, mut stopped: oneshot::Receiver<()>) {
     while let Some(Broker::Other) = broker {
         let log_dir = tokio::select! {
             log_dir = end_of_other_run() => log_dir,
             _ = &mut stopped => return,
         };
-        broker = found(find_or_start(Some(log_dir)).await);
+        broker = found(find_or_start(Some(log_dir), spark_connect).await);
     }
     let _ = stopped.await;
     match broker {
@@ -73,7 +74,7 @@ async fn keep(mut broker: Option<Broker>, mut stopped: oneshot::Receiver<()>) {
 }
 
 /// `log_dir` is where the data are, if not in this folder.
-async fn find_or_start(log_dir: Option<PathBuf>) -> Result<Broker, String> {
+async fn find_or_start(log_dir: Option<PathBuf>, spark_connect: Option<u16>) -> Result<Broker, String> {
     let mut why = String::new();
     for _ in 0..TRIES_MAX {
         match is_kafka(PORT).await {
@@ -82,7 +83,7 @@ async fn find_or_start(log_dir: Option<PathBuf>) -> Result<Broker, String> {
             None => {}
         }
         let config = config(log_dir.as_deref()).map_err(|error| error.to_string())?;
-        match andiron_server::start_by(Starter::Run, config) {
+        match andiron_server::start_for_script(config, spark_connect) {
             Ok(running) => return Ok(Broker::Own(Box::new(running))),
             Err(StartError::Running { reason, instance, .. }) => {
                 why = reason.to_string();
@@ -103,10 +104,7 @@ async fn find_or_start(log_dir: Option<PathBuf>) -> Result<Broker, String> {
 }
 
 fn config(log_dir: Option<&Path>) -> Result<BrokerConfig, ConfigError> {
-    let mut settings = vec![
-        ("listeners", format!("PLAINTEXT://localhost:{PORT},CONTROLLER://localhost:0")),
-        ("spark.connect.grpc.binding.port", String::new()),
-    ];
+    let mut settings = vec![("listeners", format!("PLAINTEXT://localhost:{PORT},CONTROLLER://localhost:0"))];
     if let Some(log_dir) = log_dir {
         settings.push(("log.dirs", log_dir.display().to_string()));
     }

@@ -134,7 +134,9 @@ impl Run {
         settings.insert("spark.app.name".to_owned(), script.into_owned());
         if let Some(file) = &self.properties_file {
             let bytes = std::fs::read(file).with_context(|| format!("--properties-file {}", file.display()))?;
-            settings.extend(parse_properties(&bytes).into_iter().map(|(key, value)| (key, value.trim().to_owned())));
+            let given = parse_properties(&bytes);
+            let given = given.map_err(|why| anyhow::anyhow!("--properties-file {}: {}", file.display(), why.text()))?;
+            settings.extend(given.into_iter().map(|(key, value)| (key, value.trim().to_owned())));
         }
         for pair in &self.conf {
             let (key, value) = pair.split_once('=').with_context(|| format!("--conf {pair}: expected KEY=VALUE"))?;

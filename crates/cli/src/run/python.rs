@@ -26,9 +26,30 @@ const BRIDGE: &[(&str, &str)] = &[
     ("andiron_run/session.py", include_str!("../../python/andiron_run/session.py")),
 ];
 
-/// The interpreter, with what a script needs in it.
+/// The interpreter, with what a script needs in it: PYSPARK_PYTHON, the one of the virtual environment in which this binary is
+/// installed, or the first on the path.
 pub(super) fn interpreter() -> anyhow::Result<String> {
-    let python = std::env::var("PYSPARK_PYTHON").unwrap_or_else(|_| "python3".to_owned());
+    if let Ok(named) = std::env::var("PYSPARK_PYTHON") {
+        return complete(named);
+    }
+    let beside = std::env::current_exe().ok().and_then(|binary| of_environment(&binary));
+    let first = complete(beside.clone().unwrap_or_else(|| "python3".to_owned()));
+    match (&first, beside) {
+        // The environment may hold this binary alone.
+        (Err(_), Some(_)) => complete("python3".to_owned()).or(first),
+        _ => first,
+    }
+}
+
+/// The interpreter of the virtual environment that a program is installed in: `pip` and `uvx` put both into one folder.
+fn of_environment(program: &Path) -> Option<String> {
+    let folder = program.parent()?;
+    let python = folder.join("python3");
+    (folder.parent()?.join("pyvenv.cfg").is_file() && python.is_file()).then(|| python.to_str().map(str::to_owned))?
+}
+
+/// The interpreter if it has what a script needs, or how to install that.
+fn complete(python: String) -> anyhow::Result<String> {
     let probe = Command::new(&python).args(["-c", PROBE]).stdin(Stdio::null()).output();
     let Ok(probe) = probe else {
         bail!(
@@ -67,4 +88,21 @@ pub(super) fn path(bridge: &Path, more: Vec<PathBuf>) -> anyhow::Result<OsString
     let own: Vec<PathBuf> = own.iter().flat_map(std::env::split_paths).collect();
     let entries = std::iter::once(bridge.to_owned()).chain(more).chain(own);
     std::env::join_paths(entries).context("a path with a colon cannot be on Python's path")
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn python_is_taken_from_the_virtual_environment_of_the_binary_only() {
+        let environment = tempfile::tempdir().unwrap();
+        let binary = environment.path().join("bin/andiron");
+        std::fs::create_dir(environment.path().join("bin")).unwrap();
+        std::fs::write(binary.with_file_name("python3"), "").unwrap();
+        assert_eq!(of_environment(&binary), None);
+        std::fs::write(environment.path().join("pyvenv.cfg"), "").unwrap();
+        assert_eq!(of_environment(&binary).as_deref(), binary.with_file_name("python3").to_str());
+    }
 }

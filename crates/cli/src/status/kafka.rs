@@ -71,7 +71,7 @@ pub(crate) fn admin(server: &Server) -> anyhow::Result<Admin> {
     let mut properties = vec![("default.api.timeout.ms".to_owned(), CALL_MAX_MS.to_owned())];
     if let Some(file) = &server.command_config {
         let given = load_properties(&file.to_string_lossy());
-        properties.extend(given.map_err(|_| anyhow::anyhow!("cannot read {}", file.display()))?);
+        properties.extend(given.map_err(|why| anyhow::anyhow!("cannot read {}: {}", file.display(), why.text()))?);
     }
     properties.push(("bootstrap.servers".to_owned(), server.bootstrap_server.clone()));
     let config = ClientConfig::from_properties(properties).context("--bootstrap-server")?;

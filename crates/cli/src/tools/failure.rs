@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-use andiron_client::{AdminError, ConfigError, ListOffsetsError, MetadataError};
+use andiron_client::{AdminError, AuthenticationError, ConfigError, ListOffsetsError, MetadataError};
 use andiron_protocol::error::ErrorCode;
 
 use super::exceptions;
@@ -156,6 +156,12 @@ impl From<MetadataError> for Thrown {
             MetadataError::TimedOut { .. } => {
                 Thrown::new(TIMEOUT, "Timed out waiting for a node assignment. Call: describeTopics")
             }
+            // What TLS has against the other side is the cause, as in Java.
+            MetadataError::Authentication(AuthenticationError::Ssl(cause)) => Thrown {
+                cause: Some(Box::new(Thrown::new("javax.net.ssl.SSLHandshakeException", cause.as_str()))),
+                ..Thrown::new(AuthenticationError::Ssl(cause).class(), "SSL handshake failed")
+            },
+            MetadataError::Authentication(error) => Thrown::new(error.class(), error.to_string()),
             MetadataError::InvalidPattern { .. } | MetadataError::Protocol(_) => {
                 Thrown::new("org.apache.kafka.common.KafkaException", error.to_string())
             }

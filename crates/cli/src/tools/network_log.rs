@@ -4,14 +4,14 @@ use std::fmt::Debug;
 
 use andiron_client::NETWORK_LOG;
 use tracing::field::{Field, Visit};
-use tracing::{Event, Metadata, Subscriber};
+use tracing::{Event, Level, Metadata, Subscriber};
 use tracing_subscriber::Layer;
 use tracing_subscriber::layer::{Context, SubscriberExt as _};
 use tracing_subscriber::util::SubscriberInitExt as _;
 
-use super::print::log_warn;
+use super::print::{log_error, log_warn};
 
-/// Shows the network layer's warnings from now on, and nothing else of what the program logs.
+/// Shows the network layer's warnings and errors from now on, and nothing else of what the program logs.
 pub(crate) fn begin() {
     tracing_subscriber::registry().with(NetworkLog).init();
 }
@@ -26,7 +26,8 @@ impl<S: Subscriber> Layer<S> for NetworkLog {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
         let mut message = Message(String::new());
         event.record(&mut message);
-        log_warn("org.apache.kafka.clients.NetworkClient", message.0);
+        let log: fn(&str, String) = if *event.metadata().level() == Level::ERROR { log_error } else { log_warn };
+        log("org.apache.kafka.clients.NetworkClient", message.0);
     }
 }
 

@@ -4,7 +4,8 @@
 use std::collections::VecDeque;
 
 use andiron_client::{
-    Client, ClientConfig, ConfigError, Delivery, ProduceError, Producer, RecordMetadata, SendError, TransactionError,
+    Client, ClientConfig, ConfigError, Delivery, MetadataError, ProduceError, Producer, RecordMetadata, SendError,
+    TransactionError,
 };
 
 use super::failure::Thrown;
@@ -42,6 +43,7 @@ pub(crate) fn constructing(error: ConfigError, what: &str) -> Thrown {
 impl From<SendError> for Thrown {
     fn from(error: SendError) -> Thrown {
         let class = match error {
+            SendError::Metadata(error @ MetadataError::Authentication(_)) => return error.into(),
             SendError::LargerThanRequest { .. } | SendError::LargerThanMemory { .. } => {
                 "org.apache.kafka.common.errors.RecordTooLargeException"
             }

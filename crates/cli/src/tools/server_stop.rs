@@ -77,7 +77,7 @@ impl Server {
             return Some(value.trim().to_owned());
         }
         let file = std::fs::read(self.folder.join(given.rest().first()?)).ok()?;
-        properties::parse(&file).into_iter().find(|(known, _)| known == key).map(|(_, value)| value)
+        properties::parse(&file).ok()?.into_iter().find(|(known, _)| known == key).map(|(_, value)| value)
     }
 }
 

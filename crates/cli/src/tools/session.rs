@@ -1,6 +1,7 @@
 //! From `--bootstrap-server` and `--command-config` to an admin client, with the complaints of Java's.
 
 use andiron_client::{Admin, Client, ClientConfig, ConfigError};
+use andiron_metadata::config::text;
 
 use super::failure::{Stop, Thrown};
 use super::options::Given;
@@ -14,13 +15,15 @@ pub(crate) fn block_on<T>(work: impl Future<Output = T>) -> Result<T, Thrown> {
 
 /// `Utils.loadProps`: a properties file.
 pub(crate) fn load_properties(file: &str) -> Result<Vec<(String, String)>, Thrown> {
-    Ok(super::properties::parse(&bytes(file)?))
+    super::properties::parse(&bytes(file)?)
 }
 
 /// `Utils.readFileAsString`.
 pub(crate) fn read_file(file: &str) -> Result<String, Thrown> {
-    match bytes(file) {
-        Ok(bytes) => Ok(String::from_utf8_lossy(&bytes).into_owned()),
+    let text =
+        |bytes: Vec<u8>| text::decode(&bytes).map_err(|error| Thrown::new("java.io.IOException", error.to_string()));
+    match bytes(file).and_then(text) {
+        Ok(text) => Ok(text),
         Err(cause) => Err(Thrown {
             cause: Some(Box::new(cause)),
             ..Thrown::new("java.io.IOException", format!("Unable to read file {file}"))

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use super::{Admin, Refusal};
 use crate::client::Client;
 use crate::cluster::BrokerInfo;
-use crate::error::{AdminError, Determinacy};
+use crate::error::{AdminError, Determinacy, MetadataError};
 use crate::pool::Purpose;
 use crate::throttle::Call;
 use crate::transport::Address;
@@ -43,6 +43,7 @@ pub(super) async fn ask_any<R: Call>(
             match ask::<R>(client, &address, patience, &request).await {
                 Ok(answer) => return Ok(answer),
                 Err(CallError::Unsupported(_)) => return Err(AdminError::Unsupported { call }),
+                Err(CallError::Authentication(error)) => return Err(MetadataError::from(error).into()),
                 Err(error @ (CallError::Protocol(_) | CallError::Controller(_))) => {
                     return Err(AdminError::Protocol(error.to_string()));
                 }
@@ -108,7 +109,12 @@ pub(super) async fn ask<R: Call>(
 ) -> Result<R::Response, CallError> {
     let connection = client.pool().shared(address, Purpose::Ask).await?;
     let version = connection.version::<R>()?;
-    connection.call_patiently(version, &request(version), patience).await
+    let answer = connection.call_patiently(version, &request(version), patience).await;
+    answer.inspect_err(|error| {
+        if matches!(error, CallError::Transport(_)) {
+            client.pool().warn_disconnected(address, error);
+        }
+    })
 }
 
 /// How long a broker may think about a change before the request's own time is counted.
@@ -146,6 +152,7 @@ pub(super) async fn ask_node_up_to<R: Call>(
 pub(super) fn failed(call: &'static str, error: CallError) -> AdminError {
     match error {
         CallError::Unsupported(_) => AdminError::Unsupported { call },
+        CallError::Authentication(error) => MetadataError::from(error).into(),
         CallError::Protocol(_) | CallError::Controller(_) => AdminError::Protocol(error.to_string()),
         CallError::Transport(error) => {
             let sent = error.may_have_been_sent();

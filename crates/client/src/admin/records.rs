@@ -58,6 +58,7 @@ async fn delete_below(
             None => "no leader".to_owned(),
             Some(leader) => match ask::<DeleteRecordsRequest>(client, &leader.address, patience, &request).await {
                 Err(CallError::Unsupported(_)) => return Err(AdminError::Unsupported { call: "deleteRecords" }),
+                Err(CallError::Authentication(error)) => return Err(MetadataError::from(error).into()),
                 Err(error) => error.to_string(),
                 Ok(answer) => {
                     let part = answer.topics.iter().flat_map(|topic| &topic.partitions).next();

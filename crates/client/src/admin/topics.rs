@@ -15,14 +15,14 @@ use andiron_protocol::messages::metadata_request::MetadataRequestTopic;
 use andiron_protocol::messages::metadata_response::MetadataResponseTopic;
 use andiron_protocol::messages::{
     BrokerId, CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest, DescribeTopicPartitionsRequest,
-    MetadataRequest, TopicName,
+    MetadataRequest, MetadataResponse, TopicName,
 };
 use uuid::Uuid;
 
 use super::ask::{ask_any, ask_controller, codes, refuse, text, words};
 use super::{Admin, Outcome, Refusal};
 use crate::error::AdminError;
-use crate::wire::error_code;
+use crate::wire::{CallError, error_code};
 
 /// From this version on DeleteTopics names topics in a list that may also hold ids.
 const DELETE_TOPICS_STATES_VERSION: i16 = 6;
@@ -197,8 +197,7 @@ impl Admin {
 
     /// Every topic that the cluster shows, sorted by name.
     pub async fn list_topics(&self) -> Result<Vec<TopicListing>, AdminError> {
-        let request = |_| MetadataRequest::default().with_topics(None).with_allow_auto_topic_creation(false);
-        let answer = ask_any(&self.client, "listTopics", false, request).await?;
+        let answer = self.metadata("listTopics", None).await?;
         let listing = |topic: MetadataResponseTopic| {
             let name = topic.name?.to_string();
             Some(TopicListing { name, id: topic.topic_id, internal: topic.is_internal })
@@ -276,17 +275,28 @@ impl Admin {
         Ok(found)
     }
 
+    /// Metadata of these topics, or of all. Only a controller has none; its error names a listener that has them.
+    async fn metadata(
+        &self,
+        call: &'static str,
+        topics: Option<Vec<MetadataRequestTopic>>,
+    ) -> Result<MetadataResponse, AdminError> {
+        let request = MetadataRequest::default().with_topics(topics).with_allow_auto_topic_creation(false);
+        let answer = ask_any(&self.client, call, false, |_| request.clone()).await;
+        answer.map_err(|error| match (error, self.client.metadata().addresses().into_iter().next()) {
+            (AdminError::Unsupported { .. }, Some(address)) => {
+                AdminError::Protocol(CallError::Controller(address).to_string())
+            }
+            (error, _) => error,
+        })
+    }
+
     async fn described_by_metadata(
         &self,
         names: &[String],
     ) -> Result<HashMap<String, Result<TopicDescription, Refusal>>, AdminError> {
         let topic = |name: &String| MetadataRequestTopic::default().with_name(Some(TopicName(text(name))));
-        let answer = ask_any(&self.client, "describeTopics", false, |_| {
-            MetadataRequest::default()
-                .with_topics(Some(names.iter().map(topic).collect()))
-                .with_allow_auto_topic_creation(false)
-        })
-        .await?;
+        let answer = self.metadata("describeTopics", Some(names.iter().map(topic).collect())).await?;
         let mut found = HashMap::new();
         for topic in answer.topics {
             let name = topic.name.as_ref().map(|name| name.to_string()).unwrap_or_default();
@@ -297,11 +307,8 @@ impl Admin {
 
     /// One topic by its id.
     pub async fn describe_topic_by_id(&self, id: Uuid) -> Result<Result<TopicDescription, Refusal>, AdminError> {
-        let answer = ask_any(&self.client, "describeTopics", false, |_| {
-            let topic = MetadataRequestTopic::default().with_topic_id(id).with_name(None);
-            MetadataRequest::default().with_topics(Some(vec![topic])).with_allow_auto_topic_creation(false)
-        })
-        .await?;
+        let topic = MetadataRequestTopic::default().with_topic_id(id).with_name(None);
+        let answer = self.metadata("describeTopics", Some(vec![topic])).await?;
         refuse(answer.error_code, None)?;
         let missing = || Err((ErrorCode::UnknownTopicId, String::new()));
         Ok(answer.topics.into_iter().next().map_or_else(missing, by_metadata))

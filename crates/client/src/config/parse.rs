@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use andiron_protocol::compression::Codec;
 
 use super::{ConfigError, Partitioner};
+use crate::security::Security;
 use crate::transport::Address;
 
 /// Names that Java's producer, consumer or admin know and that ask nothing of this client.
@@ -130,21 +131,22 @@ impl<'a> Given<'a> {
         }
     }
 
-    /// What is not PLAINTEXT is refused by name rather than ignored: nobody may think that he talks over TLS.
-    pub(super) fn check_security(&mut self) -> Result<(), ConfigError> {
+    /// `security.protocol` and what it needs of `ssl.*` and `sasl.*`.
+    pub(super) fn security(&mut self) -> Result<Security, ConfigError> {
         let name = "security.protocol";
-        let Some(text) = self.text(name) else { return Ok(()) };
-        match text.to_ascii_uppercase().as_str() {
-            "PLAINTEXT" => Ok(()),
-            "SSL" | "SASL_PLAINTEXT" | "SASL_SSL" => {
-                Err(invalid(name, text, "This client does not support it yet; only PLAINTEXT"))
+        let text = self.text(name).unwrap_or("PLAINTEXT");
+        let (with_tls, with_sasl) = match text.to_ascii_uppercase().as_str() {
+            "PLAINTEXT" => (false, false),
+            "SSL" => (true, false),
+            "SASL_PLAINTEXT" => (false, true),
+            "SASL_SSL" => (true, true),
+            _ => {
+                let reason = "String must be one of (case insensitive): SASL_SSL, PLAINTEXT, SSL, SASL_PLAINTEXT";
+                return Err(invalid(name, text, reason));
             }
-            _ => Err(invalid(
-                name,
-                text,
-                "String must be one of (case insensitive): SASL_SSL, PLAINTEXT, SSL, SASL_PLAINTEXT",
-            )),
-        }
+        };
+        let property = |name: &'static str| self.text(name).map(str::to_owned);
+        Security::read(with_tls, with_sasl, property).map_err(ConfigError::Conflict)
     }
 
     pub(super) fn partitioner(&mut self) -> Result<Partitioner, ConfigError> {

@@ -34,8 +34,8 @@ fn wrong_values_are_refused_in_javas_words() {
             "Invalid value X for configuration security.protocol: String must be one of (case insensitive): SASL_SSL, PLAINTEXT, SSL, SASL_PLAINTEXT",
         ),
         (
-            vec![("security.protocol", "SASL_SSL")],
-            "Invalid value SASL_SSL for configuration security.protocol: This client does not support it yet; only PLAINTEXT",
+            vec![("security.protocol", "sasl_plaintext"), ("sasl.mechanism", "GSSAPI")],
+            "Invalid value GSSAPI for configuration sasl.mechanism: This client supports PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER",
         ),
         (vec![("bootstrap.servers", "nohostport")], "Invalid url in bootstrap.servers: nohostport"),
         (vec![("bootstrap.servers", "a:b")], "Invalid url in bootstrap.servers: a:b"),

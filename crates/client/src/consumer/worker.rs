@@ -98,7 +98,7 @@ impl Worker {
                 if let Err(error) = refreshed.view
                     && error.is_final()
                 {
-                    self.fail(MetadataError::Protocol(error.to_string()).into());
+                    self.fail(MetadataError::from(error).into());
                 }
             }
         }

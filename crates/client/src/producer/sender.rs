@@ -561,7 +561,9 @@ async fn identify(client: &Client) -> Result<ProducerId, Unidentified> {
                 code if code.is_retriable() => tracing::debug!("no producer id yet: {code}"),
                 code => return Err(Unidentified::Never(format!("InitProducerId: {code}"))),
             },
-            Err(error @ CallError::Controller(_)) => return Err(Unidentified::Never(error.to_string())),
+            Err(error @ (CallError::Controller(_) | CallError::Authentication(_))) => {
+                return Err(Unidentified::Never(error.to_string()));
+            }
             Err(CallError::Unsupported(key)) => {
                 let reason = "the idempotent producer needs enable.idempotence=false with this broker";
                 return Err(Unidentified::Never(format!("{}; {reason}", CallError::Unsupported(key))));

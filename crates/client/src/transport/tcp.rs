@@ -16,13 +16,14 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
 use rustix::net::sockopt::{set_socket_keepalive, set_tcp_keepidle, set_tcp_keepintvl};
-use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader};
-use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 
 use super::{Address, Connection, PendingResponse, RequestFrame, Transport, TransportError};
+use crate::error::AuthenticationError;
 use crate::limits::{REQUESTS_UNANSWERED_PER_CONNECTION_MAX, RESPONSE_BYTES_MAX, RESPONSE_BYTES_RESERVED_MAX};
+use crate::security::tls::{Tls, TlsFailure};
 
 /// Bytes read ahead of a frame: enough for the small answers, while large ones are read straight into their own buffer.
 const READ_BUFFER_BYTES: usize = 16 * 1024;
@@ -33,6 +34,11 @@ const NEXT_ADDRESS_AFTER: Duration = Duration::from_millis(250);
 /// four minutes or more, without a word to either side.
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(60);
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
+const CLOSED_HERE: &str = "closed by this client";
+/// How a length of four bytes begins where a port that speaks TLS refuses a request without it: an alert of any TLS version.
+const TLS_ALERT: [u8; 2] = [0x15, 0x03];
+/// When a request cannot be written, what the broker said before it closed the connection is waited for this long.
+const LAST_WORDS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// What a socket is opened with.
 #[derive(Debug, Clone)]
@@ -49,12 +55,32 @@ pub struct TcpOptions {
 #[derive(Debug)]
 pub struct TcpTransport {
     options: TcpOptions,
+    tls: Option<Tls>,
 }
 
 impl TcpTransport {
     /// A transport that opens sockets so.
     pub fn new(options: TcpOptions) -> Self {
-        TcpTransport { options }
+        TcpTransport { options, tls: None }
+    }
+
+    /// The same, by TLS if there is any.
+    pub(crate) fn secured(options: TcpOptions, tls: Option<Tls>) -> Self {
+        TcpTransport { options, tls }
+    }
+
+    async fn secure(&self, address: &Address, tls: &Tls, stream: TcpStream) -> Result<TcpConnection, TransportError> {
+        let interrupted =
+            |reason: String| TransportError::Interrupted { address: address.clone(), reason: reason.into() };
+        match tokio::time::timeout(self.options.connect_timeout, tls.connect(&address.host, stream)).await {
+            Ok(Ok(stream)) => {
+                let (reader, writer) = tokio::io::split(stream);
+                Ok(TcpConnection::start(reader, writer, Some(tls.clone())))
+            }
+            Ok(Err(TlsFailure::Refused(reason))) => Err(AuthenticationError::Ssl(reason).into()),
+            Ok(Err(TlsFailure::Ended(reason))) => Err(interrupted(reason)),
+            Err(_) => Err(interrupted("no answer to the TLS handshake".to_owned())),
+        }
     }
 
     async fn open(&self, address: SocketAddr) -> std::io::Result<TcpStream> {
@@ -87,9 +113,15 @@ impl TcpTransport {
             Ok(resolved) => resolved.map_err(|e| unresolved(e.to_string()))?,
             Err(_) => return Err(unresolved("no answer".to_owned())),
         };
-        let mut untried: VecDeque<SocketAddr> = resolved.collect();
+        self.open_first(resolved.collect())
+            .await
+            .map_err(|last| last.unwrap_or_else(|| format!("no address is known for {address}")))
+    }
+
+    /// The first of these addresses that answers, or the last one's error.
+    async fn open_first(&self, mut untried: VecDeque<SocketAddr>) -> Result<TcpStream, Option<String>> {
         let mut attempts = FuturesUnordered::new();
-        let mut last = format!("no address is known for {address}");
+        let mut last = None;
         loop {
             if let Some(next) = untried.pop_front() {
                 attempts.push(self.open_in_time(next));
@@ -97,7 +129,7 @@ impl TcpTransport {
             tokio::select! {
                 attempt = attempts.next() => match attempt {
                     Some(Ok(stream)) => return Ok(stream),
-                    Some(Err(error)) => last = error,
+                    Some(Err(error)) => last = Some(error),
                     None => return Err(last),
                 },
                 () = tokio::time::sleep(NEXT_ADDRESS_AFTER), if !untried.is_empty() => {}
@@ -111,7 +143,13 @@ impl Transport for TcpTransport {
     async fn connect(&self, address: &Address) -> Result<Arc<dyn Connection>, TransportError> {
         let refused = |reason: String| TransportError::Connect { address: address.clone(), reason: reason.into() };
         let stream = self.open_any(address).await.map_err(refused)?;
-        Ok(Arc::new(TcpConnection::start(stream)))
+        match &self.tls {
+            Some(tls) => Ok(Arc::new(self.secure(address, tls, stream).await?)),
+            None => {
+                let (reader, writer) = stream.into_split();
+                Ok(Arc::new(TcpConnection::start(reader, writer, None)))
+            }
+        }
     }
 
     async fn resolve(&self, address: &Address) -> Option<SocketAddr> {
@@ -146,7 +184,11 @@ struct TcpConnection {
 }
 
 impl TcpConnection {
-    fn start(stream: TcpStream) -> Self {
+    fn start<R, W>(reader: R, writer: W, tls: Option<Tls>) -> Self
+    where
+        R: AsyncRead + Unpin + Send + 'static,
+        W: AsyncWrite + Unpin + Send + 'static,
+    {
         // Unbounded by type only: every entry holds a permit.
         let (outgoing, incoming) = mpsc::unbounded_channel();
         let state = Arc::new(State::default());
@@ -155,7 +197,7 @@ impl TcpConnection {
             unanswered_max: Arc::new(Semaphore::new(REQUESTS_UNANSWERED_PER_CONNECTION_MAX)),
             state: state.clone(),
         };
-        tokio::spawn(run(stream, incoming, state));
+        tokio::spawn(run(reader, writer, tls, incoming, state));
         connection
     }
 }
@@ -189,16 +231,30 @@ impl Connection for TcpConnection {
     }
 }
 
-async fn run(stream: TcpStream, mut incoming: mpsc::UnboundedReceiver<Outgoing>, state: Arc<State>) {
-    let (reader, writer) = stream.into_split();
-    let reason = tokio::select! {
-        ended = write_frames(writer, &mut incoming, &state) => ended,
-        ended = read_frames(reader, &state) => ended,
-        () = state.close.notified() => "closed by this client".to_owned(),
+async fn run<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
+    reader: R,
+    writer: W,
+    tls: Option<Tls>,
+    mut incoming: mpsc::UnboundedReceiver<Outgoing>,
+    state: Arc<State>,
+) {
+    let lost = {
+        let reading = read_frames(reader, tls.as_ref(), &state);
+        tokio::pin!(reading);
+        tokio::select! {
+            ended = write_frames(writer, &mut incoming, &state) => match ended {
+                Ok(()) => TransportError::lost(CLOSED_HERE),
+                Err(error) => {
+                    let said = tokio::time::timeout(LAST_WORDS_TIMEOUT, &mut reading).await;
+                    said.unwrap_or_else(|_| TransportError::lost(&error.to_string()))
+                }
+            },
+            ended = &mut reading => ended,
+            () = state.close.notified() => TransportError::lost(CLOSED_HERE),
+        }
     };
     state.closed.store(true, Ordering::Release);
     incoming.close();
-    let lost = TransportError::lost(&reason);
     for waiting in std::mem::take(&mut *state.unanswered.lock()) {
         let _ = waiting.answer.send(Err(lost.clone()));
     }
@@ -207,11 +263,12 @@ async fn run(stream: TcpStream, mut incoming: mpsc::UnboundedReceiver<Outgoing>,
     }
 }
 
-async fn write_frames(
-    mut writer: OwnedWriteHalf,
+/// Writes what comes until this client closes the connection, or it breaks.
+async fn write_frames<W: AsyncWrite + Unpin>(
+    mut writer: W,
     incoming: &mut mpsc::UnboundedReceiver<Outgoing>,
     state: &State,
-) -> String {
+) -> std::io::Result<()> {
     while let Some(Outgoing { frame, answer, permit }) = incoming.recv().await {
         let length = frame.len() as u32;
         let mut parts: VecDeque<Bytes> = VecDeque::with_capacity(frame.parts.len() + 1);
@@ -224,20 +281,17 @@ async fn write_frames(
         } else {
             Some(answer)
         };
-        if let Err(error) = write_parts(&mut writer, parts).await {
-            if let Some(answer) = unanswered {
-                let _ = answer.send(Err(TransportError::lost(&error.to_string())));
-            }
-            return error.to_string();
-        }
+        let written = write_parts(&mut writer, parts).await;
         if let Some(answer) = unanswered {
-            let _ = answer.send(Ok(Bytes::new()));
+            let outcome = written.as_ref().map(|()| Bytes::new());
+            let _ = answer.send(outcome.map_err(|error| TransportError::lost(&error.to_string())));
         }
+        written?;
     }
-    "closed by this client".to_owned()
+    Ok(())
 }
 
-async fn write_parts(writer: &mut OwnedWriteHalf, mut parts: VecDeque<Bytes>) -> std::io::Result<()> {
+async fn write_parts<W: AsyncWrite + Unpin>(writer: &mut W, mut parts: VecDeque<Bytes>) -> std::io::Result<()> {
     const PARTS_PER_WRITE: usize = 64;
     parts.retain(|part| !part.is_empty());
     while !parts.is_empty() {
@@ -255,37 +309,60 @@ async fn write_parts(writer: &mut OwnedWriteHalf, mut parts: VecDeque<Bytes>) ->
             parts.pop_front();
         }
     }
-    Ok(())
+    // TLS holds back what is not a whole record.
+    writer.flush().await
 }
 
-async fn read_frames(reader: OwnedReadHalf, state: &State) -> String {
+/// Hands out responses until there is none to come; returns why.
+async fn read_frames<R: AsyncRead + Unpin>(reader: R, tls: Option<&Tls>, state: &State) -> TransportError {
     let mut reader = BufReader::with_capacity(READ_BUFFER_BYTES, reader);
+    let mut is_first = true;
     loop {
-        let frame = match read_frame(&mut reader).await {
+        let frame = match read_frame(&mut reader, is_first && tls.is_none()).await {
             Ok(frame) => frame,
-            Err(error) if error.kind() == std::io::ErrorKind::UnexpectedEof => {
-                return "the broker closed the connection".to_owned();
-            }
-            Err(error) => return error.to_string(),
+            Err(error) => return ended(&error, tls.filter(|_| is_first)),
         };
+        is_first = false;
         let Some(correlation_id) = frame.first_chunk::<4>().map(|id| i32::from_be_bytes(*id)) else {
-            return "a response without a header".to_owned();
+            return TransportError::lost("a response without a header");
         };
         let Some(waiting) = state.unanswered.lock().pop_front() else {
-            return format!("a response with correlation id {correlation_id} that nobody waits for");
+            let reason = format!("a response with correlation id {correlation_id} that nobody waits for");
+            return TransportError::lost(&reason);
         };
         if waiting.correlation_id != correlation_id {
             let expected = waiting.correlation_id;
             let _ = waiting.answer.send(Err(TransportError::lost("an answer to another request")));
-            return format!("Correlation id for response ({correlation_id}) does not match request ({expected})");
+            return TransportError::lost(&format!(
+                "Correlation id for response ({correlation_id}) does not match request ({expected})"
+            ));
         }
         // Who no longer waits has given up on it.
         let _ = waiting.answer.send(Ok(frame));
     }
 }
 
-async fn read_frame(reader: &mut BufReader<OwnedReadHalf>) -> std::io::Result<Bytes> {
+/// What an error of reading means. Until the first response comes, `tls` may have been refused by the broker: with TLS 1.3 it
+/// looks at a client's certificate after the client is through.
+fn ended(error: &std::io::Error, tls: Option<&Tls>) -> TransportError {
+    if let Some(refusal) = error.get_ref().and_then(|inner| inner.downcast_ref::<AuthenticationError>()) {
+        return refusal.clone().into();
+    }
+    if let Some(reason) = tls.and_then(|tls| tls.refusal(error)) {
+        return AuthenticationError::Ssl(reason).into();
+    }
+    match error.kind() {
+        std::io::ErrorKind::UnexpectedEof => TransportError::lost("the broker closed the connection"),
+        _ => TransportError::lost(&error.to_string()),
+    }
+}
+
+async fn read_frame<R: AsyncRead + Unpin>(reader: &mut BufReader<R>, may_be_tls: bool) -> std::io::Result<Bytes> {
     let length = reader.read_i32().await?;
+    if may_be_tls && length.to_be_bytes().starts_with(&TLS_ALERT) {
+        let reason = "the port speaks TLS, which security.protocol=PLAINTEXT and SASL_PLAINTEXT do not";
+        return Err(std::io::Error::other(AuthenticationError::Ssl(reason.to_owned())));
+    }
     let invalid = |what: String| std::io::Error::new(std::io::ErrorKind::InvalidData, what);
     let length = usize::try_from(length).map_err(|_| invalid(format!("Invalid response (size = {length})")))?;
     if length > RESPONSE_BYTES_MAX {

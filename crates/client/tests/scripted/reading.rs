@@ -1,5 +1,7 @@
 //! What a read survives. The readers of offset ranges and the consumer share their fetches, so each fault meets both.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use andiron_client::{Client, FetchError, Isolation, PartitionReader, ReadRange, TopicPartition, Topics};
@@ -130,6 +132,25 @@ async fn the_time_of_a_slow_reader_does_not_count() {
     reader.next().await.unwrap().unwrap();
     sleep(Duration::from_secs(600)).await;
     finish(reader).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn who_follows_a_quiet_partition_survives_a_lost_connection() {
+    let lose = Arc::new(AtomicBool::new(false));
+    let losing = lose.clone();
+    let broker = Broker::new(1, move |_, call| {
+        (matches!(call.request, RequestKind::Fetch(_)) && losing.swap(false, Ordering::Relaxed)).then_some(Reply::Lost)
+    });
+    broker.with(|cluster| cluster.append("t", 0, 1, 10, 0));
+    let mut reader = broker.client(&[]).read(vec![range(0, i64::MAX)], Isolation::ReadUncommitted).remove(0);
+    reader.next().await.unwrap().unwrap();
+    for _ in 0..2 {
+        sleep(Duration::from_secs(300)).await;
+        lose.store(true, Ordering::Relaxed);
+        sleep(Duration::from_secs(1)).await;
+        broker.with(|cluster| cluster.append("t", 0, 1, 10, 0));
+        timeout(Duration::from_secs(5), reader.next()).await.unwrap().unwrap().unwrap();
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -8,13 +8,13 @@ mod noop;
 
 use std::sync::Arc;
 
-use andiron_plan::spec::{SaveMode, StructType};
+use andiron_plan::spec::{Expr, SaveMode, StructType};
 use arrow::datatypes::SchemaRef;
 use datafusion::catalog::TableProvider;
 use futures::future::BoxFuture;
 
 use crate::sink::kafka::KafkaBatchSink;
-use crate::source::{KafkaFormat, MicroBatchSource};
+use crate::source::{KafkaFormat, MicroBatchSource, RateFormat};
 use crate::{Engine, Options, Resolved, Session, SparkError};
 
 /// What `read` or `readStream` asks of a format.
@@ -81,6 +81,36 @@ pub struct SinkWrite {
     pub mode: SaveMode,
     /// `partitionBy`.
     pub partition_by: Vec<String>,
+    /// What a write to a table by its name says besides.
+    pub table: TableWrite,
+}
+
+/// What a write to a table by its name says besides rows and options; nothing of it for `save(path)`.
+#[derive(Debug, Clone, Default)]
+pub struct TableWrite {
+    /// INSERT, `insertInto`, `saveAsTable` and `writeTo`: values are cast as Spark's store assignment does.
+    pub by_name: bool,
+    /// The table as a whole is replaced, whatever the session says of partitions.
+    pub replaces: bool,
+    /// With overwrite: the rows that are replaced, where they are not all.
+    pub replaced: Option<Replaced>,
+    /// Columns as CREATE TABLE declares them; there are no rows then.
+    pub declared: Option<StructType>,
+    /// COMMENT.
+    pub comment: Option<String>,
+    /// TBLPROPERTIES.
+    pub properties: Vec<(String, String)>,
+    /// What the table's history calls the operation.
+    pub operation: Option<&'static str>,
+}
+
+/// Rows of a table that give way to others.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Replaced {
+    /// The condition as the user wrote it.
+    pub sql: String,
+    /// It is true for them, and must be true for the new rows.
+    pub condition: Expr,
 }
 
 /// A format that can be written.
@@ -101,6 +131,7 @@ pub trait SinkFormat: Send + Sync {
 pub(crate) fn register_builtin(engine: &Engine) {
     engine.register_sink(Arc::new(noop::Noop));
     engine.register_source(Arc::new(KafkaFormat));
+    engine.register_source(Arc::new(RateFormat));
     engine.register_sink(Arc::new(KafkaBatchSink));
     engine.register_source(Arc::new(delta::Delta));
     engine.register_sink(Arc::new(delta::Delta));

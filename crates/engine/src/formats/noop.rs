@@ -1,9 +1,9 @@
 //! The format `noop`: everything is computed and nothing is kept. Benchmarks use it.
 
-use futures::StreamExt;
 use futures::future::BoxFuture;
 
 use super::{SinkFormat, SinkWrite};
+use crate::session::count_rows;
 use crate::{Resolved, Session, SparkError};
 
 pub(super) struct Noop;
@@ -19,12 +19,6 @@ impl SinkFormat for Noop {
         rows: &'a Resolved,
         _request: &'a SinkWrite,
     ) -> BoxFuture<'a, Result<(), SparkError>> {
-        Box::pin(async move {
-            let mut batches = session.run(rows).await?;
-            while let Some(batch) = batches.next().await {
-                batch?;
-            }
-            Ok(())
-        })
+        Box::pin(async move { count_rows(session, rows).await.map(drop) })
     }
 }

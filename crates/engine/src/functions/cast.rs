@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use arrow::array::{
     Array, ArrayRef, ArrowPrimitiveType, AsArray, BooleanArray, ListArray, MapArray, PrimitiveArray, StringViewArray,
-    StringViewBuilder, StructArray, new_null_array,
+    StructArray, new_null_array,
 };
 use arrow::compute;
 use arrow::datatypes::{
@@ -12,11 +12,11 @@ use arrow::datatypes::{
     TimeUnit, TimestampMicrosecondType,
 };
 
-use crate::datetime::{
-    DAY_US, SECOND_US, Zone, parse_date, parse_timestamp, parse_timestamp_ntz, write_date, write_local_timestamp,
-};
-use crate::number::{parse_decimal, write_decimal, write_double, write_float};
+use crate::datetime::{DAY_US, SECOND_US, Zone, parse_date, parse_timestamp, parse_timestamp_ntz};
+use crate::number::{Digits, Half, parse_decimal, rescale, write_double};
 use crate::{Exception, SparkError, types};
+
+pub(crate) use super::print::{Printer, to_text};
 
 /// How a cast behaves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -27,11 +27,11 @@ pub struct CastRules {
     pub zone: Zone,
 }
 
-fn is_text(data_type: &DataType) -> bool {
+pub(crate) fn is_text(data_type: &DataType) -> bool {
     matches!(data_type, DataType::Utf8 | DataType::LargeUtf8 | DataType::Utf8View)
 }
 
-fn is_bytes(data_type: &DataType) -> bool {
+pub(crate) fn is_bytes(data_type: &DataType) -> bool {
     matches!(data_type, DataType::Binary | DataType::LargeBinary | DataType::BinaryView | DataType::FixedSizeBinary(_))
 }
 
@@ -82,6 +82,7 @@ pub(crate) fn can_cast(from: &DataType, to: &DataType) -> bool {
         (Date32, Timestamp(..)) => true,
         (Timestamp(..), Date32 | Timestamp(..)) => true,
         (Timestamp(_, Some(_)), t) => t.is_numeric(),
+        (DataType::Duration(_), DataType::Duration(_)) => true,
         (List(f), List(t)) => can_cast(f.data_type(), t.data_type()),
         (Map(f, _), Map(t, _)) => can_cast(f.data_type(), t.data_type()),
         (Struct(f), Struct(t)) => {
@@ -114,10 +115,14 @@ pub fn cast_array(input: &ArrayRef, to: &DataType, rules: CastRules) -> Result<A
         (f, t) if f.is_floating() && t.is_integer() => float_to_whole(input, t, rules),
         (f, t) if f.is_integer() && t.is_integer() => narrow(input, t, rules),
         (f, t) if f.is_integer() && is_bytes(t) => Ok(whole_to_bytes(input, t)?),
-        (Decimal128(..), t) if t.is_integer() => {
-            let whole = checked(compute::cast(input, &Decimal128(38, 0))?, input, to, rules)?;
-            let wide = checked(compute::cast(&whole, &DataType::Int64)?, input, to, rules)?;
-            narrow(&wide, t, rules)
+        (Decimal128(_, scale), t) if t.is_integer() => decimal_to_whole(input, i32::from(*scale), t, rules),
+        (f, Decimal128(precision, scale)) if f.is_floating() => {
+            let wide = compute::cast(input, &DataType::Float64)?;
+            let limit = 10i128.pow(u32::from(*precision));
+            let values: PrimitiveArray<Decimal128Type> = wide.as_primitive::<Float64Type>().unary_opt(|value| {
+                Digits::of(value).unscaled(i32::from(*scale)).filter(|_| value.is_finite()).filter(|v| v.abs() < limit)
+            });
+            checked(Arc::new(values.with_data_type(to.clone())), input, to, rules)
         }
         (f, Decimal128(..)) if f.is_numeric() || f == &Boolean => {
             let source = if f == &Boolean { compute::cast(input, &DataType::Int64)? } else { Arc::clone(input) };
@@ -143,7 +148,11 @@ pub fn cast_array(input: &ArrayRef, to: &DataType, rules: CastRules) -> Result<A
             from_timestamp(micros.as_primitive(), has_zone, to, rules)
         }
         (f, Timestamp(TimeUnit::Microsecond, zone)) if f.is_numeric() || f == &Boolean => {
-            let values: PrimitiveArray<TimestampMicrosecondType> = if f.is_floating() {
+            let values: PrimitiveArray<TimestampMicrosecondType> = if let Decimal128(_, scale) = f {
+                let scale = i32::from(*scale);
+                let seconds = input.as_primitive::<Decimal128Type>();
+                seconds.unary_opt(|s| rescale(s, scale, 6, Half::Up).and_then(|us| i64::try_from(us).ok()))
+            } else if f.is_floating() {
                 let seconds = compute::cast(input, &DataType::Float64)?;
                 #[allow(clippy::cast_precision_loss, clippy::cast_possible_truncation, reason = "as Java does it")]
                 seconds
@@ -256,6 +265,30 @@ fn float_to_whole(input: &ArrayRef, to: &DataType, rules: CastRules) -> Result<A
         }
     }
     Ok(cast)
+}
+
+/// What stands behind the point is cut off.
+fn decimal_to_whole(input: &ArrayRef, scale: i32, to: &DataType, rules: CastRules) -> Result<ArrayRef, SparkError> {
+    let unit = 10i128.pow(scale.unsigned_abs());
+    let values = input.as_primitive::<Decimal128Type>();
+    let mut out = PrimitiveArray::<Int64Type>::builder(values.len());
+    for (row, value) in values.iter().enumerate() {
+        let whole = value.map(|value| value / unit);
+        #[allow(clippy::cast_possible_truncation, reason = "Java cuts the upper bits off")]
+        out.append_option(whole.map(|whole| whole as i64));
+        let fits = |whole: i128| match to {
+            DataType::Int8 => i8::try_from(whole).is_ok(),
+            DataType::Int16 => i16::try_from(whole).is_ok(),
+            DataType::Int32 => i32::try_from(whole).is_ok(),
+            _ => i64::try_from(whole).is_ok(),
+        };
+        if rules.ansi && whole.is_some_and(|whole| !fits(whole)) {
+            let shown = to_text(&input.slice(row, 1), rules.zone)?;
+            return Err(overflow(&format!("{}BD", shown.value(0)), input.data_type(), to));
+        }
+    }
+    let wide: ArrayRef = Arc::new(out.finish());
+    narrow(&wide, to, CastRules { ansi: false, ..rules })
 }
 
 fn narrow(input: &ArrayRef, to: &DataType, rules: CastRules) -> Result<ArrayRef, SparkError> {
@@ -418,206 +451,5 @@ fn parse_double(text: &str) -> Option<f64> {
         "inf" | "+inf" | "infinity" | "+infinity" => Some(f64::INFINITY),
         "-inf" | "-infinity" => Some(f64::NEG_INFINITY),
         _ => number.parse().ok(),
-    }
-}
-
-/// Any column as text, as `CAST(.. AS STRING)` prints it.
-pub(crate) fn to_text(input: &ArrayRef, zone: Zone) -> Result<StringViewArray, SparkError> {
-    if is_bytes(input.data_type()) {
-        return bytes_to_text(input);
-    }
-    if is_text(input.data_type()) {
-        return Ok(compute::cast(input, &DataType::Utf8View)?.as_string_view().clone());
-    }
-    let printer = Printer::new(input, zone, false)?;
-    let mut out = StringViewBuilder::with_capacity(input.len());
-    let mut text = String::new();
-    for row in 0..input.len() {
-        if input.is_null(row) {
-            out.append_null();
-        } else {
-            text.clear();
-            printer.write(row, &mut text);
-            out.append_value(&text);
-        }
-    }
-    Ok(out.finish())
-}
-
-/// Bytes as text. Spark keeps bytes that are not UTF-8 as they are; Arrow's text cannot, so they become replacement characters.
-/// Valid text, which is nearly always all of it, is not copied.
-fn bytes_to_text(input: &ArrayRef) -> Result<StringViewArray, SparkError> {
-    let views = compute::cast(input, &DataType::BinaryView)?;
-    let views = views.as_binary_view();
-    if let Ok(text) = views.clone().to_string_view() {
-        return Ok(text);
-    }
-    Ok(views.iter().map(|v| v.map(String::from_utf8_lossy)).collect())
-}
-
-/// Prints the values of a column; also what `show` uses, whose nested nulls read `NULL`.
-pub(crate) struct Printer {
-    kind: Kind,
-    zone: Zone,
-    null: &'static str,
-}
-
-enum Kind {
-    Null,
-    Boolean(BooleanArray),
-    Whole(PrimitiveArray<Int64Type>),
-    Float(PrimitiveArray<Float32Type>),
-    Double(PrimitiveArray<Float64Type>),
-    Decimal(PrimitiveArray<Decimal128Type>, i8),
-    Text(StringViewArray),
-    Bytes(arrow::array::BinaryViewArray),
-    Date(PrimitiveArray<Date32Type>),
-    Timestamp(PrimitiveArray<TimestampMicrosecondType>, bool),
-    List(ListArray, Box<Printer>),
-    Map(MapArray, Box<Printer>, Box<Printer>),
-    Struct(StructArray, Vec<Printer>),
-    Other(ArrayRef),
-}
-
-impl Printer {
-    /// A printer; for `show`, bytes are printed in hexadecimal and nested nulls in capitals.
-    pub(crate) fn new(input: &ArrayRef, zone: Zone, for_show: bool) -> Result<Self, SparkError> {
-        let child = |array: &ArrayRef| Self::new(array, zone, for_show);
-        let kind = match input.data_type() {
-            DataType::Null => Kind::Null,
-            DataType::Boolean => Kind::Boolean(input.as_boolean().clone()),
-            t if t.is_integer() => Kind::Whole(compute::cast(input, &DataType::Int64)?.as_primitive().clone()),
-            DataType::Float32 => Kind::Float(input.as_primitive().clone()),
-            DataType::Float64 => Kind::Double(input.as_primitive().clone()),
-            DataType::Decimal128(_, scale) => Kind::Decimal(input.as_primitive().clone(), *scale),
-            t if is_text(t) => Kind::Text(compute::cast(input, &DataType::Utf8View)?.as_string_view().clone()),
-            t if is_bytes(t) && for_show => {
-                Kind::Bytes(compute::cast(input, &DataType::BinaryView)?.as_binary_view().clone())
-            }
-            t if is_bytes(t) => Kind::Text(bytes_to_text(input)?),
-            DataType::Date32 => Kind::Date(input.as_primitive().clone()),
-            DataType::Timestamp(_, own) => {
-                let has_zone = own.is_some();
-                let micros = compute::cast(input, &DataType::Timestamp(TimeUnit::Microsecond, own.clone()))?;
-                Kind::Timestamp(micros.as_primitive().clone(), has_zone)
-            }
-            DataType::List(_) => {
-                let list = input.as_list::<i32>().clone();
-                let values = child(list.values())?;
-                Kind::List(list, Box::new(values))
-            }
-            DataType::LargeList(field) | DataType::FixedSizeList(field, _) => {
-                return Self::new(&compute::cast(input, &DataType::List(Arc::clone(field)))?, zone, for_show);
-            }
-            DataType::Map(..) => {
-                let map = input.as_map().clone();
-                let (keys, values) = (child(map.keys())?, child(map.values())?);
-                Kind::Map(map, Box::new(keys), Box::new(values))
-            }
-            DataType::Struct(_) => {
-                let array = input.as_struct().clone();
-                let children = array.columns().iter().map(child).collect::<Result<_, _>>()?;
-                Kind::Struct(array, children)
-            }
-            DataType::Dictionary(_, value) => return Self::new(&compute::cast(input, value)?, zone, for_show),
-            _ => Kind::Other(Arc::clone(input)),
-        };
-        Ok(Self { kind, zone, null: if for_show { "NULL" } else { "null" } })
-    }
-
-    fn is_null(&self, row: usize) -> bool {
-        match &self.kind {
-            Kind::Null => true,
-            Kind::Boolean(a) => a.is_null(row),
-            Kind::Whole(a) => a.is_null(row),
-            Kind::Float(a) => a.is_null(row),
-            Kind::Double(a) => a.is_null(row),
-            Kind::Decimal(a, _) => a.is_null(row),
-            Kind::Text(a) => a.is_null(row),
-            Kind::Bytes(a) => a.is_null(row),
-            Kind::Date(a) => a.is_null(row),
-            Kind::Timestamp(a, _) => a.is_null(row),
-            Kind::List(a, _) => a.is_null(row),
-            Kind::Map(a, ..) => a.is_null(row),
-            Kind::Struct(a, _) => a.is_null(row),
-            Kind::Other(a) => a.is_null(row),
-        }
-    }
-
-    /// Appends a value, or the word for null.
-    pub(crate) fn write_or_null(&self, row: usize, out: &mut String) {
-        if self.is_null(row) {
-            out.push_str(self.null);
-        } else {
-            self.write(row, out);
-        }
-    }
-
-    fn write(&self, row: usize, out: &mut String) {
-        use std::fmt::Write;
-        let range = |from: i32, to: i32| usize::try_from(from).unwrap_or(0)..usize::try_from(to).unwrap_or(0);
-        match &self.kind {
-            Kind::Null => out.push_str(self.null),
-            Kind::Boolean(a) => out.push_str(if a.value(row) { "true" } else { "false" }),
-            // Writing to a String cannot fail.
-            Kind::Whole(a) => {
-                let _ = write!(out, "{}", a.value(row));
-            }
-            Kind::Float(a) => write_float(out, a.value(row)),
-            Kind::Double(a) => write_double(out, a.value(row)),
-            Kind::Decimal(a, scale) => write_decimal(out, a.value(row), *scale),
-            Kind::Text(a) => out.push_str(a.value(row)),
-            Kind::Bytes(a) => {
-                out.push('[');
-                for (i, byte) in a.value(row).iter().enumerate() {
-                    let _ = write!(out, "{}{byte:02X}", if i == 0 { "" } else { " " });
-                }
-                out.push(']');
-            }
-            Kind::Date(a) => write_date(out, i64::from(a.value(row))),
-            Kind::Timestamp(a, has_zone) => {
-                let us = a.value(row);
-                write_local_timestamp(out, if *has_zone { self.zone.to_local(us) } else { us });
-            }
-            Kind::List(a, child) => {
-                out.push('[');
-                let range = range(a.value_offsets()[row], a.value_offsets()[row + 1]);
-                for i in range.clone() {
-                    if i > range.start {
-                        out.push_str(", ");
-                    }
-                    child.write_or_null(i, out);
-                }
-                out.push(']');
-            }
-            Kind::Map(a, keys, values) => {
-                out.push('{');
-                let range = range(a.value_offsets()[row], a.value_offsets()[row + 1]);
-                for i in range.clone() {
-                    if i > range.start {
-                        out.push_str(", ");
-                    }
-                    keys.write_or_null(i, out);
-                    out.push_str(" -> ");
-                    values.write_or_null(i, out);
-                }
-                out.push('}');
-            }
-            Kind::Struct(_, children) => {
-                out.push('{');
-                for (i, child) in children.iter().enumerate() {
-                    if i > 0 {
-                        out.push_str(", ");
-                    }
-                    child.write_or_null(row, out);
-                }
-                out.push('}');
-            }
-            Kind::Other(a) => {
-                if let Ok(text) = arrow::util::display::array_value_to_string(a, row) {
-                    out.push_str(&text);
-                }
-            }
-        }
     }
 }

@@ -1,54 +1,111 @@
-//! `get_json_object` with a constant path: `$.a.b[0]`.
+//! Functions of JSON text: `get_json_object` by a path such as `$.a.b[0]`, and what a text consists of.
 
-use arrow::array::{Array, StringViewArray, StringViewBuilder};
+use std::sync::Arc;
 
-use crate::json::extract;
+use arrow::array::ArrayRef;
+use arrow::datatypes::Int32Type;
+
+use super::table::{Arg, Call, Gives, Nulls, Out, Row, each, each_text, each_texts, text};
+use crate::SparkError;
+use crate::json::{array_length, extract, object_keys};
+
+pub(crate) const TABLE: &[Row] = &[
+    Row::new("get_json_object", &[Arg::Text, Arg::Text], Gives::Text, Nulls::Always, get_json_object),
+    Row::new("json_field", &[Arg::Text, Arg::Text], Gives::Text, Nulls::Always, json_field),
+    Row::new("json_array_length", &[Arg::Text], Gives::Int, Nulls::Always, json_array_length),
+    Row::new("json_object_keys", &[Arg::Text], Gives::Texts, Nulls::Always, json_object_keys),
+];
 
 /// A step into a value.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) enum Step {
     Field(String),
     Index(usize),
+    /// All elements: `[*]`.
+    Each,
 }
 
-/// A path without wildcards.
+/// A path.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct JsonPath {
     steps: Vec<Step>,
 }
 
 impl JsonPath {
-    /// Reads `$.a['b'][0]`; none for a path that Spark refuses too, or one with wildcards.
-    pub(crate) fn parse(text: &str) -> Option<Self> {
-        let mut rest = text.strip_prefix('$')?;
+    /// Reads `$.a['b'][0][*]`; none for a path that Spark does not read either, and yields null for.
+    pub(crate) fn parse(text: &str) -> Result<Option<Self>, SparkError> {
+        let Some(mut rest) = text.strip_prefix('$') else { return Ok(None) };
         let mut steps = Vec::new();
         while !rest.is_empty() {
             if let Some(name) = rest.strip_prefix('.') {
                 let end = name.find(['.', '[']).unwrap_or(name.len());
-                if end == 0 || &name[..end] == "*" {
-                    return None;
+                if &name[..end] == "*" {
+                    return Err(SparkError::unsupported("get_json_object with a path that has .*"));
+                }
+                if end == 0 {
+                    return Ok(None);
                 }
                 steps.push(Step::Field(name[..end].to_owned()));
                 rest = &name[end..];
-            } else {
-                let inner = rest.strip_prefix('[')?;
-                let end = inner.find(']')?;
-                let key = &inner[..end];
-                steps.push(match key.strip_prefix('\'').and_then(|k| k.strip_suffix('\'')) {
-                    Some(name) => Step::Field(name.to_owned()),
-                    None => Step::Index(key.parse().ok()?),
-                });
-                rest = &inner[end + 1..];
+                continue;
             }
+            let Some(inner) = rest.strip_prefix('[') else { return Ok(None) };
+            if let Some(quoted) = inner.strip_prefix('\'') {
+                let Some((name, behind)) = quoted.split_once("']") else { return Ok(None) };
+                steps.push(Step::Field(name.to_owned()));
+                rest = behind;
+                continue;
+            }
+            let Some((key, behind)) = inner.split_once(']') else { return Ok(None) };
+            steps.push(match (key, key.parse()) {
+                ("*", _) => Step::Each,
+                (_, Ok(index)) => Step::Index(index),
+                _ => return Ok(None),
+            });
+            rest = behind;
         }
-        Some(Self { steps })
+        Ok(Some(Self { steps }))
     }
+}
 
-    pub(crate) fn read(&self, input: &StringViewArray) -> StringViewArray {
-        let mut out = StringViewBuilder::with_capacity(input.len());
-        for text in input {
-            out.append_option(text.and_then(|text| extract(text, &self.steps)));
+fn get_json_object(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let (values, paths) = (text(&args[0])?, text(&args[1])?);
+    // The path of the row before, which nearly always is that of this row too.
+    let mut kept: Option<(String, Option<JsonPath>)> = None;
+    each_text(args, |row, out| {
+        let path = paths.value(row);
+        if kept.as_ref().is_none_or(|(known, _)| known != path) {
+            kept = Some((path.to_owned(), JsonPath::parse(path)?));
         }
-        out.finish()
-    }
+        let path = kept.as_ref().and_then(|(_, path)| path.as_ref());
+        let found = path.and_then(|path| extract(values.value(row), &path.steps));
+        out.push_str(found.as_deref().unwrap_or(""));
+        Ok(found.is_some())
+    })
+}
+
+/// One column of `json_tuple`: the second argument is a key, not a path.
+fn json_field(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let (values, keys) = (text(&args[0])?, text(&args[1])?);
+    each_text(args, |row, out| {
+        let found = extract(values.value(row), &[Step::Field(keys.value(row).to_owned())]);
+        out.push_str(found.as_deref().unwrap_or(""));
+        Ok(found.is_some())
+    })
+}
+
+fn json_array_length(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let values = text(&args[0])?;
+    Ok(Arc::new(each::<Int32Type>(args, |row| {
+        Ok(array_length(values.value(row)).and_then(|length| i32::try_from(length).ok()))
+    })?))
+}
+
+fn json_object_keys(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let values = text(&args[0])?;
+    each_texts(args, call.returns, |row, out| {
+        let keys = object_keys(values.value(row));
+        keys.iter().flatten().for_each(|key| out.append_value(key));
+        Ok(keys.is_some())
+    })
 }

@@ -1,4 +1,4 @@
-//! `from_json` reads only the fields that somebody uses. Column pruning stops at the struct that it yields; this rule goes into
+//! `from_json`, `from_avro` and `from_protobuf` read only the fields that somebody uses. Column pruning stops at the struct that it yields; this rule goes into
 //! it. Internal column names are unique in a plan, so looking through all expressions tells which fields are used.
 
 use std::collections::{HashMap, HashSet};
@@ -10,6 +10,7 @@ use datafusion::common::{Result, ScalarValue};
 use datafusion::logical_expr::{Expr, LogicalPlan, Projection};
 use datafusion::optimizer::{ApplyOrder, OptimizerConfig, OptimizerRule};
 
+use super::job::Keyed;
 use super::udf::{SparkFunction, Work};
 use crate::SparkError;
 
@@ -17,7 +18,7 @@ use crate::SparkError;
 #[derive(Debug)]
 pub(crate) struct PruneJsonFields;
 
-/// What is used of a column that `from_json` made.
+/// What is used of a column that one of them made.
 enum Used {
     Whole,
     Fields(HashSet<String>),
@@ -106,11 +107,12 @@ impl OptimizerRule for PruneJsonFields {
     }
 }
 
-/// A column of a projection that is a call of `from_json`: its name and the call.
+/// A column of a projection that is such a call: its name and the call.
 fn parsed_column(expr: &Expr) -> Option<(&str, &datafusion::logical_expr::expr::ScalarFunction)> {
     let Expr::Alias(alias) = expr else { return None };
     let Expr::ScalarFunction(function) = alias.expr.as_ref() else { return None };
-    matches!(SparkFunction::work_of(function), Some(Work::FromJson(..))).then_some((alias.name.as_str(), function))
+    matches!(SparkFunction::work_of(function), Some(Work::FromJson(..) | Work::Job(_)))
+        .then_some((alias.name.as_str(), function))
 }
 
 /// Notes what an expression uses of the parsed columns.
@@ -150,7 +152,14 @@ fn text(value: &ScalarValue) -> Option<&str> {
 fn narrowed(expr: &Expr, used: &HashMap<String, Used>) -> std::result::Result<Option<Expr>, SparkError> {
     let Some((name, function)) = parsed_column(expr) else { return Ok(None) };
     let Some(Used::Fields(fields)) = used.get(name) else { return Ok(None) };
-    let Some(Work::FromJson(reader, _)) = SparkFunction::work_of(function) else { return Ok(None) };
+    let reader = match SparkFunction::work_of(function) {
+        Some(Work::FromJson(reader, _)) => reader,
+        Some(Work::Job(job)) => {
+            let narrow = job.0.with_fields(&|field| fields.contains(field));
+            return Ok(narrow.map(|(job, returns)| Keyed::call(job, returns, function.args.clone()).alias(name)));
+        }
+        _ => return Ok(None),
+    };
     let Some(reader) = reader.with_fields(|field| fields.contains(field)) else { return Ok(None) };
     let returns: DataType = reader.arrow_type()?;
     let call =

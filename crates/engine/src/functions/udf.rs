@@ -1,20 +1,24 @@
 //! Our own functions as DataFusion knows functions. The resolver makes one instance for each call, with the types of that call
 //! already in it, so that nothing has to be coerced or looked up afterwards.
 
+use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
-use arrow::array::{Array, ArrayRef, AsArray, StringViewBuilder};
+use arrow::array::ArrayRef;
 use arrow::datatypes::{DataType, Field, FieldRef};
 use datafusion::common::Result as DataFusionResult;
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::{
     ColumnarValue, Expr, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
 };
+use parking_lot::Mutex;
 
+use super::arithmetic::{Mode, Operator};
 use super::cast::{CastRules, cast_array};
+use super::lambda::{Kind, Lambda};
+use super::table::{Call, Nulls, Run};
 use crate::SparkError;
-use crate::datetime::{DAY_US, Pattern, SECOND_US, Zone};
 use crate::json::{JsonReader, JsonWriter};
 
 /// What one of our functions computes.
@@ -26,18 +30,45 @@ pub(crate) enum Work {
     FromJson(JsonReader, DataType),
     /// `to_json`.
     ToJson(JsonWriter),
-    /// `date_format` over microseconds.
-    FormatTime(Pattern, Zone),
-    /// Text to microseconds by a pattern.
-    ParseTime(Pattern, CastRules),
-    /// `get_json_object` with a constant path.
-    JsonPath(super::json_path::JsonPath),
-    /// An error when a row of the first argument is zero; the value otherwise.
-    RefuseZero,
-    /// An error with the text of the argument.
-    RaiseError,
-    /// Ours alone: stops the query where a divisor is zero or a number overflows, in ANSI mode.
-    CheckedArithmetic(super::arithmetic::Operator),
+    /// An operator of arithmetic.
+    Arithmetic(Operator, Mode),
+    /// A function of a table.
+    Run(Kernel),
+    /// `from_csv` and `to_csv`.
+    Csv(Arc<super::csv::CsvWork>),
+    /// A function with a schema or code of its own.
+    Job(super::job::Keyed),
+    /// A function that takes functions.
+    Lambda(Kind, Vec<Lambda>),
+}
+
+/// What computes a function, and what it has to know.
+#[derive(Clone, Copy)]
+pub(crate) struct Kernel {
+    pub(crate) run: Run,
+    pub(crate) nulls: Nulls,
+    pub(crate) rules: CastRules,
+}
+
+impl fmt::Debug for Kernel {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Kernel").field("nulls", &self.nulls).field("rules", &self.rules).finish_non_exhaustive()
+    }
+}
+
+// The function's name, which the call has, says what runs.
+impl PartialEq for Kernel {
+    fn eq(&self, other: &Self) -> bool {
+        self.nulls == other.nulls && self.rules == other.rules
+    }
+}
+
+impl Eq for Kernel {}
+
+impl Hash for Kernel {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.rules.hash(state);
+    }
 }
 
 /// One call of one of our functions.
@@ -47,6 +78,8 @@ pub(crate) struct SparkFunction {
     work: Work,
     returns: DataType,
     signature: Signature,
+    /// See [`Call::state`].
+    state: Mutex<Option<u64>>,
 }
 
 impl PartialEq for SparkFunction {
@@ -64,18 +97,30 @@ impl Hash for SparkFunction {
     }
 }
 
+/// Functions whose result is another one for every row.
+fn is_random(name: &str) -> bool {
+    matches!(name, "rand" | "randn" | "uuid" | "shuffle" | "monotonically_increasing_id")
+}
+
+/// Functions that are an error by themselves, but only if there is a row.
+fn may_fail_alone(name: &str) -> bool {
+    matches!(name, "raise_error" | "assert_true")
+}
+
 impl SparkFunction {
     /// The call as an expression.
     pub(crate) fn call(name: &'static str, work: Work, returns: DataType, args: Vec<Expr>) -> Expr {
-        let volatility = match work {
+        let volatility = match &work {
             // Not because its result varies: so that the optimiser neither repeats it in a filter below the projection in
             // which it stands nor merges it into another, either of which would parse every row twice.
-            Work::FromJson(..) => Volatility::Volatile,
-            Work::RefuseZero | Work::RaiseError => Volatility::Stable,
+            Work::FromJson(..) | Work::Job(_) => Volatility::Volatile,
+            Work::Run(_) if is_random(name) => Volatility::Volatile,
+            Work::Run(_) if may_fail_alone(name) => Volatility::Stable,
             _ => Volatility::Immutable,
         };
-        let signature = Signature::any(args.len(), volatility);
-        let udf = ScalarUDF::new_from_impl(Self { name, work, returns, signature });
+        let signature =
+            if args.is_empty() { Signature::nullary(volatility) } else { Signature::any(args.len(), volatility) };
+        let udf = ScalarUDF::new_from_impl(Self { name, work, returns, signature, state: Mutex::new(None) });
         Expr::ScalarFunction(ScalarFunction::new_udf(Arc::new(udf), args))
     }
 
@@ -99,13 +144,27 @@ impl ScalarUDFImpl for SparkFunction {
     }
 
     fn return_field_from_args(&self, args: ReturnFieldArgs<'_>) -> DataFusionResult<FieldRef> {
+        let given = || args.arg_fields.iter().any(|f| f.is_nullable());
         let nullable = match &self.work {
             Work::Cast(to, rules) => {
                 let from = args.arg_fields.first();
                 from.is_none_or(|from| from.is_nullable() || (!rules.ansi && may_lose(from.data_type(), to)))
             }
-            Work::ToJson(_) | Work::RefuseZero | Work::CheckedArithmetic(_) | Work::FormatTime(..) => {
-                args.arg_fields.iter().any(|f| f.is_nullable())
+            Work::Csv(_) => given(),
+            Work::Arithmetic(operator, mode) => {
+                let whole = self.returns.is_integer() || self.returns.is_floating();
+                let exact = matches!(operator, Operator::Add | Operator::Subtract | Operator::Multiply);
+                given() || *mode == Mode::Try || (*mode == Mode::Legacy && !(whole && exact))
+            }
+            Work::Run(kernel) => match kernel.nulls {
+                Nulls::Never => false,
+                Nulls::Given => given(),
+                Nulls::First => args.arg_fields.first().is_none_or(|f| f.is_nullable()),
+                Nulls::All => args.arg_fields.iter().all(|f| f.is_nullable()),
+                Nulls::Always => true,
+            },
+            Work::Lambda(Kind::Transform | Kind::Filter | Kind::ArraySort, ..) => {
+                args.arg_fields.first().is_none_or(|f| f.is_nullable())
             }
             _ => true,
         };
@@ -113,10 +172,13 @@ impl ScalarUDFImpl for SparkFunction {
     }
 
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> DataFusionResult<ColumnarValue> {
-        let constant = !args.args.is_empty() && args.args.iter().all(|a| matches!(a, ColumnarValue::Scalar(_)));
+        let per_row = is_random(self.name)
+            || may_fail_alone(self.name)
+            || matches!(&self.work, Work::Job(job) if job.0.is_per_row());
+        let constant = !per_row && args.args.iter().all(|a| matches!(a, ColumnarValue::Scalar(_)));
         let rows = if constant { 1 } else { args.number_rows };
         let arrays = args.args.iter().map(|a| a.to_array(rows)).collect::<DataFusionResult<Vec<_>>>()?;
-        let result = self.run(&arrays).map_err(SparkError::into_datafusion)?;
+        let result = self.run(&arrays, rows).map_err(SparkError::into_datafusion)?;
         if constant {
             return Ok(ColumnarValue::Scalar(datafusion::common::ScalarValue::try_from_array(&result, 0)?));
         }
@@ -128,88 +190,33 @@ impl ScalarUDFImpl for SparkFunction {
 fn may_lose(from: &DataType, to: &DataType) -> bool {
     let to_text = matches!(to, DataType::Utf8View | DataType::Utf8 | DataType::LargeUtf8);
     let both_whole = from.is_integer() && (to.is_integer() || to.is_floating());
-    let from_float = from.is_floating() && (to.is_integer() || to.is_floating());
+    // NaN is no whole number, even if Java makes one of it.
+    let from_float = from.is_floating() && to.is_floating();
     let times = from.is_temporal() && to.is_temporal();
     !(to_text || both_whole || from_float || times || super::cast::is_plain(from, to))
 }
 
 impl SparkFunction {
-    fn run(&self, args: &[ArrayRef]) -> Result<ArrayRef, SparkError> {
-        let [first, ..] = args else { return Err(SparkError::internal(format!("{} without arguments", self.name))) };
+    fn run(&self, args: &[ArrayRef], rows: usize) -> Result<ArrayRef, SparkError> {
+        let first = || args.first().ok_or_else(|| SparkError::internal(format!("{} without arguments", self.name)));
         match &self.work {
-            Work::Cast(to, rules) => cast_array(first, to, *rules),
-            Work::FromJson(reader, _) => reader.read(first),
-            Work::ToJson(writer) => Ok(Arc::new(writer.write(first)?)),
-            Work::FormatTime(pattern, zone) => {
-                let micros = arrow::compute::cast(first, &DataType::Int64)?;
-                let mut out = StringViewBuilder::with_capacity(first.len());
-                let mut text = String::new();
-                for value in micros.as_primitive::<arrow::datatypes::Int64Type>() {
-                    match value {
-                        None => out.append_null(),
-                        Some(us) => {
-                            text.clear();
-                            let offset = zone.offset_at(us);
-                            pattern.write(&mut text, us + i64::from(offset) * SECOND_US, offset);
-                            out.append_value(&text);
-                        }
-                    }
-                }
-                Ok(Arc::new(out.finish()))
-            }
-            Work::ParseTime(pattern, rules) => {
-                let text = super::cast::to_text(first, rules.zone)?;
-                let mut values: Vec<Option<i64>> = Vec::with_capacity(text.len());
-                for value in &text {
-                    let parsed = value
-                        .and_then(|v| pattern.read(v))
-                        .map(|(local, zone)| zone.unwrap_or(rules.zone).to_utc(local));
-                    if rules.ansi && parsed.is_none() && value.is_some() {
-                        return Err(SparkError::new(
-                            crate::Exception::DateTime,
-                            "CANNOT_PARSE_TIMESTAMP",
-                            "22007",
-                            format!(
-                                "Text '{}' could not be parsed by the pattern {}. Use `try_to_timestamp` to tolerate invalid input string and return NULL instead.",
-                                value.unwrap_or_default(),
-                                pattern.text()
-                            ),
-                        ));
-                    }
-                    values.push(parsed);
-                }
-                let array = arrow::array::TimestampMicrosecondArray::from(values).with_timezone(crate::types::UTC);
-                if self.returns == DataType::Date32 {
-                    let local: arrow::array::Date32Array =
-                        array.unary(|us| i32::try_from(rules.zone.to_local(us).div_euclid(DAY_US)).unwrap_or_default());
-                    return Ok(Arc::new(local));
-                }
-                Ok(Arc::new(array))
-            }
-            Work::JsonPath(path) => {
-                let text = super::cast::to_text(first, Zone::UTC)?;
-                Ok(Arc::new(path.read(&text)))
-            }
-            Work::RefuseZero => {
-                super::arithmetic::refuse_zero(first)?;
-                Ok(Arc::clone(first))
-            }
-            Work::RaiseError => {
-                let text = super::cast::to_text(first, Zone::UTC)?;
-                match text.iter().flatten().next() {
-                    Some(text) => Err(SparkError::new(
-                        crate::Exception::Runtime,
-                        "USER_RAISED_EXCEPTION",
-                        "P0001",
-                        text.to_owned(),
-                    )),
-                    None => Ok(arrow::array::new_null_array(&self.returns, first.len())),
-                }
-            }
-            Work::CheckedArithmetic(operator) => match args {
-                [left, right] => operator.run(left, right),
+            Work::Cast(to, rules) => cast_array(first()?, to, *rules),
+            Work::FromJson(reader, _) => reader.read(first()?),
+            Work::ToJson(writer) => Ok(Arc::new(writer.write(first()?)?)),
+            Work::Arithmetic(operator, mode) => match args {
+                [left, right] => operator.run(*mode, left, right, &self.returns),
                 _ => Err(SparkError::internal("arithmetic takes two values")),
             },
+            Work::Run(kernel) => {
+                let call =
+                    Call { name: self.name, returns: &self.returns, rules: kernel.rules, rows, state: &self.state };
+                (kernel.run)(&call, args)
+            }
+            Work::Csv(work) => work.run(first()?),
+            Work::Job(job) => job.0.run(args, rows),
+            Work::Lambda(kind, lambdas) => {
+                super::lambda::Run { kind: *kind, lambdas, returns: &self.returns }.run(args)
+            }
         }
     }
 }

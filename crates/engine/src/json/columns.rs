@@ -184,7 +184,10 @@ impl Column {
                 }
                 _ => None,
             },
-            Self::Byte(b) => whole::<i8>(token).map(|v| b.append_value(v)),
+            // Jackson takes a byte without a sign too.
+            Self::Byte(b) => {
+                whole::<i8>(token).or_else(|| whole::<u8>(token).map(u8::cast_signed)).map(|v| b.append_value(v))
+            }
             Self::Short(b) => whole::<i16>(token).map(|v| b.append_value(v)),
             #[allow(clippy::cast_possible_truncation, reason = "Java's getFloatValue narrows too")]
             Self::Float(b) => double(token).map(|v| b.append_value(v as f32)),

@@ -209,6 +209,13 @@ fn see_record<N: TapeNode>(root: &mut Shape, tape: &[N], rules: &InferRules) -> 
     true
 }
 
+/// The type of one value.
+pub(super) fn type_of<N: TapeNode>(tape: &[N], rules: &InferRules) -> Option<SparkType> {
+    let mut shape = Shape::Null;
+    shape.see(tape, 0, rules);
+    shape.data_type(rules)
+}
+
 /// Collects the schema of records.
 pub struct Inference<'r> {
     rules: &'r InferRules,

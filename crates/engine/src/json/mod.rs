@@ -17,7 +17,7 @@ mod write;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use extract::extract;
+pub(crate) use extract::{array_length, extract, object_keys, type_of};
 pub use infer::{InferRules, Inference};
 pub use options::{JsonMode, JsonReadOptions, JsonWriteOptions};
 pub use reader::JsonReader;

@@ -57,18 +57,23 @@ pub struct BatchWorker {
 
 /// The end of an output.
 #[derive(Default)]
-struct Tail(Vec<u8>);
+pub(super) struct Tail(Vec<u8>);
 
 impl Tail {
-    fn add(&mut self, bytes: &[u8]) {
+    pub(super) fn add(&mut self, bytes: &[u8]) {
         self.0.extend_from_slice(bytes);
         if let Some(over) = self.0.len().checked_sub(WORKER_STDERR_BYTES_MAX) {
             self.0.drain(..over);
         }
     }
+
+    pub(super) fn text(&self) -> String {
+        String::from_utf8_lossy(&self.0).replace('\0', "").trim().to_owned()
+    }
 }
 
-fn python() -> OsString {
+/// The interpreter that the environment names.
+pub(super) fn python() -> OsString {
     std::env::var_os("PYSPARK_PYTHON").filter(|p| !p.is_empty()).unwrap_or_else(|| "python3".into())
 }
 
@@ -238,7 +243,7 @@ async fn settle() {
 }
 
 fn tail(stderr: &Mutex<Tail>) -> String {
-    String::from_utf8_lossy(&stderr.lock().0).replace('\0', "").trim().to_owned()
+    stderr.lock().text()
 }
 
 /// Keeps the end of the output and passes it on to the server's own, up to the exception that ends the worker.

@@ -175,7 +175,7 @@ fn supported(rows: &Resolved, output_mode: &str) -> Result<(), SparkError> {
             LogicalPlan::Aggregate(_) => "streaming aggregation",
             LogicalPlan::Distinct(_) => "dropping duplicates of a stream",
             LogicalPlan::Window(_) => "window functions over a stream",
-            LogicalPlan::Sort(_) => {
+            LogicalPlan::Sort(_) | LogicalPlan::Extension(_) if is_sort(node) => {
                 "Sorting is not supported on streaming DataFrames/Datasets, unless it is on aggregated DataFrame/Dataset in Complete output mode"
             }
             LogicalPlan::Limit(_) => "limits of a stream",
@@ -192,6 +192,14 @@ fn supported(rows: &Resolved, output_mode: &str) -> Result<(), SparkError> {
     match refused {
         Some(what) => Err(SparkError::unsupported(what)),
         None => Ok(()),
+    }
+}
+
+/// `orderBy` and `sortWithinPartitions`.
+fn is_sort(plan: &LogicalPlan) -> bool {
+    match plan {
+        LogicalPlan::Extension(extension) => crate::physical::layout::is_sort(extension.node.as_ref()),
+        _ => matches!(plan, LogicalPlan::Sort(_)),
     }
 }
 

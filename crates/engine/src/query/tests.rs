@@ -1,6 +1,8 @@
 //! A query from a Kafka in memory to real sinks, and a crash at every act of it.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
+mod outages;
+
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
@@ -19,6 +21,8 @@ use crate::resolved::{OutputColumn, StreamingTable};
 use crate::source::kafka::decode;
 use crate::source::kafka::fake::FakeKafka;
 use crate::{Engine, EngineOptions, Options, Resolved, Session, SparkError, StreamingSource};
+
+mod order;
 
 struct World {
     kafka: FakeKafka,

@@ -11,8 +11,10 @@ use datafusion::logical_expr::{
 
 use super::Resolver;
 use super::names::pretty;
+use super::over_rows::has_aggregate;
 use super::project::Item;
 use super::scope::{Aggregates, Scope, Typed, column, fresh};
+use super::walk::with_parts;
 use crate::resolved::OutputColumn;
 use crate::{Resolved, SparkError};
 
@@ -31,15 +33,26 @@ impl Resolver<'_> {
     }
 
     pub(super) fn aggregate(&self, input: Resolved, aggregate: &spec::Aggregate) -> Result<Resolved, SparkError> {
-        if matches!(aggregate.kind, GroupKind::Pivot { .. } | GroupKind::GroupingSets(_)) {
-            return Err(SparkError::unsupported("pivot or grouping sets"));
+        self.with_laterals(input, &aggregate.aggregates, |input, list| {
+            self.aggregate_list(input, &spec::Aggregate { aggregates: list.to_vec(), ..aggregate.clone() })
+        })
+    }
+
+    fn aggregate_list(&self, input: Resolved, aggregate: &spec::Aggregate) -> Result<Resolved, SparkError> {
+        let (input, windowed) = self.windowed(input, [&aggregate.grouping, &aggregate.aggregates])?;
+        if let Some([grouping, aggregates]) = windowed {
+            return self.aggregate_list(input, &spec::Aggregate { grouping, aggregates, ..aggregate.clone() });
         }
         // Grouping expressions become columns first, so that everything afterwards compares columns.
         let scope = self.scope(&input);
         let mut grouping = Vec::new();
+        // Where the keys of each expression begin.
+        let mut starts = Vec::with_capacity(aggregate.grouping.len() + 1);
         for expression in &aggregate.grouping {
+            starts.push(grouping.len());
             grouping.extend(self.grouping_items(&scope, expression, aggregate)?);
         }
+        starts.push(grouping.len());
         let mut keys: Vec<(Expr, OutputColumn)> = Vec::new();
         for item in grouping {
             let own = OutputColumn {
@@ -66,13 +79,25 @@ impl Resolver<'_> {
         exprs.extend(keys.iter().map(|(expr, own)| expr.clone().alias(&own.internal)));
         let keyed = LogicalPlan::Projection(Projection::try_new(exprs, Arc::new(input.plan.clone()))?);
         let key_exprs: Vec<Expr> = keys.iter().map(|(_, own)| column(&own.internal)).collect();
-        let group_exprs = match aggregate.kind {
-            GroupKind::Rollup if !key_exprs.is_empty() => vec![Expr::GroupingSet(GroupingSet::Rollup(key_exprs))],
-            GroupKind::Cube if !key_exprs.is_empty() => vec![Expr::GroupingSet(GroupingSet::Cube(key_exprs))],
-            _ => key_exprs,
-        };
         let found = aggregates.into_inner().found;
-        let calls: Vec<Expr> = found.iter().map(|(expr, name, _)| expr.clone().alias(name)).collect();
+        let is_plain = key_exprs.is_empty() || matches!(aggregate.kind, GroupKind::GroupBy | GroupKind::Pivot { .. });
+        let calls = found
+            .iter()
+            .map(|(expr, name, _)| Ok(of_keys(expr.clone(), &keys, is_plain)?.alias(name)))
+            .collect::<Result<Vec<_>, SparkError>>()?;
+        let group_exprs = match &aggregate.kind {
+            _ if is_plain => key_exprs,
+            GroupKind::Rollup => vec![Expr::GroupingSet(GroupingSet::Rollup(key_exprs))],
+            GroupKind::Cube => vec![Expr::GroupingSet(GroupingSet::Cube(key_exprs))],
+            GroupKind::GroupingSets(sets) => {
+                let of_set = |set: &Vec<spec::Expr>| -> Vec<Expr> {
+                    let places = set.iter().filter_map(|e| aggregate.grouping.iter().position(|own| own == e));
+                    places.flat_map(|at| key_exprs[starts[at]..starts[at + 1]].to_vec()).collect()
+                };
+                vec![Expr::GroupingSet(GroupingSet::GroupingSets(sets.iter().map(of_set).collect()))]
+            }
+            GroupKind::GroupBy | GroupKind::Pivot { .. } => key_exprs,
+        };
         let mut plan = if group_exprs.is_empty() && calls.is_empty() {
             // A select list without any aggregate function after all.
             return Err(SparkError::internal("an aggregation without keys and functions"));
@@ -121,6 +146,19 @@ impl Resolver<'_> {
             }
             if let spec::Expr::Attribute { name, .. } = expression
                 && let [name] = name.as_slice()
+                && name.eq_ignore_ascii_case("all")
+                && scope.attribute(std::slice::from_ref(name), None).is_err()
+            {
+                let plain = aggregate.aggregates.iter().filter(|e| !has_aggregate(e));
+                return Ok(plain
+                    .map(|e| self.items(scope, e))
+                    .collect::<Result<Vec<_>, _>>()?
+                    .into_iter()
+                    .flatten()
+                    .collect());
+            }
+            if let spec::Expr::Attribute { name, .. } = expression
+                && let [name] = name.as_slice()
                 && scope.attribute(std::slice::from_ref(name), None).is_err()
             {
                 for element in &aggregate.aggregates {
@@ -137,9 +175,7 @@ impl Resolver<'_> {
 
     /// A condition over groups, in which aliases of the select list may stand.
     fn having(&self, scope: &Scope<'_>, having: &spec::Expr, aggregate: &spec::Aggregate) -> Result<Expr, SparkError> {
-        let replaced = replace_aliases(having, &aggregate.aggregates, &|name| {
-            scope.attribute(std::slice::from_ref(&name.to_owned()), None).is_ok()
-        });
+        let replaced = replace_aliases(having, &aggregate.aggregates, &|name| scope.attribute(name, None).is_ok());
         let value: Typed = scope.expr(&replaced)?;
         scope.boolean(value, &pretty(having))
     }
@@ -198,34 +234,48 @@ impl Resolver<'_> {
     }
 }
 
-/// Puts select-list elements in the place of their aliases.
-fn replace_aliases(expr: &spec::Expr, list: &[spec::Expr], is_column: &dyn Fn(&str) -> bool) -> spec::Expr {
-    use spec::Expr as E;
-    match expr {
-        E::Attribute { name, .. } => {
-            if let [name] = name.as_slice()
-                && !is_column(name)
-            {
-                for element in list {
-                    if let E::Alias { expr, names, .. } = element
-                        && names.iter().any(|n| n.eq_ignore_ascii_case(name))
-                    {
-                        return (**expr).clone();
-                    }
-                }
-            }
-            expr.clone()
-        }
-        E::Function(f) => {
-            let mut f = f.clone();
-            f.arguments = f.arguments.iter().map(|a| replace_aliases(a, list, is_column)).collect();
-            E::Function(f)
-        }
-        E::Cast { expr, data_type, mode } => E::Cast {
-            expr: Box::new(replace_aliases(expr, list, is_column)),
-            data_type: data_type.clone(),
-            mode: *mode,
-        },
-        other => other.clone(),
+/// `grouping(..)` asks about keys, without arguments about all of them; any other aggregate stays as it is.
+fn of_keys(expr: Expr, keys: &[(Expr, OutputColumn)], is_plain: bool) -> Result<Expr, SparkError> {
+    let Expr::AggregateFunction(mut call) = expr else { return Ok(expr) };
+    if call.func.name() != "grouping" {
+        return Ok(Expr::AggregateFunction(call));
     }
+    if is_plain {
+        return Err(super::over_rows::no_grouping());
+    }
+    call.params.args = if matches!(call.params.args.as_slice(), [] | [Expr::Literal(..)]) {
+        keys.iter().map(|(_, own)| column(&own.internal)).collect()
+    } else {
+        let of_key = |arg: &Expr| keys.iter().find(|(key, _)| key == arg).map(|(_, own)| column(&own.internal));
+        call.params.args.iter().map(of_key).collect::<Option<Vec<_>>>().ok_or_else(|| {
+            SparkError::analysis(
+                "GROUPING_COLUMN_MISMATCH",
+                "42803",
+                "Column of grouping can't be found in grouping columns.",
+            )
+        })?
+    };
+    Ok(Expr::AggregateFunction(call))
+}
+
+/// Puts select-list elements in the place of their aliases.
+pub(super) fn replace_aliases(
+    expr: &spec::Expr,
+    list: &[spec::Expr],
+    is_column: &dyn Fn(&[String]) -> bool,
+) -> spec::Expr {
+    use spec::Expr as E;
+    let E::Attribute { name, .. } = expr else {
+        return with_parts(expr, &|part| replace_aliases(part, list, is_column));
+    };
+    let Some((alias, fields)) = name.split_first().filter(|_| !is_column(name)) else { return expr.clone() };
+    let found = list.iter().find_map(|element| match element {
+        E::Alias { expr, names, .. } if names.iter().any(|n| n.eq_ignore_ascii_case(alias)) => Some((**expr).clone()),
+        _ => None,
+    });
+    let Some(found) = found else { return expr.clone() };
+    fields.iter().fold(found, |child, field| E::ExtractValue {
+        child: Box::new(child),
+        extraction: Box::new(E::Literal(spec::Literal::String(field.clone()))),
+    })
 }

@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use arrow::datatypes::{DataType, Field, Fields, TimeUnit};
 use datafusion::common::ScalarValue;
-use datafusion::logical_expr::{Expr, Operator, binary_expr, when};
+use datafusion::logical_expr::{Expr, Operator, binary_expr};
 
 use super::scope::{Scope, Typed, is_bytes, is_text};
-use crate::functions::arithmetic;
 use crate::functions::cast::{can_cast, is_plain};
+use crate::functions::table::{map_of, pair_of};
 use crate::functions::udf::{SparkFunction, Work};
 use crate::{SparkError, types};
 
@@ -32,7 +32,7 @@ fn rank(data_type: &DataType) -> Option<u8> {
 }
 
 /// A whole number's type as a decimal.
-fn as_decimal(data_type: &DataType) -> Option<(u8, i8)> {
+pub(crate) fn as_decimal(data_type: &DataType) -> Option<(u8, i8)> {
     Some(match data_type {
         DataType::Int8 => (3, 0),
         DataType::Int16 => (5, 0),
@@ -68,6 +68,7 @@ pub(crate) fn tightest(a: &DataType, b: &DataType) -> Option<DataType> {
             let precision = u8::try_from((whole + i16::from(scale)).min(38)).ok()?;
             Some(DataType::Decimal128(precision, scale))
         }
+        (DataType::Duration(_), DataType::Duration(_)) => Some(DataType::Duration(TimeUnit::Microsecond)),
         (DataType::Date32, DataType::Timestamp(..)) => Some(b.clone()),
         (DataType::Timestamp(..), DataType::Date32) => Some(a.clone()),
         (DataType::Timestamp(..), DataType::Timestamp(..)) => {
@@ -78,6 +79,10 @@ pub(crate) fn tightest(a: &DataType, b: &DataType) -> Option<DataType> {
             tightest(x.data_type(), y.data_type())?,
             x.is_nullable() || y.is_nullable(),
         )))),
+        (DataType::Map(..), DataType::Map(..)) => {
+            let ((k1, v1), (k2, v2)) = (pair_of(a), pair_of(b));
+            Some(map_of(tightest(&k1, &k2)?, tightest(&v1, &v2)?))
+        }
         (DataType::Struct(x), DataType::Struct(y)) if x.len() == y.len() => {
             let fields = x.iter().zip(y).map(|(x, y)| {
                 Some(Field::new(x.name(), tightest(x.data_type(), y.data_type())?, x.is_nullable() || y.is_nullable()))
@@ -203,109 +208,5 @@ impl Scope<'_> {
             o if is_bytes(o) => Some(o.clone()),
             _ => None,
         }
-    }
-
-    /// `+ - *` and, with `None`, what DataFusion makes of times and intervals.
-    pub(crate) fn arithmetic(&self, left: Typed, op: Operator, right: Typed, sql: &str) -> Result<Typed, SparkError> {
-        let is_time = |t: &DataType| t.is_temporal() || matches!(t, DataType::Interval(_) | DataType::Duration(_));
-        if is_time(&left.data_type) || is_time(&right.data_type) {
-            return self.time_arithmetic(left, op, right);
-        }
-        let (left, right) = self.numbers(left, right, sql)?;
-        let target = left.data_type.clone();
-        if self.rules.ansi && target.is_integer() {
-            let operator = match op {
-                Operator::Plus => Some(arithmetic::Operator::Add),
-                Operator::Minus => Some(arithmetic::Operator::Subtract),
-                Operator::Multiply => Some(arithmetic::Operator::Multiply),
-                _ => None,
-            };
-            if let Some(operator) = operator {
-                let work = Work::CheckedArithmetic(operator);
-                let expr = SparkFunction::call("arithmetic", work, target.clone(), vec![left.expr, right.expr]);
-                return Ok(Typed { expr, data_type: target });
-            }
-        }
-        self.typed(binary_expr(left.expr, op, right.expr))
-    }
-
-    fn time_arithmetic(&self, left: Typed, op: Operator, right: Typed) -> Result<Typed, SparkError> {
-        // Days may be added to a date.
-        if left.data_type == DataType::Date32 && right.data_type.is_integer() {
-            let days = self.cast(right, &DataType::Int32)?;
-            let name = if op == Operator::Minus { "date_sub" } else { "date_add" };
-            return self.registered(name, vec![left, days]);
-        }
-        self.typed(binary_expr(left.expr, op, right.expr))
-    }
-
-    /// Both operands as numbers of one type; decimals stay as they are, since the result's type depends on both.
-    fn numbers(&self, left: Typed, right: Typed, sql: &str) -> Result<(Typed, Typed), SparkError> {
-        let as_number = |value: Typed, other: &DataType| -> Result<Typed, SparkError> {
-            if value.is_text() {
-                let target = if self.rules.ansi && other.is_integer() { DataType::Int64 } else { DataType::Float64 };
-                return self.cast(value, &target);
-            }
-            if value.data_type == DataType::Null {
-                let target = if other.is_numeric() { other.clone() } else { DataType::Float64 };
-                return self.cast(value, &target);
-            }
-            if value.data_type.is_numeric() {
-                return Ok(value);
-            }
-            Err(SparkError::unexpected_input_type(sql, "first", "\"NUMERIC\"", sql, &sql_name(&value.data_type)))
-        };
-        let (lt, rt) = (left.data_type.clone(), right.data_type.clone());
-        let (left, right) = (as_number(left, &rt)?, as_number(right, &lt)?);
-        match (&left.data_type, &right.data_type) {
-            (DataType::Decimal128(..), DataType::Decimal128(..)) => Ok((left, right)),
-            (DataType::Decimal128(..), other) | (other, DataType::Decimal128(..)) if !other.is_floating() => {
-                let convert = |value: Typed| match as_decimal(&value.data_type) {
-                    Some((p, s)) => self.cast(value, &DataType::Decimal128(p, s)),
-                    None => Ok(value),
-                };
-                Ok((convert(left)?, convert(right)?))
-            }
-            (a, b) => {
-                let target = tightest(a, b).unwrap_or(DataType::Float64);
-                Ok((self.cast(left, &target)?, self.cast(right, &target)?))
-            }
-        }
-    }
-
-    /// `/`, `%`, `div`: a zero divisor gives null or, in ANSI mode, an error.
-    pub(crate) fn divide(
-        &self,
-        left: Typed,
-        op: Operator,
-        right: Typed,
-        whole: bool,
-        sql: &str,
-    ) -> Result<Typed, SparkError> {
-        let (mut left, mut right) = self.numbers(left, right, sql)?;
-        let target = if whole {
-            DataType::Int64
-        } else if op == Operator::Divide && !matches!(left.data_type, DataType::Decimal128(..)) {
-            DataType::Float64
-        } else {
-            left.data_type.clone()
-        };
-        if !matches!(target, DataType::Decimal128(..)) {
-            (left, right) = (self.cast(left, &target)?, self.cast(right, &target)?);
-        }
-        let zero = Expr::Literal(ScalarValue::new_zero(&right.data_type)?, None);
-        let is_constant = matches!(&right.expr, Expr::Literal(value, _) if !value.is_null() && Expr::Literal(value.clone(), None) != zero);
-        if is_constant {
-            return self.typed(binary_expr(left.expr, op, right.expr));
-        }
-        if self.rules.ansi {
-            let data_type = right.data_type.clone();
-            let divisor = SparkFunction::call("refuse_zero", Work::RefuseZero, data_type, vec![right.expr]);
-            return self.typed(binary_expr(left.expr, op, divisor));
-        }
-        let quotient = self.typed(binary_expr(left.expr, op, right.expr.clone()))?;
-        let null = Expr::Literal(ScalarValue::try_new_null(&quotient.data_type)?, None);
-        let expr = when(binary_expr(right.expr, Operator::Eq, zero), null).otherwise(quotient.expr)?;
-        Ok(Typed { expr, data_type: quotient.data_type })
     }
 }

@@ -5,14 +5,16 @@ use std::sync::Arc;
 
 use andiron_plan::spec::{self, CastMode, Literal};
 use arrow::array::{Array, ArrayRef, new_empty_array};
-use arrow::datatypes::{DataType, TimeUnit};
+use arrow::datatypes::{DataType, Field, TimeUnit};
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::expr::{Case, Sort};
-use datafusion::logical_expr::{Expr, Operator};
+use datafusion::logical_expr::{Expr, ExprSchemable, Operator};
 
 use super::names::pretty;
-use super::scope::{Aggregates, Scope, Typed, is_text};
+use super::scope::{Aggregates, Scope, Typed, column, is_text};
 use crate::functions::cast::cast_array;
+use crate::functions::table::{Nulls, pair_of};
+use crate::functions::{lists, maps, new_lists};
 use crate::{SparkError, datetime, types};
 
 impl Scope<'_> {
@@ -68,10 +70,13 @@ impl Scope<'_> {
                 "42000",
                 "Invalid usage of '*' in an expression.",
             )),
-            E::PythonUdf(udf) => Err(SparkError::unsupported(format!("the Python function {}", udf.name))),
-            other @ (E::Lambda { .. } | E::LambdaVariable { .. } | E::Subquery { .. } | E::Extension(_)) => {
-                Err(SparkError::unsupported(other.name()))
-            }
+            E::PythonUdf(udf) => self.python_call(udf, &udf.arguments),
+            E::LambdaVariable { name } => match self.variables.iter().find(|v| self.same_name(&v.name, name)) {
+                Some(found) => Ok(Typed { expr: column(&found.internal), data_type: found.data_type.clone() }),
+                None => Err(SparkError::unresolved_column(name, &[])),
+            },
+            E::Subquery { kind, .. } => self.subquery(expr, kind),
+            other @ (E::Lambda { .. } | E::Extension(_)) => Err(SparkError::unsupported(other.name())),
         }
     }
 
@@ -95,18 +100,15 @@ impl Scope<'_> {
                     format!("Field name should be a non-null string literal, but it's {}.", pretty(extraction)),
                 )),
             },
+            // A field of every struct of an array, or an element, counted from 0.
             DataType::List(element) => {
                 let element = element.data_type().clone();
-                // Spark counts an array's elements from 0 here, DataFusion from 1 and, below that, from the end.
-                let index = self.cast(self.expr(extraction)?, &DataType::Int64)?;
-                let expr = match index.as_integer() {
-                    Some(i) if i < 0 => return Ok(Typed::literal(ScalarValue::try_new_null(&element)?)),
-                    _ => datafusion::functions_nested::expr_fn::array_element(
-                        child.expr,
-                        index.expr + Expr::Literal(ScalarValue::Int64(Some(1)), None),
-                    ),
-                };
-                Ok(Typed { expr, data_type: element })
+                let index = self.expr(extraction)?;
+                if let (DataType::Struct(_), Some(name)) = (&element, index.as_text()) {
+                    return self.field(child, name);
+                }
+                let index = self.cast(index, &DataType::Int32)?;
+                Ok(self.run("array_item", lists::get, Nulls::Always, element, vec![child.expr, index.expr]))
             }
             DataType::Map(..) => {
                 let key = self.expr(extraction)?;
@@ -121,16 +123,9 @@ impl Scope<'_> {
 
     /// The value of a map's key, or null.
     pub(crate) fn map_value(&self, map: Typed, key: Typed) -> Result<Typed, SparkError> {
-        let DataType::Map(entries, _) = &map.data_type else {
-            return Err(SparkError::internal("map_value of what is no map"));
-        };
-        let DataType::Struct(pair) = entries.data_type() else {
-            return Err(SparkError::internal("a map without entries"));
-        };
-        let key = self.cast(key, pair[0].data_type())?;
-        let values = datafusion::functions_nested::expr_fn::map_extract(map.expr, key.expr);
-        let first = Expr::Literal(ScalarValue::Int64(Some(1)), None);
-        self.typed(datafusion::functions_nested::expr_fn::array_element(values, first))
+        let (key_type, value_type) = pair_of(&map.data_type);
+        let key = self.cast(key, &key_type)?;
+        Ok(self.run("map_value", maps::map_value, Nulls::Always, value_type, vec![map.expr, key.expr]))
     }
 
     fn update_fields(&self, of: Typed, field: &str, value: Option<&spec::Expr>) -> Result<Typed, SparkError> {
@@ -143,13 +138,25 @@ impl Scope<'_> {
                 &super::coerce::sql_name(&of.data_type),
             ));
         };
-        if field.contains('.') {
-            return Err(SparkError::unsupported("withField or dropFields of a nested field"));
+        if let Some((outer, inner)) = field.split_once('.') {
+            // The struct within changes, and then the field that it is.
+            let within = self.update_fields(self.field(of.clone(), outer)?, inner, value)?;
+            return self.with_field(of, &fields, outer, Some(within));
         }
         let value = value.map(|v| self.expr(v)).transpose()?;
+        self.with_field(of, &fields, field, value)
+    }
+
+    fn with_field(
+        &self,
+        of: Typed,
+        fields: &arrow::datatypes::Fields,
+        field: &str,
+        value: Option<Typed>,
+    ) -> Result<Typed, SparkError> {
         let mut members: Vec<(String, Typed)> = Vec::new();
         let mut replaced = false;
-        for own in &fields {
+        for own in fields {
             if self.same_name(own.name(), field) {
                 replaced = true;
                 if let Some(value) = &value {
@@ -167,12 +174,15 @@ impl Scope<'_> {
 
     /// A struct of named values.
     pub(crate) fn named_struct(&self, members: Vec<(String, Typed)>) -> Result<Typed, SparkError> {
-        let mut args = Vec::with_capacity(members.len() * 2);
+        let (mut fields, mut args) = (Vec::with_capacity(members.len()), Vec::with_capacity(members.len()));
         for (name, value) in members {
-            args.push(Expr::Literal(ScalarValue::Utf8(Some(name)), None));
+            // What is an aggregate's result is not in the schema yet, and can be null.
+            let nullable = value.expr.nullable(self.schema).unwrap_or(true);
+            fields.push(Field::new(name, value.data_type, nullable));
             args.push(value.expr);
         }
-        self.typed(datafusion::functions::core::expr_fn::named_struct(args))
+        let returns = DataType::Struct(fields.into());
+        Ok(self.run("struct", new_lists::structure, Nulls::Never, returns, args))
     }
 
     /// A constant.
@@ -210,7 +220,7 @@ impl Scope<'_> {
                 let element = types::to_arrow(element_type)?;
                 let values = elements.iter().map(|e| self.literal(e)).collect::<Result<Vec<_>, _>>()?;
                 let array = self.array_of(values, &element)?;
-                let field = Arc::new(arrow::datatypes::Field::new("element", element, true));
+                let field = Arc::new(Field::new("element", element, true));
                 let offsets = arrow::buffer::OffsetBuffer::from_lengths([array.len()]);
                 S::List(Arc::new(arrow::array::ListArray::try_new(field, offsets, array, None)?))
             }
@@ -257,28 +267,12 @@ impl Scope<'_> {
 
     /// The same place with aggregate functions allowed, whose calls are gathered.
     pub(crate) fn gathering<'b>(&'b self, aggregates: &'b RefCell<Aggregates>) -> Scope<'b> {
-        Scope {
-            session: self.session,
-            state: self.state,
-            columns: self.columns,
-            schema: self.schema,
-            rules: self.rules,
-            case_sensitive: self.case_sensitive,
-            aggregates: Some(aggregates),
-        }
+        Scope { aggregates: Some(aggregates), ..*self }
     }
 
     /// The same place without aggregate functions: the arguments of one.
     pub(crate) fn plain(&self) -> Scope<'_> {
-        Scope {
-            session: self.session,
-            state: self.state,
-            columns: self.columns,
-            schema: self.schema,
-            rules: self.rules,
-            case_sensitive: self.case_sensitive,
-            aggregates: None,
-        }
+        Scope { aggregates: None, ..*self }
     }
 
     /// Microseconds of the instant of a value, as engine timestamps are.

@@ -1,15 +1,17 @@
 //! Where rows come from: tables and views by name, formats, rows shipped by the client, numbers.
 
-use std::path::Path;
 use std::sync::Arc;
 
 use andiron_plan::spec::{self, CatalogOperation, LocalRelation, ReadSource};
-use arrow::array::{ArrayRef, BooleanArray, RecordBatch, RecordBatchOptions, StringViewArray};
+use arrow::array::{
+    Array, ArrayRef, AsArray, BooleanArray, ListArray, RecordBatch, RecordBatchOptions, StringViewArray, StructArray,
+};
+use arrow::buffer::NullBuffer;
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use arrow::ipc::reader::StreamReader;
 use datafusion::catalog::TableProvider;
 use datafusion::common::{DFSchema, ScalarValue};
-use datafusion::datasource::{DefaultTableSource, MemTable};
+use datafusion::datasource::DefaultTableSource;
 use datafusion::logical_expr::{EmptyRelation, Expr, LogicalPlan, LogicalPlanBuilder, Projection, TableScanBuilder};
 
 use super::project::Item;
@@ -17,6 +19,7 @@ use super::scope::{Typed, fresh, fresh_number};
 use super::{Names, Resolver};
 use crate::formats::SourceRead;
 use crate::functions::cast::cast_array;
+use crate::physical::MemoryTable;
 use crate::resolved::{OutputColumn, StreamingSource, StreamingTable};
 use crate::{Options, Resolved, SparkError, types};
 
@@ -46,7 +49,7 @@ impl Resolver<'_> {
 
     /// Batches as a relation.
     pub(super) fn rows(&self, schema: SchemaRef, batches: Vec<RecordBatch>) -> Result<Resolved, SparkError> {
-        self.table_rows(Arc::new(MemTable::try_new(schema, vec![batches])?))
+        self.table_rows(Arc::new(MemoryTable::new(schema, vec![batches])))
     }
 
     pub(super) fn one_row(&self) -> Result<Resolved, SparkError> {
@@ -92,7 +95,6 @@ impl Resolver<'_> {
         is_streaming: bool,
         names: &Names,
     ) -> Result<Resolved, SparkError> {
-        let shown = name.join(".");
         let Some(last) = name.last() else { return Err(SparkError::table_not_found("")) };
         let known = match name {
             [one] => names.definitions.get(&one.to_lowercase()).cloned().or_else(|| self.session.catalog().view(one)),
@@ -127,12 +129,13 @@ impl Resolver<'_> {
             }
             return self.table_rows(source.table(self.session, &request).await?);
         }
-        let path = self.session.table_path(last);
-        if !Path::new(&path).join("_delta_log").is_dir() {
-            return Err(SparkError::table_not_found(&shown));
-        }
-        request.paths = vec![path];
-        let source = self.session.engine().source("delta")?;
+        let table = crate::tables::get(self.session, name)?;
+        let own = table.options.iter().chain(options).cloned();
+        request.options = Options::new(own);
+        request.schema = table.columns()?;
+        request.format.clone_from(&table.provider);
+        request.paths = vec![table.location];
+        let source = self.session.engine().source(&request.format)?;
         if is_streaming {
             let schema = source.stream_schema(self.session, &request).await?;
             return self.streaming(request, schema);
@@ -179,8 +182,9 @@ impl Resolver<'_> {
                 ));
             }
             let columns = batch.columns().iter().zip(target.fields());
-            let columns =
-                columns.map(|(c, f)| cast_array(c, f.data_type(), self.rules)).collect::<Result<Vec<ArrayRef>, _>>()?;
+            let columns = columns
+                .map(|(c, f)| without_hidden_values(&cast_array(c, f.data_type(), self.rules)?))
+                .collect::<Result<Vec<ArrayRef>, _>>()?;
             let options = RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));
             cast.push(RecordBatch::try_new_with_options(Arc::clone(&target), columns, &options)?);
         }
@@ -259,6 +263,10 @@ impl Resolver<'_> {
     }
 
     pub(super) fn table_function(&self, name: &str, arguments: &[spec::Expr]) -> Result<Resolved, SparkError> {
+        let call = spec::Expr::function(name, arguments.to_vec());
+        if let Some((call, _)) = super::generators::generator(&call) {
+            return self.exploded(self.one_row()?, call, false, &[]);
+        }
         if !name.eq_ignore_ascii_case("range") {
             return Err(SparkError::unsupported(format!("the table function {name}")));
         }
@@ -366,6 +374,27 @@ fn engine_typed(expr: Expr, data_type: &DataType) -> Expr {
         _ => return expr,
     };
     Expr::Cast(datafusion::logical_expr::Cast::new(Box::new(expr), target))
+}
+
+/// The column with nulls in the fields of structs that are null: clients leave values there, which a field's reader would see.
+fn without_hidden_values(column: &ArrayRef) -> Result<ArrayRef, SparkError> {
+    if let Some(lists) = column.as_list_opt::<i32>() {
+        let DataType::List(field) = column.data_type() else { return Ok(Arc::clone(column)) };
+        let values = without_hidden_values(lists.values())?;
+        let (offsets, nulls) = (lists.offsets().clone(), lists.nulls().cloned());
+        return Ok(Arc::new(ListArray::try_new(Arc::clone(field), offsets, values, nulls)?));
+    }
+    let Some(of) = column.as_struct_opt() else { return Ok(Arc::clone(column)) };
+    let fields = of.columns().iter().zip(of.fields()).map(|(child, field)| {
+        let child = without_hidden_values(child)?;
+        let nulls = NullBuffer::union(child.nulls(), of.nulls());
+        if !field.is_nullable() || nulls.as_ref().is_none_or(|nulls| nulls.null_count() == 0) {
+            return Ok(child);
+        }
+        Ok(arrow::array::make_array(child.to_data().into_builder().nulls(nulls).build()?))
+    });
+    let columns = fields.collect::<Result<Vec<_>, SparkError>>()?;
+    Ok(Arc::new(StructArray::try_new_with_length(of.fields().clone(), columns, of.nulls().cloned(), of.len())?))
 }
 
 fn field_metadata(field: &Field) -> andiron_plan::types::Metadata {

@@ -5,34 +5,46 @@ mod aggregate;
 mod calls;
 mod coerce;
 mod expression;
+mod generators;
 mod joins;
 mod leaves;
 mod names;
 mod over_rows;
+mod pivot;
 mod project;
 mod reshape;
 mod scope;
+mod sorting;
+mod statistics;
+mod subqueries;
+mod time_windows;
+mod walk;
 
+#[cfg(test)]
+mod answers;
 #[cfg(test)]
 mod tests;
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use andiron_plan::spec::{Relation, RelationNode as Node, SortOrder};
+use andiron_plan::spec::{GroupKind, Relation, RelationNode as Node};
 use datafusion::common::DFSchema;
 use datafusion::execution::context::SessionState;
-use datafusion::logical_expr::{Filter, LogicalPlan, LogicalPlanBuilder, Partitioning, Repartition, Sort};
+use datafusion::logical_expr::{Filter, LogicalPlan, LogicalPlanBuilder, Partitioning, Repartition};
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 
 use crate::datetime::Zone;
 use crate::functions::cast::CastRules;
 use crate::limits::PLAN_DEPTH_MAX;
+use crate::physical::layout;
 use crate::resolved::OutputColumn;
 use crate::{Resolved, Session, SparkError};
-use names::pretty;
-use scope::Scope;
+pub(crate) use names::pretty;
+use scope::{Scope, column};
+use subqueries::{Known, Outer};
 
 /// Resolves a relation within a session.
 pub async fn relation(session: &Session, relation: &Relation) -> Result<Resolved, SparkError> {
@@ -58,6 +70,8 @@ pub fn table(
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Names {
     definitions: HashMap<String, Resolved>,
+    /// What subqueries refer to by number.
+    references: Vec<Relation>,
 }
 
 /// What resolving one plan needs.
@@ -66,6 +80,8 @@ pub(crate) struct Resolver<'a> {
     state: SessionState,
     rules: CastRules,
     case_sensitive: bool,
+    outer: Outer,
+    known: Mutex<Vec<Known>>,
 }
 
 impl<'a> Resolver<'a> {
@@ -76,6 +92,8 @@ impl<'a> Resolver<'a> {
             state: session.context().state(),
             rules: CastRules { ansi: session.conf().ansi(), zone },
             case_sensitive: session.conf().case_sensitive(),
+            outer: Outer::default(),
+            known: Mutex::default(),
         })
     }
 
@@ -93,6 +111,9 @@ impl<'a> Resolver<'a> {
             rules: self.rules,
             case_sensitive: self.case_sensitive,
             aggregates: None,
+            variables: &[],
+            outer: &self.outer,
+            known: &self.known,
         }
     }
 
@@ -129,10 +150,12 @@ impl<'a> Resolver<'a> {
             Node::OneRow => self.one_row(),
             Node::Project { input, expressions } => {
                 let input = self.relation(input, names, depth).await?;
+                self.subqueries(&input, expressions.iter(), names, depth).await?;
                 self.project(input, expressions)
             }
             Node::Filter { input, condition } => {
                 let mut input = self.relation(input, names, depth).await?;
+                self.subqueries(&input, std::iter::once(condition), names, depth).await?;
                 let scope = self.scope(&input);
                 let value = scope.expr(condition)?;
                 if !matches!(value.data_type, arrow::datatypes::DataType::Boolean | arrow::datatypes::DataType::Null) {
@@ -156,21 +179,13 @@ impl<'a> Resolver<'a> {
                 let right = self.relation(right, names, depth).await?;
                 self.set_operation(left, right, *kind, *all, *by_name, *allow_missing_columns)
             }
-            Node::Sort { input, order, is_global } => {
-                let resolved = self.relation(input, names, depth).await?;
-                if !*is_global {
-                    return Ok(resolved);
-                }
-                match (self.sorted(resolved, order), &input.node) {
-                    // What is not selected may still be sorted by.
-                    (Err(error), Node::Project { input: below, expressions })
-                        if error.class().is_some_and(|class| class.starts_with("UNRESOLVED_COLUMN")) =>
-                    {
-                        let below = self.relation(below, names, depth).await?;
-                        self.sorted_by_hidden(&below, expressions, order).map_err(|_| error)
-                    }
-                    (sorted, _) => sorted,
-                }
+            Node::Sort { input, order, is_global: true } => self.sort(input, order, names, depth).await,
+            Node::Sort { input, order, is_global: false } => {
+                let mut input = self.relation(input, names, depth).await?;
+                let scope = self.scope(&input);
+                let order = order.iter().map(|o| scope.sort(o)).collect::<Result<Vec<_>, _>>()?;
+                input.plan = layout::sorted_within_partitions(input.plan, order);
+                Ok(input)
             }
             Node::Limit { input, limit } => {
                 let mut input = self.relation(input, names, depth).await?;
@@ -190,6 +205,11 @@ impl<'a> Resolver<'a> {
             }
             Node::Aggregate(aggregate) => {
                 let input = self.relation(&aggregate.input, names, depth).await?;
+                let expressions = aggregate.aggregates.iter().chain(&aggregate.grouping).chain(&aggregate.having);
+                self.subqueries(&input, expressions, names, depth).await?;
+                if let GroupKind::Pivot { column, values } = &aggregate.kind {
+                    return self.pivot(input, aggregate, column, values).await;
+                }
                 self.aggregate(input, aggregate)
             }
             Node::SubqueryAlias { input, alias, columns } => {
@@ -204,8 +224,10 @@ impl<'a> Resolver<'a> {
                 }
                 self.relation(input, &inner, depth).await
             }
-            Node::WithRelations { root, references } if references.is_empty() => {
-                self.relation(root, names, depth).await
+            Node::WithRelations { root, references } => {
+                let mut inner = names.clone();
+                inner.references.extend(references.iter().cloned());
+                self.relation(root, &inner, depth).await
             }
             Node::LocalRelation(local) => self.local(local),
             Node::CachedRemoteRelation { relation_id } => {
@@ -266,9 +288,13 @@ impl<'a> Resolver<'a> {
                 let input = self.relation(input, names, depth).await?;
                 self.to_schema(input, schema)
             }
-            Node::Repartition { input, num_partitions, .. } => {
+            Node::Repartition { input, num_partitions, shuffle } => {
                 let mut input = self.relation(input, names, depth).await?;
                 let partitions = usize::try_from(*num_partitions).unwrap_or(1).max(1);
+                if !*shuffle || partitions == 1 {
+                    input.plan = layout::coalesced(input.plan, partitions);
+                    return Ok(input);
+                }
                 input.plan = LogicalPlan::Repartition(Repartition {
                     input: Arc::new(input.plan),
                     partitioning_scheme: Partitioning::RoundRobinBatch(partitions),
@@ -293,20 +319,33 @@ impl<'a> Resolver<'a> {
                 let input = self.relation(input, names, depth).await?;
                 self.fill_na(input, columns, values)
             }
+            Node::Statistic { input, kind } => {
+                let input = self.relation(input, names, depth).await?;
+                self.statistic(input, kind).await
+            }
+            Node::Sample { input, lower_bound, upper_bound, with_replacement: false, seed, .. } => {
+                let input = self.relation(input, names, depth).await?;
+                self.sample(input, *lower_bound, *upper_bound, *seed)
+            }
+            Node::ReplaceNa { input, columns, replacements } => {
+                let input = self.relation(input, names, depth).await?;
+                self.replace_na(input, columns, replacements)
+            }
+            Node::Unpivot { input, ids, values, variable_column, value_column } => {
+                let input = self.relation(input, names, depth).await?;
+                self.unpivot(input, ids, values.as_deref(), variable_column, value_column)
+            }
             Node::DropNa { input, columns, min_non_nulls } => {
                 let input = self.relation(input, names, depth).await?;
                 self.drop_na(input, columns, *min_non_nulls)
             }
+            Node::LateralView { input, generator, outer, alias, columns } => {
+                let input = self.relation(input, names, depth).await?;
+                self.lateral_view(input, generator, *outer, alias.as_deref(), columns)
+            }
             Node::Catalog(operation) => self.catalog(operation).await,
             other => Err(SparkError::unsupported(format!("the relation {}", other.name()))),
         }
-    }
-
-    fn sorted(&self, mut input: Resolved, order: &[SortOrder]) -> Result<Resolved, SparkError> {
-        let scope = self.scope(&input);
-        let expr = order.iter().map(|o| scope.sort(o)).collect::<Result<Vec<_>, _>>()?;
-        input.plan = LogicalPlan::Sort(Sort { expr, input: Arc::new(input.plan), fetch: None });
-        Ok(input)
     }
 
     fn same_name(&self, a: &str, b: &str) -> bool {

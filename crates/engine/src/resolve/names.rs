@@ -1,7 +1,9 @@
 //! The name that Spark gives to a column without one: the expression, printed in its way.
 
-use andiron_plan::spec::{DataType, Expr, Function, Literal, SortOrder};
+use andiron_plan::spec::{DataType, Expr, FrameBound, Function, Literal, SortOrder, Window};
 use andiron_plan::types::sql_string;
+
+use crate::datetime::SECOND_US;
 
 /// The name of a select list's element.
 pub(crate) fn column_name(expr: &Expr) -> String {
@@ -13,6 +15,56 @@ pub(crate) fn column_name(expr: &Expr) -> String {
         }
         Expr::Attribute { name, .. } => name.last().cloned().unwrap_or_default(),
         other => pretty(other),
+    }
+}
+
+/// The arguments that Spark adds to a call that leaves them out; they are part of the column's name.
+pub(crate) fn defaults(name: &str, count: usize) -> Vec<Expr> {
+    let text = |value: &str| Expr::Literal(Literal::String(value.to_owned()));
+    let whole = |value: i32| Expr::Literal(Literal::Integer(value));
+    let all = match name {
+        "lpad" | "rpad" => vec![text(" ")],
+        "substring" | "substr" => vec![whole(i32::MAX)],
+        "locate" | "position" | "regexp_replace" | "regexp_extract" | "regexp_extract_all" => vec![whole(1)],
+        "split" | "overlay" => vec![whole(-1)],
+        "regexp_instr" | "round" | "bround" => vec![whole(0)],
+        "months_between" | "sort_array" => vec![Expr::Literal(Literal::Boolean(true))],
+        "replace" => vec![text("")],
+        "str_to_map" => vec![text(","), text(":")],
+        "sentences" => vec![text(""), text("")],
+        "mask" => vec![text("X"), text("x"), text("n"), Expr::Literal(Literal::Null(DataType::Null))],
+        "from_unixtime" | "unix_timestamp" | "to_unix_timestamp" => vec![text("yyyy-MM-dd HH:mm:ss")],
+        "percentile" => vec![whole(1)],
+        "percentile_approx" | "approx_percentile" => vec![whole(10_000)],
+        "lag" | "lead" => vec![whole(1), Expr::Literal(Literal::Null(DataType::Null))],
+        _ => return Vec::new(),
+    };
+    // How many arguments a full call has.
+    let full = match name {
+        "round" | "bround" | "sort_array" | "from_unixtime" | "unix_timestamp" | "to_unix_timestamp" => 2,
+        "regexp_replace" | "overlay" => 4,
+        "mask" => 5,
+        _ => 3,
+    };
+    let missing = if count == 0 { 0 } else { usize::min(full - usize::min(full, count), all.len()) };
+    all[all.len() - missing..].to_vec()
+}
+
+/// A function's name in the name of a column, where it is not the one that was written.
+fn shown_function(name: &str) -> String {
+    match name {
+        "acos" | "acosh" | "asin" | "asinh" | "atan" | "atan2" | "atanh" | "cbrt" | "ceil" | "cos" | "cosh" | "cot"
+        | "csc" | "degrees" | "dense_rank" | "e" | "exp" | "expm1" | "floor" | "hypot" | "log" | "log10" | "log1p"
+        | "log2" | "percent_rank" | "pi" | "power" | "radians" | "rank" | "sec" | "signum" | "sin" | "sinh"
+        | "spark_partition_id" | "sqrt" | "tan" | "tanh" => name.to_uppercase(),
+        "array_agg" => "collect_list".to_owned(),
+        "create_map" => "map".to_owned(),
+        "curdate" => "current_date".to_owned(),
+        "current_database" => "current_schema".to_owned(),
+        "dateadd" => "date_add".to_owned(),
+        "random" => "rand".to_owned(),
+        "to_varchar" => "to_char".to_owned(),
+        other => other.to_owned(),
     }
 }
 
@@ -44,11 +96,20 @@ fn infix(name: &str) -> Option<&'static str> {
 pub(crate) fn pretty(expr: &Expr) -> String {
     match expr {
         Expr::Literal(literal) => literal_text(literal),
-        Expr::Attribute { name, .. } => name.join("."),
+        Expr::Attribute { name, .. } => match name.as_slice() {
+            [hidden, rest @ ..] if hidden == super::scope::HIDDEN => rest.join("."),
+            name => name.join("."),
+        },
         Expr::Star { target, .. } if target.is_empty() => "*".to_owned(),
         Expr::Star { target, .. } => format!("{}.*", target.join(".")),
         Expr::Regex { pattern, .. } => pattern.clone(),
         Expr::Function(function) => function_text(function),
+        // `DATE '2024-01-02'`, as it was written.
+        Expr::Cast { expr, data_type, mode: andiron_plan::spec::CastMode::Ansi }
+            if matches!(expr.as_ref(), Expr::Literal(Literal::String(_))) =>
+        {
+            format!("{} '{}'", cast_type(data_type), pretty(expr))
+        }
         Expr::Cast { expr, data_type, mode } => {
             let name = if *mode == andiron_plan::spec::CastMode::Try { "TRY_CAST" } else { "CAST" };
             format!("{name}({} AS {})", pretty(expr), cast_type(data_type))
@@ -60,7 +121,7 @@ pub(crate) fn pretty(expr: &Expr) -> String {
         Expr::SortOrder(order) => sort_text(order),
         Expr::Window(window) => {
             let mut text = format!("{} OVER (", pretty(&window.function));
-            let mut parts = Vec::new();
+            let mut parts: Vec<String> = Vec::new();
             if !window.partition_by.is_empty() {
                 parts.push(format!("PARTITION BY {}", list(&window.partition_by)));
             }
@@ -68,6 +129,7 @@ pub(crate) fn pretty(expr: &Expr) -> String {
                 parts
                     .push(format!("ORDER BY {}", window.order_by.iter().map(sort_text).collect::<Vec<_>>().join(", ")));
             }
+            parts.push(frame_text(window));
             text.push_str(&parts.join(" "));
             text.push(')');
             text
@@ -78,9 +140,10 @@ pub(crate) fn pretty(expr: &Expr) -> String {
         },
         Expr::UpdateFields { child, .. } => format!("update_fields({})", pretty(child)),
         Expr::Lambda { body, arguments } => {
-            format!("lambdafunction({}, {})", pretty(body), arguments.join(", "))
+            let variables = vec!["namedlambdavariable()"; arguments.len()];
+            format!("lambdafunction({}, {})", pretty(body), variables.join(", "))
         }
-        Expr::LambdaVariable { name } => format!("namedlambdavariable({name})"),
+        Expr::LambdaVariable { .. } => "namedlambdavariable()".to_owned(),
         Expr::NamedArgument { value, .. } => pretty(value),
         Expr::PythonUdf(udf) => format!("{}({})", udf.name, list(&udf.arguments)),
         Expr::Case { operand, branches, otherwise } => {
@@ -117,25 +180,69 @@ fn sort_text(order: &SortOrder) -> String {
     format!("{} {direction} {nulls}", pretty(&order.child))
 }
 
+/// The rows that a window function sees, said or not.
+fn frame_text(window: &Window) -> String {
+    let Some(frame) = &window.frame else {
+        let name = match &window.function {
+            Expr::Function(function) => function.name.to_lowercase(),
+            _ => String::new(),
+        };
+        let distance = || match &window.function {
+            Expr::Function(function) => function.arguments.get(1).map_or_else(|| "1".to_owned(), pretty),
+            _ => "1".to_owned(),
+        };
+        return match name.as_str() {
+            "row_number" | "rank" | "dense_rank" | "percent_rank" | "ntile" => {
+                "ROWS BETWEEN UNBOUNDED PRECEDING AND CURRENT ROW".to_owned()
+            }
+            "lag" => format!("ROWS BETWEEN -{0} FOLLOWING AND -{0} FOLLOWING", distance()),
+            "lead" => format!("ROWS BETWEEN {0} FOLLOWING AND {0} FOLLOWING", distance()),
+            _ if window.order_by.is_empty() => "ROWS BETWEEN UNBOUNDED PRECEDING AND UNBOUNDED FOLLOWING".to_owned(),
+            _ => "RANGE BETWEEN UNBOUNDED PRECEDING AND CURRENT ROW".to_owned(),
+        };
+    };
+    let bound = |bound: &FrameBound, unbounded: &str| match bound {
+        FrameBound::CurrentRow => "CURRENT ROW".to_owned(),
+        FrameBound::Unbounded => format!("UNBOUNDED {unbounded}"),
+        FrameBound::Value(value) => {
+            let text = pretty(value);
+            text.strip_prefix('-').map_or_else(|| format!("{text} FOLLOWING"), |size| format!("{size} PRECEDING"))
+        }
+    };
+    let units = if frame.is_rows { "ROWS" } else { "RANGE" };
+    format!("{units} BETWEEN {} AND {}", bound(&frame.lower, "PRECEDING"), bound(&frame.upper, "FOLLOWING"))
+}
+
 fn function_text(function: &Function) -> String {
     let name = function.name.to_lowercase();
     let arguments = &function.arguments;
     match (name.as_str(), arguments.as_slice()) {
-        ("negative" | "-", [one]) => format!("(- {})", pretty(one)),
+        ("-", [one]) => format!("(- {})", pretty(one)),
         ("positive" | "+", [one]) => format!("(+ {})", pretty(one)),
-        ("not" | "!", [one]) => match one {
-            Expr::Function(inner) if matches!(inner.name.as_str(), "==" | "=") && inner.arguments.len() == 2 => {
-                format!("(NOT {})", pretty(one))
-            }
-            _ => format!("(NOT {})", pretty(one)),
-        },
+        ("if", [condition, a, b]) => format!("(IF({}, {}, {}))", pretty(condition), pretty(a), pretty(b)),
+        ("log", [one]) => format!("ln({})", pretty(one)),
+        ("extract", [field, source]) => format!("extract({} FROM {})", pretty(field), pretty(source)),
+        ("datepart", [field, source]) => format!("datepart({} FROM {})", pretty(field), pretty(source)),
+        ("first" | "first_value" | "last" | "last_value" | "any_value", [one, _]) => format!("{name}({})", pretty(one)),
+        ("percentile_cont" | "percentile_disc", [value, share]) => {
+            format!("{name}({}) WITHIN GROUP (ORDER BY {})", pretty(share), pretty(value))
+        }
+        ("+" | "-", [a, b]) if is_interval(b) && !is_interval(a) => format!("{} {name} {}", pretty(a), pretty(b)),
+        ("trim", [what, of]) => format!("TRIM(BOTH {} FROM {})", pretty(what), pretty(of)),
+        ("ltrim", [what, of]) => format!("TRIM(LEADING {} FROM {})", pretty(what), pretty(of)),
+        ("rtrim", [what, of]) => format!("TRIM(TRAILING {} FROM {})", pretty(what), pretty(of)),
+        ("ceil" | "floor", [_, _]) => format!("{name}({})", list(arguments)),
+        ("mode", [one, Expr::Literal(Literal::Boolean(false))]) => format!("mode({})", pretty(one)),
+        ("not" | "!", [one]) => format!("(NOT {})", pretty(one)),
         ("!=" | "<>", [a, b]) => format!("(NOT ({} = {}))", pretty(a), pretty(b)),
-        ("~", [one]) => format!("~{}", pretty(one)),
+        ("~" | "bitwise_not", [one]) => format!("~{}", pretty(one)),
         ("isnull", [one]) => format!("({} IS NULL)", pretty(one)),
         ("isnotnull", [one]) => format!("({} IS NOT NULL)", pretty(one)),
         ("in", [one, rest @ ..]) => format!("({} IN ({}))", pretty(one), list(rest)),
         ("like", [a, b]) => format!("{} LIKE {}", pretty(a), pretty(b)),
-        ("rlike" | "regexp" | "regexp_like", [a, b]) => format!("RLIKE({}, {})", pretty(a), pretty(b)),
+        ("rlike" | "regexp" | "regexp_like", [a, b]) => {
+            format!("{}({}, {})", name.to_uppercase(), pretty(a), pretty(b))
+        }
         ("between", [a, low, high]) => {
             format!("(({0} >= {1}) AND ({0} <= {2}))", pretty(a), pretty(low), pretty(high))
         }
@@ -153,8 +260,9 @@ fn function_text(function: &Function) -> String {
             text
         }
         // The schema and the options of the format functions are not among what is printed.
-        ("from_json", [value, ..]) => format!("from_json({})", pretty(value)),
-        ("to_json", [value, ..]) => format!("to_json({})", pretty(value)),
+        ("from_json" | "to_json" | "from_csv" | "to_csv" | "schema_of_json" | "schema_of_csv", [value, ..]) => {
+            format!("{name}({})", pretty(value))
+        }
         ("struct", fields) => {
             let fields: Vec<_> = fields
                 .iter()
@@ -170,14 +278,31 @@ fn function_text(function: &Function) -> String {
         }
         (_, arguments) => {
             let distinct = if function.is_distinct { "DISTINCT " } else { "" };
-            let shown = match name.as_str() {
-                "create_map" => "map",
-                "mean" => "avg",
-                other => other,
-            };
-            format!("{shown}({distinct}{})", list(arguments))
+            let mut shown: Vec<String> = arguments.iter().map(pretty).collect();
+            shown.extend(defaults(&name, arguments.len()).iter().map(pretty));
+            if matches!(name.as_str(), "aggregate" | "reduce") && arguments.len() == 3 {
+                shown.push("lambdafunction(namedlambdavariable(), namedlambdavariable())".to_owned());
+            }
+            let filter =
+                function.filter.as_ref().map_or_else(String::new, |f| format!(" FILTER (WHERE {})", pretty(f)));
+            format!("{}({distinct}{}){filter}", shown_function(&name), shown.join(", "))
         }
     }
+}
+
+fn is_interval(expr: &Expr) -> bool {
+    use Literal as L;
+    matches!(expr, Expr::Literal(L::YearMonthInterval(_) | L::DayTimeInterval(_) | L::CalendarInterval { .. }))
+}
+
+/// `INTERVAL '1' DAY`: in the largest unit of which there is a whole number.
+fn interval_text(value: i64, units: &[(i64, &str)]) -> String {
+    let unit = units.iter().find(|(size, _)| value % size == 0 && value != 0).or(units.last());
+    let (size, unit) = unit.copied().unwrap_or((1, ""));
+    let (sign, number) = (if value < 0 { "-" } else { "" }, (value / size).unsigned_abs());
+    // Hours and less have two digits.
+    let digits = if matches!(unit, "HOUR" | "MINUTE" | "SECOND") { 2 } else { 1 };
+    format!("INTERVAL '{sign}{number:0digits$}' {unit}")
 }
 
 fn literal_text(literal: &Literal) -> String {
@@ -219,6 +344,10 @@ fn literal_text(literal: &Literal) -> String {
             crate::datetime::write_local_timestamp(&mut text, *us);
             text.push('\'');
             text
+        }
+        Literal::YearMonthInterval(months) => interval_text(i64::from(*months), &[(12, "YEAR"), (1, "MONTH")]),
+        Literal::DayTimeInterval(us) if us % SECOND_US == 0 => {
+            interval_text(us / SECOND_US, &[(86_400, "DAY"), (3_600, "HOUR"), (60, "MINUTE"), (1, "SECOND")])
         }
         Literal::Array { elements, .. } => {
             format!("array({})", elements.iter().map(literal_text).collect::<Vec<_>>().join(", "))

@@ -5,12 +5,17 @@ use std::sync::Arc;
 
 use andiron_plan::spec::{self, Literal, NamedExpr};
 use arrow::datatypes::DataType;
-use datafusion::common::{Column, UnnestOptions};
+use datafusion::common::Column;
 use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, Projection, Window};
 
 use super::Resolver;
+use super::aggregate::replace_aliases;
+use super::generators::{generator, refuse_nested};
 use super::names::{column_name, pretty};
-use super::scope::{Scope, Typed, column, fresh};
+use super::scope::{Scope, Typed, column, fresh, is_shown};
+use super::subqueries;
+use super::walk::parts;
+use crate::functions::regex::Patterns;
 use crate::resolved::OutputColumn;
 use crate::{Resolved, SparkError, types};
 
@@ -46,27 +51,61 @@ impl Item {
     }
 }
 
-/// The generator function of an element, if it is one: explode and its kin.
-fn generator(expr: &spec::Expr) -> Option<(&spec::Function, Option<&[String]>)> {
-    match expr {
-        spec::Expr::Function(f)
-            if matches!(
-                f.name.to_lowercase().as_str(),
-                "explode" | "explode_outer" | "posexplode" | "inline" | "stack"
-            ) =>
-        {
-            Some((f, None))
-        }
-        spec::Expr::Alias { expr, names, .. } => generator(expr).map(|(f, _)| (f, Some(names.as_slice()))),
-        _ => None,
-    }
+/// Whether an expression has another value each time it is asked.
+fn is_random(expr: &spec::Expr) -> bool {
+    let random = ["rand", "random", "randn", "uuid", "shuffle"];
+    matches!(expr, spec::Expr::Function(f) if random.iter().any(|name| f.name.eq_ignore_ascii_case(name)))
+        || parts(expr).into_iter().any(is_random)
 }
 
 impl Resolver<'_> {
     /// A select list.
     pub(super) fn project(&self, input: Resolved, expressions: &[spec::Expr]) -> Result<Resolved, SparkError> {
+        self.with_laterals(input, expressions, |input, list| self.project_list(input, list))
+    }
+
+    /// A select list in which an element may speak of the aliases before it, where no column has the name.
+    pub(super) fn with_laterals(
+        &self,
+        input: Resolved,
+        list: &[spec::Expr],
+        select: impl Fn(Resolved, &[spec::Expr]) -> Result<Resolved, SparkError>,
+    ) -> Result<Resolved, SparkError> {
+        let before_last = list.split_last().map_or(&[][..], |(_, before)| before);
+        if !before_last.iter().any(|e| matches!(e, spec::Expr::Alias { .. })) {
+            return select(input, list);
+        }
+        let error = match select(input.clone(), list) {
+            Err(error) if error.class().is_some_and(|class| class.starts_with("UNRESOLVED_COLUMN")) => error,
+            selected => return selected,
+        };
+        let scope = self.scope(&input);
+        let is_column = |name: &[String]| scope.attribute(name, None).is_ok();
+        let mut whole: Vec<spec::Expr> = Vec::with_capacity(list.len());
+        for element in list {
+            let replaced = replace_aliases(element, &whole, &is_column);
+            whole.push(match element {
+                _ if replaced == *element => replaced,
+                spec::Expr::Alias { .. } => replaced,
+                other => replaced.alias(column_name(other)),
+            });
+        }
+        if whole == list {
+            return Err(error);
+        }
+        if whole.iter().any(is_random) {
+            return Err(SparkError::unsupported("an alias of random values in the select list that makes it"));
+        }
+        select(input, &whole)
+    }
+
+    fn project_list(&self, input: Resolved, expressions: &[spec::Expr]) -> Result<Resolved, SparkError> {
         if expressions.iter().any(super::over_rows::has_aggregate) {
             return self.aggregate_all(input, expressions);
+        }
+        let (input, windowed) = self.windowed(input, [expressions])?;
+        if let Some([expressions]) = windowed {
+            return self.project_list(input, &expressions);
         }
         if let Some(at) = expressions.iter().position(|e| generator(e).is_some()) {
             return self.generate(input, expressions, at);
@@ -74,6 +113,7 @@ impl Resolver<'_> {
         let scope = self.scope(&input);
         let mut items = Vec::with_capacity(expressions.len());
         for expression in expressions {
+            refuse_nested(expression)?;
             items.extend(self.items(&scope, expression)?);
         }
         self.projection(input.plan.clone(), items)
@@ -95,15 +135,16 @@ impl Resolver<'_> {
                 scope
                     .columns
                     .iter()
+                    .filter(|c| is_shown(c))
                     .filter(|c| target.last().is_none_or(|q| c.qualifiers.iter().any(|own| scope.same_name(own, q))))
                     .filter(|c| plan_id.is_none_or(|id| c.plan_ids.contains(&id)))
                     .map(|c| Ok(Item::kept(c, scope.type_of(c)?)))
                     .collect()
             }
             spec::Expr::Regex { pattern, .. } => {
-                let regex = regex::Regex::new(&format!("(?i)^(?:{pattern})$"))
-                    .map_err(|e| SparkError::illegal_argument(format!("Invalid regular expression {pattern}: {e}")))?;
-                let matching = scope.columns.iter().filter(|c| regex.is_match(&c.name));
+                let mut patterns = Patterns::default();
+                let regex = patterns.get("colRegex", &format!("(?i)^(?:{pattern})$"))?;
+                let matching = scope.columns.iter().filter(|c| regex.is_match(&c.name).unwrap_or(false));
                 matching.map(|c| Ok(Item::kept(c, scope.type_of(c)?))).collect()
             }
             spec::Expr::Attribute { name, plan_id, .. } => {
@@ -111,6 +152,8 @@ impl Resolver<'_> {
                 // A column or field is called as it was asked for, whatever its own case.
                 let asked = column_name(expression);
                 Ok(vec![match of {
+                    // A star does not mean what is hidden, but does what has been asked for.
+                    Some(of) if !is_shown(of) => Item::new(asked, value),
                     Some(of) => Item { value, name: asked, ..Item::kept(of, DataType::Null) },
                     None => Item::new(asked, value),
                 }])
@@ -135,13 +178,37 @@ impl Resolver<'_> {
                     self.items(scope, expr)?.into_iter().next().map_or_else(|| pretty(expression), |item| item.name);
                 Ok(vec![Item::new(name, value)])
             }
-            other => Ok(vec![Item::new(column_name(other), scope.expr(other)?)]),
+            // A value of a map is shown by its key, a field by its name.
+            spec::Expr::ExtractValue { child, extraction }
+                if matches!(scope.expr(child)?.data_type, DataType::Map(..)) =>
+            {
+                let name = format!("{}[{}]", pretty(child), pretty(extraction));
+                Ok(vec![Item::new(name, scope.expr(expression)?)])
+            }
+            other => {
+                let value = scope.expr(other)?;
+                // Days that are added to a date are so in the name too.
+                let name = match other {
+                    spec::Expr::Function(f) if value.data_type == DataType::Date32 => match (&*f.name, &*f.arguments) {
+                        (sign @ ("+" | "-"), [date, days]) if scope.expr(days)?.data_type.is_integer() => {
+                            let name = if sign == "+" { "date_add" } else { "date_sub" };
+                            format!("{name}({}, {})", pretty(date), pretty(days))
+                        }
+                        _ => column_name(other),
+                    },
+                    other => column_name(other),
+                };
+                Ok(vec![Item::new(name, value)])
+            }
         }
     }
 
     /// A projection of the items, windows in them computed below it.
-    pub(super) fn projection(&self, plan: LogicalPlan, items: Vec<Item>) -> Result<Resolved, SparkError> {
+    pub(super) fn projection(&self, plan: LogicalPlan, mut items: Vec<Item>) -> Result<Resolved, SparkError> {
         let mut windows = Vec::new();
+        for item in &mut items {
+            subqueries::as_counts(&mut item.value.expr, plan.schema())?;
+        }
         for item in &items {
             collect_windows(&item.value.expr, &mut windows)?;
         }
@@ -176,147 +243,43 @@ impl Resolver<'_> {
         Ok(Resolved { plan, columns })
     }
 
-    /// A select list sorted by what it does not have: the columns are carried along and dropped afterwards.
-    pub(super) fn sorted_by_hidden(
-        &self,
-        below: &Resolved,
-        expressions: &[spec::Expr],
-        order: &[spec::SortOrder],
-    ) -> Result<Resolved, SparkError> {
-        let selected = self.project(below.clone(), expressions)?;
-        let scope = self.scope(below);
-        let mut items = Vec::new();
-        for expression in expressions {
-            items.extend(self.items(&scope, expression)?);
-        }
-        let shown = items.len();
-        let mut sorts = Vec::with_capacity(order.len());
-        for sort in order {
-            // The select list's own names come first, as in Spark.
-            let value = match self.scope(&selected).expr(&sort.child) {
-                Ok(_) => items.iter().find(|i| column_name(&sort.child) == i.name).map(|i| i.value.clone()),
-                Err(_) => None,
-            };
-            let value = match value {
-                Some(value) => value,
-                None => scope.expr(&sort.child)?,
-            };
-            sorts.push((items.len(), sort.ascending, sort.nulls_first));
-            items.push(Item::new("", value));
-        }
-        let mut carried = self.projection(below.plan.clone(), items)?;
-        let expr = sorts
-            .into_iter()
-            .map(|(at, asc, nulls_first)| datafusion::logical_expr::expr::Sort {
-                expr: column(&carried.columns[at].internal),
-                asc,
-                nulls_first,
-            })
-            .collect();
-        carried.plan =
-            LogicalPlan::Sort(datafusion::logical_expr::Sort { expr, input: Arc::new(carried.plan), fetch: None });
-        let kept = carried.columns[..shown].to_vec();
-        let scope = self.scope(&carried);
-        let items =
-            kept.iter().map(|c| Ok(Item::kept(c, scope.type_of(c)?))).collect::<Result<Vec<_>, SparkError>>()?;
-        self.projection(carried.plan.clone(), items)
-    }
-
-    /// A select list with a generator in it.
-    fn generate(&self, input: Resolved, expressions: &[spec::Expr], at: usize) -> Result<Resolved, SparkError> {
-        let Some((call, names)) = generator(&expressions[at]) else {
-            return Err(SparkError::internal("a generator that is none"));
-        };
-        let name = call.name.to_lowercase();
-        let outer = name.ends_with("_outer");
-        if !matches!(name.as_str(), "explode" | "explode_outer") || call.arguments.len() != 1 {
-            return Err(SparkError::unsupported(format!("the generator {name}")));
-        }
-        if expressions.iter().enumerate().any(|(i, e)| i != at && generator(e).is_some()) {
-            return Err(SparkError::analysis(
-                "UNSUPPORTED_GENERATOR.MULTI_GENERATOR",
-                "42K0E",
-                "The generator is not supported: only one generator allowed per SELECT clause.",
-            ));
-        }
-        let scope = self.scope(&input);
-        let mut items = Vec::new();
-        let mut place = 0;
-        let mut is_map = false;
-        for (i, expression) in expressions.iter().enumerate() {
-            if i == at {
-                place = items.len();
-                let mut list = scope.expr(&call.arguments[0])?;
-                match &list.data_type {
-                    DataType::List(_) | DataType::LargeList(_) => {}
-                    DataType::Map(..) => {
-                        is_map = true;
-                        list = scope.typed(datafusion::functions_nested::expr_fn::map_entries(list.expr))?;
-                    }
-                    other => {
-                        return Err(SparkError::unexpected_input_type(
-                            &pretty(&expressions[at]),
-                            "first",
-                            "(\"ARRAY\" or \"MAP\")",
-                            &pretty(&call.arguments[0]),
-                            &super::coerce::sql_name(other),
-                        ));
-                    }
-                }
-                // A column of its own, since the column that is exploded may be selected too.
-                let own = list.expr.alias(fresh());
-                let own_name = names.and_then(|n| n.first().cloned()).unwrap_or_else(|| "col".to_owned());
-                items.push(Item::new(own_name, Typed { expr: own, data_type: list.data_type }));
-            } else {
-                items.extend(self.items(&scope, expression)?);
-            }
-        }
-        let projected = self.projection(input.plan.clone(), items)?;
-        let list = Column::new_unqualified(projected.columns[place].internal.clone());
-        let options = UnnestOptions::new().with_preserve_nulls(outer);
-        let plan = LogicalPlanBuilder::from(projected.plan).unnest_column_with_options(list, options)?.build()?;
-        let exploded = Resolved { plan, columns: projected.columns };
-        if !is_map {
-            return Ok(exploded);
-        }
-        let scope = self.scope(&exploded);
-        let mut items = Vec::new();
-        for (i, c) in exploded.columns.iter().enumerate() {
-            if i == place {
-                let entry = Typed { expr: column(&c.internal), data_type: scope.type_of(c)? };
-                let names: Vec<String> = match names {
-                    Some([key, value]) => vec![key.clone(), value.clone()],
-                    _ => vec!["key".to_owned(), "value".to_owned()],
-                };
-                items.push(Item::new(names[0].clone(), scope.field(entry.clone(), "key")?));
-                items.push(Item::new(names[1].clone(), scope.field(entry, "value")?));
-            } else {
-                items.push(Item::kept(c, scope.type_of(c)?));
-            }
-        }
-        self.projection(exploded.plan.clone(), items)
-    }
-
     pub(super) fn with_columns(&self, input: Resolved, columns: &[NamedExpr]) -> Result<Resolved, SparkError> {
-        let scope = self.scope(&input);
+        let own = input.columns.clone();
+        let made = columns.iter().find_map(|c| generator(&c.expr).map(|(call, _)| (call, c)));
+        // A generator's column is there before the others are computed.
+        let input = match made {
+            Some((call, c)) => self.exploded(input, call, false, std::slice::from_ref(&c.name))?,
+            None => input,
+        };
+        let scope = self.scope_of(&own, input.plan.schema());
         let mut added = Vec::with_capacity(columns.len());
         for c in columns {
-            let mut item = Item::new(&c.name, scope.expr(&c.expr)?);
+            let mut item = match (generator(&c.expr), input.columns.last()) {
+                (Some(_), Some(last)) => Item::kept(last, self.scope(&input).type_of(last)?),
+                _ => Item::new(&c.name, scope.expr(&c.expr)?),
+            };
             if let Some(metadata) = &c.metadata {
                 item.metadata = parse_metadata(metadata)?;
             }
-            added.push(Some(item));
+            added.push((false, item));
         }
         let mut items = Vec::new();
-        for own in &input.columns {
-            let replaced = columns.iter().rposition(|c| self.same_name(&c.name, &own.name));
-            match replaced.and_then(|i| added[i].take()) {
-                Some(item) => items.push(item),
-                None if replaced.is_some() => {}
-                None => items.push(Item::kept(own, scope.type_of(own)?)),
+        for column in &own {
+            // Every column of the name is replaced.
+            match columns.iter().rposition(|c| self.same_name(&c.name, &column.name)) {
+                Some(i) => {
+                    added[i].0 = true;
+                    let new = &added[i].1;
+                    items.push(Item {
+                        value: new.value.clone(),
+                        metadata: new.metadata.clone(),
+                        ..Item::new(&new.name, new.value.clone())
+                    });
+                }
+                None => items.push(Item::kept(column, scope.type_of(column)?)),
             }
         }
-        items.extend(added.into_iter().flatten());
+        items.extend(added.into_iter().filter(|(used, _)| !used).map(|(_, item)| item));
         self.projection(input.plan.clone(), items)
     }
 
@@ -436,15 +399,25 @@ impl Resolver<'_> {
         };
         let all = i32::try_from(chosen.len()).unwrap_or(i32::MAX);
         let least = least.unwrap_or(all);
+        // NaN counts as missing.
+        let present = chosen
+            .into_iter()
+            .map(|c| {
+                let value = scope.typed(c)?;
+                let given = Expr::IsNotNull(Box::new(value.expr.clone()));
+                if !value.data_type.is_floating() {
+                    return Ok(given);
+                }
+                let is_nan = scope.call_named("isnan", vec![value])?;
+                Ok(given.and(Expr::Not(Box::new(is_nan.expr))))
+            })
+            .collect::<Result<Vec<_>, SparkError>>()?;
         let condition = if least >= all {
-            chosen.into_iter().map(|c| Expr::IsNotNull(Box::new(c))).reduce(Expr::and)
+            present.into_iter().reduce(Expr::and)
         } else {
-            let count = chosen
+            let count = present
                 .into_iter()
-                .map(|c| {
-                    let present = Expr::IsNotNull(Box::new(c));
-                    Expr::Cast(datafusion::logical_expr::Cast::new(Box::new(present), DataType::Int32))
-                })
+                .map(|present| Expr::Cast(datafusion::logical_expr::Cast::new(Box::new(present), DataType::Int32)))
                 .reduce(|a, b| a + b);
             count.map(|count| count.gt_eq(datafusion::logical_expr::lit(least)))
         };

@@ -1,16 +1,20 @@
 //! Relations put one after another, and the last rows of one.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use andiron_plan::spec::SetOperationKind;
+use arrow::array::RecordBatch;
 use datafusion::common::ScalarValue;
-use datafusion::datasource::MemTable;
-use datafusion::logical_expr::{Distinct, Expr, LogicalPlan, LogicalPlanBuilder};
+use datafusion::logical_expr::expr::WindowFunction;
+use datafusion::logical_expr::{Distinct, Expr, LogicalPlan, LogicalPlanBuilder, Window, WindowFunctionDefinition};
+use datafusion::physical_plan::ExecutionPlan;
 use futures::TryStreamExt;
 
 use super::Resolver;
 use super::coerce::{common, sql_name};
 use super::scope::{Typed, column, fresh};
+use crate::physical::{ConcatenateExec, MemoryTable};
 use crate::{Resolved, SparkError};
 
 impl Resolver<'_> {
@@ -97,10 +101,35 @@ impl Resolver<'_> {
                 let union = LogicalPlanBuilder::from(left_plan).union(right_plan)?.build()?;
                 if all { union } else { LogicalPlan::Distinct(Distinct::All(Arc::new(union))) }
             }
-            SetOperationKind::Intersect => LogicalPlanBuilder::intersect(left_plan, right_plan, all)?,
-            SetOperationKind::Except => LogicalPlanBuilder::except(left_plan, right_plan, all)?,
+            _ if all => {
+                // Equal rows are numbered, so that each takes or takes away just one.
+                let number = fresh();
+                let (left, right) = (self.numbered(left_plan, &number)?, self.numbered(right_plan, &number)?);
+                let both = match kind {
+                    SetOperationKind::Intersect => LogicalPlanBuilder::intersect(left, right, true)?,
+                    _ => LogicalPlanBuilder::except(left, right, true)?,
+                };
+                let kept = columns.iter().map(|c| column(&c.internal)).collect::<Vec<_>>();
+                LogicalPlanBuilder::from(both).project(kept)?.build()?
+            }
+            SetOperationKind::Intersect => LogicalPlanBuilder::intersect(left_plan, right_plan, false)?,
+            SetOperationKind::Except => LogicalPlanBuilder::except(left_plan, right_plan, false)?,
         };
         Ok(Resolved { plan, columns })
+    }
+
+    /// The rows with a number among those equal to them.
+    fn numbered(&self, plan: LogicalPlan, name: &str) -> Result<LogicalPlan, SparkError> {
+        let Some(udf) = self.state.window_functions().get("row_number").cloned() else {
+            return Err(SparkError::internal("row_number is not there"));
+        };
+        let own: Vec<Expr> = plan.schema().columns().into_iter().map(Expr::Column).collect();
+        let mut function = WindowFunction::new(WindowFunctionDefinition::WindowUDF(udf), Vec::new());
+        function.params.partition_by.clone_from(&own);
+        let number = Expr::WindowFunction(Box::new(function));
+        let shown = column(&number.schema_name().to_string()).alias(name);
+        let plan = LogicalPlan::Window(Window::try_new(vec![number], Arc::new(plan))?);
+        Ok(LogicalPlanBuilder::from(plan).project(own.into_iter().chain([shown]))?.build()?)
     }
 
     /// The last rows: only running the relation tells which these are.
@@ -108,21 +137,22 @@ impl Resolver<'_> {
         let plan = self.session.physical_plan(&input).await?;
         let schema = plan.schema();
         let task = self.session.context().task_ctx();
-        let stream = datafusion::physical_plan::execute_stream(plan, task)?;
-        let batches: Vec<_> = stream.try_collect().await?;
-        let mut wanted = rows;
-        let mut last = Vec::new();
-        for batch in batches.into_iter().rev() {
-            let take = batch.num_rows().min(wanted);
-            wanted -= take;
-            last.push(batch.slice(batch.num_rows() - take, take));
-            if wanted == 0 {
-                break;
+        let mut stream = Arc::new(ConcatenateExec::new(plan, 1)).execute(0, task)?;
+        let (mut last, mut kept) = (VecDeque::new(), 0);
+        while let Some(batch) = stream.try_next().await? {
+            kept += batch.num_rows();
+            last.push_back(batch);
+            // What lies before the wanted rows is let go at once.
+            while let Some(first) = last.front().map(RecordBatch::num_rows).filter(|first| kept - first >= rows) {
+                kept -= first;
+                last.pop_front();
             }
         }
-        last.reverse();
-        let table = MemTable::try_new(schema, vec![last])?;
-        let kept = self.table_rows(Arc::new(table))?;
+        if let Some(first) = last.front_mut() {
+            let before = kept.saturating_sub(rows).min(first.num_rows());
+            *first = first.slice(before, first.num_rows() - before);
+        }
+        let kept = self.table_rows(Arc::new(MemoryTable::new(schema, vec![last.into()])))?;
         let columns = input
             .columns
             .iter()

@@ -8,13 +8,25 @@ use arrow::datatypes::{DataType, Field, Fields};
 use datafusion::common::{Column, DFSchema, ScalarValue};
 use datafusion::execution::context::SessionState;
 use datafusion::logical_expr::{Expr, ExprSchemable};
+use parking_lot::Mutex;
 
+use super::subqueries::{Known, Outer};
 use crate::functions::cast::CastRules;
+use crate::functions::new_lists;
+use crate::functions::table::{Nulls, list_of};
 use crate::resolved::OutputColumn;
 use crate::{Session, SparkError};
 
 /// Numbers columns over all plans of the process, so that plans can be put together without a clash.
 static NEXT: AtomicU64 = AtomicU64::new(1);
+
+/// The qualifier of columns that no star means: those that a function of a query has made.
+pub(crate) const HIDDEN: &str = "\u{1}";
+
+/// Whether a star means a column.
+pub(crate) fn is_shown(column: &OutputColumn) -> bool {
+    !column.qualifiers.iter().any(|q| q == HIDDEN)
+}
 
 /// A column name that no other column has.
 pub(crate) fn fresh() -> String {
@@ -94,6 +106,14 @@ pub(crate) struct Aggregates {
     pub(crate) found: Vec<(Expr, String, DataType)>,
 }
 
+/// A name that a lambda binds.
+#[derive(Debug, Clone)]
+pub(crate) struct Variable {
+    pub(crate) name: String,
+    pub(crate) internal: String,
+    pub(crate) data_type: DataType,
+}
+
 /// Where an expression is resolved.
 pub(crate) struct Scope<'a> {
     pub(crate) session: &'a Session,
@@ -104,6 +124,12 @@ pub(crate) struct Scope<'a> {
     pub(crate) case_sensitive: bool,
     /// There, if aggregate functions are allowed here.
     pub(crate) aggregates: Option<&'a RefCell<Aggregates>>,
+    /// What the lambdas around an expression bind, the innermost first.
+    pub(crate) variables: &'a [Variable],
+    /// The columns around the query, if it is a subquery.
+    pub(crate) outer: &'a Outer,
+    /// The subqueries that are resolved already.
+    pub(crate) known: &'a Mutex<Vec<Known>>,
 }
 
 impl Scope<'_> {
@@ -170,7 +196,12 @@ impl Scope<'_> {
     ) -> Result<(Typed, Option<&OutputColumn>), SparkError> {
         let (found, parts) = self.candidates(name, plan_id);
         let column_found = match found.as_slice() {
-            [] => return Err(SparkError::unresolved_column(&name.join("."), &self.suggestions(&name.join(".")))),
+            [] => {
+                return match self.outer_attribute(name) {
+                    Some(found) => Ok((found?, None)),
+                    None => Err(SparkError::unresolved_column(&name.join("."), &self.suggestions(&name.join(".")))),
+                };
+            }
             [one] => *one,
             [first, rest @ ..] if rest.iter().all(|c| c.internal == first.internal) => *first,
             several => {
@@ -209,13 +240,15 @@ impl Scope<'_> {
                 let key = fields[field].name().clone();
                 Ok(Typed { expr: datafusion::functions::core::expr_fn::get_field(of.expr, key.as_str()), data_type })
             }
-            DataType::Map(entries, _) => {
-                let value = match entries.data_type() {
-                    DataType::Struct(pair) if pair.len() == 2 => pair[1].data_type().clone(),
-                    _ => DataType::Null,
+            DataType::Map(..) => self.map_value(of, Typed::text(name)),
+            DataType::List(element) if matches!(element.data_type(), DataType::Struct(_)) => {
+                let DataType::Struct(fields) = element.data_type() else {
+                    return Err(SparkError::internal("a struct that is none"));
                 };
-                let expr = datafusion::functions::core::expr_fn::get_field(of.expr, name);
-                Ok(Typed { expr, data_type: value })
+                let at = self.find_field(fields, name)?;
+                let returns = list_of(fields[at].data_type().clone());
+                let place = Typed::literal(ScalarValue::Int32(i32::try_from(at).ok()));
+                Ok(self.run("array_field", new_lists::array_field, Nulls::Given, returns, vec![of.expr, place.expr]))
             }
             other => {
                 let shown = crate::types::from_arrow_type(other)

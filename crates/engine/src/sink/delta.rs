@@ -5,20 +5,28 @@ use andiron_plan::spec::{SaveMode, WriteStreamStart};
 use futures::future::BoxFuture;
 
 use super::{Batch, MicroBatchSink};
-use crate::formats::delta::{self, DeltaOutcome, DeltaWrite, Txn};
-use crate::{Options, SparkError};
+use crate::formats::TableWrite;
+use crate::formats::delta::{self, Assignment, DeltaOutcome, DeltaWrite, Txn};
+use crate::{Options, Session, SparkError};
 
 pub(super) struct DeltaSink {
     path: String,
     options: Options,
     partition_by: Vec<String>,
     merge_schema: bool,
+    user_metadata: Option<String>,
 }
 
 impl DeltaSink {
-    pub(super) fn new(path: String, options: Options, start: &WriteStreamStart) -> Result<Self, SparkError> {
-        let merge_schema = options.bool("mergeSchema")?.unwrap_or(false);
-        Ok(Self { path, options, partition_by: start.partitioning_columns.clone(), merge_schema })
+    pub(super) fn new(
+        session: &Session,
+        path: String,
+        options: Options,
+        start: &WriteStreamStart,
+    ) -> Result<Self, SparkError> {
+        let merge_schema = delta::merge_schema(session, &options)?;
+        let user_metadata = options.get("userMetadata").map(str::to_owned);
+        Ok(Self { path, options, partition_by: start.partitioning_columns.clone(), merge_schema, user_metadata })
     }
 }
 
@@ -41,11 +49,16 @@ impl MicroBatchSink for DeltaSink {
                 partition_by: self.partition_by.clone(),
                 merge_schema: self.merge_schema,
                 overwrite_schema: false,
+                dynamic_partitions: false,
+                replaced: None,
+                assignment: Assignment::Lossless,
                 streaming: Some((batch.query_id.to_owned(), batch.id)),
+                user_metadata: self.user_metadata.clone(),
+                table: TableWrite::default(),
                 options: self.options.clone(),
             };
             let streams = batch.session.run_partitioned(batch.rows).await?;
-            match delta::write(streams, batch.rows.arrow_schema(), &write).await? {
+            match delta::write(batch.session, streams, &batch.rows.schema()?, &write).await? {
                 DeltaOutcome::Committed { rows, .. } => Ok(i64::try_from(rows).ok()),
                 DeltaOutcome::Skipped => Ok(None),
             }

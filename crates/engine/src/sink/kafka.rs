@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use andiron_client::{Header, ProduceError, Producer, ProducerRecord, SendError};
+use andiron_client::{Header, MetadataError, ProduceError, Producer, ProducerRecord, SendError};
 use andiron_plan::spec::SaveMode;
 use andiron_streaming::kafka::options::sink_client_options;
 use arrow::array::{Array, ArrayRef, AsArray, BinaryViewArray, Int32Array, ListArray, RecordBatch, StringViewArray};
@@ -185,6 +185,9 @@ async fn send(batch: &RecordBatch, columns: &Columns, producer: &Producer) -> Re
 }
 
 fn send_failed(error: &SendError) -> SparkError {
+    if let SendError::Metadata(MetadataError::Authentication(error)) = error {
+        return SparkError::plain(Exception::Spark, format!("{}: {error}", error.class()));
+    }
     let class = match error {
         SendError::LargerThanRequest { .. } | SendError::LargerThanMemory { .. } => "RecordTooLargeException",
         SendError::TopicMissing { .. } | SendError::PartitionMissing { .. } | SendError::MemoryExhausted { .. } => {

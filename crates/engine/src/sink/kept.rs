@@ -8,7 +8,7 @@ use arrow::array::RecordBatch;
 use arrow::datatypes::{Schema, SchemaRef};
 use datafusion::catalog::{Session as DataFusionSession, TableProvider};
 use datafusion::common::Result as DataFusionResult;
-use datafusion::datasource::{MemTable, TableType};
+use datafusion::datasource::TableType;
 use datafusion::execution::TaskContext;
 use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, lit};
 use datafusion::physical_expr::expressions::Column;
@@ -18,6 +18,7 @@ use futures::StreamExt;
 use tokio::sync::Mutex;
 use tokio::task::JoinSet;
 
+use crate::physical::MemoryTable;
 use crate::table_scan::{Planned, table_scan};
 use crate::{Resolved, Session, SparkError};
 
@@ -25,7 +26,7 @@ enum State {
     /// Not computed in full yet.
     Unread,
     /// All rows, by partition.
-    Kept(Arc<MemTable>),
+    Kept(MemoryTable),
     /// More than may be kept: computed anew by every action, as Spark does.
     TooLarge,
 }
@@ -70,7 +71,7 @@ impl KeptRows {
         &self,
         plan: Arc<dyn ExecutionPlan>,
         context: Arc<TaskContext>,
-    ) -> DataFusionResult<Option<MemTable>> {
+    ) -> DataFusionResult<Option<MemoryTable>> {
         let bytes = Arc::new(AtomicUsize::new(0));
         let mut tasks = JoinSet::new();
         for (partition, mut stream) in execute_stream_partitioned(plan, context)?.into_iter().enumerate() {
@@ -97,7 +98,7 @@ impl KeptRows {
         }
         partitions.sort_by_key(|(number, _)| *number);
         let partitions = partitions.into_iter().map(|(_, batches)| batches).collect();
-        MemTable::try_new(Arc::clone(&self.schema), partitions).map(Some)
+        Ok(Some(MemoryTable::new(Arc::clone(&self.schema), partitions)))
     }
 
     /// Whether an action asks for so much of the frame that its rows are worth keeping.
@@ -123,7 +124,7 @@ impl KeptRows {
         &'a self,
         session: &'a dyn DataFusionSession,
         projection: Option<&'a Vec<usize>>,
-        filters: &'a [Expr],
+        _filters: &'a [Expr],
         limit: Option<usize>,
     ) -> Planned<'a> {
         Box::pin(async move {
@@ -131,7 +132,7 @@ impl KeptRows {
             if matches!(*state, State::Unread) && self.is_wide(projection) && limit.is_none() {
                 let plan = session.create_physical_plan(&self.plan).await?;
                 *state = match self.collect(plan, session.task_ctx()).await? {
-                    Some(table) => State::Kept(Arc::new(table)),
+                    Some(table) => State::Kept(table),
                     None => {
                         self.too_large.store(true, Ordering::Relaxed);
                         State::TooLarge
@@ -139,7 +140,7 @@ impl KeptRows {
                 };
             }
             if let State::Kept(table) = &*state {
-                return table.scan(session, projection, filters, limit).await;
+                return table.plan(projection);
             }
             drop(state);
             // The columns that are not wanted are left out before planning, so that they are not computed.

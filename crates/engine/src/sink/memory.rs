@@ -6,7 +6,8 @@ use andiron_plan::spec::WriteStreamStart;
 use arrow::array::RecordBatch;
 use arrow::datatypes::{Schema, SchemaRef};
 use datafusion::catalog::{Session as DataFusionSession, TableProvider};
-use datafusion::datasource::{MemTable, TableType};
+use datafusion::datasource::TableType;
+use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
 use datafusion::logical_expr::Expr;
 use futures::StreamExt;
 use futures::future::BoxFuture;
@@ -14,6 +15,7 @@ use parking_lot::RwLock;
 
 use super::{Batch, MicroBatchSink};
 use crate::limits::MEMORY_SINK_BYTES_MAX;
+use crate::physical::{MemoryTable, compact};
 use crate::table_scan::{Planned, table_scan};
 use crate::{Exception, Resolved, Session, SparkError};
 
@@ -22,6 +24,8 @@ use crate::{Exception, Resolved, Session, SparkError};
 struct Kept {
     schema: SchemaRef,
     batches: RwLock<Vec<(i64, Vec<RecordBatch>)>>,
+    /// The rows count towards what queries may hold, as long as the view is there.
+    reservation: MemoryReservation,
 }
 
 impl TableProvider for Kept {
@@ -39,15 +43,14 @@ impl TableProvider for Kept {
 impl Kept {
     fn planned<'a>(
         &'a self,
-        state: &'a dyn DataFusionSession,
+        _state: &'a dyn DataFusionSession,
         projection: Option<&'a Vec<usize>>,
-        filters: &'a [Expr],
-        limit: Option<usize>,
+        _filters: &'a [Expr],
+        _limit: Option<usize>,
     ) -> Planned<'a> {
         Box::pin(async move {
             let batches: Vec<RecordBatch> = self.batches.read().iter().flat_map(|(_, b)| b.iter().cloned()).collect();
-            let table = MemTable::try_new(Arc::clone(&self.schema), vec![batches])?;
-            table.scan(state, projection, filters, limit).await
+            MemoryTable::new(Arc::clone(&self.schema), vec![batches]).plan(projection)
         })
     }
 }
@@ -75,7 +78,10 @@ impl Memory {
             .enumerate()
             .map(|(i, f)| f.as_ref().clone().with_name(format!("c{i}")))
             .collect::<Vec<_>>();
-        let kept = Arc::new(Kept { schema: Arc::new(Schema::new(fields)), batches: RwLock::default() });
+        let runtime = session.context().runtime_env();
+        let consumer = MemoryConsumer::new(format!("the memory sink {}", start.query_name));
+        let reservation = consumer.register(&runtime.memory_pool);
+        let kept = Arc::new(Kept { schema: Arc::new(Schema::new(fields)), batches: RwLock::default(), reservation });
         let view = crate::resolve::table(session, Arc::clone(&kept) as Arc<dyn TableProvider>, &names)?;
         session.catalog().create_view(&start.query_name, view, true)?;
         Ok(Self { kept, bytes: 0 })
@@ -97,7 +103,8 @@ impl MicroBatchSink for Memory {
                 rows += batch.num_rows() as i64;
                 // Views would hold whole fetches for the few rows that a filter left.
                 let batch = super::conformed(&compact(&batch)?, &self.kept.schema)?;
-                self.bytes += batch.get_array_memory_size();
+                let bytes = batch.get_array_memory_size();
+                self.bytes += bytes;
                 if self.bytes > MEMORY_SINK_BYTES_MAX {
                     return Err(SparkError::plain(
                         Exception::Spark,
@@ -105,6 +112,7 @@ impl MicroBatchSink for Memory {
                     ));
                 }
                 if batch.num_rows() > 0 {
+                    self.kept.reservation.try_grow(bytes)?;
                     kept.push(batch);
                 }
             }
@@ -115,18 +123,4 @@ impl MicroBatchSink for Memory {
             Ok(Some(rows))
         })
     }
-}
-
-fn compact(batch: &RecordBatch) -> Result<RecordBatch, SparkError> {
-    use arrow::array::{Array, ArrayRef, AsArray};
-    use arrow::datatypes::DataType;
-    let columns = batch.columns().iter().map(|column| -> ArrayRef {
-        match column.data_type() {
-            DataType::Utf8View => Arc::new(column.as_string_view().gc()),
-            DataType::BinaryView => Arc::new(column.as_binary_view().gc()),
-            _ => Arc::clone(column),
-        }
-    });
-    let options = arrow::array::RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));
-    Ok(RecordBatch::try_new_with_options(batch.schema(), columns.collect(), &options)?)
 }

@@ -113,7 +113,7 @@ pub(crate) async fn make(
         SinkKind::Noop => Box::new(noop::Noop),
         SinkKind::Memory => Box::new(memory::Memory::new(session, start, rows)?),
         SinkKind::Kafka => Box::new(kafka::KafkaSink::new(session, options, rows)?),
-        SinkKind::Delta => Box::new(delta::DeltaSink::new(path(session, start, &options)?, options, start)?),
+        SinkKind::Delta => Box::new(delta::DeltaSink::new(session, path(session, start, &options)?, options, start)?),
         SinkKind::Parquet => {
             Box::new(parquet::ParquetSink::new(&path(session, start, &options)?, options, start).await?)
         }
@@ -133,7 +133,10 @@ fn conformed(batch: &RecordBatch, schema: &SchemaRef) -> Result<RecordBatch, Spa
 fn path(session: &Session, start: &WriteStreamStart, options: &Options) -> Result<String, SparkError> {
     match &start.target {
         StreamTarget::Path(path) if !path.is_empty() => Ok(path.clone()),
-        StreamTarget::Table(name) => Ok(session.table_path(name.last().map_or("", String::as_str))),
+        StreamTarget::Table(name) => match crate::tables::find(session, name)? {
+            Some(table) => Ok(table.location),
+            None => crate::tables::managed_path(session, name),
+        },
         StreamTarget::Path(_) | StreamTarget::None => options
             .get("path")
             .map(str::to_owned)

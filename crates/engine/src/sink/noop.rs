@@ -1,10 +1,10 @@
 //! The format `noop`: every batch is computed and nothing is kept.
 
-use futures::StreamExt;
 use futures::future::BoxFuture;
 
 use super::{Batch, MicroBatchSink};
 use crate::SparkError;
+use crate::session::count_rows;
 
 pub(super) struct Noop;
 
@@ -14,13 +14,6 @@ impl MicroBatchSink for Noop {
     }
 
     fn add_batch<'a>(&'a mut self, batch: &'a Batch<'a>) -> BoxFuture<'a, Result<Option<i64>, SparkError>> {
-        Box::pin(async move {
-            let mut batches = batch.session.run(batch.rows).await?;
-            let mut rows = 0;
-            while let Some(batch) = batches.next().await {
-                rows += batch?.num_rows() as i64;
-            }
-            Ok(Some(rows))
-        })
+        Box::pin(async move { count_rows(batch.session, batch.rows).await.map(Some) })
     }
 }

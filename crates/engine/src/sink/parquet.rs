@@ -14,7 +14,7 @@ use tokio::task::JoinSet;
 
 use super::{Batch, MicroBatchSink};
 use crate::formats::files::partitions::unescaped;
-use crate::formats::files::write::{parquet_compression, parquet_properties};
+use crate::formats::files::write::{parquet_compression, parquet_properties, write_within_memory};
 use crate::query::{CheckpointStore, local_path, now_ms};
 use crate::{Exception, Options, SparkError};
 
@@ -64,7 +64,7 @@ impl ParquetSink {
 
     async fn write_files(&self, batch: &Batch<'_>) -> Result<(Vec<SinkFile>, i64), SparkError> {
         let schema = batch.rows.arrow_schema();
-        let properties = parquet_properties().set_compression(self.compression).build();
+        let properties = parquet_properties(&schema)?.set_compression(self.compression).build();
         let mut tasks = JoinSet::new();
         for (part, mut stream) in batch.session.run_partitioned(batch.rows).await?.into_iter().enumerate() {
             let name = format!("part-{part:05}-{}-c000{}.parquet", uuid::Uuid::new_v4(), self.ending);
@@ -89,7 +89,7 @@ impl ParquetSink {
                             )
                         }
                     };
-                    writer.write(&batch).map_err(|e| failed(&path, &e))?;
+                    write_within_memory(writer, &batch).map_err(|e| failed(&path, &e))?;
                 }
                 let Some(writer) = writer else { return Ok((None, rows)) };
                 let file = writer.into_inner().map_err(|e| failed(&path, &e))?;

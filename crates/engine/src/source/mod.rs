@@ -13,8 +13,10 @@ use crate::SparkError;
 use crate::query::CheckpointStore;
 
 pub mod kafka;
+mod rate;
 
 pub use kafka::{KafkaAccess, KafkaFormat};
+pub(crate) use rate::RateFormat;
 
 /// The rows of one micro-batch of one source, and how many of them have been read.
 #[derive(Clone)]

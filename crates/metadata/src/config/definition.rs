@@ -85,7 +85,7 @@ pub struct Definition {
     pub importance: &'static str,
     /// When it may change, for a broker's config.
     pub update: Update,
-    /// Whether it is shown to nobody.
+    /// Whether it is left out of descriptions; a topic's is told where it is set.
     pub internal: bool,
     /// The broker's configs that stand behind a topic's or group's, and the factor to its unit. The first that is set counts.
     pub synonyms: Vec<(&'static str, i64)>,

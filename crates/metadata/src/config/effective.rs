@@ -215,7 +215,8 @@ impl<'a> Effective<'a> {
                 doc: definition.doc,
             }
         };
-        table.iter().filter(|definition| !definition.internal).map(entry).collect()
+        let is_told = |definition: &&Definition| !definition.internal || set.contains_key(definition.name);
+        table.iter().filter(is_told).map(entry).collect()
     }
 
     fn describe_broker(&self) -> Vec<Entry> {

@@ -11,10 +11,11 @@ pub struct PropertiesError {
 }
 
 /// Reads keys and values in their order; a key may come twice. Comments begin with `#` or `!`, a backslash at the end
-/// of a line continues it, key and value are parted by `=`, `:` or white space.
+/// of a line continues it, key and value are parted by `=`, `:` or white space. Lines may end as on any system.
 pub fn parse(text: &str) -> Result<Vec<(String, String)>, PropertiesError> {
     let mut pairs = Vec::new();
-    let mut lines = text.split('\n').map(|line| line.strip_suffix('\r').unwrap_or(line)).zip(1..);
+    let text = text.replace("\r\n", "\n");
+    let mut lines = text.split(['\n', '\r']).zip(1..);
     while let Some((first, number)) = lines.next() {
         let mut logical = first.trim_start_matches(WHITE).to_string();
         if logical.is_empty() || logical.starts_with(['#', '!']) {

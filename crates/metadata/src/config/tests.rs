@@ -325,13 +325,14 @@ fn without_a_file_one_node_is_everything_on_loopback() {
 
 #[test]
 fn properties_are_read_as_by_java() {
-    let table: [(&str, &[(&str, &str)]); 9] = [
+    let table: [(&str, &[(&str, &str)]); 10] = [
         ("a=1\nb: 2\nc 3\r\n  d\t=\t4 \n", &[("a", "1"), ("b", "2"), ("c", "3"), ("d", "4 ")]),
         ("# comment\n! another\n\n  # and one\na=1", &[("a", "1")]),
         ("a=one \\\n   two\\\nthree", &[("a", "one twothree")]),
         ("a\\ b\\=c=x\\:y", &[("a b=c", "x:y")]),
         ("a=\\u00e9\\t\\n\\\\\\q", &[("a", "\u{e9}\t\n\\q")]),
         ("a=\\ud83d\\ude00", &[("a", "\u{1f600}")]),
+        ("a=1\rb=2\\\r  3\r\r\nc=4\\\r\n5", &[("a", "1"), ("b", "23"), ("c", "45")]),
         ("a=", &[("a", "")]),
         ("a", &[("a", "")]),
         ("a==b\na=#no comment", &[("a", "=b"), ("a", "#no comment")]),

@@ -267,7 +267,7 @@ fn write(
 
 fn check_values(table: &config::Table, what: &str, values: &Configs) -> Result<(), Refusal> {
     for name in values.keys() {
-        if table.get(name).is_none_or(|definition| definition.internal) {
+        if table.get(name).is_none() {
             return Err((ErrorCode::InvalidConfig, Some(format!("Unknown {what} config name: {name}"))));
         }
     }

@@ -52,6 +52,7 @@ impl Lower<'_> {
             }),
             CommandType::MergeIntoTableCommand(merge) => Ok(Command::MergeIntoTable(Box::new(MergeIntoTable {
                 target: sql::name_parts(&merge.target_table_name)?,
+                target_alias: None,
                 source: self.relation(required(merge.source_table_plan.as_ref(), "a merge's source")?)?,
                 condition: self.expression(required(merge.merge_condition.as_ref(), "a merge's condition")?)?,
                 matched: self.merge_actions(&merge.match_actions)?,

@@ -302,11 +302,13 @@ pub enum StreamingQueryManagerCommand {
     ListListeners,
 }
 
-/// MERGE INTO through the DataFrame API.
+/// MERGE INTO, by SQL or through the DataFrame API.
 #[derive(Debug, Clone, PartialEq)]
 pub struct MergeIntoTable {
     /// The table.
     pub target: NameParts,
+    /// What the expressions call it.
+    pub target_alias: Option<String>,
     /// The rows.
     pub source: Relation,
     /// When rows match.

@@ -1,6 +1,6 @@
 //! SQL statements that are not queries.
 
-use super::{Expr, NameParts, Options, Relation, SaveMode, StructType};
+use super::{Expr, MergeIntoTable, NameParts, Options, Relation, SaveMode, StructType};
 
 /// What a SQL text says.
 #[derive(Debug, Clone, PartialEq)]
@@ -48,6 +48,8 @@ pub enum Statement {
         table: NameParts,
         /// Its columns, in the order of the query; empty for all.
         columns: Vec<String>,
+        /// PARTITION: columns, with the value that all rows have there if one is given.
+        partition: Vec<(String, Option<Expr>)>,
         /// The rows.
         query: Box<Relation>,
         /// Old rows go.
@@ -57,9 +59,24 @@ pub enum Statement {
     Delete {
         /// The table.
         table: NameParts,
+        /// What the condition calls it.
+        alias: Option<String>,
         /// Which rows; all when absent.
         condition: Option<Expr>,
     },
+    /// UPDATE.
+    Update {
+        /// The table.
+        table: NameParts,
+        /// What the expressions call it.
+        alias: Option<String>,
+        /// Columns and their new values.
+        assignments: Vec<(Expr, Expr)>,
+        /// Which rows; all when absent.
+        condition: Option<Expr>,
+    },
+    /// MERGE INTO.
+    Merge(Box<MergeIntoTable>),
     /// TRUNCATE TABLE.
     Truncate {
         /// The table.

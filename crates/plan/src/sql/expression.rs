@@ -108,11 +108,11 @@ impl Lower<'_> {
                 not_if(*negated, Expr::function("and", vec![above, below]))
             }
             E::BinaryOp { left, op, right } => self.binary(left, op, right)?,
-            E::Like { negated, any: false, expr, pattern, escape_char } => {
-                not_if(*negated, self.like("like", expr, pattern, escape_char.as_ref())?)
+            E::Like { negated, any, expr, pattern, escape_char } => {
+                self.likes("like", *any, *negated, expr, pattern, escape_char.as_ref())?
             }
-            E::ILike { negated, any: false, expr, pattern, escape_char } => {
-                not_if(*negated, self.like("ilike", expr, pattern, escape_char.as_ref())?)
+            E::ILike { negated, any, expr, pattern, escape_char } => {
+                self.likes("ilike", *any, *negated, expr, pattern, escape_char.as_ref())?
             }
             E::RLike { negated, expr, pattern, .. } => not_if(*negated, self.call("rlike", &[expr, pattern])?),
             E::UnaryOp { op, expr } => self.unary(*op, expr)?,
@@ -125,7 +125,7 @@ impl Lower<'_> {
                 },
             },
             E::Extract { field, expr, .. } => {
-                Expr::function("date_part", vec![string(field.to_string()), self.expr(expr)?])
+                Expr::function("extract", vec![string(field.to_string()), self.expr(expr)?])
             }
             E::Ceil { expr, field } => self.rounded("ceil", expr, field)?,
             E::Floor { expr, field } => self.rounded("floor", expr, field)?,
@@ -229,6 +229,32 @@ impl Lower<'_> {
         Ok(Expr::function("<=>", vec![self.expr(expr)?, Expr::Literal(Literal::Boolean(value))]))
     }
 
+    /// LIKE, or LIKE ANY over patterns in brackets, of which NOT LIKE ANY takes those that do not match.
+    fn likes(
+        &mut self,
+        name: &str,
+        any: bool,
+        negated: bool,
+        expr: &ast::Expr,
+        pattern: &ast::Expr,
+        escape: Option<&ast::ValueWithSpan>,
+    ) -> Lowered {
+        let patterns = match pattern {
+            ast::Expr::Tuple(patterns) if any => patterns.iter().collect(),
+            ast::Expr::Nested(pattern) if any => vec![&**pattern],
+            pattern => vec![pattern],
+        };
+        let mut lowered: Option<Expr> = None;
+        for pattern in patterns {
+            let one = not_if(negated, self.like(name, expr, pattern, escape)?);
+            lowered = Some(match lowered {
+                Some(before) => Expr::function("or", vec![before, one]),
+                None => one,
+            });
+        }
+        lowered.ok_or_else(|| PlanError::unsupported("LIKE ANY without a pattern"))
+    }
+
     fn like(
         &mut self,
         name: &str,
@@ -281,7 +307,7 @@ impl Lower<'_> {
                 ast::Expr::Value(ast::ValueWithSpan { value: Value::Number(text, is_long), .. }) => {
                     number(&format!("-{text}"), *is_long)
                 }
-                _ => self.call("negative", &[expr]),
+                _ => self.call("-", &[expr]),
             },
             other => Err(PlanError::unsupported(format!("the operator {other}"))),
         }
@@ -304,10 +330,13 @@ impl Lower<'_> {
         expr: &ast::Expr,
         characters: Option<&[ast::Expr]>,
     ) -> Lowered {
-        let what = what.or(characters.and_then(<[_]>::first));
+        // As a function, `trim` has the characters in front.
+        if let Some([from]) = characters {
+            return self.call("trim", &[expr, from]);
+        }
         match (place, what) {
             (None | Some(TrimWhereField::Both), None) => self.call("trim", &[expr]),
-            (None | Some(TrimWhereField::Both), Some(what)) => self.call("btrim", &[expr, what]),
+            (None | Some(TrimWhereField::Both), Some(what)) => self.call("trim", &[what, expr]),
             (Some(TrimWhereField::Leading), None) => self.call("ltrim", &[expr]),
             (Some(TrimWhereField::Leading), Some(what)) => self.call("ltrim", &[what, expr]),
             (Some(TrimWhereField::Trailing), None) => self.call("rtrim", &[expr]),
@@ -421,8 +450,25 @@ impl Lower<'_> {
                 }
             }
         }
-        if !function.within_group.is_empty() {
-            return Err(PlanError::unsupported("WITHIN GROUP"));
+        match function.within_group.as_slice() {
+            [] => {}
+            [order]
+                if matches!(&*lowered.name, "percentile_cont" | "percentile_disc")
+                    && order.options.asc != Some(false) =>
+            {
+                lowered.arguments.insert(0, self.expr(&order.expr)?);
+            }
+            _ => return Err(PlanError::unsupported(format!("this WITHIN GROUP of {}", lowered.name))),
+        }
+        if let ("timestampadd" | "timestampdiff" | "dateadd" | "date_add" | "datediff" | "date_diff", [unit, _, _]) =
+            (&*lowered.name, lowered.arguments.as_mut_slice())
+        {
+            // The unit is a word, not a column.
+            if let Expr::Attribute { name, .. } = unit {
+                *unit = string(name.join(".").to_uppercase());
+            }
+            let name = if lowered.name.ends_with("add") { "timestampadd" } else { "timestampdiff" };
+            name.clone_into(&mut lowered.name);
         }
         lowered.ignore_nulls = ignore_nulls;
         if let Some(filter) = &function.filter {

@@ -1,5 +1,7 @@
 //! From SQL text, by sqlparser's Spark dialect, to the unresolved plan.
 
+mod create_table;
+mod dml;
 mod expression;
 mod interval;
 mod names;
@@ -39,14 +41,13 @@ pub fn statement(text: &str, parameters: &Parameters) -> Result<Statement, PlanE
         if let Some(statement) = statement::without_parser(text, &tokens) {
             return statement;
         }
-        let provider = statement::provider(&tokens);
-        let (tokens, global) = parse::without_global(tokens);
-        let parsed = parse::one(text, tokens, |parser| parser.parse_statement())?;
-        let mut statement = Lower::new(parameters).statement(&parsed, global)?;
-        if let Statement::CreateTable(table) = &mut statement {
-            table.provider = provider;
+        let mut lower = Lower::new(parameters);
+        if let Some(table) = create_table::parse(text, &tokens, &mut lower) {
+            return Ok(Statement::CreateTable(Box::new(table?)));
         }
-        Ok(statement)
+        let (tokens, global) = parse::without_global(tokens);
+        let parsed = parse::one(text, dml::with_stars(tokens), |parser| parser.parse_statement())?;
+        lower.statement(&parsed, global)
     })
 }
 

@@ -44,6 +44,10 @@ impl Dialect for Spark {
         true
     }
 
+    fn supports_comma_separated_trim(&self) -> bool {
+        true
+    }
+
     fn supports_filter_during_aggregation(&self) -> bool {
         true
     }
@@ -146,7 +150,7 @@ pub(super) fn on_deep_stack<T>(
     }
     let tokens =
         Tokenizer::new(&Spark, text).tokenize_with_location().map_err(|error| tokenizer_error(text, &error))?;
-    let tokens = as_spark(tokens);
+    let tokens = as_spark(raw_strings(text, tokens));
     let operators = tokens.iter().filter(|token| nests(&token.token)).count();
     if operators > SQL_OPERATORS_MAX {
         return Err(PlanError::TooDeep { depth_max: SQL_OPERATORS_MAX });
@@ -168,10 +172,77 @@ fn nests(token: &Token) -> bool {
     }
 }
 
+/// `r'\d+'`: what stands between the quotes, as it stands there.
+fn raw_strings(text: &str, tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
+    let mut out: Vec<TokenWithSpan> = Vec::with_capacity(tokens.len());
+    for mut token in tokens {
+        if let Token::SingleQuotedString(value) | Token::DoubleQuotedString(value) = &mut token.token
+            && let Some(TokenWithSpan { token: Token::Word(word), span }) = out.last()
+            && word.value.eq_ignore_ascii_case("r")
+            && word.quote_style.is_none()
+            && span.end == token.span.start
+            && let Some(raw) = between(text, token.span.start, token.span.end)
+        {
+            *value = raw;
+            out.pop();
+        }
+        out.push(token);
+    }
+    out
+}
+
+/// The text between two places, without its first and last character.
+fn between(text: &str, start: Location, end: Location) -> Option<String> {
+    let at = |place: Location| -> Option<usize> {
+        let line = text.split_inclusive('\n').take(usize::try_from(place.line).ok()?.checked_sub(1)?);
+        let before: usize = line.map(|line| line.chars().count()).sum();
+        Some(before + usize::try_from(place.column).ok()?.checked_sub(1)?)
+    };
+    let (start, end) = (at(start)?, at(end)?);
+    Some(text.chars().skip(start + 1).take(end.checked_sub(start + 2)?).collect())
+}
+
+/// `INTERVAL 1 DAY 2 HOURS` as `INTERVAL '1 DAY 2 HOURS'`, which is what sqlparser reads.
+fn long_interval(tokens: &[TokenWithSpan]) -> Option<(String, usize)> {
+    let mut words = tokens.iter().enumerate().filter(|(_, t)| !matches!(t.token, Token::Whitespace(_)));
+    let (mut text, mut pairs, mut end) = (String::new(), 0, 0);
+    while let (Some((_, number)), Some((last, unit))) = (words.next(), words.next()) {
+        let number = match &number.token {
+            Token::Number(number, false) | Token::SingleQuotedString(number) => number,
+            _ => break,
+        };
+        match &unit.token {
+            Token::Word(unit) if UNITS.contains(&unit.value.to_ascii_lowercase().trim_end_matches('s')) => {
+                text.push_str(&format!("{number} {} ", unit.value));
+            }
+            _ => break,
+        }
+        pairs += 1;
+        end = last + 1;
+    }
+    (pairs > 1).then_some((text, end))
+}
+
+const UNITS: [&str; 10] =
+    ["year", "quarter", "month", "week", "day", "hour", "minute", "second", "millisecond", "microsecond"];
+
 /// Tokens as Spark's lexer would give them.
 fn as_spark(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     let mut out: Vec<TokenWithSpan> = Vec::with_capacity(tokens.len());
-    for mut token in tokens {
+    let mut skipped = 0;
+    for (i, mut token) in tokens.iter().cloned().enumerate() {
+        if i < skipped {
+            continue;
+        }
+        if let Token::Word(word) = &token.token
+            && word.keyword == Keyword::INTERVAL
+            && let Some((text, used)) = long_interval(&tokens[i + 1..])
+        {
+            skipped = i + 1 + used;
+            let value = TokenWithSpan { token: Token::SingleQuotedString(text), span: token.span };
+            out.extend([token, value]);
+            continue;
+        }
         match &mut token.token {
             // `1.5D`, `7S`: the suffix touches the number.
             Token::Word(word) if word.quote_style.is_none() => {
@@ -299,7 +370,7 @@ fn tokenizer_error(text: &str, error: &TokenizerError) -> PlanError {
     PlanError::syntax(text, offset, near(text, offset), format!(": {}", error.message))
 }
 
-fn error_at(text: &str, token: &TokenWithSpan, hint: &str) -> PlanError {
+pub(super) fn error_at(text: &str, token: &TokenWithSpan, hint: &str) -> PlanError {
     let hint = if hint.is_empty() { String::new() } else { format!(": {hint}") };
     match &token.token {
         Token::EOF => PlanError::syntax(text, text.len(), "end of input", hint),
@@ -318,7 +389,7 @@ fn near(text: &str, offset: usize) -> String {
 }
 
 /// Lines and columns count from one; a column is a character.
-fn offset_of(text: &str, location: Location) -> usize {
+pub(super) fn offset_of(text: &str, location: Location) -> usize {
     if location.line == 0 {
         return text.len();
     }

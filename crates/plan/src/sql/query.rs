@@ -1,15 +1,16 @@
 //! Queries of SQL text.
 
 use sqlparser::ast::{
-    self, Distinct, GroupByExpr, GroupByWithModifier, JoinConstraint, JoinOperator, LimitClause, OrderByKind, Query,
-    Select, SetExpr, SetOperator, SetQuantifier, TableFactor,
+    self, Distinct, GroupByExpr, GroupByWithModifier, JoinConstraint, JoinOperator, LimitClause, OrderByKind,
+    PivotValueSource, Query, Select, SetExpr, SetOperator, SetQuantifier, TableFactor,
 };
 
 use super::{Lower, expression::object_name};
 use crate::{
     PlanError,
     spec::{
-        Aggregate, Expr, GroupKind, Join, JoinCriteria, JoinKind, Relation, RelationNode, SetOperationKind, SortOrder,
+        Aggregate, Expr, GroupKind, Join, JoinCriteria, JoinKind, Literal, Relation, RelationNode, SetOperationKind,
+        SortOrder,
     },
 };
 
@@ -125,7 +126,6 @@ impl Lower<'_> {
             (select.prewhere.is_some(), "PREWHERE"),
             (!select.connect_by.is_empty(), "CONNECT BY"),
             (select.qualify.is_some(), "QUALIFY"),
-            (!select.cluster_by.is_empty(), "CLUSTER BY"),
             (matches!(select.distinct, Some(Distinct::On(_))), "DISTINCT ON"),
         ];
         if let Some((_, what)) = unsupported.iter().find(|(found, _)| *found) {
@@ -182,14 +182,19 @@ impl Lower<'_> {
             }
             .into();
         }
-        if !select.distribute_by.is_empty() {
-            let expressions = self.exprs(&select.distribute_by)?;
+        // CLUSTER BY is both in one.
+        if !select.distribute_by.is_empty() || !select.cluster_by.is_empty() {
+            let mut expressions = self.exprs(&select.distribute_by)?;
+            expressions.extend(self.exprs(&select.cluster_by)?);
             relation =
                 RelationNode::RepartitionByExpression { input: Box::new(relation), expressions, num_partitions: None }
                     .into();
         }
-        if !select.sort_by.is_empty() {
-            let order = self.orders(&select.sort_by)?;
+        if !select.sort_by.is_empty() || !select.cluster_by.is_empty() {
+            let mut order = self.orders(&select.sort_by)?;
+            for child in self.exprs(&select.cluster_by)? {
+                order.push(SortOrder { child, ascending: true, nulls_first: true });
+            }
             relation = sort(relation, order, false);
         }
         Ok(relation)
@@ -198,10 +203,13 @@ impl Lower<'_> {
     /// GROUP BY, or nothing.
     fn groups(&mut self, group_by: &GroupByExpr) -> Result<Option<(GroupKind, Vec<Expr>)>, PlanError> {
         let GroupByExpr::Expressions(exprs, modifiers) = group_by else {
-            return Err(PlanError::unsupported("GROUP BY ALL"));
+            // Everything that is selected and no aggregate; a column of that name comes first.
+            return Ok(Some((GroupKind::GroupBy, vec![Expr::attribute(["all"])])));
         };
         match (exprs.as_slice(), modifiers.as_slice()) {
             ([], []) => Ok(None),
+            // GROUP BY () is one group.
+            ([ast::Expr::Tuple(none)], []) if none.is_empty() => Ok(Some((GroupKind::GroupBy, Vec::new()))),
             ([ast::Expr::Rollup(sets)], []) => Ok(Some((GroupKind::Rollup, self.flat(sets)?))),
             ([ast::Expr::Cube(sets)], []) => Ok(Some((GroupKind::Cube, self.flat(sets)?))),
             ([ast::Expr::GroupingSets(sets)], []) => {
@@ -261,7 +269,7 @@ impl Lower<'_> {
         Ok(relation)
     }
 
-    fn factor(&mut self, factor: &TableFactor) -> Lowered {
+    pub(super) fn factor(&mut self, factor: &TableFactor) -> Lowered {
         self.depth.enter()?;
         let lowered = crate::with_stack(|| self.factor_here(factor))?;
         self.depth.leave();
@@ -295,11 +303,153 @@ impl Lower<'_> {
                 Ok(aliased(self.joined(table_with_joins)?, alias.as_ref()))
             }
             TableFactor::Table { version: Some(version), .. } => Err(PlanError::unsupported(version.to_string())),
-            TableFactor::Table { .. } | TableFactor::Derived { .. } => Err(PlanError::unsupported("TABLESAMPLE")),
-            TableFactor::Pivot { .. } => Err(PlanError::unsupported("PIVOT")),
-            TableFactor::Unpivot { .. } => Err(PlanError::unsupported("UNPIVOT")),
+            TableFactor::Table { sample: Some(sample), .. } | TableFactor::Derived { sample: Some(sample), .. } => {
+                let mut whole = factor.clone();
+                if let TableFactor::Table { sample, .. } | TableFactor::Derived { sample, .. } = &mut whole {
+                    *sample = None;
+                }
+                let (ast::TableSampleKind::BeforeTableAlias(sample) | ast::TableSampleKind::AfterTableAlias(sample)) =
+                    sample;
+                let input = self.factor(&whole)?;
+                self.sampled(input, sample)
+            }
+            TableFactor::Pivot {
+                table,
+                aggregate_functions,
+                value_column,
+                value_source,
+                default_on_null: None,
+                alias,
+            } => {
+                let input = self.factor(table)?;
+                let pivoted = self.pivot(input, aggregate_functions, value_column, value_source)?;
+                Ok(aliased(pivoted, alias.as_ref()))
+            }
+            TableFactor::Pivot { .. } => Err(PlanError::unsupported("this form of PIVOT")),
+            TableFactor::Unpivot { table, value, name, columns, null_inclusion, alias } => {
+                let input = self.factor(table)?;
+                let value = value.to_string().trim_matches('`').to_owned();
+                let keep_nulls = *null_inclusion == Some(ast::NullInclusion::IncludeNulls);
+                let turned = self.unpivot(input, value, name.value.clone(), columns, keep_nulls)?;
+                Ok(aliased(turned, alias.as_ref()))
+            }
             _ => Err(PlanError::unsupported("this form of FROM")),
         }
+    }
+
+    /// TABLESAMPLE: a share of the rows, or so many of them.
+    fn sampled(&mut self, input: Relation, sample: &ast::TableSample) -> Lowered {
+        let input = Box::new(input);
+        let Some(quantity) = sample.quantity.as_ref().filter(|_| sample.bucket.is_none()) else {
+            return Err(PlanError::unsupported("TABLESAMPLE by buckets"));
+        };
+        if quantity.unit != Some(ast::TableSampleUnit::Percent) {
+            return Ok(RelationNode::Limit { input, limit: self.expr(&quantity.value)? }.into());
+        }
+        let seed = sample.seed.as_ref().and_then(|seed| seed.value.to_string().parse().ok());
+        let Ok(percent) = quantity.value.to_string().parse::<f64>() else {
+            return Err(PlanError::unsupported("TABLESAMPLE by what is no number"));
+        };
+        Ok(RelationNode::Sample {
+            input,
+            lower_bound: 0.0,
+            upper_bound: percent / 100.0,
+            with_replacement: false,
+            seed,
+            deterministic_order: false,
+        }
+        .into())
+    }
+
+    /// UNPIVOT keeps every column that it does not turn.
+    fn unpivot(
+        &mut self,
+        input: Relation,
+        value_column: String,
+        variable_column: String,
+        columns: &[ast::ExprWithAlias],
+        keep_nulls: bool,
+    ) -> Lowered {
+        let (mut except, mut values) = (Vec::new(), Vec::new());
+        for column in columns {
+            let expr = self.expr(&column.expr)?;
+            let Expr::Attribute { name, .. } = &expr else {
+                return Err(PlanError::unsupported("UNPIVOT of several columns at once"));
+            };
+            except.push(name.clone());
+            values.push(match &column.alias {
+                Some(alias) => expr.alias(alias.value.clone()),
+                None => expr,
+            });
+        }
+        let condition = Expr::function("isnotnull", vec![Expr::attribute([&value_column])]);
+        let turned: Relation = RelationNode::Unpivot {
+            input: Box::new(input),
+            ids: vec![Expr::Star { target: Vec::new(), plan_id: None, except }],
+            values: Some(values),
+            variable_column,
+            value_column,
+        }
+        .into();
+        if keep_nulls {
+            return Ok(turned);
+        }
+        Ok(RelationNode::Filter { input: Box::new(turned), condition }.into())
+    }
+
+    /// PIVOT groups by every column that it does not mention, which a star stands for.
+    fn pivot(
+        &mut self,
+        input: Relation,
+        functions: &[ast::ExprWithAlias],
+        columns: &[ast::Expr],
+        source: &PivotValueSource,
+    ) -> Lowered {
+        let ([column], PivotValueSource::List(list)) = (columns, source) else {
+            return Err(PlanError::unsupported("PIVOT by several columns or by a query"));
+        };
+        let mut aggregates = Vec::with_capacity(functions.len());
+        for function in functions {
+            let expr = self.expr(&function.expr)?;
+            aggregates.push(match &function.alias {
+                Some(alias) => expr.alias(alias.value.clone()),
+                None => expr,
+            });
+        }
+        let (mut values, mut renames) = (Vec::new(), Vec::new());
+        for value in list {
+            let Expr::Literal(literal) = self.expr(&value.expr)? else {
+                return Err(PlanError::unsupported("PIVOT by what is no literal"));
+            };
+            if let Some(alias) = &value.alias {
+                let shown = match &literal {
+                    Literal::String(text) => text.clone(),
+                    Literal::Integer(number) => number.to_string(),
+                    Literal::Long(number) => number.to_string(),
+                    Literal::Boolean(value) => value.to_string(),
+                    _ => return Err(PlanError::unsupported("a name for this kind of value in PIVOT")),
+                };
+                for aggregate in &aggregates {
+                    renames.push(match aggregate {
+                        _ if aggregates.len() == 1 => (shown.clone(), alias.value.clone()),
+                        Expr::Alias { names, .. } => {
+                            (format!("{shown}_{}", names.join("")), format!("{}_{}", alias.value, names.join("")))
+                        }
+                        _ => return Err(PlanError::unsupported("PIVOT with named values and unnamed aggregates")),
+                    });
+                }
+            }
+            values.push(literal);
+        }
+        let pivoted = RelationNode::Aggregate(Box::new(Aggregate {
+            input: Box::new(input),
+            kind: GroupKind::Pivot { column: self.expr(column)?, values },
+            grouping: vec![Expr::Star { target: Vec::new(), plan_id: None, except: Vec::new() }],
+            aggregates,
+            is_select_list: false,
+            having: None,
+        }));
+        Ok(RelationNode::WithColumnsRenamed { input: Box::new(pivoted.into()), renames }.into())
     }
 }
 

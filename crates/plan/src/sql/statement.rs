@@ -1,18 +1,14 @@
 //! SQL statements that are not queries.
 
 use sqlparser::{
-    ast::{self, FromTable, Statement as Parsed, TableObject},
-    keywords::Keyword,
+    ast::{self, Statement as Parsed},
     tokenizer::{Token, TokenWithSpan},
 };
 
-use super::{
-    Lower,
-    expression::{data_type_of, object_name},
-};
+use super::{Lower, expression::object_name};
 use crate::{
     PlanError,
-    spec::{CreateTable, DropKind, SaveMode, Statement, StructField, StructType, ViewScope},
+    spec::{DropKind, Statement, ViewScope},
 };
 
 /// The statements that Spark reads more freely than any grammar: `SET a.b.c = any text`, SHOW, DESCRIBE, USE, DROP.
@@ -158,47 +154,16 @@ impl Lower<'_> {
                     _ => ViewScope::Permanent,
                 },
             },
-            Parsed::CreateTable(table) => Statement::CreateTable(Box::new(self.create_table(table)?)),
             Parsed::CreateDatabase { db_name, if_not_exists, .. } => {
                 Statement::CreateDatabase { name: object_name(db_name)?, if_not_exists: *if_not_exists }
             }
             Parsed::CreateSchema { schema_name: ast::SchemaName::Simple(name), if_not_exists, .. } => {
                 Statement::CreateDatabase { name: object_name(name)?, if_not_exists: *if_not_exists }
             }
-            Parsed::Insert(insert) => {
-                let TableObject::TableName(table) = &insert.table else {
-                    return Err(PlanError::unsupported("INSERT into anything but a table"));
-                };
-                let Some(source) = &insert.source else { return Err(PlanError::unsupported("INSERT without rows")) };
-                if insert.partitioned.is_some() {
-                    return Err(PlanError::unsupported("INSERT with PARTITION"));
-                }
-                Statement::Insert {
-                    table: object_name(table)?,
-                    columns: insert.columns.iter().map(|column| Ok(object_name(column)?.join("."))).collect::<Result<
-                        _,
-                        PlanError,
-                    >>(
-                    )?,
-                    query: Box::new(self.query(source)?),
-                    overwrite: insert.overwrite,
-                }
-            }
-            Parsed::Delete(delete) => {
-                let (FromTable::WithFromKeyword(from) | FromTable::WithoutKeyword(from)) = &delete.from;
-                let [ast::TableWithJoins { relation: ast::TableFactor::Table { name, .. }, joins }] = from.as_slice()
-                else {
-                    return Err(PlanError::unsupported("DELETE from anything but a table"));
-                };
-                if !joins.is_empty() {
-                    return Err(PlanError::unsupported("DELETE from a join"));
-                }
-                let condition = match &delete.selection {
-                    Some(condition) => Some(self.expr(condition)?),
-                    None => None,
-                };
-                Statement::Delete { table: object_name(name)?, condition }
-            }
+            Parsed::Insert(insert) => self.insert(insert)?,
+            Parsed::Delete(delete) => self.delete(delete)?,
+            Parsed::Update(update) => self.update(update)?,
+            Parsed::Merge(merge) => self.merge(merge)?,
             Parsed::Explain { describe_alias, verbose, statement, .. } => match &**statement {
                 Parsed::Query(query) => {
                     let query = Box::new(self.query(query)?);
@@ -215,83 +180,5 @@ impl Lower<'_> {
                 Statement::Other { name: name.join(" ") }
             }
         })
-    }
-
-    fn create_table(&mut self, table: &ast::CreateTable) -> Result<CreateTable, PlanError> {
-        let fields = table
-            .columns
-            .iter()
-            .map(|column| {
-                let nullable = !column.options.iter().any(|option| matches!(option.option, ast::ColumnOption::NotNull));
-                Ok(StructField::new(column.name.value.clone(), data_type_of(&column.data_type)?, nullable))
-            })
-            .collect::<Result<Vec<_>, PlanError>>()?;
-        let mut created = CreateTable {
-            name: object_name(&table.name)?,
-            schema: (!fields.is_empty()).then(|| StructType::new(fields)),
-            provider: None,
-            location: table.location.clone(),
-            options: Vec::new(),
-            properties: Vec::new(),
-            partitioning: Vec::new(),
-            comment: None,
-            query: match &table.query {
-                Some(query) => Some(Box::new(self.query(query)?)),
-                None => None,
-            },
-            mode: match (table.or_replace, table.if_not_exists) {
-                (true, _) => SaveMode::Overwrite,
-                (_, true) => SaveMode::Ignore,
-                _ => SaveMode::ErrorIfExists,
-            },
-        };
-        if let ast::HiveDistributionStyle::PARTITIONED { columns } = &table.hive_distribution {
-            created.partitioning = columns.iter().map(|column| column.name.value.clone()).collect();
-        }
-        if let Some(formats) = &table.hive_formats {
-            created.location = created.location.or_else(|| formats.location.clone());
-        }
-        if let Some(ast::CommentDef::WithEq(comment) | ast::CommentDef::WithoutEq(comment)) = &table.comment {
-            created.comment = Some(comment.clone());
-        }
-        let (properties, options) = match &table.table_options {
-            ast::CreateTableOptions::TableProperties(options) => (options.as_slice(), &[][..]),
-            ast::CreateTableOptions::Options(options) | ast::CreateTableOptions::With(options) => {
-                (&[][..], options.as_slice())
-            }
-            _ => (&[][..], &[][..]),
-        };
-        created.properties = key_values(properties);
-        created.options = key_values(options);
-        Ok(created)
-    }
-}
-
-fn key_values(options: &[ast::SqlOption]) -> Vec<(String, String)> {
-    options
-        .iter()
-        .filter_map(|option| match option {
-            ast::SqlOption::KeyValue { key, value } => {
-                let value = match value {
-                    ast::Expr::Value(value) => match &value.value {
-                        ast::Value::SingleQuotedString(text) | ast::Value::DoubleQuotedString(text) => text.clone(),
-                        other => other.to_string(),
-                    },
-                    other => other.to_string(),
-                };
-                Some((key.value.clone(), value))
-            }
-            _ => None,
-        })
-        .collect()
-}
-
-/// The format that a text names with USING, which sqlparser reads and forgets.
-pub(super) fn provider(tokens: &[TokenWithSpan]) -> Option<String> {
-    let mut tokens = tokens.iter().map(|token| &token.token).filter(|token| !matches!(token, Token::Whitespace(_)));
-    tokens.find(|token| matches!(token, Token::Word(word) if word.keyword == Keyword::USING))?;
-    match tokens.next()? {
-        Token::Word(word) => Some(word.value.clone()),
-        _ => None,
     }
 }

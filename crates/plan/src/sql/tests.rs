@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::*;
-use crate::spec::{DataType, Literal, Relation, RelationNode, SubqueryKind, SubqueryRef, ViewScope};
+use crate::spec::{DataType, Literal, MergeActionKind, Relation, RelationNode, SubqueryKind, SubqueryRef, ViewScope};
 
 /// A short form: `+(a, 1)`, `cast(value as string)`.
 fn show(expr: &Expr) -> String {
@@ -195,7 +195,10 @@ fn expressions_as_programs_write_them() {
         ("interval '1 02:03:04.5' day to second", "DayTimeInterval(93784500000)"),
         ("INTERVAL '3' MONTH", "YearMonthInterval(3)"),
         ("window(ts, '10 minutes', '5 minutes')", "window(ts, '10 minutes', '5 minutes')"),
-        ("extract(year from ts)", "date_part('YEAR', ts)"),
+        ("extract(year from ts)", "extract('YEAR', ts)"),
+        ("-a", "-(a)"),
+        ("trim('x', a)", "trim('x', a)"),
+        ("a like any ('x%', 'y%')", "or(like(a, 'x%'), like(a, 'y%'))"),
         ("year(ts)", "year(ts)"),
         (
             "named_struct('order_id', concat('A', id), 'amount', id / 4, 'quantity', int(id)) o",
@@ -215,12 +218,12 @@ fn expressions_as_programs_write_them() {
         ("replace(a, 'x', 'y')", "replace(a, 'x', 'y')"),
         ("position('a' in b)", "position('a', b)"),
         ("split(a, ',')[1]", "split(a, ',')[1]"),
-        ("timestampadd(HOUR, 1, ts)", "timestampadd(HOUR, 1, ts)"),
+        ("timestampadd(HOUR, 1, ts)", "timestampadd('HOUR', 1, ts)"),
         ("exists(xs, x -> x > 1)", "exists(xs, (x) -> >($x, 1))"),
         ("filter(xs, (x, i) -> i > 0)", "filter(xs, (x, i) -> >($i, 0))"),
         ("user", "user"),
         ("end", "end"),
-        ("trim(both 'x' from a)", "btrim(a, 'x')"),
+        ("trim(both 'x' from a)", "trim('x', a)"),
         ("substring(a, 1, 2)", "substring(a, 1, 2)"),
         ("left(a, 2)", "left(a, 2)"),
         ("explode(xs) as (k, v)", "explode(xs) as k,v"),
@@ -321,6 +324,30 @@ fn statements_that_change_something() {
     assert_eq!((table.provider.as_deref(), table.location.as_deref()), (Some("delta"), Some("/tmp/t")));
     assert!(!table.schema.unwrap().fields[0].nullable);
     assert!(matches!(is("create table t using delta as select 1 a"), Statement::CreateTable(t) if t.query.is_some()));
+    let text = "create or replace table t (a int not null comment 'x', b struct<c: array<int>> default null, \
+                d boolean generated always as (a > 1 and b.c is null), e decimal(5, 2)) comment 'all' partitioned by (a, e) \
+                location '/x' tblproperties ('k.l' = 'v', m.n = -5, o true) using delta options (header 'true')";
+    let Statement::CreateTable(table) = is(text) else { panic!() };
+    let fields = table.schema.unwrap().fields;
+    assert_eq!(fields.iter().map(|field| field.name.as_str()).collect::<Vec<_>>(), ["a", "b", "d", "e"]);
+    assert_eq!(fields[0].metadata["comment"], "x");
+    assert_eq!(fields[1].metadata["CURRENT_DEFAULT"], "NULL");
+    assert_eq!(fields[2].metadata["delta.generationExpression"], "a > 1 and b.c is null");
+    assert_eq!(table.partitioning, ["a", "e"]);
+    let pair = |key: &str, value: &str| (key.to_owned(), value.to_owned());
+    assert_eq!(table.properties, [pair("k.l", "v"), pair("m.n", "-5"), pair("o", "true")]);
+    assert_eq!((table.comment.as_deref(), table.location.as_deref()), (Some("all"), Some("/x")));
+    let refused = |text: &str| statement(text, &Parameters::default()).unwrap_err().to_string();
+    assert!(refused("create table t (a int) using delta cluster by (a)").contains("CLUSTER"));
+    let Statement::Merge(merge) = is("merge into t a using s on a.x = s.x when matched then update set * when not \
+                                      matched and s.y > 1 then insert * when not matched by source then delete")
+    else {
+        panic!()
+    };
+    assert_eq!((merge.target_alias.as_deref(), merge.matched.len()), (Some("a"), 1));
+    assert_eq!(merge.matched[0].kind, MergeActionKind::UpdateStar);
+    assert_eq!(merge.not_matched[0].kind, MergeActionKind::InsertStar);
+    assert_eq!(merge.not_matched_by_source[0].kind, MergeActionKind::Delete);
     let set =
         |key: &str, value: Option<&str>| Statement::Set { key: Some(key.to_owned()), value: value.map(str::to_owned) };
     assert_eq!(is("SET spark.sql.shuffle.partitions = 4"), set("spark.sql.shuffle.partitions", Some("4")));

@@ -23,6 +23,8 @@ pub(super) fn layout(key: ApiKey) -> Option<&'static Layout> {
         ApiKey::SyncGroup => &SYNC_GROUP,
         ApiKey::DescribeGroups => &DESCRIBE_GROUPS,
         ApiKey::ListGroups => &LIST_GROUPS,
+        ApiKey::SaslHandshake => &SASL_HANDSHAKE,
+        ApiKey::SaslAuthenticate => &SASL_AUTHENTICATE,
         ApiKey::ApiVersions => &API_VERSIONS,
         ApiKey::CreateTopics => &CREATE_TOPICS,
         ApiKey::DeleteTopics => &DELETE_TOPICS,
@@ -49,6 +51,10 @@ pub(super) fn layout(key: ApiKey) -> Option<&'static Layout> {
         _ => return admin::layout(key),
     })
 }
+
+const SASL_HANDSHAKE: Layout = Layout { flexible_from: i16::MAX, fields: &[field(0, Text)] };
+
+const SASL_AUTHENTICATE: Layout = Layout { flexible_from: 2, fields: &[field(0, Bytes)] };
 
 const PRODUCE: Layout = Layout {
     flexible_from: 9,

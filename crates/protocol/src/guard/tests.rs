@@ -47,6 +47,8 @@ impl RequestKind {
             ApiKey::SyncGroup => K::SyncGroup(SyncGroupRequest::default()),
             ApiKey::DescribeGroups => K::DescribeGroups(DescribeGroupsRequest::default()),
             ApiKey::ListGroups => K::ListGroups(ListGroupsRequest::default()),
+            ApiKey::SaslHandshake => K::SaslHandshake(SaslHandshakeRequest::default()),
+            ApiKey::SaslAuthenticate => K::SaslAuthenticate(SaslAuthenticateRequest::default()),
             ApiKey::ApiVersions => K::ApiVersions(ApiVersionsRequest::default()),
             ApiKey::CreateTopics => K::CreateTopics(CreateTopicsRequest::default()),
             ApiKey::DeleteTopics => K::DeleteTopics(DeleteTopicsRequest::default()),

@@ -79,6 +79,7 @@ fn run(partition: &mut Option<Partition<String>>, line: &str) -> String {
         match effect {
             Effect::WakeFetchers => said.push_str("wake fetchers\n"),
             Effect::HighWatermark(offset) => _ = writeln!(said, "high_watermark={offset}"),
+            Effect::Committed(offset) => _ = writeln!(said, "committed={offset}"),
             Effect::Reply { token } => _ = writeln!(said, "reply {token}"),
             Effect::Abandon { token } => _ = writeln!(said, "abandon {token}"),
             Effect::AlterIsr { isr, partition_epoch } => {
@@ -88,9 +89,10 @@ fn run(partition: &mut Option<Partition<String>>, line: &str) -> String {
     }
     _ = writeln!(
         said,
-        "end={} high_watermark={} waiting={}",
+        "end={} high_watermark={} committed={} waiting={}",
         partition.log_end(),
         partition.high_watermark(),
+        partition.committed(),
         partition.waiting()
     );
     said

@@ -108,6 +108,7 @@ fn store(session: &DoorSession, name: String, data: Bytes, is_crc_right: bool) -
         if held + data.len() > ARTIFACT_BYTES_MAX {
             return Err(too_large());
         }
+        session.session.user_code().add_file(&name, &data).map_err(|error| Status::internal(error.to_string()))?;
         artifacts.insert(name.clone(), data);
     }
     Ok(ArtifactSummary { name, is_crc_successful: is_crc_right })

@@ -1,6 +1,6 @@
 //! `spark.conf` as clients ask for it: what was set, else Spark's own default for the release the client belongs to.
 
-use andiron_engine::{Exception, SparkError};
+use andiron_engine::{Exception, SparkError, conf::check_setting};
 use andiron_plan::proto::{self as proto, config_request::operation::OpType};
 
 use super::{
@@ -112,6 +112,7 @@ fn set(session: &DoorSession, key: &str, value: Option<&str>) -> Result<(), Spar
         .with("confName", key)
         .with("confValue", value));
     }
+    check_setting(key, value)?;
     if conf.get(key).is_none() && conf.all().len() >= SETTINGS_MAX {
         return Err(SparkError::unsupported(format!("more than {SETTINGS_MAX} settings in one session")));
     }

@@ -8,8 +8,9 @@ pub(super) const MESSAGE_BYTES_MAX: usize = 128 * 1024 * 1024;
 /// Answers that a client has not taken yet, in bytes for one operation; beyond it the query waits.
 pub(super) const UNSENT_BYTES_MAX: usize = 32 * 1024 * 1024;
 
-/// Answers taken but not released that are kept for a reattach, in bytes for one operation; Spark keeps 10 MiB.
-pub(super) const RETAINED_BYTES_MAX: usize = 10 * 1024 * 1024;
+/// Answers taken but not released that are kept for a reattach, in bytes for one operation. Spark keeps 10 MiB, which is less than may be
+/// on its way through the buffers of a fast connection.
+pub(super) const RETAINED_BYTES_MAX: usize = 32 * 1024 * 1024;
 
 /// Operations of one session at a time, finished ones that were not released included.
 pub(super) const OPERATIONS_MAX: usize = 1_000;
@@ -19,6 +20,9 @@ pub(super) const SESSIONS_MAX: usize = 10_000;
 
 /// Ids of closed sessions that are remembered, so that their clients are told.
 pub(super) const CLOSED_SESSIONS_MAX: usize = 1_000;
+
+/// Failed streaming queries of closed sessions that `andiron status` still shows.
+pub(super) const FAILED_QUERIES_MAX: usize = 20;
 
 /// Errors of one session kept for FetchErrorDetails.
 pub(super) const ERRORS_MAX: usize = 100;

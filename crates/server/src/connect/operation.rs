@@ -40,6 +40,8 @@ pub(super) struct Operation {
 struct Answers {
     /// The number of the first one kept.
     first: u64,
+    /// The id of the one before it: a client that has released everything up to it goes on behind it.
+    last_dropped: Option<String>,
     kept: VecDeque<(usize, proto::ExecutePlanResponse)>,
     /// One more than the number of the last one sent to any client.
     sent: u64,
@@ -58,7 +60,8 @@ pub(super) struct Ended;
 
 impl Answers {
     fn drop_first(&mut self) {
-        if let Some((bytes, _)) = self.kept.pop_front() {
+        if let Some((bytes, answer)) = self.kept.pop_front() {
+            self.last_dropped = Some(answer.response_id);
             if self.first < self.sent {
                 self.sent_bytes -= bytes;
             } else {
@@ -67,6 +70,16 @@ impl Answers {
             }
             self.first += 1;
         }
+    }
+
+    /// The number of the answer behind this one; none if that is gone. Clients release an answer as soon as they have it, so
+    /// that the one they go on behind is usually the last one dropped.
+    fn number_after(&self, id: &str) -> Option<u64> {
+        if self.last_dropped.as_deref() == Some(id) {
+            return Some(self.first);
+        }
+        let at = self.kept.iter().position(|(_, answer)| answer.response_id == id)?;
+        Some(self.first + at as u64 + 1)
     }
 }
 
@@ -193,19 +206,11 @@ impl Operation {
     ) -> Result<BoxStream<proto::ExecutePlanResponse>, SparkError> {
         let mut answers = self.answers.lock();
         let from = match after.filter(|id| !id.is_empty()) {
-            None if answers.first == 0 => 0,
-            Some(id) => match answers.kept.iter().position(|(_, answer)| answer.response_id == id) {
-                Some(at) => answers.first + at as u64 + 1,
-                None => {
-                    return Err(invalid_cursor(
-                        "POSITION_NOT_AVAILABLE",
-                        "The cursor position is no longer available.",
-                    ));
-                }
-            },
-            None => {
-                return Err(invalid_cursor("POSITION_NOT_AVAILABLE", "The cursor position is no longer available."));
-            }
+            None => (answers.first == 0).then_some(0),
+            Some(id) => answers.number_after(id),
+        };
+        let Some(from) = from else {
+            return Err(invalid_cursor("POSITION_NOT_AVAILABLE", "The cursor position is no longer available."));
         };
         answers.attachment += 1;
         answers.detached_since = None;

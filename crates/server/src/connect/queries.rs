@@ -7,6 +7,7 @@ use std::{
     task::{Context, Poll},
 };
 
+use andiron_engine::{Session, query::StreamingQuery};
 use tonic::{
     Request, Response, Status,
     body::Body,
@@ -58,23 +59,30 @@ impl Service<http::Request<Body>> for QueriesService {
     }
 }
 
+/// The queries of a session, running and ended.
+pub(super) fn described(session: &Session) -> Vec<v1::Query> {
+    let query = |query: &Arc<StreamingQuery>| v1::Query {
+        id: query.id().to_owned(),
+        run_id: query.run_id().to_owned(),
+        name: query.name().map(str::to_owned),
+        user: session.user().to_owned(),
+        session_id: session.id().to_owned(),
+        is_active: query.is_active(),
+        message: query.status().message,
+        error: query.exception().map(|failure| failure.cause.to_string()),
+        last_progress_json: query.last_progress(),
+    };
+    session.queries().all().iter().map(query).collect()
+}
+
 impl Door {
     async fn list_queries(&self, _: v1::ListRequest) -> Result<v1::ListResponse, Status> {
-        let mut queries = Vec::new();
-        for session in self.sessions.all() {
-            let session = &session.session;
-            queries.extend(session.queries().all().iter().map(|query| v1::Query {
-                id: query.id().to_owned(),
-                run_id: query.run_id().to_owned(),
-                name: query.name().map(str::to_owned),
-                user: session.user().to_owned(),
-                session_id: session.id().to_owned(),
-                is_active: query.is_active(),
-                message: query.status().message,
-                error: query.exception().map(|failure| failure.cause.to_string()),
-                last_progress_json: query.last_progress(),
-            }));
-        }
+        let mut queries: Vec<v1::Query> =
+            self.sessions.all().iter().flat_map(|session| described(&session.session)).collect();
+        // One that was started again is shown as it is now.
+        let failed = self.sessions.failed_queries().into_iter();
+        let failed: Vec<v1::Query> = failed.filter(|old| queries.iter().all(|query| query.id != old.id)).collect();
+        queries.extend(failed);
         Ok(v1::ListResponse { queries })
     }
 

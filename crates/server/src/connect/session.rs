@@ -17,10 +17,13 @@ use super::{
     door::Door,
     errors::invalid_handle,
     limits::{
-        CLOSED_SESSIONS_MAX, ERRORS_MAX, HOUSEKEEPING, OPERATION_DETACHED, OPERATIONS_MAX, SESSION_IDLE, SESSIONS_MAX,
+        CLOSED_SESSIONS_MAX, ERRORS_MAX, FAILED_QUERIES_MAX, HOUSEKEEPING, OPERATION_DETACHED, OPERATIONS_MAX,
+        SESSION_IDLE, SESSIONS_MAX,
     },
     operation::Operation,
+    queries::described,
 };
+use crate::queries::v1::Query;
 
 /// A client's session at the door.
 pub(super) struct DoorSession {
@@ -150,6 +153,8 @@ type Key = (String, String);
 pub(super) struct Sessions {
     open: Mutex<HashMap<Key, Arc<DoorSession>>>,
     closed: Mutex<(HashSet<Key>, VecDeque<Key>)>,
+    /// Failed queries of sessions that are closed: a script that ends with its query's error closes its session.
+    failed_queries: Mutex<VecDeque<Query>>,
 }
 
 impl Sessions {
@@ -199,6 +204,9 @@ impl Sessions {
     pub(super) fn close(&self, caller: &Caller<'_>, may_return: bool) -> Result<Option<Arc<DoorSession>>, SparkError> {
         let key = key(caller)?;
         let session = self.open.lock().remove(&key);
+        if let Some(session) = &session {
+            self.remember_failed_queries(session);
+        }
         if !may_return {
             self.remember_closed(key);
         }
@@ -215,6 +223,18 @@ impl Sessions {
         {
             closed.0.remove(&oldest);
         }
+    }
+
+    fn remember_failed_queries(&self, session: &DoorSession) {
+        let mut failed = self.failed_queries.lock();
+        failed.extend(described(&session.session).into_iter().filter(|query| query.error.is_some()));
+        let excess = failed.len().saturating_sub(FAILED_QUERIES_MAX);
+        failed.drain(..excess);
+    }
+
+    /// The failed queries of closed sessions, oldest first.
+    pub(super) fn failed_queries(&self) -> Vec<Query> {
+        self.failed_queries.lock().iter().cloned().collect()
     }
 
     /// Puts a copy of a session beside it.
@@ -246,7 +266,8 @@ impl Sessions {
     fn take_idle(&self) -> Vec<(Key, Arc<DoorSession>)> {
         let now = Instant::now();
         let idle: Vec<_> = self.open.lock().extract_if(|_, session| session.is_idle(now)).collect();
-        for (key, _) in &idle {
+        for (key, session) in &idle {
+            self.remember_failed_queries(session);
             self.remember_closed(key.clone());
         }
         idle

@@ -115,29 +115,74 @@ async fn a_stream_cut_after_every_message_gives_every_answer_once() {
     door.shutdown().await;
 }
 
+fn release(
+    session: &str,
+    operation: &str,
+    release: proto::release_execute_request::Release,
+) -> proto::ReleaseExecuteRequest {
+    proto::ReleaseExecuteRequest {
+        session_id: session.to_owned(),
+        operation_id: operation.to_owned(),
+        release: Some(release),
+        ..Default::default()
+    }
+}
+
+fn until(response_id: &str) -> proto::release_execute_request::Release {
+    let until = proto::release_execute_request::ReleaseUntil { response_id: response_id.to_owned() };
+    proto::release_execute_request::Release::ReleaseUntil(until)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_goes_on_behind_what_it_has_released() {
+    const ROWS: i64 = 3_000_000;
+    let (door, mut client) = open().await;
+    let (session, operation) = (id(), id());
+    let mut stream = client.execute_plan(execute(&session, &operation, range(ROWS))).await.unwrap().into_inner();
+    let (mut rows, mut cuts) = (0, 0);
+    // As PySpark does it: every answer is released as soon as it is there, and the stream may end behind any of them.
+    while let Some(answer) = stream.message().await.unwrap() {
+        client.release_execute(release(&session, &operation, until(&answer.response_id))).await.unwrap();
+        match answer.response_type {
+            Some(ResponseType::ArrowBatch(batch)) => {
+                assert_eq!(batch.start_offset, Some(rows));
+                rows += batch.row_count;
+            }
+            Some(ResponseType::ResultComplete(_)) => break,
+            _ => {}
+        }
+        drop(stream);
+        cuts += 1;
+        let again = reattach(&session, &operation, Some(answer.response_id));
+        stream = client.reattach_execute(again).await.unwrap().into_inner();
+    }
+    assert_eq!(rows, ROWS);
+    assert!(cuts > 5, "{cuts}");
+    door.shutdown().await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn what_was_released_is_gone() {
-    use proto::release_execute_request::{Release, ReleaseAll, ReleaseUntil};
+    use proto::release_execute_request::{Release, ReleaseAll};
     let (door, mut client) = open().await;
     let (session, operation) = (id(), id());
     let mut stream = client.execute_plan(execute(&session, &operation, range(3))).await.unwrap().into_inner();
     let first = stream.message().await.unwrap().unwrap().response_id;
+    let second = stream.message().await.unwrap().unwrap().response_id;
     while stream.message().await.unwrap().is_some() {}
-    let release = |release| proto::ReleaseExecuteRequest {
-        session_id: session.clone(),
-        operation_id: operation.clone(),
-        release: Some(release),
-        ..Default::default()
-    };
-    let until = Release::ReleaseUntil(ReleaseUntil { response_id: first.clone() });
-    let answer = client.release_execute(release(until)).await.unwrap().into_inner();
+    let request = release(&session, &operation, until(&second));
+    let answer = client.release_execute(request).await.unwrap().into_inner();
     assert_eq!(answer.operation_id.as_deref(), Some(operation.as_str()));
+    // The second one would have to come again.
     let gone = client.reattach_execute(reattach(&session, &operation, Some(first))).await.unwrap_err();
     assert_eq!(class(&gone), "INVALID_CURSOR.POSITION_NOT_AVAILABLE");
-    client.release_execute(release(Release::ReleaseAll(ReleaseAll {}))).await.unwrap();
+    let gone = client.reattach_execute(reattach(&session, &operation, None)).await.unwrap_err();
+    assert_eq!(class(&gone), "INVALID_CURSOR.POSITION_NOT_AVAILABLE");
+    let all = || release(&session, &operation, Release::ReleaseAll(ReleaseAll {}));
+    client.release_execute(all()).await.unwrap();
     let gone = client.reattach_execute(reattach(&session, &operation, None)).await.unwrap_err();
     assert!(gone.message().contains("INVALID_HANDLE.OPERATION_NOT_FOUND"), "{gone}");
-    let none = client.release_execute(release(Release::ReleaseAll(ReleaseAll {}))).await.unwrap().into_inner();
+    let none = client.release_execute(all()).await.unwrap().into_inner();
     assert_eq!(none.operation_id, None);
     door.shutdown().await;
 }

@@ -103,9 +103,9 @@ async fn damaged_batches_are_refused_by_name_and_the_next_one_is_taken() {
             ("a flipped bit in a record", damaged(sound.len() - 1, 1), ErrorCode::CorruptMessage),
             ("a wrong checksum", damaged(18, 1), ErrorCode::CorruptMessage),
             ("a count that lies", lying_count, ErrorCode::InvalidRecord),
-            ("a batch cut off", sound.slice(..sound.len() - 4), ErrorCode::CorruptMessage),
+            ("a batch cut off", sound.slice(..sound.len() - 4), ErrorCode::InvalidRecord),
             ("two batches in one", two, ErrorCode::InvalidRecord),
-            ("nothing", Bytes::new(), ErrorCode::CorruptMessage),
+            ("nothing", Bytes::new(), ErrorCode::InvalidRecord),
         ] {
             let answer = client.produce("orders", records);
             let partition = &answer.responses[0].partition_responses[0];

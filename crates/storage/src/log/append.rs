@@ -1,12 +1,15 @@
 //! Appending: a batch is checked in one pass, gets its offset in its header, and its bytes go to the file as they came.
 
 use std::io::IoSlice;
+use std::sync::Arc;
 
 use andiron_protocol::batch::{
     Batch, BatchHeader, Batches, ControlType, EndTxnMarker, HEADER_BYTES, NO_TIMESTAMP, TimestampType,
 };
 
 use super::Log;
+use crate::disk::{DiskFile, is_no_space};
+use crate::limits::REFUSED_RETRY_MS;
 use crate::producer_state::Judgement;
 use crate::segment::Segment;
 use crate::txn_index::{self, AbortedTransaction};
@@ -49,6 +52,27 @@ impl Log {
         proof: TransactionProof,
         now: i64,
     ) -> Result<Appended, AppendError> {
+        let appended = self.append_whole(batches, leader_epoch, origin, proof, now);
+        match &appended {
+            Ok(appended) if origin == AppendOrigin::Client && !appended.duplicate => {
+                self.space.iter().for_each(|space| space.found());
+            }
+            Err(error) if origin == AppendOrigin::Client && error.is_no_space() => {
+                self.refused_at = Some(now);
+            }
+            _ => {}
+        }
+        appended
+    }
+
+    fn append_whole(
+        &mut self,
+        batches: &[u8],
+        leader_epoch: i32,
+        origin: AppendOrigin,
+        proof: TransactionProof,
+        now: i64,
+    ) -> Result<Appended, AppendError> {
         self.online()?;
         let mut checked = validate::check(batches, &self.partition, &self.config, origin, self.end, now)?;
         let bytes: usize = checked.iter().map(|c| HEADER_BYTES + c.body().len()).sum();
@@ -82,6 +106,12 @@ impl Log {
                 });
             }
         }
+        if origin == AppendOrigin::Client
+            && (self.space.as_ref().is_some_and(|space| !space.admits(bytes, now))
+                || self.overtakes(&checked[0].header, now))
+        {
+            return Err(LogError::NoSpace(self.partition.clone()).into());
+        }
         let base_offset = self.end;
         let mut next = base_offset;
         let mut max_timestamp = NO_TIMESTAMP;
@@ -93,12 +123,9 @@ impl Log {
             max_timestamp = max_timestamp.max(one.header.max_timestamp);
             records += one.header.record_count.max(0) as u32;
         }
+        // Any other error than a full file system means that the append may have happened.
         self.roll_for(bytes, max_timestamp, next - 1, now)?;
-        // From here on an error means that the append may have happened.
-        self.write(&checked)?;
-        for one in &checked {
-            self.note(&one.header, marker)?;
-        }
+        self.write(&checked, marker)?;
         Ok(Appended {
             base_offset,
             last_offset: next - 1,
@@ -108,6 +135,14 @@ impl Log {
             records,
             bytes: bytes as u64,
         })
+    }
+
+    /// Whether this may be the second batch of a new producer whose first one found no space. The first one comes again, and would
+    /// then be out of order.
+    fn overtakes(&self, header: &BatchHeader, now: i64) -> bool {
+        self.refused_at.is_some_and(|at| now.saturating_sub(at) < REFUSED_RETRY_MS)
+            && header.base_sequence > 0
+            && !self.producers.producers().contains_key(&header.producer_id)
     }
 
     /// Appends batches fetched from the leader: offsets, epochs and timestamps stay. They must go on where the log ends.
@@ -143,11 +178,18 @@ impl Log {
                     format!("Detected offset overflow at offset {last} in segment {base} of {}", self.partition);
                 return Err(AppendError::InvalidRecord { message, records: Vec::new() });
             }
-            let written = active.write(&[IoSlice::new(&batches[..whole])]);
-            self.fail("appending", written)?;
+            for batch in Batches::new(&batches[..whole]).flatten() {
+                self.begin_epoch(batch.header.partition_leader_epoch, batch.header.base_offset)?;
+            }
+            self.write_whole(&[IoSlice::new(&batches[..whole])])?;
             for batch in Batches::new(&batches[..whole]).flatten() {
                 let marker = control(&batch.header, batch.body());
-                self.note(&batch.header, marker)?;
+                let aborted = self.note(&batch.header, marker)?;
+                let indexed = aborted.map(|aborted| self.index_aborted(&aborted)).transpose();
+                if let Some(file) = self.fail("indexing", indexed)? {
+                    self.pending.file(file);
+                    self.pending.dir(&self.dir.clone());
+                }
             }
         }
         Ok(Appended {
@@ -177,52 +219,86 @@ impl Log {
         let config = &self.config;
         let active = &self.segments[self.segments.len() - 1];
         let must = active.must_roll(bytes.min(u32::MAX as usize) as u32, max_timestamp, last_offset, config, now);
-        if self.fail("rolling", must)? {
+        if self.fail("rolling", must)? || self.rolling {
             self.roll(now)?;
         }
         Ok(())
     }
 
-    fn write(&mut self, checked: &[Checked<'_>]) -> Result<(), LogError> {
-        let active = &self.segments[self.segments.len() - 1];
+    /// Writes batches behind the log's end and takes them into account. What else has to be written comes first, so that a full file
+    /// system refuses them whole.
+    fn write(&mut self, checked: &[Checked<'_>], marker: Option<(ControlType, EndTxnMarker)>) -> Result<(), LogError> {
+        for one in checked {
+            self.begin_epoch(one.header.partition_leader_epoch, one.header.base_offset)?;
+        }
+        // A marker comes alone, as every batch of a producer does.
+        let aborts = matches!(marker, Some((ControlType::Abort, _)));
+        let aborted = checked.first().filter(|_| aborts).and_then(|one| self.producers.to_be_aborted(&one.header));
+        let indexed = aborted.map(|aborted| self.index_aborted(&aborted)).transpose();
+        let indexed = self.unless_full("indexing", indexed)?;
         let written = match checked {
-            [one] => active.write(&[IoSlice::new(&one.header.to_bytes()), IoSlice::new(one.body())]),
+            [one] => self.write_whole(&[IoSlice::new(&one.header.to_bytes()), IoSlice::new(one.body())]),
             many => {
                 let headers: Vec<[u8; HEADER_BYTES]> = many.iter().map(|c| c.header.to_bytes()).collect();
                 let parts: Vec<IoSlice<'_>> =
                     headers.iter().zip(many).flat_map(|(h, c)| [IoSlice::new(h), IoSlice::new(c.body())]).collect();
-                active.write(&parts)
+                self.write_whole(&parts)
             }
         };
-        self.fail("appending", written)
+        if let Err(error) = written {
+            if let Some(file) = indexed.filter(|_| error.is_no_space()) {
+                let path = self.segments[self.segments.len() - 1].path("txnindex");
+                let undone = txn_index::truncate(&*self.disk, &path, self.end).and_then(|()| file.sync_data());
+                self.fail("taking back an append", undone)?;
+            }
+            return Err(error);
+        }
+        if let Some(file) = indexed {
+            self.pending.file(file);
+            self.pending.dir(&self.dir.clone());
+        }
+        for one in checked {
+            self.note(&one.header, marker)?;
+        }
+        Ok(())
     }
 
-    /// Takes a batch into account that has been written at the log's end.
-    fn note(&mut self, header: &BatchHeader, marker: Option<(ControlType, EndTxnMarker)>) -> Result<(), LogError> {
+    /// Writes all of it, or nothing when the file system is full.
+    fn write_whole(&mut self, parts: &[IoSlice<'_>]) -> Result<(), LogError> {
+        let active = &self.segments[self.segments.len() - 1];
+        let written = active.write(parts);
+        if written.as_ref().is_err_and(is_no_space) {
+            let undone = active.cut_failed_write();
+            self.fail("taking back an append", undone)?;
+        }
+        self.unless_full("appending", written)
+    }
+
+    /// Appends to the index of aborted transactions of the active segment; gives the file, to be synced.
+    fn index_aborted(&self, aborted: &AbortedTransaction) -> std::io::Result<Arc<dyn DiskFile>> {
+        txn_index::append(&*self.disk, &self.segments[self.segments.len() - 1].path("txnindex"), aborted)
+    }
+
+    /// Takes a batch into account that has been written at the log's end; gives the transaction that it aborted.
+    fn note(
+        &mut self,
+        header: &BatchHeader,
+        marker: Option<(ControlType, EndTxnMarker)>,
+    ) -> Result<Option<AbortedTransaction>, LogError> {
         let last = self.segments.len() - 1;
         let noted = self.segments[last].note(header, &self.config);
         self.fail("indexing", noted)?;
         self.end = header.next_offset();
-        if self.epochs.latest().is_none_or(|(epoch, _)| epoch != header.partition_leader_epoch)
-            && self.epochs.assign(header.partition_leader_epoch, header.base_offset)
-        {
-            self.write_epochs()?;
-        }
+        let mut aborted = None;
         if header.has_producer_id() {
             if !header.attributes.is_control() {
                 self.producers.update(header);
-            } else if let Some((kind, ended)) = marker
-                && let Some(aborted) = end_transaction(&mut self.producers, header, kind, ended)
-            {
-                let path = self.segments[last].path("txnindex");
-                let noted = txn_index::append(&*self.disk, &path, &aborted);
-                let file = self.fail("indexing", noted)?;
-                self.pending.file(file);
-                self.pending.dir(&self.dir.clone());
+            } else if let Some((kind, ended)) = marker {
+                aborted = end_transaction(&mut self.producers, header, kind, ended);
             }
         }
         self.producers.map_end_offset = self.end;
-        Ok(())
+        Ok(aborted)
     }
 }
 
@@ -234,12 +310,7 @@ pub(super) fn end_transaction(
     marker: EndTxnMarker,
 ) -> Option<AbortedTransaction> {
     let completed = producers.end_transaction(header, marker.coordinator_epoch, kind == ControlType::Abort)?;
-    completed.aborted.then(|| AbortedTransaction {
-        producer_id: completed.producer_id,
-        first_offset: completed.first_offset,
-        last_offset: completed.last_offset,
-        last_stable_offset: producers.last_stable_offset_after(&completed),
-    })
+    completed.aborted.then(|| producers.indexed(&completed))
 }
 
 /// The transaction marker that a control batch is, if it is one.

@@ -5,12 +5,16 @@ use std::path::PathBuf;
 use uuid::Uuid;
 
 use super::Log;
+use crate::disk::is_no_space;
 use crate::producer_state::snapshot;
-use crate::segment::Segment;
+use crate::segment::{Segment, remove_files};
 use crate::types::{DeletedFiles, LogError, unless_gone};
 
 impl Log {
     /// Begins a new segment at the log's end and returns its base offset. An empty active segment stays what it is.
+    ///
+    /// When the file system is full, what was done is done again by the next append, before anything else: files of the new
+    /// segment may be there, and behind them the old one must not go on. A crash in between leaves what it leaves in any roll.
     pub fn roll(&mut self, now: i64) -> Result<i64, LogError> {
         self.online()?;
         let end = self.end;
@@ -19,7 +23,8 @@ impl Log {
             return Ok(end);
         }
         let trimmed = active.deactivate();
-        self.fail("rolling", trimmed)?;
+        self.rolling = true;
+        self.unless_full("rolling", trimmed)?;
         if self.config.compact {
             // A crash may take the end of a segment and leave the next one. Elsewhere the hole between them shows it; here holes are
             // what compaction leaves.
@@ -31,13 +36,14 @@ impl Log {
         self.producers.map_end_offset = end;
         self.take_snapshot()?;
         let created = Segment::create(self.disk.clone(), &self.dir, end, &self.config, now);
-        let segment = self.fail("rolling", created)?;
+        let segment = self.unless_full("rolling", created)?;
         // An active segment that never got a batch but lies below the end gives way.
         if let Some(empty) = self.segments.pop_if(|s| s.size == 0) {
             let removed = empty.remove();
             self.fail("rolling", removed)?;
         }
         self.segments.push(segment);
+        self.rolling = false;
         Ok(end)
     }
 
@@ -51,6 +57,7 @@ impl Log {
         if offset <= self.segments[0].base {
             return self.truncate_fully_and_start_at(offset, now);
         }
+        self.give_up_roll()?;
         self.generation += 1;
         self.marks.clear();
         let keep = self.segments.partition_point(|s| s.base < offset);
@@ -77,6 +84,7 @@ impl Log {
     /// Removes everything and begins again at `offset`, durably.
     pub fn truncate_fully_and_start_at(&mut self, offset: i64, now: i64) -> Result<(), LogError> {
         self.online()?;
+        self.give_up_roll()?;
         self.generation += 1;
         self.marks.clear();
         self.drop_segments_from(0)?;
@@ -87,6 +95,15 @@ impl Log {
         self.remove_snapshots(|_| true)?;
         self.producers.map_end_offset = offset;
         self.sync_names()
+    }
+
+    /// Removes what there is of a segment that was to begin at the log's end.
+    fn give_up_roll(&mut self) -> Result<(), LogError> {
+        if !std::mem::take(&mut self.rolling) {
+            return Ok(());
+        }
+        let removed = remove_files(&*self.disk, &self.dir, self.end);
+        self.fail("removing a segment", removed)
     }
 
     /// A first segment at `offset`, of a log without segments.
@@ -137,8 +154,12 @@ impl Log {
         if offset > self.start {
             self.start = offset;
             self.producers.on_log_start(offset);
-            if self.epochs.truncate_from_start(offset) {
-                self.write_epochs()?;
+            if self.epochs.truncate_from_start(offset)
+                && let Err(error) = self.replace_epochs()
+                // What the file has too much of is forgotten at the next start.
+                && !is_no_space(&error)
+            {
+                return self.fail("writing leader-epoch-checkpoint", Err(error));
             }
         }
         Ok(())
@@ -179,7 +200,11 @@ impl Log {
             return Ok(None);
         }
         if count == self.segments.len() {
-            self.roll(now)?;
+            match self.roll(now) {
+                // The others make space for a new one.
+                Err(LogError::NoSpace(_)) if count > 1 => count -= 1,
+                rolled => _ = rolled?,
+            }
         }
         let mut paths = Vec::new();
         let mut bases = Vec::with_capacity(count);
@@ -205,7 +230,7 @@ impl Log {
         self.producers.map_end_offset = self.end;
         self.take_snapshot()?;
         let trimmed = self.active_mut().deactivate();
-        self.fail("closing", trimmed)?;
+        self.unless_full("closing", trimmed)?;
         let mut files = Vec::new();
         let mut dirty = Ok(());
         let mut names = false;

@@ -81,7 +81,10 @@ impl Log {
             pending,
             marks: VecDeque::new(),
             generation: 0,
+            rolling: false,
+            refused_at: None,
             offline: false,
+            space: None,
         };
         log.topic_id = log.partition_metadata(open.topic_id, open.clean_shutdown)?;
         for (base, size) in found.logs {

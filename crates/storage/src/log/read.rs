@@ -109,14 +109,15 @@ impl Log {
                 continue;
             }
             let from = self.io("reading", segment.floor_position_of_time(timestamp))?;
-            if let Some(found) = self.search(at, from, |t| t >= timestamp)? {
+            if let Some(found) = self.search(at, from, self.start, |t| t >= timestamp)? {
                 return Ok(Some(found));
             }
         }
         Ok(None)
     }
 
-    /// The first record with the greatest timestamp of the log; None when no record has one.
+    /// The first record with the greatest timestamp of the log; None when no record has one. As in Apache Kafka, deleted records count until
+    /// their segment goes.
     pub fn max_timestamp(&self) -> Result<Option<TimestampAndOffset>, LogError> {
         let mut best: Option<(usize, i64, i64)> = None;
         for (at, segment) in self.segments.iter().enumerate() {
@@ -132,11 +133,17 @@ impl Log {
             Some((position, _)) => position,
             None => 0,
         };
-        self.search(at, from, |t| t == timestamp)
+        self.search(at, from, 0, |t| t == timestamp)
     }
 
-    /// The first record of a segment, from a position on, whose timestamp fits.
-    fn search(&self, at: usize, from: u64, fits: impl Fn(i64) -> bool) -> Result<Option<TimestampAndOffset>, LogError> {
+    /// The first record of a segment, from a position and an offset on, whose timestamp fits.
+    fn search(
+        &self,
+        at: usize,
+        from: u64,
+        start: i64,
+        fits: impl Fn(i64) -> bool,
+    ) -> Result<Option<TimestampAndOffset>, LogError> {
         let segment = &self.segments[at];
         let file = self.io("reading", segment.log())?;
         let mut scan = Scan::new(&**file, from, u64::from(segment.size));
@@ -148,14 +155,14 @@ impl Log {
                 Err(Stopped::Io(source)) => return self.io("reading", Err(source)),
             };
             // Greatest timestamps of batches do not ascend; but one whose greatest does not fit (or pass) has no record that does.
-            if batch.header.last_offset() < self.start || !(fits(batch.header.max_timestamp)) {
+            if batch.header.last_offset() < start || !(fits(batch.header.max_timestamp)) {
                 continue;
             }
             let Ok(records) = batch.records(&mut scratch) else {
                 continue;
             };
             for record in records.flatten() {
-                if record.offset >= self.start && fits(record.timestamp) {
+                if record.offset >= start && fits(record.timestamp) {
                     let epoch = batch.header.partition_leader_epoch;
                     return Ok(Some(TimestampAndOffset {
                         timestamp: record.timestamp,

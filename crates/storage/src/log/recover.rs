@@ -225,7 +225,11 @@ impl Log {
         }
         self.producers.map_end_offset = end;
         self.producers.expire(now, expiration);
-        self.take_snapshot()
+        match self.take_snapshot() {
+            // Without it the next start reads more of the log.
+            Err(LogError::NoSpace(_)) => Ok(()),
+            other => other,
+        }
     }
 
     /// A snapshot has but the last batch of each producer. One that had several under way when the log was closed, or when the

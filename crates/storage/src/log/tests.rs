@@ -364,7 +364,7 @@ fn refusals_say_what_is_wrong_and_append_nothing() {
             keyless.to_vec(),
             "due to 1 record errors in total, and only showing the first three errors at most: [RecordError(batchIndex=0, message='Compacted topic cannot accept message without key in topic partition t-0')]",
         ),
-        ("time", future.to_vec(), "is out of range. The timestamp should be within ["),
+        ("time", future.to_vec(), "One or more records have been rejected due to invalid timestamp"),
         ("torn", torn, "cut short"),
         ("empty", vec![], "at least one record batch"),
         ("control", control.to_vec(), "Clients are not allowed to write control records"),

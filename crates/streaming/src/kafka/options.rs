@@ -22,7 +22,7 @@ pub enum Mode {
 pub enum Subscription {
     /// These topics, with all partitions they have and get.
     Topics(Vec<String>),
-    /// Every topic whose name matches the Java regex as a whole.
+    /// Every topic in whose name the Java regex is found.
     Pattern(String),
     /// Exactly these partitions.
     Assign(BTreeSet<TopicPartition>),
@@ -73,13 +73,31 @@ pub enum OnNoMatch {
     Latest,
 }
 
+/// Settings of the Kafka client by name. Their values are not printed: there may be passwords among them.
+#[derive(Clone, PartialEq, Eq, Default)]
+pub struct ClientSettings(IndexMap<String, String>);
+
+impl std::fmt::Debug for ClientSettings {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_set().entries(self.0.keys()).finish()
+    }
+}
+
+impl std::ops::Deref for ClientSettings {
+    type Target = IndexMap<String, String>;
+
+    fn deref(&self) -> &IndexMap<String, String> {
+        &self.0
+    }
+}
+
 /// The options of one Kafka source, checked.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KafkaSourceOptions {
     /// What to read.
     pub subscription: Subscription,
     /// The client's settings: every `kafka.*` option without its prefix.
-    pub client: IndexMap<String, String>,
+    pub client: ClientSettings,
     /// Where to start.
     pub starting: OffsetRule,
     /// Where to end; a stream has no end.
@@ -342,7 +360,7 @@ fn subscription(given: &Given) -> Result<Subscription, OptionError> {
     }
 }
 
-fn client_options(given: &Given) -> Result<IndexMap<String, String>, OptionError> {
+fn client_options(given: &Given) -> Result<ClientSettings, OptionError> {
     let has = |name: &str| given.0.contains_key(&format!("kafka.{name}"));
     if has("auto.offset.reset") {
         return Err(OptionError::AutoOffsetReset);
@@ -359,7 +377,7 @@ fn client_options(given: &Given) -> Result<IndexMap<String, String>, OptionError
     if !has("bootstrap.servers") {
         return Err(OptionError::NoBootstrapServers);
     }
-    Ok(without_prefix(given))
+    Ok(ClientSettings(without_prefix(given)))
 }
 
 fn without_prefix(given: &Given) -> IndexMap<String, String> {

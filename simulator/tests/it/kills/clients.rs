@@ -1,6 +1,7 @@
 //! Clients without transactions: an idempotent producer with several batches under way, somebody who commits a group's
-//! offsets, and a reader of committed records. Each does one thing at a time when told to.
+//! offsets, and a reader of committed records who also asks for ends. Each does one thing at a time when told to.
 
+use std::cell::Cell;
 use std::collections::VecDeque;
 
 use andiron_protocol::ErrorCode;
@@ -9,11 +10,12 @@ use andiron_protocol::compression::Codec;
 use andiron_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use andiron_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use andiron_protocol::messages::{
-    FetchRequest, GroupId, InitProducerIdRequest, OffsetCommitRequest, ProduceRequest, ProducerId, TransactionalId,
+    FetchRequest, GroupId, InitProducerIdRequest, ListOffsetsRequest, OffsetCommitRequest, ProduceRequest, ProducerId,
+    TransactionalId,
 };
 use bytes::Bytes;
 
-use super::truth::{PARTITIONS, TOPIC, Truth, consume, fetch_request};
+use super::truth::{PARTITIONS, TOPIC, Truth, consume, fetch_request, offset_request};
 use super::wire::{Wire, decode, text, topic};
 
 /// What a producer has under way at most, as `max.in.flight.requests.per.connection` of idempotent ones.
@@ -31,8 +33,16 @@ pub(crate) trait Client {
     fn finish(&mut self) -> bool;
 }
 
+thread_local! {
+    /// Whether the disk of this thread's story is full now and then.
+    pub(crate) static FILLS: Cell<bool> = const { Cell::new(false) };
+}
+
 /// Whether a client tries again when it is told this.
 pub(crate) fn is_retriable(error: ErrorCode) -> bool {
+    if error == ErrorCode::KafkaStorageError {
+        return FILLS.get();
+    }
     matches!(
         error,
         ErrorCode::RequestTimedOut
@@ -104,6 +114,11 @@ impl Lane {
         Some(batch)
     }
 
+    /// Whether the batch that is under way as `what` comes behind one that is not acknowledged.
+    pub(crate) fn is_behind(&self, what: u64) -> bool {
+        self.open.front().is_some_and(|first| first.sent_as != Some(what))
+    }
+
     /// The answer to the request `what` says the batch is at `offset`, or that it is to come again.
     pub(crate) fn answered(&mut self, what: u64, offset: Option<i64>, partition: usize, truth: &mut Truth) {
         let Some(at) = self.open.iter().position(|batch| batch.sent_as == Some(what)) else { return };
@@ -112,6 +127,7 @@ impl Lane {
             return;
         };
         let batch = self.open.remove(at).unwrap();
+        truth.keep_what_was_read();
         for (offset, value) in (offset..).zip(batch.values) {
             let other = truth.acknowledged[partition].insert(offset, value.clone());
             assert!(
@@ -155,10 +171,14 @@ pub(crate) fn produce(
     wire.send(client, what, version, &request);
 }
 
-/// The offset that a Produce was answered with, none when it is to come again.
-pub(crate) fn produced(name: &str, version: i16, frame: &Bytes) -> Option<i64> {
+/// The offset that a Produce was answered with, none when it is to come again: as one must that has overtaken another, which `may`
+/// be where the disk is full now and then.
+pub(crate) fn produced(name: &str, version: i16, frame: &Bytes, may: bool) -> Option<i64> {
     let answer = decode::<ProduceRequest>(version, frame);
     let partition = &answer.responses[0].partition_responses[0];
+    if may && FILLS.get() && partition.error_code == ErrorCode::OutOfOrderSequenceNumber.code() {
+        return None;
+    }
     is_done(&format!("a batch of {name}"), partition.error_code).then_some(partition.base_offset)
 }
 
@@ -235,7 +255,9 @@ impl Client for Idempotent {
             return;
         }
         let partition = (what % PARTITIONS as u64) as usize;
-        self.lanes[partition].answered(what, produced(&self.name, IDEMPOTENT_VERSION, frame), partition, truth);
+        let lane = &mut self.lanes[partition];
+        let offset = produced(&self.name, IDEMPOTENT_VERSION, frame, lane.is_behind(what));
+        lane.answered(what, offset, partition, truth);
     }
 
     fn cut_off(&mut self, _wire: &mut Wire, _truth: &mut Truth) {
@@ -287,6 +309,7 @@ impl Client for Committer {
             && let Some((acknowledged, _)) = truth.offsets.get_mut(&self.group)
         {
             *acknowledged = what as i64;
+            truth.keep_what_was_read();
         }
     }
 
@@ -313,12 +336,24 @@ impl Client for Reader {
         }
         self.waiting = true;
         let partition = wire.draw.below(PARTITIONS as u64) as usize;
+        if wire.draw.one_in(4) {
+            let what = (PARTITIONS + partition) as u64;
+            return wire.send(me, what, 7, &offset_request(TOPIC, partition, -1, false));
+        }
         wire.send(me, partition as u64, 11, &fetch_request(partition, truth.position[partition], true));
     }
 
-    fn answered(&mut self, what: u64, frame: &Bytes, _wire: &mut Wire, truth: &mut Truth) {
+    fn answered(&mut self, what: u64, frame: &Bytes, wire: &mut Wire, truth: &mut Truth) {
         self.waiting = false;
-        let partition = what as usize;
+        let partition = what as usize % PARTITIONS;
+        if what as usize >= PARTITIONS {
+            let answer = decode::<ListOffsetsRequest>(7, frame);
+            let found = &answer.topics[0].partitions[0];
+            if is_done("ListOffsets", found.error_code) {
+                truth.ends_at(partition, false, found.offset);
+            }
+            return;
+        }
         let answer = decode::<FetchRequest>(11, frame);
         let data = &answer.responses[0].partitions[0];
         if !is_done("Fetch", data.error_code) {
@@ -333,7 +368,7 @@ impl Client for Reader {
         let stable = data.last_stable_offset;
         assert!(next == truth.position[partition] || next <= stable, "{partition} is read to {next}, behind {stable}");
         truth.position[partition] = next;
-        truth.high_watermark[partition] = truth.high_watermark[partition].max(data.high_watermark);
+        wire.read = truth.position;
     }
 
     fn cut_off(&mut self, _wire: &mut Wire, _truth: &mut Truth) {

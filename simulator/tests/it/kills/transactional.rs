@@ -172,6 +172,7 @@ impl Transactional {
         let answer = decode::<EndTxnRequest>(version, frame);
         let done = is_done("EndTxn", answer.error_code);
         if done {
+            truth.keep_what_was_read();
             self.is_over(if self.commit { Outcome::Committed } else { Outcome::Aborted }, truth);
             if self.second_version {
                 self.identity = Identity { id: answer.producer_id.0, epoch: answer.producer_epoch };
@@ -216,8 +217,10 @@ impl Client for Transactional {
     fn answered(&mut self, what: u64, frame: &Bytes, _wire: &mut Wire, truth: &mut Truth) {
         if self.waiting != Some(what) {
             let partition = (what % PARTITIONS as u64) as usize;
-            let offset = produced(&self.name, self.version(11, 12), frame);
-            return self.lanes[partition].answered(what, offset, partition, truth);
+            let version = self.version(11, 12);
+            let lane = &mut self.lanes[partition];
+            let offset = produced(&self.name, version, frame, lane.is_behind(what));
+            return lane.answered(what, offset, partition, truth);
         }
         self.waiting = None;
         let done = match self.stage {

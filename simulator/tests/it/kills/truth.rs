@@ -50,8 +50,12 @@ pub(crate) struct Truth {
     pub(crate) seen: [BTreeMap<i64, String>; PARTITIONS],
     /// Where that reader goes on.
     pub(crate) position: [i64; PARTITIONS],
-    /// The greatest high watermark that anybody was told.
-    pub(crate) high_watermark: [i64; PARTITIONS],
+    /// Up to where partitions had been read when the request was sent that is being answered.
+    pub(crate) read_before: [i64; PARTITIONS],
+    /// Up to where they had been read before a request that was acknowledged: that stays.
+    kept: [i64; PARTITIONS],
+    /// The greatest ends that ListOffsets told, to readers of all records and of committed ones.
+    ends: [[i64; 2]; PARTITIONS],
     /// Group -> the last offset that was committed and acknowledged, the last that was sent.
     pub(crate) offsets: BTreeMap<String, (i64, i64)>,
     pub(crate) producer_ids: BTreeSet<i64>,
@@ -143,19 +147,22 @@ pub(crate) fn end_of(wire: &mut Wire, name: &str) -> i64 {
     list_offsets(wire, name, 0, -1, false).expect("the end is known by now")
 }
 
-/// What ListOffsets says for a timestamp, or for -1, the end, and -2, the begin; none if the leader does not know yet.
-fn list_offsets(wire: &mut Wire, name: &str, partition: usize, timestamp: i64, committed: bool) -> Option<i64> {
+/// The request for the offset of a timestamp, or for -1, the end, and -2, the begin.
+pub(crate) fn offset_request(name: &str, partition: usize, timestamp: i64, committed: bool) -> ListOffsetsRequest {
     let asked = ListOffsetsPartition::default()
         .with_partition_index(partition as i32)
         .with_timestamp(timestamp)
         .with_current_leader_epoch(-1);
     let asked = ListOffsetsTopic::default().with_name(topic(name)).with_partitions(vec![asked]);
-    let request = ListOffsetsRequest::default().with_isolation_level(i8::from(committed)).with_topics(vec![asked]);
-    let answer = wire.ask(7, &request).expect("an answer without waiting");
+    ListOffsetsRequest::default().with_isolation_level(i8::from(committed)).with_topics(vec![asked])
+}
+
+/// What ListOffsets says; none if it has to wait.
+fn list_offsets(wire: &mut Wire, name: &str, partition: usize, timestamp: i64, committed: bool) -> Option<i64> {
+    let answer = wire.ask(7, &offset_request(name, partition, timestamp, committed))?;
     let found = &answer.topics[0].partitions[0];
     match ErrorCode::from_code(found.error_code).unwrap() {
         ErrorCode::None => Some(found.offset),
-        ErrorCode::OffsetNotAvailable => None,
         error => panic!("ListOffsets of {name}-{partition}: {}", error.name()),
     }
 }
@@ -172,7 +179,7 @@ fn committed_offset(wire: &mut Wire, group: &str) -> i64 {
 
 impl Truth {
     /// Holds everything that the node has against what its clients were told.
-    pub(crate) fn check(&self, wire: &mut Wire) {
+    pub(crate) fn check(&mut self, wire: &mut Wire) {
         let mut values = BTreeMap::new();
         let mut visible = HashSet::new();
         let mut stable = [0; PARTITIONS];
@@ -206,14 +213,44 @@ impl Truth {
         }
     }
 
-    /// Nobody is told an end that is lower than one that was told before. A node that has just begun need not know the end, and
-    /// others `must` know it.
-    pub(crate) fn check_ends(&self, wire: &mut Wire, must: bool) {
+    /// Holds what is in the partitions against what was acknowledged.
+    pub(crate) fn check_records(&self, wire: &mut Wire) {
         for partition in 0..PARTITIONS {
-            for (committed, told) in [(false, self.high_watermark[partition]), (true, self.position[partition])] {
+            self.check_partition(partition, &read(wire, TOPIC, partition, 0, false).0);
+        }
+    }
+
+    /// A request is acknowledged: what had been read before it was sent stays.
+    pub(crate) fn keep_what_was_read(&mut self) {
+        for (kept, read) in self.kept.iter_mut().zip(self.read_before) {
+            *kept = read.max(*kept);
+        }
+    }
+
+    /// The power went: what was read and need not stay may be gone.
+    pub(crate) fn forget_the_rest(&mut self) {
+        self.position = self.kept;
+        for (seen, kept) in self.seen.iter_mut().zip(self.kept) {
+            seen.split_off(&kept);
+        }
+    }
+
+    /// ListOffsets told where a partition ends.
+    pub(crate) fn ends_at(&mut self, partition: usize, committed: bool, end: i64) {
+        let told = &mut self.ends[partition][usize::from(committed)];
+        *told = end.max(*told);
+    }
+
+    /// Nobody is told an end that is lower than one that was told before. A node that has just begun may have to sync first, others `must` answer at once.
+    pub(crate) fn check_ends(&mut self, wire: &mut Wire, must: bool) {
+        for partition in 0..PARTITIONS {
+            for committed in [false, true] {
                 let end = list_offsets(wire, TOPIC, partition, -1, committed);
                 assert!(end.is_some() || !must, "nobody knows where {partition} ends");
-                assert!(end.is_none_or(|end| end >= told), "{partition} ends at {end:?} and was told to end at {told}");
+                let Some(end) = end else { continue };
+                let told = self.ends[partition][usize::from(committed)];
+                assert!(end >= told, "{partition} ends at {end} and was told to end at {told}");
+                self.ends_at(partition, committed, end);
             }
         }
     }

@@ -9,6 +9,8 @@ use andiron_protocol::messages::{RequestHeader, TopicName};
 use andiron_simulator::SimDisk;
 use bytes::{Buf as _, Bytes, BytesMut};
 
+use super::truth::PARTITIONS;
+
 /// splitmix64.
 #[derive(Debug)]
 pub(crate) struct Draw(u64);
@@ -36,12 +38,15 @@ impl Draw {
 struct Sent {
     client: usize,
     what: u64,
+    read: [i64; PARTITIONS],
 }
 
 /// An answer for a client: which of its requests it is to, and what stands behind the frame's size.
 pub(crate) struct Answered {
     pub(crate) client: usize,
     pub(crate) what: u64,
+    /// Up to where partitions had been read when the request was sent.
+    pub(crate) read: [i64; PARTITIONS],
     pub(crate) frame: Bytes,
 }
 
@@ -51,6 +56,8 @@ pub(crate) struct Wire {
     pub(crate) disk: SimDisk,
     pub(crate) now: i64,
     pub(crate) draw: Draw,
+    /// Up to where partitions have been read.
+    pub(crate) read: [i64; PARTITIONS],
     session: Session,
     correlation: i32,
     sent: BTreeMap<i32, Sent>,
@@ -68,7 +75,8 @@ pub(crate) fn topic(name: &str) -> TopicName {
 impl Wire {
     pub(crate) fn new(node: Arc<Node>, disk: SimDisk, now: i64, draw: Draw) -> Wire {
         let session = Session::new(([127, 0, 0, 1], 50_000).into(), "PLAINTEXT", Door::Broker);
-        Wire { node, disk, now, draw, session, correlation: 0, sent: BTreeMap::new(), answers: Arc::default() }
+        let (sent, answers) = (BTreeMap::new(), Arc::default());
+        Wire { node, disk, now, draw, read: [0; PARTITIONS], session, correlation: 0, sent, answers }
     }
 
     /// Another node stands where this one stood; whatever was on its way is lost.
@@ -105,7 +113,7 @@ impl Wire {
     /// Sends a client's request; `what` comes back with the answer.
     pub(crate) fn send<R: Request>(&mut self, client: usize, what: u64, version: i16, request: &R) {
         let frame = self.frame(version, request);
-        self.sent.insert(self.correlation, Sent { client, what });
+        self.sent.insert(self.correlation, Sent { client, what, read: self.read });
         self.hand_over(frame);
     }
 
@@ -123,8 +131,8 @@ impl Wire {
     pub(crate) fn arrived(&mut self) -> Vec<Answered> {
         let answers = std::mem::take(&mut *self.answers.lock().unwrap());
         let known = answers.into_iter().filter_map(|(correlation, answer)| {
-            let Sent { client, what } = self.sent.remove(&correlation)?;
-            Some(Answered { client, what, frame: bytes(answer)? })
+            let Sent { client, what, read } = self.sent.remove(&correlation)?;
+            Some(Answered { client, what, read, frame: bytes(answer)? })
         });
         known.collect()
     }

@@ -29,7 +29,7 @@ pub(super) fn file(dir: &str) -> String {
 impl Meta {
     /// Reads the text of a file.
     pub(super) fn parse(bytes: &[u8]) -> Result<Meta, Thrown> {
-        let given: BTreeMap<String, String> = properties::parse(bytes).into_iter().collect();
+        let given: BTreeMap<String, String> = properties::parse(bytes)?.into_iter().collect();
         let wrong = |text: &str| Thrown::new(RUNTIME, text);
         let version = match given.get("version").map_or("0", String::as_str).trim() {
             "0" => 0,

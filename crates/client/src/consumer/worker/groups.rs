@@ -546,8 +546,8 @@ fn layout(topics: impl Iterator<Item = Arc<TopicInfo>>) -> Layout {
 /// The subscribed topics with their partition counts, and whether that is all of them.
 async fn topics(client: &Client, subscription: &Subscription) -> (Result<Layout, MetadataError>, bool) {
     let timed_out = |error: CallError| {
-        let last = error.to_string();
-        (Err(if error.is_final() { MetadataError::Protocol(last) } else { MetadataError::TimedOut { last } }), false)
+        let is_final = error.is_final();
+        (Err(if is_final { error.into() } else { MetadataError::TimedOut { last: error.to_string() } }), false)
     };
     match subscription {
         Subscription::Names(names) => {

@@ -218,7 +218,8 @@ impl Worker {
             tracing::debug!("offsets to begin at are not known yet: {error}");
             let is_final = matches!(
                 error,
-                ListOffsetsError::Refused { .. } | ListOffsetsError::Metadata(MetadataError::Protocol(_))
+                ListOffsetsError::Refused { .. }
+                    | ListOffsetsError::Metadata(MetadataError::Protocol(_) | MetadataError::Authentication(_))
             );
             if is_final && state.errors.is_empty() {
                 state.fail(error.clone().into());

@@ -45,7 +45,7 @@ impl Sender {
             Err(CallError::Transport(error)) => {
                 sent.into_iter().for_each(|sent| self.lost(sent, error.clone(), now));
             }
-            Err(error @ (CallError::Unsupported(_) | CallError::Controller(_))) => {
+            Err(error @ (CallError::Unsupported(_) | CallError::Controller(_) | CallError::Authentication(_))) => {
                 let reason = error.to_string();
                 for Sent { at, batch, .. } in sent {
                     at.queue.lock().given_up(&batch, true, batch.uncertain);

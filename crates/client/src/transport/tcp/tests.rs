@@ -91,6 +91,41 @@ async fn a_request_without_an_answer_is_done_when_it_is_written() {
     assert!(connection.is_closed());
 }
 
+/// A lost zone behind a shared name: its address takes no connection and refuses none.
+#[tokio::test]
+async fn an_address_that_says_nothing_does_not_keep_the_next_one_from_being_tried() {
+    let full = TcpSocket::new_v4().unwrap();
+    full.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+    let full = full.listen(1).unwrap();
+    let silent = full.local_addr().unwrap();
+    // Nobody accepts these, and the system answers no more than it may keep.
+    let mut kept = Vec::new();
+    while let Ok(stream) = tokio::time::timeout(Duration::from_millis(100), TcpStream::connect(silent)).await {
+        kept.push(stream.unwrap());
+        assert!(kept.len() < 100);
+    }
+    let live = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = live.local_addr().unwrap();
+    let options =
+        TcpOptions { connect_timeout: Duration::from_secs(60), send_buffer_bytes: None, receive_buffer_bytes: None };
+    let transport = TcpTransport::new(options);
+    let opened = transport.open_first([silent, address].into());
+    let stream = tokio::time::timeout(Duration::from_secs(10), opened).await.unwrap().unwrap();
+    assert_eq!(stream.peer_addr().unwrap(), address);
+}
+
+#[tokio::test]
+async fn a_port_that_speaks_tls_is_named() {
+    // What a server that speaks TLS answers to a request without it: an alert.
+    let (connection, _serving) = peer(1, vec![0x15, 3, 3, 0, 2, 2, 80], false).await;
+    let error = connection.send(request(1, &[b"x"])).await.unwrap().await.unwrap_err();
+    let words = "the port speaks TLS, which security.protocol=PLAINTEXT and SASL_PLAINTEXT do not";
+    assert!(
+        matches!(&error, TransportError::Authentication(AuthenticationError::Ssl(text)) if text == words),
+        "{error:?}"
+    );
+}
+
 #[tokio::test]
 async fn nobody_listening_is_a_connect_error_and_nothing_was_sent() {
     let options =

@@ -5,6 +5,7 @@ mod infer;
 pub mod number;
 pub mod options;
 pub mod record;
+pub(crate) mod texts;
 mod write;
 
 #[cfg(test)]

@@ -3,29 +3,37 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use arrow::array::{ArrayRef, RecordBatch, UInt32Array, new_null_array};
-use arrow::datatypes::{DataType, Schema, SchemaRef};
+use arrow::array::{RecordBatch, UInt32Array};
+use arrow::datatypes::SchemaRef;
 use deltalake::kernel::Add;
 use futures::StreamExt;
 use object_store::{ObjectStore, ObjectStoreExt, path::Path};
 use parquet::arrow::ArrowWriter;
 use parquet::arrow::arrow_writer::ArrowWriterOptions;
 use parquet::basic::Compression;
-use parquet::file::properties::WriterProperties;
 
-use super::stats;
-use super::write::position;
-use crate::datetime::Zone;
-use crate::functions::cast::{CastRules, Printer, cast_array};
+use super::assign::assigned;
+use super::partition_values::{PartitionText, partition_texts};
+use super::rules::Rules;
+use super::stats::{self, FloatStats};
+use crate::formats::files::partitions::{NULL_PARTITION, escaped};
+use crate::formats::files::write::parquet_properties;
 use crate::limits::{DELTA_FILE_BYTES_TARGET, DELTA_PARTITIONS_OPEN_MAX};
 use crate::resolved::BatchStream;
 use crate::{Exception, SparkError};
 
 /// Where files go and what they hold.
 pub(super) struct Target {
-    /// All columns of the table, partition columns among them.
+    /// All columns of the table, partition columns among them, as users know them.
     pub(super) schema: SchemaRef,
-    pub(super) partition_by: Vec<String>,
+    /// The same columns as files, statistics and the log know them.
+    pub(super) stored: SchemaRef,
+    /// Places of the partition columns.
+    pub(super) partition_by: Vec<usize>,
+    pub(super) rules: Rules,
+    pub(super) compression: (Compression, &'static str),
+    /// A folder below the table's, with a slash; empty for the table's own files.
+    pub(super) folder: &'static str,
     pub(super) store: Arc<dyn ObjectStore>,
 }
 
@@ -75,21 +83,22 @@ struct OpenFile {
     /// Values of the partition columns as the log keeps them.
     values: HashMap<String, Option<String>>,
     folder: String,
+    /// What the file's own statistics do not say.
+    floats: Vec<FloatStats>,
 }
 
 async fn write_partition(mut rows: BatchStream, target: Arc<Target>) -> Result<Written, SparkError> {
     let mut written = Written::default();
-    let mut open: HashMap<Vec<Option<String>>, OpenFile> = HashMap::new();
-    let columns: Vec<usize> = target.partition_by.iter().filter_map(|name| position(&target.schema, name)).collect();
-    let kept: Vec<usize> = (0..target.schema.fields().len()).filter(|i| !columns.contains(i)).collect();
-    let file_schema: SchemaRef = Arc::new(target.schema.project(&kept)?);
+    let mut open: HashMap<PartitionText, OpenFile> = HashMap::new();
+    let kept: Vec<usize> = (0..target.schema.fields().len()).filter(|i| !target.partition_by.contains(i)).collect();
+    let file_schema: SchemaRef = Arc::new(target.stored.project(&kept)?);
     while let Some(batch) = rows.next().await {
-        let batch = fitted(&batch?, &target.schema)?;
+        let batch = target.rules.applied(assigned(&batch?, &target.schema, target.rules.casts())?)?;
         if batch.num_rows() == 0 {
             continue;
         }
         written.rows += batch.num_rows() as u64;
-        for (key, part) in split(&batch, &columns)? {
+        for (key, part) in split(&batch, &target.partition_by)? {
             if !open.contains_key(&key) && open.len() >= DELTA_PARTITIONS_OPEN_MAX {
                 for (_, file) in open.drain() {
                     written.adds.push(finish(file, &file_schema, &target).await?);
@@ -99,7 +108,11 @@ async fn write_partition(mut rows: BatchStream, target: Arc<Target>) -> Result<W
                 std::collections::hash_map::Entry::Occupied(entry) => entry.into_mut(),
                 std::collections::hash_map::Entry::Vacant(entry) => entry.insert(start(&key, &file_schema, &target)?),
             };
-            file.writer.write(&part.project(&kept)?).map_err(encoding)?;
+            let part = part.project(&kept)?;
+            for (stats, column) in file.floats.iter_mut().zip(part.columns()) {
+                stats.add(column);
+            }
+            file.writer.write(&stored(&part, &file_schema)?).map_err(encoding)?;
             if file.writer.bytes_written() + file.writer.in_progress_size() >= DELTA_FILE_BYTES_TARGET
                 && let Some(file) = open.remove(&key)
             {
@@ -113,83 +126,55 @@ async fn write_partition(mut rows: BatchStream, target: Arc<Target>) -> Result<W
     Ok(written)
 }
 
-/// A batch with the table's columns: by name, cast, null where it has none.
-fn fitted(batch: &RecordBatch, schema: &SchemaRef) -> Result<RecordBatch, SparkError> {
-    let own = batch.schema();
-    // A value that does not fit the table's type stops the write, in every mode, as Delta's own store assignment does.
-    let rules = CastRules { ansi: true, zone: Zone::UTC };
-    let columns = schema.fields().iter().map(|field| match position(&own, field.name()) {
-        Some(i) => cast_array(batch.column(i), field.data_type(), rules),
-        None => Ok(new_null_array(field.data_type(), batch.num_rows())),
-    });
-    Ok(RecordBatch::try_new(Arc::clone(schema), columns.collect::<Result<Vec<ArrayRef>, _>>()?)?)
+/// The batch under the names of the file. Fields within columns keep theirs: the writer goes by their places.
+fn stored(batch: &RecordBatch, schema: &SchemaRef) -> Result<RecordBatch, SparkError> {
+    crate::types::under_names(batch, schema)
 }
 
-type Parts = Vec<(Vec<Option<String>>, RecordBatch)>;
+type Parts = Vec<(PartitionText, RecordBatch)>;
 
 /// The batch by values of the partition columns.
 fn split(batch: &RecordBatch, columns: &[usize]) -> Result<Parts, SparkError> {
     if columns.is_empty() {
         return Ok(vec![(Vec::new(), batch.clone())]);
     }
-    let printers =
-        columns.iter().map(|&i| Printer::new(batch.column(i), Zone::UTC, false)).collect::<Result<Vec<_>, _>>()?;
-    let mut rows: HashMap<Vec<Option<String>>, Vec<u32>> = HashMap::new();
-    for row in 0..batch.num_rows() {
-        let key = columns.iter().zip(&printers).map(|(&i, printer)| {
-            if batch.column(i).is_null(row) {
-                return None;
-            }
-            let mut text = String::new();
-            printer.write_or_null(row, &mut text);
-            // An empty text is null in a path, and so it is in the log.
-            (!text.is_empty()).then_some(text)
-        });
-        rows.entry(key.collect()).or_default().push(u32::try_from(row).unwrap_or(u32::MAX));
+    let mut rows: HashMap<PartitionText, Vec<u32>> = HashMap::new();
+    for (row, key) in partition_texts(batch, columns)?.into_iter().enumerate() {
+        rows.entry(key).or_default().push(u32::try_from(row).unwrap_or(u32::MAX));
     }
-    let take = |(key, rows): (Vec<Option<String>>, Vec<u32>)| {
+    let take = |(key, rows): (PartitionText, Vec<u32>)| {
         Ok((key, arrow::compute::take_record_batch(batch, &UInt32Array::from(rows))?))
     };
     rows.into_iter().map(take).collect()
 }
 
-fn start(key: &[Option<String>], schema: &Schema, target: &Target) -> Result<OpenFile, SparkError> {
-    let properties = WriterProperties::builder()
-        .set_compression(Compression::SNAPPY)
+fn start(key: &PartitionText, schema: &SchemaRef, target: &Target) -> Result<OpenFile, SparkError> {
+    let properties = parquet_properties(schema)?
+        .set_compression(target.compression.0)
         .set_created_by(concat!("Andiron version ", env!("CARGO_PKG_VERSION")).to_owned())
         .build();
     // Arrow's own schema in the file would tell readers of our view types, which are nobody's business.
     let options = ArrowWriterOptions::new().with_properties(properties).with_skip_arrow_metadata(true);
-    let writer = ArrowWriter::try_new_with_options(Vec::new(), Arc::new(schema.clone()), options).map_err(encoding)?;
-    let mut folder = String::new();
+    let writer = ArrowWriter::try_new_with_options(Vec::new(), Arc::clone(schema), options).map_err(encoding)?;
+    let mut folder = target.folder.to_owned();
     let mut values = HashMap::new();
-    for (name, value) in target.partition_by.iter().zip(key) {
-        let shown = value.as_deref().unwrap_or("__HIVE_DEFAULT_PARTITION__");
+    for (&column, value) in target.partition_by.iter().zip(key) {
+        let name = target.stored.field(column).name();
+        let shown = value.as_deref().unwrap_or(NULL_PARTITION);
         folder.push_str(&format!("{}={}/", escaped(name), escaped(shown)));
         values.insert(name.clone(), value.clone());
     }
-    Ok(OpenFile { writer, values, folder })
-}
-
-/// Characters that Hive escapes in the name of a folder.
-fn escaped(text: &str) -> String {
-    let mut out = String::with_capacity(text.len());
-    for c in text.chars() {
-        if c.is_control() || "\"#%'*/:=?\\{[]^".contains(c) {
-            out.push_str(&format!("%{:02X}", u32::from(c)));
-        } else {
-            out.push(c);
-        }
-    }
-    out
+    Ok(OpenFile { writer, values, folder, floats: vec![FloatStats::default(); schema.fields().len()] })
 }
 
 async fn finish(mut file: OpenFile, schema: &SchemaRef, target: &Target) -> Result<Add, SparkError> {
     let metadata = file.writer.finish().map_err(encoding)?;
-    let stats = stats::of(&metadata, schema)?;
+    let stats = stats::of(&metadata, schema, &file.floats)?;
     let bytes = std::mem::take(file.writer.inner_mut());
     let size = i64::try_from(bytes.len()).unwrap_or(i64::MAX);
-    let name = format!("{}part-00000-{}-c000.snappy.parquet", file.folder, uuid::Uuid::new_v4());
+    let kind = if target.folder.is_empty() { "part" } else { "cdc" };
+    let (id, ending) = (uuid::Uuid::new_v4(), target.compression.1);
+    let name = format!("{}{kind}-00000-{id}-c000{ending}.parquet", file.folder);
     let path = Path::parse(&name).map_err(|e| SparkError::plain(Exception::Spark, e.to_string()))?;
     target.store.put(&path, bytes.into()).await.map_err(|e| SparkError::plain(Exception::Spark, e.to_string()))?;
     Ok(Add {
@@ -205,19 +190,4 @@ async fn finish(mut file: OpenFile, schema: &SchemaRef, target: &Target) -> Resu
 
 fn encoding(error: parquet::errors::ParquetError) -> SparkError {
     SparkError::plain(Exception::Spark, error.to_string())
-}
-
-/// Whether a column of the type is a leaf whose least and greatest value help a reader.
-pub(super) fn is_ordered(data_type: &DataType) -> bool {
-    data_type.is_integer()
-        || matches!(
-            data_type,
-            DataType::Float32
-                | DataType::Float64
-                | DataType::Date32
-                | DataType::Timestamp(..)
-                | DataType::Utf8View
-                | DataType::Utf8
-                | DataType::Decimal128(..)
-        )
 }

@@ -1,8 +1,24 @@
-//! Delta tables: reading them, and the one way in which batch writes and streaming queries append to them.
+//! Delta tables: reading them, and the one way in which batch writes and streaming queries change them.
 //!
-//! Files are written here, straight from the plan's partitions; the log is deltalake's matter.
+//! Files are written here, straight from the plan's partitions, and so are the entries of the log: what the protocol asks of
+//! writers is checked or done before either. Reading is deltalake's matter.
 
+mod assign;
+mod change_feed;
+mod choice;
+mod commit;
+mod dml;
+mod features;
 mod files;
+mod mapping;
+mod merge;
+mod options;
+mod partition_values;
+mod plan;
+mod replace;
+mod rules;
+mod scan;
+mod schema;
 mod stats;
 mod write;
 
@@ -11,13 +27,16 @@ mod tests;
 
 use std::sync::Arc;
 
-use andiron_plan::spec::SaveMode;
-use arrow::datatypes::SchemaRef;
+use andiron_plan::spec::{SaveMode, StructField, StructType};
 use datafusion::catalog::TableProvider;
 use deltalake::{DeltaTable, DeltaTableBuilder, DeltaTableError, ensure_table_uri};
 use futures::future::BoxFuture;
 
-use super::{SinkFormat, SinkWrite, SourceFormat, SourceRead};
+pub use self::assign::Assignment;
+pub use self::dml::{Changed, delete, update};
+pub use self::merge::merge;
+pub use self::options::merge_schema;
+use super::{Replaced, SinkFormat, SinkWrite, SourceFormat, SourceRead, TableWrite};
 use crate::resolved::BatchStream;
 use crate::{Exception, Options, Resolved, Session, SparkError};
 
@@ -48,8 +67,18 @@ pub struct DeltaWrite {
     pub merge_schema: bool,
     /// With overwrite: the table takes the schema of the rows.
     pub overwrite_schema: bool,
+    /// With overwrite: only partitions that get rows are overwritten.
+    pub dynamic_partitions: bool,
+    /// With overwrite: only rows for which this is true are overwritten, and every new row must be one.
+    pub replaced: Option<Replaced>,
+    /// Which values of other types columns take.
+    pub assignment: Assignment,
     /// `Some((query id, batch id))` for a streaming write, which Spark records as `STREAMING UPDATE`.
     pub streaming: Option<(String, i64)>,
+    /// A text that the commit keeps.
+    pub user_metadata: Option<String>,
+    /// What belongs to the table besides rows.
+    pub table: TableWrite,
     /// Storage options.
     pub options: Options,
 }
@@ -76,9 +105,48 @@ pub async fn has_txn(path: &str, options: &Options, txn: &Txn) -> Result<bool, S
     }
 }
 
-/// Writes rows to a table, each stream by a task of its own into one file, and commits them together.
-pub async fn write(rows: Vec<BatchStream>, schema: SchemaRef, write: &DeltaWrite) -> Result<DeltaOutcome, SparkError> {
-    write::write(rows, schema, write).await
+/// Writes rows to a table, each stream by a task of its own into one file, and commits them together. `rows` is asked for only
+/// when the table takes them.
+pub async fn write(
+    session: &Session,
+    rows: Vec<BatchStream>,
+    schema: &StructType,
+    write: &DeltaWrite,
+) -> Result<DeltaOutcome, SparkError> {
+    match write::prepare(session, schema, write).await? {
+        Ok(prepared) => prepared.run(rows).await,
+        Err(outcome) => Ok(outcome),
+    }
+}
+
+/// The columns of the table at a path, if there is one.
+pub async fn schema_at(path: &str, options: &Options) -> Result<Option<StructType>, SparkError> {
+    let Some(table) = open(path, options).await? else { return Ok(None) };
+    let schema = commit::TableState::of(&table)?.schema()?;
+    let declared = |field: &StructField| StructField {
+        data_type: schema::declared(field).unwrap_or_else(|| field.data_type.clone()),
+        ..field.clone()
+    };
+    Ok(Some(StructType::new(schema.fields.iter().map(declared))))
+}
+
+/// What DESCRIBE tells of the table at a path besides its columns: partition columns, comment, properties.
+pub async fn details_at(
+    path: &str,
+    options: &Options,
+) -> Result<(Vec<String>, Option<String>, Vec<(String, String)>), SparkError> {
+    let table = open(path, options).await?.ok_or_else(|| not_a_table(path))?;
+    let state = commit::TableState::of(&table)?;
+    let text = |value: &serde_json::Value| value.as_str().map(str::to_owned);
+    let mut properties: Vec<_> =
+        state.configuration().iter().filter_map(|(key, value)| Some((key.clone(), text(value)?))).collect();
+    for (key, property) in
+        [("minReaderVersion", "delta.minReaderVersion"), ("minWriterVersion", "delta.minWriterVersion")]
+    {
+        properties.push((property.to_owned(), state.protocol[key].to_string()));
+    }
+    properties.sort();
+    Ok((state.partition_by(), text(&state.metadata["description"]), properties))
 }
 
 async fn has_number(table: &DeltaTable, txn: &Txn) -> Result<bool, SparkError> {
@@ -145,6 +213,7 @@ impl SourceFormat for Delta {
         read: &'a SourceRead,
     ) -> BoxFuture<'a, Result<Arc<dyn TableProvider>, SparkError>> {
         Box::pin(async move {
+            read.options.check("reading delta", options::READ)?;
             let paths = read.all_paths();
             let [path] = paths.as_slice() else {
                 return Err(SparkError::illegal_argument("'path' is not specified"));
@@ -157,29 +226,35 @@ impl SourceFormat for Delta {
                 }
             };
             let mut table = open(path, &read.options).await?.ok_or_else(missing)?;
-            if let Some(version) = read.options.integer("versionAsOf")? {
-                let version = u64::try_from(version).map_err(|_| {
-                    SparkError::illegal_argument(format!("Cannot time travel Delta table to version {version}."))
-                })?;
-                table.load_version(version).await.map_err(failed)?;
+            if read.options.bool("readChangeFeed")?.or(read.options.bool("readChangeData")?) == Some(true) {
+                return change_feed::table(session, table, &read.options).await;
             }
-            if let Some(text) = read.options.get("timestampAsOf") {
-                let zone = crate::datetime::Zone::of_session(&session.conf().time_zone_name())?;
-                let at = crate::datetime::parse_timestamp(text, zone)
-                    .and_then(chrono::DateTime::from_timestamp_micros)
-                    .ok_or_else(|| {
-                        SparkError::illegal_argument(format!(
-                            "The provided timestamp ('{text}') cannot be converted to a valid timestamp."
-                        ))
-                    })?;
-                table.load_with_datetime(at).await.map_err(failed)?;
-            }
-            let state = session.context().state();
-            table.update_datafusion_session(&state).map_err(failed)?;
-            let provider = table.table_provider().build().await?;
-            Ok(Arc::new(provider) as Arc<dyn TableProvider>)
+            travel(session, &mut table, &read.options).await?;
+            scan::table(session, &table, scan::Scan::default()).await
         })
     }
+}
+
+/// Takes a table to the version that the options ask for.
+async fn travel(session: &Session, table: &mut DeltaTable, options: &Options) -> Result<(), SparkError> {
+    if let Some(version) = options.integer("versionAsOf")? {
+        let version = u64::try_from(version).map_err(|_| {
+            SparkError::illegal_argument(format!("Cannot time travel Delta table to version {version}."))
+        })?;
+        table.load_version(version).await.map_err(failed)?;
+    }
+    if let Some(text) = options.get("timestampAsOf") {
+        let zone = crate::datetime::Zone::of_session(&session.conf().time_zone_name())?;
+        let at = crate::datetime::parse_timestamp(text, zone)
+            .and_then(chrono::DateTime::from_timestamp_micros)
+            .ok_or_else(|| {
+                SparkError::illegal_argument(format!(
+                    "The provided timestamp ('{text}') cannot be converted to a valid timestamp."
+                ))
+            })?;
+        table.load_with_datetime(at).await.map_err(failed)?;
+    }
+    Ok(())
 }
 
 impl SinkFormat for Delta {
@@ -197,39 +272,14 @@ impl SinkFormat for Delta {
             let Some(path) = request.options.get("path") else {
                 return Err(SparkError::illegal_argument("'path' is not specified"));
             };
-            let txn = match (request.options.get("txnAppId"), request.options.integer("txnVersion")?) {
-                (Some(app_id), Some(version)) => Some(Txn { app_id: app_id.to_owned(), version }),
-                (None, None) => None,
-                _ => {
-                    return Err(SparkError::illegal_argument(
-                        "The options txnAppId and txnVersion are given together or not at all.",
-                    ));
-                }
-            };
-            // A number that is there already need not be computed again.
-            if let Some(txn) = &txn
-                && has_txn(path, &request.options, txn).await?
-            {
-                return Ok(());
+            let write = options::write(session, path, request)?;
+            if let Ok(prepared) = write::prepare(session, &rows.schema()?, &write).await? {
+                let streams = session.run_partitioned(rows).await?;
+                prepared.run(streams).await?;
             }
-            let write = DeltaWrite {
-                path: path.to_owned(),
-                mode: request.mode,
-                txn,
-                partition_by: request.partition_by.clone(),
-                merge_schema: request.options.bool("mergeSchema")?.unwrap_or(false),
-                overwrite_schema: request.options.bool("overwriteSchema")?.unwrap_or(false),
-                streaming: None,
-                options: request.options.clone(),
-            };
-            if matches!(request.mode, SaveMode::ErrorIfExists | SaveMode::Ignore)
-                && let Some(outcome) = write::refuse_existing(&write).await?
-            {
-                debug_assert_eq!(outcome, DeltaOutcome::Skipped);
-                return Ok(());
+            if write.txn.is_some() {
+                options::forget_number(session, &request.options);
             }
-            let streams = session.run_partitioned(rows).await?;
-            write::write(streams, rows.arrow_schema(), &write).await?;
             Ok(())
         })
     }

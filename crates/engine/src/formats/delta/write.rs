@@ -1,31 +1,27 @@
-//! One write: files first, then one commit that names them all. A commit that another writer came before is tried again; one
-//! whose application number the log has by then is dropped.
+//! One write: files first, then one commit that names them all. A commit that another writer came before is tried again on what
+//! the table has become; one whose application number the log has by then is dropped.
 
-use std::collections::HashMap;
+use std::collections::HashSet;
 use std::sync::Arc;
 
-use andiron_plan::spec::{DataType as SparkType, SaveMode, StructField, StructType};
-use arrow::datatypes::{Field, Schema, SchemaRef};
-use deltalake::kernel::transaction::{CommitBuilder, CommitProperties, TableReference};
-use deltalake::kernel::{Action, CommitInfo, MetadataExt, Transaction};
-use deltalake::operations::create::CreateBuilder;
-use deltalake::protocol::{DeltaOperation, OutputMode, SaveMode as DeltaMode};
-use deltalake::{DeltaTable, DeltaTableError};
+use andiron_plan::spec::{Expr, SaveMode, StructType};
+use deltalake::DeltaTable;
+use deltalake::kernel::{Add, LogicalFileView};
+use serde_json::{Value, json};
 
-use super::files::{Target, write_files};
-use super::{DeltaOutcome, DeltaWrite, builder, failed, has_number, open};
+use super::commit::{self, Operation, TableState};
+use super::files::{Written, write_files};
+use super::partition_values::partition_key;
+use super::plan::WritePlan;
+use super::rules::Rules;
+use super::{DeltaOutcome, DeltaWrite, builder, failed, features, has_number, open, replace, schema};
+use crate::datetime::Zone;
 use crate::limits::DELTA_COMMIT_RETRIES_MAX;
 use crate::resolved::BatchStream;
-use crate::{SparkError, types};
-
-/// What the log says of who wrote.
-const ENGINE_INFO: &str = concat!("Andiron/", env!("CARGO_PKG_VERSION"));
+use crate::{Session, SparkError};
 
 /// The modes that write nothing if there is a table: whether there is one.
-pub(super) async fn refuse_existing(write: &DeltaWrite) -> Result<Option<DeltaOutcome>, SparkError> {
-    if open(&write.path, &write.options).await?.is_none() {
-        return Ok(None);
-    }
+pub(super) fn refuse_existing(write: &DeltaWrite) -> Result<Option<DeltaOutcome>, SparkError> {
     match write.mode {
         SaveMode::Ignore => Ok(Some(DeltaOutcome::Skipped)),
         SaveMode::ErrorIfExists => Err(SparkError::analysis(
@@ -37,257 +33,257 @@ pub(super) async fn refuse_existing(write: &DeltaWrite) -> Result<Option<DeltaOu
     }
 }
 
-pub(super) async fn write(
-    rows: Vec<BatchStream>,
-    schema: SchemaRef,
-    write: &DeltaWrite,
-) -> Result<DeltaOutcome, SparkError> {
-    if let Some(outcome) = refuse_existing(write).await? {
-        return Ok(outcome);
-    }
-    let incoming = incoming_schema(&schema)?;
-    match open(&write.path, &write.options).await? {
-        Some(table) => write_existing(table, rows, incoming, write).await,
-        None => create(rows, incoming, write).await,
-    }
-}
-
-/// The rows' schema as a table keeps it: every column may be null.
-fn incoming_schema(schema: &Schema) -> Result<StructType, SparkError> {
-    let mut seen = std::collections::HashSet::new();
-    let fields = schema.fields().iter().map(|f| {
-        if !seen.insert(f.name().to_lowercase()) {
-            return Err(SparkError::analysis(
-                "DELTA_DUPLICATE_COLUMNS_FOUND",
-                "42711",
-                format!("Found duplicate column(s) in the data to save: {}", f.name().to_lowercase()),
-            ));
-        }
-        let data_type = types::from_arrow(f)?;
-        if data_type == SparkType::Null {
-            return Err(SparkError::analysis(
-                "DELTA_NULL_SCHEMA_IN_STREAMING_WRITE",
-                "42P18",
-                format!("Delta doesn't accept NullTypes in the schema: the column {}.", f.name()),
-            ));
-        }
-        Ok(StructField::new(f.name(), data_type, true))
-    });
-    Ok(StructType::new(fields.collect::<Result<Vec<_>, SparkError>>()?))
-}
-
-fn partition_columns(schema: &StructType, wanted: &[String]) -> Result<Vec<String>, SparkError> {
-    let find = |name: &String| {
-        schema.fields.iter().find(|f| f.name.eq_ignore_ascii_case(name)).map(|f| f.name.clone()).ok_or_else(|| {
-            let known: Vec<_> = schema.fields.iter().map(|f| f.name.clone()).collect();
-            SparkError::unresolved_column(name, &known)
-        })
-    };
-    wanted.iter().map(find).collect()
-}
-
-fn delta_schema(schema: &StructType) -> Result<deltalake::kernel::StructType, SparkError> {
-    // Delta writes its schema as Spark writes its own.
-    let text = andiron_plan::types::to_json(&SparkType::Struct(schema.clone()));
-    serde_json::from_str(&text).map_err(|e| SparkError::internal(format!("a schema that Delta does not take: {e}")))
-}
-
-fn operation(write: &DeltaWrite, partition_by: &[String]) -> DeltaOperation {
-    match &write.streaming {
-        Some((query_id, epoch_id)) => DeltaOperation::StreamingUpdate {
-            output_mode: OutputMode::Append,
-            query_id: query_id.clone(),
-            epoch_id: *epoch_id,
-        },
-        None => DeltaOperation::Write {
-            mode: match write.mode {
-                SaveMode::Append => DeltaMode::Append,
-                SaveMode::Overwrite => DeltaMode::Overwrite,
-                SaveMode::ErrorIfExists => DeltaMode::ErrorIfExists,
-                SaveMode::Ignore => DeltaMode::Ignore,
-            },
-            partition_by: (!partition_by.is_empty()).then(|| partition_by.to_vec()),
-            predicate: None,
-        },
-    }
-}
-
-fn commit_info(operation: &DeltaOperation, metrics: &HashMap<String, serde_json::Value>) -> Action {
-    let mut info: CommitInfo = operation.get_commit_info();
-    info.timestamp = Some(chrono::Utc::now().timestamp_millis());
-    info.engine_info = Some(ENGINE_INFO.to_owned());
-    info.info.insert("operationMetrics".to_owned(), serde_json::Value::Object(metrics.clone().into_iter().collect()));
-    Action::CommitInfo(info)
-}
-
-fn metrics(files: usize, rows: u64, bytes: i64) -> HashMap<String, serde_json::Value> {
-    // Spark writes its metrics as text.
-    [("numFiles", files.to_string()), ("numOutputRows", rows.to_string()), ("numOutputBytes", bytes.to_string())]
-        .into_iter()
-        .map(|(k, v)| (k.to_owned(), serde_json::Value::String(v)))
-        .collect()
-}
-
-fn transaction(write: &DeltaWrite) -> Option<Transaction> {
-    let txn = write.txn.as_ref()?;
-    let mut transaction = Transaction::new(&txn.app_id, txn.version);
-    transaction.last_updated = Some(chrono::Utc::now().timestamp_millis());
-    Some(transaction)
-}
-
-/// The first write makes the table and fills it by one commit.
-async fn create(rows: Vec<BatchStream>, schema: StructType, write: &DeltaWrite) -> Result<DeltaOutcome, SparkError> {
-    let table = builder(&write.path, &write.options)?.build().map_err(failed)?;
-    let partition_by = partition_columns(&schema, &write.partition_by)?;
-    let target = Target {
-        schema: types::arrow_schema(&schema)?,
-        partition_by: partition_by.clone(),
-        store: table.log_store().object_store(None),
-    };
-    let written = write_files(rows, Arc::new(target)).await?;
-    let operation = operation(write, &partition_by);
-    let mut actions = vec![commit_info(&operation, &metrics(written.adds.len(), written.rows, written.bytes()))];
-    actions.extend(written.adds.iter().cloned().map(Action::Add));
-    let mut properties = CommitProperties::default();
-    if let Some(transaction) = transaction(write) {
-        properties = properties.with_application_transaction(transaction);
-    }
-    let created = CreateBuilder::new()
-        .with_log_store(table.log_store())
-        .with_columns(delta_schema(&schema)?.fields().cloned())
-        .with_partition_columns(partition_by)
-        .with_save_mode(DeltaMode::ErrorIfExists)
-        .with_actions(actions)
-        .with_commit_properties(properties)
-        .await;
-    match created {
-        Ok(_) => Ok(DeltaOutcome::Committed { version: 0, rows: written.rows }),
-        // Somebody else made it in the meantime: the files are there, and are committed to that table.
-        Err(error) => match open(&write.path, &write.options).await? {
-            Some(table) => commit(table, written, &schema, write).await,
-            None => Err(failed(error)),
-        },
-    }
-}
-
-fn table_schema(table: &DeltaTable) -> Result<StructType, SparkError> {
-    let schema = table.snapshot().map_err(failed)?.schema();
-    let text =
-        serde_json::to_string(schema.as_ref()).map_err(|e| SparkError::internal(format!("a table's schema: {e}")))?;
-    Ok(andiron_plan::types::schema_from_json(&text)?)
-}
-
-/// The schema that the table will have: its own, the rows', or both put together.
-fn target_schema(own: &StructType, incoming: &StructType, write: &DeltaWrite) -> Result<StructType, SparkError> {
-    if write.mode == SaveMode::Overwrite && write.overwrite_schema {
-        return Ok(incoming.clone());
-    }
-    let mut target = own.clone();
-    for field in &incoming.fields {
-        if own.fields.iter().any(|f| f.name.eq_ignore_ascii_case(&field.name)) {
-            continue;
-        }
-        if !write.merge_schema {
-            let tree = |schema: &StructType| andiron_plan::types::tree_string(schema, None);
-            return Err(SparkError::analysis(
-                "DELTA_METADATA_MISMATCH",
-                "42KDG",
-                format!(
-                    "A schema mismatch detected when writing to the Delta table.\n\
-                     To enable schema migration using DataFrameWriter or DataStreamWriter, please set:\n\
-                     '.option(\"mergeSchema\", \"true\")'.\n\nTable schema:\n{}\n\nData schema:\n{}\n",
-                    tree(own),
-                    tree(incoming)
-                ),
-            ));
-        }
-        target.fields.push(field.clone());
-    }
-    Ok(target)
-}
-
-async fn write_existing(
+/// A write that has been checked: from here on, rows are computed.
+pub(super) struct Prepared<'a> {
+    session: &'a Session,
+    write: &'a DeltaWrite,
     table: DeltaTable,
-    rows: Vec<BatchStream>,
-    incoming: StructType,
-    write: &DeltaWrite,
-) -> Result<DeltaOutcome, SparkError> {
-    if let Some(txn) = &write.txn
-        && has_number(&table, txn).await?
-    {
-        return Ok(DeltaOutcome::Skipped);
+    plan: WritePlan,
+    target: Arc<super::files::Target>,
+}
+
+/// Opens the table and decides what the write does to it; the outcome, if it does nothing.
+pub(super) async fn prepare<'a>(
+    session: &'a Session,
+    incoming: &StructType,
+    write: &'a DeltaWrite,
+) -> Result<Result<Prepared<'a>, DeltaOutcome>, SparkError> {
+    let found = open(&write.path, &write.options).await?;
+    if let Some(table) = &found {
+        if let Some(outcome) = refuse_existing(write)? {
+            return Ok(Err(outcome));
+        }
+        if let Some(txn) = &write.txn
+            && has_number(table, txn).await?
+        {
+            return Ok(Err(DeltaOutcome::Skipped));
+        }
     }
-    let own = table_schema(&table)?;
-    let schema = target_schema(&own, &incoming, write)?;
-    let partition_by = table.snapshot().map_err(failed)?.metadata().partition_columns().to_vec();
-    let wanted = partition_columns(&schema, &write.partition_by)?;
-    if !wanted.is_empty() && wanted != partition_by {
-        return Err(SparkError::analysis(
-            "DELTA_PARTITION_COLUMNS_MISMATCH",
-            "42KDG",
-            format!(
-                "Partition columns do not match the partition columns of the table.\nGiven: [{}]\nTable: [{}]",
-                wanted.join(", "),
-                partition_by.join(", ")
-            ),
+    let plan = WritePlan::new(session, found.as_ref(), incoming, write)?;
+    if write.mode == SaveMode::Overwrite && found.is_some() {
+        refuse_append_only(&plan)?;
+    }
+    let conditions = write.replaced.iter().map(|replaced| (replaced.sql.clone(), replaced.condition.clone()));
+    let given: Vec<String> = incoming.fields.iter().map(|field| field.name.clone()).collect();
+    let arrow = plan.arrow_schema()?;
+    let configuration = plan.after.configuration();
+    let rules = Rules::new(session, &plan.schema, &arrow, &configuration, &given, conditions.collect()).await?;
+    let table = match found {
+        Some(table) => table,
+        None => builder(&write.path, &write.options)?.build().map_err(failed)?,
+    };
+    let target = Arc::new(plan.target(&table, rules, write)?);
+    Ok(Ok(Prepared { session, write, table, plan, target }))
+}
+
+/// Tables that only grow: what takes rows out of them is refused.
+pub(super) fn refuse_append_only(plan: &WritePlan) -> Result<(), SparkError> {
+    if plan.before.as_ref().is_some_and(|before| features::is_on(&before.configuration(), "delta.appendOnly")) {
+        return Err(SparkError::new(
+            crate::Exception::Unsupported,
+            "DELTA_CANNOT_MODIFY_APPEND_ONLY",
+            "42809",
+            "This table is configured to only allow appends. If you would like to permit updates or deletes, use \
+             'ALTER TABLE <table_name> SET TBLPROPERTIES (delta.appendOnly=false)'.",
         ));
     }
-    let target =
-        Target { schema: types::arrow_schema(&schema)?, partition_by, store: table.log_store().object_store(None) };
-    let written = write_files(rows, Arc::new(target)).await?;
-    commit(table, written, &schema, write).await
+    Ok(())
 }
 
-/// Commits files that are there to a table that is there.
-async fn commit(
-    mut table: DeltaTable,
-    written: super::files::Written,
-    schema: &StructType,
-    write: &DeltaWrite,
-) -> Result<DeltaOutcome, SparkError> {
-    for attempt in 0.. {
-        if let Some(txn) = &write.txn
-            && has_number(&table, txn).await?
-        {
-            // The files stay behind, as those of any writer that came second; vacuum takes them.
-            return Ok(DeltaOutcome::Skipped);
-        }
-        let state = table.snapshot().map_err(failed)?;
-        let operation = operation(write, &[]);
-        let mut actions = vec![commit_info(&operation, &metrics(written.adds.len(), written.rows, written.bytes()))];
-        if table_schema(&table)? != *schema {
-            let metadata =
-                state.metadata().clone().with_schema(&delta_schema(schema)?).map_err(|e| failed(e.into()))?;
-            actions.push(Action::Metadata(metadata));
-        }
-        if write.mode == SaveMode::Overwrite {
-            actions.extend(state.log_data().iter().map(|file| Action::Remove(file.remove_action(true))));
-        }
-        actions.extend(written.adds.iter().cloned().map(Action::Add));
-        let mut properties = CommitProperties::default().with_max_retries(DELTA_COMMIT_RETRIES_MAX);
-        if let Some(transaction) = transaction(write) {
-            properties = properties.with_application_transaction(transaction);
-        }
-        let reference: &dyn TableReference = state;
-        let committed = CommitBuilder::from(properties)
-            .with_actions(actions)
-            .build(Some(reference), table.log_store(), operation)
-            .await;
-        match committed {
-            Ok(done) => {
-                let version = i64::try_from(done.version()).unwrap_or(i64::MAX);
+impl Prepared<'_> {
+    /// Writes the rows and commits them.
+    pub(super) async fn run(mut self, rows: Vec<BatchStream>) -> Result<DeltaOutcome, SparkError> {
+        let written = write_files(rows, Arc::clone(&self.target)).await?;
+        for _ in 0..=DELTA_COMMIT_RETRIES_MAX {
+            if let Some(outcome) = self.still_due().await? {
+                return Ok(outcome);
+            }
+            let mut actions = self.plan.actions();
+            if let Some(txn) = &self.write.txn {
+                let now = chrono::Utc::now().timestamp_millis();
+                actions.push(json!({"txn": {"appId": txn.app_id, "version": txn.version, "lastUpdated": now}}));
+            }
+            actions.extend(self.replaced_rows(&written).await?);
+            for add in &written.adds {
+                actions.push(commit::add(add)?);
+            }
+            if let Some(version) = commit::commit(&self.table, &self.operation(&written), &actions).await? {
+                commit::tidy(self.table, version).await;
+                let version = i64::try_from(version).unwrap_or(i64::MAX);
                 return Ok(DeltaOutcome::Committed { version, rows: written.rows });
             }
-            Err(DeltaTableError::Transaction { .. }) if attempt < DELTA_COMMIT_RETRIES_MAX => {
-                table.update_state().await.map_err(failed)?;
-            }
-            Err(error) => return Err(failed(error)),
+            self.table.update_state().await.map_err(failed)?;
         }
+        Err(too_many_writers())
     }
-    Err(SparkError::internal("a commit that neither succeeded nor failed"))
+
+    /// Looks at what other writers have done meanwhile: an outcome if nothing is left to do, an error if the files do not fit
+    /// the table any more.
+    async fn still_due(&mut self) -> Result<Option<DeltaOutcome>, SparkError> {
+        if self.table.version().is_none() {
+            return Ok(None);
+        }
+        if let Some(txn) = &self.write.txn
+            && has_number(&self.table, txn).await?
+        {
+            // The files stay behind, as those of any writer that came second; vacuum takes them.
+            return Ok(Some(DeltaOutcome::Skipped));
+        }
+        let now = TableState::of(&self.table)?;
+        if self.plan.before.as_ref() == Some(&now) {
+            return Ok(None);
+        }
+        if self.plan.before.is_none()
+            && let Some(outcome) = refuse_existing(self.write)?
+        {
+            return Ok(Some(outcome));
+        }
+        if !self.plan.holds_for(&now) && !self.plan.same_table(&now) {
+            return Err(changed_meanwhile(&self.write.path));
+        }
+        self.plan.before = Some(now.clone());
+        self.plan.after = now;
+        Ok(None)
+    }
+
+    /// The actions by which old rows leave the table, or come into files that readers can read under the new schema.
+    async fn replaced_rows(&self, written: &Written) -> Result<Vec<Value>, SparkError> {
+        let Some(before) = &self.plan.before else { return Ok(Vec::new()) };
+        if schema::changes_maps(&before.schema()?, &self.plan.schema) && !self.write.overwrite_schema {
+            if self.write.mode == SaveMode::Overwrite
+                && (self.write.replaced.is_some() || self.write.dynamic_partitions)
+            {
+                return Err(SparkError::unsupported("mergeSchema of a struct within a map with a partial overwrite"));
+            }
+            if self.write.mode != SaveMode::Overwrite {
+                return self.rewritten().await;
+            }
+        }
+        if self.write.mode != SaveMode::Overwrite {
+            return Ok(Vec::new());
+        }
+        let mut actions = Vec::new();
+        let files = match self.write.replaced.as_ref().map(|replaced| &replaced.condition) {
+            Some(condition) => {
+                let files = replace::files_with(self.session, &self.table, None, condition).await?;
+                let rest = self.rest_of(&files, condition).await?;
+                if !rest.adds.is_empty()
+                    && features::is_on(&self.plan.after.configuration(), "delta.enableChangeDataFeed")
+                {
+                    return Err(SparkError::unsupported(
+                        "replaceWhere on a part of a file of a table with delta.enableChangeDataFeed",
+                    ));
+                }
+                for add in &rest.adds {
+                    actions.push(commit::add(add)?);
+                }
+                files
+            }
+            None if self.write.dynamic_partitions && !self.plan.partition_by.is_empty() => {
+                self.same_partitions(written)?
+            }
+            None => replace::all_files(&self.table)?,
+        };
+        let raw = replace::raw_paths(&self.table)?;
+        for file in &files {
+            actions.push(commit::remove(&file.remove_action(true), &raw)?);
+        }
+        Ok(actions)
+    }
+
+    /// Every row in new files, unchanged but for fields that it now has.
+    async fn rewritten(&self) -> Result<Vec<Value>, SparkError> {
+        let files = replace::all_files(&self.table)?;
+        let rows = replace::some_rows(self.session, &self.table, None, &files, |rows| rows).await?;
+        let rules = Rules::none(&self.target.schema);
+        let written = write_files(rows, Arc::new(self.plan.target(&self.table, rules, self.write)?)).await?;
+        let raw = replace::raw_paths(&self.table)?;
+        let mut actions = Vec::new();
+        for file in &files {
+            actions.push(commit::remove(&file.remove_action(false), &raw)?);
+        }
+        for add in written.adds {
+            actions.push(commit::add(&Add { data_change: false, ..add })?);
+        }
+        Ok(actions)
+    }
+
+    async fn rest_of(&self, files: &[LogicalFileView], condition: &Expr) -> Result<Written, SparkError> {
+        if files.is_empty() {
+            return Ok(Written::default());
+        }
+        let rest = replace::rest(self.session, &self.table, None, files, condition).await?;
+        let rules = Rules::none(&self.target.schema);
+        write_files(rest, Arc::new(self.plan.target(&self.table, rules, self.write)?)).await
+    }
+
+    /// The table's files in partitions that were written.
+    fn same_partitions(&self, written: &Written) -> Result<Vec<LogicalFileView>, SparkError> {
+        let zone = Zone::of_session(&self.session.conf().time_zone_name())?;
+        let key =
+            |path: &str, values: &_| partition_key(path, values, &self.plan.schema, &self.plan.partition_by, zone);
+        let partitions: HashSet<_> = written.adds.iter().map(|add| key(&add.path, &add.partition_values)).collect();
+        let files = replace::all_files(&self.table)?.into_iter();
+        Ok(files.filter(|file| partitions.contains(&key(&file.path(), &file.partition_values_map()))).collect())
+    }
+
+    fn operation(&self, written: &Written) -> Operation {
+        let write = self.write;
+        // Spark writes its metrics as text.
+        let metrics = vec![
+            ("numFiles", written.adds.len().to_string()),
+            ("numOutputRows", written.rows.to_string()),
+            ("numOutputBytes", written.bytes().to_string()),
+        ];
+        let (name, parameters) = match &write.streaming {
+            Some((query_id, epoch_id)) => (
+                "STREAMING UPDATE",
+                vec![
+                    ("outputMode", "Append".to_owned()),
+                    ("queryId", query_id.clone()),
+                    ("epochId", epoch_id.to_string()),
+                ],
+            ),
+            None => {
+                let mode = match write.mode {
+                    SaveMode::Append => "Append",
+                    SaveMode::Overwrite => "Overwrite",
+                    SaveMode::ErrorIfExists => "ErrorIfExists",
+                    SaveMode::Ignore => "Ignore",
+                };
+                let mut parameters =
+                    vec![("mode", mode.to_owned()), ("partitionBy", json!(write.partition_by).to_string())];
+                parameters.extend(write.replaced.iter().map(|replaced| ("predicate", replaced.sql.clone())));
+                (write.table.operation.unwrap_or("WRITE"), parameters)
+            }
+        };
+        let is_blind_append = write.mode != SaveMode::Overwrite;
+        let user_metadata = write.user_metadata.clone();
+        Operation { name, parameters, metrics, is_blind_append, user_metadata }
+    }
 }
 
-/// A field of the target by name, compared as Spark compares names.
-pub(super) fn position(schema: &Schema, name: &str) -> Option<usize> {
-    schema.fields().iter().position(|f: &Arc<Field>| f.name().eq_ignore_ascii_case(name))
+pub(super) fn changed_meanwhile(path: &str) -> SparkError {
+    SparkError::new(
+        crate::Exception::Spark,
+        "DELTA_METADATA_CHANGED",
+        "2D521",
+        format!(
+            "MetadataChangedException: The metadata of the Delta table {path} has been changed by a concurrent update. \
+             Please try the operation again."
+        ),
+    )
+}
+
+pub(super) fn too_many_writers() -> SparkError {
+    SparkError::new(
+        crate::Exception::Spark,
+        "DELTA_MAX_COMMIT_RETRIES_EXCEEDED",
+        "40000",
+        format!(
+            "This commit has failed as it has been tried {} times but did not succeed. This can be caused by the Delta table \
+             being committed continuously by many concurrent commits.",
+            DELTA_COMMIT_RETRIES_MAX + 1
+        ),
+    )
 }

@@ -1,5 +1,6 @@
 //! Files in folders: parquet, json, csv, text, read and written as Spark does.
 
+mod avro;
 pub mod bytes;
 pub mod charset;
 pub mod input;
@@ -23,7 +24,7 @@ use datafusion::catalog::TableProvider;
 use futures::future::BoxFuture;
 
 use self::input::TextFormat;
-use self::options::{CHOOSING, JSON_READ, PARQUET_READ, check, sampling_ratio};
+use self::options::{AVRO_READ, CHOOSING, JSON_READ, PARQUET_READ, check, sampling_ratio};
 use self::paths::FoundFile;
 use self::scan::{FileTable, RowReader, TableFile};
 use super::csv::options::CsvReadOptions;
@@ -44,11 +45,13 @@ pub enum Kind {
     Csv,
     /// Lines.
     Text,
+    /// Avro.
+    Avro,
 }
 
 impl Kind {
     /// All of them.
-    pub const ALL: [Self; 4] = [Self::Parquet, Self::Json, Self::Csv, Self::Text];
+    pub const ALL: [Self; 5] = [Self::Parquet, Self::Json, Self::Csv, Self::Text, Self::Avro];
 
     /// The name users give.
     pub fn name(self) -> &'static str {
@@ -57,6 +60,7 @@ impl Kind {
             Self::Json => "json",
             Self::Csv => "csv",
             Self::Text => "text",
+            Self::Avro => "avro",
         }
     }
 }
@@ -129,6 +133,13 @@ impl SourceFormat for Files {
                 Kind::Text => {
                     let name = own.as_ref().and_then(|own| own.fields.first()).map_or("value", |field| &field.name);
                     let reader = text::TextReader::new(&read.options, name)?;
+                    let schema = reader.schema();
+                    (Some(Arc::new(reader)), schema)
+                }
+                Kind::Avro => {
+                    check(&read.options, "reading avro", [AVRO_READ, CHOOSING])?;
+                    let (files, options) = (files.clone(), read.options.clone());
+                    let reader = blocking(move || avro::AvroFileReader::new(&options, &files, own)).await?;
                     let schema = reader.schema();
                     (Some(Arc::new(reader)), schema)
                 }
@@ -225,6 +236,7 @@ impl Files {
             Kind::Json => "JSON",
             Kind::Csv => "CSV",
             Kind::Text => "Text",
+            Kind::Avro => "Avro",
         }
     }
 }

@@ -99,6 +99,20 @@ pub const PARQUET_READ: &OptionTable = &[
     ("compression", Harmless),
 ];
 
+/// Options of reading Avro.
+pub const AVRO_READ: &OptionTable = &[
+    ("path", Honoured),
+    ("avroSchema", Honoured),
+    ("avroSchemaUrl", Refused),
+    ("ignoreExtension", Only("true")),
+    ("mode", Only("FAILFAST")),
+    ("datetimeRebaseMode", Only("CORRECTED")),
+    ("positionalFieldMatching", Only("false")),
+    ("enableStableIdentifiersForUnionType", Honoured),
+    ("recursiveFieldMaxDepth", Honoured),
+    ("compression", Harmless),
+];
+
 /// Options that choose files, for every format.
 pub const CHOOSING: &OptionTable = &[
     ("basePath", Honoured),
@@ -162,6 +176,18 @@ pub const TEXT_WRITE: &OptionTable =
 /// Options of writing parquet.
 pub const PARQUET_WRITE: &OptionTable =
     &[("path", Honoured), ("compression", Honoured), ("maxRecordsPerFile", Harmless)];
+
+/// Options of writing Avro.
+pub const AVRO_WRITE: &OptionTable = &[
+    ("path", Honoured),
+    ("avroSchema", Honoured),
+    ("avroSchemaUrl", Refused),
+    ("recordName", Honoured),
+    ("recordNamespace", Honoured),
+    ("compression", Honoured),
+    ("positionalFieldMatching", Only("false")),
+    ("maxRecordsPerFile", Harmless),
+];
 
 /// What is done with a row that does not fit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

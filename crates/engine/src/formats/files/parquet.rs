@@ -95,6 +95,24 @@ impl TableProvider for ParquetTable {
     table_scan!(planned);
 }
 
+/// The files of each task: neighbours, about as many bytes in each, so that partitions one after another are the files in their order.
+fn in_order(files: Vec<PartitionedFile>, tasks: usize) -> Vec<Vec<PartitionedFile>> {
+    let total: u64 = files.iter().map(|file| file.object_meta.size).sum();
+    let share = total.div_ceil(tasks.max(1) as u64).max(1);
+    let (mut groups, mut before) = (Vec::<Vec<PartitionedFile>>::new(), 0);
+    let mut last = None;
+    for file in files {
+        let group = before / share;
+        before += file.object_meta.size;
+        match groups.last_mut() {
+            Some(files) if last == Some(group) => files.push(file),
+            _ => groups.push(vec![file]),
+        }
+        last = Some(group);
+    }
+    groups
+}
+
 impl ParquetTable {
     fn planned<'a>(
         &'a self,
@@ -104,22 +122,16 @@ impl ParquetTable {
         limit: Option<usize>,
     ) -> Planned<'a> {
         Box::pin(async move {
-            let tasks = state.config().target_partitions().max(1);
-            let mut groups: Vec<Vec<PartitionedFile>> = Vec::new();
+            let mut files = Vec::with_capacity(self.files.len());
             for file in &self.files {
                 if !may_pass(state, filters, &self.partitions, &file.values)? {
                     continue;
                 }
                 let mut part = PartitionedFile::new_from_meta(object(&file.file)?);
                 part.partition_values.clone_from(&file.values);
-                if groups.len() < tasks {
-                    groups.push(vec![part]);
-                } else if let Some(least) =
-                    groups.iter_mut().min_by_key(|group| group.iter().map(|file| file.object_meta.size).sum::<u64>())
-                {
-                    least.push(part);
-                }
+                files.push(part);
             }
+            let groups = in_order(files, state.config().target_partitions());
             if groups.is_empty() {
                 let schema = self.schema();
                 let schema =

@@ -8,6 +8,7 @@ use arrow::array::{Array, ArrayRef, StructArray};
 use futures::TryStreamExt;
 
 use super::*;
+use crate::formats::TableWrite;
 use crate::functions::cast::Printer;
 use crate::{Engine, EngineOptions, Options};
 
@@ -151,7 +152,7 @@ async fn save(
     options.set("path", path.to_str().unwrap());
     let rows = session.resolve(&relation).await?;
     let partition_by = by.iter().map(|name| (*name).to_owned()).collect();
-    Files(format).write(session, &rows, &SinkWrite { options, mode, partition_by }).await
+    Files(format).write(session, &rows, &SinkWrite { options, mode, partition_by, table: TableWrite::default() }).await
 }
 
 const ROWS: &str = "SELECT * FROM VALUES (1, 'x y', date'1400-01-02'), (2, NULL, date'2024-01-31'), (3, 'a/b=c', NULL) AS t(n, word, day)";

@@ -7,33 +7,45 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use andiron_plan::spec::{SaveMode, StructType};
+use andiron_registry::avro::DataSchema;
 use arrow::array::{Array, ArrayRef, AsArray, RecordBatch, StringViewArray, StructArray, UInt64Array};
 use arrow::compute::{cast, take_record_batch};
 use arrow::datatypes::{DataType, Schema, SchemaRef};
 use futures::StreamExt;
+use parquet::arrow::ArrowSchemaConverter;
 use parquet::arrow::ArrowWriter;
 use parquet::arrow::arrow_writer::ArrowWriterOptions;
-use parquet::basic::Compression as ParquetCompression;
+use parquet::basic::{Compression as ParquetCompression, Type};
 use parquet::file::metadata::KeyValue;
-use parquet::file::properties::{WriterProperties, WriterPropertiesBuilder};
+use parquet::file::properties::{EnabledStatistics, WriterProperties, WriterPropertiesBuilder};
 
 use super::Kind;
-use super::options::{JSON_WRITE, PARQUET_WRITE, TEXT_WRITE};
+use super::options::{AVRO_WRITE, JSON_WRITE, PARQUET_WRITE, TEXT_WRITE};
 use super::partitions::{NULL_PARTITION, escaped};
 use super::paths::local;
+use crate::codec::avro::{self, Codec, ContainerWriter};
 use crate::datetime::Zone;
 use crate::formats::SinkWrite;
 use crate::formats::csv::{CsvWriteOptions, CsvWriter};
 use crate::functions::cast::to_text;
 use crate::json::{JsonWriteOptions, JsonWriter};
+use crate::limits::PARQUET_GROUP_BYTES_MAX;
 use crate::resolved::BatchStream;
 use crate::{Exception, Options, Resolved, Session, SparkError};
 
 /// Properties of every parquet file of ours. Without the mark of its version Spark takes dates before 1582 and timestamps
 /// before 1900 for those of another calendar, and refuses them.
-pub fn parquet_properties() -> WriterPropertiesBuilder {
+///
+/// Columns of floating-point numbers have no bounds: parquet's leave out NaN, which is above every number, so that readers would
+/// skip rows by them.
+pub fn parquet_properties(schema: &Schema) -> Result<WriterPropertiesBuilder, SparkError> {
     let version = KeyValue::new("org.apache.spark.version".to_owned(), "3.5.0".to_owned());
-    WriterProperties::builder().set_key_value_metadata(Some(vec![version]))
+    let properties = WriterProperties::builder().set_key_value_metadata(Some(vec![version]));
+    let stored = ArrowSchemaConverter::new().convert(schema).map_err(|e| parquet_failed(&e))?;
+    let floats = stored.columns().iter().filter(|column| matches!(column.physical_type(), Type::FLOAT | Type::DOUBLE));
+    Ok(floats.fold(properties, |properties, column| {
+        properties.set_column_statistics_enabled(column.path().clone(), EnabledStatistics::None)
+    }))
 }
 
 /// Parquet's compression by Spark's name, and what the names of files say of it.
@@ -153,6 +165,7 @@ enum TextRows {
 enum Encoding {
     Parquet(Box<ArrowWriterOptions>),
     Text(TextRows, TextCompression),
+    Avro(Arc<DataSchema>, Codec),
 }
 
 impl Encoding {
@@ -169,9 +182,22 @@ impl Encoding {
                 options.check("writing parquet", PARQUET_WRITE)?;
                 let set = session.conf().get("spark.sql.parquet.compression.codec");
                 let (compression, ending) = parquet_compression(options.get("compression").or(set.as_deref()))?;
-                let properties = parquet_properties().set_compression(compression).build();
+                let schema = crate::types::arrow_schema(columns)?;
+                let properties = parquet_properties(&schema)?.set_compression(compression).build();
                 let written = ArrowWriterOptions::new().with_properties(properties).with_skip_arrow_metadata(true);
                 return Ok((Self::Parquet(Box::new(written)), format!("{ending}.parquet")));
+            }
+            Kind::Avro => {
+                options.check("writing avro", AVRO_WRITE)?;
+                let set = session.conf().get("spark.sql.avro.compression.codec");
+                let codec = Codec::of_option(options.get("compression").or(set.as_deref()))?;
+                let (name, space) = (options.get("recordName"), options.get("recordNamespace"));
+                let own = || {
+                    let rows = andiron_plan::spec::DataType::Struct(columns.clone());
+                    avro::avro_type_as(&rows, false, name.unwrap_or("topLevelRecord"), space.unwrap_or(""))
+                };
+                let schema = avro::parse(&options.get("avroSchema").map_or_else(own, |text| Ok(text.to_owned()))?)?;
+                return Ok((Self::Avro(schema, codec), ".avro".to_owned()));
             }
             Kind::Json => {
                 options.check("writing json", JSON_WRITE)?;
@@ -213,10 +239,20 @@ impl Encoding {
     }
 }
 
+/// Writes rows, and ends the row group early if they are so large that a million of them would not fit into memory.
+pub fn write_within_memory<W: Write + Send>(
+    writer: &mut ArrowWriter<W>,
+    batch: &RecordBatch,
+) -> Result<(), parquet::errors::ParquetError> {
+    writer.write(batch)?;
+    if writer.memory_size() > PARQUET_GROUP_BYTES_MAX { writer.flush() } else { Ok(()) }
+}
+
 /// A file that is being written.
 enum OpenFile {
     Parquet(Box<ArrowWriter<File>>),
     Text(Box<TextFile>, TextRows),
+    Avro(Box<ContainerWriter>),
 }
 
 fn parquet_failed(error: &parquet::errors::ParquetError) -> SparkError {
@@ -230,6 +266,9 @@ impl OpenFile {
                 let file = File::create(path)?;
                 let writer = ArrowWriter::try_new_with_options(file, Arc::clone(schema), options.as_ref().clone());
                 Self::Parquet(Box::new(writer.map_err(|e| parquet_failed(&e))?))
+            }
+            Encoding::Avro(schema, codec) => {
+                Self::Avro(Box::new(ContainerWriter::create(path, Arc::clone(schema), *codec)?))
             }
             Encoding::Text(rows, compression) => {
                 let mut file = TextFile::create(path, *compression)?;
@@ -246,7 +285,11 @@ impl OpenFile {
 
     fn write(&mut self, batch: &RecordBatch) -> Result<(), SparkError> {
         let (file, rows) = match self {
-            Self::Parquet(writer) => return writer.write(batch).map_err(|e| parquet_failed(&e)),
+            Self::Parquet(writer) => return write_within_memory(writer, batch).map_err(|e| parquet_failed(&e)),
+            Self::Avro(file) => {
+                let rows: ArrayRef = Arc::new(StructArray::from(batch.clone()));
+                return file.write(&rows);
+            }
             Self::Text(file, rows) => (file, rows),
         };
         let mut text = String::new();
@@ -274,6 +317,7 @@ impl OpenFile {
         match self {
             Self::Parquet(writer) => writer.close().map(drop).map_err(|e| parquet_failed(&e)),
             Self::Text(file, _) => Ok(file.finish()?),
+            Self::Avro(file) => file.finish(),
         }
     }
 }

@@ -94,13 +94,19 @@ pub struct Sockets {
 impl Sockets {
     fn client(&self, properties: &IndexMap<String, String>) -> Result<Client, SparkError> {
         let mut key: Vec<(String, String)> = properties.iter().map(|(k, v)| (k.clone(), v.clone())).collect();
+        // Key stores are read once: a client made before they changed knows nothing of it.
+        let stores = properties.iter().filter(|(name, _)| name.ends_with(".location"));
+        key.extend(stores.filter_map(|(name, file)| {
+            let modified = std::fs::metadata(file).ok()?.modified().ok()?;
+            Some((format!("{name} modified"), format!("{modified:?}")))
+        }));
         key.sort();
         let mut clients = self.clients.lock();
         if let Some(client) = clients.get(&key) {
             return Ok(client.clone());
         }
-        let config =
-            ClientConfig::from_properties(key.iter().map(|(k, v)| (k.clone(), v.clone()))).map_err(|e| refused(&e))?;
+        let config = ClientConfig::from_properties(properties.iter().map(|(k, v)| (k.clone(), v.clone())))
+            .map_err(|e| refused(&e))?;
         if clients.len() >= KAFKA_CLIENTS_MAX {
             // Whoever still uses one of them keeps it; the next query makes its own again.
             clients.clear();

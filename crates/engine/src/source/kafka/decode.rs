@@ -103,26 +103,22 @@ impl Decoder {
         Self { topic, partition, columns, schema }
     }
 
-    /// The records of a run that are wanted, in batches of about [`BATCH_ROWS`].
-    pub fn run(&self, run: &BatchRun) -> Result<Vec<RecordBatch>, SparkError> {
-        let mut out = Vec::new();
-        let mut at = 0;
-        while at < run.records.len() {
-            let (blocks, placed, rows, next) = self.gather(run, at)?;
-            at = next;
+    /// The next records of a run that are wanted, in batches of about [`BATCH_ROWS`]; `at` is how much of the run has been read, and
+    /// goes on. A run may unpack to many times its size, so it is not unpacked at once.
+    pub fn next(&self, run: &BatchRun, at: &mut usize) -> Result<Option<Vec<RecordBatch>>, SparkError> {
+        while *at < run.records.len() {
+            let (blocks, placed, rows, next) = self.gather(run, *at)?;
+            *at = next;
             if rows == 0 {
                 continue;
             }
             let batch = self.build(run, &blocks, &placed, rows)?;
             // One of Kafka's batches may hold more rows than operators like; cutting it costs nothing.
-            let mut from = 0;
-            while from < batch.num_rows() {
-                let count = (batch.num_rows() - from).min(BATCH_ROWS);
-                out.push(batch.slice(from, count));
-                from += count;
-            }
+            let starts = (0..batch.num_rows()).step_by(BATCH_ROWS);
+            let cut = starts.map(|from| batch.slice(from, (batch.num_rows() - from).min(BATCH_ROWS)));
+            return Ok(Some(cut.collect()));
         }
-        Ok(out)
+        Ok(None)
     }
 
     /// Takes batches from `at` on until they make enough rows or unpacked bytes; unpacks the compressed ones.

@@ -29,11 +29,20 @@ fn decoder(columns: &[Column]) -> Decoder {
     Decoder::new("orders".into(), 3, columns.to_vec(), Arc::new(full.project(&wanted).unwrap()))
 }
 
+/// All records of a run.
+fn all(decoder: &Decoder, run: &BatchRun) -> Result<Vec<RecordBatch>, SparkError> {
+    let (mut at, mut found) = (0, Vec::new());
+    while let Some(batches) = decoder.next(run, &mut at)? {
+        found.extend(batches);
+    }
+    Ok(found)
+}
+
 #[test]
 fn every_column_of_plain_and_compressed_batches() {
     for codec in [Codec::None, Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd] {
         let run = run(&[packed(codec, 10, 4), packed(Codec::None, 14, 2)], 11, 15);
-        let batches = decoder(&Column::ALL).run(&run).unwrap();
+        let batches = all(&decoder(&Column::ALL), &run).unwrap();
         assert_eq!(batches.len(), 1, "{codec:?}");
         let b = &batches[0];
         assert_eq!(b.column(4).as_primitive::<Int64Type>().values(), &[11, 12, 13, 14]);
@@ -60,7 +69,7 @@ fn every_column_of_plain_and_compressed_batches() {
 #[test]
 fn values_point_into_the_bytes_that_came() {
     let run = run(&[packed(Codec::None, 0, 2)], 0, 2);
-    let batch = decoder(&[Column::Value]).run(&run).unwrap().remove(0);
+    let batch = all(&decoder(&[Column::Value]), &run).unwrap().remove(0);
     let place = batch.column(0).as_binary_view().value(0).as_ptr() as usize;
     let records = run.records.as_ptr() as usize;
     assert!((records..records + run.records.len()).contains(&place), "a value was copied");
@@ -71,7 +80,7 @@ fn counting_needs_no_record_but_at_the_edges() {
     let batches = [packed(Codec::Zstd, 0, 10), packed(Codec::None, 10, 10), packed(Codec::Zstd, 20, 10)];
     for (from, until) in [(0, 30), (3, 30), (0, 21), (12, 13), (5, 5)] {
         let counted: usize =
-            decoder(&[]).run(&run(&batches, from, until)).unwrap().iter().map(RecordBatch::num_rows).sum();
+            all(&decoder(&[]), &run(&batches, from, until)).unwrap().iter().map(RecordBatch::num_rows).sum();
         assert_eq!(counted as i64, until - from, "{from}..{until}");
     }
 }
@@ -79,7 +88,7 @@ fn counting_needs_no_record_but_at_the_edges() {
 #[test]
 fn a_large_batch_is_cut_for_the_operators() {
     let count = BATCH_ROWS as i64 + 10;
-    let batches = decoder(&[Column::Offset]).run(&run(&[packed(Codec::None, 0, count)], 0, count)).unwrap();
+    let batches = all(&decoder(&[Column::Offset]), &run(&[packed(Codec::None, 0, count)], 0, count)).unwrap();
     let rows: Vec<usize> = batches.iter().map(RecordBatch::num_rows).collect();
     assert_eq!(rows, [BATCH_ROWS, 10]);
 }
@@ -89,6 +98,17 @@ fn bytes_that_are_no_batch_are_an_error_that_names_the_partition() {
     let mut bytes = packed(Codec::None, 0, 3).to_vec();
     let middle = bytes.len() / 2;
     bytes[middle..].fill(0xff);
-    let error = decoder(&Column::ALL).run(&run(&[bytes.into()], 0, 3)).unwrap_err();
+    let error = all(&decoder(&Column::ALL), &run(&[bytes.into()], 0, 3)).unwrap_err();
     assert!(error.to_string().contains("orders-3"), "{error}");
+}
+
+#[test]
+fn a_run_is_unpacked_piece_by_piece() {
+    let batches: Vec<Bytes> = (0..10).map(|i| packed(Codec::Zstd, i * 6000, 6000)).collect();
+    let run = run(&batches, 0, 60_000);
+    let (mut at, mut rows) = (0, Vec::new());
+    while let Some(batches) = decoder(&[Column::Value]).next(&run, &mut at).unwrap() {
+        rows.push(batches.iter().map(RecordBatch::num_rows).sum::<usize>());
+    }
+    assert_eq!(rows, [12_000; 5]);
 }

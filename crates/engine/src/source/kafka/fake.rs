@@ -36,16 +36,39 @@ impl Partition {
     }
 }
 
+/// What goes wrong, and what the cluster was asked with.
+#[derive(Debug, Default)]
+pub(crate) struct Faults {
+    /// How often the topics are not known yet.
+    pub(crate) unknown_topics: u32,
+    /// How often partitions are said to end seven records earlier.
+    pub(crate) earlier_ends: u32,
+    pub(crate) properties: IndexMap<String, String>,
+    pub(crate) patience: Option<Duration>,
+}
+
 /// The cluster.
 #[derive(Debug, Default, Clone)]
 pub(crate) struct FakeKafka {
     topics: Arc<Mutex<BTreeMap<String, Vec<Partition>>>>,
+    faults: Arc<Mutex<Faults>>,
+}
+
+/// True as often as it was asked for.
+fn happens(left: &mut u32) -> bool {
+    let happens = *left > 0;
+    *left = left.saturating_sub(1);
+    happens
 }
 
 /// Records in one of Kafka's batches; few, so that ranges cut through them.
 const BATCH: usize = 7;
 
 impl FakeKafka {
+    pub(crate) fn faults<T>(&self, act: impl FnOnce(&mut Faults) -> T) -> T {
+        act(&mut self.faults.lock())
+    }
+
     pub(crate) fn topic(&self, name: &str, partitions: usize) {
         self.topics.lock().entry(name.to_owned()).or_default().resize(partitions, Partition::default());
     }
@@ -116,6 +139,9 @@ impl KafkaAccess for FakeKafka {
             }
             Topics::All => topics.keys().cloned().collect(),
         };
+        if let Some(topic) = wanted.first().filter(|_| self.faults(|faults| happens(&mut faults.unknown_topics))) {
+            return Err(MetadataError::UnknownTopic { topic: topic.clone() });
+        }
         wanted
             .into_iter()
             .map(|name| {
@@ -146,6 +172,8 @@ impl KafkaAccess for FakeKafka {
         _isolation: Isolation,
     ) -> Result<Vec<ListedOffset>, ListOffsetsError> {
         let topics = self.topics.lock();
+        let latest = asked.iter().any(|(_, spec)| *spec == OffsetSpec::Latest);
+        let behind = if latest && self.faults(|faults| happens(&mut faults.earlier_ends)) { 7 } else { 0 };
         asked
             .iter()
             .map(|(at, spec)| {
@@ -155,7 +183,7 @@ impl KafkaAccess for FakeKafka {
                     })?;
                 let offset = match spec {
                     OffsetSpec::Earliest => Some(partition.start),
-                    OffsetSpec::Latest | OffsetSpec::MaxTimestamp => Some(partition.end()),
+                    OffsetSpec::Latest | OffsetSpec::MaxTimestamp => Some(partition.end() - behind),
                     OffsetSpec::Timestamp(time) => partition
                         .records
                         .iter()
@@ -167,13 +195,15 @@ impl KafkaAccess for FakeKafka {
             .collect()
     }
 
-    fn read(&self, ranges: Vec<ReadRange>, _isolation: Isolation, _patience: Duration) -> Vec<RunStream> {
+    fn read(&self, ranges: Vec<ReadRange>, _isolation: Isolation, patience: Duration) -> Vec<RunStream> {
+        self.faults(|faults| faults.patience = Some(patience));
         ranges.iter().map(|range| futures::stream::iter(self.runs(range)).boxed()).collect()
     }
 }
 
 impl KafkaConnector for FakeKafka {
-    fn access(&self, _properties: &IndexMap<String, String>) -> Result<Arc<dyn KafkaAccess>, SparkError> {
+    fn access(&self, properties: &IndexMap<String, String>) -> Result<Arc<dyn KafkaAccess>, SparkError> {
+        self.faults(|faults| faults.properties.clone_from(properties));
         Ok(Arc::new(self.clone()))
     }
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use andiron_client::{
-    Isolation, ListOffsetsError, MetadataError, OffsetSpec, TopicPartition as ClientPartition, Topics,
+    Isolation, ListOffsetsError, MetadataError, OffsetSpec, TopicInfo, TopicPartition as ClientPartition, Topics,
 };
 use andiron_streaming::checkpoint::{decode_initial_offset, encode_initial_offset};
 use andiron_streaming::kafka::planning::{self, Admission};
@@ -151,7 +151,7 @@ impl Cluster {
     async fn assigned(&self) -> Result<BTreeSet<TopicPartition>, SparkError> {
         let which = match &self.options.subscription {
             Subscription::Topics(names) => Topics::Names(names.clone()),
-            Subscription::Pattern(pattern) => Topics::Pattern(pattern.clone()),
+            Subscription::Pattern(_) => Topics::All,
             Subscription::Assign(partitions) => return Ok(partitions.clone()),
         };
         let mut left = self.options.fetch_offset_retries;
@@ -166,10 +166,24 @@ impl Cluster {
                 Err(error) => return Err(self.topics_failed(&error).await),
             }
         };
-        let partitions = topics.iter().flat_map(|topic| {
+        let wanted = self.pattern()?;
+        let topics = topics.iter().filter(|topic| wanted.as_ref().is_none_or(|wanted| wanted(topic)));
+        let partitions = topics.flat_map(|topic| {
             topic.partitions.iter().map(|p| TopicPartition::new(Arc::clone(&topic.name), p.partition))
         });
         Ok(partitions.collect())
+    }
+
+    /// Which topics `subscribePattern` means. As in Spark the expression is looked for within a name, where a consumer of Kafka's
+    /// compares it with the whole name: `orders` also takes `orders-eu`.
+    fn pattern(&self) -> Result<Option<impl Fn(&TopicInfo) -> bool>, SparkError> {
+        let Subscription::Pattern(pattern) = &self.options.subscription else { return Ok(None) };
+        let regex = fancy_regex::Regex::new(pattern).map_err(|e| {
+            topics_failed(&MetadataError::InvalidPattern { pattern: pattern.clone(), reason: e.to_string() })
+        })?;
+        let internal =
+            self.options.client.get("exclude.internal.topics").is_some_and(|given| given.eq_ignore_ascii_case("false"));
+        Ok(Some(move |topic: &TopicInfo| (internal || !topic.internal) && regex.is_match(&topic.name).unwrap_or(false)))
     }
 
     /// `fetchOffset.retryIntervalMs`.
@@ -389,6 +403,12 @@ impl MicroBatchSource for KafkaSource {
     async fn latest(&mut self, from: Option<&str>, now: i64) -> Result<OffsetText, SparkError> {
         let from = self.position(from)?;
         self.latest = self.cluster.latest(&from).await?;
+        // The ends that bound the run were asked for before its start was known: a broker that had just begun to lead may have
+        // told of earlier ones.
+        let is_behind = |ends: &Offsets| ends.iter().any(|(at, end)| from.get(at).is_some_and(|from| from > end));
+        if self.admission.available_now().is_some_and(is_behind) {
+            self.admission.prepare_available_now(self.latest.clone());
+        }
         let fresh = planning::new_partitions(&from, &self.latest);
         let earliest = self.cluster.all(&fresh, OffsetSpec::Earliest).await?;
         let end = self.admission.end_of_batch(&from, &self.latest, &earliest, now);

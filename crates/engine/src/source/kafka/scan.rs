@@ -225,16 +225,25 @@ impl ExecutionPlan for KafkaScan {
             counts: Arc::clone(&self.counts),
             finished: false,
         };
-        let batches = futures::stream::try_unfold((reader, decoder), |(mut reader, decoder)| async move {
-            let Some(run) = reader.next().await? else { return Ok(None) };
-            let batches = decoder.run(&run)?;
-            reader.count(batches.iter().map(|b| b.num_rows() as i64).sum());
-            Ok::<_, SparkError>(Some((batches, (reader, decoder))))
-        })
-        .map_ok(|batches| futures::stream::iter(batches.into_iter().map(Ok)))
-        .try_flatten()
-        .map_err(SparkError::into_datafusion)
-        .boxed();
+        let batches =
+            futures::stream::try_unfold((reader, decoder, None), |(mut reader, decoder, mut current)| async move {
+                loop {
+                    if let Some((run, at)) = &mut current
+                        && let Some(batches) = decoder.next(run, at)?
+                    {
+                        reader.count(batches.iter().map(|b| b.num_rows() as i64).sum());
+                        break Ok::<_, SparkError>(Some((batches, (reader, decoder, current))));
+                    }
+                    match reader.next().await? {
+                        Some(run) => current = Some((run, 0)),
+                        None => break Ok(None),
+                    }
+                }
+            })
+            .map_ok(|batches| futures::stream::iter(batches.into_iter().map(Ok)))
+            .try_flatten()
+            .map_err(SparkError::into_datafusion)
+            .boxed();
         Ok(Box::pin(RecordBatchStreamAdapter::new(Arc::clone(schema), batches)))
     }
 }
@@ -342,6 +351,7 @@ pub(crate) fn topics_failed(error: &andiron_client::MetadataError) -> SparkError
             "org.apache.kafka.common.errors.UnknownTopicOrPartitionException"
         }
         andiron_client::MetadataError::TimedOut { .. } => "org.apache.kafka.common.errors.TimeoutException",
+        andiron_client::MetadataError::Authentication(error) => error.class(),
         _ => "org.apache.kafka.common.KafkaException",
     };
     SparkError::plain(Exception::Spark, format!("{class}: {error}"))

@@ -1,16 +1,28 @@
 //! Stories of Delta writes: what is in the log and what a reader gets.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
+mod rules;
+mod spark;
+mod statements;
+mod writers;
+
 use std::sync::Arc;
 
 use andiron_plan::spec::SaveMode;
 use arrow::array::{Array, Int32Array, RecordBatch, StringViewArray, TimestampMicrosecondArray};
-use arrow::datatypes::{DataType, Field, Schema, TimeUnit};
+use arrow::datatypes::{DataType, Field, Schema, SchemaRef, TimeUnit};
 use futures::{StreamExt, TryStreamExt};
 
-use super::{DeltaOutcome, DeltaWrite, Txn, has_txn, write};
+use super::{Assignment, DeltaOutcome, DeltaWrite, Txn, has_txn};
+use crate::formats::TableWrite;
+use crate::functions::cast::to_text;
 use crate::resolved::BatchStream;
-use crate::{Engine, EngineOptions, Options};
+use crate::{Engine, EngineOptions, Options, SparkError, types};
+
+async fn write(rows: Vec<BatchStream>, schema: SchemaRef, write: &DeltaWrite) -> Result<DeltaOutcome, SparkError> {
+    let session = Engine::new(EngineOptions::default()).session("u", "s");
+    super::write(&session, rows, &types::struct_from_arrow(schema.fields()).unwrap(), write).await
+}
 
 fn batch(numbers: &[i32]) -> RecordBatch {
     let schema = Arc::new(Schema::new(vec![
@@ -38,7 +50,12 @@ fn request(path: &std::path::Path, mode: SaveMode, txn: Option<(&str, i64)>) -> 
         partition_by: Vec::new(),
         merge_schema: false,
         overwrite_schema: false,
+        dynamic_partitions: false,
+        replaced: None,
+        assignment: Assignment::Lossless,
         streaming: None,
+        user_metadata: None,
+        table: TableWrite::default(),
         options: Options::default(),
     }
 }
@@ -158,4 +175,104 @@ async fn partition_columns_are_folders() {
         .count();
     assert_eq!(folders, 2);
     assert_eq!(numbers(&path).await, [1, 1, 2]);
+}
+
+/// A session over a warehouse of its own, which is told SQL and writes as programs are.
+struct Program {
+    folder: tempfile::TempDir,
+    session: Arc<crate::Session>,
+}
+
+impl Program {
+    fn new() -> Self {
+        let folder = tempfile::tempdir().unwrap();
+        let session = Self::session(&folder);
+        session.conf().set("spark.sql.session.timeZone", "UTC");
+        Self { folder, session }
+    }
+
+    fn session(folder: &tempfile::TempDir) -> Arc<crate::Session> {
+        let options = EngineOptions { warehouse_dir: folder.path().join("warehouse"), ..EngineOptions::default() };
+        Engine::new(options).session("u", "s")
+    }
+
+    /// Another server over the same warehouse.
+    fn restart(&mut self) {
+        self.session = Self::session(&self.folder);
+        self.session.conf().set("spark.sql.session.timeZone", "UTC");
+    }
+
+    fn path(&self, name: &str) -> String {
+        self.folder.path().join(name).to_str().unwrap().to_owned()
+    }
+
+    /// The rows of a statement, sorted, each with its values as text.
+    async fn sql(&self, text: &str) -> Result<Vec<String>, SparkError> {
+        let statement = andiron_plan::sql::statement(text, &andiron_plan::sql::Parameters::default())?;
+        let command = andiron_plan::spec::Command::Sql(Box::new(statement));
+        match self.session.command(&command).await? {
+            crate::CommandOutcome::Query(rows) | crate::CommandOutcome::Rows(rows) => self.rows(&rows).await,
+            _ => Ok(Vec::new()),
+        }
+    }
+
+    async fn rows(&self, relation: &andiron_plan::spec::Relation) -> Result<Vec<String>, SparkError> {
+        let rows = self.session.resolve(relation).await?;
+        let batches: Vec<RecordBatch> = self.session.run(&rows).await?.try_collect().await?;
+        let mut out = Vec::new();
+        for batch in batches {
+            let columns = batch.columns().iter().map(|column| to_text(column, crate::datetime::Zone::UTC).unwrap());
+            let columns: Vec<StringViewArray> = columns.collect();
+            let value = |column: &StringViewArray, row| match column.is_null(row) {
+                true => "NULL".to_owned(),
+                false => column.value(row).to_owned(),
+            };
+            out.extend(
+                (0..batch.num_rows())
+                    .map(|row| columns.iter().map(|column| value(column, row)).collect::<Vec<_>>().join(" ")),
+            );
+        }
+        out.sort();
+        Ok(out)
+    }
+
+    /// `spark.sql(query).write.format("delta").mode(..).options(..).save(path)`.
+    async fn save(&self, query: &str, path: &str, mode: SaveMode, options: &[(&str, &str)]) -> Result<(), SparkError> {
+        let statement = andiron_plan::sql::statement(query, &andiron_plan::sql::Parameters::default())?;
+        let andiron_plan::spec::Statement::Query(input) = statement else { panic!("{query}") };
+        let (partitioning, options): (Vec<_>, Vec<_>) = options.iter().partition(|(key, _)| *key == "partitionBy");
+        let write = andiron_plan::spec::Write {
+            input: *input,
+            source: Some("delta".to_owned()),
+            target: andiron_plan::spec::WriteTarget::Path(self.path(path)),
+            mode,
+            sort_columns: Vec::new(),
+            partitioning_columns: partitioning.iter().map(|(_, column)| (*column).to_owned()).collect(),
+            bucket_by: None,
+            options: options.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect(),
+            clustering_columns: Vec::new(),
+        };
+        self.session.command(&andiron_plan::spec::Command::Write(write)).await.map(|_| ())
+    }
+
+    /// The rows of the table at a path.
+    async fn at(&self, path: &str) -> Vec<String> {
+        self.sql(&format!("SELECT * FROM delta.`{}`", self.path(path))).await.unwrap()
+    }
+
+    /// The last action of a kind in the log of the table at a path.
+    fn action(&self, path: &str, kind: &str) -> serde_json::Value {
+        let mut entries: Vec<_> = std::fs::read_dir(self.folder.path().join(path).join("_delta_log"))
+            .unwrap()
+            .flatten()
+            .map(|entry| entry.path())
+            .filter(|path| path.extension().is_some_and(|ending| ending == "json"))
+            .collect();
+        entries.sort();
+        let lines = entries.iter().flat_map(|path| {
+            let text = std::fs::read_to_string(path).unwrap();
+            text.lines().map(|line| serde_json::from_str::<serde_json::Value>(line).unwrap()).collect::<Vec<_>>()
+        });
+        lines.filter_map(|line| line.get(kind).cloned()).next_back().unwrap_or_default()
+    }
 }

@@ -1,0 +1,173 @@
+//! `sasl.*`: how a client says who it is. The exchange itself goes over a connection's ordinary requests (`wire`).
+
+mod endpoint;
+mod jaas;
+mod oauth;
+mod scram;
+
+use jaas::LoginModule;
+use oauth::Tokens;
+use scram::Hash;
+
+use crate::secret::Secret;
+
+const MECHANISMS: &str = "PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER";
+
+/// A mechanism with what it needs.
+#[derive(Debug)]
+pub(crate) enum Sasl {
+    Plain { user: String, password: Secret },
+    Scram { hash: Hash, user: String, password: Secret, is_token: bool },
+    OauthBearer(Box<Tokens>),
+}
+
+/// Why a client cannot say who it is.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum SaslFailure {
+    /// It will not be able to the next time either.
+    Refused(String),
+    /// Another attempt may go well.
+    Passing(String),
+}
+
+/// One exchange with one broker.
+pub(crate) enum Exchange {
+    /// The first message says it all.
+    Plain,
+    Scram(Box<scram::Exchange>),
+    OauthBearer,
+}
+
+impl Sasl {
+    /// Reads the properties by their names.
+    pub(crate) fn read(property: &mut dyn FnMut(&'static str) -> Option<String>) -> Result<Sasl, String> {
+        let mechanism = property("sasl.mechanism").unwrap_or_else(|| "GSSAPI".to_owned());
+        if !MECHANISMS.split(", ").any(|known| known == mechanism) {
+            return Err(format!(
+                "Invalid value {mechanism} for configuration sasl.mechanism: This client supports {MECHANISMS}"
+            ));
+        }
+        if let Some(class) = property("sasl.client.callback.handler.class").filter(|class| !class.is_empty()) {
+            return Err(format!(
+                "Invalid value {class} for configuration sasl.client.callback.handler.class: Class {class} could not be found."
+            ));
+        }
+        let text = property("sasl.jaas.config").ok_or(
+            "Could not find a 'KafkaClient' entry in the JAAS configuration. System property 'java.security.auth.login.config' is not set (sasl.jaas.config)",
+        )?;
+        let module = LoginModule::parse(&text).map_err(|error| format!("{error} (sasl.jaas.config)"))?;
+        let class = module.class.rsplit('.').next().unwrap_or_default();
+        let fits = match mechanism.as_str() {
+            "OAUTHBEARER" => class == "OAuthBearerLoginModule",
+            // Either of them takes a name and a password.
+            _ => matches!(class, "PlainLoginModule" | "ScramLoginModule"),
+        };
+        if !fits {
+            return Err(format!("No LoginModule found for {} with {mechanism} (sasl.jaas.config)", module.class));
+        }
+        if mechanism == "OAUTHBEARER" {
+            return Ok(Sasl::OauthBearer(Box::new(Tokens::new(&module, property)?)));
+        }
+        let (user, password) = (module.required("username")?.to_owned(), Secret::new(module.required("password")?));
+        let is_token = module.option("tokenauth").is_some_and(|flag| flag.eq_ignore_ascii_case("true"));
+        Ok(match mechanism.as_str() {
+            "SCRAM-SHA-256" => Sasl::Scram { hash: Hash::Sha256, user, password, is_token },
+            "SCRAM-SHA-512" => Sasl::Scram { hash: Hash::Sha512, user, password, is_token },
+            _ => Sasl::Plain { user, password },
+        })
+    }
+
+    /// The mechanism's registered name.
+    pub(crate) fn mechanism(&self) -> &'static str {
+        match self {
+            Sasl::Plain { .. } => "PLAIN",
+            Sasl::Scram { hash, .. } => hash.mechanism(),
+            Sasl::OauthBearer(_) => "OAUTHBEARER",
+        }
+    }
+
+    /// Begins an exchange: its first message, and what answers the broker's.
+    pub(crate) async fn begin(&self) -> Result<(Vec<u8>, Exchange), SaslFailure> {
+        match self {
+            Sasl::Plain { user, password } => {
+                Ok((format!("\0{user}\0{}", password.expose()).into_bytes(), Exchange::Plain))
+            }
+            Sasl::Scram { hash, user, password, is_token } => {
+                let nonce = uuid::Uuid::new_v4().simple().to_string();
+                let exchange = scram::Exchange::new(*hash, user, password.clone(), *is_token, nonce);
+                Ok((exchange.first_message(), Exchange::Scram(Box::new(exchange))))
+            }
+            Sasl::OauthBearer(tokens) => Ok((tokens.first_message().await?, Exchange::OauthBearer)),
+        }
+    }
+
+    /// The broker has said no: what was remembered of this user may be out of date.
+    pub(crate) async fn refused(&self) {
+        if let Sasl::OauthBearer(tokens) = self {
+            tokens.forget().await;
+        }
+    }
+}
+
+impl Exchange {
+    /// The answer to the broker's message; `None` when there is no more to say.
+    pub(crate) fn answer(&mut self, message: &[u8]) -> Result<Option<Vec<u8>>, String> {
+        match self {
+            Exchange::Plain => Ok(None),
+            Exchange::Scram(scram) => scram.answer(message),
+            // With a message the broker begins to say no, and ends when that was acknowledged.
+            Exchange::OauthBearer => Ok((!message.is_empty()).then(|| vec![1])),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+
+    fn read(properties: &[(&str, &str)]) -> Result<Sasl, String> {
+        Sasl::read(&mut |name| {
+            properties.iter().find(|(known, _)| *known == name).map(|(_, value)| (*value).to_owned())
+        })
+    }
+
+    const PLAIN: &str =
+        "org.apache.kafka.common.security.plain.PlainLoginModule required username=me password=hunter2;";
+
+    #[tokio::test]
+    async fn plain_says_it_all_at_once() {
+        let shaded = format!("kafkashaded.{PLAIN}");
+        for text in [PLAIN, &shaded] {
+            let sasl = read(&[("sasl.mechanism", "PLAIN"), ("sasl.jaas.config", text)]).unwrap();
+            let (message, mut exchange) = sasl.begin().await.unwrap();
+            assert_eq!(message, b"\0me\0hunter2");
+            assert_eq!(exchange.answer(b""), Ok(None));
+            assert!(!format!("{sasl:?}").contains("hunter2"));
+        }
+    }
+
+    #[test]
+    fn what_is_missing_or_unknown_is_named() {
+        for (properties, words) in [
+            (vec![], "Invalid value GSSAPI for configuration sasl.mechanism: This client supports PLAIN"),
+            (vec![("sasl.mechanism", "AWS_MSK_IAM")], "Invalid value AWS_MSK_IAM"),
+            (vec![("sasl.mechanism", "PLAIN")], "Could not find a 'KafkaClient' entry in the JAAS configuration."),
+            (
+                vec![("sasl.mechanism", "PLAIN"), ("sasl.jaas.config", "a.Mine required;")],
+                "No LoginModule found for a.Mine",
+            ),
+            (
+                vec![
+                    ("sasl.mechanism", "SCRAM-SHA-256"),
+                    ("sasl.jaas.config", "a.ScramLoginModule required username=me;"),
+                ],
+                "the option password of a.ScramLoginModule is missing",
+            ),
+        ] {
+            let error = read(&properties).unwrap_err();
+            assert!(error.contains(words), "{error}");
+        }
+    }
+}

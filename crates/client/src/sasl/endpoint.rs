@@ -1,0 +1,263 @@
+//! Asks an OAuth server for a token, by the client's id and secret (RFC 6749, section 4.4).
+
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use http_body_util::{BodyExt as _, Full, Limited};
+use hyper::header::{ACCEPT, AUTHORIZATION, CACHE_CONTROL, CONTENT_TYPE, HOST};
+use hyper::{Request, StatusCode, Uri};
+use hyper_util::rt::TokioIo;
+use serde_json::Value;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
+use tokio::time::Instant;
+
+use super::SaslFailure;
+use super::jaas::LoginModule;
+use crate::backoff::Backoff;
+use crate::limits::TOKEN_RESPONSE_BYTES_MAX;
+use crate::secret::Secret;
+use crate::security::tls::{Tls, TlsFailure, TlsSettings};
+
+const SETTING: &str = "sasl.oauthbearer.token.endpoint.url";
+/// Java's connection has no time-outs if none are given. A server that says nothing must not stop the client for good.
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// An OAuth server and what it is asked with.
+#[derive(Debug)]
+pub(super) struct Endpoint {
+    /// Path and query, which may hold something that is nobody's business.
+    target: Secret,
+    /// Host and port as they stand in the address.
+    authority: String,
+    host: String,
+    port: u16,
+    /// `None` for http.
+    tls: Option<Tls>,
+    client_id: String,
+    client_secret: Secret,
+    scope: Option<String>,
+    connect_timeout: Duration,
+    read_timeout: Duration,
+    retry_backoff: Backoff,
+    retry_for: Duration,
+}
+
+enum Attempt {
+    /// It may go well the next time.
+    Later(String),
+    Never(String),
+}
+
+impl Endpoint {
+    pub(super) fn new(
+        url: &str,
+        module: &LoginModule,
+        property: &mut dyn FnMut(&'static str) -> Option<String>,
+    ) -> Result<Endpoint, String> {
+        // The address is not repeated: there may be a password in it.
+        let invalid = || format!("Invalid value for configuration {SETTING}: not an address of http, https or file");
+        let uri: Uri = url.parse().map_err(|_| invalid())?;
+        let host = uri.host().ok_or_else(invalid)?.trim_matches(['[', ']']).to_owned();
+        let is_secure = match uri.scheme_str() {
+            Some("https") => true,
+            Some("http") => false,
+            _ => return Err(invalid()),
+        };
+        // The connection to the OAuth server has settings of its own, among the options of the login module.
+        let tls = if is_secure {
+            let settings = TlsSettings::read(|name| module.option(name).map(str::to_owned))?;
+            Some(Tls::new(&settings)?)
+        } else {
+            None
+        };
+        let mut given = |name: &'static str, option: &str| {
+            property(name).filter(|value| !value.is_empty()).or_else(|| module.option(option).map(str::to_owned))
+        };
+        let id = given("sasl.oauthbearer.client.credentials.client.id", "clientId");
+        let secret = given("sasl.oauthbearer.client.credentials.client.secret", "clientSecret");
+        let scope = given("sasl.oauthbearer.scope", "scope").filter(|scope| !scope.trim().is_empty());
+        let missing = |option: &str| format!("the option {option} of the login module is missing (sasl.jaas.config)");
+        let mut time = |name: &'static str, default: Duration| match property(name) {
+            None => Ok(default),
+            Some(text) => text
+                .trim()
+                .parse()
+                .map(Duration::from_millis)
+                .map_err(|_| format!("Invalid value {text} for configuration {name}: Not a number of type LONG")),
+        };
+        let first = time("sasl.login.retry.backoff.ms", Duration::from_millis(100))?;
+        let most = time("sasl.login.retry.backoff.max.ms", Duration::from_secs(10))?;
+        Ok(Endpoint {
+            port: uri.port_u16().unwrap_or(if is_secure { 443 } else { 80 }),
+            target: Secret::new(uri.path_and_query().map_or("/", |target| target.as_str())),
+            authority: uri.authority().and_then(|all| all.as_str().rsplit('@').next()).unwrap_or_default().to_owned(),
+            host,
+            tls,
+            client_id: id.ok_or_else(|| missing("clientId"))?,
+            client_secret: Secret::new(&secret.ok_or_else(|| missing("clientSecret"))?),
+            scope,
+            connect_timeout: time("sasl.login.connect.timeout.ms", DEFAULT_TIMEOUT)?,
+            read_timeout: time("sasl.login.read.timeout.ms", DEFAULT_TIMEOUT)?,
+            retry_backoff: Backoff::new(first.as_millis() as i64, most.as_millis() as i64),
+            retry_for: most,
+        })
+    }
+
+    /// A token, and how long it lives if the server says so.
+    pub(super) async fn token(&self) -> Result<(Secret, Option<Duration>), SaslFailure> {
+        let deadline = Instant::now() + self.retry_for;
+        let mut failures = 0;
+        loop {
+            let reason = match self.ask().await {
+                Ok(token) => return Ok(token),
+                Err(Attempt::Never(reason)) => return Err(SaslFailure::Refused(self.failed(&reason))),
+                Err(Attempt::Later(reason)) => reason,
+            };
+            failures += 1;
+            let wait = self.retry_backoff.after(failures);
+            if Instant::now() + wait >= deadline {
+                return Err(SaslFailure::Passing(self.failed(&reason)));
+            }
+            tokio::time::sleep(wait).await;
+        }
+    }
+
+    fn failed(&self, reason: &str) -> String {
+        format!("no OAuth token from {}:{}: {reason} ({SETTING})", self.host, self.port)
+    }
+
+    async fn ask(&self) -> Result<(Secret, Option<Duration>), Attempt> {
+        let connecting = TcpStream::connect((self.host.as_str(), self.port));
+        let stream = match tokio::time::timeout(self.connect_timeout, connecting).await {
+            Ok(Ok(stream)) => stream,
+            Ok(Err(error)) => return Err(Attempt::Later(error.to_string())),
+            Err(_) => return Err(Attempt::Later("no connection in time (sasl.login.connect.timeout.ms)".to_owned())),
+        };
+        let exchange = async {
+            let Some(tls) = &self.tls else { return self.post(stream).await };
+            match tls.connect(&self.host, stream).await {
+                Ok(stream) => self.post(stream).await,
+                Err(TlsFailure::Refused(reason)) => Err(Attempt::Never(format!("SSL handshake failed: {reason}"))),
+                Err(TlsFailure::Ended(reason)) => Err(Attempt::Later(reason)),
+            }
+        };
+        let in_time = tokio::time::timeout(self.read_timeout, exchange).await;
+        in_time.unwrap_or_else(|_| Err(Attempt::Later("no answer in time (sasl.login.read.timeout.ms)".to_owned())))
+    }
+
+    async fn post<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
+        &self,
+        stream: S,
+    ) -> Result<(Secret, Option<Duration>), Attempt> {
+        let later = |error: hyper::Error| Attempt::Later(error.to_string());
+        let (mut sender, connection) =
+            hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.map_err(later)?;
+        // Ends with the sender.
+        tokio::spawn(async move {
+            if let Err(error) = connection.await {
+                tracing::debug!("the connection to an OAuth server ended: {error}");
+            }
+        });
+        let credentials = STANDARD.encode(format!("{}:{}", self.client_id, self.client_secret.expose()));
+        let scope =
+            self.scope.as_ref().map(|scope| format!("&scope={}", form_encoded(scope.trim()))).unwrap_or_default();
+        let request = Request::post(self.target.expose())
+            .header(HOST, &self.authority)
+            .header(ACCEPT, "application/json")
+            .header(CACHE_CONTROL, "no-cache")
+            .header(CONTENT_TYPE, "application/x-www-form-urlencoded")
+            .header(AUTHORIZATION, format!("Basic {credentials}"))
+            .body(Full::new(Bytes::from(format!("grant_type=client_credentials{scope}"))))
+            .map_err(|error| Attempt::Never(error.to_string()))?;
+        let response = sender.send_request(request).await.map_err(later)?;
+        let status = response.status();
+        let body = Limited::new(response.into_body(), TOKEN_RESPONSE_BYTES_MAX).collect().await;
+        let body = body.map_err(|error| Attempt::Later(error.to_string()))?.to_bytes();
+        read(status, &body)
+    }
+}
+
+/// Takes a response apart. Of its text only the fields that explain an error are repeated.
+fn read(status: StatusCode, body: &[u8]) -> Result<(Secret, Option<Duration>), Attempt> {
+    let body: Value = serde_json::from_slice(body).unwrap_or_default();
+    if status != StatusCode::OK && status != StatusCode::CREATED {
+        let field = |names: [&str; 2]| names.iter().find_map(|name| body.get(*name)?.as_str()).unwrap_or_default();
+        let (error, description) = (field(["error", "errorCode"]), field(["error_description", "errorSummary"]));
+        let reason = format!("the server answers {status} {{{error} - {description}}}");
+        let passes = status.is_server_error() && status != StatusCode::NOT_IMPLEMENTED
+            || matches!(status, StatusCode::REQUEST_TIMEOUT | StatusCode::TOO_MANY_REQUESTS);
+        return Err(if passes { Attempt::Later(reason) } else { Attempt::Never(reason) });
+    }
+    let Some(token) = body.get("access_token").and_then(Value::as_str) else {
+        return Err(Attempt::Never("The token endpoint response did not contain an access_token value".to_owned()));
+    };
+    let lifetime = body.get("expires_in").and_then(Value::as_f64);
+    Ok((Secret::new(token.trim()), lifetime.and_then(|seconds| Duration::try_from_secs_f64(seconds).ok())))
+}
+
+/// As `URLEncoder` of Java.
+fn form_encoded(text: &str) -> String {
+    let encode = |byte: u8| match byte {
+        b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'.' | b'-' | b'*' | b'_' => char::from(byte).to_string(),
+        b' ' => "+".to_owned(),
+        other => format!("%{other:02X}"),
+    };
+    text.bytes().map(encode).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, clippy::panic)]
+
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+    use super::*;
+
+    /// A server that answers once, and what it was asked.
+    async fn server(answer: &'static str) -> (String, tokio::task::JoinHandle<String>) {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("http://{}/token?x=1", listener.local_addr().unwrap());
+        let asked = tokio::spawn(async move {
+            let (mut stream, _) = listener.accept().await.unwrap();
+            let mut request = Vec::new();
+            while !String::from_utf8_lossy(&request).contains("grant_type=client_credentials&scope=a+b%2F") {
+                assert_ne!(stream.read_buf(&mut request).await.unwrap(), 0);
+            }
+            stream.write_all(answer.as_bytes()).await.unwrap();
+            String::from_utf8(request).unwrap()
+        });
+        (url, asked)
+    }
+
+    fn endpoint(url: &str) -> Endpoint {
+        let module = "x.OAuthBearerLoginModule required clientId=me clientSecret='hunter2' scope='a b/';";
+        Endpoint::new(url, &LoginModule::parse(module).unwrap(), &mut |_| None).unwrap()
+    }
+
+    #[tokio::test]
+    async fn a_token_is_asked_for_with_id_and_secret() {
+        let body = "{\"access_token\":\"abc\",\"expires_in\":60}";
+        let answer = "HTTP/1.1 200 OK\r\ncontent-length: 38\r\n\r\n{\"access_token\":\"abc\",\"expires_in\":60}";
+        assert!(answer.ends_with(body) && body.len() == 38);
+        let (url, asked) = server(answer).await;
+        let (token, lifetime) = endpoint(&url).token().await.unwrap();
+        assert_eq!((token.expose(), lifetime), ("abc", Some(Duration::from_secs(60))));
+        let asked = asked.await.unwrap().to_ascii_lowercase();
+        assert!(asked.starts_with("post /token?x=1 http/1.1\r\n"), "{asked}");
+        let expected = format!("authorization: basic {}", STANDARD.encode("me:hunter2").to_ascii_lowercase());
+        assert!(asked.contains(&expected), "{asked}");
+    }
+
+    #[tokio::test]
+    async fn a_wrong_secret_is_final_and_not_repeated_in_the_error() {
+        let answer = "HTTP/1.1 401 Unauthorized\r\ncontent-length: 26\r\n\r\n{\"error\":\"invalid_client\"}";
+        let (url, _asked) = server(answer).await;
+        let endpoint = endpoint(&url);
+        let Err(SaslFailure::Refused(reason)) = endpoint.token().await else { panic!("it must end at once") };
+        assert!(reason.contains("401 Unauthorized {invalid_client - }") && reason.contains(SETTING), "{reason}");
+        assert!(!format!("{reason}{endpoint:?}").contains("hunter2"));
+    }
+}

@@ -1,0 +1,73 @@
+//! Passwords, keys and tokens, which no log message, error or plan may show.
+
+use std::fmt;
+use std::sync::Arc;
+
+/// What is shown in place of a secret, as by Java's `Password`.
+pub const HIDDEN: &str = "[hidden]";
+
+/// A text that is shown to nobody but whom it is meant for.
+#[derive(Clone, PartialEq, Eq, Hash)]
+pub struct Secret(Arc<str>);
+
+impl Secret {
+    /// Hides a text.
+    pub fn new(text: &str) -> Secret {
+        Secret(text.into())
+    }
+
+    /// The text itself. What it is written to must reach the other side of an authentication only.
+    pub fn expose(&self) -> &str {
+        &self.0
+    }
+}
+
+impl fmt::Debug for Secret {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(HIDDEN)
+    }
+}
+
+/// Whether a client property holds a secret: the names that Java's clients define with the type `PASSWORD`, and those of
+/// plug-ins that look like one.
+pub fn is_secret(property: &str) -> bool {
+    let name = property.to_ascii_lowercase();
+    name.ends_with("sasl.jaas.config")
+        || name.ends_with("ssl.keystore.key")
+        || name.ends_with("ssl.keystore.certificate.chain")
+        || name.ends_with("ssl.truststore.certificates")
+        || name.ends_with("basic.auth.user.info")
+        || name.ends_with(".token")
+        || ["password", "passphrase", "secret"].iter().any(|word| name.contains(word))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_secret_is_not_printed() {
+        assert_eq!(
+            format!("{:?} {:#?}", Secret::new("hunter2"), Some(Secret::new("hunter2"))),
+            "[hidden] Some(\n    [hidden],\n)"
+        );
+    }
+
+    #[test]
+    fn names_of_secrets() {
+        for name in [
+            "ssl.key.password",
+            "ssl.keystore.key",
+            "sasl.jaas.config",
+            "kafka.sasl.jaas.config",
+            "sasl.oauthbearer.client.credentials.client.secret",
+            "schema.registry.basic.auth.user.info",
+            "fs.s3a.secret.key",
+        ] {
+            assert!(is_secret(name), "{name}");
+        }
+        for name in ["sasl.mechanism", "ssl.keystore.location", "sasl.oauthbearer.token.endpoint.url", "client.id"] {
+            assert!(!is_secret(name), "{name}");
+        }
+    }
+}

@@ -1,0 +1,158 @@
+//! The few parts of ASN.1 that key stores and certificates are made of, in their distinguished encoding.
+
+/// Bytes that are not what they should be.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Malformed;
+
+pub(super) const INTEGER: u8 = 0x02;
+pub(super) const BIT_STRING: u8 = 0x03;
+pub(super) const OCTET_STRING: u8 = 0x04;
+pub(super) const OBJECT_ID: u8 = 0x06;
+pub(super) const SEQUENCE: u8 = 0x30;
+pub(super) const SET: u8 = 0x31;
+const CONSTRUCTED_OCTET_STRING: u8 = 0x24;
+
+/// The tag `[number]` of a constructed value.
+pub(super) const fn context(number: u8) -> u8 {
+    0xa0 | number
+}
+
+/// One value with its tag.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Value<'a> {
+    pub(super) tag: u8,
+    pub(super) content: &'a [u8],
+    /// Tag, length and content.
+    pub(super) whole: &'a [u8],
+}
+
+/// Reads values one after the other.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Reader<'a> {
+    rest: &'a [u8],
+}
+
+impl<'a> Reader<'a> {
+    pub(super) fn new(bytes: &'a [u8]) -> Self {
+        Reader { rest: bytes }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.rest.is_empty()
+    }
+
+    /// The next value, whatever it is. The indefinite lengths of BER are refused.
+    pub(super) fn any(&mut self) -> Result<Value<'a>, Malformed> {
+        let (&tag, after) = self.rest.split_first().ok_or(Malformed)?;
+        let (&first, after) = after.split_first().ok_or(Malformed)?;
+        let (length, after) = match first {
+            0..=0x7f => (usize::from(first), after),
+            0x81..=0x84 => {
+                let (length, after) = after.split_at_checked(usize::from(first & 0x7f)).ok_or(Malformed)?;
+                (length.iter().fold(0, |sum, byte| sum << 8 | usize::from(*byte)), after)
+            }
+            _ => return Err(Malformed),
+        };
+        let (content, rest) = after.split_at_checked(length).ok_or(Malformed)?;
+        let whole = &self.rest[..self.rest.len() - rest.len()];
+        self.rest = rest;
+        Ok(Value { tag, content, whole })
+    }
+
+    /// The next value, which must have this tag.
+    pub(super) fn value(&mut self, tag: u8) -> Result<Value<'a>, Malformed> {
+        self.optional(tag)?.ok_or(Malformed)
+    }
+
+    /// The next value if it has this tag.
+    pub(super) fn optional(&mut self, tag: u8) -> Result<Option<Value<'a>>, Malformed> {
+        if self.rest.first() == Some(&tag) { self.any().map(Some) } else { Ok(None) }
+    }
+
+    /// The inside of the next value, which must have this tag.
+    pub(super) fn enter(&mut self, tag: u8) -> Result<Reader<'a>, Malformed> {
+        Ok(Reader::new(self.value(tag)?.content))
+    }
+
+    pub(super) fn object_id(&mut self) -> Result<&'a [u8], Malformed> {
+        Ok(self.value(OBJECT_ID)?.content)
+    }
+
+    /// A number that is not negative.
+    pub(super) fn number(&mut self) -> Result<u32, Malformed> {
+        let bytes = self.value(INTEGER)?.content;
+        let digits = bytes.strip_prefix(&[0]).unwrap_or(bytes);
+        if bytes.first().is_none_or(|first| *first > 0x7f) || digits.len() > 4 {
+            return Err(Malformed);
+        }
+        Ok(digits.iter().fold(0, |sum, byte| sum << 8 | u32::from(*byte)))
+    }
+
+    /// A bit string of whole bytes.
+    pub(super) fn bits(&mut self) -> Result<&'a [u8], Malformed> {
+        self.value(BIT_STRING)?.content.strip_prefix(&[0]).ok_or(Malformed)
+    }
+
+    /// An octet string, in one part or in several.
+    pub(super) fn octets(&mut self) -> Result<Vec<u8>, Malformed> {
+        let value = self.any()?;
+        match value.tag {
+            OCTET_STRING => Ok(value.content.to_vec()),
+            CONSTRUCTED_OCTET_STRING => joined(value.content),
+            _ => Err(Malformed),
+        }
+    }
+}
+
+/// The octet strings that follow one another, as one.
+pub(super) fn joined(content: &[u8]) -> Result<Vec<u8>, Malformed> {
+    let (mut parts, mut all) = (Reader::new(content), Vec::with_capacity(content.len()));
+    while !parts.is_empty() {
+        all.extend_from_slice(parts.value(OCTET_STRING)?.content);
+    }
+    Ok(all)
+}
+
+/// One value of content and tag.
+#[cfg(test)]
+pub(super) fn wrap(tag: u8, content: &[u8]) -> Vec<u8> {
+    let mut bytes = vec![tag];
+    match content.len() {
+        short @ 0..=0x7f => bytes.push(short as u8),
+        long => {
+            let length = (long as u32).to_be_bytes();
+            let digits = &length[length.iter().take_while(|byte| **byte == 0).count()..];
+            bytes.push(0x80 | digits.len() as u8);
+            bytes.extend_from_slice(digits);
+        }
+    }
+    bytes.extend_from_slice(content);
+    bytes
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    #[test]
+    fn what_is_wrapped_is_read_again() {
+        for length in [0, 1, 127, 128, 255, 256, 70_000] {
+            let content = vec![7; length];
+            let wrapped = super::wrap(super::OCTET_STRING, &content);
+            let mut reader = super::Reader::new(&wrapped);
+            assert_eq!(reader.octets().unwrap(), content);
+            assert!(reader.is_empty());
+            assert!(super::Reader::new(&wrapped[..wrapped.len() - 1]).octets().is_err());
+        }
+    }
+
+    #[test]
+    fn lengths_that_lie_are_errors() {
+        for bytes in
+            [&[][..], &[4], &[4, 1], &[4, 0x80, 0, 0], &[4, 0x85, 0, 0, 0, 0, 1, 1], &[4, 0x84, 255, 255, 255, 255]]
+        {
+            assert!(super::Reader::new(bytes).any().is_err(), "{bytes:?}");
+        }
+        assert!(super::Reader::new(&[2, 1, 0x80]).number().is_err());
+    }
+}

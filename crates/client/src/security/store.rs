@@ -1,0 +1,205 @@
+//! Key stores and trust stores: which file or text the properties name, and what is in it.
+
+use std::path::Path;
+
+use super::der::Malformed;
+use super::pbe::PbeError;
+use super::{jks, pem, pkcs12};
+use crate::secret::Secret;
+
+const CERTIFICATE: &str = "CERTIFICATE";
+const JCEKS_MAGIC: [u8; 4] = [0xce; 4];
+
+/// One entry of a store.
+#[derive(Debug)]
+pub(super) enum Entry {
+    /// A private key, if it could be decrypted, and its certificate with those of its issuers.
+    Key { key: Result<Vec<u8>, PbeError>, chain: Vec<Vec<u8>> },
+    /// A certificate whose owner is believed.
+    Trusted(Vec<u8>),
+}
+
+/// Why a store cannot be read.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub(super) enum StoreError {
+    #[error("Invalid keystore format: the file is damaged")]
+    Malformed,
+    #[error("keystore password was incorrect")]
+    Password,
+    #[error("its entries are encrypted and no password is given")]
+    Locked,
+    #[error("{0} cannot be read")]
+    Unsupported(String),
+    #[error("Invalid keystore format: the file is in {0}")]
+    Type(&'static str),
+    #[error(transparent)]
+    Cipher(PbeError),
+}
+
+impl From<Malformed> for StoreError {
+    fn from(_: Malformed) -> Self {
+        StoreError::Malformed
+    }
+}
+
+impl From<PbeError> for StoreError {
+    fn from(error: PbeError) -> Self {
+        match error {
+            PbeError::Malformed => StoreError::Malformed,
+            PbeError::Password => StoreError::Password,
+            unsupported @ PbeError::Unsupported(_) => StoreError::Cipher(unsupported),
+        }
+    }
+}
+
+/// The properties of one store, `ssl.keystore.*` or `ssl.truststore.*`.
+#[derive(Debug, Clone)]
+pub(super) struct StoreSettings {
+    pub(super) kind: String,
+    pub(super) location: Option<String>,
+    pub(super) password: Option<Secret>,
+}
+
+/// A key with the certificates that a broker is shown.
+pub(super) struct KeyPair {
+    pub(super) key: Vec<u8>,
+    pub(super) chain: Vec<Vec<u8>>,
+}
+
+impl StoreSettings {
+    pub(super) fn is_pem(&self) -> bool {
+        self.kind.eq_ignore_ascii_case("PEM")
+    }
+
+    /// Whether Java knows the type; either of its two files can be read under the name of the other, as in Java.
+    fn check_kind(&self) -> Result<(), StoreError> {
+        let known = ["JKS", "PKCS12"].iter().any(|kind| self.kind.eq_ignore_ascii_case(kind));
+        if known { Ok(()) } else { Err(StoreError::Unsupported(format!("a store of the type {}", self.kind))) }
+    }
+
+    fn entries(&self, file: &[u8], key_password: Option<&Secret>) -> Result<Vec<Entry>, StoreError> {
+        self.check_kind()?;
+        let password = self.password.as_ref().map(Secret::expose);
+        let key_password = key_password.map(Secret::expose).or(password).unwrap_or_default();
+        match file.first_chunk::<4>() {
+            Some(&jks::MAGIC) => jks::read(file, password, key_password),
+            Some(&JCEKS_MAGIC) => Err(StoreError::Type("JCEKS, which keytool -importkeystore can turn into PKCS12")),
+            Some([0x30, ..]) => pkcs12::read(file, password, key_password),
+            _ if String::from_utf8_lossy(file).contains("-----BEGIN") => {
+                Err(StoreError::Type("PEM, which is another type"))
+            }
+            _ => Err(StoreError::Malformed),
+        }
+    }
+
+    /// The certificates to believe, and those of the store's own keys, as `PKIX` of Java takes them.
+    pub(super) fn trusted(&self, location: &str) -> Result<Vec<Vec<u8>>, String> {
+        let failed = |error: &dyn std::fmt::Display| self.failed(location, error, "ssl.truststore");
+        let file = read(location).map_err(|error| failed(&error))?;
+        let entries = self.entries(&file, None).map_err(|error| failed(&error))?;
+        let certificates: Vec<Vec<u8>> = entries
+            .into_iter()
+            .filter_map(|entry| match entry {
+                Entry::Trusted(certificate) => Some(certificate),
+                Entry::Key { chain, .. } => chain.into_iter().next(),
+            })
+            .collect();
+        if certificates.is_empty() {
+            return Err(failed(&"there is no certificate in it"));
+        }
+        Ok(certificates)
+    }
+
+    /// The keys with their certificates.
+    pub(super) fn keys(&self, location: &str, key_password: Option<&Secret>) -> Result<Vec<KeyPair>, String> {
+        let failed = |error: &dyn std::fmt::Display| self.failed(location, error, "ssl.keystore");
+        let file = read(location).map_err(|error| failed(&error))?;
+        let entries = self.entries(&file, key_password).map_err(|error| failed(&error))?;
+        let mut keys = Vec::new();
+        for entry in entries {
+            if let Entry::Key { key, chain } = entry
+                && !chain.is_empty()
+            {
+                let key = key.map_err(|error| match error {
+                    PbeError::Password => failed(&"the password of its key was incorrect (ssl.key.password)"),
+                    other => failed(&format_args!("its key: {other}")),
+                })?;
+                keys.push(KeyPair { key, chain });
+            }
+        }
+        if keys.is_empty() {
+            return Err(failed(&"there is no private key with a certificate in it"));
+        }
+        Ok(keys)
+    }
+
+    /// In the words of Java's client, with the setting to look at.
+    fn failed(&self, location: &str, error: &dyn std::fmt::Display, prefix: &str) -> String {
+        let error = error.to_string();
+        let setting = if error.contains("password") {
+            "password"
+        } else if error.contains("type") {
+            "type"
+        } else {
+            "location"
+        };
+        let hint = if error.ends_with(')') { String::new() } else { format!(" ({prefix}.{setting})") };
+        format!("Failed to load SSL keystore {location} of type {}: {error}{hint}", self.kind)
+    }
+}
+
+fn read(location: &str) -> Result<Vec<u8>, String> {
+    std::fs::read(Path::new(location)).map_err(|error| match error.kind() {
+        std::io::ErrorKind::NotFound => "there is no such file".to_owned(),
+        _ => error.to_string(),
+    })
+}
+
+/// The text of a PEM file.
+pub(super) fn read_pem(location: &str, setting: &str) -> Result<Secret, String> {
+    let bytes =
+        read(location).map_err(|error| format!("Failed to load PEM SSL keystore {location}: {error} ({setting})"))?;
+    // Comments may be in any encoding; what counts is ASCII.
+    Ok(Secret::new(&String::from_utf8_lossy(&bytes)))
+}
+
+/// The certificates of a PEM text.
+pub(super) fn pem_certificates(text: &Secret, source: &str) -> Result<Vec<Vec<u8>>, String> {
+    let entries =
+        pem::entries(text.expose()).map_err(|error| format!("Invalid PEM keystore configs: {error} ({source})"))?;
+    let is_certificate = |label: &str| label.ends_with(CERTIFICATE);
+    let found: Vec<Vec<u8>> = entries.into_iter().filter(|e| is_certificate(&e.label)).map(|e| e.der).collect();
+    if found.is_empty() {
+        return Err(format!("Invalid PEM keystore configs: No matching CERTIFICATE entries in PEM file ({source})"));
+    }
+    Ok(found)
+}
+
+/// The one private key of a PEM text. Beside PKCS #8, which is all that Java takes, the forms of OpenSSL can be read.
+pub(super) fn pem_key(text: &Secret, password: Option<&Secret>, source: &str) -> Result<Vec<u8>, String> {
+    let invalid = |what: String| format!("Invalid PEM keystore configs: {what} ({source})");
+    let entries = pem::entries(text.expose()).map_err(invalid)?;
+    let mut keys: Vec<pem::Entry> = entries.into_iter().filter(|entry| entry.label.ends_with("PRIVATE KEY")).collect();
+    let key = match keys.len() {
+        1 => keys.remove(0),
+        0 => return Err(invalid("No matching PRIVATE KEY entries in PEM file".to_owned())),
+        more => return Err(invalid(format!("Expected one private key, but found {more}"))),
+    };
+    if key.label != "ENCRYPTED PRIVATE KEY" {
+        return Ok(key.der);
+    }
+    let Some(password) = password else {
+        return Err(
+            "Invalid PEM keystore configs: the private key is encrypted and ssl.key.password is not set".to_owned()
+        );
+    };
+    let plain = super::pbe::decrypt_key(&key.der, password.expose());
+    match plain.and_then(|plain| if super::pbe::is_private_key(&plain) { Ok(plain) } else { Err(PbeError::Password) }) {
+        Ok(plain) => Ok(plain),
+        Err(PbeError::Password) => {
+            Err("Invalid PEM keystore configs: the password of the private key was incorrect (ssl.key.password)"
+                .to_owned())
+        }
+        Err(error) => Err(invalid(format!("the private key: {error}"))),
+    }
+}

@@ -1,0 +1,137 @@
+//! Binary records as columns: Avro and Protobuf, by schemas that a program or a registry gives. Values go from the bytes of a
+//! record into Arrow's buffers without an object for the row; texts and bytes are not copied.
+
+pub(crate) mod avro;
+mod columns;
+mod input;
+pub(crate) mod protobuf;
+pub(crate) mod registry;
+#[cfg(test)]
+mod testing;
+
+pub(crate) use columns::Column;
+pub(crate) use input::{Bad, Input, Read, Slice};
+
+use std::sync::Arc;
+
+use arrow::array::{Array, ArrayRef, AsArray, BinaryViewArray};
+use arrow::datatypes::DataType;
+
+use crate::{Exception, Options, SparkError};
+
+/// Levels of types in a schema.
+pub(crate) const TYPE_DEPTH_MAX: usize = 100;
+
+/// Columns that one schema makes, those within columns included: types that are used by name can double at every level.
+pub(crate) const COLUMNS_MAX: usize = 20_000;
+
+/// What happens to a record that cannot be read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) enum Mode {
+    /// It is a row of nulls.
+    Permissive,
+    /// It ends the query.
+    FailFast,
+}
+
+impl Mode {
+    /// The option `mode`, by default FAILFAST.
+    pub(crate) fn parse(options: &Options, function: &str) -> Result<Self, SparkError> {
+        match options.get("mode").map(str::to_ascii_uppercase).as_deref() {
+            None | Some("FAILFAST") => Ok(Self::FailFast),
+            Some("DROPMALFORMED") => Err(SparkError::analysis(
+                "PARSE_MODE_UNSUPPORTED",
+                "42601",
+                format!(
+                    "The function `{function}` doesn't support the DROPMALFORMED mode. Acceptable modes are PERMISSIVE and FAILFAST."
+                ),
+            )
+            .with("funcName", format!("`{function}`"))
+            .with("mode", "DROPMALFORMED")),
+            // Spark takes any other word for this one.
+            Some(_) => Ok(Self::Permissive),
+        }
+    }
+}
+
+/// The bytes of a column of records, whatever kind of bytes they came as.
+pub(crate) fn records(values: &ArrayRef) -> Result<BinaryViewArray, SparkError> {
+    if let Some(views) = values.as_binary_view_opt() {
+        return Ok(views.clone());
+    }
+    if values.data_type() == &DataType::Null {
+        return Ok(BinaryViewArray::new_null(values.len()));
+    }
+    Ok(arrow::compute::cast(values, &DataType::BinaryView)?.as_binary_view().clone())
+}
+
+/// Reads every record of a column into a column of values. After a record that `read` refuses, `corrupt` says what takes its
+/// place: an error, or a row that it appends.
+pub(crate) fn read_each(
+    values: &ArrayRef,
+    returns: &DataType,
+    mut read: impl FnMut(&mut Input<'_>, &mut Column) -> Read<()>,
+    corrupt: impl Fn(Bad, &mut Column) -> Result<(), SparkError>,
+) -> Result<ArrayRef, SparkError> {
+    let records = records(values)?;
+    let mut column = Column::new(returns)?;
+    column.reserve(records.len());
+    let mut free = Input::free_elements();
+    for row in 0..records.len() {
+        if records.is_null(row) {
+            column.append_null();
+            continue;
+        }
+        let mut input = Input::of_row(&records, row, free);
+        if let Err(bad) = read(&mut input, &mut column) {
+            column.truncate(row);
+            corrupt(bad, &mut column)?;
+        }
+        free = input.free;
+    }
+    column.finish(records.data_buffers())
+}
+
+/// The place of a record that cannot be read: nulls in every field, or the error.
+pub(crate) fn corrupt_row(
+    mode: Mode,
+    class: &'static str,
+    state: &'static str,
+    what: &'static str,
+) -> impl Fn(Bad, &mut Column) -> Result<(), SparkError> {
+    move |bad, column| {
+        if mode == Mode::Permissive {
+            column.append_corrupt();
+            return Ok(());
+        }
+        Err(SparkError::new(
+            Exception::Spark,
+            class,
+            state,
+            format!(
+                "Malformed {what} messages are detected in message deserialization. Parse Mode: FAILFAST. To process malformed {} message as null result, try setting the option 'mode' as 'PERMISSIVE'. ({bad})",
+                if what == "Avro" { "Avro" } else { "protobuf" },
+            ),
+        )
+        .with("mode", "FAILFAST"))
+    }
+}
+
+/// The same type with nulls allowed everywhere.
+pub(crate) fn nullable(data_type: &DataType) -> DataType {
+    use arrow::datatypes::{Field, Fields};
+    let loose =
+        |field: &Field, is_nullable: bool| Arc::new(Field::new(field.name(), nullable(field.data_type()), is_nullable));
+    match data_type {
+        DataType::List(element) => DataType::List(loose(element, true)),
+        DataType::Struct(fields) => DataType::Struct(fields.iter().map(|f| loose(f, true)).collect::<Fields>()),
+        DataType::Map(entries, sorted) => match entries.data_type() {
+            DataType::Struct(pair) if pair.len() == 2 => {
+                let pair = Fields::from(vec![loose(&pair[0], false), loose(&pair[1], true)]);
+                DataType::Map(Arc::new(Field::new(entries.name(), DataType::Struct(pair), false)), *sorted)
+            }
+            _ => data_type.clone(),
+        },
+        other => other.clone(),
+    }
+}

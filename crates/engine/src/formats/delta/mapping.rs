@@ -1,0 +1,134 @@
+//! Column mapping: columns have other names in the files than in the table, and numbers by which they are found.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use andiron_plan::spec::{DataType as SparkType, StructField, StructType};
+use arrow::datatypes::{DataType, Field, Fields, Schema, SchemaRef};
+use parquet::arrow::PARQUET_FIELD_ID_META_KEY;
+use serde_json::{Map, Value};
+
+use crate::{SparkError, types};
+
+const MODE: &str = "delta.columnMapping.mode";
+const MAX_ID: &str = "delta.columnMapping.maxColumnId";
+const ID: &str = "delta.columnMapping.id";
+const PHYSICAL_NAME: &str = "delta.columnMapping.physicalName";
+
+/// Whether the columns of a table with this configuration are mapped, by name or by number.
+pub(super) fn is_mapped(configuration: &Map<String, Value>) -> Result<bool, SparkError> {
+    match configuration.get(MODE).and_then(Value::as_str).unwrap_or("none").to_ascii_lowercase().as_str() {
+        "none" => Ok(false),
+        "name" | "id" => Ok(true),
+        other => Err(SparkError::unsupported(format!("the value {other} of {MODE}"))),
+    }
+}
+
+/// The name of a column in the files, the statistics and the partition values of the log.
+pub(super) fn physical_name(field: &StructField) -> &str {
+    field.metadata.get(PHYSICAL_NAME).and_then(Value::as_str).unwrap_or(&field.name)
+}
+
+/// Forgets names and numbers: those of the table that rows came from mean nothing in another one. Nor do its other rules,
+/// unless the columns are `declared` with them.
+pub(super) fn forget(schema: &mut StructType, declared: bool) {
+    each(schema, &mut |field| {
+        field.metadata.retain(|key, _| {
+            let is_rule = key.starts_with("delta.") || key == "CURRENT_DEFAULT" || key == "EXISTS_DEFAULT";
+            !key.starts_with("delta.columnMapping.") && (declared || !is_rule)
+        });
+    });
+}
+
+/// Gives a name of its own and the next number to each column and field that has none yet.
+pub(super) fn assign(schema: &mut StructType, configuration: &mut Map<String, Value>) {
+    let mut last = configuration.get(MAX_ID).and_then(Value::as_str).and_then(|id| id.parse::<i64>().ok()).unwrap_or(0);
+    each(schema, &mut |field| last = last.max(field.metadata.get(ID).and_then(Value::as_i64).unwrap_or(0)));
+    each(schema, &mut |field| {
+        if !field.metadata.contains_key(ID) {
+            last += 1;
+            field.metadata.insert(ID.to_owned(), last.into());
+        }
+        if !field.metadata.contains_key(PHYSICAL_NAME) {
+            field.metadata.insert(PHYSICAL_NAME.to_owned(), format!("col-{}", uuid::Uuid::new_v4()).into());
+        }
+    });
+    configuration.insert(MAX_ID.to_owned(), last.to_string().into());
+}
+
+/// Visits every field, those within others too.
+fn each(schema: &mut StructType, visit: &mut dyn FnMut(&mut StructField)) {
+    fn within(data_type: &mut SparkType, visit: &mut dyn FnMut(&mut StructField)) {
+        match data_type {
+            SparkType::Struct(fields) => each(fields, visit),
+            SparkType::Array { element, .. } => within(element, visit),
+            SparkType::Map { key, value, .. } => {
+                within(key, visit);
+                within(value, visit);
+            }
+            _ => {}
+        }
+    }
+    for field in &mut schema.fields {
+        visit(field);
+        within(&mut field.data_type, visit);
+    }
+}
+
+/// The columns as files have them: under their physical names and with their numbers, if they are mapped.
+pub(super) fn file_schema(schema: &StructType) -> Result<SchemaRef, SparkError> {
+    Ok(Arc::new(Schema::new(file_fields(schema)?)))
+}
+
+fn file_fields(schema: &StructType) -> Result<Fields, SparkError> {
+    schema.fields.iter().map(|field| Ok(Arc::new(file_field(field)?))).collect()
+}
+
+fn file_field(field: &StructField) -> Result<Field, SparkError> {
+    let named = Field::new(physical_name(field), file_type(&field.data_type)?, true);
+    Ok(match field.metadata.get(ID).and_then(Value::as_i64) {
+        Some(id) => named.with_metadata(HashMap::from([(PARQUET_FIELD_ID_META_KEY.to_owned(), id.to_string())])),
+        None => named,
+    })
+}
+
+fn file_type(data_type: &SparkType) -> Result<DataType, SparkError> {
+    Ok(match data_type {
+        SparkType::Struct(fields) => DataType::Struct(file_fields(fields)?),
+        SparkType::Array { element, .. } => DataType::List(Arc::new(Field::new("element", file_type(element)?, true))),
+        SparkType::Map { key, value, .. } => {
+            let pair = [Field::new("key", file_type(key)?, false), Field::new("value", file_type(value)?, true)];
+            DataType::Map(Arc::new(Field::new("entries", DataType::Struct(Fields::from(pair.to_vec())), false)), false)
+        }
+        other => types::to_arrow(other)?,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use andiron_plan::types::schema_from_ddl;
+    use serde_json::{Map, json};
+
+    use super::{assign, file_schema, forget, physical_name};
+
+    #[test]
+    fn new_columns_get_names_and_numbers_and_old_ones_keep_theirs() {
+        let mut schema = schema_from_ddl("a INT, s STRUCT<b: INT, c: ARRAY<STRUCT<d: INT>>>").unwrap();
+        let mut configuration = Map::new();
+        assign(&mut schema, &mut configuration);
+        assert_eq!(configuration["delta.columnMapping.maxColumnId"], json!("5"));
+        let first = physical_name(&schema.fields[0]).to_owned();
+        assert!(first.starts_with("col-"), "{first}");
+        schema.fields.push(schema_from_ddl("e INT").unwrap().fields.remove(0));
+        assign(&mut schema, &mut configuration);
+        assert_eq!(physical_name(&schema.fields[0]), first);
+        assert_eq!(schema.fields[2].metadata["delta.columnMapping.id"], json!(6));
+        let stored = file_schema(&schema).unwrap();
+        assert_eq!(stored.field(0).name(), &first);
+        assert_eq!(stored.field(2).metadata()["PARQUET:field_id"], "6");
+        forget(&mut schema, false);
+        assert_eq!(file_schema(&schema).unwrap().field(0).name(), "a");
+    }
+}

@@ -1,0 +1,106 @@
+//! Values of partition columns: the text that stands for them in the log, and what such a text means.
+
+use std::collections::HashMap;
+
+use andiron_plan::spec::{DataType as SparkType, StructType};
+use arrow::array::{Array, AsArray, RecordBatch};
+use arrow::datatypes::{DataType, TimeUnit, TimestampMicrosecondType};
+
+use super::mapping::physical_name;
+use crate::SparkError;
+use crate::datetime::{SECOND_US, Zone, parse_timestamp, write_json_timestamp};
+use crate::functions::cast::Printer;
+
+/// The texts of one row's or file's partition columns; none stands for null.
+pub(super) type PartitionText = Vec<Option<String>>;
+
+/// The texts of each row of a batch.
+pub(super) fn partition_texts(batch: &RecordBatch, columns: &[usize]) -> Result<Vec<PartitionText>, SparkError> {
+    let printers = columns.iter().map(|&i| Printer::new(batch.column(i), Zone::UTC, false));
+    let printers = printers.collect::<Result<Vec<_>, _>>()?;
+    let text = |row: usize, column: usize, printer: &Printer| {
+        let array = batch.column(column);
+        if array.is_null(row) {
+            return None;
+        }
+        let mut text = String::new();
+        match array.data_type() {
+            DataType::Timestamp(TimeUnit::Microsecond, Some(_)) => {
+                write_instant(&mut text, array.as_primitive::<TimestampMicrosecondType>().value(row));
+            }
+            _ => printer.write_or_null(row, &mut text),
+        }
+        // An empty text is null in a path, and so it is in the log.
+        (!text.is_empty()).then_some(text)
+    };
+    let of_row = |row| columns.iter().zip(&printers).map(|(&column, printer)| text(row, column, printer)).collect();
+    Ok((0..batch.num_rows()).map(of_row).collect())
+}
+
+/// Appends `2024-01-31T01:02:03.000000Z`, which is the same instant for readers in any zone.
+fn write_instant(out: &mut String, us: i64) {
+    write_json_timestamp(out, us, None);
+    out.push_str(&format!("{:03}Z", us.rem_euclid(SECOND_US) % 1000));
+}
+
+/// Whether a file was written by us or by another program that puts instants into partition values as UTC without saying so.
+/// Spark, whose files have a point before `c000`, writes them in the zone of its session.
+pub(super) fn is_utc(path: &str) -> bool {
+    path.rsplit('/').next().is_some_and(|name| name.contains("-c000."))
+}
+
+/// The partition of a file in a form in which equal values are equal texts, whoever wrote them.
+pub(super) fn partition_key(
+    path: &str,
+    values: &HashMap<String, Option<String>>,
+    schema: &StructType,
+    partition_by: &[String],
+    session_zone: Zone,
+) -> PartitionText {
+    let zone = if is_utc(path) { Zone::UTC } else { session_zone };
+    let columns = partition_by.iter().map(|name| {
+        let field = super::schema::field(schema, name)?;
+        let text = values.get(physical_name(field)).or_else(|| values.get(name))?.as_ref().filter(|t| !t.is_empty())?;
+        Some(match &field.data_type {
+            SparkType::Timestamp => parse_timestamp(text, zone).map_or_else(|| text.clone(), |us| us.to_string()),
+            SparkType::TimestampNtz => {
+                parse_timestamp(text, Zone::UTC).map_or_else(|| text.clone(), |us| us.to_string())
+            }
+            SparkType::Float | SparkType::Double => {
+                text.parse::<f64>().map_or_else(|_| text.clone(), |value| value.to_string())
+            }
+            SparkType::Boolean => text.to_ascii_lowercase(),
+            _ => text.clone(),
+        })
+    });
+    columns.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use std::collections::HashMap;
+
+    use andiron_plan::types::schema_from_ddl;
+
+    use super::{partition_key, write_instant};
+    use crate::datetime::Zone;
+
+    #[test]
+    fn an_instant_is_the_same_partition_whoever_wrote_it() {
+        let mut text = String::new();
+        write_instant(&mut text, 1_704_106_800_000_250);
+        assert_eq!(text, "2024-01-01T11:00:00.000250Z");
+        let schema = schema_from_ddl("t TIMESTAMP, v INT").unwrap();
+        let key = |path: &str, text: &str| {
+            let values = HashMap::from([("t".to_owned(), Some(text.to_owned()))]);
+            partition_key(path, &values, &schema, &["t".to_owned()], Zone::parse("Europe/Berlin").unwrap())
+        };
+        let spark = "t=x/part-00000-1.c000.snappy.parquet";
+        let ours = "t=x/part-00000-1-c000.snappy.parquet";
+        assert_eq!(key(spark, "2024-01-01 12:00:00"), key(ours, "2024-01-01T11:00:00.000000Z"));
+        assert_eq!(key(spark, "2024-01-01 12:00:00"), key(ours, "2024-01-01 11:00:00"));
+        assert_ne!(key(spark, "2024-01-01 12:00:00"), key(ours, "2024-01-01 12:00:00"));
+    }
+}

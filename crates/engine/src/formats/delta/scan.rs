@@ -1,0 +1,158 @@
+//! The rows of a version of a table, all of them or those of some files.
+
+use std::sync::Arc;
+
+use andiron_plan::spec::{DataType as SparkType, StructType};
+use arrow::datatypes::{DataType, SchemaRef};
+use datafusion::catalog::{Session as PlanSession, TableProvider};
+use datafusion::common::{Column, Result as DataFusionResult};
+use datafusion::datasource::{TableType, ViewTable, provider_as_source};
+use datafusion::logical_expr::{Cast, Expr, LogicalPlan, LogicalPlanBuilder, TableProviderFilterPushDown};
+use deltalake::DeltaTable;
+use deltalake::kernel::{Add, LogicalFileView};
+
+use super::commit::TableState;
+use super::failed;
+use super::mapping::physical_name;
+use super::partition_values::is_utc;
+use crate::datetime::{Zone, parse_timestamp_ntz};
+use crate::functions::cast::CastRules;
+use crate::functions::udf::{SparkFunction, Work};
+use crate::table_scan::{Planned, table_scan};
+use crate::{Session, SparkError, types};
+
+/// The column with each row's file, where one is asked for.
+pub(super) const FILE_COLUMN: &str = "__andiron_file";
+
+/// Which rows.
+#[derive(Debug, Default)]
+pub(super) struct Scan {
+    /// Only those of these files.
+    pub(super) only: Option<Vec<Add>>,
+    /// Each with the URL of its file in the last column.
+    pub(super) with_file: bool,
+}
+
+/// A file as the library selects files: by its path alone.
+pub(super) fn selected(file: &LogicalFileView) -> Add {
+    Add { path: file.path().into_owned(), ..Add::default() }
+}
+
+/// The rows of a table as a table of the engine.
+pub(super) async fn table(
+    session: &Session,
+    table: &DeltaTable,
+    scan: Scan,
+) -> Result<Arc<dyn TableProvider>, SparkError> {
+    table.update_datafusion_session(&session.context().state()).map_err(failed)?;
+    let zone = Zone::of_session(&session.conf().time_zone_name())?;
+    let state = TableState::of(table)?;
+    super::features::check_readable(table.table_url().as_str(), &state.protocol)?;
+    let instants = if zone == Zone::UTC { Vec::new() } else { partition_instants(&state)? };
+    if instants.is_empty() {
+        return provider(table, scan.only, scan.with_file).await;
+    }
+    let state = table.snapshot().map_err(failed)?;
+    let is_wanted = |file: &LogicalFileView| match &scan.only {
+        Some(only) => only.iter().any(|wanted| wanted.path == file.path()),
+        None => true,
+    };
+    let (local, utc): (Vec<_>, Vec<_>) = state.log_data().iter().filter(is_wanted).partition(|file| {
+        let values = file.partition_values_map();
+        let is_local =
+            |name: &String| values.get(name).and_then(Option::as_deref).and_then(parse_timestamp_ntz).is_some();
+        !is_utc(&file.path()) && instants.iter().any(|(_, stored)| is_local(stored))
+    });
+    if local.is_empty() {
+        return provider(table, scan.only, scan.with_file).await;
+    }
+    let names: Vec<&str> = instants.iter().map(|(name, _)| name.as_str()).collect();
+    let local = provider(table, Some(local.iter().map(selected).collect()), scan.with_file).await?;
+    let mut plan = in_zone(local, &names, zone)?;
+    if !utc.is_empty() {
+        let utc = provider(table, Some(utc.iter().map(selected).collect()), scan.with_file).await?;
+        plan = LogicalPlanBuilder::from(plan).union(in_zone(utc, &[], zone)?)?.build()?;
+    }
+    Ok(Arc::new(ViewTable::new(plan, None)))
+}
+
+async fn provider(
+    table: &DeltaTable,
+    only: Option<Vec<Add>>,
+    with_file: bool,
+) -> Result<Arc<dyn TableProvider>, SparkError> {
+    let mut builder = table.table_provider();
+    if let Some(only) = only {
+        builder = builder.with_adds(only);
+    }
+    if with_file {
+        builder = builder.with_file_column(FILE_COLUMN);
+    }
+    Ok(Arc::new(Filtered(Arc::new(builder.build().await?))))
+}
+
+/// The library's table, whose filters are computed again over its rows: it says that it has done those over partition columns,
+/// and leaves out the ones that it cannot put to its own use.
+#[derive(Debug)]
+struct Filtered(Arc<dyn TableProvider>);
+
+impl TableProvider for Filtered {
+    fn schema(&self) -> SchemaRef {
+        self.0.schema()
+    }
+
+    fn table_type(&self) -> TableType {
+        self.0.table_type()
+    }
+
+    fn supports_filters_pushdown(&self, filters: &[&Expr]) -> DataFusionResult<Vec<TableProviderFilterPushDown>> {
+        Ok(vec![TableProviderFilterPushDown::Inexact; filters.len()])
+    }
+
+    table_scan!(planned);
+}
+
+impl Filtered {
+    fn planned<'a>(
+        &'a self,
+        state: &'a dyn PlanSession,
+        projection: Option<&'a Vec<usize>>,
+        filters: &'a [Expr],
+        limit: Option<usize>,
+    ) -> Planned<'a> {
+        self.0.scan(state, projection, filters, limit.filter(|_| filters.is_empty()))
+    }
+}
+
+/// Partition columns of instants, by their names and those of the log.
+fn partition_instants(state: &TableState) -> Result<Vec<(String, String)>, SparkError> {
+    let partition_by = state.partition_by();
+    if partition_by.is_empty() {
+        return Ok(Vec::new());
+    }
+    let schema: StructType = state.schema()?;
+    let is_instant = |name: &String| {
+        let field = super::schema::field(&schema, name).filter(|field| field.data_type == SparkType::Timestamp)?;
+        Some((field.name.clone(), physical_name(field).to_owned()))
+    };
+    Ok(partition_by.iter().filter_map(is_instant).collect())
+}
+
+/// The rows with some columns, which were read as if they were in UTC, taken for wall-clock times of the zone.
+fn in_zone(provider: Arc<dyn TableProvider>, names: &[&str], zone: Zone) -> Result<LogicalPlan, SparkError> {
+    let schema = provider.schema();
+    let scan = LogicalPlanBuilder::scan("t", provider_as_source(provider), None)?;
+    let instant = types::to_arrow(&SparkType::Timestamp)?;
+    let columns = schema.fields().iter().map(|field| {
+        let own = Expr::Column(Column::new(Some("t"), field.name()));
+        if !names.contains(&field.name().as_str()) {
+            return own.alias(field.name());
+        }
+        let utc = Expr::Cast(Cast::new(Box::new(own), instant.clone()));
+        let wall_clock = DataType::Timestamp(arrow::datatypes::TimeUnit::Microsecond, None);
+        let local = Expr::Cast(Cast::new(Box::new(utc), wall_clock));
+        let work = Work::Cast(instant.clone(), CastRules { ansi: false, zone });
+        SparkFunction::call("cast", work, instant.clone(), vec![local]).alias(field.name())
+    });
+    Ok(scan.project(columns.collect::<Vec<_>>())?.build()?)
+}

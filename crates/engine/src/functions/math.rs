@@ -1,0 +1,378 @@
+//! Functions of numbers. Where Spark uses Java's StrictMath, the last digit is that of the same algorithms, which `libm` has.
+
+use std::sync::Arc;
+
+use arrow::array::{Array, ArrayRef, AsArray, Float64Array, Int32Array, Int64Array};
+use arrow::datatypes::{DataType, Decimal128Type, Float32Type, Float64Type, Int8Type, Int16Type, Int32Type, Int64Type};
+
+use super::arithmetic::{out_of_range, overflow};
+use super::table::{Arg, Call, Gives, Nulls, Out, Row, each, numbers};
+use crate::SparkError;
+use crate::number::{Half, rescale, round_double};
+
+use Arg::{Any, Double, Int, Long};
+use Nulls::{Always, Given, Never};
+
+/// A function of one DOUBLE. Its result can be null as far as a schema knows.
+macro_rules! real {
+    ($name:literal, $f:expr) => {
+        Row::new($name, &[Double], Gives::Double, Always, |_, args| {
+            let f: fn(f64) -> f64 = $f;
+            Ok(Arc::new(numbers::<Float64Type>(&args[0])?.unary::<_, Float64Type>(f)))
+        })
+    };
+}
+
+/// A logarithm: null where there is none.
+macro_rules! logarithm {
+    ($name:literal, $above:literal, $f:expr) => {
+        Row::new($name, &[Double], Gives::Double, Always, |_, args| {
+            let f: fn(f64) -> f64 = $f;
+            let values = numbers::<Float64Type>(&args[0])?;
+            Ok(Arc::new(values.unary_opt::<_, Float64Type>(|x| (x.is_nan() || x > $above).then(|| f(x)))))
+        })
+    };
+}
+
+/// A function of two DOUBLEs.
+macro_rules! real2 {
+    ($name:literal, $f:expr) => {
+        Row::new($name, &[Double, Double], Gives::Double, Given, |_, args| {
+            let f: fn(f64, f64) -> f64 = $f;
+            let (a, b) = (numbers::<Float64Type>(&args[0])?, numbers::<Float64Type>(&args[1])?);
+            Ok(Arc::new(arrow::compute::binary::<_, _, _, Float64Type>(&a, &b, f)?))
+        })
+    };
+}
+
+pub(crate) const TABLE: &[Row] = &[
+    real!("acos", f64::acos),
+    real!("acosh", |x| (x + (x * x - 1.0).sqrt()).ln()),
+    real!("asin", f64::asin),
+    real!("asinh", asinh),
+    real!("atan", f64::atan),
+    real!("atanh", |x| 0.5 * (x.ln_1p() - (-x).ln_1p())),
+    real!("cbrt", f64::cbrt),
+    real!("cos", f64::cos),
+    real!("cosh", f64::cosh),
+    real!("cot", |x| 1.0 / x.tan()),
+    real!("csc", |x| 1.0 / x.sin()),
+    real!("degrees", |x| x * (180.0 / std::f64::consts::PI)),
+    real!("exp", libm::exp),
+    real!("expm1", libm::expm1),
+    real!("radians", |x| x * (std::f64::consts::PI / 180.0)),
+    real!("rint", f64::round_ties_even),
+    real!("sec", |x| 1.0 / x.cos()),
+    real!("signum", |x| if x == 0.0 || x.is_nan() { x } else { x.signum() }),
+    real!("sin", f64::sin),
+    real!("sinh", f64::sinh),
+    real!("sqrt", f64::sqrt),
+    real!("tan", f64::tan),
+    real!("tanh", f64::tanh),
+    logarithm!("ln", 0.0, libm::log),
+    logarithm!("log10", 0.0, libm::log10),
+    logarithm!("log2", 0.0, |x| libm::log(x) / libm::log(2.0)),
+    logarithm!("log1p", -1.0, libm::log1p),
+    real2!("atan2", |y, x| (y + 0.0).atan2(x + 0.0)),
+    real2!("hypot", f64::hypot),
+    real2!("power", libm::pow),
+    Row::new("log", &[Double, Double], Gives::Double, Always, log),
+    Row::new("factorial", &[Int], Gives::Long, Always, factorial),
+    Row::new("bit_count", &[Any], Gives::Int, Given, bit_count),
+    Row::new("bitwise_not", &[Any], Gives::Same, Given, bitwise_not),
+    Row::new("width_bucket", &[Double, Double, Double, Long], Gives::Long, Always, width_bucket),
+    Row::new("rand", &[Long], Gives::Double, Never, rand),
+    Row::new("randn", &[Long], Gives::Double, Never, rand),
+    Row::new("monotonically_increasing_id", &[], Gives::Long, Never, increasing),
+];
+
+/// Java has no inverse hyperbolic sine; Spark computes it so.
+fn asinh(x: f64) -> f64 {
+    if x == f64::NEG_INFINITY { x } else { (x + (x * x + 1.0).sqrt()).ln() }
+}
+
+fn log(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let (base, x) = (numbers::<Float64Type>(&args[0])?, numbers::<Float64Type>(&args[1])?);
+    Ok(Arc::new(each::<Float64Type>(args, |row| {
+        let (base, x) = (base.value(row), x.value(row));
+        Ok(if base <= 0.0 || x <= 0.0 { None } else { Some(libm::log(x) / libm::log(base)) })
+    })?))
+}
+
+pub(crate) fn nanvl(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let first = numbers::<Float64Type>(&args[0])?;
+    let is_nan: arrow::array::BooleanArray = first.iter().map(|x| Some(x.is_some_and(f64::is_nan))).collect();
+    Ok(arrow::compute::kernels::zip::zip(&is_nan, &args[1], &args[0])?)
+}
+
+/// `abs` and `negative`: the smallest whole number has no counterpart.
+pub(crate) fn abs(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let turn_all = call.name == "negative";
+    macro_rules! turned {
+        ($type:ty, $what:literal) => {{
+            let values = args[0].as_primitive::<$type>();
+            Arc::new(each::<$type>(args, |row| {
+                let value = values.value(row);
+                if !turn_all && value >= 0 {
+                    return Ok(Some(value));
+                }
+                match value.checked_neg() {
+                    None if call.rules.ansi => Err(overflow($what, None)),
+                    None => Ok(Some(value)),
+                    turned => Ok(turned),
+                }
+            })?)
+        }};
+    }
+    Ok(match args[0].data_type() {
+        DataType::Int8 => turned!(Int8Type, "byte"),
+        DataType::Int16 => turned!(Int16Type, "short"),
+        DataType::Int32 => turned!(Int32Type, "integer"),
+        DataType::Int64 => turned!(Int64Type, "long"),
+        DataType::Float32 => Arc::new(
+            args[0].as_primitive::<Float32Type>().unary::<_, Float32Type>(|x| if turn_all { -x } else { x.abs() }),
+        ),
+        DataType::Float64 => Arc::new(
+            args[0].as_primitive::<Float64Type>().unary::<_, Float64Type>(|x| if turn_all { -x } else { x.abs() }),
+        ),
+        DataType::Decimal128(..) => Arc::new(
+            args[0]
+                .as_primitive::<Decimal128Type>()
+                .unary::<_, Decimal128Type>(|x| if turn_all { -x } else { x.abs() })
+                .with_data_type(call.returns.clone()),
+        ),
+        DataType::Duration(_) | DataType::Interval(_) if turn_all => arrow::compute::kernels::numeric::neg(&args[0])?,
+        DataType::Duration(_) => {
+            let values = numbers::<Int64Type>(&args[0])?;
+            arrow::compute::cast(&values.unary::<_, Int64Type>(i64::wrapping_abs), call.returns)?
+        }
+        other => return Err(SparkError::internal(format!("{} of {other}", call.name))),
+    })
+}
+
+/// Which way `round` and its kin go.
+fn half_of(name: &str) -> Half {
+    if name == "bround" { Half::Even } else { Half::Up }
+}
+
+/// `round` and `bround`; decimals change their type, of which the resolver takes care.
+pub(crate) fn round(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let places = numbers::<Int32Type>(&args[1])?;
+    let half = half_of(call.name);
+    Ok(match args[0].data_type() {
+        DataType::Float64 | DataType::Float32 => {
+            let values = numbers::<Float64Type>(&args[0])?;
+            let rounded =
+                each::<Float64Type>(args, |row| Ok(Some(round_double(values.value(row), places.value(row), half))))?;
+            arrow::compute::cast(&rounded, call.returns)?
+        }
+        DataType::Decimal128(_, from) => {
+            let DataType::Decimal128(precision, to) = call.returns else {
+                return Err(SparkError::internal("a rounded decimal is a decimal"));
+            };
+            let limit = 10i128.pow(u32::from(*precision));
+            let values = args[0].as_primitive::<Decimal128Type>();
+            let rounded = each::<Decimal128Type>(args, |row| {
+                let places = places.value(row).min(i32::from(*from));
+                let cut = rescale(values.value(row), i32::from(*from), places, half);
+                let value = cut.and_then(|cut| rescale(cut, places, i32::from(*to), half)).filter(|v| v.abs() < limit);
+                if value.is_none() && call.rules.ansi { Err(out_of_range(*precision, *to)) } else { Ok(value) }
+            })?;
+            Arc::new(rounded.with_data_type(call.returns.clone()))
+        }
+        _ => {
+            let values = numbers::<Int64Type>(&args[0])?;
+            let rounded = each::<Int64Type>(args, |row| {
+                let value = i128::from(values.value(row));
+                let places = places.value(row).min(0);
+                let cut = rescale(value, 0, places, half).and_then(|cut| rescale(cut, places, 0, half));
+                #[allow(clippy::cast_possible_truncation, reason = "Java cuts the upper bits off")]
+                Ok(cut.map(|cut| cut as i64))
+            })?;
+            let rounded: ArrayRef = Arc::new(rounded);
+            super::cast::cast_array(&rounded, call.returns, call.rules)?
+        }
+    })
+}
+
+/// `ceil` and `floor` to whole numbers or, of decimals, to a scale.
+pub(crate) fn ceil(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let up = call.name == "ceil";
+    match (args[0].data_type(), call.returns) {
+        (DataType::Decimal128(_, from), DataType::Decimal128(_, to)) => {
+            let values = args[0].as_primitive::<Decimal128Type>();
+            let places = args.get(1).map(numbers::<Int32Type>).transpose()?;
+            let turned = each::<Decimal128Type>(args, |row| {
+                let places = places.as_ref().map_or(0, |p| p.value(row)).min(i32::from(*from));
+                let unit = u32::try_from(i32::from(*from) - places).ok().and_then(|places| 10i128.checked_pow(places));
+                let Some(unit) = unit else { return Ok(None) };
+                let value = values.value(row);
+                let whole = value.div_euclid(unit) + i128::from(up && value.rem_euclid(unit) != 0);
+                Ok(rescale(whole, places, i32::from(*to), Half::Up))
+            })?;
+            Ok(Arc::new(turned.with_data_type(call.returns.clone())))
+        }
+        _ => {
+            let values = numbers::<Float64Type>(&args[0])?;
+            #[allow(clippy::cast_possible_truncation, reason = "Java's narrowing of doubles is Rust's")]
+            let whole = values.unary::<_, Int64Type>(|x| if up { x.ceil() as i64 } else { x.floor() as i64 });
+            Ok(Arc::new(whole))
+        }
+    }
+}
+
+fn factorial(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let values = numbers::<Int32Type>(&args[0])?;
+    Ok(Arc::new(each::<Int64Type>(args, |row| {
+        let n = i64::from(values.value(row));
+        Ok((0..=20).contains(&n).then(|| (1..=n).product()))
+    })?))
+}
+
+fn bit_count(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let values = numbers::<Int64Type>(&args[0])?;
+    Ok(Arc::new(each::<Int32Type>(args, |row| Ok(i32::try_from(values.value(row).count_ones()).ok()))?))
+}
+
+fn bitwise_not(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let values = numbers::<Int64Type>(&args[0])?.unary::<_, Int64Type>(|x| !x);
+    Ok(arrow::compute::cast(&values, call.returns)?)
+}
+
+/// `shiftleft` and its kin, as Java: only the lowest bits of the distance count.
+pub(crate) fn shift(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let by = numbers::<Int32Type>(&args[1])?;
+    if args[0].data_type() == &DataType::Int64 {
+        let values = numbers::<Int64Type>(&args[0])?;
+        let shifted: Int64Array = each::<Int64Type>(args, |row| {
+            let (value, by) = (values.value(row), by.value(row).cast_unsigned());
+            Ok(Some(match call.name {
+                "shiftleft" => value.wrapping_shl(by),
+                "shiftright" => value.wrapping_shr(by),
+                _ => value.cast_unsigned().wrapping_shr(by).cast_signed(),
+            }))
+        })?;
+        return Ok(Arc::new(shifted));
+    }
+    let values = numbers::<Int32Type>(&args[0])?;
+    let shifted: Int32Array = each::<Int32Type>(args, |row| {
+        let (value, by) = (values.value(row), by.value(row).cast_unsigned());
+        Ok(Some(match call.name {
+            "shiftleft" => value.wrapping_shl(by),
+            "shiftright" => value.wrapping_shr(by),
+            _ => value.cast_unsigned().wrapping_shr(by).cast_signed(),
+        }))
+    })?;
+    Ok(Arc::new(shifted))
+}
+
+fn width_bucket(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let [value, low, high] = [0, 1, 2].map(|i| numbers::<Float64Type>(&args[i]));
+    let (value, low, high, buckets) = (value?, low?, high?, numbers::<Int64Type>(&args[3])?);
+    Ok(Arc::new(each::<Int64Type>(args, |row| {
+        let (value, low, high, buckets) = (value.value(row), low.value(row), high.value(row), buckets.value(row));
+        #[allow(clippy::float_cmp, reason = "bounds that are the same make no buckets")]
+        let none = buckets <= 0
+            || buckets == i64::MAX
+            || value.is_nan()
+            || !low.is_finite()
+            || !high.is_finite()
+            || low == high;
+        if none {
+            return Ok(None);
+        }
+        // Buckets may count downwards.
+        let (before, behind) = if low < high { (value < low, value >= high) } else { (value > low, value <= high) };
+        if before || behind {
+            return Ok(Some(if before { 0 } else { buckets + 1 }));
+        }
+        #[allow(clippy::cast_precision_loss, clippy::cast_possible_truncation, reason = "as Java does it")]
+        let bucket = (buckets as f64 * (value - low) / (high - low)) as i64 + 1;
+        Ok(Some(bucket))
+    })?))
+}
+
+/// Spark's `XORShiftRandom`: the same numbers for the same seed.
+struct Random(u64);
+
+impl Random {
+    /// The seed's bytes hashed by Murmur3 twice.
+    fn new(seed: i64) -> Self {
+        let bytes = seed.to_be_bytes();
+        let low = murmur(&bytes, 0x3c07_4a61);
+        let high = murmur(&bytes, low);
+        Self(u64::from(high) << 32 | u64::from(low))
+    }
+
+    fn next(&mut self, bits: u32) -> u64 {
+        let mut next = self.0 ^ (self.0 << 21);
+        next ^= next >> 35;
+        next ^= next << 4;
+        self.0 = next;
+        next & ((1 << bits) - 1)
+    }
+
+    fn double(&mut self) -> f64 {
+        let value = (self.next(26) << 27) + self.next(27);
+        #[allow(clippy::cast_precision_loss, reason = "53 bits fit")]
+        let value = value as f64;
+        value / 9_007_199_254_740_992.0
+    }
+}
+
+/// The common Murmur3 of 32 bits over whole words.
+fn murmur(bytes: &[u8; 8], seed: u32) -> u32 {
+    let mut hash = seed;
+    for word in bytes.as_chunks::<4>().0 {
+        let word = u32::from_le_bytes(*word).wrapping_mul(0xcc9e_2d51).rotate_left(15).wrapping_mul(0x1b87_3593);
+        hash = (hash ^ word).rotate_left(13).wrapping_mul(5).wrapping_add(0xe654_6b64);
+    }
+    hash ^= 8;
+    hash = (hash ^ (hash >> 16)).wrapping_mul(0x85eb_ca6b);
+    hash = (hash ^ (hash >> 13)).wrapping_mul(0xc2b2_ae35);
+    hash ^ (hash >> 16)
+}
+
+fn rand(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let seed = numbers::<Int64Type>(&args[0])?;
+    let seed = if seed.is_empty() || seed.is_null(0) { 0 } else { seed.value(0) };
+    let mut state = call.state.lock();
+    let mut random = state.map_or_else(|| Random::new(seed), Random);
+    // Java's nextGaussian makes two at a time.
+    let mut second = None;
+    let values: Float64Array = (0..call.rows)
+        .map(|_| {
+            if call.name == "rand" {
+                return Some(random.double());
+            }
+            if let Some(second) = second.take() {
+                return Some(second);
+            }
+            loop {
+                let (x, y) = (2.0 * random.double() - 1.0, 2.0 * random.double() - 1.0);
+                let size = x * x + y * y;
+                if size < 1.0 && size != 0.0 {
+                    let factor = (-2.0 * libm::log(size) / size).sqrt();
+                    second = Some(y * factor);
+                    return Some(x * factor);
+                }
+            }
+        })
+        .collect();
+    *state = Some(random.0);
+    Ok(Arc::new(values))
+}
+
+fn increasing(call: &Call<'_>, _: &[ArrayRef]) -> Out {
+    let mut state = call.state.lock();
+    let first = state.unwrap_or(0);
+    let end = first + call.rows as u64;
+    *state = Some(end);
+    Ok(Arc::new((first..end).map(|id| i64::try_from(id).ok()).collect::<Int64Array>()))
+}
+
+/// Null is a number, as far as this goes.
+pub(crate) fn isnan(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let values = numbers::<Float64Type>(&args[0])?;
+    Ok(Arc::new(values.iter().map(|x| Some(x.is_some_and(f64::is_nan))).collect::<arrow::array::BooleanArray>()))
+}

@@ -1,0 +1,271 @@
+//! Arrays that are made of other values, and what puts several together.
+
+use std::sync::Arc;
+
+use arrow::array::{Array, ArrayRef, AsArray, ListArray, StructArray, UInt32Array};
+use arrow::compute::{self, SortOptions};
+use arrow::datatypes::{DataType, Date32Type, Int32Type, Int64Type};
+
+use super::lists::{Keys, Picks, place};
+use super::table::{Call, Lists, Out, element_of, list, nulls_of, numbers, range};
+use crate::SparkError;
+
+/// `array_repeat`, whose type the first argument makes.
+pub(crate) fn array_repeat(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    const ELEMENTS_MAX: usize = 100_000_000;
+    let times = numbers::<Int32Type>(&args[1])?;
+    let (mut places, mut lists) = (Vec::new(), Lists::new());
+    for row in 0..times.len() {
+        let valid = times.is_valid(row);
+        let count = if valid { usize::try_from(times.value(row)).unwrap_or(0) } else { 0 };
+        if places.len() + count > ELEMENTS_MAX {
+            return Err(SparkError::unsupported("arrays of more than 100 million elements"));
+        }
+        places.extend(std::iter::repeat_n(place(row), count));
+        lists.end(places.len(), valid)?;
+    }
+    lists.finish(compute::take(&args[0], &UInt32Array::from(places), None)?, call.returns)
+}
+
+/// `array(..)`: one element from each argument.
+pub(crate) fn array(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let sources: Vec<&ArrayRef> = args.iter().collect();
+    let mut picks = Picks::new(&sources, &element_of(call.returns))?;
+    for row in 0..call.rows {
+        (0..args.len()).for_each(|source| picks.pick(source, row));
+        picks.end(true)?;
+    }
+    picks.finish(call.returns)
+}
+
+/// `concat` of arrays.
+pub(crate) fn array_concat(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let lists = args.iter().map(list).collect::<Result<Vec<_>, _>>()?;
+    let sources: Vec<&ArrayRef> = lists.iter().map(ListArray::values).collect();
+    let nulls = nulls_of(args);
+    let mut picks = Picks::new(&sources, &element_of(call.returns))?;
+    for row in 0..call.rows {
+        let valid = nulls.as_ref().is_none_or(|nulls| nulls.is_valid(row));
+        if valid {
+            for (source, list) in lists.iter().enumerate() {
+                range(list.value_offsets(), row).for_each(|i| picks.pick(source, i));
+            }
+        }
+        picks.end(valid)?;
+    }
+    picks.finish(call.returns)
+}
+
+/// `arrays_zip`: structs as many as the longest array has elements.
+pub(crate) fn arrays_zip(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let lists = args.iter().map(list).collect::<Result<Vec<_>, _>>()?;
+    let nulls = nulls_of(args);
+    let mut places: Vec<Vec<Option<u32>>> = vec![Vec::new(); lists.len()];
+    let (mut out, mut count) = (Lists::new(), 0);
+    for row in 0..call.rows {
+        let valid = nulls.as_ref().is_none_or(|nulls| nulls.is_valid(row));
+        if valid {
+            let ranges: Vec<_> = lists.iter().map(|list| range(list.value_offsets(), row)).collect();
+            let longest = ranges.iter().map(ExactSizeIterator::len).max().unwrap_or(0);
+            for (own, elements) in places.iter_mut().zip(ranges) {
+                own.extend((0..longest).map(|i| (i < elements.len()).then(|| place(elements.start + i))));
+            }
+            count += longest;
+        }
+        out.end(count, valid)?;
+    }
+    let DataType::Struct(fields) = element_of(call.returns) else {
+        return Err(SparkError::internal("arrays_zip makes structs"));
+    };
+    let columns = lists
+        .iter()
+        .zip(places)
+        .map(|(list, places)| Ok(compute::take(list.values(), &UInt32Array::from(places), None)?))
+        .collect::<Result<Vec<_>, SparkError>>()?;
+    out.finish(Arc::new(StructArray::try_new_with_length(fields, columns, None, count)?), call.returns)
+}
+
+/// `sequence` of whole numbers; of days and timestamps the resolver makes numbers first.
+pub(crate) fn sequence(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    const ELEMENTS_MAX: i64 = 100_000_000;
+    let (start, stop) = (numbers::<Int64Type>(&args[0])?, numbers::<Int64Type>(&args[1])?);
+    let step = args.get(2).map(numbers::<Int64Type>).transpose()?;
+    let nulls = nulls_of(args);
+    let (mut values, mut lists) = (Vec::new(), Lists::new());
+    for row in 0..call.rows {
+        let valid = nulls.as_ref().is_none_or(|nulls| nulls.is_valid(row));
+        if valid {
+            let (start, stop) = (start.value(row), stop.value(row));
+            let step = step.as_ref().map_or(if start <= stop { 1 } else { -1 }, |step| step.value(row));
+            check_step(start, stop, step)?;
+            if step != 0 && (stop - start) / step > ELEMENTS_MAX {
+                return Err(SparkError::unsupported("arrays of more than 100 million elements"));
+            }
+            let mut next = Some(start);
+            while let Some(value) = next.filter(|value| if step >= 0 { *value <= stop } else { *value >= stop }) {
+                values.push(value);
+                next = if step == 0 { None } else { value.checked_add(step) };
+            }
+        }
+        lists.end(values.len(), valid)?;
+    }
+    let values: ArrayRef = Arc::new(arrow::array::Int64Array::from(values));
+    lists.finish(compute::cast(&values, &element_of(call.returns))?, call.returns)
+}
+
+fn check_step(start: i64, stop: i64, step: i64) -> Result<(), SparkError> {
+    if (step > 0 && start > stop) || (step < 0 && start < stop) || (step == 0 && start != stop) {
+        return Err(SparkError::illegal_argument(format!("Illegal sequence boundaries: {start} to {stop} by {step}")));
+    }
+    Ok(())
+}
+
+/// `sequence` of dates or timestamps by an interval.
+pub(crate) fn sequence_of_times(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    const ELEMENTS_MAX: i32 = 10_000_000;
+    let is_date = args[0].data_type() == &DataType::Date32;
+    let nulls = nulls_of(args);
+    let number = |array: &ArrayRef| -> Result<Vec<i64>, SparkError> {
+        if is_date {
+            return Ok(array.as_primitive::<Date32Type>().values().iter().map(|days| i64::from(*days)).collect());
+        }
+        Ok(numbers::<Int64Type>(array)?.values().to_vec())
+    };
+    let (start, stop) = (number(&args[0])?, number(&args[1])?);
+    let moves = super::intervals::Moves::new(&args[2], call.rules.zone, is_date)?;
+    let (mut values, mut lists) = (Vec::new(), Lists::new());
+    for row in 0..call.rows {
+        let valid = nulls.as_ref().is_none_or(|nulls| nulls.is_valid(row));
+        if valid {
+            let (start, stop) = (start[row], stop[row]);
+            let forwards = moves.moved(start, row, 1) >= start;
+            check_step(
+                start,
+                stop,
+                if moves.moved(start, row, 1) == start {
+                    0
+                } else if forwards {
+                    1
+                } else {
+                    -1
+                },
+            )?;
+            for count in 0..ELEMENTS_MAX {
+                // From the start each time, so that the last of January comes back after February.
+                let value = moves.moved(start, row, i64::from(count));
+                if (forwards && value > stop) || (!forwards && value < stop) || (count > 0 && value == start) {
+                    break;
+                }
+                values.push(value);
+            }
+        }
+        lists.end(values.len(), valid)?;
+    }
+    let element = element_of(call.returns);
+    let values: ArrayRef = Arc::new(arrow::array::Int64Array::from(values));
+    let values = if is_date {
+        compute::cast(&compute::cast(&values, &DataType::Int32)?, &element)?
+    } else {
+        compute::cast(&values, &element)?
+    };
+    lists.finish(values, call.returns)
+}
+
+/// `greatest` and `least` of the values beside one another, nulls left out.
+pub(crate) fn greatest(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let values = args
+        .iter()
+        .map(|a| if a.data_type() == call.returns { Ok(Arc::clone(a)) } else { Ok(compute::cast(a, call.returns)?) })
+        .collect::<Result<Vec<_>, SparkError>>()?;
+    let keys = Keys::new(call.returns, SortOptions::default())?;
+    let rows = values.iter().map(|v| keys.of(v)).collect::<Result<Vec<_>, _>>()?;
+    let nulls: Vec<_> = values.iter().map(|v| v.logical_nulls()).collect();
+    let picks: Vec<(usize, usize)> = (0..call.rows)
+        .map(|row| {
+            let known = (0..values.len()).filter(|i| nulls[*i].as_ref().is_none_or(|nulls| nulls.is_valid(row)));
+            let chosen = if call.name == "greatest" {
+                known.max_by(|a, b| rows[*a].row(row).cmp(&rows[*b].row(row)))
+            } else {
+                known.min_by(|a, b| rows[*a].row(row).cmp(&rows[*b].row(row)))
+            };
+            (chosen.unwrap_or(0), row)
+        })
+        .collect();
+    let sources: Vec<&dyn Array> = values.iter().map(AsRef::as_ref).collect();
+    Ok(compute::interleave(&sources, &picks)?)
+}
+
+/// Every element with its place in front: structs of `pos` and the element, or of `pos` and the element's fields.
+pub(crate) fn with_positions(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let lists = list(&args[0])?;
+    let DataType::Struct(fields) = element_of(call.returns) else {
+        return Err(SparkError::internal("places stand in structs"));
+    };
+    let mut places = vec![0i32; lists.values().len()];
+    for row in 0..lists.len() {
+        for (place, i) in range(lists.value_offsets(), row).enumerate() {
+            places[i] = i32::try_from(place).unwrap_or(i32::MAX);
+        }
+    }
+    let mut columns: Vec<ArrayRef> = vec![Arc::new(arrow::array::Int32Array::from(places))];
+    if fields.len() == 2 {
+        columns.push(Arc::clone(lists.values()));
+    } else {
+        columns.extend(lists.values().as_struct().columns().iter().cloned());
+    }
+    let columns = columns
+        .into_iter()
+        .zip(&fields)
+        .map(|(c, f)| if c.data_type() == f.data_type() { Ok(c) } else { Ok(compute::cast(&c, f.data_type())?) })
+        .collect::<Result<Vec<_>, SparkError>>()?;
+    let elements: ArrayRef = Arc::new(StructArray::try_new_with_length(fields, columns, None, lists.values().len())?);
+    let DataType::List(field) = call.returns else { return Err(SparkError::internal("places stand in a list")) };
+    Ok(Arc::new(ListArray::try_new(Arc::clone(field), lists.offsets().clone(), elements, lists.nulls().cloned())?))
+}
+
+/// The list itself, or one null where it has nothing: so a row without elements is kept.
+pub(crate) fn never_empty(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let lists = list(&args[0])?;
+    let mut picks = Picks::new(&[lists.values()], &element_of(call.returns))?;
+    for row in 0..lists.len() {
+        let elements = range(lists.value_offsets(), row);
+        if lists.is_null(row) || elements.is_empty() {
+            picks.pick_null();
+        } else {
+            elements.for_each(|i| picks.pick(0, i));
+        }
+        picks.end(true)?;
+    }
+    picks.finish(call.returns)
+}
+
+/// A field of every struct of an array; the second argument is its place.
+pub(crate) fn array_field(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let lists = list(&args[0])?;
+    let structs = lists.values().as_struct();
+    let place = numbers::<Int32Type>(&args[1])?;
+    let at = if place.is_empty() { 0 } else { usize::try_from(place.value(0)).unwrap_or(0) };
+    let DataType::List(field) = call.returns else { return Err(SparkError::internal("fields of an array are a list")) };
+    // A null struct has null fields.
+    let column = structs.column(at);
+    let nulls = arrow::buffer::NullBuffer::union(column.logical_nulls().as_ref(), structs.nulls());
+    let values = arrow::array::make_array(column.to_data().into_builder().nulls(nulls).build()?);
+    let values =
+        if values.data_type() == field.data_type() { values } else { compute::cast(&values, field.data_type())? };
+    Ok(Arc::new(ListArray::try_new(Arc::clone(field), lists.offsets().clone(), values, lists.nulls().cloned())?))
+}
+
+/// `struct` and `named_struct`.
+pub(crate) fn structure(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let DataType::Struct(fields) = call.returns else { return Err(SparkError::internal("a struct's type is none")) };
+    let columns = args
+        .iter()
+        .zip(fields)
+        .map(
+            |(c, f)| {
+                if c.data_type() == f.data_type() { Ok(Arc::clone(c)) } else { Ok(compute::cast(c, f.data_type())?) }
+            },
+        )
+        .collect::<Result<Vec<_>, SparkError>>()?;
+    Ok(Arc::new(StructArray::try_new_with_length(fields.clone(), columns, None, call.rows)?))
+}

@@ -1,0 +1,328 @@
+//! What the tables of functions are made of. A row says what a function is called, what it takes, what it gives and what computes
+//! it; the resolver brings the arguments to those types, so that what computes finds them as the row says.
+
+use std::sync::Arc;
+
+use arrow::array::{
+    Array, ArrayRef, ArrowPrimitiveType, AsArray, BinaryViewArray, BinaryViewBuilder, BooleanArray, ListArray,
+    MapArray, PrimitiveArray, StringViewArray, StringViewBuilder,
+};
+use arrow::buffer::NullBuffer;
+use arrow::compute;
+use arrow::datatypes::{DataType, Field, TimeUnit};
+
+use super::cast::CastRules;
+use crate::{SparkError, types};
+use parking_lot::Mutex;
+
+/// One call while it runs.
+pub(crate) struct Call<'a> {
+    pub(crate) name: &'static str,
+    pub(crate) returns: &'a DataType,
+    pub(crate) rules: CastRules,
+    pub(crate) rows: usize,
+    /// What a function keeps from one batch to the next, such as where its random numbers are.
+    pub(crate) state: &'a Mutex<Option<u64>>,
+}
+
+/// What a function yields: a value for each row.
+pub(crate) type Out = Result<ArrayRef, SparkError>;
+
+/// What computes a function. Every argument has as many values as there are rows.
+pub(crate) type Run = fn(&Call<'_>, &[ArrayRef]) -> Out;
+
+/// What an argument must be. Spark casts what it can to that.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Arg {
+    Any,
+    Text,
+    Bytes,
+    /// Bytes stay bytes; anything else becomes text.
+    TextOrBytes,
+    Boolean,
+    Int,
+    Long,
+    Double,
+    Date,
+    Timestamp,
+    List,
+    /// A list of texts.
+    Texts,
+    /// A list of texts; anything else becomes a text.
+    TextOrTexts,
+    /// What the list that is the first argument holds.
+    Element,
+    /// The first argument's type.
+    Same,
+}
+
+/// The type of the result.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Gives {
+    Text,
+    Bytes,
+    Boolean,
+    Int,
+    Long,
+    Double,
+    Date,
+    Timestamp,
+    /// The first argument's type.
+    Same,
+    /// What the list that is the first argument holds.
+    Element,
+    /// A list of texts.
+    Texts,
+    Null,
+}
+
+/// When the result can be null, which is part of a schema.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) enum Nulls {
+    Never,
+    /// If one of the arguments can be.
+    Given,
+    /// If the first argument can be.
+    First,
+    /// If every argument can be.
+    All,
+    Always,
+}
+
+/// A function.
+pub(crate) struct Row {
+    pub(crate) name: &'static str,
+    pub(crate) args: &'static [Arg],
+    /// How many of them must be there.
+    pub(crate) least: usize,
+    /// What may follow them in any number.
+    pub(crate) more: Option<Arg>,
+    pub(crate) gives: Gives,
+    pub(crate) nulls: Nulls,
+    pub(crate) run: Run,
+}
+
+impl Row {
+    pub(crate) const fn new(name: &'static str, args: &'static [Arg], gives: Gives, nulls: Nulls, run: Run) -> Self {
+        Self { name, args, least: args.len(), more: None, gives, nulls, run }
+    }
+
+    pub(crate) const fn least(mut self, least: usize) -> Self {
+        self.least = least;
+        self
+    }
+
+    pub(crate) const fn more(mut self, more: Arg) -> Self {
+        self.more = Some(more);
+        self
+    }
+}
+
+/// The instants of the engine.
+pub(crate) fn instant() -> DataType {
+    DataType::Timestamp(TimeUnit::Microsecond, Some(types::UTC.into()))
+}
+
+/// A list whose elements can be null.
+pub(crate) fn list_of(element: DataType) -> DataType {
+    DataType::List(Arc::new(Field::new("element", element, true)))
+}
+
+/// A list whose elements are never null.
+pub(crate) fn full_list_of(element: DataType) -> DataType {
+    DataType::List(Arc::new(Field::new("element", element, false)))
+}
+
+/// What a list holds.
+pub(crate) fn element_of(list: &DataType) -> DataType {
+    match list {
+        DataType::List(element) => element.data_type().clone(),
+        _ => DataType::Null,
+    }
+}
+
+/// Key and value of a map.
+pub(crate) fn pair_of(map: &DataType) -> (DataType, DataType) {
+    if let DataType::Map(entries, _) = map
+        && let DataType::Struct(pair) = entries.data_type()
+        && pair.len() == 2
+    {
+        return (pair[0].data_type().clone(), pair[1].data_type().clone());
+    }
+    (DataType::Null, DataType::Null)
+}
+
+/// A map's type.
+pub(crate) fn map_of(key: DataType, value: DataType) -> DataType {
+    let pair = vec![Field::new("key", key, false), Field::new("value", value, true)];
+    DataType::Map(Arc::new(Field::new("entries", DataType::Struct(pair.into()), false)), false)
+}
+
+pub(crate) fn text(array: &ArrayRef) -> Result<StringViewArray, SparkError> {
+    Ok(compute::cast(array, &DataType::Utf8View)?.as_string_view().clone())
+}
+
+pub(crate) fn bytes(array: &ArrayRef) -> Result<BinaryViewArray, SparkError> {
+    let array = if super::cast::is_text(array.data_type()) {
+        return Ok(text(array)?.to_binary_view());
+    } else {
+        compute::cast(array, &DataType::BinaryView)?
+    };
+    Ok(array.as_binary_view().clone())
+}
+
+pub(crate) fn numbers<T: ArrowPrimitiveType>(array: &ArrayRef) -> Result<PrimitiveArray<T>, SparkError> {
+    if array.data_type() == &T::DATA_TYPE {
+        return Ok(array.as_primitive::<T>().clone());
+    }
+    let cast = compute::cast(array, &T::DATA_TYPE)?;
+    Ok(cast.as_primitive::<T>().clone())
+}
+
+/// Microseconds of timestamps.
+pub(crate) fn micros(array: &ArrayRef) -> Result<PrimitiveArray<arrow::datatypes::Int64Type>, SparkError> {
+    numbers(array)
+}
+
+pub(crate) fn list(array: &ArrayRef) -> Result<ListArray, SparkError> {
+    match array.data_type() {
+        DataType::List(_) => Ok(array.as_list::<i32>().clone()),
+        DataType::LargeList(field) | DataType::FixedSizeList(field, _) => {
+            Ok(compute::cast(array, &DataType::List(Arc::clone(field)))?.as_list::<i32>().clone())
+        }
+        other => Err(SparkError::internal(format!("a list was expected, not {other}"))),
+    }
+}
+
+pub(crate) fn map(array: &ArrayRef) -> Result<MapArray, SparkError> {
+    array.as_map_opt().cloned().ok_or_else(|| SparkError::internal("a map was expected"))
+}
+
+/// The places of a list's elements among all elements.
+pub(crate) fn range(offsets: &[i32], row: usize) -> std::ops::Range<usize> {
+    let at = |i: usize| usize::try_from(offsets[i]).unwrap_or(0);
+    at(row)..at(row + 1)
+}
+
+/// Where any argument is null.
+pub(crate) fn nulls_of(args: &[ArrayRef]) -> Option<NullBuffer> {
+    args.iter().fold(None, |nulls, arg| NullBuffer::union(nulls.as_ref(), arg.logical_nulls().as_ref()))
+}
+
+fn is_null(nulls: Option<&NullBuffer>, row: usize) -> bool {
+    nulls.is_some_and(|nulls| nulls.is_null(row))
+}
+
+/// A text for each row in which no argument is null; `write` says false if the result is null.
+pub(crate) fn each_text(
+    args: &[ArrayRef],
+    mut write: impl FnMut(usize, &mut String) -> Result<bool, SparkError>,
+) -> Out {
+    let nulls = nulls_of(args);
+    let rows = args.first().map_or(0, |a| a.len());
+    let mut out = StringViewBuilder::with_capacity(rows);
+    let mut text = String::new();
+    for row in 0..rows {
+        text.clear();
+        if !is_null(nulls.as_ref(), row) && write(row, &mut text)? {
+            out.append_value(&text);
+        } else {
+            out.append_null();
+        }
+    }
+    Ok(Arc::new(out.finish()))
+}
+
+/// Bytes for each row in which no argument is null.
+pub(crate) fn each_bytes(args: &[ArrayRef], mut make: impl FnMut(usize) -> Result<Option<Vec<u8>>, SparkError>) -> Out {
+    let nulls = nulls_of(args);
+    let rows = args.first().map_or(0, |a| a.len());
+    let mut out = BinaryViewBuilder::with_capacity(rows);
+    for row in 0..rows {
+        match if is_null(nulls.as_ref(), row) { None } else { make(row)? } {
+            Some(value) => out.append_value(value),
+            None => out.append_null(),
+        }
+    }
+    Ok(Arc::new(out.finish()))
+}
+
+/// A number for each row in which no argument is null.
+pub(crate) fn each<T: ArrowPrimitiveType>(
+    args: &[ArrayRef],
+    mut make: impl FnMut(usize) -> Result<Option<T::Native>, SparkError>,
+) -> Result<PrimitiveArray<T>, SparkError> {
+    let nulls = nulls_of(args);
+    let rows = args.first().map_or(0, |a| a.len());
+    let mut out = PrimitiveArray::<T>::builder(rows);
+    for row in 0..rows {
+        out.append_option(if is_null(nulls.as_ref(), row) { None } else { make(row)? });
+    }
+    Ok(out.finish())
+}
+
+/// A truth value for each row in which no argument is null.
+pub(crate) fn each_boolean(args: &[ArrayRef], mut make: impl FnMut(usize) -> Result<Option<bool>, SparkError>) -> Out {
+    let nulls = nulls_of(args);
+    let rows = args.first().map_or(0, |a| a.len());
+    let mut out = BooleanArray::builder(rows);
+    for row in 0..rows {
+        out.append_option(if is_null(nulls.as_ref(), row) { None } else { make(row)? });
+    }
+    Ok(Arc::new(out.finish()))
+}
+
+/// Lists put together element by element; nothing for a row means null.
+pub(crate) struct Lists {
+    offsets: Vec<i32>,
+    valid: Vec<bool>,
+}
+
+impl Lists {
+    pub(crate) fn new() -> Self {
+        Self { offsets: vec![0], valid: Vec::new() }
+    }
+
+    /// Ends a row whose elements, with all before them, are so many.
+    pub(crate) fn end(&mut self, elements: usize, valid: bool) -> Result<(), SparkError> {
+        let end = i32::try_from(elements).map_err(|_| SparkError::internal("more than 2^31 elements in one batch"))?;
+        self.offsets.push(end);
+        self.valid.push(valid);
+        Ok(())
+    }
+
+    pub(crate) fn finish(self, elements: ArrayRef, data_type: &DataType) -> Out {
+        let field = match data_type {
+            DataType::List(field) => Arc::clone(field),
+            _ => Arc::new(Field::new("element", elements.data_type().clone(), true)),
+        };
+        let elements = if elements.data_type() == field.data_type() {
+            elements
+        } else {
+            compute::cast(&elements, field.data_type())?
+        };
+        let offsets = arrow::buffer::OffsetBuffer::new(self.offsets.into());
+        Ok(Arc::new(ListArray::try_new(field, offsets, elements, Some(NullBuffer::from(self.valid)))?))
+    }
+
+    pub(crate) fn into_parts(self) -> (arrow::buffer::OffsetBuffer<i32>, NullBuffer) {
+        (arrow::buffer::OffsetBuffer::new(self.offsets.into()), NullBuffer::from(self.valid))
+    }
+}
+
+/// Lists of texts, one for each row in which no argument is null.
+pub(crate) fn each_texts(
+    args: &[ArrayRef],
+    returns: &DataType,
+    mut make: impl FnMut(usize, &mut StringViewBuilder) -> Result<bool, SparkError>,
+) -> Out {
+    let nulls = nulls_of(args);
+    let rows = args.first().map_or(0, |a| a.len());
+    let mut elements = StringViewBuilder::new();
+    let mut lists = Lists::new();
+    for row in 0..rows {
+        let valid = !is_null(nulls.as_ref(), row) && make(row, &mut elements)?;
+        lists.end(arrow::array::ArrayBuilder::len(&elements), valid)?;
+    }
+    lists.finish(Arc::new(elements.finish()), returns)
+}

@@ -1,0 +1,59 @@
+//! What queries may hold in memory, all of an engine together, and where they put what does not fit.
+
+mod limit;
+mod pool;
+mod spill;
+
+#[cfg(test)]
+mod tests;
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use datafusion::common::Result as DataFusionResult;
+use datafusion::execution::disk_manager::DiskManagerBuilder;
+use datafusion::execution::memory_pool::MemoryPool;
+use datafusion::execution::runtime_env::{RuntimeEnv, RuntimeEnvBuilder};
+
+use crate::limits::{SORT_BATCH_BYTES, SORT_MERGE_FILES};
+
+use pool::SharedPool;
+use spill::SpillFolders;
+
+pub use limit::process_memory_bytes;
+
+/// The memory and the disk that the queries of all sessions share.
+pub(crate) struct QueryMemory {
+    bytes: usize,
+    pool: Arc<dyn MemoryPool>,
+    spills: Arc<SpillFolders>,
+}
+
+impl QueryMemory {
+    /// At most `bytes`, or half of what the process may use; the rest goes to files in one of the folders.
+    pub(crate) fn new(bytes: Option<usize>, folders: &[PathBuf]) -> Self {
+        let bytes = bytes.unwrap_or_else(|| usize::try_from(process_memory_bytes() / 2).unwrap_or(usize::MAX));
+        Self { bytes, pool: Arc::new(SharedPool::new(bytes)), spills: Arc::new(SpillFolders::new(folders)) }
+    }
+
+    /// How much it is.
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// The surroundings of a session: what it reads from is its own.
+    pub(crate) fn runtime(&self) -> DataFusionResult<Arc<RuntimeEnv>> {
+        let bytes = self.bytes();
+        // A merge holds four batches of each file. It would take all memory for as many files as it can, and others would fail.
+        let files = (bytes / 4 / (4 * sort_batch_bytes(bytes))).clamp(SORT_MERGE_FILES.0, SORT_MERGE_FILES.1);
+        let disk = DiskManagerBuilder::default()
+            .with_temp_file_factory(Arc::clone(&self.spills) as _)
+            .with_max_spill_merge_fan_in(files);
+        RuntimeEnvBuilder::new().with_memory_pool(Arc::clone(&self.pool)).with_disk_manager_builder(disk).build_arc()
+    }
+}
+
+/// How large the batches of a sort may be where queries share this many bytes.
+pub(crate) fn sort_batch_bytes(memory: usize) -> usize {
+    SORT_BATCH_BYTES.min(memory / 128).max(1)
+}

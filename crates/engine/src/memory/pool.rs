@@ -1,0 +1,106 @@
+//! One bound for everything that queries hold, shared fairly among many of them.
+
+use std::collections::HashMap;
+use std::fmt;
+
+use datafusion::common::{DataFusionError, Result as DataFusionResult};
+use datafusion::execution::memory_pool::{MemoryConsumer, MemoryLimit, MemoryPool, MemoryReservation};
+use parking_lot::Mutex;
+
+/// Operators that can spill take what they like while there is plenty. When less than half is left, whoever holds more than an equal
+/// share is refused, and spills; the last three eighths are left to what cannot spill, above all to the merges that spilling needs: they
+/// hold the sort keys of all batches once more.
+#[derive(Debug)]
+pub(super) struct SharedPool {
+    bytes: usize,
+    state: Mutex<State>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    used: usize,
+    /// What each operator that can spill holds, if it holds anything.
+    spillable: HashMap<usize, usize>,
+}
+
+impl State {
+    fn add(&mut self, consumer: &MemoryConsumer, bytes: usize) {
+        self.used += bytes;
+        if consumer.can_spill() && bytes > 0 {
+            *self.spillable.entry(consumer.id()).or_default() += bytes;
+        }
+    }
+
+    fn remove(&mut self, consumer: &MemoryConsumer, bytes: usize) {
+        self.used = self.used.saturating_sub(bytes);
+        if let Some(held) = self.spillable.get_mut(&consumer.id()) {
+            *held = held.saturating_sub(bytes);
+            if *held == 0 {
+                self.spillable.remove(&consumer.id());
+            }
+        }
+    }
+}
+
+impl SharedPool {
+    pub(super) fn new(bytes: usize) -> Self {
+        Self { bytes, state: Mutex::default() }
+    }
+
+    /// How much an operator may take now.
+    fn available(&self, state: &State, consumer: &MemoryConsumer, additional: usize) -> usize {
+        let free = self.bytes.saturating_sub(state.used);
+        let held = state.spillable.get(&consumer.id()).copied().unwrap_or(0);
+        // One that holds nothing has nothing to spill: it would fail.
+        if !consumer.can_spill() || held == 0 {
+            return free;
+        }
+        // Even one that is alone has another to come.
+        let holders = state.spillable.len().max(2);
+        let is_fair = held + additional <= self.bytes / holders;
+        free.saturating_sub(if is_fair { self.bytes / 8 * 3 } else { self.bytes / 2 })
+    }
+}
+
+impl fmt::Display for SharedPool {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "shared({} of {} bytes)", self.state.lock().used, self.bytes)
+    }
+}
+
+impl MemoryPool for SharedPool {
+    fn name(&self) -> &str {
+        "shared"
+    }
+
+    fn grow(&self, reservation: &MemoryReservation, additional: usize) {
+        self.state.lock().add(reservation.consumer(), additional);
+    }
+
+    fn shrink(&self, reservation: &MemoryReservation, shrink: usize) {
+        self.state.lock().remove(reservation.consumer(), shrink);
+    }
+
+    fn try_grow(&self, reservation: &MemoryReservation, additional: usize) -> DataFusionResult<()> {
+        let mut state = self.state.lock();
+        let available = self.available(&state, reservation.consumer(), additional);
+        if additional > available {
+            // Spark's words for it, and what can be done.
+            return Err(DataFusionError::ResourcesExhausted(format!(
+                "Unable to acquire {additional} bytes of memory, got {available}. Queries share {} bytes: \
+                 andiron.query.memory.bytes gives them more.",
+                self.bytes
+            )));
+        }
+        state.add(reservation.consumer(), additional);
+        Ok(())
+    }
+
+    fn reserved(&self) -> usize {
+        self.state.lock().used
+    }
+
+    fn memory_limit(&self) -> MemoryLimit {
+        MemoryLimit::Finite(self.bytes)
+    }
+}

@@ -1,0 +1,149 @@
+//! Files for what does not fit into memory. They have no names: the system takes them back when they are closed, also when the process
+//! is killed.
+
+use std::fs::File;
+use std::io::{self, BufWriter, Write};
+use std::os::unix::fs::FileExt;
+use std::path::PathBuf;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+
+use bytes::Bytes;
+use datafusion::common::{DataFusionError, Result as DataFusionResult};
+use datafusion::execution::spill_file::{SpillFile, SpillWriter, TempFileFactory};
+use futures::{Stream, StreamExt};
+
+use crate::limits::{SPILL_CHUNK_BYTES, SPILL_DISK_CHECK_BYTES, SPILL_DISK_FREE_BYTES_MIN};
+
+/// The folders in which files are made, one after another.
+pub(super) struct SpillFolders {
+    folders: Vec<PathBuf>,
+    next: AtomicUsize,
+}
+
+impl SpillFolders {
+    /// Without any, the system's folder for temporary files.
+    pub(super) fn new(folders: &[PathBuf]) -> Self {
+        let folders = if folders.is_empty() { vec![std::env::temp_dir()] } else { folders.to_vec() };
+        Self { folders, next: AtomicUsize::new(0) }
+    }
+}
+
+impl TempFileFactory for SpillFolders {
+    fn create_temp_file(&self, _description: &str) -> DataFusionResult<Arc<dyn SpillFile>> {
+        let folder = &self.folders[self.next.fetch_add(1, Ordering::Relaxed) % self.folders.len()];
+        let made = std::fs::create_dir_all(folder).and_then(|()| tempfile::tempfile_in(folder));
+        let file = made.map_err(|error| {
+            let text = format!("cannot make a temporary file in {} (spark.local.dir): {error}", folder.display());
+            DataFusionError::IoError(io::Error::new(error.kind(), text))
+        })?;
+        Ok(Arc::new(Spilled { file: Arc::new(file), bytes: Arc::default() }))
+    }
+}
+
+/// A file without a name.
+struct Spilled {
+    file: Arc<File>,
+    bytes: Arc<AtomicU64>,
+}
+
+impl SpillFile for Spilled {
+    fn size(&self) -> Option<u64> {
+        Some(self.bytes.load(Ordering::Relaxed))
+    }
+
+    fn read_stream(&self) -> DataFusionResult<Pin<Box<dyn Stream<Item = DataFusionResult<Bytes>> + Send>>> {
+        let file = Arc::clone(&self.file);
+        let chunks = futures::stream::try_unfold(0, move |at| {
+            let file = Arc::clone(&file);
+            async move {
+                let read = tokio::task::spawn_blocking(move || chunk(&file, at)).await;
+                let chunk = read.map_err(|e| DataFusionError::External(Box::new(e)))??;
+                let next = at + chunk.len() as u64;
+                Ok((!chunk.is_empty()).then_some((chunk, next)))
+            }
+        });
+        Ok(chunks.boxed())
+    }
+
+    fn open_writer(&self) -> DataFusionResult<Box<dyn SpillWriter>> {
+        let end = End { file: Arc::clone(&self.file), bytes: Arc::clone(&self.bytes), checked: None };
+        Ok(Box::new(Writer(BufWriter::with_capacity(SPILL_CHUNK_BYTES, end))))
+    }
+}
+
+/// The bytes from a place on; none at the end.
+fn chunk(file: &File, at: u64) -> io::Result<Bytes> {
+    let mut bytes = vec![0; SPILL_CHUNK_BYTES];
+    let mut read = 0;
+    while read < bytes.len() {
+        match file.read_at(&mut bytes[read..], at + read as u64) {
+            Ok(0) => break,
+            Ok(count) => read += count,
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            Err(error) => return Err(error),
+        }
+    }
+    bytes.truncate(read);
+    Ok(bytes.into())
+}
+
+/// Writes at the end of a file.
+struct End {
+    file: Arc<File>,
+    bytes: Arc<AtomicU64>,
+    /// The size at which the disk had room.
+    checked: Option<u64>,
+}
+
+impl End {
+    /// Leaves room on the disk, which may be the one with the topics.
+    fn check(&mut self, size: u64) -> io::Result<()> {
+        if self.checked.is_some_and(|checked| size < checked + SPILL_DISK_CHECK_BYTES) {
+            return Ok(());
+        }
+        let disk = rustix::fs::fstatvfs(&*self.file)?;
+        let (free, all) = (disk.f_bavail * disk.f_frsize, disk.f_blocks * disk.f_frsize);
+        if free < SPILL_DISK_FREE_BYTES_MIN.min(all / 20) {
+            return Err(io::Error::new(
+                io::ErrorKind::StorageFull,
+                format!("No space left on device: a query that needs more than memory stops with {free} bytes free"),
+            ));
+        }
+        self.checked = Some(size);
+        Ok(())
+    }
+}
+
+impl Write for End {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let at = self.bytes.load(Ordering::Relaxed);
+        self.check(at)?;
+        self.file.write_all_at(bytes, at)?;
+        self.bytes.store(at + bytes.len() as u64, Ordering::Relaxed);
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+struct Writer(BufWriter<End>);
+
+impl Write for Writer {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.write(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.0.flush()
+    }
+}
+
+impl SpillWriter for Writer {
+    fn finish(&mut self) -> DataFusionResult<()> {
+        Ok(self.0.flush()?)
+    }
+}

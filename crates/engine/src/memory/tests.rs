@@ -1,0 +1,87 @@
+//! How queries share memory, and continue on disk.
+#![allow(clippy::unwrap_used)]
+
+use std::io::Write as _;
+use std::sync::Arc;
+
+use datafusion::common::DataFusionError;
+use datafusion::execution::memory_pool::{MemoryConsumer, MemoryPool, MemoryReservation};
+use datafusion::execution::spill_file::TempFileFactory as _;
+use futures::TryStreamExt;
+
+use super::pool::SharedPool;
+use super::spill::SpillFolders;
+
+const MIB: usize = 1 << 20;
+
+fn pool() -> Arc<dyn MemoryPool> {
+    Arc::new(SharedPool::new(80 * MIB))
+}
+
+fn spiller(pool: &Arc<dyn MemoryPool>, name: &str) -> MemoryReservation {
+    MemoryConsumer::new(name).with_can_spill(true).register(pool)
+}
+
+#[test]
+fn one_operator_takes_half() {
+    let pool = pool();
+    let sort = spiller(&pool, "sort");
+    sort.try_grow(40 * MIB).unwrap();
+    let error = sort.try_grow(MIB).unwrap_err();
+    assert!(
+        matches!(&error, DataFusionError::ResourcesExhausted(text)
+        if text.starts_with("Unable to acquire 1048576 bytes of memory, got 0.")),
+        "{error}"
+    );
+}
+
+#[test]
+fn a_newcomer_gets_its_share_and_the_largest_one_spills() {
+    let pool = pool();
+    let (sort, join) = (spiller(&pool, "sort"), spiller(&pool, "join"));
+    sort.try_grow(40 * MIB).unwrap();
+    join.try_grow(10 * MIB).unwrap();
+    join.try_grow(MIB).unwrap_err();
+    // The sort holds half: it is refused, spills, and there is room for both.
+    sort.try_grow(1).unwrap_err();
+    sort.free();
+    join.try_grow(20 * MIB).unwrap();
+    sort.try_grow(20 * MIB).unwrap();
+    assert_eq!(pool.reserved(), 50 * MIB);
+    drop((sort, join));
+    assert_eq!(pool.reserved(), 0);
+}
+
+#[test]
+fn what_cannot_spill_has_room_beside_what_can() {
+    let pool = pool();
+    let (sort, other) = (spiller(&pool, "sort"), spiller(&pool, "other"));
+    sort.try_grow(40 * MIB).unwrap();
+    other.try_grow(10 * MIB).unwrap();
+    let merge = MemoryConsumer::new("merge").register(&pool);
+    merge.try_grow(25 * MIB).unwrap();
+    // What holds nothing could only fail.
+    spiller(&pool, "late").try_grow(5 * MIB).unwrap();
+    merge.try_grow(5 * MIB).unwrap();
+    merge.try_grow(1).unwrap_err();
+}
+
+#[tokio::test]
+async fn a_spilled_file_is_read_back_and_leaves_nothing() {
+    let folder = tempfile::tempdir().unwrap();
+    let folders = SpillFolders::new(&[folder.path().join("made")]);
+    let file = folders.create_temp_file("test").unwrap();
+    let bytes: Vec<u8> = (0..3_000_000u32).map(|i| (i % 251) as u8).collect();
+    let mut writer = file.open_writer().unwrap();
+    for part in bytes.chunks(70_001) {
+        writer.write_all(part).unwrap();
+    }
+    writer.finish().unwrap();
+    for _ in 0..2 {
+        let read: Vec<bytes::Bytes> = file.read_stream().unwrap().try_collect().await.unwrap();
+        assert!(read.concat() == bytes);
+    }
+    assert_eq!(file.size(), Some(3_000_000));
+    // Not even a kill leaves anything behind: there is no name that could stay.
+    assert_eq!(std::fs::read_dir(folder.path().join("made")).unwrap().count(), 0);
+}

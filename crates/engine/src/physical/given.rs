@@ -1,0 +1,46 @@
+//! A stream as the input of an operator.
+
+use std::fmt;
+use std::sync::Arc;
+
+use arrow::datatypes::SchemaRef;
+use datafusion::common::{DataFusionError, Result as DataFusionResult};
+use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::physical_plan::ExecutionPlan;
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use datafusion::physical_plan::streaming::{PartitionStream, StreamingTableExec};
+use parking_lot::Mutex;
+
+/// Rows that are there already, as the input of an operator that reads them once.
+pub(super) struct Given {
+    schema: SchemaRef,
+    rows: Mutex<Option<SendableRecordBatchStream>>,
+}
+
+impl Given {
+    pub(super) fn plan(rows: SendableRecordBatchStream) -> DataFusionResult<Arc<dyn ExecutionPlan>> {
+        let schema = rows.schema();
+        let given = Arc::new(Self { schema: Arc::clone(&schema), rows: Mutex::new(Some(rows)) });
+        Ok(Arc::new(StreamingTableExec::try_new(schema, vec![given], None, Vec::new(), false, None)?))
+    }
+}
+
+impl fmt::Debug for Given {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Given").field("schema", &self.schema).finish_non_exhaustive()
+    }
+}
+
+impl PartitionStream for Given {
+    fn schema(&self) -> &SchemaRef {
+        &self.schema
+    }
+
+    fn execute(&self, _context: Arc<TaskContext>) -> SendableRecordBatchStream {
+        self.rows.lock().take().unwrap_or_else(|| {
+            let twice = DataFusionError::Internal("rows that are read once were asked for again".to_owned());
+            let failed = futures::stream::once(async { Err(twice) });
+            Box::pin(RecordBatchStreamAdapter::new(Arc::clone(&self.schema), failed))
+        })
+    }
+}

@@ -1,0 +1,308 @@
+//! Joins beyond memory. DataFusion's hash join holds one side in memory whatever its size. Here both sides are parted by their keys
+//! into files when it does not fit, and the parts are joined one after another (a grace hash join).
+
+use std::fmt;
+use std::sync::Arc;
+
+use arrow::array::{RecordBatch, UInt32Array};
+use arrow::compute::{BatchCoalescer, take_record_batch};
+use arrow::datatypes::SchemaRef;
+use datafusion::common::hash_utils::{RandomState, create_hashes};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
+use datafusion::common::utils::memory::RecordBatchMemoryCounter;
+use datafusion::common::{DataFusionError, JoinType, Result as DataFusionResult};
+use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
+use datafusion::execution::spill_file::SpillFile;
+use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::physical_expr::PhysicalExpr;
+use datafusion::physical_plan::joins::{HashJoinExec, PartitionMode};
+use datafusion::physical_plan::limit::LimitStream;
+use datafusion::physical_plan::metrics::{BaselineMetrics, ExecutionPlanMetricsSet, MetricsSet, SpillMetrics};
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use datafusion::physical_plan::{
+    DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties, InputDistributionRequirements,
+    PlanProperties, SpillManager,
+};
+use futures::stream::BoxStream;
+use futures::{StreamExt, TryStreamExt};
+
+use super::given::Given;
+use crate::limits::{JOIN_LEVELS_MAX, JOIN_PART_BATCH_ROWS, JOIN_PARTS};
+
+/// What the table of a hash join takes for each row, in bytes, beside the row.
+const TABLE_ROW_BYTES: usize = 40;
+
+/// A hash join of partitioned inputs that goes on beyond memory.
+#[derive(Debug)]
+pub(super) struct SpillingJoinExec {
+    join: HashJoinExec,
+    metrics: ExecutionPlanMetricsSet,
+}
+
+impl SpillingJoinExec {
+    /// In the place of a join whose both sides are partitioned by the keys; others keep their plan.
+    pub(super) fn replace(plan: Arc<dyn ExecutionPlan>) -> DataFusionResult<Transformed<Arc<dyn ExecutionPlan>>> {
+        let Some(join) = plan.downcast_ref::<HashJoinExec>() else { return Ok(Transformed::no(plan)) };
+        // NOT IN looks at all rows of a side at once. An order that the plan relies on would be lost between the parts.
+        if join.mode != PartitionMode::Partitioned || join.null_aware || plan.output_ordering().is_some() {
+            return Ok(Transformed::no(plan));
+        }
+        let join = join.builder().build()?;
+        Ok(Transformed::yes(Arc::new(Self { join, metrics: ExecutionPlanMetricsSet::new() })))
+    }
+}
+
+impl DisplayAs for SpillingJoinExec {
+    fn fmt_as(&self, kind: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Spilling")?;
+        self.join.fmt_as(kind, f)
+    }
+}
+
+impl ExecutionPlan for SpillingJoinExec {
+    fn name(&self) -> &str {
+        "SpillingJoinExec"
+    }
+
+    fn properties(&self) -> &Arc<PlanProperties> {
+        self.join.properties()
+    }
+
+    fn input_distribution_requirements(&self) -> InputDistributionRequirements {
+        self.join.input_distribution_requirements()
+    }
+
+    fn children(&self) -> Vec<&Arc<dyn ExecutionPlan>> {
+        self.join.children()
+    }
+
+    fn apply_expressions(
+        &self,
+        f: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> DataFusionResult<TreeNodeRecursion>,
+    ) -> DataFusionResult<TreeNodeRecursion> {
+        self.join.apply_expressions(f)
+    }
+
+    fn with_new_children(
+        self: Arc<Self>,
+        children: Vec<Arc<dyn ExecutionPlan>>,
+    ) -> DataFusionResult<Arc<dyn ExecutionPlan>> {
+        let join = self.join.builder().with_new_children(children)?.build()?;
+        Ok(Arc::new(Self { join, metrics: ExecutionPlanMetricsSet::new() }))
+    }
+
+    fn execute(&self, partition: usize, context: Arc<TaskContext>) -> DataFusionResult<SendableRecordBatchStream> {
+        let left = self.join.left.execute(partition, Arc::clone(&context))?;
+        let right = self.join.right.execute(partition, Arc::clone(&context))?;
+        // What the join holds is reserved here; it must not fail on the way.
+        let unbounded = TaskContext::default().with_session_config(context.session_config().clone());
+        let work = Arc::new(Work {
+            join: self.join.builder().reset_state().build()?,
+            context,
+            unbounded: Arc::new(unbounded),
+            metrics: SpillMetrics::new(&self.metrics, partition),
+            name: format!("SpillingJoinExec[{partition}]"),
+        });
+        let rows = work.joined(Side::Stream(left), Side::Stream(right), 0);
+        let rows = Box::pin(RecordBatchStreamAdapter::new(self.schema(), rows));
+        // Each part has ended by itself when it had as many.
+        let limited = BaselineMetrics::new(&self.metrics, partition);
+        Ok(Box::pin(LimitStream::new(rows, 0, self.join.fetch(), limited)))
+    }
+
+    fn metrics(&self) -> Option<MetricsSet> {
+        Some(self.metrics.clone_inner())
+    }
+}
+
+/// One side of a join, or a part of it.
+enum Side {
+    Stream(SendableRecordBatchStream),
+    /// None if it has no rows.
+    File(Option<Arc<dyn SpillFile>>),
+}
+
+/// The rows of the side that is held.
+struct Build {
+    batches: Vec<RecordBatch>,
+    reservation: MemoryReservation,
+    /// What has not been read, as it did not fit.
+    rest: Option<SendableRecordBatchStream>,
+}
+
+/// The join of one partition.
+struct Work {
+    join: HashJoinExec,
+    context: Arc<TaskContext>,
+    unbounded: Arc<TaskContext>,
+    metrics: SpillMetrics,
+    name: String,
+}
+
+type Rows = BoxStream<'static, DataFusionResult<RecordBatch>>;
+
+impl Work {
+    fn spills(&self, schema: SchemaRef) -> SpillManager {
+        SpillManager::new(self.context.runtime_env(), self.metrics.clone(), schema)
+    }
+
+    fn open(&self, side: Side, schema: SchemaRef) -> DataFusionResult<SendableRecordBatchStream> {
+        match side {
+            Side::Stream(rows) => Ok(rows),
+            Side::File(Some(file)) => self.spills(schema).read_spill_as_stream(file, None),
+            Side::File(None) => Ok(Box::pin(RecordBatchStreamAdapter::new(schema, futures::stream::empty()))),
+        }
+    }
+
+    /// The joined rows of two sides that have been parted `level` times.
+    fn joined(self: Arc<Self>, left: Side, right: Side, level: u32) -> Rows {
+        let rows = async move {
+            let left = self.open(left, self.join.left.schema())?;
+            let build = self.build(left).await?;
+            if build.rest.is_none() {
+                return self.in_memory(build, right);
+            }
+            if level < JOIN_LEVELS_MAX {
+                return self.in_parts(build, right, level).await;
+            }
+            self.in_pieces(build, right)
+        };
+        futures::stream::once(rows).try_flatten().boxed()
+    }
+
+    /// Reads the left side as far as memory allows.
+    async fn build(&self, mut left: SendableRecordBatchStream) -> DataFusionResult<Build> {
+        let consumer = MemoryConsumer::new(self.name.clone()).with_can_spill(true);
+        let reservation = consumer.register(self.context.memory_pool());
+        let mut counter = RecordBatchMemoryCounter::new();
+        let mut batches = Vec::new();
+        while let Some(batch) = left.next().await {
+            let batch = batch?;
+            // The join makes one batch of them all, while they are still there.
+            let bytes = 2 * counter.count_batch(&batch) + TABLE_ROW_BYTES * batch.num_rows();
+            batches.push(batch);
+            if reservation.try_grow(bytes).is_err() {
+                return Ok(Build { batches, reservation, rest: Some(left) });
+            }
+        }
+        Ok(Build { batches, reservation, rest: None })
+    }
+
+    fn in_memory(&self, build: Build, right: Side) -> DataFusionResult<Rows> {
+        let (left_schema, right_schema) = (self.join.left.schema(), self.join.right.schema());
+        let held = futures::stream::iter(build.batches.into_iter().map(Ok));
+        let left = Given::plan(Box::pin(RecordBatchStreamAdapter::new(left_schema, held)))?;
+        let right = Given::plan(self.open(right, right_schema)?)?;
+        let join = self.join.builder().reset_state().with_new_children(vec![left, right])?.recompute_properties();
+        let rows = join.build()?.execute(0, Arc::clone(&self.unbounded))?;
+        // The reservation lasts as long as the rows come.
+        let rows = futures::stream::unfold((rows, build.reservation), |(mut rows, reservation)| async move {
+            let batch = rows.next().await?;
+            Some((batch, (rows, reservation)))
+        });
+        Ok(rows.boxed())
+    }
+
+    /// Parts both sides by their keys, and joins part by part.
+    async fn in_parts(self: Arc<Self>, build: Build, right: Side, level: u32) -> DataFusionResult<Rows> {
+        let (left_schema, right_schema) = (self.join.left.schema(), self.join.right.schema());
+        let (left_keys, right_keys): (Vec<_>, Vec<_>) = self.join.on.iter().cloned().unzip();
+        let read = futures::stream::iter(build.batches.into_iter().map(Ok));
+        let left = read.chain(build.rest.map_or_else(|| futures::stream::empty().boxed(), StreamExt::boxed)).boxed();
+        let left = self.parted(left, left_schema, &left_keys, level).await?;
+        drop(build.reservation);
+        let right = self.open(right, Arc::clone(&right_schema))?.boxed();
+        let right = self.parted(right, right_schema, &right_keys, level).await?;
+        let parts = futures::stream::iter(left.into_iter().zip(right));
+        Ok(parts
+            .map(move |(left, right)| Arc::clone(&self).joined(Side::File(left), Side::File(right), level + 1))
+            .flatten()
+            .boxed())
+    }
+
+    /// Writes rows to a file for each part; a part without rows has none.
+    async fn parted(
+        &self,
+        mut rows: Rows,
+        schema: SchemaRef,
+        keys: &[Arc<dyn PhysicalExpr>],
+        level: u32,
+    ) -> DataFusionResult<Vec<Option<Arc<dyn SpillFile>>>> {
+        // Another hash at each level, or all rows of a part would come into the same part again.
+        let state = RandomState::with_seed(0x9E37_79B9_7F4A_7C15 ^ u64::from(level + 1));
+        let spills = self.spills(Arc::clone(&schema));
+        let mut parts = Vec::with_capacity(JOIN_PARTS);
+        for _ in 0..JOIN_PARTS {
+            let small = BatchCoalescer::new(Arc::clone(&schema), JOIN_PART_BATCH_ROWS);
+            parts.push((small, spills.create_in_progress_file("joining")?));
+        }
+        while let Some(batch) = rows.next().await {
+            let batch = batch?;
+            for (rows, (small, file)) in by_part(&batch, keys, &state)?.into_iter().zip(&mut parts) {
+                if !rows.is_empty() {
+                    small.push_batch(take_record_batch(&batch, &UInt32Array::from(rows))?)?;
+                }
+                while let Some(batch) = small.next_completed_batch() {
+                    file.append_batch(&batch)?;
+                }
+            }
+        }
+        let finished = parts.into_iter().map(|(mut small, mut file)| {
+            small.finish_buffered_batch()?;
+            while let Some(batch) = small.next_completed_batch() {
+                file.append_batch(&batch)?;
+            }
+            file.finish()
+        });
+        finished.collect()
+    }
+
+    /// Joins a part in which one key has more rows than memory: a piece of the left side after another with the whole right one.
+    /// That is right only where no row of the right side waits for a match.
+    fn in_pieces(self: Arc<Self>, first: Build, right: Side) -> DataFusionResult<Rows> {
+        use JoinType::{Inner, Left, LeftAnti, LeftMark, LeftSemi};
+        let Side::File(right) = right else {
+            return Err(DataFusionError::Internal("a join in pieces needs its right side in a file".to_owned()));
+        };
+        if !matches!(self.join.join_type, Inner | Left | LeftSemi | LeftAnti | LeftMark) {
+            let text = "one key of the join has more rows on the side that is held in memory than fit there";
+            return Err(DataFusionError::ResourcesExhausted(text.to_owned()));
+        }
+        let pieces = futures::stream::try_unfold(Some(Piece::Held(first)), move |piece| {
+            let (work, right) = (Arc::clone(&self), right.clone());
+            async move {
+                let mut build = match piece {
+                    Some(Piece::Held(build)) => build,
+                    Some(Piece::Unread(rows)) => work.build(rows).await?,
+                    None => return Ok(None),
+                };
+                let rest = build.rest.take().map(Piece::Unread);
+                Ok::<_, DataFusionError>(Some((work.in_memory(build, Side::File(right))?, rest)))
+            }
+        });
+        Ok(pieces.try_flatten().boxed())
+    }
+}
+
+/// The next rows of the left side for [`Work::in_pieces`].
+enum Piece {
+    Held(Build),
+    Unread(SendableRecordBatchStream),
+}
+
+/// The rows of each part, by their numbers in the batch.
+fn by_part(
+    batch: &RecordBatch,
+    keys: &[Arc<dyn PhysicalExpr>],
+    state: &RandomState,
+) -> DataFusionResult<Vec<Vec<u32>>> {
+    let columns = keys.iter().map(|key| key.evaluate(batch)?.into_array(batch.num_rows()));
+    let columns = columns.collect::<DataFusionResult<Vec<_>>>()?;
+    let mut hashes = vec![0; batch.num_rows()];
+    create_hashes(&columns, state, &mut hashes)?;
+    let mut parts = vec![Vec::new(); JOIN_PARTS];
+    for (row, hash) in (0..).zip(hashes) {
+        parts[(hash >> 32) as usize % JOIN_PARTS].push(row);
+    }
+    Ok(parts)
+}

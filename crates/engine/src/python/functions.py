@@ -1,0 +1,342 @@
+"""Runs the functions of `udf` and `pandas_udf` for Andiron, in the user's own Python.
+
+It is started with `python -c` and speaks over its standard input and output: a request is a line of JSON, followed by the pickled
+function if the line says so and by Arrow streams of the arguments and of the result's type; an answer is a status, a length and
+either an Arrow stream or a text. What functions print goes to standard error.
+"""
+
+from __future__ import annotations
+
+import datetime
+import decimal
+import io
+import json
+import os
+import struct
+import sys
+import traceback
+from collections.abc import Iterator, Sequence
+from typing import Any, BinaryIO, Callable, Optional
+
+Convert = Optional[Callable[[Any], Any]]
+
+BATCHED, ARROW_BATCHED = 100, 101
+PANDAS, PANDAS_ITER, ARROW, ARROW_ITER = 200, 204, 250, 251
+
+try:
+    import pyarrow as pa
+    import pyspark
+    from pyspark.sql import types as spark
+except ImportError:
+    sys.exit(traceback.format_exc())
+
+#: From 4.1 on Spark hands bytes over as `bytes`.
+BYTES: Callable[[bytes], Any] = bytes if tuple(int(n) for n in pyspark.__version__.split(".")[:2]) >= (4, 1) else bytearray
+
+
+def zone_of(name: str) -> datetime.tzinfo:
+    """The session's time zone."""
+    import zoneinfo
+
+    try:
+        return zoneinfo.ZoneInfo(name)
+    except (zoneinfo.ZoneInfoNotFoundError, ValueError):
+        sign = -1 if "-" in name else 1
+        hours, _, minutes = name.replace("GMT", "").replace("UTC", "").strip("+-Z ").partition(":")
+        return datetime.timezone(sign * datetime.timedelta(hours=int(hours or 0), minutes=int(minutes or 0)))
+
+
+def each(convert: Convert) -> Convert:
+    """The same conversion for a list."""
+    return None if convert is None else lambda values: None if values is None else [convert(value) for value in values]
+
+
+def reader(of: pa.DataType) -> Convert:
+    """What makes of Arrow's Python values those that Spark gives its functions."""
+    if pa.types.is_timestamp(of) and of.tz is not None:
+        # In the session's zone already.
+        return lambda value: None if value is None else value.replace(tzinfo=None)
+    if pa.types.is_binary(of):
+        return None if BYTES is bytes else lambda value: None if value is None else BYTES(value)
+    if pa.types.is_list(of):
+        return each(reader(of.value_type))
+    if pa.types.is_map(of):
+        key, item = reader(of.key_type) or (lambda v: v), reader(of.item_type) or (lambda v: v)
+        return lambda pairs: None if pairs is None else {key(k): item(v) for k, v in pairs}
+    if pa.types.is_struct(of):
+        names = [of.field(i).name for i in range(of.num_fields)]
+        fields = [reader(of.field(i).type) or (lambda v: v) for i in range(of.num_fields)]
+        row = spark.Row(*names)
+        return lambda value: None if value is None else row(*(convert(value[name]) for convert, name in zip(fields, names)))
+    return None
+
+
+def text_of(value: Any) -> str:
+    """A value as Java writes it."""
+    if isinstance(value, bool):
+        return "true" if value else "false"
+    return value if isinstance(value, str) else str(value)
+
+
+def number(low: int, high: int) -> Callable[[Any], Any]:
+    """Whole numbers of a width; anything else is null, as in Spark."""
+    width = high - low + 1
+    return lambda value: (value - low) % width + low if isinstance(value, int) and not isinstance(value, bool) else None
+
+
+def decimal_of(precision: int, scale: int) -> Callable[[Any], Any]:
+    """Numbers with so many digits."""
+    unit = decimal.Decimal(1).scaleb(-scale)
+    context = decimal.Context(prec=76, rounding=decimal.ROUND_HALF_UP)
+
+    def convert(value: Any) -> Any:
+        if not isinstance(value, decimal.Decimal) or not value.is_finite():
+            return None
+        fitted = value.quantize(unit, context=context)
+        return fitted if len(fitted.as_tuple().digits) <= precision else None
+
+    return convert
+
+
+def struct_of(of: pa.DataType, zone: datetime.tzinfo, is_strict: bool) -> Callable[[Any], Any]:
+    """Rows, tuples, dictionaries and objects as structs."""
+    names = [of.field(i).name for i in range(of.num_fields)]
+    fields = [writer(of.field(i).type, zone, is_strict) for i in range(of.num_fields)]
+
+    def convert(value: Any) -> Any:
+        if isinstance(value, dict):
+            values: Sequence[Any] = [value.get(name) for name in names]
+        elif isinstance(value, (tuple, list)):
+            by_name = getattr(value, "__from_dict__", False)
+            values = [value[name] for name in names] if by_name else value
+            if len(values) != len(names):
+                raise ValueError(f"the function returned {len(values)} fields where its type has {len(names)}")
+        elif hasattr(value, "__dict__"):
+            values = [value.__dict__.get(name) for name in names]
+        else:
+            return None
+        return {name: convert(v) for name, convert, v in zip(names, fields, values)}
+
+    return convert
+
+
+def writer(of: pa.DataType, zone: datetime.tzinfo, is_strict: bool) -> Callable[[Any], Any]:
+    """What makes of a function's results values that Arrow takes for a type. Where Spark pickles results, a value of another type
+    is null; where it uses Arrow (not `is_strict`), numbers are converted."""
+    convert = plain_writer(of, zone, is_strict)
+    return lambda value: None if value is None else convert(value)
+
+
+def plain_writer(of: pa.DataType, zone: datetime.tzinfo, is_strict: bool) -> Callable[[Any], Any]:
+    """`writer` for values that are there."""
+    if pa.types.is_string(of):
+        return text_of
+    if pa.types.is_integer(of) and is_strict:
+        return number(-(2 ** (of.bit_width - 1)), 2 ** (of.bit_width - 1) - 1)
+    if pa.types.is_floating(of) and is_strict:
+        return lambda value: value if isinstance(value, float) else None
+    if pa.types.is_boolean(of) and is_strict:
+        return lambda value: value if isinstance(value, bool) else None
+    if pa.types.is_decimal(of):
+        return decimal_of(of.precision, of.scale)
+    if pa.types.is_binary(of):
+        return lambda value: bytes(value) if isinstance(value, (bytes, bytearray, memoryview)) else text_of(value).encode()
+    if pa.types.is_timestamp(of) and of.tz is not None:
+        return lambda value: value if value.tzinfo else value.replace(tzinfo=zone)
+    if pa.types.is_timestamp(of):
+        return lambda value: value.replace(tzinfo=None)
+    if pa.types.is_list(of):
+        element = writer(of.value_type, zone, is_strict)
+        return lambda values: [element(value) for value in values]
+    if pa.types.is_map(of):
+        key, item = writer(of.key_type, zone, is_strict), writer(of.item_type, zone, is_strict)
+        return lambda values: [(key(k), item(v)) for k, v in values.items()]
+    if pa.types.is_struct(of):
+        return struct_of(of, zone, is_strict)
+    return lambda value: value
+
+
+def rows(function: Callable[..., Any], names: list[str | None], columns: list[pa.Array], count: int) -> Iterator[Any]:
+    """The function's result for one row after the other."""
+    converted = []
+    for column in columns:
+        values, convert = column.to_pylist(), reader(column.type)
+        converted.append(values if convert is None else [convert(value) for value in values])
+    if not converted:
+        return (function() for _ in range(count))
+    if any(names):
+        positional = sum(name is None for name in names)
+        keys = [name for name in names if name is not None]
+        return (function(*row[:positional], **dict(zip(keys, row[positional:]))) for row in zip(*converted))
+    return map(function, *converted)
+
+
+def to_pandas(column: pa.Array) -> Any:
+    """A series, or a frame for a column of structs, as `pandas_udf` has it."""
+    import pandas
+
+    if pa.types.is_struct(column.type):
+        names = [column.type.field(i).name for i in range(column.type.num_fields)]
+        fields = [to_pandas(field) for field in column.flatten()]
+        return pandas.concat(fields, axis=1, keys=names) if fields else pandas.DataFrame(index=range(len(column)))
+    options: dict[str, Any] = {"date_as_object": True}
+    if int(pa.__version__.split(".")[0]) >= 13:
+        options.update(coerce_temporal_nanoseconds=True, maps_as_pydicts="strict")
+    series = column.to_pandas(**options)
+    if pa.types.is_timestamp(column.type) and column.type.tz is not None:
+        series = series.dt.tz_localize(None)
+    return series
+
+
+def from_pandas(result: Any, of: pa.DataType, zone: datetime.tzinfo) -> pa.Array:
+    """A column from what a `pandas_udf` returned."""
+    import pandas
+
+    if pa.types.is_struct(of):
+        if not isinstance(result, pandas.DataFrame):
+            raise TypeError(f"Return type of the user-defined function should be pandas.DataFrame, but is {type(result)}")
+        fields = [of.field(i) for i in range(of.num_fields)]
+        by_name = all(isinstance(name, str) for name in result.columns)
+        series = [result[field.name] if by_name else result.iloc[:, i] for i, field in enumerate(fields)]
+        columns = [from_pandas(one, field.type, zone) for one, field in zip(series, fields)]
+        return pa.StructArray.from_arrays(columns, fields=fields)
+    if isinstance(result, pandas.DataFrame) or not hasattr(result, "__len__"):
+        raise TypeError(f"Return type of the user-defined function should be pandas.Series, but is {type(result)}")
+    series = result if isinstance(result, pandas.Series) else pandas.Series(result)
+    if pa.types.is_timestamp(of) and of.tz is not None:
+        series = pandas.to_datetime(series)
+        if series.dt.tz is None:
+            series = series.dt.tz_localize(zone, ambiguous=False, nonexistent="shift_forward")
+    if pa.types.is_nested(of) or pa.types.is_decimal(of):
+        convert = writer(of, zone, False)
+        missing = [value is None or (pandas.api.types.is_scalar(value) and pandas.isna(value)) for value in series]
+        return pa.array([None if gone else convert(value) for value, gone in zip(series, missing)], type=of)
+    return pa.Array.from_pandas(series, type=of, safe=True)
+
+
+def vectors(function: Callable[..., Any], kind: int, columns: list[pa.Array], of: pa.DataType, zone: datetime.tzinfo) -> pa.Array:
+    """The result of a function that takes whole columns."""
+    args = [to_pandas(column) for column in columns] if kind in (PANDAS, PANDAS_ITER) else columns
+    if kind in (PANDAS_ITER, ARROW_ITER):
+        results = list(function(iter([args[0] if len(args) == 1 else tuple(args)])))
+        if len(results) != 1:
+            raise ValueError(f"the function took one batch and yielded {len(results)}")
+        result = results[0]
+    else:
+        result = function(*args)
+    if kind in (PANDAS, PANDAS_ITER):
+        return from_pandas(result, of, zone)
+    result = result.combine_chunks() if isinstance(result, pa.ChunkedArray) else result
+    return result if result.type == of else result.cast(of)
+
+
+def session_files(folder: str | None) -> list[str]:
+    """What can be imported of the files that the session was given; `SparkFiles` finds the others."""
+    if folder is None:
+        return []
+    try:
+        from pyspark import SparkFiles
+    except ImportError:
+        pass
+    else:
+        SparkFiles._root_directory = os.path.join(folder, "files")
+        SparkFiles._is_running_on_worker = True
+    modules = os.path.join(folder, "pyfiles")
+    names = sorted(os.listdir(modules)) if os.path.isdir(modules) else []
+    return [modules, *(os.path.join(modules, name) for name in names if name.endswith((".zip", ".egg")))]
+
+
+class Worker:
+    """Answers one request after the other."""
+
+    def __init__(self, requests: BinaryIO, answers: BinaryIO) -> None:
+        """Takes the two ends."""
+        self.requests, self.answers = requests, answers
+        self.functions: dict[str, Callable[..., Any]] = {}
+
+    def take(self, count: int) -> bytes:
+        """So many bytes of a request."""
+        taken = self.requests.read(count)
+        if len(taken) < count:
+            sys.exit(0)
+        return taken
+
+    def function(self, request: dict[str, Any], command: bytes) -> Callable[..., Any]:
+        """The function that a request means."""
+        key = request["key"]
+        if command:
+            own = ".".join(map(str, sys.version_info[:2]))
+            wanted = request["python"]
+            if wanted and wanted != own:
+                raise RuntimeError(
+                    f"[PYTHON_VERSION_MISMATCH] Python in worker has different version: {own} than that in driver: {wanted}, "
+                    "PySpark cannot run with different minor versions. Set PYSPARK_PYTHON for the server to the client's Python."
+                )
+            from pyspark.serializers import CloudPickleSerializer
+
+            for folder in [*request["includes"], *session_files(request["files"])]:
+                if folder not in sys.path:
+                    sys.path.insert(1, folder)
+            if request["forget"]:
+                self.functions.clear()
+            self.functions[key] = CloudPickleSerializer().loads(command)[0]
+        return self.functions[key]
+
+    def run(self, request: dict[str, Any], command: bytes, arguments: bytes, result: bytes) -> bytes:
+        """An Arrow stream with the column of results."""
+        function = self.function(request, command)
+        of = pa.ipc.open_stream(result).schema.field(0).type
+        batches = pa.ipc.open_stream(arguments).read_all().combine_chunks()
+        columns = [column.combine_chunks() if isinstance(column, pa.ChunkedArray) else column for column in batches.columns]
+        columns = [column.chunk(0) if isinstance(column, pa.ChunkedArray) else column for column in columns]
+        kind, count, zone = request["kind"], request["rows"], zone_of(request["zone"])
+        if kind in (BATCHED, ARROW_BATCHED):
+            convert = writer(of, zone, kind == BATCHED)
+            values = [convert(value) for value in rows(function, request["names"], columns, count)]
+            try:
+                column = pa.array(values, type=of)
+            except (pa.ArrowInvalid, pa.ArrowTypeError):
+                if kind == BATCHED or pa.types.is_nested(of):
+                    raise
+                column = pa.array(values).cast(of)
+        else:
+            column = vectors(function, kind, columns, of, zone)
+        if len(column) != count:
+            raise ValueError(f"Result vector from the function was not the required length: expected {count}, got {len(column)}")
+        out = io.BytesIO()
+        batch = pa.RecordBatch.from_arrays([column], schema=pa.schema([pa.field("result", of, nullable=True)]))
+        with pa.ipc.new_stream(out, batch.schema) as stream:
+            stream.write_batch(batch)
+        return out.getvalue()
+
+    def answer(self, status: int, content: bytes) -> None:
+        """Sends an answer."""
+        self.answers.write(struct.pack("!iQ", status, len(content)))
+        self.answers.write(content)
+        self.answers.flush()
+
+    def serve(self) -> None:
+        """Goes on until there are no more requests."""
+        while line := self.requests.readline():
+            request = json.loads(line)
+            command, arguments, result = (self.take(length) for length in request["lengths"])
+            try:
+                content = self.run(request, command, arguments, result)
+            except Exception:
+                self.answer(-2, traceback.format_exc().encode())
+            else:
+                self.answer(0, content)
+
+
+def main() -> None:
+    """Keeps the standard output for answers: whatever a function prints must not get between them."""
+    answers = os.fdopen(os.dup(1), "wb")
+    os.dup2(2, 1)
+    sys.stdout = sys.stderr
+    requests = os.fdopen(os.dup(0), "rb")
+    os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
+    Worker(requests, answers).serve()
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,207 @@
+//! Functions of formats: `from_json`, `to_json`, `from_csv` and their kin, whose schema and options are constants of the call.
+
+use andiron_plan::spec;
+use andiron_plan::types::sql_string;
+use arrow::datatypes::DataType;
+use datafusion::logical_expr::Expr;
+
+use super::super::coerce::sql_name;
+use super::super::names::pretty;
+use super::super::scope::{Scope, Typed, is_bytes};
+use crate::formats::csv::options::CsvReadOptions;
+use crate::formats::csv::{CsvWriteOptions, texts};
+use crate::functions::csv::CsvWork;
+use crate::functions::udf::{SparkFunction, Work};
+use crate::json::{InferRules, JsonReadOptions, JsonReader, JsonWriteOptions, JsonWriter, type_of};
+use crate::{Options, SparkError, types};
+
+impl Scope<'_> {
+    /// The functions of this file, which look at their arguments before these become values.
+    pub(super) fn format_call(
+        &self,
+        name: &str,
+        arguments: &[spec::Expr],
+        whole: &spec::Expr,
+    ) -> Result<Option<Typed>, SparkError> {
+        Ok(Some(match (name, arguments) {
+            ("from_json", [value, schema, options @ ..]) => self.json_to_value(value, schema, options)?,
+            ("to_json", [value, options @ ..]) => self.to_json(value, options, whole)?,
+            ("schema_of_json", [value, options @ ..]) => {
+                let read = JsonReadOptions::parse(&self.option_map(options)?, self.rules.zone)?;
+                let rules = InferRules::parse(&self.option_map(options)?, read)?;
+                match type_of(&self.constant_text(value)?, &rules) {
+                    Some(found) => Typed::text(&sql_string(&found)),
+                    None => return Err(SparkError::plain(crate::Exception::Runtime, "The JSON text is malformed.")),
+                }
+            }
+            ("from_csv", [value, schema, options @ ..]) => {
+                let text = self.constant_text(schema)?;
+                let spec::DataType::Struct(fields) = andiron_plan::types::schema_from_text(&text)? else {
+                    return Err(SparkError::analysis(
+                        "INVALID_SCHEMA.NON_STRUCT_TYPE",
+                        "42K07",
+                        format!(
+                            "The input schema \"{text}\" is not a valid schema string. The input expression should be evaluated to struct type."
+                        ),
+                    ));
+                };
+                let returns = types::to_arrow(&texts::nullable(&fields))?;
+                let work = Work::Csv(CsvWork::read(fields, self.csv_options(options)?));
+                let value = self.to_text(self.expr(value)?)?;
+                let expr = SparkFunction::call("from_csv", work, returns.clone(), vec![value.expr]);
+                Typed { expr, data_type: returns }
+            }
+            ("to_csv", [value, options @ ..]) => {
+                let value = self.expr(value)?;
+                if !matches!(value.data_type, DataType::Struct(_)) {
+                    let shown = sql_name(&value.data_type);
+                    return Err(SparkError::unexpected_input_type(
+                        &pretty(whole),
+                        "first",
+                        "\"STRUCT\"",
+                        &pretty(whole),
+                        &shown,
+                    ));
+                }
+                let work =
+                    Work::Csv(CsvWork::write(CsvWriteOptions::parse(&self.option_map(options)?, self.rules.zone)?));
+                let expr = SparkFunction::call("to_csv", work, DataType::Utf8View, vec![value.expr]);
+                Typed { expr, data_type: DataType::Utf8View }
+            }
+            ("schema_of_csv", [value, options @ ..]) => {
+                let schema = texts::schema_of(&self.constant_text(value)?, &self.csv_options(options)?);
+                Typed::text(&sql_string(&spec::DataType::Struct(schema)))
+            }
+            _ => return Ok(None),
+        }))
+    }
+
+    fn csv_options(&self, options: &[spec::Expr]) -> Result<CsvReadOptions, SparkError> {
+        CsvReadOptions::parse(&self.option_map(options)?, "_corrupt_record", self.rules.zone)
+    }
+
+    /// Text that must be constant, as schemas are.
+    pub(super) fn constant_text(&self, expr: &spec::Expr) -> Result<String, SparkError> {
+        let value = self.expr(expr)?;
+        value.as_text().map(str::to_owned).ok_or_else(|| {
+            SparkError::analysis(
+                "DATATYPE_MISMATCH.NON_FOLDABLE_INPUT",
+                "42K09",
+                format!("Cannot resolve the expression due to data type mismatch: the input \"{}\" should be a foldable \"STRING\" expression.", pretty(expr)),
+            )
+        })
+    }
+
+    pub(super) fn option_map(&self, options: &[spec::Expr]) -> Result<Options, SparkError> {
+        let mut pairs = Vec::new();
+        for option in options {
+            match option {
+                spec::Expr::Function(f) if matches!(f.name.to_lowercase().as_str(), "map" | "create_map") => {
+                    for pair in f.arguments.chunks(2) {
+                        let texts = pair.iter().map(|e| self.expr(e)).collect::<Result<Vec<_>, _>>()?;
+                        match (texts.first().and_then(Typed::as_text), texts.get(1).and_then(Typed::as_text)) {
+                            (Some(key), Some(value)) => pairs.push((key.to_owned(), value.to_owned())),
+                            _ => return Err(options_must_be_text()),
+                        }
+                    }
+                }
+                spec::Expr::Literal(spec::Literal::Map { entries, .. }) => {
+                    for (key, value) in entries {
+                        match (key, value) {
+                            (spec::Literal::String(k), spec::Literal::String(v)) => pairs.push((k.clone(), v.clone())),
+                            _ => return Err(options_must_be_text()),
+                        }
+                    }
+                }
+                _ => return Err(options_must_be_text()),
+            }
+        }
+        Ok(Options::new(pairs))
+    }
+
+    fn json_to_value(
+        &self,
+        value: &spec::Expr,
+        schema: &spec::Expr,
+        options: &[spec::Expr],
+    ) -> Result<Typed, SparkError> {
+        let value = self.expr(value)?;
+        let schema = self.expr(schema)?;
+        let Some(text) = schema.as_text() else {
+            return Err(SparkError::analysis(
+                "INVALID_SCHEMA.NON_STRING_LITERAL",
+                "42K07",
+                "The input schema is not a valid schema string. The input expression must be string literal and not null.",
+            ));
+        };
+        let schema = andiron_plan::types::schema_from_text(text)?;
+        let mut read = JsonReadOptions::parse(&self.option_map(options)?, self.rules.zone)?;
+        if let Some(name) = self.session.conf().get("spark.sql.columnNameOfCorruptRecord")
+            && self.option_map(options)?.get("columnNameOfCorruptRecord").is_none()
+        {
+            read.corrupt_record_column = name;
+        }
+        let reader = JsonReader::new(&schema, read)?;
+        // The reader takes bytes: text made of them only to be read here need not be made.
+        let value = match value.expr {
+            Expr::ScalarFunction(ref cast)
+                if matches!(SparkFunction::work_of(cast), Some(Work::Cast(..)))
+                    && cast
+                        .args
+                        .first()
+                        .is_some_and(|arg| self.typed(arg.clone()).is_ok_and(|t| is_bytes(&t.data_type))) =>
+            {
+                match cast.args.first() {
+                    Some(arg) => self.typed(arg.clone())?,
+                    None => value,
+                }
+            }
+            _ if value.is_text() || is_bytes(&value.data_type) || value.data_type == DataType::Null => value,
+            _ => {
+                let shown = sql_name(&value.data_type);
+                return Err(SparkError::unexpected_input_type("from_json", "first", "\"STRING\"", "value", &shown));
+            }
+        };
+        let returns = reader.arrow_type()?;
+        let expr = SparkFunction::call(
+            "from_json",
+            Work::FromJson(reader, returns.clone()),
+            returns.clone(),
+            vec![value.expr],
+        );
+        Ok(Typed { expr, data_type: returns })
+    }
+
+    fn to_json(&self, value: &spec::Expr, options: &[spec::Expr], whole: &spec::Expr) -> Result<Typed, SparkError> {
+        let value = self.expr(value)?;
+        if !matches!(
+            value.data_type,
+            DataType::Struct(_) | DataType::List(_) | DataType::LargeList(_) | DataType::Map(..)
+        ) {
+            let shown = sql_name(&value.data_type);
+            return Err(SparkError::unexpected_input_type(
+                &pretty(whole),
+                "first",
+                "\"STRUCT\" or \"ARRAY\" or \"MAP\"",
+                &pretty(whole),
+                &shown,
+            ));
+        }
+        let options = self.option_map(options)?;
+        let mut written = JsonWriteOptions::parse(&options, self.rules.zone)?;
+        if options.get("ignoreNullFields").is_none() {
+            written.ignore_null_fields = self.session.conf().bool("spark.sql.jsonGenerator.ignoreNullFields", true);
+        }
+        let writer = JsonWriter::new(written);
+        let expr = SparkFunction::call("to_json", Work::ToJson(writer), DataType::Utf8View, vec![value.expr]);
+        Ok(Typed { expr, data_type: DataType::Utf8View })
+    }
+}
+
+fn options_must_be_text() -> SparkError {
+    SparkError::analysis(
+        "INVALID_OPTIONS.NON_MAP_FUNCTION",
+        "42K06",
+        "Invalid options: Must use the `map()` function for options, with constant texts as keys and values.",
+    )
+}

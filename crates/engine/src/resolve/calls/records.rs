@@ -1,0 +1,230 @@
+//! Functions of binary records: `from_avro`, `to_avro`, `from_protobuf`, `to_protobuf`.
+
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::Arc;
+
+use andiron_plan::spec;
+use andiron_plan::types::sql_string;
+use arrow::datatypes::DataType;
+use datafusion::common::ScalarValue;
+use datafusion::logical_expr::{Expr, ExprSchemable};
+
+use super::super::coerce::sql_name;
+use super::super::names::pretty;
+use super::super::scope::{Scope, Typed, is_bytes};
+use crate::codec::Mode;
+use crate::codec::avro::{self, Origin, Reader, Shape, Subject, ToAvro};
+use crate::codec::protobuf::{self, Choices, ToProtobuf};
+use crate::codec::registry::{SchemaRegistry, option};
+use crate::functions::job::Keyed;
+use crate::{Options, SparkError, types};
+
+impl Scope<'_> {
+    /// The functions of this file, which look at their arguments before these become values.
+    pub(super) fn record_call(
+        &self,
+        name: &str,
+        arguments: &[spec::Expr],
+        whole: &spec::Expr,
+    ) -> Result<Option<Typed>, SparkError> {
+        Ok(Some(match (name, arguments) {
+            ("from_avro", [value, schema, options @ ..]) => self.read_avro(value, schema, options, whole)?,
+            ("to_avro", [value, options @ ..]) => self.write_avro(value, options)?,
+            ("schema_of_avro", [schema, options @ ..]) => {
+                let options = self.option_map(options)?;
+                Typed::text(&sql_string(&avro::type_of(&self.constant_text(schema)?, Shape::parse(&options)?)?))
+            }
+            ("from_protobuf", [value, message, rest @ ..]) => self.read_protobuf(value, message, rest, whole)?,
+            ("to_protobuf", [value, message, rest @ ..]) => self.write_protobuf(value, message, rest)?,
+            _ => return Ok(None),
+        }))
+    }
+
+    /// A column of bytes.
+    pub(super) fn bytes_argument(&self, value: &spec::Expr, whole: &spec::Expr) -> Result<Typed, SparkError> {
+        let value = self.expr(value)?;
+        if is_bytes(&value.data_type) || value.data_type == DataType::Null {
+            return Ok(value);
+        }
+        let (sql, shown) = (pretty(whole), sql_name(&value.data_type));
+        Err(SparkError::unexpected_input_type(&sql, "first", "\"BINARY\"", &sql, &shown))
+    }
+
+    fn read_avro(
+        &self,
+        value: &spec::Expr,
+        schema: &spec::Expr,
+        options: &[spec::Expr],
+        whole: &spec::Expr,
+    ) -> Result<Typed, SparkError> {
+        let value = self.bytes_argument(value, whole)?;
+        let text = self.constant_text(schema)?;
+        let options = self.option_map(options)?;
+        let (mode, shape) = (Mode::parse(&options, "from_avro")?, Shape::parse(&options)?);
+        let wanted = match (options.get("avroSchema"), options.get("avroSchemaUrl")) {
+            (Some(schema), _) => Some(avro::parse(schema)?),
+            (None, Some(_)) => return Err(SparkError::unsupported("the option `avroSchemaUrl` for from_avro")),
+            (None, None) => None,
+        };
+        let (from, schema) = match SchemaRegistry::of(&options)? {
+            Some(registry) => {
+                let schema = match (wanted, option(&options, "subject")) {
+                    (Some(wanted), _) => wanted,
+                    (None, _) if !text.is_empty() => avro::parse(&text)?,
+                    (None, Some(subject)) => registry.latest_avro(subject)?,
+                    (None, None) => {
+                        return Err(SparkError::illegal_argument(
+                            "from_avro with `schema.registry.url` needs the type of its result: the option `schema.registry.subject`, whose latest schema it then has, or `avroSchema`",
+                        ));
+                    }
+                };
+                (Origin::Registry(registry), schema)
+            }
+            None => {
+                let writer = avro::parse(&text)?;
+                (Origin::One(Arc::clone(&writer)), wanted.unwrap_or(writer))
+            }
+        };
+        let reader = Reader::new(from, schema, mode, shape)?;
+        let returns = reader.returns().clone();
+        Ok(Typed { expr: Keyed::call(Arc::new(reader), returns.clone(), vec![value.expr]), data_type: returns })
+    }
+
+    fn write_avro(&self, value: &spec::Expr, rest: &[spec::Expr]) -> Result<Typed, SparkError> {
+        let value = self.expr(value)?;
+        let (schema, options) = match rest {
+            [] => (None, Options::default()),
+            [schema, options @ ..] => (Some(schema), self.option_map(options)?),
+        };
+        let text = schema.map(|schema| self.constant_text(schema)).transpose()?.unwrap_or_default();
+        let registry = SchemaRegistry::of(&options)?;
+        let schema = if text.is_empty() {
+            // A record of a topic is a record by itself, not the branch of a union with null.
+            let nullable = registry.is_none() && value.expr.nullable(self.schema).unwrap_or(true);
+            avro::parse(&avro::avro_type(&types::from_arrow_type(&value.data_type)?, nullable)?)?
+        } else {
+            avro::parse(&text)?
+        };
+        let subject = match (registry, option(&options, "subject")) {
+            (None, _) => None,
+            (Some(registry), Some(name)) => {
+                let registers = options.bool("auto.register.schemas")?.unwrap_or(true);
+                Some(Subject { registry, name: name.to_owned(), registers })
+            }
+            (Some(_), None) => {
+                return Err(SparkError::illegal_argument(
+                    "to_avro with `schema.registry.url` needs the option `schema.registry.subject`, such as `orders-value`",
+                ));
+            }
+        };
+        let writer = ToAvro::new(schema, &value.data_type, subject)?;
+        let returns = DataType::BinaryView;
+        Ok(Typed { expr: Keyed::call(Arc::new(writer), returns.clone(), vec![value.expr]), data_type: returns })
+    }
+
+    /// The definitions and options behind a message's name: a descriptor as bytes or as a file, or neither.
+    fn descriptor(&self, rest: &[spec::Expr]) -> Result<(Option<Vec<u8>>, Options), SparkError> {
+        let is_map = |expr: &spec::Expr| {
+            matches!(expr, spec::Expr::Literal(spec::Literal::Map { .. }))
+                || matches!(expr, spec::Expr::Function(f) if matches!(f.name.to_lowercase().as_str(), "map" | "create_map"))
+        };
+        let (descriptor, options) = match rest {
+            [first, ..] if !is_map(first) => (Some(first), &rest[1..]),
+            _ => (None, rest),
+        };
+        let bytes = descriptor.map(|expr| {
+            let value = self.expr(expr)?;
+            if let Expr::Literal(ScalarValue::Binary(bytes) | ScalarValue::BinaryView(bytes), _) = &value.expr {
+                return Ok(bytes.clone().unwrap_or_default());
+            }
+            let path = self.constant_text(expr)?;
+            std::fs::read(&path).map_err(|_| {
+                SparkError::analysis(
+                    "PROTOBUF_DESCRIPTOR_FILE_NOT_FOUND",
+                    "42K0G",
+                    format!("Error reading Protobuf descriptor file at path: {path}."),
+                )
+                .with("filePath", path)
+            })
+        });
+        Ok((bytes.transpose()?, self.option_map(options)?))
+    }
+
+    fn read_protobuf(
+        &self,
+        value: &spec::Expr,
+        message: &spec::Expr,
+        rest: &[spec::Expr],
+        whole: &spec::Expr,
+    ) -> Result<Typed, SparkError> {
+        let value = self.bytes_argument(value, whole)?;
+        let name = self.constant_text(message)?;
+        let (descriptor, options) = self.descriptor(rest)?;
+        let (mode, choices) = (Mode::parse(&options, "from_protobuf")?, Choices::parse(&options)?);
+        let registry = SchemaRegistry::of(&options)?;
+        let (schema, source) = match (&descriptor, &registry, option(&options, "subject")) {
+            (Some(bytes), ..) => (protobuf::Schema::of_set(bytes)?, hash(bytes)),
+            (None, Some(registry), Some(subject)) => {
+                let (id, files) = registry.latest_protobuf(subject)?;
+                (protobuf::Schema::of_files(&files)?, u64::from(id.cast_unsigned()))
+            }
+            _ => return Err(no_class(&name)),
+        };
+        let message = if name.is_empty() { schema.message_at(&[0]) } else { Some(schema.message(&name)?) };
+        let message = message.ok_or_else(|| no_class(&name))?;
+        let framed = registry.as_ref().map(|registry| registry.key());
+        let key = format!("{name} {source:x} {choices:?} {mode:?} {framed:?}");
+        let reader = protobuf::Reader::new(Arc::new(schema), message, choices, mode, registry, key)?;
+        let returns = reader.returns().clone();
+        Ok(Typed { expr: Keyed::call(Arc::new(reader), returns.clone(), vec![value.expr]), data_type: returns })
+    }
+
+    fn write_protobuf(
+        &self,
+        value: &spec::Expr,
+        message: &spec::Expr,
+        rest: &[spec::Expr],
+    ) -> Result<Typed, SparkError> {
+        let value = self.expr(value)?;
+        let name = self.constant_text(message)?;
+        let (descriptor, options) = self.descriptor(rest)?;
+        let registry = SchemaRegistry::of(&options)?;
+        let (schema, id, source) = match (&descriptor, &registry, option(&options, "subject")) {
+            (Some(bytes), None, _) => (protobuf::Schema::of_set(bytes)?, None, hash(bytes)),
+            (None, Some(registry), Some(subject)) => {
+                let (id, files) = registry.latest_protobuf(subject)?;
+                (protobuf::Schema::of_files(&files)?, Some(id), u64::from(id.cast_unsigned()))
+            }
+            (_, Some(_), _) => {
+                return Err(SparkError::illegal_argument(
+                    "to_protobuf with `schema.registry.url` writes by the latest schema of the option `schema.registry.subject`, and takes no descriptor",
+                ));
+            }
+            _ => return Err(no_class(&name)),
+        };
+        let message = if name.is_empty() { schema.message_at(&[0]) } else { Some(schema.message(&name)?) };
+        let message = message.ok_or_else(|| no_class(&name))?;
+        let key = format!("{name} {source:x} {id:?} {}", value.data_type);
+        let writer = ToProtobuf::new(schema, message, &value.data_type, id, key)?;
+        let returns = DataType::BinaryView;
+        Ok(Typed { expr: Keyed::call(Arc::new(writer), returns.clone(), vec![value.expr]), data_type: returns })
+    }
+}
+
+fn hash(bytes: &[u8]) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    bytes.hash(&mut hasher);
+    hasher.finish()
+}
+
+/// Without a descriptor Spark looks for a Java class of the name.
+fn no_class(name: &str) -> SparkError {
+    SparkError::analysis(
+        "CANNOT_LOAD_PROTOBUF_CLASS",
+        "42K03",
+        format!(
+            "Could not load Protobuf class with name {name}. There are no Java classes here: give a descriptor file, or the options `schema.registry.url` and `schema.registry.subject`."
+        ),
+    )
+    .with("protobufClassName", name)
+}

@@ -1,0 +1,181 @@
+//! Statistics of a relation, `describe` and its kin, put together from aggregates; and random parts of its rows.
+
+use andiron_plan::spec::{self, Expr as E, Literal, Statistic};
+
+use super::Resolver;
+use super::scope::is_text;
+use crate::{Resolved, SparkError};
+
+fn text(value: impl Into<String>) -> E {
+    E::Literal(Literal::String(value.into()))
+}
+
+fn cast(expr: E, data_type: spec::DataType) -> E {
+    E::Cast { expr: Box::new(expr), data_type, mode: spec::CastMode::Legacy }
+}
+
+fn double(name: &str) -> E {
+    cast(E::attribute([name]), spec::DataType::Double)
+}
+
+impl Resolver<'_> {
+    pub(super) async fn statistic(&self, input: Resolved, kind: &Statistic) -> Result<Resolved, SparkError> {
+        let of_two = |function: &str, a: &str, b: &str, name: &str| {
+            self.project(input.clone(), &[E::function(function, vec![double(a), double(b)]).alias(name)])
+        };
+        match kind {
+            Statistic::Describe { columns } => {
+                self.summary(input, columns, &["count", "mean", "stddev", "min", "max"].map(str::to_owned))
+            }
+            Statistic::Summary { statistics } if statistics.is_empty() => {
+                let usual = ["count", "mean", "stddev", "min", "25%", "50%", "75%", "max"].map(str::to_owned);
+                self.summary(input, &[], &usual)
+            }
+            Statistic::Summary { statistics } => self.summary(input, &[], statistics),
+            Statistic::Covariance { column_1, column_2 } => of_two("covar_samp", column_1, column_2, "cov"),
+            Statistic::Correlation { column_1, column_2, method } => {
+                if let Some(method) = method.as_deref().filter(|method| *method != "pearson") {
+                    return Err(SparkError::illegal_argument(format!(
+                        "requirement failed: Currently only the calculation of the Pearson Correlation coefficient is supported, not {method}."
+                    )));
+                }
+                of_two("corr", column_1, column_2, "corr")
+            }
+            Statistic::ApproxQuantile { columns, probabilities, .. } => {
+                let shares: Vec<E> = probabilities.iter().map(|p| E::Literal(Literal::Double(*p))).collect();
+                let of_column = |name: &String| {
+                    E::function("percentile_approx", vec![double(name), E::function("array", shares.clone())])
+                };
+                let all = E::function("array", columns.iter().map(of_column).collect());
+                self.project(input, &[all.alias("approx_quantile")])
+            }
+            Statistic::Crosstab { column_1, column_2 } => {
+                let key =
+                    E::function("coalesce", vec![cast(E::attribute([column_1]), spec::DataType::String), text("null")]);
+                let aggregate = spec::Aggregate {
+                    input: Box::new(spec::RelationNode::OneRow.into()),
+                    kind: spec::GroupKind::GroupBy,
+                    grouping: vec![key.alias(format!("{column_1}_{column_2}"))],
+                    aggregates: vec![E::function("count", vec![E::Literal(Literal::Integer(1))])],
+                    is_select_list: false,
+                    having: None,
+                };
+                let counted =
+                    self.pivot(input, &aggregate, &cast(E::attribute([column_2]), spec::DataType::String), &[]).await?;
+                self.fill_na(counted, &[], &[Literal::Long(0)])
+            }
+            Statistic::SampleBy { column, fractions, seed } => {
+                let branches = fractions.iter().map(|(value, fraction)| {
+                    (
+                        E::function("<=>", vec![column.clone(), E::Literal(value.clone())]),
+                        E::Literal(Literal::Double(*fraction)),
+                    )
+                });
+                let share = E::Case {
+                    operand: None,
+                    branches: branches.collect(),
+                    otherwise: Some(Box::new(E::Literal(Literal::Double(0.0)))),
+                };
+                self.filtered(input, &E::function("<", vec![random(*seed), share]))
+            }
+            other => Err(SparkError::unsupported(format!("the relation {}", other.name()))),
+        }
+    }
+
+    /// Rows chosen by chance: those whose number lies between the bounds.
+    pub(super) fn sample(
+        &self,
+        input: Resolved,
+        from: f64,
+        to: f64,
+        seed: Option<i64>,
+    ) -> Result<Resolved, SparkError> {
+        let bound = |at: f64| E::Literal(Literal::Double(at));
+        if from <= 0.0 {
+            return self.filtered(input, &E::function("<", vec![random(seed), bound(to)]));
+        }
+        let number = spec::NamedExpr { name: SAMPLED.to_owned(), expr: random(seed), metadata: None };
+        let numbered = self.with_columns(input, &[number])?;
+        let number = || E::attribute([SAMPLED]);
+        let above = E::function(">=", vec![number(), bound(from)]);
+        let below = E::function("<", vec![number(), bound(to)]);
+        let chosen = self.filtered(numbered, &E::function("and", vec![above, below]))?;
+        self.drop_columns(chosen, &[], &[SAMPLED.to_owned()])
+    }
+
+    fn filtered(&self, mut input: Resolved, condition: &E) -> Result<Resolved, SparkError> {
+        let scope = self.scope(&input);
+        let condition = scope.boolean(scope.expr(condition)?, "sample")?;
+        input.plan = datafusion::logical_expr::LogicalPlanBuilder::from(input.plan).filter(condition)?.build()?;
+        Ok(input)
+    }
+
+    /// A row for each statistic, all values as text.
+    fn summary(&self, input: Resolved, columns: &[String], statistics: &[String]) -> Result<Resolved, SparkError> {
+        let scope = self.scope(&input);
+        let mut names: Vec<String> = Vec::new();
+        for c in &input.columns {
+            let data_type = scope.type_of(c)?;
+            let listed = columns.is_empty() || columns.iter().any(|n| self.same_name(n, &c.name));
+            if listed && (data_type.is_numeric() || is_text(&data_type)) {
+                names.push(c.name.clone());
+            }
+        }
+        let mut aggregates = Vec::new();
+        for statistic in statistics {
+            for name in &names {
+                let own = E::attribute([name]);
+                let value = match statistic.to_lowercase().as_str() {
+                    "count" => E::function("count", vec![own]),
+                    "count_distinct" => {
+                        let mut call = E::function("count", vec![own]);
+                        if let E::Function(function) = &mut call {
+                            function.is_distinct = true;
+                        }
+                        call
+                    }
+                    "approx_count_distinct" => E::function("approx_count_distinct", vec![own]),
+                    "mean" => E::function("avg", vec![double(name)]),
+                    "stddev" => E::function("stddev", vec![double(name)]),
+                    "min" => E::function("min", vec![own]),
+                    "max" => E::function("max", vec![own]),
+                    other => match other.strip_suffix('%').and_then(|p| p.parse::<f64>().ok()) {
+                        Some(share) => {
+                            let column = input.columns.iter().find(|c| c.name == *name);
+                            let of_text = column.map(|c| scope.type_of(c)).transpose()?.is_some_and(|t| is_text(&t));
+                            let value = if of_text { double(name) } else { own };
+                            E::function("percentile_approx", vec![value, E::Literal(Literal::Double(share / 100.0))])
+                        }
+                        None => {
+                            return Err(SparkError::illegal_argument(format!("{other} is not a recognised statistic")));
+                        }
+                    },
+                };
+                aggregates.push(cast(value, spec::DataType::String).alias(format!("s{}", aggregates.len())));
+            }
+        }
+        if names.is_empty() {
+            // Only the statistics' names are left.
+            let rows = statistics.iter().map(|s| vec![text(s)]).collect::<Vec<_>>();
+            let values = self.values(&rows)?;
+            return self.alias(values, "summary", &["summary".to_owned()]);
+        }
+        let row = self.project(input.clone(), &aggregates)?;
+        let rows = i32::try_from(statistics.len()).unwrap_or(i32::MAX);
+        let mut arguments = vec![E::Literal(Literal::Integer(rows))];
+        for (i, statistic) in statistics.iter().enumerate() {
+            arguments.push(text(statistic));
+            arguments.extend((0..names.len()).map(|n| E::attribute([format!("s{}", i * names.len() + n)])));
+        }
+        let names = std::iter::once("summary".to_owned()).chain(names).collect();
+        let stacked = E::Alias { expr: Box::new(E::function("stack", arguments)), names, metadata: None };
+        self.project(row, &[stacked])
+    }
+}
+
+/// The column that a sample is chosen by.
+const SAMPLED: &str = "\u{1}sampled";
+
+fn random(seed: Option<i64>) -> E {
+    E::function("rand", seed.map(|seed| E::Literal(Literal::Long(seed))).into_iter().collect())
+}

@@ -1,0 +1,545 @@
+//! Statements about tables: CREATE, INSERT, DROP, DESCRIBE and SHOW, and writes that name a table.
+
+use andiron_plan::spec::{
+    CastMode, CreateTable, DataType, Expr, Literal, LocalRelation, NameParts, Relation, RelationNode, SaveMode,
+    StructField, StructType, Write,
+};
+use andiron_plan::types::{schema_from_json, simple_string, to_json};
+
+use crate::formats::delta::Changed;
+use crate::formats::{Replaced, SinkWrite, TableWrite};
+use crate::tables::{self, TableEntry};
+use crate::{CommandOutcome, Options, Session, SparkError};
+
+/// A format and a path where a table's name is expected: ``delta.`/path` ``.
+pub(crate) fn as_path(session: &Session, name: &[String]) -> Option<(String, String)> {
+    match name {
+        [format, path] if path.contains('/') && session.engine().sink(format).is_ok() => {
+            Some((format.clone(), path.clone()))
+        }
+        _ => None,
+    }
+}
+
+/// The table of a name or path.
+pub(crate) fn find(session: &Session, name: &[String]) -> Result<Option<TableEntry>, SparkError> {
+    match as_path(session, name) {
+        Some((provider, location)) => Ok(Some(TableEntry { provider, ..TableEntry::delta(location, true) })),
+        None => tables::find(session, name),
+    }
+}
+
+fn get(session: &Session, name: &[String]) -> Result<TableEntry, SparkError> {
+    find(session, name)?.ok_or_else(|| SparkError::table_not_found(&name.join(".")))
+}
+
+/// A Delta table whose rows are changed; tables of files have none that can be.
+pub(crate) fn changed(session: &Session, name: &[String], alias: Option<&str>) -> Result<Changed, SparkError> {
+    let entry = get(session, name)?;
+    if !entry.is_delta() {
+        return Err(SparkError::unsupported(format!("changing rows of a {} table", entry.provider)));
+    }
+    let alias = alias.or(name.last().map(String::as_str)).unwrap_or_default().to_owned();
+    Ok(Changed { path: entry.location, alias })
+}
+
+fn read(name: &NameParts) -> Relation {
+    Relation::new(RelationNode::ReadTable { name: name.clone(), options: Vec::new(), is_streaming: false })
+}
+
+/// The schema with its partition columns last, where tables of files have them.
+fn partitions_last(schema: &StructType, partition_by: &[String]) -> StructType {
+    let is_partition = |field: &&StructField| partition_by.iter().any(|name| name.eq_ignore_ascii_case(&field.name));
+    let own = schema.fields.iter().filter(|field| !is_partition(field));
+    StructType::new(own.chain(schema.fields.iter().filter(is_partition)).cloned())
+}
+
+pub(crate) async fn create_table(session: &Session, create: &CreateTable) -> Result<CommandOutcome, SparkError> {
+    let path = as_path(session, &create.name);
+    let provider = create.provider.clone().or_else(|| path.as_ref().map(|(format, _)| format.clone()));
+    let provider = provider.unwrap_or_else(|| "delta".to_owned()).to_lowercase();
+    let sink = session.engine().sink(&provider)?;
+    let known = if path.is_some() { None } else { tables::find(session, &create.name)? };
+    match (&known, create.mode) {
+        (Some(_), SaveMode::Ignore) => return Ok(CommandOutcome::Done),
+        (Some(_), SaveMode::ErrorIfExists) => return Err(tables::exists(&create.name)),
+        (_, SaveMode::Overwrite) if provider != "delta" => {
+            return Err(SparkError::unsupported(format!("CREATE OR REPLACE TABLE USING {provider}")));
+        }
+        _ => {}
+    }
+    let location = create.location.clone().or_else(|| path.as_ref().map(|(_, path)| path.clone()));
+    let mut entry = TableEntry {
+        provider: provider.clone(),
+        external: location.is_some(),
+        location: match location {
+            Some(location) => location,
+            None => known
+                .as_ref()
+                .map_or_else(|| tables::managed_path(session, &create.name), |t| Ok(t.location.clone()))?,
+        },
+        options: create.options.clone(),
+        partition_by: create.partitioning.clone(),
+        comment: create.comment.clone(),
+        properties: create.properties.clone(),
+        schema: None,
+    };
+    let mut options = Options::new(create.options.iter().cloned());
+    options.set("path", &entry.location);
+    let mut request = SinkWrite {
+        options,
+        mode: create.mode,
+        partition_by: create.partitioning.clone(),
+        table: TableWrite {
+            replaces: create.mode == SaveMode::Overwrite,
+            comment: create.comment.clone(),
+            properties: create.properties.clone(),
+            ..TableWrite::default()
+        },
+    };
+    if entry.is_delta() {
+        create_delta(session, create, &entry, &mut request, sink.as_ref()).await?;
+        entry = TableEntry::delta(entry.location, entry.external);
+    } else {
+        entry.schema = Some(create_files(session, create, &entry, &request, sink.as_ref()).await?);
+    }
+    if path.is_none() {
+        tables::remember(session, &create.name, &entry)?;
+    }
+    Ok(CommandOutcome::Done)
+}
+
+async fn create_delta(
+    session: &Session,
+    create: &CreateTable,
+    entry: &TableEntry,
+    request: &mut SinkWrite,
+    sink: &dyn crate::formats::SinkFormat,
+) -> Result<(), SparkError> {
+    if create.mode == SaveMode::Overwrite {
+        request.options.set("overwriteSchema", "true");
+    }
+    if let Some(query) = &create.query {
+        request.table.operation =
+            Some(if request.table.replaces { "CREATE OR REPLACE TABLE AS SELECT" } else { "CREATE TABLE AS SELECT" });
+        let rows = session.resolve(query).await?;
+        return sink.write(session, &rows, request).await;
+    }
+    if create.mode != SaveMode::Overwrite
+        && let Some(own) = crate::formats::delta::schema_at(&entry.location, &request.options).await?
+    {
+        // A table that is there already gets a name; what is said of its columns must be true.
+        return match &create.schema {
+            Some(declared) if !same_columns(declared, &own) => Err(SparkError::analysis(
+                "DELTA_CREATE_TABLE_SCHEME_MISMATCH",
+                "42KD7",
+                format!(
+                    "The specified schema does not match the existing schema at {}.\n\n== Specified ==\n{}\n\n== Existing ==\n{}",
+                    entry.location,
+                    andiron_plan::types::tree_string(declared, None),
+                    andiron_plan::types::tree_string(&own, None)
+                ),
+            )),
+            _ => Ok(()),
+        };
+    }
+    let Some(schema) = &create.schema else {
+        return Err(SparkError::analysis(
+            "DELTA_SCHEMA_NOT_PROVIDED",
+            "42908",
+            "Table schema is not provided. Please provide the schema (column definition) of the table.",
+        ));
+    };
+    request.table.operation = Some(if request.table.replaces { "CREATE OR REPLACE TABLE" } else { "CREATE TABLE" });
+    request.table.declared = Some(schema.clone());
+    let rows = session.resolve(&empty(schema)).await?;
+    sink.write(session, &rows, request).await
+}
+
+fn same_columns(a: &StructType, b: &StructType) -> bool {
+    let text = |data_type: &DataType| simple_string(data_type).replace("varchar", "char");
+    a.fields.len() == b.fields.len()
+        && a.fields.iter().zip(&b.fields).all(|(a, b)| {
+            a.name.eq_ignore_ascii_case(&b.name)
+                && (text(&a.data_type) == text(&b.data_type)
+                    || matches!(
+                        (&a.data_type, &b.data_type),
+                        (DataType::VarChar(_) | DataType::Char(_), DataType::String)
+                    ))
+        })
+}
+
+fn empty(schema: &StructType) -> Relation {
+    RelationNode::LocalRelation(LocalRelation { data: None, schema: Some(schema.clone()) }).into()
+}
+
+/// Makes a table of files; its columns as JSON.
+async fn create_files(
+    session: &Session,
+    create: &CreateTable,
+    entry: &TableEntry,
+    request: &SinkWrite,
+    sink: &dyn crate::formats::SinkFormat,
+) -> Result<String, SparkError> {
+    let text = |schema: &StructType| to_json(&DataType::Struct(partitions_last(schema, &create.partitioning)));
+    if let Some(query) = &create.query {
+        let rows = session.resolve(query).await?;
+        sink.write(session, &rows, request).await?;
+        return Ok(text(&rows.schema()?));
+    }
+    let schema = match &create.schema {
+        Some(schema) => schema.clone(),
+        None => {
+            let read = andiron_plan::spec::ReadSource {
+                format: Some(entry.provider.clone()),
+                schema: None,
+                options: entry.options.clone(),
+                paths: vec![entry.location.clone()],
+                predicates: Vec::new(),
+                source_name: None,
+                is_streaming: false,
+            };
+            session.analyze_schema(&RelationNode::ReadSource(read).into()).await?
+        }
+    };
+    for name in &create.partitioning {
+        if !schema.fields.iter().any(|field| field.name.eq_ignore_ascii_case(name)) {
+            return Err(SparkError::unresolved_column(
+                name,
+                &schema.fields.iter().map(|field| field.name.clone()).collect::<Vec<_>>(),
+            ));
+        }
+    }
+    if schema.fields.iter().any(|field| !field.nullable) {
+        return Err(SparkError::unsupported(format!("NOT NULL in a table of the format {}", entry.provider)));
+    }
+    tokio::fs::create_dir_all(entry.location.trim_start_matches("file:")).await?;
+    Ok(text(&schema))
+}
+
+/// `saveAsTable`.
+pub(crate) async fn save_as_table(
+    session: &Session,
+    write: &Write,
+    name: &NameParts,
+    properties: &[(String, String)],
+    replaces: bool,
+) -> Result<CommandOutcome, SparkError> {
+    let known = find(session, name)?;
+    let asked = write.source.clone().filter(|format| !format.is_empty()).map(|format| format.to_lowercase());
+    if let Some(known) = known.as_ref().filter(|_| as_path(session, name).is_none()) {
+        match write.mode {
+            SaveMode::Ignore => return Ok(CommandOutcome::Done),
+            SaveMode::ErrorIfExists => return Err(tables::exists(name)),
+            SaveMode::Append if asked.as_ref().is_some_and(|asked| !asked.eq_ignore_ascii_case(&known.provider)) => {
+                return Err(SparkError::plain(
+                    crate::Exception::Analysis,
+                    format!(
+                        "The format of the existing table {} is `{}`. It doesn't match the specified format `{}`.",
+                        name.join("."),
+                        known.provider,
+                        asked.unwrap_or_default()
+                    ),
+                ));
+            }
+            SaveMode::Append => return insert(session, write, known, Place::ByName).await,
+            SaveMode::Overwrite => {}
+        }
+    }
+    let default = || session.conf().get("spark.sql.sources.default").unwrap_or_else(|| "delta".to_owned());
+    let provider = asked.or_else(|| known.as_ref().map(|known| known.provider.clone())).unwrap_or_else(default);
+    let mut options = Options::new(write.options.iter().cloned());
+    let external = options.get("path").map(str::to_owned);
+    let location = match (&external, &known) {
+        (Some(path), _) => path.clone(),
+        (None, Some(known)) => known.location.clone(),
+        (None, None) => tables::managed_path(session, name)?,
+    };
+    options.set("path", &location);
+    let rows = session.resolve(&write.input).await?;
+    crate::command::refuse_streaming(&rows)?;
+    let request = SinkWrite {
+        options,
+        mode: write.mode,
+        partition_by: write.partitioning_columns.clone(),
+        table: TableWrite { by_name: true, replaces, properties: properties.to_vec(), ..TableWrite::default() },
+    };
+    session.engine().sink(&provider)?.write(session, &rows, &request).await?;
+    if as_path(session, name).is_some() {
+        return Ok(CommandOutcome::Done);
+    }
+    let is_external = external.is_some() || known.as_ref().is_some_and(|known| known.external);
+    let mut entry = TableEntry { provider, ..TableEntry::delta(location, is_external) };
+    if !entry.is_delta() {
+        let schema = partitions_last(&rows.schema()?, &write.partitioning_columns);
+        entry.schema = Some(to_json(&DataType::Struct(schema)));
+        entry.partition_by = write.partitioning_columns.clone();
+        entry.options = write.options.iter().filter(|(key, _)| !key.eq_ignore_ascii_case("path")).cloned().collect();
+    }
+    tables::remember(session, name, &entry)?;
+    Ok(CommandOutcome::Done)
+}
+
+/// Which value of a row belongs to which column of the table.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Place {
+    /// The one of the same name.
+    ByName,
+    /// The one at the same place.
+    ByPosition,
+}
+
+/// Adds rows to a table, or puts them in the place of others.
+pub(crate) async fn insert(
+    session: &Session,
+    write: &Write,
+    entry: &TableEntry,
+    place: Place,
+) -> Result<CommandOutcome, SparkError> {
+    insert_where(session, write, entry, place, None).await
+}
+
+pub(crate) async fn insert_where(
+    session: &Session,
+    write: &Write,
+    entry: &TableEntry,
+    place: Place,
+    replaced: Option<Replaced>,
+) -> Result<CommandOutcome, SparkError> {
+    let mut options = Options::new(entry.options.iter().chain(&write.options).cloned());
+    options.set("path", &entry.location);
+    let mut rows = session.resolve(&write.input).await?;
+    crate::command::refuse_streaming(&rows)?;
+    if place == Place::ByPosition {
+        let own = columns(session, entry).await?;
+        if own.fields.len() != rows.columns.len() {
+            return Err(arity(&entry.location, own.fields.len(), rows.columns.len()));
+        }
+        for (column, field) in rows.columns.iter_mut().zip(&own.fields) {
+            column.name.clone_from(&field.name);
+            column.qualifiers.clear();
+        }
+    }
+    if !entry.is_delta() {
+        if replaced.is_some() {
+            return Err(SparkError::unsupported(format!("INSERT OVERWRITE PARTITION of a {} table", entry.provider)));
+        }
+        rows = as_stored(session, rows, &columns(session, entry).await?).await?;
+    }
+    let mode = if write.mode == SaveMode::Overwrite { SaveMode::Overwrite } else { SaveMode::Append };
+    let partition_by = if entry.is_delta() { write.partitioning_columns.clone() } else { entry.partition_by.clone() };
+    let table = TableWrite { by_name: true, replaced, ..TableWrite::default() };
+    let request = SinkWrite { options, mode, partition_by, table };
+    session.engine().sink(&entry.provider)?.write(session, &rows, &request).await?;
+    Ok(CommandOutcome::Done)
+}
+
+fn arity(table: &str, own: usize, given: usize) -> SparkError {
+    let which = if given > own { "TOO_MANY_DATA_COLUMNS" } else { "NOT_ENOUGH_DATA_COLUMNS" };
+    SparkError::analysis(
+        &format!("INSERT_COLUMN_ARITY_MISMATCH.{which}"),
+        "21S01",
+        format!("Cannot write to {table}: the table has {own} columns and the data {given}."),
+    )
+}
+
+/// The rows in the columns and types that a table of files has.
+async fn as_stored(
+    session: &Session,
+    rows: crate::Resolved,
+    schema: &StructType,
+) -> Result<crate::Resolved, SparkError> {
+    let given: Vec<String> = rows.columns.iter().map(|column| column.name.to_lowercase()).collect();
+    if let Some(extra) = given.iter().find(|name| !schema.fields.iter().any(|f| f.name.eq_ignore_ascii_case(name))) {
+        let names: Vec<_> = schema.fields.iter().map(|field| field.name.clone()).collect();
+        return Err(SparkError::unresolved_column(extra, &names));
+    }
+    let expressions = schema.fields.iter().map(|field| {
+        let value = match given.contains(&field.name.to_lowercase()) {
+            true => Expr::attribute([field.name.clone()]),
+            false => Expr::Literal(Literal::Null(DataType::Null)),
+        };
+        let cast = Expr::Cast { expr: Box::new(value), data_type: field.data_type.clone(), mode: CastMode::Ansi };
+        cast.alias(&field.name)
+    });
+    let expressions = expressions.collect();
+    let make = |input| Relation::new(RelationNode::Project { input: Box::new(input), expressions });
+    session.resolved_over(rows, make).await
+}
+
+/// The columns of a table.
+pub(crate) async fn columns(session: &Session, entry: &TableEntry) -> Result<StructType, SparkError> {
+    if let Some(schema) = &entry.schema {
+        return Ok(schema_from_json(schema)?);
+    }
+    if entry.is_delta() {
+        let options = Options::new(entry.options.iter().cloned());
+        let schema = crate::formats::delta::schema_at(&entry.location, &options).await?;
+        return schema.ok_or_else(|| SparkError::table_not_found(&entry.location));
+    }
+    let read = read(&vec![entry.provider.clone(), entry.location.clone()]);
+    session.analyze_schema(&read).await
+}
+
+/// INSERT INTO and INSERT OVERWRITE.
+pub(crate) async fn insert_statement(
+    session: &Session,
+    table: &NameParts,
+    names: &[String],
+    partition: &[(String, Option<Expr>)],
+    query: &Relation,
+    overwrite: bool,
+) -> Result<CommandOutcome, SparkError> {
+    let entry = get(session, table)?;
+    let own = columns(session, &entry).await?;
+    let fixed: Vec<(&str, &Expr)> =
+        partition.iter().filter_map(|(name, value)| Some((name.as_str(), value.as_ref()?))).collect();
+    let is_fixed = |name: &str| fixed.iter().any(|(fixed, _)| fixed.eq_ignore_ascii_case(name));
+    let names: Vec<String> = match names {
+        [] => own.fields.iter().map(|field| field.name.clone()).filter(|name| !is_fixed(name)).collect(),
+        names => names.to_vec(),
+    };
+    let given = session.analyze_schema(query).await?.fields.len();
+    if given != names.len() {
+        return Err(arity(&table.join("."), names.len(), given));
+    }
+    let mut input = Relation::new(RelationNode::ToDf { input: Box::new(query.clone()), columns: names });
+    if !fixed.is_empty() {
+        let mut expressions = vec![Expr::Star { target: Vec::new(), plan_id: None, except: Vec::new() }];
+        expressions.extend(fixed.iter().map(|(name, value)| (*value).clone().alias(*name)));
+        input = Relation::new(RelationNode::Project { input: Box::new(input), expressions });
+    }
+    let replaced = (overwrite && !fixed.is_empty()).then(|| {
+        let equal =
+            |(name, value): &(&str, &Expr)| Expr::function("<=>", vec![Expr::attribute([*name]), (*value).clone()]);
+        let condition = fixed.iter().map(equal).reduce(|a, b| Expr::function("and", vec![a, b]));
+        let sql: Vec<&str> = fixed.iter().map(|(name, _)| *name).collect();
+        Replaced {
+            sql: format!("PARTITION ({})", sql.join(", ")),
+            condition: condition.unwrap_or_else(|| Expr::Literal(Literal::Boolean(true))),
+        }
+    });
+    let write = Write {
+        input,
+        source: None,
+        target: andiron_plan::spec::WriteTarget::InsertInto(table.clone()),
+        mode: if overwrite { SaveMode::Overwrite } else { SaveMode::Append },
+        sort_columns: Vec::new(),
+        partitioning_columns: Vec::new(),
+        bucket_by: None,
+        options: Vec::new(),
+        clustering_columns: Vec::new(),
+    };
+    insert_where(session, &write, &entry, Place::ByName, replaced).await
+}
+
+/// DROP TABLE.
+pub(crate) async fn drop_table(
+    session: &Session,
+    name: &NameParts,
+    if_exists: bool,
+) -> Result<CommandOutcome, SparkError> {
+    match tables::find(session, name)? {
+        Some(entry) => {
+            if !entry.external && std::path::Path::new(&entry.location).is_dir() {
+                tokio::fs::remove_dir_all(&entry.location).await?;
+            }
+            tables::forget(session, name)?;
+        }
+        None if if_exists => {}
+        None => return Err(SparkError::table_not_found(&name.join("."))),
+    }
+    Ok(CommandOutcome::Done)
+}
+
+/// Rows of text as the result of a statement.
+pub(crate) fn text_rows(names: &[&str], rows: Vec<Vec<Expr>>) -> CommandOutcome {
+    let columns: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
+    if rows.is_empty() {
+        let fields = names.iter().map(|name| StructField::new(*name, DataType::String, true));
+        return CommandOutcome::Rows(Box::new(empty(&StructType::new(fields))));
+    }
+    let values = Relation::new(RelationNode::Values { rows });
+    CommandOutcome::Rows(Box::new(Relation::new(RelationNode::ToDf { input: Box::new(values), columns })))
+}
+
+fn text(value: impl Into<String>) -> Expr {
+    Expr::Literal(Literal::String(value.into()))
+}
+
+/// SHOW TABLES.
+pub(crate) fn show_tables(session: &Session, database: Option<&str>, pattern: Option<&str>) -> CommandOutcome {
+    let database = database.unwrap_or(tables::DEFAULT_DATABASE);
+    let is_wanted = |name: &String| pattern.is_none_or(|pattern| matches(pattern, name));
+    let mut rows: Vec<Vec<Expr>> = tables::names(session, database)
+        .into_iter()
+        .filter(is_wanted)
+        .map(|name| vec![text(database), text(name), Expr::Literal(Literal::Boolean(false))])
+        .collect();
+    let views = session.catalog().view_names().into_iter().filter(is_wanted);
+    rows.extend(views.map(|name| vec![text(""), text(name), Expr::Literal(Literal::Boolean(true))]));
+    text_rows(&["namespace", "tableName", "isTemporary"], rows)
+}
+
+/// `*` for any characters and `|` for either, as Spark's SHOW has it.
+pub(crate) fn matches(pattern: &str, name: &str) -> bool {
+    pattern.split('|').any(|pattern| {
+        let pattern = regex::escape(pattern.trim()).replace("\\*", ".*");
+        regex::Regex::new(&format!("(?i)^(?:{pattern})$")).is_ok_and(|pattern| pattern.is_match(name))
+    })
+}
+
+/// DESCRIBE TABLE.
+pub(crate) async fn describe(
+    session: &Session,
+    name: &NameParts,
+    extended: bool,
+) -> Result<CommandOutcome, SparkError> {
+    let row = |a: &str, b: &str, c: Option<&str>| {
+        let comment = c.map_or(Expr::Literal(Literal::Null(DataType::Null)), text);
+        let comment = Expr::Cast { expr: Box::new(comment), data_type: DataType::String, mode: CastMode::Session };
+        vec![text(a), text(b), comment]
+    };
+    let of_field = |field: &StructField| {
+        let comment = field.metadata.get("comment").and_then(|comment| comment.as_str());
+        row(&field.name, &simple_string(&field.data_type), comment)
+    };
+    let is_view = matches!(name.as_slice(), [one] if session.catalog().view(one).is_some());
+    let entry = if is_view { None } else { Some(get(session, name)?) };
+    let schema = match &entry {
+        Some(entry) => columns(session, entry).await?,
+        None => session.analyze_schema(&read(name)).await?,
+    };
+    let mut rows: Vec<_> = schema.fields.iter().map(of_field).collect();
+    let Some(entry) = entry else { return Ok(text_rows(&["col_name", "data_type", "comment"], rows)) };
+    let details = match entry.is_delta() {
+        true => {
+            crate::formats::delta::details_at(&entry.location, &Options::new(entry.options.iter().cloned())).await?
+        }
+        false => (entry.partition_by.clone(), entry.comment.clone(), entry.properties.clone()),
+    };
+    let (partition_by, comment, properties) = details;
+    if !partition_by.is_empty() {
+        rows.push(row("# Partition Information", "", Some("")));
+        rows.push(row("# col_name", "data_type", Some("comment")));
+        let is_partition =
+            |field: &&StructField| partition_by.iter().any(|name| name.eq_ignore_ascii_case(&field.name));
+        rows.extend(schema.fields.iter().filter(is_partition).map(of_field));
+    }
+    if extended {
+        rows.push(row("", "", Some("")));
+        rows.push(row("# Detailed Table Information", "", Some("")));
+        rows.push(row("Name", &format!("{}.{}", tables::DEFAULT_DATABASE, name.join(".")), Some("")));
+        rows.push(row("Type", if entry.external { "EXTERNAL" } else { "MANAGED" }, Some("")));
+        if let Some(comment) = comment {
+            rows.push(row("Comment", &comment, Some("")));
+        }
+        rows.push(row("Location", &format!("file:{}", entry.location.trim_start_matches("file:")), Some("")));
+        rows.push(row("Provider", &entry.provider, Some("")));
+        if !properties.is_empty() {
+            let shown: Vec<String> = properties.iter().map(|(key, value)| format!("{key}={value}")).collect();
+            rows.push(row("Table Properties", &format!("[{}]", shown.join(",")), Some("")));
+        }
+    }
+    Ok(text_rows(&["col_name", "data_type", "comment"], rows))
+}

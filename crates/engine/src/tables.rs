@@ -1,0 +1,199 @@
+//! Tables by name. A Delta table in the warehouse tells all about itself; of any other table a file beside them says where it
+//! is and what its columns are, so that it is there after a restart too.
+
+use std::path::{Path, PathBuf};
+
+use andiron_plan::spec::StructType;
+use serde::{Deserialize, Serialize};
+
+use crate::formats::files::partitions::{escaped, unescaped};
+use crate::{Exception, Session, SparkError};
+
+/// The folder of a warehouse that holds what is known of tables; listings of tables leave out names that begin like this.
+const KNOWN: &str = "_andiron_tables";
+/// The catalog that names may begin with.
+const CATALOG: &str = "spark_catalog";
+/// The database of names without one.
+pub const DEFAULT_DATABASE: &str = "default";
+
+/// A table as its name leads to it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TableEntry {
+    /// The format: `delta`, `parquet`, `csv`, `json`, `text`.
+    pub provider: String,
+    /// Its folder.
+    pub location: String,
+    /// DROP TABLE leaves the folder alone.
+    pub external: bool,
+    /// Its columns as Spark's JSON; none if the files tell.
+    pub schema: Option<String>,
+    /// Columns that are folders.
+    #[serde(default)]
+    pub partition_by: Vec<String>,
+    /// Options for reading and writing its files.
+    #[serde(default)]
+    pub options: Vec<(String, String)>,
+    /// COMMENT.
+    #[serde(default)]
+    pub comment: Option<String>,
+    /// TBLPROPERTIES.
+    #[serde(default)]
+    pub properties: Vec<(String, String)>,
+}
+
+impl TableEntry {
+    /// A Delta table, which needs no more words.
+    pub fn delta(location: impl Into<String>, external: bool) -> Self {
+        Self {
+            provider: "delta".to_owned(),
+            location: location.into(),
+            external,
+            schema: None,
+            partition_by: Vec::new(),
+            options: Vec::new(),
+            comment: None,
+            properties: Vec::new(),
+        }
+    }
+
+    /// Whether the table keeps a log of its own.
+    pub fn is_delta(&self) -> bool {
+        self.provider.eq_ignore_ascii_case("delta")
+    }
+
+    /// The columns, where they are known here.
+    pub fn columns(&self) -> Result<Option<StructType>, SparkError> {
+        Ok(self.schema.as_deref().map(andiron_plan::types::schema_from_json).transpose()?)
+    }
+}
+
+/// Database and table of a name, lower case.
+fn parts(name: &[String]) -> Result<(String, String), SparkError> {
+    let own = match name {
+        [catalog, rest @ ..] if rest.len() > 1 && catalog.eq_ignore_ascii_case(CATALOG) => rest,
+        all => all,
+    };
+    match own {
+        [table] => Ok((DEFAULT_DATABASE.to_owned(), table.to_lowercase())),
+        [database, table] => Ok((database.to_lowercase(), table.to_lowercase())),
+        _ => Err(SparkError::table_not_found(&name.join("."))),
+    }
+}
+
+fn warehouse(session: &Session) -> PathBuf {
+    PathBuf::from(session.table_path(""))
+}
+
+/// The place of a table that was given none: Spark's, `warehouse/table` or `warehouse/database.db/table`.
+pub fn managed_path(session: &Session, name: &[String]) -> Result<String, SparkError> {
+    let (database, table) = parts(name)?;
+    let folder = warehouse(session);
+    let folder = if database == DEFAULT_DATABASE { folder } else { folder.join(format!("{database}.db")) };
+    let path = folder.join(&table);
+    // Names come from users: none may lead out of the warehouse.
+    if table.is_empty() || [&database, &table].iter().any(|part| part.contains('/') || part.starts_with('.')) {
+        return Err(SparkError::analysis(
+            "INVALID_SCHEMA_OR_RELATION_NAME",
+            "42602",
+            format!("`{}` is not a valid name for tables/schemas.", name.join(".")),
+        ));
+    }
+    Ok(path.to_string_lossy().into_owned())
+}
+
+fn known_file(session: &Session, name: &[String]) -> Result<PathBuf, SparkError> {
+    let (database, table) = parts(name)?;
+    Ok(warehouse(session).join(KNOWN).join(format!("{}.{}.json", escaped(&database), escaped(&table))))
+}
+
+fn is_delta(path: &Path) -> bool {
+    path.join("_delta_log").is_dir()
+}
+
+/// The table of a name, if there is one.
+pub fn find(session: &Session, name: &[String]) -> Result<Option<TableEntry>, SparkError> {
+    match std::fs::read(known_file(session, name)?) {
+        Ok(text) => {
+            let entry = serde_json::from_slice(&text).map_err(|error| {
+                SparkError::internal(format!("what is known of the table {} is damaged: {error}", name.join(".")))
+            })?;
+            return Ok(Some(entry));
+        }
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
+        Err(error) => return Err(error.into()),
+    }
+    let path = managed_path(session, name)?;
+    if is_delta(Path::new(&path)) {
+        return Ok(Some(TableEntry::delta(path, false)));
+    }
+    // Before there were databases, a table lay in the warehouse whatever its name began with.
+    let (database, table) = parts(name)?;
+    let old = warehouse(session).join(table);
+    let has_database = warehouse(session).join(format!("{database}.db")).is_dir();
+    Ok((!has_database && is_delta(&old)).then(|| TableEntry::delta(old.to_string_lossy(), false)))
+}
+
+/// The table of a name, or Spark's error.
+pub fn get(session: &Session, name: &[String]) -> Result<TableEntry, SparkError> {
+    find(session, name)?.ok_or_else(|| SparkError::table_not_found(&name.join(".")))
+}
+
+/// Makes a table known under its name. A Delta table in its own place is known by being there.
+pub fn remember(session: &Session, name: &[String], entry: &TableEntry) -> Result<(), SparkError> {
+    let file = known_file(session, name)?;
+    if entry.is_delta() && !entry.external {
+        return forget(session, name);
+    }
+    let folder = file.parent().map(Path::to_owned).unwrap_or_default();
+    std::fs::create_dir_all(&folder)?;
+    let text = serde_json::to_vec_pretty(entry).map_err(|e| SparkError::internal(format!("a table's entry: {e}")))?;
+    let written = folder.join(format!(".{}", uuid::Uuid::new_v4()));
+    std::fs::write(&written, text)?;
+    std::fs::rename(&written, &file)?;
+    Ok(())
+}
+
+/// Forgets what is known of a name; the table's folder stays.
+pub fn forget(session: &Session, name: &[String]) -> Result<(), SparkError> {
+    match std::fs::remove_file(known_file(session, name)?) {
+        Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(error.into()),
+        _ => Ok(()),
+    }
+}
+
+/// The tables of a database by name.
+pub fn names(session: &Session, database: &str) -> Vec<String> {
+    let database = database.to_lowercase();
+    let folder = warehouse(session);
+    let own = if database == DEFAULT_DATABASE { folder.clone() } else { folder.join(format!("{database}.db")) };
+    let entries = |folder: &Path| std::fs::read_dir(folder).into_iter().flatten().flatten().collect::<Vec<_>>();
+    let mut names: Vec<String> = entries(&own)
+        .iter()
+        .filter(|entry| is_delta(&entry.path()))
+        .map(|entry| entry.file_name().to_string_lossy().into_owned())
+        .collect();
+    let prefix = format!("{}.", escaped(&database));
+    for entry in entries(&folder.join(KNOWN)) {
+        let file = entry.file_name().to_string_lossy().into_owned();
+        names.extend(file.strip_prefix(&prefix).and_then(|rest| rest.strip_suffix(".json")).map(unescaped));
+    }
+    names.sort();
+    names.dedup();
+    names
+}
+
+/// What Spark answers to a second table of one name.
+pub fn exists(name: &[String]) -> SparkError {
+    let shown = crate::error::quote_name(&name.join("."));
+    SparkError::new(
+        Exception::Analysis,
+        "TABLE_OR_VIEW_ALREADY_EXISTS",
+        "42P07",
+        format!(
+            "Cannot create table or view {shown} because it already exists.\n\
+             Choose a different name, drop or replace the existing object, or add the IF NOT EXISTS clause to tolerate \
+             pre-existing objects."
+        ),
+    )
+    .with("relationName", shown)
+}

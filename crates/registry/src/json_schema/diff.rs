@@ -1,0 +1,318 @@
+//! Compares the writer's schema with the reader's, kind by kind.
+
+mod array;
+mod object;
+
+use std::collections::{HashMap, HashSet};
+use std::rc::Rc;
+
+use super::difference::Change::*;
+use super::difference::{Change, Difference};
+use super::{
+    Combined, Compiled, Criterion, JsonSchema, Kind, NumberRules, Schema, SchemaId, StringRules, decimal, matching,
+};
+use crate::limits::{COMPARE_DEPTH_MAX, DIFFERENCES_MAX, PAIRS_MAX, recurse};
+use crate::sides::Sides;
+
+/// How often a comparison of schemas that contain themselves begins anew.
+const PASSES_MAX: usize = 20;
+
+/// A schema of one of the two documents.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+struct At {
+    is_reader: bool,
+    id: SchemaId,
+}
+
+type Pair = (At, At);
+type Differences = Vec<Difference>;
+type Compared<T> = Result<T, String>;
+
+struct Comparison<'a> {
+    writer: &'a Compiled,
+    reader: &'a Compiled,
+    is_lenient: bool,
+    /// What came of a pair; none while it is compared.
+    seen: HashMap<Pair, Option<Rc<Differences>>>,
+    /// The pairs that an earlier pass found incompatible.
+    incompatible: HashMap<Pair, Rc<Differences>>,
+    /// Whether a pair within itself was taken for compatible.
+    has_assumed: bool,
+    depth: usize,
+    /// How many differences may still be copied from one list to another.
+    room: usize,
+}
+
+/// Why data of `writer` may be invalid by `reader`; empty if it is always valid.
+pub(crate) fn incompatibilities(
+    reader: &JsonSchema,
+    writer: &JsonSchema,
+    is_lenient: bool,
+    sides: Sides,
+) -> Vec<String> {
+    let (reader, writer) = match (&reader.compiled, &writer.compiled) {
+        (Ok(reader), Ok(writer)) => (reader, writer),
+        (Err(reason), _) | (_, Err(reason)) => return vec![reason.clone()],
+    };
+    let mut comparison = Comparison {
+        writer,
+        reader,
+        is_lenient,
+        seen: HashMap::new(),
+        incompatible: HashMap::new(),
+        has_assumed: false,
+        depth: 0,
+        room: DIFFERENCES_MAX,
+    };
+    match comparison.passes() {
+        Ok(differences) => differences.iter().map(|difference| difference.describe(sides)).collect(),
+        Err(reason) => vec![reason],
+    }
+}
+
+/// The steps of a path.
+fn steps<const N: usize>(names: [&str; N]) -> [Rc<str>; N] {
+    names.map(Rc::from)
+}
+
+impl<'a> Comparison<'a> {
+    /// Within itself a pair is taken for compatible. Where that was wrong, another pass knows better.
+    fn passes(&mut self) -> Compared<Rc<Differences>> {
+        let roots = (At { is_reader: false, id: self.writer.root }, At { is_reader: true, id: self.reader.root });
+        for _ in 0..PASSES_MAX {
+            let differences = self.pair(roots.0, roots.1)?;
+            let found = std::mem::take(&mut self.seen).into_iter();
+            let found: HashMap<Pair, Rc<Differences>> =
+                found.filter_map(|(pair, found)| Some((pair, found.filter(|found| !found.is_empty())?))).collect();
+            let is_final = !self.has_assumed || found.len() == self.incompatible.len();
+            if is_final {
+                return Ok(differences);
+            }
+            self.incompatible = found;
+            (self.has_assumed, self.room) = (false, DIFFERENCES_MAX);
+        }
+        Err("the schemas are too complex to compare".to_owned())
+    }
+
+    fn schema(&self, at: At) -> &'a Schema {
+        let compiled = if at.is_reader { self.reader } else { self.writer };
+        &compiled.schemas[at.id]
+    }
+
+    /// What a reference leads to. One that leads only to itself allows everything.
+    fn followed(&self, mut at: At) -> At {
+        let mut passed = HashSet::new();
+        while let Kind::Reference(id) = self.schema(at).kind {
+            if !passed.insert(id) {
+                break;
+            }
+            at.id = id;
+        }
+        at
+    }
+
+    fn pair(&mut self, old: At, new: At) -> Compared<Rc<Differences>> {
+        let pair = (self.followed(old), self.followed(new));
+        match self.seen.get(&pair) {
+            Some(Some(known)) => return Ok(Rc::clone(known)),
+            Some(None) => {
+                if let Some(known) = self.incompatible.get(&pair) {
+                    return Ok(Rc::clone(known));
+                }
+                self.has_assumed = true;
+                return Ok(Rc::default());
+            }
+            None => {}
+        }
+        if self.seen.len() >= PAIRS_MAX || self.depth >= COMPARE_DEPTH_MAX {
+            return Err("the schemas are too complex to compare".to_owned());
+        }
+        self.seen.insert(pair, None);
+        self.depth += 1;
+        let compared = recurse(|| self.compare(pair.0, pair.1));
+        self.depth -= 1;
+        let differences = Rc::new(compared?);
+        self.seen.insert(pair, Some(Rc::clone(&differences)));
+        Ok(differences)
+    }
+
+    fn is_compatible(&mut self, old: At, new: At) -> Compared<bool> {
+        Ok(self.pair(old, new)?.is_empty())
+    }
+
+    fn push(&self, out: &mut Differences, change: Change, path: &[Rc<str>]) {
+        if !(self.is_lenient && change.is_lenient()) {
+            out.push(Difference::new(change, path));
+        }
+    }
+
+    /// Compares two schemas at a path below those that are being compared.
+    fn below(&mut self, out: &mut Differences, path: &[Rc<str>], old: At, new: At) -> Compared<()> {
+        let found = self.pair(old, new)?;
+        // Never less than one, so that what is incompatible stays so.
+        let taken = found.len().min(self.room.max(usize::from(out.is_empty())));
+        out.extend(found[..taken].iter().map(|difference| difference.below(path)));
+        self.room = self.room.saturating_sub(taken);
+        Ok(())
+    }
+
+    /// As `below`, where either schema may be missing.
+    fn maybe_below(
+        &mut self,
+        out: &mut Differences,
+        path: &[Rc<str>],
+        old: Option<At>,
+        new: Option<At>,
+    ) -> Compared<()> {
+        match (old, new) {
+            (Some(old), Some(new)) => self.below(out, path, old, new)?,
+            (None, Some(_)) => self.push(out, SchemaAdded, path),
+            (_, None) => {}
+        }
+        Ok(())
+    }
+
+    fn compare(&mut self, old: At, new: At) -> Compared<Differences> {
+        let (writer, reader) = (self.schema(old), self.schema(new));
+        let mut out = Differences::new();
+        match (&writer.kind, &reader.kind) {
+            (Kind::Combined(ours), Kind::Combined(theirs)) => {
+                self.combined(&mut out, (old, ours), (new, theirs))?;
+                return Ok(out);
+            }
+            (_, Kind::Combined(theirs)) => {
+                let any = theirs.schemas.len() == 1 || theirs.criterion != Criterion::All;
+                for id in theirs.schemas.iter().filter(|_| any) {
+                    if self.is_compatible(old, At { id: *id, ..new })? {
+                        return Ok(out);
+                    }
+                }
+            }
+            (Kind::Combined(ours), _) => {
+                let any = ours.schemas.len() == 1 || ours.criterion == Criterion::All;
+                for id in ours.schemas.iter().filter(|_| any) {
+                    if self.is_compatible(At { id: *id, ..old }, new)? {
+                        return Ok(out);
+                    }
+                }
+            }
+            _ => {}
+        }
+        match (&writer.kind, &reader.kind) {
+            (Kind::String(ours), Kind::String(theirs)) => self.strings(&mut out, ours, theirs),
+            (Kind::Number(ours), Kind::Number(theirs)) => self.numbers(&mut out, ours, theirs),
+            (Kind::Enum(ours), Kind::Enum(theirs)) if !ours.is_subset(theirs) => {
+                let change = if theirs.is_subset(ours) { EnumArrayNarrowed } else { EnumArrayChanged };
+                self.push(&mut out, change, &steps(["enum"]));
+            }
+            (Kind::Const(ours), Kind::Const(theirs)) if ours != theirs => {
+                self.push(&mut out, EnumArrayChanged, &steps(["const"]));
+            }
+            (Kind::Not(ours), Kind::Not(theirs)) => {
+                // What is excluded may only become less.
+                if !self.is_compatible(At { id: *theirs, ..new }, At { id: *ours, ..old })? {
+                    self.push(&mut out, NotTypeExtended, &steps(["not"]));
+                }
+            }
+            (Kind::Object(ours), Kind::Object(theirs)) => self.objects(&mut out, (old, ours), (new, theirs))?,
+            (Kind::Array(ours), Kind::Array(theirs)) => self.arrays(&mut out, (old, ours), (new, theirs))?,
+            (Kind::False, _) | (_, Kind::Empty) => {}
+            (ours, theirs) if std::mem::discriminant(ours) == std::mem::discriminant(theirs) => {}
+            _ if writer.is_connect_bytes && reader.is_connect_bytes => {}
+            _ => self.push(&mut out, TypeChanged, &[]),
+        }
+        Ok(out)
+    }
+
+    /// A limit that allows less than before, or is new.
+    fn limit<T: PartialOrd>(
+        &self,
+        out: &mut Differences,
+        name: &str,
+        (old, new): (Option<T>, Option<T>),
+        (added, tightened): (Change, Change),
+    ) {
+        let is_upper = name.to_ascii_lowercase().contains("max");
+        match (old, new) {
+            (None, Some(_)) => self.push(out, added, &steps([name])),
+            (Some(old), Some(new)) if (is_upper && new < old) || (!is_upper && new > old) => {
+                self.push(out, tightened, &steps([name]));
+            }
+            _ => {}
+        }
+    }
+
+    fn strings(&self, out: &mut Differences, old: &StringRules, new: &StringRules) {
+        self.limit(out, "maxLength", (old.max_length, new.max_length), (MaxLengthAdded, MaxLengthDecreased));
+        self.limit(out, "minLength", (old.min_length, new.min_length), (MinLengthAdded, MinLengthIncreased));
+        match (&old.pattern, &new.pattern) {
+            (None, Some(_)) => self.push(out, PatternAdded, &steps(["pattern"])),
+            (Some(old), Some(new)) if old != new => self.push(out, PatternChanged, &steps(["pattern"])),
+            _ => {}
+        }
+    }
+
+    fn numbers(&self, out: &mut Differences, old: &NumberRules, new: &NumberRules) {
+        self.limit(out, "maximum", (old.maximum, new.maximum), (MaximumAdded, MaximumDecreased));
+        self.limit(out, "minimum", (old.minimum, new.minimum), (MinimumAdded, MinimumIncreased));
+        let maxima = (old.exclusive_maximum, new.exclusive_maximum);
+        self.limit(out, "exclusiveMaximum", maxima, (ExclusiveMaximumAdded, ExclusiveMaximumDecreased));
+        let minima = (old.exclusive_minimum, new.exclusive_minimum);
+        self.limit(out, "exclusiveMinimum", minima, (ExclusiveMinimumAdded, ExclusiveMinimumIncreased));
+        let path = steps(["multipleOf"]);
+        match (&old.multiple_of, &new.multiple_of) {
+            (None, Some(_)) => self.push(out, MultipleOfAdded, &path),
+            (Some(old), Some(new)) => {
+                let is_reduced = decimal::is_multiple(old, new) == Some(true);
+                let is_expanded = decimal::is_multiple(new, old) == Some(true);
+                match (is_reduced, is_expanded) {
+                    (true, _) => {}
+                    (false, true) => self.push(out, MultipleOfExpanded, &path),
+                    (false, false) if old == new => {}
+                    (false, false) => self.push(out, MultipleOfChanged, &path),
+                }
+            }
+            _ => {}
+        }
+        if new.is_integer && !old.is_integer {
+            self.push(out, TypeNarrowed, &[]);
+        }
+    }
+
+    fn combined(
+        &mut self,
+        out: &mut Differences,
+        (old, ours): (At, &Combined),
+        (new, theirs): (At, &Combined),
+    ) -> Compared<()> {
+        let (our_one, their_one) = (ours.schemas.len() == 1, theirs.schemas.len() == 1);
+        let keeps_meaning = ours.criterion == theirs.criterion
+            || theirs.criterion == Criterion::Any
+            || (our_one && (their_one || theirs.criterion == Criterion::One))
+            || (their_one && ours.criterion == Criterion::All);
+        if !keeps_meaning {
+            self.push(out, CombinedTypeChanged, &[]);
+            return Ok(());
+        }
+        let (our_count, their_count) = (ours.distinct.len(), theirs.distinct.len());
+        if our_count < their_count && theirs.criterion == Criterion::All {
+            self.push(out, ProductTypeExtended, &[]);
+        } else if our_count > their_count && ours.criterion != Criterion::All {
+            self.push(out, SumTypeNarrowed, &[]);
+        }
+        let mut edges = Vec::with_capacity(our_count);
+        for our_id in &ours.distinct {
+            let mut partners = Vec::new();
+            for (place, their_id) in theirs.distinct.iter().enumerate() {
+                if self.is_compatible(At { id: *our_id, ..old }, At { id: *their_id, ..new })? {
+                    partners.push(place);
+                }
+            }
+            edges.push(partners);
+        }
+        if matching::largest(&edges, their_count) < our_count.min(their_count) {
+            self.push(out, CombinedTypeSubschemasChanged, &[]);
+        }
+        Ok(())
+    }
+}

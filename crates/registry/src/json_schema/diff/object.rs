@@ -1,0 +1,172 @@
+//! Objects. What may be added or removed depends on what a schema says of properties that it does not name: an open one allows
+//! them all, a closed one none, a partially open one those that another schema covers.
+
+use std::rc::Rc;
+
+use super::super::difference::Change::*;
+use super::super::{Kind, ObjectRules, Others, SchemaId};
+use super::{At, Compared, Comparison, Differences, steps};
+
+impl Comparison<'_> {
+    pub(super) fn objects(
+        &mut self,
+        out: &mut Differences,
+        (old, ours): (At, &ObjectRules),
+        (new, theirs): (At, &ObjectRules),
+    ) -> Compared<()> {
+        self.required(out, ours, (new, theirs));
+        for (name, our_id) in &ours.properties {
+            let path = steps(["properties", name]);
+            match theirs.properties.get(name) {
+                Some(their_id) => self.below(out, &path, At { id: *our_id, ..old }, At { id: *their_id, ..new })?,
+                None => self.property_removed(out, &path, At { id: *our_id, ..old }, (new, theirs))?,
+            }
+        }
+        for (name, their_id) in theirs.properties.iter().filter(|(name, _)| !ours.properties.contains_key(*name)) {
+            let is_required = theirs.required.contains(name);
+            self.property_added(out, name, (old, ours), At { id: *their_id, ..new }, is_required)?;
+        }
+        self.dependencies(out, (old, ours), (new, theirs))?;
+        self.others(
+            out,
+            "additionalProperties",
+            (old, ours.additional),
+            (new, theirs.additional),
+            (AdditionalPropertiesRemoved, AdditionalPropertiesNarrowed),
+        )?;
+        self.unevaluated(
+            out,
+            "unevaluatedProperties",
+            (old, ours.unevaluated),
+            (new, theirs.unevaluated),
+            (UnevaluatedPropertiesRemoved, UnevaluatedPropertiesNarrowed),
+        )?;
+        let maxima = (ours.max_properties, theirs.max_properties);
+        self.limit(out, "maxProperties", maxima, (MaxPropertiesAdded, MaxPropertiesDecreased));
+        let minima = (ours.min_properties, theirs.min_properties);
+        self.limit(out, "minProperties", minima, (MinPropertiesAdded, MinPropertiesIncreased));
+        Ok(())
+    }
+
+    fn required(&self, out: &mut Differences, ours: &ObjectRules, (new, theirs): (At, &ObjectRules)) {
+        for name in ours.properties.keys() {
+            let Some(id) = theirs.properties.get(name) else { continue };
+            let is_new = theirs.required.contains(name) && !ours.required.contains(name);
+            if is_new && !self.schema(At { id: *id, ..new }).has_default {
+                self.push(out, RequiredAttributeAdded, &steps(["required", name]));
+            }
+        }
+    }
+
+    fn property_removed(
+        &mut self,
+        out: &mut Differences,
+        path: &[Rc<str>],
+        removed: At,
+        (new, theirs): (At, &ObjectRules),
+    ) -> Compared<()> {
+        if self.is_open(new, theirs) {
+            return Ok(());
+        }
+        let name = path.last().map(|name| &**name).unwrap_or_default();
+        match self.covering(new, theirs, name) {
+            Some(covering) => {
+                let covering = At { id: covering, ..new };
+                self.below(out, path, removed, covering)?;
+                if !self.is_compatible(removed, covering)? {
+                    self.push(out, PropertyRemovedNotCoveredByPartiallyOpenContentModel, path);
+                }
+            }
+            None if matches!(self.schema(removed).kind, Kind::False) => {}
+            None => self.push(out, PropertyRemovedFromClosedContentModel, path),
+        }
+        Ok(())
+    }
+
+    fn property_added(
+        &mut self,
+        out: &mut Differences,
+        name: &str,
+        (old, ours): (At, &ObjectRules),
+        added: At,
+        is_required: bool,
+    ) -> Compared<()> {
+        let path = steps(["properties", name]);
+        let (has_default, is_empty) = (self.schema(added).has_default, matches!(self.schema(added).kind, Kind::Empty));
+        if self.is_open(old, ours) {
+            // Data may have had anything under this name.
+            match (is_required, has_default) {
+                _ if is_empty => {}
+                (true, true) => self.push(out, RequiredPropertyWithDefaultAddedToOpenContentModel, &path),
+                (true, false) => self.push(out, RequiredPropertyAddedToOpenContentModel, &path),
+                (false, _) => self.push(out, OptionalPropertyAddedToOpenContentModel, &path),
+            }
+            return Ok(());
+        }
+        if let Some(covering) = self.covering(old, ours, name) {
+            let covering = At { id: covering, ..old };
+            self.below(out, &path, covering, added)?;
+            if !self.is_compatible(covering, added)? {
+                self.push(out, PropertyAddedNotCoveredByPartiallyOpenContentModel, &path);
+            }
+        }
+        if is_required && !has_default {
+            self.push(out, RequiredPropertyAddedToUnopenContentModel, &path);
+        }
+        Ok(())
+    }
+
+    fn is_open(&self, at: At, rules: &ObjectRules) -> bool {
+        rules.additional == Others::Allowed && rules.patterns.is_empty() && self.allows_all(at, rules.unevaluated)
+    }
+
+    /// Whether a schema for what is left over says nothing.
+    pub(super) fn allows_all(&self, at: At, unevaluated: Option<SchemaId>) -> bool {
+        unevaluated.is_none_or(|id| matches!(self.schema(At { id, ..at }).kind, Kind::Empty))
+    }
+
+    /// The schema that holds for a property that is not named.
+    fn covering(&self, at: At, rules: &ObjectRules, name: &str) -> Option<SchemaId> {
+        let matches = |pattern: &str| {
+            fancy_regex::Regex::new(pattern).ok().and_then(|pattern| pattern.is_match(name).ok()).unwrap_or_default()
+        };
+        let by_pattern = rules.patterns.iter().find(|(pattern, _)| matches(pattern));
+        by_pattern.map(|(_, id)| *id).or_else(|| self.covering_rest(at, rules.additional, rules.unevaluated))
+    }
+
+    /// The schema of what no other keyword speaks of, if it is one that allows something and not all.
+    pub(super) fn covering_rest(&self, at: At, additional: Others, unevaluated: Option<SchemaId>) -> Option<SchemaId> {
+        match additional {
+            Others::Like(id) => Some(id),
+            Others::Refused => None,
+            Others::Allowed => {
+                unevaluated.filter(|id| !matches!(self.schema(At { id: *id, ..at }).kind, Kind::Empty | Kind::False))
+            }
+        }
+    }
+
+    fn dependencies(
+        &mut self,
+        out: &mut Differences,
+        (old, ours): (At, &ObjectRules),
+        (new, theirs): (At, &ObjectRules),
+    ) -> Compared<()> {
+        for (name, needed) in &theirs.dependencies {
+            let change = match ours.dependencies.get(name) {
+                None => DependencyArrayAdded,
+                Some(before) if needed.is_subset(before) => continue,
+                Some(before) if before.is_subset(needed) => DependencyArrayExtended,
+                Some(_) => DependencyArrayChanged,
+            };
+            self.push(out, change, &steps(["dependencies", name]));
+        }
+        for (name, id) in &theirs.schema_dependencies {
+            let path = steps(["dependencies", name]);
+            match ours.schema_dependencies.get(name) {
+                None => self.push(out, DependencySchemaAdded, &path),
+                Some(before) => self.below(out, &path, At { id: *before, ..old }, At { id: *id, ..new })?,
+            }
+        }
+        Ok(())
+    }
+}

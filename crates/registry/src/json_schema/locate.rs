@@ -1,0 +1,186 @@
+//! Finds what a `$ref` names: by its URI among the documents, then by pointer, anchor or id within one.
+
+use std::collections::HashMap;
+
+use crate::json::Json;
+use crate::limits::recurse;
+
+/// A document and the URI by which relative ones in it are understood.
+pub(super) struct Document<'a> {
+    uri: String,
+    json: &'a Json,
+}
+
+/// A schema somewhere in the documents.
+#[derive(Clone, Copy)]
+pub(super) struct Place<'a> {
+    /// The document's number.
+    pub(super) document: usize,
+    pub(super) json: &'a Json,
+}
+
+/// All documents of a schema: its own is the first.
+pub(super) struct Documents<'a> {
+    documents: Vec<Document<'a>>,
+    /// Schemas by their ids and anchors, as absolute URIs.
+    by_uri: HashMap<String, Place<'a>>,
+}
+
+/// Where relative URIs begin if a schema has no id.
+const NO_ID: &str = "mem://input/";
+
+impl<'a> Documents<'a> {
+    pub(super) fn new(root: &'a Json, references: &'a [(String, Json)]) -> Documents<'a> {
+        let base = match id_of(root) {
+            Some(id) => join(NO_ID, id),
+            None => NO_ID.to_owned(),
+        };
+        let mut documents = vec![Document { uri: without_fragment(&base).to_owned(), json: root }];
+        for (name, json) in references {
+            documents.push(Document { uri: without_fragment(&join(&base, name)).to_owned(), json });
+        }
+        let mut by_uri = HashMap::new();
+        for (number, document) in documents.iter().enumerate() {
+            collect_ids(document.json, &document.uri, number, &mut by_uri);
+        }
+        Documents { documents, by_uri }
+    }
+
+    pub(super) fn root(&self) -> Place<'a> {
+        Place { document: 0, json: self.documents[0].json }
+    }
+
+    /// The schema that a `$ref` in a document names, with a name for it that is the same however it is written.
+    pub(super) fn find(&self, reference: &str, from: usize) -> Result<(String, Place<'a>), String> {
+        let absolute = join(&self.documents[from].uri, reference);
+        if let Some(place) = self.by_uri.get(absolute.trim_end_matches('#')) {
+            return Ok((absolute, *place));
+        }
+        let (uri, fragment) = absolute.split_once('#').unwrap_or((&absolute, ""));
+        let document = match self.documents.iter().position(|document| document.uri == uri) {
+            Some(number) => Place { document: number, json: self.documents[number].json },
+            None => match self.by_uri.get(uri) {
+                Some(place) => *place,
+                None if uri.starts_with("http://") || uri.starts_with("https://") => {
+                    return Err(format!("Remote schema reference fetching over HTTP(S) is disabled: {uri}"));
+                }
+                None => return Err(format!("no reference is named '{}'", without_fragment(reference))),
+            },
+        };
+        let json = pointed(document.json, fragment).ok_or_else(|| format!("'{reference}' leads to nothing"))?;
+        Ok((absolute, Place { json, ..document }))
+    }
+}
+
+/// Whether a URI is that of JSON Schema itself, which allows every schema.
+pub(super) fn is_meta_schema(reference: &str) -> bool {
+    let rest = reference.strip_prefix("http://").or_else(|| reference.strip_prefix("https://"));
+    rest.is_some_and(|rest| rest.starts_with("json-schema.org/draft"))
+}
+
+fn id_of(json: &Json) -> Option<&str> {
+    json.get("$id").or_else(|| json.get("id")).and_then(Json::as_str)
+}
+
+fn without_fragment(uri: &str) -> &str {
+    uri.split_once('#').map_or(uri, |(uri, _)| uri)
+}
+
+/// A URI as it is understood within another one.
+fn join(base: &str, relative: &str) -> String {
+    let is_absolute = relative.split_once(':').is_some_and(|(scheme, _)| {
+        scheme.starts_with(|c: char| c.is_ascii_alphabetic())
+            && scheme.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '+' | '-' | '.'))
+    });
+    if is_absolute {
+        return relative.to_owned();
+    }
+    let base = without_fragment(base);
+    if relative.is_empty() || relative.starts_with('#') {
+        return format!("{base}{relative}");
+    }
+    let host_end = base.find("://").map_or(0, |at| base[at + 3..].find('/').map_or(base.len(), |slash| at + 3 + slash));
+    if let Some(path) = relative.strip_prefix('/') {
+        return format!("{}/{path}", &base[..host_end]);
+    }
+    let folder = base[host_end..].rfind('/').map_or(base, |slash| &base[..host_end + slash]);
+    let mut folder = folder.to_owned();
+    let mut rest = relative;
+    loop {
+        if let Some(next) = rest.strip_prefix("./") {
+            rest = next;
+        } else if let Some(next) = rest.strip_prefix("../") {
+            rest = next;
+            if let Some(slash) = folder[host_end.min(folder.len())..].rfind('/') {
+                folder.truncate(host_end + slash);
+            }
+        } else {
+            return format!("{folder}/{rest}");
+        }
+    }
+}
+
+fn collect_ids<'a>(json: &'a Json, base: &str, document: usize, by_uri: &mut HashMap<String, Place<'a>>) {
+    match json {
+        Json::Object(members) => recurse(|| {
+            let own = id_of(json).map(|id| join(base, id));
+            let within = own.as_deref().map_or(base, without_fragment);
+            if let Some(own) = &own {
+                by_uri.entry(own.trim_end_matches('#').to_owned()).or_insert(Place { document, json });
+            }
+            if let Some(anchor) = json.get("$anchor").and_then(Json::as_str) {
+                by_uri.entry(format!("{within}#{anchor}")).or_insert(Place { document, json });
+            }
+            for (name, value) in members {
+                if !matches!(name.as_str(), "enum" | "const" | "default" | "examples") {
+                    collect_ids(value, within, document, by_uri);
+                }
+            }
+        }),
+        Json::Array(elements) => {
+            recurse(|| elements.iter().for_each(|element| collect_ids(element, base, document, by_uri)));
+        }
+        _ => {}
+    }
+}
+
+/// What a JSON pointer in a URI's fragment leads to.
+fn pointed<'a>(json: &'a Json, fragment: &str) -> Option<&'a Json> {
+    if fragment.is_empty() || fragment == "/" {
+        return Some(json);
+    }
+    let mut at = json;
+    for (depth, token) in fragment.strip_prefix('/')?.split('/').enumerate() {
+        let token = percent_decoded(token).replace("~1", "/").replace("~0", "~");
+        at = match at {
+            Json::Object(members) => match members.get(&token) {
+                Some(next) => next,
+                // Both names of the place for definitions are taken for one another.
+                None if depth == 0 && token == "$defs" => members.get("definitions")?,
+                None => return None,
+            },
+            Json::Array(elements) => elements.get(token.parse::<usize>().ok()?)?,
+            _ => return None,
+        };
+    }
+    Some(at)
+}
+
+fn percent_decoded(text: &str) -> String {
+    let mut bytes = Vec::with_capacity(text.len());
+    let mut rest = text.as_bytes();
+    while let Some((first, tail)) = rest.split_first() {
+        let digits = tail.get(..2).and_then(|digits| std::str::from_utf8(digits).ok());
+        match digits.and_then(|digits| u8::from_str_radix(digits, 16).ok()).filter(|_| *first == b'%') {
+            Some(byte) => {
+                bytes.push(byte);
+                rest = &tail[2..];
+            }
+            None => {
+                bytes.push(*first);
+                rest = tail;
+            }
+        }
+    }
+    String::from_utf8_lossy(&bytes).into_owned()
+}

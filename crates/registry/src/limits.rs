@@ -1,0 +1,37 @@
+//! Bounds of what a client can make the registry do with one request.
+
+/// Levels of nesting in a JSON text, as many as Jackson reads for Confluent's registry.
+pub const JSON_DEPTH_MAX: usize = 1000;
+
+/// Bytes of a record in `_schemas`: the producer of Confluent's registry sends no larger request.
+pub const RECORD_BYTES_MAX: usize = 1_048_576;
+
+/// Bytes of a schema as it is sent, white space not counted: what is left of a larger one would not fit into a record.
+pub(crate) const SCHEMA_BYTES_MAX: usize = 2 * RECORD_BYTES_MAX;
+
+/// Bytes of a request's body. A schema that needs more would not fit into a record, unless most of it were white space.
+pub const BODY_BYTES_MAX: usize = 8 * 1024 * 1024;
+
+/// Bytes of all schemas that one schema refers to, directly and through others.
+pub const REFERENCED_BYTES_MAX: usize = 16 * 1024 * 1024;
+
+/// Pairs of types that one compatibility check compares before it gives up.
+pub(crate) const PAIRS_MAX: usize = 500_000;
+
+/// Levels of types that one compatibility check follows, also where they refer to one another by name.
+pub(crate) const COMPARE_DEPTH_MAX: usize = 2000;
+
+/// Differences that one compatibility check collects.
+pub(crate) const DIFFERENCES_MAX: usize = 10_000;
+
+/// Characters of an earlier schema that the message about an incompatible one quotes.
+pub(crate) const QUOTED_SCHEMA_MAX: usize = 10 * 1024;
+
+/// Stack that must be left before a recursive step, and what is added if it is not.
+const RED_ZONE: usize = 128 * 1024;
+const STACK_STEP: usize = 2 * 1024 * 1024;
+
+/// Runs a step of a recursion that follows its input, with as much stack as it needs.
+pub(crate) fn recurse<T>(step: impl FnOnce() -> T) -> T {
+    stacker::maybe_grow(RED_ZONE, STACK_STEP, step)
+}

@@ -1,0 +1,216 @@
+//! Puts what has no order into one, and names types in full: with `normalize=true` two schemas that differ in no more than that
+//! are the same.
+
+use indexmap::IndexMap;
+
+use super::types::{Types, is_scalar, map_parts};
+use super::{Enum, Extend, Field, File, Message, ProtobufSchema, Range, Setting, Value};
+
+type Normalized<T> = Result<T, String>;
+
+/// A normalized copy of a schema's file. Fails if a type is not there, which is how new schemas are checked.
+pub(super) fn normalize(schema: &ProtobufSchema) -> Normalized<File> {
+    let types = Types::new(schema);
+    let mut file = schema.file.clone();
+    file.is_proto3 = file.is_proto3.filter(|is_proto3| *is_proto3);
+    for imports in [&mut file.imports, &mut file.public_imports] {
+        imports.sort();
+        imports.dedup();
+    }
+    let scope = &mut Vec::new();
+    options(&types, scope, &mut file.options);
+    file.messages.retain(|message| !message.is_map_entry());
+    file.messages.iter_mut().try_for_each(|inner| message(&types, scope, inner))?;
+    file.enums.iter_mut().for_each(|of| enumeration(&types, scope, of));
+    file.extends = extends(&types, scope, &file.extends)?;
+    for service in &mut file.services {
+        options(&types, scope, &mut service.options);
+        for rpc in &mut service.rpcs {
+            options(&types, scope, &mut rpc.options);
+            rpc.request.1 = full_name(&types, scope, &rpc.request.1)?;
+            rpc.response.1 = full_name(&types, scope, &rpc.response.1)?;
+        }
+    }
+    Ok(file)
+}
+
+fn full_name(types: &Types<'_>, scope: &[String], name: &str) -> Normalized<String> {
+    let full = types.resolve(name, scope);
+    full.map(|full| format!(".{full}")).ok_or_else(|| format!("Could not resolve type: {name}"))
+}
+
+fn message(types: &Types<'_>, scope: &mut Vec<String>, message: &mut Message) -> Normalized<()> {
+    scope.push(message.name.clone());
+    message.reserved = singles(&message.reserved);
+    options(types, scope, &mut message.options);
+    fields(types, scope, &mut message.fields)?;
+    message.oneofs.retain(|oneof| !oneof.fields.is_empty());
+    for oneof in &mut message.oneofs {
+        options(types, scope, &mut oneof.options);
+        fields(types, scope, &mut oneof.fields)?;
+    }
+    message.oneofs.sort_by_key(|oneof| oneof.fields.first().map(|field| field.tag));
+    message.groups.sort_by_key(|group| group.tag);
+    for group in message.groups.iter_mut().chain(message.oneofs.iter_mut().flat_map(|oneof| &mut oneof.groups)) {
+        fields(types, scope, &mut group.fields)?;
+    }
+    let extensions = std::mem::take(&mut message.extensions)
+        .into_iter()
+        .flat_map(|(ranges, settings)| ranges.into_iter().map(move |range| (vec![single(range)], settings.clone())));
+    message.extensions = extensions.collect();
+    message.extensions.sort_by_key(|(ranges, _)| ranges.first().map(order));
+    message.extends = extends(types, scope, &message.extends)?;
+    message.messages.retain(|message| !message.is_map_entry());
+    message.messages.iter_mut().try_for_each(|inner| self::message(types, scope, inner))?;
+    message.enums.iter_mut().for_each(|of| enumeration(types, scope, of));
+    scope.pop();
+    Ok(())
+}
+
+fn enumeration(types: &Types<'_>, scope: &mut Vec<String>, of: &mut Enum) {
+    scope.push(of.name.clone());
+    of.reserved = singles(&of.reserved);
+    options(types, scope, &mut of.options);
+    of.constants.sort_by(|a, b| (a.tag, &a.name).cmp(&(b.tag, &b.name)));
+    of.constants.iter_mut().for_each(|constant| options(types, scope, &mut constant.options));
+    scope.pop();
+}
+
+fn fields(types: &Types<'_>, scope: &[String], fields: &mut [Field]) -> Normalized<()> {
+    fields.sort_by_key(|field| field.tag);
+    for field in fields {
+        options(types, scope, &mut field.options);
+        if is_scalar(&field.of_type) {
+            continue;
+        }
+        let map = match map_parts(&field.of_type) {
+            Some((key, value)) => Some((key.to_owned(), value.to_owned())),
+            None => {
+                field.of_type = full_name(types, scope, &field.of_type)?;
+                let entry = types.get(&field.of_type[1..]);
+                entry.and_then(|entry| {
+                    entry.map_entry().map(|(key, value)| (key.of_type.clone(), value.of_type.clone()))
+                })
+            }
+        };
+        if let Some((key, value)) = map {
+            let value = if is_scalar(&value) { value } else { full_name(types, scope, &value)? };
+            field.of_type = format!("map<{key}, {value}>");
+            field.label = None;
+        }
+    }
+    Ok(())
+}
+
+/// Extensions of one type stand together.
+fn extends(types: &Types<'_>, scope: &[String], extends: &[Extend]) -> Normalized<Vec<Extend>> {
+    let mut by_name: IndexMap<String, Vec<Field>> = IndexMap::new();
+    for extend in extends {
+        by_name.entry(full_name(types, scope, &extend.name)?).or_default().extend(extend.fields.iter().cloned());
+    }
+    let extends = by_name.into_iter().map(|(name, mut own)| {
+        fields(types, scope, &mut own)?;
+        Ok(Extend { name, fields: own })
+    });
+    extends.collect()
+}
+
+/// Options by their full names, sorted; those that set fields of one message are one.
+fn options(types: &Types<'_>, scope: &[String], options: &mut Vec<Setting>) {
+    for option in options.iter_mut().filter(|option| option.is_custom) {
+        if let Some(full) = types.resolve_extension(&option.name, scope) {
+            option.name = full;
+            option.value = unfolded(std::mem::replace(&mut option.value, Value::List(Vec::new())));
+        }
+    }
+    options.sort_by(|a, b| a.name.cmp(&b.name));
+    let mut merged: Vec<Setting> = Vec::with_capacity(options.len());
+    for option in std::mem::take(options) {
+        match merged.last_mut().filter(|last| last.name == option.name && last.is_custom) {
+            Some(Setting { value: Value::Map(all), .. }) if matches!(option.value, Value::Map(_)) => {
+                if let Value::Map(more) = option.value {
+                    all.extend(more);
+                    all.sort_keys();
+                }
+            }
+            _ => merged.push(option),
+        }
+    }
+    *options = merged;
+}
+
+/// `.field = value` as a message with that field.
+fn unfolded(value: Value) -> Value {
+    match value {
+        Value::Field(inner) => Value::Map(IndexMap::from_iter([(inner.name, unfolded(inner.value))])),
+        Value::Map(members) => {
+            let is_empty = |value: &Value| matches!(value, Value::List(values) if values.is_empty());
+            let members = members.into_iter().filter(|(_, value)| !is_empty(value));
+            let mut members: IndexMap<String, Value> = members.map(|(name, value)| (name, unfolded(value))).collect();
+            members.sort_keys();
+            Value::Map(members)
+        }
+        Value::List(mut values) if values.len() == 1 => unfolded(values.remove(0)),
+        Value::List(values) => Value::List(values.into_iter().map(unfolded).collect()),
+        other => other,
+    }
+}
+
+fn single(range: Range) -> Range {
+    match range {
+        Range::Many(first, last) if first == last => Range::One(first),
+        other => other,
+    }
+}
+
+fn order(range: &Range) -> (i32, String) {
+    match range {
+        Range::Name(name) => (i32::MAX, name.clone()),
+        Range::One(number) => (*number, String::new()),
+        Range::Many(first, last) => (*first, format!("{last:>10}")),
+    }
+}
+
+fn singles(reserved: &[Vec<Range>]) -> Vec<Vec<Range>> {
+    let mut ranges: Vec<Range> = reserved.iter().flatten().cloned().map(single).collect();
+    ranges.sort_by_key(order);
+    ranges.into_iter().map(|range| vec![range]).collect()
+}
+
+/// Removes extensions and the options that they define, but for Confluent's.
+pub(super) fn drop_extensions(file: &mut File) {
+    fn keep(options: &mut Vec<Setting>) {
+        options.retain(|option| !option.is_custom || option.name.starts_with("confluent."));
+    }
+    fn in_fields<'f>(fields: impl Iterator<Item = &'f mut Field>) {
+        fields.for_each(|field| keep(&mut field.options));
+    }
+    fn in_enums(enums: &mut [Enum]) {
+        for of in enums {
+            keep(&mut of.options);
+            of.constants.iter_mut().for_each(|constant| keep(&mut constant.options));
+        }
+    }
+    fn in_messages(messages: &mut [Message]) {
+        for message in messages {
+            keep(&mut message.options);
+            message.extensions.clear();
+            message.extends.clear();
+            in_fields(message.fields.iter_mut());
+            for oneof in &mut message.oneofs {
+                keep(&mut oneof.options);
+                in_fields(oneof.fields.iter_mut());
+            }
+            in_messages(&mut message.messages);
+            in_enums(&mut message.enums);
+        }
+    }
+    keep(&mut file.options);
+    file.extends.clear();
+    in_messages(&mut file.messages);
+    in_enums(&mut file.enums);
+    for service in &mut file.services {
+        keep(&mut service.options);
+        service.rpcs.iter_mut().for_each(|rpc| keep(&mut rpc.options));
+    }
+}

@@ -1,0 +1,177 @@
+//! Reads words, strings and comments of Protobuf's language.
+
+pub(super) struct Reader<'a> {
+    text: &'a str,
+    at: usize,
+}
+
+pub(super) type Reading<T> = Result<T, String>;
+
+impl<'a> Reader<'a> {
+    pub(super) fn new(text: &'a str) -> Self {
+        Reader { text, at: 0 }
+    }
+
+    pub(super) fn error(&self, reason: &str) -> String {
+        let before = &self.text[..self.at.min(self.text.len())];
+        let line = before.matches('\n').count() + 1;
+        let column = before.chars().rev().take_while(|c| *c != '\n').count() + 1;
+        format!("Syntax error at {line}:{column}: {reason}")
+    }
+
+    /// The next character that is neither space nor comment.
+    pub(super) fn peek(&mut self) -> Reading<Option<char>> {
+        let bytes = self.text.as_bytes();
+        loop {
+            match bytes.get(self.at) {
+                Some(b' ' | b'\t' | b'\r' | b'\n') => self.at += 1,
+                Some(b'/') => {
+                    let rest = &self.text[self.at..];
+                    let length = if rest.starts_with("//") {
+                        rest.find('\n').unwrap_or(rest.len())
+                    } else if rest.starts_with("/*") {
+                        rest.find("*/").map(|end| end + 2).ok_or_else(|| self.error("unterminated comment"))?
+                    } else {
+                        return Err(self.error("unexpected '/'"));
+                    };
+                    self.at += length;
+                }
+                _ => return Ok(self.text[self.at..].chars().next()),
+            }
+        }
+    }
+
+    pub(super) fn take(&mut self, wanted: char) -> Reading<bool> {
+        let is_next = self.peek()? == Some(wanted);
+        if is_next {
+            self.at += wanted.len_utf8();
+        }
+        Ok(is_next)
+    }
+
+    pub(super) fn require(&mut self, wanted: char) -> Reading<()> {
+        if self.take(wanted)? {
+            return Ok(());
+        }
+        let found = self.peek()?.map_or("the end of the file".to_owned(), |found| format!("'{found}'"));
+        Err(self.error(&format!("expected '{wanted}' but was {found}")))
+    }
+
+    /// Letters, digits, `_`, `-` and, if they are wanted, points.
+    fn word_with(&mut self, dots: bool) -> Reading<String> {
+        self.peek()?;
+        let rest = &self.text[self.at..];
+        let is_part = |c: char| c.is_ascii_alphanumeric() || c == '_' || c == '-' || (dots && c == '.');
+        let end = rest.find(|c| !is_part(c)).unwrap_or(rest.len());
+        if end == 0 {
+            return Err(self.error("expected a word"));
+        }
+        self.at += end;
+        Ok(rest[..end].to_owned())
+    }
+
+    pub(super) fn word(&mut self) -> Reading<String> {
+        self.word_with(true)
+    }
+
+    /// A name of a field or constant.
+    pub(super) fn name(&mut self) -> Reading<String> {
+        let word = self.word()?;
+        if word.starts_with(|c: char| c.is_ascii_digit()) {
+            return Err(self.error("field and constant names cannot start with a digit"));
+        }
+        Ok(word)
+    }
+
+    /// A part of an option's name, and whether it stood in parentheses.
+    pub(super) fn option_name(&mut self, dots: bool) -> Reading<(String, bool)> {
+        if self.take('(')? {
+            let name = self.word()?;
+            self.require(')')?;
+            return Ok((name, true));
+        }
+        if self.take('[')? {
+            let name = self.word()?;
+            self.require(']')?;
+            return Ok((format!("[{name}]"), false));
+        }
+        Ok((self.word_with(dots)?, false))
+    }
+
+    pub(super) fn int(&mut self) -> Reading<i32> {
+        let word = self.word()?;
+        let hex = word.strip_prefix("0x").or_else(|| word.strip_prefix("0X"));
+        let number = hex.map_or_else(|| word.parse().ok(), |digits| i32::from_str_radix(digits, 16).ok());
+        number.ok_or_else(|| self.error(&format!("expected an integer but was {word}")))
+    }
+
+    /// A type as it is written, with its parts if it is a map.
+    pub(super) fn data_type(&mut self, word: String) -> Reading<String> {
+        if word != "map" || !self.take('<')? {
+            return Ok(word);
+        }
+        let key = self.word()?;
+        self.require(',')?;
+        let value = self.word()?;
+        self.require('>')?;
+        Ok(format!("map<{key}, {value}>"))
+    }
+
+    /// One string, or several that follow one another.
+    pub(super) fn string(&mut self) -> Reading<String> {
+        let mut bytes = Vec::new();
+        let mut is_first = true;
+        loop {
+            let quote = match self.peek()? {
+                Some(quote @ ('"' | '\'')) => quote,
+                _ if is_first => return Err(self.error("expected quoted string")),
+                _ => return Ok(String::from_utf8_lossy(&bytes).into_owned()),
+            };
+            is_first = false;
+            self.at += 1;
+            loop {
+                let Some(found) = self.text[self.at..].chars().next() else {
+                    return Err(self.error("unterminated string"));
+                };
+                self.at += found.len_utf8();
+                match found {
+                    found if found == quote => break,
+                    '\\' => self.escape(&mut bytes)?,
+                    found => bytes.extend_from_slice(found.encode_utf8(&mut [0; 4]).as_bytes()),
+                }
+            }
+        }
+    }
+
+    fn escape(&mut self, bytes: &mut Vec<u8>) -> Reading<()> {
+        let Some(letter) = self.text[self.at..].chars().next() else { return Err(self.error("unterminated string")) };
+        let code = match letter {
+            'a' => 0x07,
+            'b' => 0x08,
+            'f' => 0x0C,
+            'n' => b'\n',
+            'r' => b'\r',
+            't' => b'\t',
+            'v' => 0x0B,
+            'x' | 'X' | '0'..='7' => {
+                let is_hex = !letter.is_ascii_digit();
+                let start = self.at + usize::from(is_hex);
+                let (radix, longest) = if is_hex { (16, 2) } else { (8, 3) };
+                let rest = &self.text[start..];
+                let length = rest.chars().take(longest).take_while(|c| c.is_digit(radix)).count();
+                let code = u32::from_str_radix(&rest[..length], radix).ok().and_then(|code| u8::try_from(code).ok());
+                self.at = start + length;
+                bytes.push(code.ok_or_else(|| self.error("expected a digit after \\x or \\X"))?);
+                return Ok(());
+            }
+            other => {
+                self.at += other.len_utf8();
+                bytes.extend_from_slice(other.encode_utf8(&mut [0; 4]).as_bytes());
+                return Ok(());
+            }
+        };
+        self.at += 1;
+        bytes.push(code);
+        Ok(())
+    }
+}

@@ -1,0 +1,162 @@
+//! The types that a schema can use, by their full names, and how a name is understood where it stands.
+
+use std::collections::{HashMap, HashSet};
+use std::rc::Rc;
+
+use super::{Enum, Extend, Field, File, Message, ProtobufSchema, known};
+
+/// The types of a schema and of what it refers to.
+#[derive(Clone)]
+pub(super) struct Types<'a> {
+    by_name: Rc<HashMap<String, Type<'a>>>,
+    /// The names of options that files define.
+    extensions: Rc<HashSet<String>>,
+    /// The package of the file in which names are understood.
+    package: &'a str,
+    own: &'a File,
+}
+
+#[derive(Default)]
+struct Collected<'a> {
+    by_name: HashMap<String, Type<'a>>,
+    extensions: HashSet<String>,
+}
+
+/// A type and where it comes from.
+#[derive(Clone, Copy)]
+pub(super) struct Type<'a> {
+    pub(super) element: Element<'a>,
+    pub(super) package: &'a str,
+    /// The file; none for those that are always there.
+    pub(super) file: Option<&'a File>,
+}
+
+#[derive(Clone, Copy)]
+pub(super) enum Element<'a> {
+    Message(&'a Message),
+    Enum,
+    KnownMessage,
+}
+
+const SCALARS: [&str; 15] = [
+    "bool", "bytes", "double", "fixed32", "fixed64", "float", "int32", "int64", "sfixed32", "sfixed64", "sint32",
+    "sint64", "string", "uint32", "uint64",
+];
+
+pub(super) fn is_scalar(name: &str) -> bool {
+    SCALARS.contains(&name)
+}
+
+/// Key and value of a map's type.
+pub(super) fn map_parts(of_type: &str) -> Option<(&str, &str)> {
+    let (key, value) = of_type.strip_prefix("map<")?.strip_suffix('>')?.split_once(',')?;
+    Some((key.trim(), value.trim()))
+}
+
+fn join(outer: &str, name: &str) -> String {
+    if outer.is_empty() { name.to_owned() } else { format!("{outer}.{name}") }
+}
+
+impl<'a> Types<'a> {
+    pub(super) fn new(schema: &'a ProtobufSchema) -> Types<'a> {
+        let mut types = Collected::default();
+        for file in &known::FILES {
+            let mut add = |name: &str, element| {
+                types.by_name.insert(join(file.package, name), Type { element, package: file.package, file: None });
+            };
+            file.messages.iter().for_each(|name| add(name, Element::KnownMessage));
+            file.enums.iter().for_each(|name| add(name, Element::Enum));
+        }
+        types.extensions.extend(known::EXTENSIONS.map(str::to_owned));
+        schema.dependencies.iter().for_each(|(_, file)| types.add_file(file));
+        types.add_file(&schema.file);
+        Types {
+            by_name: Rc::new(types.by_name),
+            extensions: Rc::new(types.extensions),
+            package: schema.file.package.as_deref().unwrap_or_default(),
+            own: &schema.file,
+        }
+    }
+
+    /// The file of the schema itself.
+    pub(super) fn own_file(&self) -> &'a File {
+        self.own
+    }
+
+    fn search(&self, name: &str, scope: &[String], is_there: impl Fn(&str) -> bool) -> Option<String> {
+        if let Some(full) = name.strip_prefix('.') {
+            return is_there(full).then(|| full.to_owned());
+        }
+        let mut outer: Vec<&str> = self.package.split('.').filter(|part| !part.is_empty()).collect();
+        outer.extend(scope.iter().map(String::as_str));
+        loop {
+            let full = join(&outer.join("."), name);
+            if is_there(&full) {
+                return Some(full);
+            }
+            outer.pop()?;
+        }
+    }
+
+    /// The full name of a type that is named within messages, from the inside out.
+    pub(super) fn resolve(&self, name: &str, scope: &[String]) -> Option<String> {
+        self.search(name, scope, |full| self.by_name.contains_key(full))
+    }
+
+    /// The same for a custom option.
+    pub(super) fn resolve_extension(&self, name: &str, scope: &[String]) -> Option<String> {
+        self.search(name, scope, |full| self.extensions.contains(full))
+    }
+
+    /// A type by its full name.
+    pub(super) fn get(&self, full_name: &str) -> Option<Type<'a>> {
+        self.by_name.get(full_name).copied()
+    }
+
+    /// A type that is named within messages.
+    pub(super) fn find(&self, name: &str, scope: &[String]) -> Option<Type<'a>> {
+        self.get(&self.resolve(name, scope)?)
+    }
+
+    /// The same types seen from a file of another package.
+    pub(super) fn within(&self, package: &'a str) -> Types<'a> {
+        Types { package, ..self.clone() }
+    }
+}
+
+impl<'a> Collected<'a> {
+    fn add_file(&mut self, file: &'a File) {
+        let package = file.package.as_deref().unwrap_or_default();
+        self.add(file, package, package, &file.messages, &file.enums);
+        self.add_extensions(package, &file.extends);
+    }
+
+    fn add(&mut self, file: &'a File, package: &'a str, outer: &str, messages: &'a [Message], enums: &'a [Enum]) {
+        for message in messages {
+            let name = join(outer, &message.name);
+            self.add(file, package, &name, &message.messages, &message.enums);
+            self.add_extensions(&name, &message.extends);
+            self.by_name.insert(name, Type { element: Element::Message(message), package, file: Some(file) });
+        }
+        for of in enums {
+            self.by_name.insert(join(outer, &of.name), Type { element: Element::Enum, package, file: Some(file) });
+        }
+    }
+
+    fn add_extensions(&mut self, outer: &str, extends: &[Extend]) {
+        let fields = extends.iter().flat_map(|extend| &extend.fields);
+        self.extensions.extend(fields.map(|field| join(outer, &field.name)));
+    }
+}
+
+impl Type<'_> {
+    /// Key and value, if a compiler made this message for the entries of a map.
+    pub(super) fn map_entry(&self) -> Option<(&Field, &Field)> {
+        match self.element {
+            Element::Message(message) if message.is_map_entry() => {
+                Some((message.field("key")?, message.field("value")?))
+            }
+            _ => None,
+        }
+    }
+}

@@ -1,0 +1,186 @@
+//! The REST API of Confluent's registry, without HTTP itself: a request is answered from the state, or turned into a change.
+
+mod path;
+mod read;
+#[cfg(test)]
+mod tests;
+mod write;
+
+use crate::error::RegistryError;
+use crate::json::{Json, ObjectBuilder};
+use crate::limits::BODY_BYTES_MAX;
+use crate::request::{Change, Reply};
+use crate::state::State;
+
+use path::{Endpoint, Query};
+
+/// A request as it came.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct HttpRequest<'a> {
+    /// `GET` and so on.
+    pub method: &'a str,
+    /// Still percent-encoded.
+    pub path: &'a str,
+    /// What stands behind the question mark.
+    pub query: &'a str,
+    /// The header `Accept`.
+    pub accept: Option<&'a str>,
+    /// The header `Content-Type`.
+    pub content_type: Option<&'a str>,
+    /// Everything after the headers, or as much of it as the registry reads.
+    pub body: &'a [u8],
+}
+
+/// An answer.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct HttpAnswer {
+    /// The status.
+    pub status: u16,
+    /// The media type of the body.
+    pub content_type: &'static str,
+    /// Empty for 204.
+    pub body: String,
+}
+
+/// What is to be done for a request.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Next {
+    /// Nothing but to send this.
+    Answer(HttpAnswer),
+    /// To change what is registered; [`Media::answer`] makes the answer of what comes of it.
+    Change(Change, Media),
+}
+
+/// The media type that a client gets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Media(&'static str);
+
+/// The media types, the first of which is preferred.
+const MEDIA_TYPES: [&str; 3] =
+    ["application/vnd.schemaregistry.v1+json", "application/vnd.schemaregistry+json", "application/json"];
+/// What a body without a type counts as; it is read as JSON like the others.
+const UNTYPED: &str = "application/octet-stream";
+
+/// What an endpoint says.
+enum Said {
+    Json(Json),
+    Text(String),
+    Change(Change),
+}
+
+type Handled = Result<Said, RegistryError>;
+
+/// What the registry knows when it answers.
+#[derive(Clone, Copy)]
+struct Known<'a> {
+    state: &'a State,
+    cluster_id: &'a str,
+}
+
+/// Decides what to do for a request.
+pub fn route(request: &HttpRequest<'_>, state: &State, cluster_id: &str) -> Next {
+    let media = match Media::accepted(request.accept) {
+        Ok(media) => media,
+        Err(error) => return Next::Answer(Media::default().answer(Err(error))),
+    };
+    match handle(request, Known { state, cluster_id }) {
+        Ok(Said::Change(change)) => Next::Change(change, media),
+        Ok(Said::Json(json)) => Next::Answer(media.body(200, json.to_string())),
+        Ok(Said::Text(text)) => Next::Answer(media.body(200, text)),
+        Err(error) => Next::Answer(media.answer(Err(error))),
+    }
+}
+
+fn handle(request: &HttpRequest<'_>, known: Known<'_>) -> Handled {
+    let query = Query::parse(request.query);
+    let (endpoint, query) = path::find(request.path, query, known.state).ok_or(RegistryError::NotFound)?;
+    let method = if request.method == "HEAD" { "GET" } else { request.method };
+    if !endpoint.methods().contains(&method) {
+        return Err(RegistryError::MethodNotAllowed);
+    }
+    match method {
+        "GET" => read::get(&endpoint, &query, known),
+        "DELETE" => write::delete(&endpoint, &query),
+        _ => {
+            let body = body(request, &endpoint)?;
+            if method == "PUT" {
+                write::put(&endpoint, &query, &body)
+            } else {
+                write::post(&endpoint, &query, &body, known)
+            }
+        }
+    }
+}
+
+fn body(request: &HttpRequest<'_>, endpoint: &Endpoint) -> Result<Json, RegistryError> {
+    if let Some(given) = request.content_type {
+        let given = given.split(';').next().unwrap_or_default().trim();
+        if !MEDIA_TYPES.iter().chain([&UNTYPED]).any(|known| known.eq_ignore_ascii_case(given)) {
+            return Err(RegistryError::UnsupportedMediaType);
+        }
+    }
+    if request.body.len() > BODY_BYTES_MAX {
+        return Err(RegistryError::SchemaTooLarge);
+    }
+    if request.body.is_empty() && matches!(endpoint, Endpoint::Root) {
+        return Ok(Json::Null);
+    }
+    let text = std::str::from_utf8(request.body);
+    let text = text.map_err(|_| RegistryError::BadRequest("the body is not UTF-8".to_owned()))?;
+    Json::parse(text).map_err(|error| RegistryError::BadRequest(error.to_string()))
+}
+
+impl Default for Media {
+    fn default() -> Self {
+        Media(MEDIA_TYPES[0])
+    }
+}
+
+impl Media {
+    /// The best type that a client takes.
+    fn accepted(accept: Option<&str>) -> Result<Media, RegistryError> {
+        let Some(accept) = accept.filter(|accept| !accept.trim().is_empty()) else { return Ok(Media::default()) };
+        let ranges: Vec<(&str, f32)> = accept
+            .split(',')
+            .map(|range| {
+                let mut parts = range.split(';').map(str::trim);
+                let name = parts.next().unwrap_or_default();
+                let weight = parts.find_map(|part| part.strip_prefix("q=")).and_then(|weight| weight.parse().ok());
+                (name, weight.unwrap_or(1.0))
+            })
+            .collect();
+        let weight = |media: &str| {
+            let matching = ranges.iter().filter(|(range, _)| {
+                range.eq_ignore_ascii_case(media) || matches!(*range, "*/*" | "*" | "application/*")
+            });
+            matching.map(|(_, weight)| *weight).fold(0.0, f32::max)
+        };
+        let mut best = (0.0, None);
+        for media in MEDIA_TYPES {
+            if weight(media) > best.0 {
+                best = (weight(media), Some(Media(media)));
+            }
+        }
+        best.1.ok_or(RegistryError::NotAcceptable)
+    }
+
+    fn body(self, status: u16, body: String) -> HttpAnswer {
+        HttpAnswer { status, content_type: self.0, body }
+    }
+
+    /// The answer to a request whose change was decided.
+    pub fn answer(self, result: Result<Reply, RegistryError>) -> HttpAnswer {
+        match result {
+            Ok(reply) => match reply.json() {
+                Some(json) => self.body(200, json.to_string()),
+                None => self.body(204, String::new()),
+            },
+            Err(error) => {
+                let json = ObjectBuilder::default()
+                    .with("error_code", Json::number(error.code()))
+                    .with("message", Json::string(error.to_string()));
+                self.body(error.status(), json.build().to_string())
+            }
+        }
+    }
+}

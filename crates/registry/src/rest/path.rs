@@ -1,0 +1,195 @@
+//! Which endpoint a path means, and what stands in the query.
+
+use std::sync::Arc;
+
+use crate::state::State;
+use crate::subject::{self, ANY_CONTEXT};
+
+/// An endpoint with what its path names. Subjects are qualified; an empty one is the whole registry.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Endpoint {
+    Root,
+    Subjects,
+    Subject(Arc<str>),
+    Metadata(Arc<str>),
+    Versions(Arc<str>),
+    Version(Arc<str>, String),
+    VersionSchema(Arc<str>, String),
+    ReferencedBy(Arc<str>, String),
+    Tags(Arc<str>, String),
+    Schemas,
+    Types,
+    Id(i32),
+    IdSchema(i32),
+    IdSubjects(i32),
+    IdVersions(i32),
+    Guid(String),
+    GuidIds(String),
+    Config(Arc<str>),
+    Mode(Arc<str>),
+    CompatibilityWithAll(Arc<str>),
+    CompatibilityWithOne(Arc<str>, String),
+    Contexts,
+    Context(Arc<str>),
+    ClusterId,
+    ServerVersion,
+}
+
+impl Endpoint {
+    pub(super) fn methods(&self) -> &'static [&'static str] {
+        use Endpoint::*;
+        match self {
+            Root => &["GET", "POST"],
+            Subject(_) => &["POST", "DELETE"],
+            Versions(_) => &["GET", "POST"],
+            Version(..) => &["GET", "DELETE"],
+            Tags(..) | CompatibilityWithAll(_) | CompatibilityWithOne(..) => &["POST"],
+            Config(_) | Mode(_) => &["GET", "PUT", "DELETE"],
+            Context(_) => &["DELETE"],
+            Subjects | Metadata(_) | VersionSchema(..) | ReferencedBy(..) | Schemas | Types | Id(_) | IdSchema(_)
+            | IdSubjects(_) | IdVersions(_) | Guid(_) | GuidIds(_) | Contexts | ClusterId | ServerVersion => &["GET"],
+        }
+    }
+}
+
+/// The parameters of a request.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Query(Vec<(String, String)>);
+
+impl Query {
+    pub(super) fn parse(text: &str) -> Query {
+        let pairs = text.split('&').filter(|pair| !pair.is_empty()).map(|pair| {
+            let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
+            (decode(&name.replace('+', " ")), decode(&value.replace('+', " ")))
+        });
+        Query(pairs.collect())
+    }
+
+    pub(super) fn all<'q>(&'q self, name: &'q str) -> impl Iterator<Item = &'q str> {
+        self.0.iter().filter(move |(given, _)| given == name).map(|(_, value)| value.as_str())
+    }
+
+    pub(super) fn get(&self, name: &str) -> Option<&str> {
+        self.0.iter().find(|(given, _)| given == name).map(|(_, value)| value.as_str())
+    }
+
+    /// Python's clients write `True`.
+    pub(super) fn flag(&self, name: &str) -> bool {
+        self.get(name).is_some_and(|value| value.eq_ignore_ascii_case("true"))
+    }
+
+    /// The part of a list that is asked for by `offset` and `limit`.
+    pub(super) fn page<T>(&self, items: impl Iterator<Item = T>, limit_max: usize) -> Vec<T> {
+        let number = |name| self.get(name).and_then(|value| value.parse::<i64>().ok());
+        let offset = number("offset").and_then(|offset| usize::try_from(offset).ok()).unwrap_or_default();
+        let limit = number("limit").and_then(|limit| usize::try_from(limit).ok()).filter(|limit| *limit > 0);
+        items.skip(offset).take(limit.filter(|limit| *limit <= limit_max).unwrap_or(limit_max)).collect()
+    }
+
+    fn set(&mut self, name: &str, value: String) {
+        self.0.retain(|(given, _)| given != name);
+        self.0.push((name.to_owned(), value));
+    }
+}
+
+/// Undoes percent-encoding; what is no UTF-8 is replaced.
+fn decode(text: &str) -> String {
+    if !text.contains('%') {
+        return text.to_owned();
+    }
+    let bytes = text.as_bytes();
+    let mut decoded = Vec::with_capacity(bytes.len());
+    let mut at = 0;
+    while let Some(byte) = bytes.get(at) {
+        let digits =
+            bytes.get(at + 1..at + 3).filter(|digits| *byte == b'%' && digits.iter().all(u8::is_ascii_hexdigit));
+        let code = digits.and_then(|digits| u8::from_str_radix(std::str::from_utf8(digits).ok()?, 16).ok());
+        decoded.push(code.unwrap_or(*byte));
+        at += if code.is_some() { 3 } else { 1 };
+    }
+    String::from_utf8_lossy(&decoded).into_owned()
+}
+
+/// What stands before the subjects of a context that a path names, with or without its point and colons.
+fn context_prefix(name: &str) -> String {
+    match name.trim_matches(':').trim_start_matches('.') {
+        "" => String::new(),
+        name => format!(":.{name}:"),
+    }
+}
+
+/// The endpoint of a path. `/contexts/.lab/subjects/a` means `/subjects/:.lab:a`, and an alias the subject behind it.
+pub(super) fn find(path: &str, mut query: Query, state: &State) -> Option<(Endpoint, Query)> {
+    let segments: Vec<String> = path.split('/').filter(|segment| !segment.is_empty()).map(decode).collect();
+    let mut segments: Vec<&str> = segments.iter().map(String::as_str).collect();
+    let mut context = String::new();
+    if let ["contexts", name, _, ..] = segments[..] {
+        context = context_prefix(name);
+        segments.drain(..2);
+    }
+    let outer = subject::Subject::parse(&context);
+    let qualified = |subject: &str| -> Arc<str> { outer.relative(subject).qualified() };
+    let aliased = |subject: &str| follow_alias(state, qualified(subject));
+    match segments.first() {
+        Some(&"schemas") if segments.len() > 1 => {
+            if let Some(subject) =
+                query.get("subject").map(aliased).or_else(|| (!context.is_empty()).then(|| context.as_str().into()))
+            {
+                query.set("subject", subject.to_string());
+            }
+        }
+        Some(&("schemas" | "subjects")) if segments.len() == 1 && !context.is_empty() => {
+            let prefix = query.get("subjectPrefix").unwrap_or_default();
+            if !prefix.starts_with(":.") && !prefix.starts_with(ANY_CONTEXT) {
+                query.set("subjectPrefix", format!("{context}{prefix}"));
+            }
+        }
+        _ => {}
+    }
+    let id = |text: &str| text.parse::<i32>().ok();
+    use Endpoint::*;
+    let endpoint = match segments[..] {
+        [] => Root,
+        ["subjects"] => Subjects,
+        ["subjects", subject] => Subject(aliased(subject)),
+        ["subjects", subject, "metadata"] => Metadata(aliased(subject)),
+        ["subjects", subject, "versions"] => Versions(aliased(subject)),
+        ["subjects", subject, "versions", version] => Version(aliased(subject), version.to_owned()),
+        ["subjects", subject, "versions", version, "schema"] => VersionSchema(aliased(subject), version.to_owned()),
+        ["subjects", subject, "versions", version, "referencedby"] => {
+            ReferencedBy(aliased(subject), version.to_owned())
+        }
+        ["subjects", subject, "versions", version, "tags"] => Tags(aliased(subject), version.to_owned()),
+        ["schemas"] => Schemas,
+        ["schemas", "types"] => Types,
+        ["schemas", "ids", number] => Id(id(number)?),
+        ["schemas", "ids", number, "schema"] => IdSchema(id(number)?),
+        ["schemas", "ids", number, "subjects"] => IdSubjects(id(number)?),
+        ["schemas", "ids", number, "versions"] => IdVersions(id(number)?),
+        ["schemas", "guids", guid] => Guid(guid.to_owned()),
+        ["schemas", "guids", guid, "ids"] => GuidIds(guid.to_owned()),
+        ["config"] => Config(qualified("")),
+        ["config", subject] => Config(qualified(subject)),
+        ["mode"] => Mode(qualified("")),
+        ["mode", subject] => Mode(qualified(subject)),
+        ["compatibility", "subjects", subject, "versions"] => CompatibilityWithAll(aliased(subject)),
+        ["compatibility", "subjects", subject, "versions", version] => {
+            CompatibilityWithOne(aliased(subject), version.to_owned())
+        }
+        ["contexts"] => Contexts,
+        ["contexts", name] => Context(context_prefix(name).into()),
+        ["v1", "metadata", "id"] => ClusterId,
+        ["v1", "metadata", "version"] => ServerVersion,
+        _ => return None,
+    };
+    Some((endpoint, query))
+}
+
+fn follow_alias(state: &State, subject: Arc<str>) -> Arc<str> {
+    if subject.is_empty() || !state.has_own_config(&subject) {
+        return subject;
+    }
+    let config = state.config(&subject);
+    let alias = config.as_ref().and_then(|config| config.text("alias"));
+    alias.map(|alias| subject::Subject::parse(&subject).relative(alias).qualified()).unwrap_or(subject)
+}

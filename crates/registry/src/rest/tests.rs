@@ -1,0 +1,147 @@
+//! The API as a client sees it, on a registry whose log is a list.
+#![allow(clippy::unwrap_used, clippy::panic)]
+
+mod deletion;
+mod registering;
+mod settings;
+
+use andiron_replication::machine::{Harness, Ticket};
+
+use super::{HttpAnswer, HttpRequest, Next, route};
+use crate::json::Json;
+use crate::machine::Registry;
+use crate::record::Record;
+
+/// A registry whose log is a list.
+struct Server {
+    harness: Harness<Registry>,
+    log: Vec<Record>,
+}
+
+impl Server {
+    fn new() -> Server {
+        Server { harness: Harness::new(Registry::default(), 0), log: Vec::new() }
+    }
+
+    /// Another registry that reads the same log.
+    fn restarted(&self) -> Server {
+        let mut machine = Registry::default();
+        self.log.iter().for_each(|record| machine.apply(record).unwrap());
+        Server { harness: Harness::new(machine, self.log.len() as i64), log: self.log.clone() }
+    }
+
+    fn send(&mut self, request: &HttpRequest<'_>) -> HttpAnswer {
+        match route(request, self.harness.view(), "cluster") {
+            Next::Answer(answer) => answer,
+            Next::Change(change, media) => {
+                let log = &mut self.log;
+                let outcome = self.harness.request(1_000, Ticket(1), change, |records| {
+                    log.extend_from_slice(records);
+                    Ok((log.len() - records.len()) as i64)
+                });
+                let committed = self.harness.committed(self.log.len() as i64);
+                let (_, answer) = outcome.replies.into_iter().chain(committed).next().unwrap();
+                media.answer(answer)
+            }
+        }
+    }
+
+    /// Status and body of an answer.
+    fn ask(&mut self, method: &str, path: &str, body: &str) -> (u16, String) {
+        let (path, query) = path.split_once('?').unwrap_or((path, ""));
+        let answer = self.send(&HttpRequest { method, path, query, body: body.as_bytes(), ..HttpRequest::default() });
+        (answer.status, answer.body)
+    }
+
+    fn get(&mut self, path: &str) -> String {
+        let (status, body) = self.ask("GET", path, "");
+        assert_eq!(status, 200, "GET {path}: {body}");
+        body
+    }
+
+    /// Registers an Avro schema and returns its id.
+    fn register(&mut self, subject: &str, schema: &str) -> i64 {
+        let (status, body) = self.ask("POST", &format!("/subjects/{subject}/versions"), &request(schema, ""));
+        assert_eq!(status, 200, "{schema}: {body}");
+        Json::parse(&body).unwrap().get("id").and_then(Json::as_int).unwrap()
+    }
+
+    fn error(&mut self, method: &str, path: &str, body: &str) -> (i64, String) {
+        let (status, body) = self.ask(method, path, body);
+        let json = Json::parse(&body).unwrap();
+        let code: i64 =
+            json.get("error_code").and_then(Json::as_int).unwrap_or_else(|| panic!("{method} {path}: {body}"));
+        let expected = if code >= 1000 { code / 100 } else { code };
+        assert_eq!(i64::from(status), expected, "{body}");
+        (code, json.get("message").and_then(Json::as_str).unwrap().to_owned())
+    }
+}
+
+/// The body of a request about a schema.
+fn request(schema: &str, more: &str) -> String {
+    let mut body = "{\"schema\":".to_owned();
+    crate::json::write_string(schema, &mut body);
+    body + more + "}"
+}
+
+fn record(fields: &str) -> String {
+    format!(r#"{{"type":"record","name":"R","fields":[{fields}]}}"#)
+}
+
+const A: &str = r#"{"name":"a","type":"int"}"#;
+
+#[test]
+fn every_endpoint_answers_in_confluents_media_type() {
+    let mut server = Server::new();
+    let request = |accept| HttpRequest { method: "GET", path: "/subjects", accept, ..HttpRequest::default() };
+    for (accept, expected) in [
+        (None, "application/vnd.schemaregistry.v1+json"),
+        (Some("*/*"), "application/vnd.schemaregistry.v1+json"),
+        (Some("application/json"), "application/json"),
+        (Some("application/vnd.schemaregistry+json, application/json; q=0.9"), "application/vnd.schemaregistry+json"),
+        (
+            Some(
+                "application/vnd.schemaregistry.v1+json, application/vnd.schemaregistry+json; q=0.9, application/json; q=0.5",
+            ),
+            "application/vnd.schemaregistry.v1+json",
+        ),
+    ] {
+        let answer = server.send(&request(accept));
+        assert_eq!((answer.status, answer.content_type, answer.body.as_str()), (200, expected, "[]"));
+    }
+    assert_eq!(server.send(&request(Some("text/html"))).status, 406);
+    let text = HttpRequest {
+        method: "POST",
+        path: "/subjects/a/versions",
+        content_type: Some("text/plain"),
+        ..HttpRequest::default()
+    };
+    assert_eq!(server.send(&text).status, 415);
+}
+
+#[test]
+fn unknown_paths_methods_and_bodies_are_refused() {
+    let mut server = Server::new();
+    assert_eq!(server.error("GET", "/nothing", ""), (404, "HTTP 404 Not Found".to_owned()));
+    assert_eq!(server.error("GET", "/associations/resources/-/t?resourceType=topic", "").0, 404);
+    assert_eq!(server.error("DELETE", "/subjects", ""), (405, "HTTP 405 Method Not Allowed".to_owned()));
+    assert_eq!(server.error("POST", "/subjects/a/versions", "{").0, 400);
+    assert_eq!(server.error("POST", "/subjects/a/versions", "[]").0, 400);
+    assert_eq!(server.error("GET", "/schemas/ids/x", "").0, 404);
+    let large = vec![b' '; crate::limits::BODY_BYTES_MAX + 1];
+    let request = HttpRequest { method: "POST", path: "/subjects/a/versions", body: &large, ..HttpRequest::default() };
+    assert!(server.send(&request).body.contains("42209"));
+}
+
+#[test]
+fn the_server_tells_about_itself() {
+    let mut server = Server::new();
+    assert_eq!(server.get("/"), "{}");
+    assert_eq!(server.ask("POST", "/", ""), (200, "{}".to_owned()));
+    assert_eq!(server.get("/schemas/types"), r#"["JSON","PROTOBUF","AVRO"]"#);
+    assert_eq!(
+        server.get("/v1/metadata/id"),
+        r#"{"scope":{"path":[],"clusters":{"kafka-cluster":"cluster","schema-registry-cluster":"schema-registry"}}}"#
+    );
+    assert!(server.get("/v1/metadata/version").contains("\"version\":\"8.3.1\""));
+}

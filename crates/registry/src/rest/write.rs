@@ -1,0 +1,163 @@
+//! Requests with a body, and deletions.
+
+use std::sync::Arc;
+
+use super::path::{Endpoint, Query};
+use super::read::{self, number};
+use super::{Handled, Known, Said};
+use crate::config::Mode;
+use crate::error::RegistryError;
+use crate::json::{Json, ObjectBuilder};
+use crate::parsed::Strictness;
+use crate::register::{canonical, find, incompatibilities, merge_settings};
+use crate::request::{Change, Reply, SchemaRequest};
+use crate::state::State;
+use crate::subject::{GLOBAL_CONTEXT, Subject, is_valid};
+
+pub(super) fn delete(endpoint: &Endpoint, query: &Query) -> Handled {
+    let permanent = query.flag("permanent");
+    Ok(Said::Change(match endpoint {
+        Endpoint::Subject(subject) => Change::DeleteSubject { subject: Arc::clone(subject), permanent },
+        Endpoint::Version(subject, version) => {
+            Change::DeleteVersion { subject: Arc::clone(subject), number: number(version)?, permanent }
+        }
+        Endpoint::Config(subject) => Change::DeleteConfig { subject: Arc::clone(subject) },
+        Endpoint::Mode(subject) => {
+            Change::DeleteMode { subject: Arc::clone(subject), recursive: query.flag("recursive") }
+        }
+        Endpoint::Context(context) => Change::DeleteContext { context: Arc::clone(context) },
+        _ => return Err(RegistryError::MethodNotAllowed),
+    }))
+}
+
+fn check_subject(subject: &str, settings: bool) -> Result<(), RegistryError> {
+    if is_valid(subject, settings) { Ok(()) } else { Err(RegistryError::InvalidSubject(subject.to_owned())) }
+}
+
+pub(super) fn put(endpoint: &Endpoint, query: &Query, body: &Json) -> Handled {
+    let Some(members) = body.as_object() else {
+        return Err(RegistryError::BadRequest("the body is not an object".to_owned()));
+    };
+    match endpoint {
+        Endpoint::Config(subject) => {
+            check_subject(subject, true)?;
+            Ok(Said::Change(Change::SetConfig { subject: Arc::clone(subject), settings: members.clone() }))
+        }
+        Endpoint::Mode(subject) => {
+            check_subject(subject, true)?;
+            let mode = match members.get("mode") {
+                None | Some(Json::Null) => None,
+                Some(word) => Some(word.as_str().and_then(Mode::from_word).ok_or(RegistryError::InvalidMode)?),
+            };
+            let parsed = Subject::parse(subject);
+            if mode == Some(Mode::Forward) && !(parsed.is_context() && parsed.context == GLOBAL_CONTEXT) {
+                return Err(RegistryError::ForwardModeOfSubject);
+            }
+            Ok(Said::Change(Change::SetMode { subject: Arc::clone(subject), mode, force: query.flag("force") }))
+        }
+        _ => Err(RegistryError::MethodNotAllowed),
+    }
+}
+
+pub(super) fn post(endpoint: &Endpoint, query: &Query, body: &Json, known: Known<'_>) -> Handled {
+    let state = known.state;
+    match endpoint {
+        Endpoint::Root => Ok(Said::Json(ObjectBuilder::default().build())),
+        Endpoint::Subject(subject) => look_up(state, subject, query, body).map(Said::Json),
+        Endpoint::Versions(subject) => register(state, subject, query, body),
+        Endpoint::CompatibilityWithAll(subject) => compatibility(state, subject, None, query, body).map(Said::Json),
+        Endpoint::CompatibilityWithOne(subject, version) => {
+            compatibility(state, subject, Some(version), query, body).map(Said::Json)
+        }
+        Endpoint::Tags(..) => Err(RegistryError::NotPermitted("Modifying tags is not supported".to_owned())),
+        _ => Err(RegistryError::MethodNotAllowed),
+    }
+}
+
+/// Whether texts are put in order first, for this request or by the subject's settings.
+fn normalizes(state: &State, subject: &str, query: &Query) -> bool {
+    query.flag("normalize") || state.config_in_scope(subject).flag("normalize").unwrap_or_default()
+}
+
+fn register(state: &State, subject: &Arc<str>, query: &Query, body: &Json) -> Handled {
+    for member in ["schemaTagsToAdd", "schemaTagsToRemove"] {
+        if body.get(member).and_then(Json::as_array).is_some_and(|tags| !tags.is_empty()) {
+            return Err(RegistryError::NotPermitted(format!("{member} is not supported")));
+        }
+    }
+    let request = SchemaRequest::read(body)?;
+    check_subject(subject, false)?;
+    let normalize = normalizes(state, subject, query);
+    // Most registrations are of schemas that are there: those need no write.
+    if request.version == 0
+        && request.id.is_none()
+        && let Ok(wanted) = canonical(state, subject, &request.schema, normalize, Strictness::Known)
+        && let Some((id, places)) = state.by_guid(Subject::parse(subject).context, wanted.schema.guid())
+        && let Some(version) = places.get(subject).and_then(|number| state.version(subject, Some(*number), false))
+    {
+        let (schema, number, guid) = (Arc::clone(&version.schema), version.number, version.guid);
+        let reply = Reply::Registered { schema, number, id, guid };
+        return Ok(Said::Json(reply.json().unwrap_or_default()));
+    }
+    let force = query.flag("force");
+    Ok(Said::Change(Change::Register { subject: Arc::clone(subject), request: Box::new(request), normalize, force }))
+}
+
+fn look_up(state: &State, subject: &str, query: &Query, body: &Json) -> Result<Json, RegistryError> {
+    let request = SchemaRequest::read(body)?;
+    let (normalize, deleted) = (normalizes(state, subject, query), query.flag("deleted"));
+    let mut refusal = None;
+    for subject in read::contexts_of(state, subject) {
+        // As it is, and with what a registration would take over from the latest version.
+        let mut inherited = request.schema.clone();
+        merge_settings(&state.config_in_scope(&subject), &mut inherited, state.version(&subject, None, false));
+        for schema in [&request.schema, &inherited] {
+            match canonical(state, &subject, schema, normalize, Strictness::Known) {
+                Ok(wanted) => {
+                    if let Some(version) = find(state, &subject, &wanted, deleted) {
+                        return Ok(version.json(&read::text(state, version, query)?).build());
+                    }
+                }
+                Err(error) => refusal = refusal.or(Some(error)),
+            }
+        }
+        if let Some(error) = refusal {
+            return Err(error);
+        }
+    }
+    if state.has_subject(subject, deleted) {
+        Err(RegistryError::SchemaNotFound)
+    } else {
+        Err(RegistryError::SubjectNotFound(subject.to_owned()))
+    }
+}
+
+/// Whether a schema could be registered, seen from one version or from all that the level asks for.
+fn compatibility(
+    state: &State,
+    subject: &str,
+    version: Option<&str>,
+    query: &Query,
+    body: &Json,
+) -> Result<Json, RegistryError> {
+    let verbose = query.flag("verbose");
+    let request = SchemaRequest::read(body)?;
+    let earlier: Vec<_> = match version.map(number).transpose()? {
+        None => state.versions(subject).rev().filter(|version| !version.deleted).collect(),
+        Some(number) => match (state.version(subject, number, false), number) {
+            (None, Some(number)) => return Err(RegistryError::VersionNotFound(number)),
+            (found, _) => found.into_iter().collect(),
+        },
+    };
+    let config = state.config_in_scope(subject);
+    let is_new = config.flag("validateNewSchemas").unwrap_or(true);
+    let strictness = if is_new { Strictness::New } else { Strictness::Known };
+    let messages = match canonical(state, subject, &request.schema, normalizes(state, subject, query), strictness) {
+        Ok(new) => incompatibilities(state, &config, &new, earlier.into_iter()),
+        Err(error) if verbose => vec![error.to_string()],
+        Err(error) => return Err(error),
+    };
+    let answer = ObjectBuilder::default().with("is_compatible", Json::Bool(messages.is_empty()));
+    let messages = verbose.then(|| Json::Array(messages.iter().map(Json::string).collect()));
+    Ok(answer.maybe("messages", messages).build())
+}

@@ -1,0 +1,356 @@
+//! What is registered: the result of the records of `_schemas`. Copies are cheap, since they share what did not change.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use rpds::{HashTrieMapSync, RedBlackTreeMapSync};
+
+use crate::config::{Config, Mode};
+use crate::json::Json;
+use crate::record::{Key, Record, SchemaValue};
+use crate::schema::{Guid, Schema};
+use crate::subject::{GLOBAL_CONTEXT, Subject};
+
+/// A version of a subject.
+#[derive(Clone, Debug)]
+pub struct Version {
+    /// Its qualified name.
+    pub subject: Arc<str>,
+    /// From 1 on.
+    pub number: i32,
+    /// The schema's id in the subject's context.
+    pub id: i32,
+    /// The schema's identity.
+    pub guid: Guid,
+    /// The schema itself.
+    pub schema: Arc<Schema>,
+    /// Deleted, but not for good.
+    pub deleted: bool,
+    /// When it was written, in milliseconds.
+    pub timestamp: i64,
+}
+
+/// A schema that has an id.
+#[derive(Clone, Debug)]
+struct Identified {
+    guid: Guid,
+    schema: Arc<Schema>,
+    /// The subjects that have it, each with the last version that does.
+    places: Arc<BTreeMap<Arc<str>, i32>>,
+}
+
+impl Version {
+    /// As it is kept, or as it would be if it were deleted or not.
+    pub(crate) fn value(&self, deleted: bool) -> SchemaValue {
+        SchemaValue { id: self.id, guid: self.guid, schema: (*self.schema).clone(), deleted }
+    }
+}
+
+type Context = Arc<str>;
+type Versions = Arc<BTreeMap<i32, Version>>;
+/// The ids of schemas, each with its context.
+type Ids = Arc<BTreeSet<(Context, i32)>>;
+
+/// Everything that is registered.
+#[derive(Clone, Debug, Default)]
+pub struct State {
+    subjects: RedBlackTreeMapSync<Arc<str>, Versions>,
+    ids: HashTrieMapSync<(Context, i32), Identified>,
+    guids: HashTrieMapSync<(Context, Guid), i32>,
+    last_ids: HashTrieMapSync<Context, i32>,
+    referenced_by: HashTrieMapSync<(Arc<str>, i32), Ids>,
+    configs: RedBlackTreeMapSync<Arc<str>, Arc<Config>>,
+    modes: RedBlackTreeMapSync<Arc<str>, Mode>,
+    contexts: RedBlackTreeMapSync<Arc<str>, ()>,
+}
+
+fn context_of(subject: &str) -> Context {
+    Arc::from(Subject::parse(subject).context)
+}
+
+impl State {
+    /// Applies a record. What is not known or cannot be read has no effect, as in Confluent's registry; the reason is
+    /// returned for the log.
+    pub fn apply(&mut self, record: &Record) -> Result<(), String> {
+        let key = Key::read(&record.key).map_err(|error| error.to_string())?;
+        let value = record.value.as_deref().map(Json::parse).transpose().map_err(|error| error.to_string())?;
+        let members = value.as_ref().and_then(Json::as_object);
+        match (key, members) {
+            (Key::Schema { subject, version }, None) => self.forget_version(&subject, version),
+            (Key::Schema { subject, version }, Some(members)) => {
+                let value = SchemaValue::read(members).ok_or("a version without a schema or an id")?;
+                self.set_version(subject, version, value, record.timestamp)?;
+            }
+            (Key::Config { subject }, None) => {
+                self.configs.remove_mut(&subject);
+            }
+            (Key::Config { subject }, Some(members)) => {
+                self.configs.insert_mut(subject, Arc::new(Config::from_record(members)));
+            }
+            (Key::Mode { subject }, None) => {
+                self.modes.remove_mut(&subject);
+            }
+            (Key::Mode { subject }, Some(members)) => {
+                let mode = members.get("mode").and_then(Json::as_str).and_then(Mode::from_word);
+                self.modes.insert_mut(subject, mode.ok_or("an unknown mode")?);
+            }
+            (Key::DeleteSubject { subject }, Some(members)) => {
+                let until = members.get("version").and_then(Json::as_int).ok_or("a deletion without a version")?;
+                self.change_versions(&subject, |number, version| version.deleted |= number <= until);
+            }
+            (Key::ClearSubject { subject }, Some(_)) => self.clear(&subject),
+            (Key::Context { context }, None) => {
+                self.contexts.remove_mut(&context);
+            }
+            (Key::Context { context }, Some(_)) => self.contexts.insert_mut(context, ()),
+            (Key::DeleteSubject { .. } | Key::ClearSubject { .. }, None) | (Key::Other, _) => {}
+        }
+        Ok(())
+    }
+
+    fn set_version(
+        &mut self,
+        subject: Arc<str>,
+        number: i32,
+        value: SchemaValue,
+        timestamp: i64,
+    ) -> Result<(), String> {
+        let context = context_of(&subject);
+        let SchemaValue { id, guid, schema, deleted } = value;
+        let known = self.ids.get(&(Arc::clone(&context), id));
+        if known.is_some_and(|known| known.schema.text != schema.text) {
+            return Err(format!("id {id} has another schema already"));
+        }
+        let schema = match known.filter(|known| known.guid == guid && *known.schema == schema) {
+            Some(known) => Arc::clone(&known.schema),
+            None => Arc::new(schema),
+        };
+        if self.subjects.get(&subject).and_then(|versions| versions.get(&number)).is_some_and(|old| old.id != id) {
+            self.forget_version(&subject, number);
+        }
+        let mut places =
+            self.ids.get(&(Arc::clone(&context), id)).map(|known| Arc::clone(&known.places)).unwrap_or_default();
+        let last = Arc::make_mut(&mut places).entry(Arc::clone(&subject)).or_insert(number);
+        *last = number.max(*last);
+        for reference in &schema.references {
+            let place = (Subject::parse(&subject).relative(&reference.subject).qualified(), reference.version);
+            let mut ids = self.referenced_by.get(&place).cloned().unwrap_or_default();
+            Arc::make_mut(&mut ids).insert((Arc::clone(&context), id));
+            self.referenced_by.insert_mut(place, ids);
+        }
+        let identified = Identified { guid, schema: Arc::clone(&schema), places };
+        self.ids.insert_mut((Arc::clone(&context), id), identified);
+        self.guids.insert_mut((Arc::clone(&context), guid), id);
+        let last = self.last_ids.get(&context).copied().unwrap_or_default();
+        self.last_ids.insert_mut(context, last.max(id));
+        let mut versions = self.subjects.get(&subject).cloned().unwrap_or_default();
+        let version = Version { subject: Arc::clone(&subject), number, id, guid, schema, deleted, timestamp };
+        Arc::make_mut(&mut versions).insert(number, version);
+        self.subjects.insert_mut(subject, versions);
+        Ok(())
+    }
+
+    fn change_versions(&mut self, subject: &Arc<str>, change: impl Fn(i32, &mut Version)) {
+        let Some(mut versions) = self.subjects.get(subject).cloned() else { return };
+        Arc::make_mut(&mut versions).iter_mut().for_each(|(number, version)| change(*number, version));
+        self.subjects.insert_mut(Arc::clone(subject), versions);
+    }
+
+    fn forget_version(&mut self, subject: &Arc<str>, number: i32) {
+        let Some(mut versions) = self.subjects.get(subject).cloned() else { return };
+        let Some(version) = Arc::make_mut(&mut versions).remove(&number) else { return };
+        let left = versions.values().filter(|other| other.id == version.id).map(|other| other.number).max();
+        if versions.is_empty() {
+            self.subjects.remove_mut(subject);
+        } else {
+            self.subjects.insert_mut(Arc::clone(subject), versions);
+        }
+        let id = (context_of(subject), version.id);
+        let Some(mut identified) = self.ids.get(&id).cloned() else { return };
+        let places = Arc::make_mut(&mut identified.places);
+        match left {
+            Some(left) => places.insert(Arc::clone(subject), left),
+            None => places.remove(subject),
+        };
+        if !places.is_empty() {
+            self.ids.insert_mut(id, identified);
+            return;
+        }
+        self.ids.remove_mut(&id);
+        let guid = (Arc::clone(&id.0), identified.guid);
+        if self.guids.get(&guid) == Some(&id.1) {
+            self.guids.remove_mut(&guid);
+        }
+        for reference in &identified.schema.references {
+            let place = (Subject::parse(subject).relative(&reference.subject).qualified(), reference.version);
+            let Some(mut ids) = self.referenced_by.get(&place).cloned() else { continue };
+            Arc::make_mut(&mut ids).remove(&id);
+            if ids.is_empty() {
+                self.referenced_by.remove_mut(&place);
+            } else {
+                self.referenced_by.insert_mut(place, ids);
+            }
+        }
+    }
+
+    /// What is deleted in a subject or context goes for good.
+    fn clear(&mut self, subject: &Arc<str>) {
+        let deleted: Vec<(Arc<str>, i32)> = self
+            .versions_in(subject)
+            .filter(|version| version.deleted)
+            .map(|version| (Arc::clone(&version.subject), version.number))
+            .collect();
+        for (subject, number) in deleted {
+            self.forget_version(&subject, number);
+        }
+    }
+
+    /// All versions of a subject, or of every subject in a context that is named instead.
+    pub(crate) fn versions_in<'s>(&'s self, subject: &str) -> impl Iterator<Item = &'s Version> + use<'s> {
+        let parsed = Subject::parse(subject);
+        let everywhere = parsed.is_default_context() || (parsed.is_context() && parsed.context == GLOBAL_CONTEXT);
+        let prefix = if parsed.is_context() && !everywhere { Some(parsed.prefix()) } else { None };
+        let qualified = parsed.qualified();
+        let own = (!everywhere && prefix.is_none()).then(|| self.subjects.get(&qualified)).flatten();
+        let many = (everywhere || prefix.is_some()).then(|| self.subjects.iter());
+        let many =
+            many.into_iter().flatten().filter(move |(name, _)| prefix.as_ref().is_none_or(|p| name.starts_with(p)));
+        own.into_iter().chain(many.map(|(_, versions)| versions)).flat_map(|versions| versions.values())
+    }
+
+    /// The versions of a subject, in order.
+    pub(crate) fn versions(&self, subject: &str) -> impl DoubleEndedIterator<Item = &Version> {
+        self.subjects.get(subject).into_iter().flat_map(|versions| versions.values())
+    }
+
+    /// Whether a subject, or a context named instead, has versions.
+    pub(crate) fn has_subject(&self, subject: &str, deleted_too: bool) -> bool {
+        self.versions_in(subject).any(|version| deleted_too || !version.deleted)
+    }
+
+    /// Every subject with its versions, sorted by name.
+    pub(crate) fn subjects(&self) -> impl Iterator<Item = (&Arc<str>, &BTreeMap<i32, Version>)> {
+        self.subjects.iter().map(|(name, versions)| (name, &**versions))
+    }
+
+    /// One version; the latest that is not deleted if there is no number.
+    pub(crate) fn version(&self, subject: &str, number: Option<i32>, deleted_too: bool) -> Option<&Version> {
+        match number {
+            Some(number) => {
+                let version = self.subjects.get(subject)?.get(&number)?;
+                Some(version).filter(|version| deleted_too || !version.deleted)
+            }
+            None => self.versions(subject).rev().find(|version| !version.deleted),
+        }
+    }
+
+    /// The version by which a subject has an id; any subject of its context if only that is named.
+    pub(crate) fn version_by_id(&self, id: i32, subject: &str) -> Option<&Version> {
+        let parsed = Subject::parse(subject);
+        let identified = self.ids.get(&(Arc::from(parsed.context), id))?;
+        let (subject, number) = if parsed.is_context() {
+            identified.places.iter().next()?
+        } else {
+            identified.places.get_key_value(&*parsed.qualified())?
+        };
+        self.subjects.get(subject)?.get(number)
+    }
+
+    /// The id and the places of a schema in a context.
+    pub(crate) fn by_guid(&self, context: &str, guid: Guid) -> Option<(i32, &BTreeMap<Arc<str>, i32>)> {
+        let context: Context = Arc::from(context);
+        let id = *self.guids.get(&(Arc::clone(&context), guid))?;
+        Some((id, &*self.ids.get(&(context, id))?.places))
+    }
+
+    /// The places of an id in a context.
+    pub(crate) fn places(&self, context: &str, id: i32) -> impl Iterator<Item = &Version> {
+        let identified = self.ids.get(&(Arc::from(context), id));
+        let places = identified.into_iter().flat_map(|identified| identified.places.iter());
+        places.filter_map(|(subject, number)| self.subjects.get(subject)?.get(number))
+    }
+
+    /// The ids of the schemas that refer to a version, with their contexts.
+    pub(crate) fn referenced_by(&self, subject: &str, number: i32, deleted_too: bool) -> Vec<(Context, i32)> {
+        let ids = self.referenced_by.get(&(Arc::from(subject), number));
+        let is_live = |(context, id): &&(Context, i32)| deleted_too || self.places(context, *id).any(|v| !v.deleted);
+        ids.into_iter().flat_map(|ids| ids.iter()).filter(is_live).cloned().collect()
+    }
+
+    /// The highest id that a context has given.
+    pub(crate) fn last_id(&self, context: &str) -> i32 {
+        self.last_ids.get(context).copied().unwrap_or_default()
+    }
+
+    /// The contexts besides the default one.
+    pub(crate) fn contexts(&self) -> impl Iterator<Item = &Arc<str>> {
+        self.contexts.keys()
+    }
+
+    pub(crate) fn has_context(&self, context: &str) -> bool {
+        self.contexts.contains_key(context)
+    }
+
+    /// A subject's own settings.
+    pub(crate) fn config(&self, subject: &str) -> Option<Config> {
+        match self.configs.get(subject) {
+            Some(config) => Some((**config).clone().with_level()),
+            None => has_defaults(subject).then(|| Config::default().with_level()),
+        }
+    }
+
+    /// The settings that apply to a subject.
+    pub(crate) fn config_in_scope(&self, subject: &str) -> Config {
+        match self.configs.get(subject) {
+            Some(own) if !subject.is_empty() => {
+                let global = self.config("").unwrap_or_default();
+                (**own).clone().with_level().over(&global)
+            }
+            _ => {
+                let found = scopes(subject).into_iter().find_map(|scope| self.configs.get(&*scope));
+                found.map(|config| (**config).clone()).unwrap_or_default().with_level()
+            }
+        }
+    }
+
+    /// A subject's own mode.
+    pub(crate) fn mode(&self, subject: &str) -> Option<Mode> {
+        self.modes.get(subject).copied().or_else(|| has_defaults(subject).then_some(Mode::ReadWrite))
+    }
+
+    /// Whether a mode was set for exactly this subject or context.
+    pub(crate) fn has_own_mode(&self, subject: &str) -> bool {
+        self.modes.contains_key(subject)
+    }
+
+    /// Whether settings were made for exactly this subject or context.
+    pub(crate) fn has_own_config(&self, subject: &str) -> bool {
+        self.configs.contains_key(subject)
+    }
+
+    /// The subjects and contexts that have a mode of their own.
+    pub(crate) fn subjects_with_mode(&self) -> impl Iterator<Item = &Arc<str>> {
+        self.modes.keys()
+    }
+
+    /// The aliases of subjects, as (subject, alias).
+    pub(crate) fn aliases(&self) -> impl Iterator<Item = (&Arc<str>, &str)> {
+        self.configs.iter().filter_map(|(subject, config)| Some((subject, config.text("alias")?)))
+    }
+
+    /// The mode that applies to a subject.
+    pub(crate) fn mode_in_scope(&self, subject: &str) -> Mode {
+        scopes(subject).into_iter().find_map(|scope| self.modes.get(&*scope).copied()).unwrap_or(Mode::ReadWrite)
+    }
+}
+
+/// Whether something always applies here, even if nothing was set.
+fn has_defaults(subject: &str) -> bool {
+    subject.is_empty() || Subject::parse(subject).context == GLOBAL_CONTEXT
+}
+
+/// Where settings of a subject are looked for, in order.
+fn scopes(subject: &str) -> [Arc<str>; 3] {
+    let context = Subject::parse(subject).prefix();
+    [Arc::from(subject), Arc::from(context), Arc::from(format!(":{GLOBAL_CONTEXT}:"))]
+}

@@ -1,0 +1,8 @@
+//! libFuzzer's door to the target `schemas`.
+#![cfg_attr(fuzzing, no_main)]
+
+#[cfg(fuzzing)]
+libfuzzer_sys::fuzz_target!(|data: &[u8]| andiron_fuzz::schemas::schemas(data));
+
+#[cfg(not(fuzzing))]
+fn main() {}

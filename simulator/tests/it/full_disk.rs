@@ -1,0 +1,142 @@
+//! A file system that is full refuses a batch whole, whatever byte it is full at. What was there can be read, and when there is
+//! space the log goes on as if nothing had been.
+
+use std::sync::Arc;
+
+use andiron_protocol::batch::{BatchBuilder, BatchOptions, ControlType, EndTxnMarker, control_key};
+use andiron_simulator::{Loss, SimClock, SimDisk};
+use andiron_storage::{AppendError, AppendOrigin, Disk, LogError};
+use bytes::Bytes;
+
+use crate::storage_crash::{Told, check, open, records};
+
+const BATCHES: i64 = 45;
+
+/// The batch that comes `at`th, and the keys of its records. Every fifth ends the transaction of the one before it.
+fn batch(at: i64, now: i64) -> (Bytes, Vec<String>, AppendOrigin) {
+    let (producer_id, turn) = (1 + at % 5 / 3, at / 5);
+    let control = at % 5 == 4;
+    let sequence = if at % 5 < 3 { turn * 9 + at % 5 * 3 } else { turn * 3 };
+    let mut builder = BatchBuilder::new(BatchOptions {
+        producer_id,
+        producer_epoch: 0,
+        base_sequence: if control { -1 } else { sequence as i32 },
+        transactional: at % 5 >= 3,
+        control,
+        ..BatchOptions::default()
+    });
+    if control {
+        let kind = if turn % 2 == 0 { ControlType::Abort } else { ControlType::Commit };
+        let key = control_key(kind);
+        builder.append(now, Some(&key), Some(&EndTxnMarker { coordinator_epoch: 1 }.to_bytes()));
+        let key = String::from_utf8_lossy(&key).into_owned();
+        return (builder.build().unwrap(), vec![key], AppendOrigin::Coordinator);
+    }
+    let keys: Vec<String> = (0..3).map(|i| format!("{at}-{i}")).collect();
+    keys.iter().for_each(|key| builder.append(now, Some(key.as_bytes()), Some(&[b'v'; 30])));
+    (builder.build().unwrap(), keys, AppendOrigin::Client)
+}
+
+/// Appends all batches to a log whose file system has space for so many more bytes, and gets more when a batch was refused,
+/// unless the machine stops then. Says how often one was refused.
+fn story(space: u64, stop: Option<Loss>) -> u64 {
+    let at_stop = format!("{space} bytes, {stop:?}");
+    let disk = SimDisk::new(space);
+    let shared: Arc<dyn Disk> = Arc::new(disk.clone());
+    let clock = SimClock::new(1_700_000_000_000);
+    let (mut s, _) = open(&shared, &clock, false).unwrap();
+    disk.set_capacity(Some(disk.used() + space));
+    let mut told = Told::default();
+    let mut refused = 0;
+    for at in 0..BATCHES {
+        let now = clock.advance(10);
+        let (batch, keys, origin) = batch(at, now);
+        let end = s.log.log_end_offset();
+        loop {
+            match s.log.append_as_leader(&batch, 4, origin, now) {
+                Ok(appended) => {
+                    assert_eq!((appended.base_offset, appended.duplicate), (end, false), "{at_stop}");
+                    break;
+                }
+                Err(error) => {
+                    assert!(matches!(error, AppendError::Log(LogError::NoSpace(_))), "{at_stop}: {error}");
+                    assert!(!error.may_have_happened());
+                    assert_eq!((records(&s.log, &at_stop).len() as i64, s.log.log_end_offset()), (end, end));
+                    refused += 1;
+                    if let Some(loss) = stop {
+                        let left = disk.restart(loss);
+                        // Whether there is space for a start or not, it leaves what it found.
+                        let shared: Arc<dyn Disk> = Arc::new(left.clone());
+                        if let Err(stop) = open(&shared, &clock, false) {
+                            let error = stop.error.to_string();
+                            assert!(error.contains("space"), "{at_stop}: {error}");
+                        }
+                        let left = left.restart(Loss::Process);
+                        left.set_capacity(None);
+                        check(&left, &clock, &told, &at_stop);
+                        return refused;
+                    }
+                    disk.set_capacity(Some(disk.used() + space));
+                }
+            }
+        }
+        for (offset, key) in (end..).zip(keys) {
+            told.appended.entry(offset).or_default().push(key);
+        }
+        if at % 4 == 3 {
+            s.sync(&mut told).unwrap();
+        }
+    }
+    disk.set_capacity(None);
+    s.sync(&mut told).unwrap();
+    assert_eq!(told.durable, s.log.log_end_offset(), "{at_stop}");
+    let aborted = s.log.aborted_transactions(0, i64::MAX).unwrap();
+    assert_eq!(aborted.len() as i64, (BATCHES / 5 + 1) / 2, "{at_stop}: each is indexed once");
+    check(&disk.restart(stop.unwrap_or(Loss::Power)), &clock, &told, &at_stop);
+    refused
+}
+
+#[test]
+fn a_file_system_that_is_full_at_any_byte_refuses_a_batch_whole() {
+    let mut refused = 0;
+    // A batch has some 200 bytes, and the space is given anew each time.
+    for space in (400..900).step_by(11) {
+        refused += story(space, None);
+    }
+    for space in (1..12_000).step_by(131) {
+        for stop in [Loss::Process, Loss::Power] {
+            refused += story(space, Some(stop));
+        }
+    }
+    println!("a full disk: {refused} batches refused");
+    assert!(refused > 500, "{refused}");
+}
+
+#[test]
+fn what_a_failed_write_has_left_does_not_come_back_with_a_loss_of_power() {
+    for seed in 0..40 {
+        let disk = SimDisk::new(seed);
+        let shared: Arc<dyn Disk> = Arc::new(disk.clone());
+        let clock = SimClock::new(1_700_000_000_000);
+        let (mut s, _) = open(&shared, &clock, false).unwrap();
+        let mut told = Told::default();
+        for at in 0..3 {
+            let now = clock.advance(10);
+            let (batch, keys, origin) = batch(at, now);
+            if at == 2 {
+                // The segment is whole on the disk when a write to it fails, and the next one begins.
+                disk.set_capacity(Some(disk.used() + 70));
+                assert!(s.log.append_as_leader(&batch, 4, origin, now).unwrap_err().is_no_space());
+                disk.set_capacity(None);
+                s.log.roll(now).unwrap();
+            }
+            let end = s.log.append_as_leader(&batch, 4, origin, now).unwrap().base_offset;
+            for (offset, key) in (end..).zip(keys) {
+                told.appended.entry(offset).or_default().push(key);
+            }
+            s.sync(&mut told).unwrap();
+        }
+        assert_eq!(told.durable, 9);
+        check(&disk.restart(Loss::Power), &clock, &told, &format!("seed {seed}"));
+    }
+}
