@@ -1,5 +1,5 @@
 //! The judges: programs we did not write, run against the real binary. Each is a folder of pytest cases under
-//! `tests/judges`, run in an environment of its own.
+//! `tests/compat`, run in an environment of its own.
 
 use std::process::Command;
 
@@ -15,7 +15,7 @@ const WORKERS: &str = "4";
 pub fn judges(only: Option<&str>, release: bool, wide: bool) -> anyhow::Result<()> {
     let binary = crate::python::andiron(release)?;
     let client_tests = crate::python::client_tests()?;
-    let cases = crate::tidy::root()?.join("tests/judges");
+    let cases = crate::tidy::root()?.join("tests/compat");
     let mut failed = Vec::new();
     for (environment, marks) in RUNS {
         let python = crate::python::environment(environment)?;

@@ -27,7 +27,7 @@ LONG_ID = "long" * 2_500
 
 
 class Contents:
-    """tests/judges/java/Contents.java, which tells what a broker holds."""
+    """tests/compat/java/Contents.java, which tells what a broker holds."""
 
     def __init__(self, folder):
         needs("Java's clients", "javac")
