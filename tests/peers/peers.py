@@ -1,4 +1,4 @@
-"""The originals to be judged by and measured beside: Apache Kafka 4.3.1 with its tools, and Apache Spark 3.5 Connect.
+"""The originals to be judged by and measured beside: Apache Kafka 4.3.1 with its tools, and Apache Spark 3.5 and 4.3.
 
 Fetched from Maven once, kept under $ANDIRON_CACHE/peers (else ~/.cache/andiron/peers).
 """
@@ -165,32 +165,65 @@ class ApacheKafka(Server):
         return (self.folder / "kafka.log").read_text()
 
 
+def spark_home(python):
+    """The folder of an interpreter's PySpark, which must carry Spark's jars."""
+    home = subprocess.run([python, "-c", "import pyspark, os; print(os.path.dirname(pyspark.__file__))"],
+                          capture_output=True, text=True, check=True).stdout.strip()
+    if not pathlib.Path(home, "jars").exists():
+        raise Missing(f"{python} has no PySpark with Spark's jars")
+    return home
+
+
 class ApacheSpark(Server):
-    """Spark Connect 3.5 with the Kafka connector and Delta. Needs a Python whose PySpark 3.5 carries Spark's jars."""
+    """Spark Connect with the Kafka connector and Delta: 3.5 or 4.3, whichever the PySpark of `python` is."""
 
     def __init__(self, folder, python=sys.executable):
         self.folder, self.port, self.python = pathlib.Path(folder), free_port(), python
         self.remote = f"sc://127.0.0.1:{self.port}"
 
     def start(self):
-        home = subprocess.run([self.python, "-c", "import pyspark, os; print(os.path.dirname(pyspark.__file__))"],
-                              capture_output=True, text=True, check=True).stdout.strip()
-        if not pathlib.Path(home, "jars").exists():
-            raise Missing(f"{self.python} has no PySpark with Spark's jars")
-        wanted = re.compile(r"(commons-pool2|delta-spark|delta-storage|kafka-clients|spark-connect|spark-sql-kafka|spark-token-provider-kafka)")
-        extra = [str(p) for p in sorted((jars("spark") / "jars").glob("*.jar"))
+        home = spark_home(self.python)
+        connectors = jars("spark-4" if any(pathlib.Path(home, "jars").glob("spark-core_*-4.*")) else "spark")
+        wanted = re.compile(r"(commons-pool2|delta-|unitycatalog-|kafka-clients|spark-connect|spark-sql-kafka|spark-token-provider-kafka)")
+        extra = [str(p) for p in sorted((connectors / "jars").glob("*.jar"))
                  if wanted.match(p.name) and not pathlib.Path(home, "jars", p.name).exists()]
         self.folder.mkdir(parents=True, exist_ok=True)
         settings = {
             "spark.sql.extensions": "io.delta.sql.DeltaSparkSessionExtension",
             "spark.sql.catalog.spark_catalog": "org.apache.spark.sql.delta.catalog.DeltaCatalog",
-            "spark.connect.grpc.binding.port": self.port, "spark.ui.enabled": "false",
+            "spark.connect.grpc.binding.port": self.port, "spark.connect.grpc.binding.address": "127.0.0.1", "spark.ui.enabled": "false",
             "spark.sql.warehouse.dir": self.folder / "warehouse"}
         self.process = subprocess.Popen(
             [f"{home}/bin/spark-submit", "--class", "org.apache.spark.sql.connect.service.SparkConnectServer",
              "--master", "local[2]", "--driver-memory", "4g", "--jars", ",".join(extra),
              *(word for k, v in settings.items() for word in ("--conf", f"{k}={v}")), "spark-internal"],
             stdout=open(self.folder / "spark.log", "w"), stderr=subprocess.STDOUT, cwd=self.folder,
-            env={**os.environ, "SPARK_HOME": home, "PYSPARK_PYTHON": self.python, "PYTHONPATH": f"{home}/python"})
+            env={**os.environ, "SPARK_HOME": home, "SPARK_LOCAL_IP": "127.0.0.1", "PYSPARK_PYTHON": self.python, "PYTHONPATH": f"{home}/python"})
         wait_for_port(self.port, self.process, 120)
+        return self
+
+
+class SparkAnswers(Server):
+    """Answers.java on the Spark of `python`, set up for many tiny queries."""
+
+    def __init__(self, folder, python=sys.executable, overrides=None):
+        self.folder, self.port, self.python = pathlib.Path(folder), free_port(), python
+        self.settings = {
+            "spark.master": "local[1]", "spark.ui.enabled": "false", "spark.sql.shuffle.partitions": 1,
+            "spark.sql.adaptive.enabled": "false", "spark.sql.codegen.wholeStage": "false",
+            "spark.sql.codegen.factoryMode": "NO_CODEGEN", "spark.sql.artifact.isolation.enabled": "false",
+            "spark.sql.debug.maxToStringFields": 1000, "user.timezone": "UTC", "file.encoding": "UTF-8", **(overrides or {})}
+
+    def start(self):
+        needs("Apache Spark", "java")
+        self.folder.mkdir(parents=True, exist_ok=True)
+        opened = ["java.lang", "java.lang.invoke", "java.net", "java.nio", "java.util", "sun.nio.ch", "sun.util.calendar"]
+        self.process = subprocess.Popen(
+            ["java", "-Xmx2g", "-Xss16m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:ReservedCodeCacheSize=256m",
+             *(f"--add-opens=java.base/{package}=ALL-UNNAMED" for package in opened),
+             *(f"-D{k}={v}" for k, v in self.settings.items()),
+             "-cp", f"{spark_home(self.python)}/jars/*", str(HERE / "Answers.java"), str(self.port)],
+            stdout=open(self.folder / "spark.log", "w"), stderr=subprocess.STDOUT, cwd=self.folder,
+            env={**os.environ, "SPARK_LOCAL_IP": "127.0.0.1"})
+        wait_for_port(self.port, self.process, 300)
         return self

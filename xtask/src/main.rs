@@ -2,6 +2,7 @@
 
 mod bench;
 mod fuzz;
+mod golden;
 mod judges;
 mod mistakes;
 mod python;
@@ -52,6 +53,12 @@ enum Command {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         rest: Vec<String>,
     },
+    /// Record Apache Spark's answers to the new cases of the golden corpus
+    Golden {
+        /// Files of cases (default: all), and --all to record the answered cases too
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+        rest: Vec<String>,
+    },
     /// Measure a path that carries records, beside its peer in the same run
     Bench(bench::Bench),
     /// Fuzz what faces a socket or a file, a minute each, from the committed corpus
@@ -72,6 +79,7 @@ fn main() -> anyhow::Result<()> {
             judges::judges(None, false, false)
         }
         Command::Demo { rest } => judges::demo(&rest),
+        Command::Golden { rest } => golden::record(&rest),
         Command::Bench(what) => bench::run(&what),
         Command::Fuzz(what) => fuzz::run(&what),
         Command::Mistakes(what) => mistakes::run(&what),

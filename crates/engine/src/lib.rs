@@ -11,6 +11,8 @@ pub mod engine;
 pub mod error;
 pub mod formats;
 pub mod functions;
+#[cfg(test)]
+mod golden;
 pub mod ipc;
 pub mod json;
 pub mod limits;

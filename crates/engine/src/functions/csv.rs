@@ -12,7 +12,7 @@ use crate::formats::csv::options::CsvReadOptions;
 use crate::formats::csv::{CsvWriteOptions, texts};
 
 /// What one call does.
-pub(crate) struct CsvWork {
+pub(crate) struct CsvKernel {
     key: String,
     how: How,
 }
@@ -22,7 +22,7 @@ enum How {
     Write(Box<CsvWriteOptions>),
 }
 
-impl CsvWork {
+impl CsvKernel {
     pub(crate) fn read(fields: StructType, options: CsvReadOptions) -> Arc<Self> {
         let key = format!("{fields:?} {options:?}");
         Arc::new(Self { key, how: How::Read(fields, Box::new(options)) })
@@ -40,21 +40,21 @@ impl CsvWork {
     }
 }
 
-impl fmt::Debug for CsvWork {
+impl fmt::Debug for CsvKernel {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.key)
     }
 }
 
-impl PartialEq for CsvWork {
+impl PartialEq for CsvKernel {
     fn eq(&self, other: &Self) -> bool {
         self.key == other.key
     }
 }
 
-impl Eq for CsvWork {}
+impl Eq for CsvKernel {}
 
-impl Hash for CsvWork {
+impl Hash for CsvKernel {
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.key.hash(state);
     }

@@ -9,7 +9,7 @@ use arrow::datatypes::DataType;
 use datafusion::logical_expr::Expr;
 
 use super::table::Out;
-use super::udf::{SparkFunction, Work};
+use super::udf::{ScalarKernel, SparkFunction};
 
 /// What one call does.
 pub(crate) trait Job: Send + Sync {
@@ -33,14 +33,14 @@ pub(crate) trait Job: Send + Sync {
     }
 }
 
-/// A job among the other works.
+/// A job among the other kernels.
 #[derive(Clone)]
 pub(crate) struct Keyed(pub(crate) Arc<dyn Job>);
 
 impl Keyed {
     /// The call as an expression.
     pub(crate) fn call(job: Arc<dyn Job>, returns: DataType, args: Vec<Expr>) -> Expr {
-        SparkFunction::call(job.name(), Work::Job(Self(job)), returns, args)
+        SparkFunction::call(job.name(), ScalarKernel::Job(Self(job)), returns, args)
     }
 }
 

@@ -29,7 +29,7 @@ use datafusion::execution::context::SessionContext;
 
 /// Puts Spark's functions in the place of DataFusion's of the same name.
 pub(crate) fn register(context: &mut SessionContext) {
-    // Registering fails for nobody but a read-only registry.
+    // Registering fails only for a read-only registry.
     if let Err(error) = datafusion_spark::register_all(context) {
         tracing::error!(%error, "Spark's functions could not be registered");
     }

@@ -1,4 +1,4 @@
-//! `from_json`, `from_avro` and `from_protobuf` read only the fields that somebody uses. Column pruning stops at the struct that it yields; this rule goes into
+//! `from_json`, `from_avro` and `from_protobuf` read only the fields that the query uses. Column pruning stops at the struct that it yields; this rule goes into
 //! it. Internal column names are unique in a plan, so looking through all expressions tells which fields are used.
 
 use std::collections::{HashMap, HashSet};
@@ -11,7 +11,7 @@ use datafusion::logical_expr::{Expr, LogicalPlan, Projection};
 use datafusion::optimizer::{ApplyOrder, OptimizerConfig, OptimizerRule};
 
 use super::job::Keyed;
-use super::udf::{SparkFunction, Work};
+use super::udf::{ScalarKernel, SparkFunction};
 use crate::SparkError;
 
 /// The rule.
@@ -111,7 +111,7 @@ impl OptimizerRule for PruneJsonFields {
 fn parsed_column(expr: &Expr) -> Option<(&str, &datafusion::logical_expr::expr::ScalarFunction)> {
     let Expr::Alias(alias) = expr else { return None };
     let Expr::ScalarFunction(function) = alias.expr.as_ref() else { return None };
-    matches!(SparkFunction::work_of(function), Some(Work::FromJson(..) | Work::Job(_)))
+    matches!(SparkFunction::kernel_of(function), Some(ScalarKernel::FromJson(..) | ScalarKernel::Job(_)))
         .then_some((alias.name.as_str(), function))
 }
 
@@ -152,9 +152,9 @@ fn text(value: &ScalarValue) -> Option<&str> {
 fn narrowed(expr: &Expr, used: &HashMap<String, Used>) -> std::result::Result<Option<Expr>, SparkError> {
     let Some((name, function)) = parsed_column(expr) else { return Ok(None) };
     let Some(Used::Fields(fields)) = used.get(name) else { return Ok(None) };
-    let reader = match SparkFunction::work_of(function) {
-        Some(Work::FromJson(reader, _)) => reader,
-        Some(Work::Job(job)) => {
+    let reader = match SparkFunction::kernel_of(function) {
+        Some(ScalarKernel::FromJson(reader, _)) => reader,
+        Some(ScalarKernel::Job(job)) => {
             let narrow = job.0.with_fields(&|field| fields.contains(field));
             return Ok(narrow.map(|(job, returns)| Keyed::call(job, returns, function.args.clone()).alias(name)));
         }
@@ -162,7 +162,11 @@ fn narrowed(expr: &Expr, used: &HashMap<String, Used>) -> std::result::Result<Op
     };
     let Some(reader) = reader.with_fields(|field| fields.contains(field)) else { return Ok(None) };
     let returns: DataType = reader.arrow_type()?;
-    let call =
-        SparkFunction::call("from_json", Work::FromJson(reader, returns.clone()), returns, function.args.clone());
+    let call = SparkFunction::call(
+        "from_json",
+        ScalarKernel::FromJson(reader, returns.clone()),
+        returns,
+        function.args.clone(),
+    );
     Ok(Some(call.alias(name)))
 }

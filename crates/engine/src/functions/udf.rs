@@ -23,7 +23,7 @@ use crate::json::{JsonReader, JsonWriter};
 
 /// What one of our functions computes.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub(crate) enum Work {
+pub(crate) enum ScalarKernel {
     /// A cast.
     Cast(DataType, CastRules),
     /// `from_json`.
@@ -33,9 +33,9 @@ pub(crate) enum Work {
     /// An operator of arithmetic.
     Arithmetic(Operator, Mode),
     /// A function of a table.
-    Run(Kernel),
+    Run(TableKernel),
     /// `from_csv` and `to_csv`.
-    Csv(Arc<super::csv::CsvWork>),
+    Csv(Arc<super::csv::CsvKernel>),
     /// A function with a schema or code of its own.
     Job(super::job::Keyed),
     /// A function that takes functions.
@@ -44,28 +44,28 @@ pub(crate) enum Work {
 
 /// What computes a function, and what it has to know.
 #[derive(Clone, Copy)]
-pub(crate) struct Kernel {
+pub(crate) struct TableKernel {
     pub(crate) run: Run,
     pub(crate) nulls: Nulls,
     pub(crate) rules: CastRules,
 }
 
-impl fmt::Debug for Kernel {
+impl fmt::Debug for TableKernel {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Kernel").field("nulls", &self.nulls).field("rules", &self.rules).finish_non_exhaustive()
+        f.debug_struct("TableKernel").field("nulls", &self.nulls).field("rules", &self.rules).finish_non_exhaustive()
     }
 }
 
 // The function's name, which the call has, says what runs.
-impl PartialEq for Kernel {
+impl PartialEq for TableKernel {
     fn eq(&self, other: &Self) -> bool {
         self.nulls == other.nulls && self.rules == other.rules
     }
 }
 
-impl Eq for Kernel {}
+impl Eq for TableKernel {}
 
-impl Hash for Kernel {
+impl Hash for TableKernel {
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.rules.hash(state);
     }
@@ -75,7 +75,7 @@ impl Hash for Kernel {
 #[derive(Debug)]
 pub(crate) struct SparkFunction {
     name: &'static str,
-    work: Work,
+    kernel: ScalarKernel,
     returns: DataType,
     signature: Signature,
     /// See [`Call::state`].
@@ -84,7 +84,7 @@ pub(crate) struct SparkFunction {
 
 impl PartialEq for SparkFunction {
     fn eq(&self, other: &Self) -> bool {
-        self.name == other.name && self.work == other.work && self.returns == other.returns
+        self.name == other.name && self.kernel == other.kernel && self.returns == other.returns
     }
 }
 
@@ -93,7 +93,7 @@ impl Eq for SparkFunction {}
 impl Hash for SparkFunction {
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.name.hash(state);
-        self.work.hash(state);
+        self.kernel.hash(state);
     }
 }
 
@@ -109,24 +109,24 @@ fn may_fail_alone(name: &str) -> bool {
 
 impl SparkFunction {
     /// The call as an expression.
-    pub(crate) fn call(name: &'static str, work: Work, returns: DataType, args: Vec<Expr>) -> Expr {
-        let volatility = match &work {
+    pub(crate) fn call(name: &'static str, kernel: ScalarKernel, returns: DataType, args: Vec<Expr>) -> Expr {
+        let volatility = match &kernel {
             // Not because its result varies: so that the optimiser neither repeats it in a filter below the projection in
             // which it stands nor merges it into another, either of which would parse every row twice.
-            Work::FromJson(..) | Work::Job(_) => Volatility::Volatile,
-            Work::Run(_) if is_random(name) => Volatility::Volatile,
-            Work::Run(_) if may_fail_alone(name) => Volatility::Stable,
+            ScalarKernel::FromJson(..) | ScalarKernel::Job(_) => Volatility::Volatile,
+            ScalarKernel::Run(_) if is_random(name) => Volatility::Volatile,
+            ScalarKernel::Run(_) if may_fail_alone(name) => Volatility::Stable,
             _ => Volatility::Immutable,
         };
         let signature =
             if args.is_empty() { Signature::nullary(volatility) } else { Signature::any(args.len(), volatility) };
-        let udf = ScalarUDF::new_from_impl(Self { name, work, returns, signature, state: Mutex::new(None) });
+        let udf = ScalarUDF::new_from_impl(Self { name, kernel, returns, signature, state: Mutex::new(None) });
         Expr::ScalarFunction(ScalarFunction::new_udf(Arc::new(udf), args))
     }
 
     /// What a function of ours computes, if this is one.
-    pub(crate) fn work_of(function: &ScalarFunction) -> Option<&Work> {
-        function.func.inner().downcast_ref::<Self>().map(|ours| &ours.work)
+    pub(crate) fn kernel_of(function: &ScalarFunction) -> Option<&ScalarKernel> {
+        function.func.inner().downcast_ref::<Self>().map(|ours| &ours.kernel)
     }
 }
 
@@ -145,25 +145,25 @@ impl ScalarUDFImpl for SparkFunction {
 
     fn return_field_from_args(&self, args: ReturnFieldArgs<'_>) -> DataFusionResult<FieldRef> {
         let given = || args.arg_fields.iter().any(|f| f.is_nullable());
-        let nullable = match &self.work {
-            Work::Cast(to, rules) => {
+        let nullable = match &self.kernel {
+            ScalarKernel::Cast(to, rules) => {
                 let from = args.arg_fields.first();
                 from.is_none_or(|from| from.is_nullable() || (!rules.ansi && may_lose(from.data_type(), to)))
             }
-            Work::Csv(_) => given(),
-            Work::Arithmetic(operator, mode) => {
+            ScalarKernel::Csv(_) => given(),
+            ScalarKernel::Arithmetic(operator, mode) => {
                 let whole = self.returns.is_integer() || self.returns.is_floating();
                 let exact = matches!(operator, Operator::Add | Operator::Subtract | Operator::Multiply);
                 given() || *mode == Mode::Try || (*mode == Mode::Legacy && !(whole && exact))
             }
-            Work::Run(kernel) => match kernel.nulls {
+            ScalarKernel::Run(kernel) => match kernel.nulls {
                 Nulls::Never => false,
                 Nulls::Given => given(),
                 Nulls::First => args.arg_fields.first().is_none_or(|f| f.is_nullable()),
                 Nulls::All => args.arg_fields.iter().all(|f| f.is_nullable()),
                 Nulls::Always => true,
             },
-            Work::Lambda(Kind::Transform | Kind::Filter | Kind::ArraySort, ..) => {
+            ScalarKernel::Lambda(Kind::Transform | Kind::Filter | Kind::ArraySort, ..) => {
                 args.arg_fields.first().is_none_or(|f| f.is_nullable())
             }
             _ => true,
@@ -174,7 +174,7 @@ impl ScalarUDFImpl for SparkFunction {
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> DataFusionResult<ColumnarValue> {
         let per_row = is_random(self.name)
             || may_fail_alone(self.name)
-            || matches!(&self.work, Work::Job(job) if job.0.is_per_row());
+            || matches!(&self.kernel, ScalarKernel::Job(job) if job.0.is_per_row());
         let constant = !per_row && args.args.iter().all(|a| matches!(a, ColumnarValue::Scalar(_)));
         let rows = if constant { 1 } else { args.number_rows };
         let arrays = args.args.iter().map(|a| a.to_array(rows)).collect::<DataFusionResult<Vec<_>>>()?;
@@ -199,22 +199,22 @@ fn may_lose(from: &DataType, to: &DataType) -> bool {
 impl SparkFunction {
     fn run(&self, args: &[ArrayRef], rows: usize) -> Result<ArrayRef, SparkError> {
         let first = || args.first().ok_or_else(|| SparkError::internal(format!("{} without arguments", self.name)));
-        match &self.work {
-            Work::Cast(to, rules) => cast_array(first()?, to, *rules),
-            Work::FromJson(reader, _) => reader.read(first()?),
-            Work::ToJson(writer) => Ok(Arc::new(writer.write(first()?)?)),
-            Work::Arithmetic(operator, mode) => match args {
+        match &self.kernel {
+            ScalarKernel::Cast(to, rules) => cast_array(first()?, to, *rules),
+            ScalarKernel::FromJson(reader, _) => reader.read(first()?),
+            ScalarKernel::ToJson(writer) => Ok(Arc::new(writer.write(first()?)?)),
+            ScalarKernel::Arithmetic(operator, mode) => match args {
                 [left, right] => operator.run(*mode, left, right, &self.returns),
                 _ => Err(SparkError::internal("arithmetic takes two values")),
             },
-            Work::Run(kernel) => {
+            ScalarKernel::Run(kernel) => {
                 let call =
                     Call { name: self.name, returns: &self.returns, rules: kernel.rules, rows, state: &self.state };
                 (kernel.run)(&call, args)
             }
-            Work::Csv(work) => work.run(first()?),
-            Work::Job(job) => job.0.run(args, rows),
-            Work::Lambda(kind, lambdas) => {
+            ScalarKernel::Csv(kernel) => kernel.run(first()?),
+            ScalarKernel::Job(job) => job.0.run(args, rows),
+            ScalarKernel::Lambda(kind, lambdas) => {
                 super::lambda::Run { kind: *kind, lambdas, returns: &self.returns }.run(args)
             }
         }

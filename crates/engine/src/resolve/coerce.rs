@@ -9,7 +9,7 @@ use datafusion::logical_expr::{Expr, Operator, binary_expr};
 use super::scope::{Scope, Typed, is_bytes, is_text};
 use crate::functions::cast::{can_cast, is_plain};
 use crate::functions::table::{map_of, pair_of};
-use crate::functions::udf::{SparkFunction, Work};
+use crate::functions::udf::{ScalarKernel, SparkFunction};
 use crate::{SparkError, types};
 
 /// Spark's name of a type in messages.
@@ -131,7 +131,7 @@ impl Scope<'_> {
             return Ok(Typed { expr, data_type: to.clone() });
         }
         let rules = crate::functions::cast::CastRules { ansi, zone: self.rules.zone };
-        let expr = SparkFunction::call("cast", Work::Cast(to.clone(), rules), to.clone(), vec![value.expr]);
+        let expr = SparkFunction::call("cast", ScalarKernel::Cast(to.clone(), rules), to.clone(), vec![value.expr]);
         Ok(Typed { expr, data_type: to.clone() })
     }
 

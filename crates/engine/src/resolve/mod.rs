@@ -21,8 +21,6 @@ mod time_windows;
 mod walk;
 
 #[cfg(test)]
-mod answers;
-#[cfg(test)]
 mod tests;
 
 use std::collections::HashMap;

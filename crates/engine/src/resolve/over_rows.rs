@@ -20,7 +20,7 @@ use crate::functions::arithmetic::{Mode, Operator};
 use crate::functions::finish;
 use crate::functions::sliding::Sliding;
 use crate::functions::table::{Nulls, Run, full_list_of, list_of};
-use crate::functions::udf::{SparkFunction, Work};
+use crate::functions::udf::{ScalarKernel, SparkFunction};
 
 /// Whether a name is one of Spark's aggregate functions that are supported.
 pub(crate) fn is_aggregate(name: &str) -> bool {
@@ -317,8 +317,9 @@ impl Scope<'_> {
             let mode = if scope.rules.ansi && !lenient { Mode::Ansi } else { Mode::Legacy };
             // Nothing has no average, and it is no division by zero either.
             let none = Expr::IsNull(Box::new(sum.expr.clone()));
-            let work = Work::Arithmetic(Operator::Divide, mode);
-            let quotient = SparkFunction::call("arithmetic", work, returns.clone(), vec![sum.expr.clone(), count.expr]);
+            let kernel = ScalarKernel::Arithmetic(Operator::Divide, mode);
+            let quotient =
+                SparkFunction::call("arithmetic", kernel, returns.clone(), vec![sum.expr.clone(), count.expr]);
             let null = Expr::Literal(ScalarValue::try_new_null(&returns)?, None);
             let expr = datafusion::logical_expr::when(none, null).otherwise(quotient)?;
             Ok(Typed { expr, data_type: returns.clone() })

@@ -17,7 +17,7 @@ use super::mapping::physical_name;
 use super::partition_values::is_utc;
 use crate::datetime::{Zone, parse_timestamp_ntz};
 use crate::functions::cast::CastRules;
-use crate::functions::udf::{SparkFunction, Work};
+use crate::functions::udf::{ScalarKernel, SparkFunction};
 use crate::table_scan::{Planned, table_scan};
 use crate::{Session, SparkError, types};
 
@@ -151,8 +151,8 @@ fn in_zone(provider: Arc<dyn TableProvider>, names: &[&str], zone: Zone) -> Resu
         let utc = Expr::Cast(Cast::new(Box::new(own), instant.clone()));
         let wall_clock = DataType::Timestamp(arrow::datatypes::TimeUnit::Microsecond, None);
         let local = Expr::Cast(Cast::new(Box::new(utc), wall_clock));
-        let work = Work::Cast(instant.clone(), CastRules { ansi: false, zone });
-        SparkFunction::call("cast", work, instant.clone(), vec![local]).alias(field.name())
+        let kernel = ScalarKernel::Cast(instant.clone(), CastRules { ansi: false, zone });
+        SparkFunction::call("cast", kernel, instant.clone(), vec![local]).alias(field.name())
     });
     Ok(scan.project(columns.collect::<Vec<_>>())?.build()?)
 }

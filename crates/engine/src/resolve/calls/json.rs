@@ -10,8 +10,8 @@ use super::super::names::pretty;
 use super::super::scope::{Scope, Typed, is_bytes};
 use crate::formats::csv::options::CsvReadOptions;
 use crate::formats::csv::{CsvWriteOptions, texts};
-use crate::functions::csv::CsvWork;
-use crate::functions::udf::{SparkFunction, Work};
+use crate::functions::csv::CsvKernel;
+use crate::functions::udf::{ScalarKernel, SparkFunction};
 use crate::json::{InferRules, JsonReadOptions, JsonReader, JsonWriteOptions, JsonWriter, type_of};
 use crate::{Options, SparkError, types};
 
@@ -46,9 +46,9 @@ impl Scope<'_> {
                     ));
                 };
                 let returns = types::to_arrow(&texts::nullable(&fields))?;
-                let work = Work::Csv(CsvWork::read(fields, self.csv_options(options)?));
+                let kernel = ScalarKernel::Csv(CsvKernel::read(fields, self.csv_options(options)?));
                 let value = self.to_text(self.expr(value)?)?;
-                let expr = SparkFunction::call("from_csv", work, returns.clone(), vec![value.expr]);
+                let expr = SparkFunction::call("from_csv", kernel, returns.clone(), vec![value.expr]);
                 Typed { expr, data_type: returns }
             }
             ("to_csv", [value, options @ ..]) => {
@@ -63,9 +63,11 @@ impl Scope<'_> {
                         &shown,
                     ));
                 }
-                let work =
-                    Work::Csv(CsvWork::write(CsvWriteOptions::parse(&self.option_map(options)?, self.rules.zone)?));
-                let expr = SparkFunction::call("to_csv", work, DataType::Utf8View, vec![value.expr]);
+                let kernel = ScalarKernel::Csv(CsvKernel::write(CsvWriteOptions::parse(
+                    &self.option_map(options)?,
+                    self.rules.zone,
+                )?));
+                let expr = SparkFunction::call("to_csv", kernel, DataType::Utf8View, vec![value.expr]);
                 Typed { expr, data_type: DataType::Utf8View }
             }
             ("schema_of_csv", [value, options @ ..]) => {
@@ -145,7 +147,7 @@ impl Scope<'_> {
         // The reader takes bytes: text made of them only to be read here need not be made.
         let value = match value.expr {
             Expr::ScalarFunction(ref cast)
-                if matches!(SparkFunction::work_of(cast), Some(Work::Cast(..)))
+                if matches!(SparkFunction::kernel_of(cast), Some(ScalarKernel::Cast(..)))
                     && cast
                         .args
                         .first()
@@ -165,7 +167,7 @@ impl Scope<'_> {
         let returns = reader.arrow_type()?;
         let expr = SparkFunction::call(
             "from_json",
-            Work::FromJson(reader, returns.clone()),
+            ScalarKernel::FromJson(reader, returns.clone()),
             returns.clone(),
             vec![value.expr],
         );
@@ -193,7 +195,7 @@ impl Scope<'_> {
             written.ignore_null_fields = self.session.conf().bool("spark.sql.jsonGenerator.ignoreNullFields", true);
         }
         let writer = JsonWriter::new(written);
-        let expr = SparkFunction::call("to_json", Work::ToJson(writer), DataType::Utf8View, vec![value.expr]);
+        let expr = SparkFunction::call("to_json", ScalarKernel::ToJson(writer), DataType::Utf8View, vec![value.expr]);
         Ok(Typed { expr, data_type: DataType::Utf8View })
     }
 }

@@ -13,7 +13,7 @@ use super::super::scope::{Scope, Typed, Variable, fresh, is_text};
 use crate::SparkError;
 use crate::functions::lambda::{Kind, Lambda};
 use crate::functions::table::{list_of, map_of, pair_of};
-use crate::functions::udf::{SparkFunction, Work};
+use crate::functions::udf::{ScalarKernel, SparkFunction};
 
 /// A resolved function: its body's type beside it.
 struct Body {
@@ -133,7 +133,7 @@ impl Scope<'_> {
         for lambda in &lambdas {
             args.extend(lambda.captured.iter().map(|(name, _)| super::column(name)));
         }
-        let expr = SparkFunction::call(name, Work::Lambda(kind, lambdas), returns.clone(), args);
+        let expr = SparkFunction::call(name, ScalarKernel::Lambda(kind, lambdas), returns.clone(), args);
         Ok(Some(Typed { expr, data_type: returns }))
     }
 

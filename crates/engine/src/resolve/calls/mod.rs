@@ -26,7 +26,7 @@ use super::over_rows::is_aggregate;
 use super::scope::{Scope, Typed, column, is_bytes, is_shown, is_text};
 use crate::functions::cast::CastRules;
 use crate::functions::table::{self, Arg, Gives, Nulls, Row, Run, element_of, list_of};
-use crate::functions::udf::{Kernel, SparkFunction, Work};
+use crate::functions::udf::{ScalarKernel, SparkFunction, TableKernel};
 use crate::functions::{calendar, codes, hash, intervals, json_path, lists, math, regex, text, text_format, words};
 use crate::{SparkError, types};
 
@@ -392,8 +392,8 @@ impl Scope<'_> {
         returns: DataType,
         args: Vec<Expr>,
     ) -> Typed {
-        let work = Work::Run(Kernel { run, nulls, rules });
-        Typed { expr: SparkFunction::call(name, work, returns.clone(), args), data_type: returns }
+        let kernel = ScalarKernel::Run(TableKernel { run, nulls, rules });
+        Typed { expr: SparkFunction::call(name, kernel, returns.clone(), args), data_type: returns }
     }
 
     /// Arguments that must have one type get the common one: two values, or a list and what might be in it.

@@ -13,7 +13,7 @@ use crate::datetime::DAY_US;
 use crate::functions::arithmetic::{Mode, Operator as Arithmetic};
 use crate::functions::intervals;
 use crate::functions::table::{Nulls, instant};
-use crate::functions::udf::{SparkFunction, Work};
+use crate::functions::udf::{ScalarKernel, SparkFunction};
 
 fn truth(expr: Expr) -> Typed {
     Typed { expr, data_type: DataType::Boolean }
@@ -326,7 +326,7 @@ impl Scope<'_> {
 }
 
 fn calculated(operator: Arithmetic, mode: Mode, left: Typed, right: Typed, returns: DataType) -> Typed {
-    let work = Work::Arithmetic(operator, mode);
-    let expr = SparkFunction::call("arithmetic", work, returns.clone(), vec![left.expr, right.expr]);
+    let kernel = ScalarKernel::Arithmetic(operator, mode);
+    let expr = SparkFunction::call("arithmetic", kernel, returns.clone(), vec![left.expr, right.expr]);
     Typed { expr, data_type: returns }
 }
