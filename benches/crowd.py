@@ -178,7 +178,7 @@ def main():
     finally:
         server.stop()
         shutil.rmtree(folder, ignore_errors=True)
-    measure.table("bench crowd: one broker, and who comes to it one after the other", ["seconds", "resident, MB", "another is served in, ms"], rows)
+    measure.table("bench scale: one broker, and who comes to it one after the other", ["seconds", "resident, MB", "another is served in, ms"], rows)
 
 
 main()

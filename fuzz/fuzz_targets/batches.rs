@@ -1,4 +1,4 @@
-//! libFuzzer's door to the target `batches`.
+//! libFuzzer's entry point for the target `batches`.
 #![cfg_attr(fuzzing, no_main)]
 
 #[cfg(fuzzing)]

@@ -1,4 +1,4 @@
-//! libFuzzer's door to the target `compaction`.
+//! libFuzzer's entry point for the target `compaction`.
 #![cfg_attr(fuzzing, no_main)]
 
 #[cfg(fuzzing)]

@@ -1,4 +1,4 @@
-//! libFuzzer's door to the target `frame`.
+//! libFuzzer's entry point for the target `frame`.
 #![cfg_attr(fuzzing, no_main)]
 
 #[cfg(fuzzing)]

@@ -1,4 +1,4 @@
-//! libFuzzer's door to the target `groups`.
+//! libFuzzer's entry point for the target `groups`.
 #![cfg_attr(fuzzing, no_main)]
 
 #[cfg(fuzzing)]

@@ -1,4 +1,4 @@
-//! libFuzzer's door to the target `recovery`.
+//! libFuzzer's entry point for the target `recovery`.
 #![cfg_attr(fuzzing, no_main)]
 
 #[cfg(fuzzing)]

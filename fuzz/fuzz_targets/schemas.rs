@@ -1,4 +1,4 @@
-//! libFuzzer's door to the target `schemas`.
+//! libFuzzer's entry point for the target `schemas`.
 #![cfg_attr(fuzzing, no_main)]
 
 #[cfg(fuzzing)]

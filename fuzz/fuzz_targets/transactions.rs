@@ -1,4 +1,4 @@
-//! libFuzzer's door to the target `transactions`.
+//! libFuzzer's entry point for the target `transactions`.
 #![cfg_attr(fuzzing, no_main)]
 
 #[cfg(fuzzing)]

@@ -42,7 +42,7 @@ fn allowance(batch: &Batch<'_>) -> Allowance {
 }
 
 /// A record, for comparing.
-type Owned = (i64, i64, Option<Vec<u8>>, Option<Vec<u8>>, Vec<(Vec<u8>, Option<Vec<u8>>)>);
+type OwnedRecord = (i64, i64, Option<Vec<u8>>, Option<Vec<u8>>, Vec<(Vec<u8>, Option<Vec<u8>>)>);
 
 /// Reads `data` as a few bits of settings and the records of a partition in a Produce request.
 pub fn batches(data: &[u8]) {
@@ -122,7 +122,7 @@ fn look_at(batch: &Batch<'_>) -> usize {
 }
 
 /// The records of whole batches, if every one can be read.
-fn read(bytes: &[u8]) -> Option<Vec<Owned>> {
+fn read(bytes: &[u8]) -> Option<Vec<OwnedRecord>> {
     let mut all = Vec::new();
     for batch in Batches::new(bytes) {
         let batch = batch.ok()?;
@@ -147,7 +147,7 @@ fn config(settings: u8, codecs: u8) -> LogConfig {
         } else {
             TimestampType::CreateTime
         },
-        // A third of the inputs is compressed anew.
+        // A third of the inputs is recompressed.
         compression_type: match Codec::ALL.get(usize::from(codecs % 15)) {
             Some(codec) => CompressionType::Codec(*codec, None),
             None => CompressionType::Producer,
@@ -182,7 +182,7 @@ fn append(settings: u8, codecs: u8, bytes: &[u8], unfolded: usize) {
     let largest = Batches::new(bytes).flatten().map(|b| allowance(&b).single).max().unwrap_or(0);
     let (single, total) = match config.compression_type {
         CompressionType::Producer => (largest, 2 * largest),
-        // Unfolded, built anew, compressed: zstd's compressor takes some megabytes.
+        // Decompressed, rebuilt and recompressed; zstd's compressor takes a few megabytes.
         CompressionType::Codec(..) => (largest + 4 * unfolded + (4 << 20), 2 * largest + 16 * unfolded + (16 << 20)),
     };
     // The disk keeps what it is given several times, and its lists.

@@ -3,13 +3,13 @@
 use crate::arbitrary_cleaning;
 use crate::memory::{Allowance, within};
 
-/// What one byte of a story may leave: seven records of some fifty bytes, on a disk that keeps what is written up to three
+/// What one byte of a scenario may leave: seven records of some fifty bytes, on a disk that keeps what is written up to three
 /// times, and in the model of what was written.
 const BYTES_PER_BYTE: usize = 8 << 10;
 /// What a codec takes: as in `batches`, and zstd's compressor.
 const SMALL_BYTES: usize = 40 << 20;
 
-/// Tells the story that `data` makes.
+/// Tells the scenario that `data` makes.
 pub fn compaction(data: &[u8]) {
     let total = 2 * SMALL_BYTES + BYTES_PER_BYTE * data.len();
     within(Allowance { single: SMALL_BYTES, total }, || arbitrary_cleaning::run(data, cfg!(feature = "planted")));

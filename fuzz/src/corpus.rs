@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-use andiron_protocol::api::{self, Offered};
+use andiron_protocol::api::{self, SupportedApi};
 use andiron_protocol::frame::read;
 use andiron_protocol::guard;
 use andiron_simulator::bytes_of;
@@ -33,7 +33,7 @@ fn folder(target: &str) -> PathBuf {
 }
 
 /// The shortest request of zeros that its guard lets through, as a frame, of an API that no client of the corpus sends.
-fn made_frame(offered: &Offered, version: i16) -> Vec<u8> {
+fn made_frame(offered: &SupportedApi, version: i16) -> Vec<u8> {
     const BODY_BYTES_MAX: usize = 64;
     let body = (0..BODY_BYTES_MAX).map(|length| vec![0; length]);
     let body = body.into_iter().find(|body| guard::check(offered.key, version, body).is_ok()).unwrap_or_default();
@@ -133,12 +133,12 @@ fn schemas() {
     replay("schemas", crate::schemas::schemas);
 }
 
-/// How many stories are told to find those that say something new, and how many bytes each is made of.
-const STORIES: u64 = 400;
-const STORY_BYTES: usize = 260;
+/// How many scenarios are told to find those that say something new, and how many bytes each is made of.
+const SCENARIOS: u64 = 400;
+const SCENARIO_BYTES: usize = 260;
 const KEPT_MAX: usize = 40;
 
-/// Writes, if it is asked for, the stories in which something is said that was not said in those before.
+/// Writes, if it is asked for, the scenarios in which something is said that was not said in those before.
 fn made(target: &str, tell: fn(&[u8]) -> String) {
     if std::env::var_os("UPDATE").is_none() {
         return;
@@ -148,8 +148,8 @@ fn made(target: &str, tell: fn(&[u8]) -> String) {
     std::fs::create_dir_all(&folder).unwrap_or_else(|error| panic!("{error}"));
     let mut known = BTreeSet::new();
     let mut kept = 0;
-    for seed in 0..STORIES {
-        let input = bytes_of(seed, STORY_BYTES);
+    for seed in 0..SCENARIOS {
+        let input = bytes_of(seed, SCENARIO_BYTES);
         let before = known.len();
         known.extend(tell(&input).lines().map(outline));
         if known.len() > before && kept < KEPT_MAX {

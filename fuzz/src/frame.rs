@@ -31,7 +31,7 @@ pub fn frame(data: &[u8]) {
     let Some((prefix, rest)) = data.split_first_chunk::<4>() else { return };
     let Ok(announced) = frame::length(*prefix, REQUEST_BYTES_MAX) else { return };
     assert!((REQUEST_BYTES_MIN..=REQUEST_BYTES_MAX).contains(&announced));
-    // The door would wait for what is missing; here it never comes.
+    // The listener would wait for the rest of the frame; here it is truncated.
     let frame = Bytes::copy_from_slice(&rest[..announced.min(rest.len())]);
     let allowed = allowance(frame.len());
     let Ok((header, body)) = within(allowed, || frame::read(frame)) else { return };

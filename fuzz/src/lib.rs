@@ -12,7 +12,7 @@ pub mod transactions;
 #[cfg(test)]
 mod corpus;
 
-// The arbitrary stories of the rooms' own tests: there they are told by a property test, here by a fuzzer.
+// Scenario generators shared with the crates' property tests.
 #[path = "../../crates/coordinator/tests/it/arbitrary.rs"]
 mod arbitrary;
 #[path = "../../simulator/tests/it/arbitrary_cleaning.rs"]

@@ -1,6 +1,6 @@
 //! What the code under test may ask of memory, and who counts it: hooks on every allocation of the process, those of
-//! zstd's C included, which AddressSanitizer calls. Where it is not there, nobody counts. The one module of this package with
-//! unsafe code.
+//! zstd's C included, which AddressSanitizer calls. Without it, allocations are not counted. The one module of this
+//! package with unsafe code.
 
 #[cfg(fuzzing)]
 pub use counted::within;

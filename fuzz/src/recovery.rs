@@ -13,7 +13,7 @@ use andiron_protocol::batch::{Batch, BatchBuilder, BatchOptions, Batches, walk_r
 use andiron_protocol::crc::crc32c;
 use andiron_simulator::{Loss, SimDisk};
 use andiron_storage::{
-    AppendOrigin, Disk, Journal, Log, LogConfig, LogDir, LogError, OpenLog, OpenMode, Recovered, TopicPartition,
+    AppendOrigin, Disk, Journal, Log, LogConfig, LogDir, LogError, OpenLog, OpenMode, RecoveryInfo, TopicPartition,
 };
 use uuid::Uuid;
 
@@ -65,7 +65,7 @@ pub fn recovery(data: &[u8]) {
     let files = unpack(packed, settings & 1 != 0);
     let disk = SimDisk::new(u64::from(settings));
     lay_out(&disk, &files);
-    let whole = Whole::of(&files);
+    let whole = IntactPrefix::of(&files);
     if cfg!(feature = "planted") {
         cut_one_more(&disk, &whole);
     }
@@ -90,17 +90,17 @@ pub fn recovery(data: &[u8]) {
     };
     let (mut log, recovered) = opened;
     // Checked is what a crash can leave: not a folder that says it was left clean, nor one whose checkpoint lies.
-    let judged = !was_clean
+    let strict = !was_clean
         && recovery_point <= whole.first
         && log.log_start_offset() <= whole.first
         && !config.compact
         && !whole.swapped;
-    if judged {
+    if strict {
         assert!(recovered.scanned || whole.batches.is_empty());
         whole.must_be_in(&log);
     }
-    look_around(&log, judged);
-    let Some(added) = go_on(&dir, &mut log, judged) else { return };
+    look_around(&log, strict);
+    let Some(added) = go_on(&dir, &mut log, strict) else { return };
     let (start, end) = (log.log_start_offset(), log.log_end_offset());
     drop((log, dir));
 
@@ -109,12 +109,12 @@ pub fn recovery(data: &[u8]) {
     let Some((dir, (mut log, _), ..)) = open(&shared, &config) else {
         panic!("what was opened once does not open again")
     };
-    if judged {
+    if strict {
         assert_eq!((log.log_start_offset(), log.log_end_offset()), (start, end), "after a loss of power");
         whole.must_be_in(&log);
         must_be_in(&log, added.0, &added.1);
     }
-    look_around(&log, judged);
+    look_around(&log, strict);
     // And what keeps a log in bounds.
     let middle = start + (end - start) / 2;
     if settings & 4 != 0 {
@@ -132,8 +132,8 @@ pub fn recovery(data: &[u8]) {
     let Some((_, (log, recovered), ..)) = open(&shared, &config) else {
         panic!("closed clean, it does not open again")
     };
-    if judged {
-        assert_eq!((log.log_end_offset(), recovered), (end, Recovered::default()), "closed clean");
+    if strict {
+        assert_eq!((log.log_end_offset(), recovered), (end, RecoveryInfo::default()), "closed clean");
     }
 }
 
@@ -144,10 +144,10 @@ fn ok<T, E: std::fmt::Display>(done: Result<T, E>) -> T {
     }
 }
 
-type Opened = (LogDir, (Log, Recovered), bool, i64);
+type OpenedLog = (LogDir, (Log, RecoveryInfo), bool, i64);
 
 /// Opens the folder as a start of the broker does. None where it says that it cannot be used.
-fn open(disk: &Arc<dyn Disk>, config: &LogConfig) -> Option<Opened> {
+fn open(disk: &Arc<dyn Disk>, config: &LogConfig) -> Option<OpenedLog> {
     let dir = ok(LogDir::open(disk.clone(), Path::new(ROOT)));
     let _ = (dir.meta_properties(), dir.high_watermarks(), dir.clean_shutdown_epoch());
     let (partitions, deleted) = (ok(dir.partitions()), ok(dir.deleted_dirs()));
@@ -155,7 +155,7 @@ fn open(disk: &Arc<dyn Disk>, config: &LogConfig) -> Option<Opened> {
     let point = |offsets: &BTreeMap<TopicPartition, i64>| offsets.get(&partition()).copied().unwrap_or(0);
     let recovery_point = point(&dir.recovery_points().ok()?);
     let journal = Journal::open(disk.clone(), Path::new(ROOT), JOURNAL_FILE_BYTES, dir.was_clean());
-    let leftover = Arc::new(ok(journal).1);
+    let journal_recovery = Arc::new(ok(journal).1);
     let open = OpenLog {
         dir: dir.partition_dir(&partition()),
         config: config.clone(),
@@ -163,12 +163,12 @@ fn open(disk: &Arc<dyn Disk>, config: &LogConfig) -> Option<Opened> {
         log_start_offset: point(&dir.log_start_offsets().ok()?),
         recovery_point,
         clean_shutdown: dir.was_clean(),
-        journal: Some(Arc::clone(&leftover)),
+        journal: Some(Arc::clone(&journal_recovery)),
         now: NOW,
     };
     let was_clean = dir.was_clean();
     let opened = Log::open(disk.clone(), partition(), open);
-    ok(leftover.remove());
+    ok(journal_recovery.remove());
     ok(disk.sync_dir(Path::new(ROOT)));
     match opened {
         Ok(opened) => Some((dir, opened, was_clean, recovery_point)),
@@ -267,7 +267,7 @@ fn lay_out(disk: &SimDisk, files: &BTreeMap<PathBuf, Vec<u8>>) {
 }
 
 /// What of a folder's batches stands whole before the first tear, said without the code under test.
-struct Whole {
+struct IntactPrefix {
     /// Base offset of the first segment.
     first: i64,
     /// Offset of the first record and bytes of each batch, and the path and end of the one before it in its segment.
@@ -278,17 +278,17 @@ struct Whole {
     before_tear: Option<(PathBuf, u64)>,
 }
 
-impl Whole {
-    fn of(files: &BTreeMap<PathBuf, Vec<u8>>) -> Whole {
+impl IntactPrefix {
+    fn of(files: &BTreeMap<PathBuf, Vec<u8>>) -> IntactPrefix {
         let swapped = files.keys().any(|path| path.extension().is_some_and(|e| e == "swap"));
-        let mut whole = Whole { first: 0, batches: Vec::new(), swapped, before_tear: None };
+        let mut whole = IntactPrefix { first: 0, batches: Vec::new(), swapped, before_tear: None };
         let mut end: Option<i64> = None;
         for (path, bytes) in files {
             let name = path.file_name().and_then(|n| n.to_str()).unwrap_or_default();
             let Some(Ok(base)) = name.strip_suffix(".log").map(str::parse::<i64>) else { continue };
             match end {
                 None => whole.first = base,
-                // Behind a hole nothing was promised to anybody.
+                // Nothing after a gap was acknowledged.
                 Some(end) if base > end => break,
                 // No crash makes segments overlap.
                 Some(end) if base < end => {
@@ -336,7 +336,7 @@ fn must_be_in(log: &Log, offset: i64, bytes: &[u8]) {
 }
 
 /// The mistake to be found: where a tear is cut off, the last whole batch goes with it.
-fn cut_one_more(disk: &SimDisk, whole: &Whole) {
+fn cut_one_more(disk: &SimDisk, whole: &IntactPrefix) {
     if let Some((path, at)) = &whole.before_tear {
         let file = ok(disk.open(path, OpenMode::Write));
         ok(file.set_len(*at));
@@ -344,7 +344,7 @@ fn cut_one_more(disk: &SimDisk, whole: &Whole) {
 }
 
 /// Asks everything that a log can be asked. What is read must end, whatever the indexes say.
-fn look_around(log: &Log, judged: bool) {
+fn look_around(log: &Log, strict: bool) {
     let (start, end) = (log.log_start_offset(), log.log_end_offset());
     assert!(start <= end);
     let (mut at, mut unfolded) = (start, 0usize);
@@ -356,11 +356,11 @@ fn look_around(log: &Log, judged: bool) {
         let Some(next) =
             Batches::new(&bytes).flatten().last().map(|b| b.header.next_offset()).filter(|next| *next > at)
         else {
-            assert!(!judged, "nothing can be read at offset {at} of {end}");
+            assert!(!strict, "nothing can be read at offset {at} of {end}");
             break;
         };
         for batch in Batches::new(&bytes).flatten() {
-            assert!(!judged || batch.check_crc().is_ok());
+            assert!(!strict || batch.check_crc().is_ok());
             let bytes = walk_records(&batch).map_or(usize::MAX, |facts| facts.unfolded_bytes);
             unfolded = unfolded.saturating_add(bytes);
         }
@@ -390,7 +390,7 @@ fn look_around(log: &Log, judged: bool) {
 }
 
 /// Appends, rolls, appends, and syncs it all. Returns the first batch appended and its offset; None when no offsets are left.
-fn go_on(dir: &LogDir, log: &mut Log, judged: bool) -> Option<(i64, Vec<u8>)> {
+fn go_on(dir: &LogDir, log: &mut Log, strict: bool) -> Option<(i64, Vec<u8>)> {
     let end = log.log_end_offset();
     if end > i64::MAX - 1_000 {
         return None;
@@ -403,7 +403,7 @@ fn go_on(dir: &LogDir, log: &mut Log, judged: bool) -> Option<(i64, Vec<u8>)> {
     let appended = ok(log.append_as_leader(&batch, 9, AppendOrigin::Client, NOW));
     assert_eq!((appended.base_offset, appended.last_offset), (end, end + 2));
     let written = ok(log.read_batches(end, 1)).to_vec();
-    assert!(!judged || Batch::first(&written).is_ok_and(|b| b.bytes.len() == batch.len() && b.check_crc().is_ok()));
+    assert!(!strict || Batch::first(&written).is_ok_and(|b| b.bytes.len() == batch.len() && b.check_crc().is_ok()));
     ok(log.roll(NOW));
     ok(log.append_as_leader(&batch, 9, AppendOrigin::Client, NOW));
     let Some(ticket) = log.sync_ticket() else { panic!("nothing to sync behind an append") };

@@ -3,7 +3,7 @@
 
 use andiron_registry::rest::{HttpAnswer, HttpRequest, Next, route};
 use andiron_registry::{Record, Registry};
-use andiron_replication::machine::{Harness, Ticket};
+use andiron_replication::machine::{ReplicatedMachine, Ticket};
 
 use crate::memory::{Allowance, within};
 
@@ -17,7 +17,7 @@ const BYTES_PER_BYTE: usize = 64 << 10;
 const SMALL_BYTES: usize = 32 << 20;
 
 struct Server {
-    harness: Harness<Registry>,
+    replicated: ReplicatedMachine<Registry>,
     log: Vec<Record>,
 }
 
@@ -27,21 +27,21 @@ impl Server {
         for record in &log {
             machine.apply(record).unwrap_or_else(|why| panic!("{record:?} is not read again: {why}"));
         }
-        Server { harness: Harness::new(machine, log.len() as i64), log }
+        Server { replicated: ReplicatedMachine::new(machine, log.len() as i64), log }
     }
 
     fn ask(&mut self, method: &str, path: &str, query: &str, body: &str) -> HttpAnswer {
         let request = HttpRequest { method, path, query, body: body.as_bytes(), ..HttpRequest::default() };
-        let (change, media) = match route(&request, self.harness.view(), "cluster") {
+        let (change, media) = match route(&request, self.replicated.view(), "cluster") {
             Next::Answer(answer) => return answer,
             Next::Change(change, media) => (change, media),
         };
         let log = &mut self.log;
-        let outcome = self.harness.request(0, Ticket(1), change, |records| {
+        let outcome = self.replicated.request(0, Ticket(1), change, |records| {
             log.extend_from_slice(records);
             Ok((log.len() - records.len()) as i64)
         });
-        let committed = self.harness.committed(self.log.len() as i64);
+        let committed = self.replicated.committed(self.log.len() as i64);
         match outcome.replies.into_iter().chain(committed).next() {
             Some((_, answer)) => media.answer(answer),
             None => panic!("{method} {path} is not answered"),

@@ -1,5 +1,5 @@
-//! What an arbitrary story does next, read off bytes: whoever makes the bytes (a fuzzer, a property test, a file of a corpus) makes
-//! the story, and fewer bytes are a shorter story.
+//! Derives a scenario's choices from bytes supplied by a fuzzer, a property test or a corpus file. Fewer bytes give a
+//! shorter scenario.
 
 /// Numbers at which something may tip over.
 const EDGES: [i64; 14] = [
@@ -29,7 +29,7 @@ impl<'a> Choices<'a> {
         Self(bytes)
     }
 
-    /// Whether all bytes are used up: where a story ends.
+    /// Whether all bytes are used up: where a scenario ends.
     pub fn are_over(&self) -> bool {
         self.0.is_empty()
     }
@@ -73,7 +73,7 @@ impl<'a> Choices<'a> {
     }
 }
 
-/// Bytes without a pattern, the same of the same seed: for a story when nobody offers one.
+/// Returns deterministic pseudo-random bytes for a seed.
 pub fn bytes_of(seed: u64, count: usize) -> Vec<u8> {
     let mut state = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
     let next = || {

@@ -42,7 +42,7 @@ struct Inner {
     fail_next_sync: bool,
     /// Bytes that may be written to all files together.
     capacity: Option<u64>,
-    /// Whether anybody who asks is told how many are left.
+    /// Whether the disk reports its free space.
     tells_space: bool,
 }
 
@@ -52,7 +52,7 @@ enum Node {
     Dir { durable: BTreeMap<String, usize>, current: BTreeMap<String, usize>, pending: Vec<NameChange> },
 }
 
-/// What is in a file. What it was extended by and nobody has written to, as most of an index, takes no space.
+/// What is in a file. Files are sparse: unwritten ranges, such as most of an index, take no space.
 #[derive(Clone, Debug, Default)]
 struct Contents {
     written: Vec<u8>,
@@ -338,7 +338,7 @@ impl SimDisk {
         self.lock().capacity
     }
 
-    /// Nobody is told how much space is left, as where a quota is less than the disk has.
+    /// Stops reporting free space, as when a quota is smaller than the disk.
     pub fn hide_space(&self) {
         self.lock().tells_space = false;
     }

@@ -1,5 +1,5 @@
-//! The world as the rooms below see it, made up: a clock that moves when told, a disk that forgets what was not synced. With the
-//! same seed everything happens again in the same way. And choices read off bytes, of which arbitrary stories are made.
+//! Simulated dependencies: a manually advanced clock, and a disk that loses unsynced data in a crash. With the same
+//! seed everything happens again in the same way. And choices read off bytes, of which arbitrary scenarios are made.
 
 pub mod choices;
 pub mod clock;

@@ -10,7 +10,7 @@ from peers import ApacheKafka, jars, tool
 from server import Andiron, free_port
 
 pytestmark = pytest.mark.kafka
-RESTART = "judged::an_idempotent_producer_writes_each_record_once_across_a_restart"
+RESTART = "interop::an_idempotent_producer_writes_each_record_once_across_a_restart"
 
 
 @pytest.fixture

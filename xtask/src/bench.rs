@@ -10,14 +10,14 @@ use clap::{Args, ValueEnum};
 /// One benchmark.
 #[derive(Args)]
 pub struct Bench {
-    what: What,
+    what: Benchmark,
     /// Another build of andiron: runs both in turns instead of the peer, and fails if this one takes more CPU per record
     #[arg(long, value_name = "BINARY")]
     against: Option<PathBuf>,
 }
 
 #[derive(Clone, Copy, ValueEnum)]
-enum What {
+enum Benchmark {
     /// From exec to answers on both ports, memory idle and after a first query; beside Apache Kafka and Spark Connect
     Start,
     /// Three times the flights from Kafka to Delta, beside Apache Spark 3.5 on the same topic
@@ -27,7 +27,8 @@ enum What {
     /// Records of three sizes, latency at steady rates, memory and recovery, in turns with Apache Kafka
     Broker,
     /// 10,000 connections, 10,000 partitions, 500 members of a group, a reader that hardly reads: the broker's memory
-    Crowd,
+    #[value(alias = "crowd")]
+    Scale,
     /// The schema registry: schemas registered and read a second, memory with 10,000 of them
     Registry,
     /// Sort, join, aggregation and distinct over up to 50 million rows in 2 GB, while a producer and a consumer go on
@@ -38,7 +39,7 @@ enum What {
 pub fn run(bench: &Bench) -> anyhow::Result<()> {
     let what = bench.what.to_possible_value().context("every benchmark has a name")?;
     let what = what.get_name();
-    if bench.against.is_some() && !matches!(bench.what, What::Flights | What::Broker) {
+    if bench.against.is_some() && !matches!(bench.what, Benchmark::Flights | Benchmark::Broker) {
         bail!("--against measures flights and broker, not {what}");
     }
     let against = match &bench.against {
@@ -51,9 +52,10 @@ pub fn run(bench: &Bench) -> anyhow::Result<()> {
     let mut command = Command::new(python);
     match against {
         Some(old) => command.arg(scripts.join("against.py")).arg(what).arg(binary).arg(old),
+        None if matches!(bench.what, Benchmark::Scale) => command.arg(scripts.join("crowd.py")).arg(binary),
         None => command.arg(scripts.join(format!("{what}.py"))).arg(binary),
     };
-    if matches!(bench.what, What::Broker) {
+    if matches!(bench.what, Benchmark::Broker) {
         command.env("ANDIRON_LATENCY", crate::python::latency()?);
     }
     crate::python::run(command.env("ANDIRON_CACHE", crate::python::cache()?))

@@ -1,4 +1,4 @@
-//! Fuzzing: every target of `fuzz/` for so many seconds, from the committed corpus on; and the mistakes planted in the
+//! Fuzzing: every target of `fuzz/` for so many seconds, from the committed corpus on; and the faults injected into the
 //! same targets, which must be found. See docs/fuzzing.md.
 
 use std::fs;
@@ -37,45 +37,45 @@ pub struct Fuzz {
     /// Seconds for each target
     #[arg(long, default_value_t = 60)]
     seconds: u32,
-    /// Plant a mistake in each target and require that it is found
-    #[arg(long)]
-    planted: bool,
+    /// Inject a fault into each target and require that it is found
+    #[arg(long, alias = "planted")]
+    self_test: bool,
     /// Run one input again, that of a finding
     #[arg(long, requires = "target")]
     input: Option<PathBuf>,
 }
 
 /// Runs the targets one after the other, prints executions and coverage of each, fails on a finding (or without one where a
-/// mistake is planted).
+/// fault is injected).
 pub fn run(what: &Fuzz) -> anyhow::Result<()> {
     let chosen: Vec<_> = TARGETS.into_iter().filter(|(t, _)| what.target.as_deref().is_none_or(|w| w == *t)).collect();
     if chosen.is_empty() {
         bail!("the targets are {}", TARGETS.map(|(target, _)| target).join(", "));
     }
-    let programs = build(what.planted)?;
+    let programs = build(what.self_test)?;
     if let Some(input) = &what.input {
         return crate::python::run(settled(&programs.join(chosen[0].0)).arg(input));
     }
     let mut wrong = Vec::new();
     for (target, largest) in chosen {
         let outcome = fuzz(&programs.join(target), target, largest, what)?;
-        println!("{target:<12} {}", outcome.line(what.planted));
-        if outcome.finding.is_some() != what.planted {
+        println!("{target:<12} {}", outcome.line(what.self_test));
+        if outcome.finding.is_some() != what.self_test {
             outcome.last_lines.iter().for_each(|line| println!("    {line}"));
             wrong.push(target);
         }
     }
-    match (wrong.is_empty(), what.planted) {
+    match (wrong.is_empty(), what.self_test) {
         (true, false) => println!("fuzz: no finding"),
-        (true, true) => println!("fuzz: every planted mistake was found"),
+        (true, true) => println!("fuzz: every injected fault was found"),
         (false, false) => bail!("fuzz: findings in {}", wrong.join(", ")),
-        (false, true) => bail!("fuzz: the mistakes planted in {} were not found", wrong.join(", ")),
+        (false, true) => bail!("fuzz: the faults injected into {} were not found", wrong.join(", ")),
     }
     Ok(())
 }
 
 /// Builds all targets and returns the folder of their programs.
-fn build(planted: bool) -> anyhow::Result<PathBuf> {
+fn build(self_test: bool) -> anyhow::Result<PathBuf> {
     let tools = crate::python::cache()?.join("tools");
     let cargo_fuzz = tools.join("bin/cargo-fuzz");
     if !cargo_fuzz.exists() {
@@ -90,7 +90,7 @@ fn build(planted: bool) -> anyhow::Result<PathBuf> {
     let folder = crate::python::cache()?.join("fuzz/target");
     let mut build = nightly(&cargo_fuzz)?;
     build.args(["build", "--fuzz-dir", "fuzz", "--target-dir"]).arg(&folder);
-    if planted {
+    if self_test {
         build.args(["--features", "planted"]);
     }
     crate::python::run(&mut build)?;
@@ -133,12 +133,12 @@ struct Outcome {
 }
 
 impl Outcome {
-    fn line(&self, planted: bool) -> String {
+    fn line(&self, self_test: bool) -> String {
         let Outcome { executions, seconds, edges, inputs, .. } = self;
         let rate = *executions as f64 / seconds.max(0.001);
         let found = match &self.finding {
             Some(finding) => format!("found: {finding}"),
-            None if planted => "the mistake was not found".to_owned(),
+            None if self_test => "the fault was not found".to_owned(),
             None => "no finding".to_owned(),
         };
         format!(
@@ -193,10 +193,10 @@ fn finding(line: &str) -> Option<&str> {
 fn fuzz(program: &Path, target: &str, largest: usize, what: &Fuzz) -> anyhow::Result<Outcome> {
     let folder = crate::python::cache()?.join("fuzz");
     let committed = crate::tidy::root()?.join("fuzz/corpus").join(target);
-    let kind = if what.planted { "planted" } else { "corpus" };
+    let kind = if what.self_test { "planted" } else { "corpus" };
     let grown = folder.join(kind).join(target);
-    let findings = folder.join(if what.planted { "planted" } else { "findings" });
-    if what.planted {
+    let findings = folder.join(if what.self_test { "planted" } else { "findings" });
+    if what.self_test {
         // It begins with what is committed, not with what an earlier run found.
         let _ = fs::remove_dir_all(&grown);
     }

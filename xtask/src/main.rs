@@ -1,10 +1,10 @@
-//! The project's own commands: `cargo xtask verify` is the one gate and writes nothing, `cargo xtask fix` is its twin.
+//! The project's own commands: `cargo xtask verify` checks and writes nothing, `cargo xtask fix` applies fixes.
 
 mod bench;
+mod compat;
 mod fuzz;
 mod golden;
-mod judges;
-mod mistakes;
+mod mutants;
 mod python;
 mod tidy;
 mod verify;
@@ -32,20 +32,21 @@ enum Command {
     },
     /// Format, and apply what clippy can mend
     Fix,
-    /// Check what the compiler does not: arrows between crates, walls, file sizes, licences
+    /// Check dependencies between crates, file sizes, wording and licences
     Tidy,
-    /// Run the programs that judge us (Kafka clients, PySpark, Apache Kafka's own tools) against the real binary
-    Judges {
+    /// Run the compatibility tests (Kafka clients, PySpark, Apache Kafka's own tools) against the real binary
+    #[command(alias = "judges")]
+    Compat {
         /// Only the cases that match, as pytest's -k
         only: Option<String>,
-        /// Judge the release build
+        /// Test the release build
         #[arg(long)]
         release: bool,
         /// Also the long comparisons with Apache Kafka's own tools and brokers
-        #[arg(long)]
-        wide: bool,
+        #[arg(long, alias = "wide")]
+        full: bool,
     },
-    /// `make test`: set-up, verify, judges
+    /// `make test`: verify, then the compatibility tests
     Test,
     /// `make demo`: a year of flights through Kafka and PySpark into Delta
     Demo {
@@ -63,8 +64,9 @@ enum Command {
     Bench(bench::Bench),
     /// Fuzz what faces a socket or a file, a minute each, from the committed corpus
     Fuzz(fuzz::Fuzz),
-    /// Make mistakes on purpose in a copy of the tree; the crash tests must find each
-    Mistakes(mistakes::Mistakes),
+    /// Apply mutations to a copy of the tree; the crash tests must detect each
+    #[command(alias = "mistakes")]
+    Mutants(mutants::Mutants),
 }
 
 fn main() -> anyhow::Result<()> {
@@ -73,15 +75,29 @@ fn main() -> anyhow::Result<()> {
         Command::Verify { broker } => verify::verify(broker),
         Command::Fix => verify::fix(),
         Command::Tidy => tidy::run(),
-        Command::Judges { only, release, wide } => judges::judges(only.as_deref(), release, wide),
+        Command::Compat { only, release, full } => compat::run(only.as_deref(), release, full),
         Command::Test => {
             verify::verify(false)?;
-            judges::judges(None, false, false)
+            compat::run(None, false, false)
         }
-        Command::Demo { rest } => judges::demo(&rest),
+        Command::Demo { rest } => compat::demo(&rest),
         Command::Golden { rest } => golden::record(&rest),
         Command::Bench(what) => bench::run(&what),
         Command::Fuzz(what) => fuzz::run(&what),
-        Command::Mistakes(what) => mistakes::run(&what),
+        Command::Mutants(what) => mutants::run(&what),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn former_names_are_accepted() {
+        let parse = |line: &str| Cli::try_parse_from(line.split(' ')).map(|cli| cli.command);
+        assert!(matches!(parse("xtask judges --wide"), Ok(Command::Compat { full: true, .. })));
+        assert!(matches!(parse("xtask mistakes"), Ok(Command::Mutants(_))));
+        assert!(matches!(parse("xtask bench crowd"), Ok(Command::Bench(_))));
+        assert!(matches!(parse("xtask fuzz --planted"), Ok(Command::Fuzz(_))));
     }
 }

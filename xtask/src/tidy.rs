@@ -2,7 +2,7 @@
 //! get, and under which licences the dependencies come. The rules are pure functions over what was read, so that each
 //! refusal has a test that shows it refusing.
 
-mod arrows;
+mod dependencies;
 mod files;
 mod licences;
 #[cfg(test)]
@@ -17,10 +17,10 @@ use cargo_metadata::MetadataCommand;
 pub fn run() -> anyhow::Result<()> {
     let root = root()?;
     let metadata = read(&root.join("Cargo.toml"))?;
-    let members: Vec<arrows::Member> = metadata
+    let members: Vec<dependencies::Member> = metadata
         .workspace_packages()
         .iter()
-        .map(|package| arrows::Member {
+        .map(|package| dependencies::Member {
             name: package.name.to_string(),
             uses: package
                 .dependencies
@@ -30,15 +30,15 @@ pub fn run() -> anyhow::Result<()> {
                 .collect(),
         })
         .collect();
-    let mut licensed: Vec<licences::Licensed> = metadata
+    let mut licensed: Vec<licences::Package> = metadata
         .packages
         .iter()
-        .map(|p| licences::Licensed { name: format!("{} {}", p.name, p.version), licence: p.license.clone() })
+        .map(|p| licences::Package { name: format!("{} {}", p.name, p.version), licence: p.license.clone() })
         .collect();
     licensed.sort_by(|a, b| a.name.cmp(&b.name));
     licensed.dedup_by(|a, b| a.name == b.name);
 
-    let mut refusals = arrows::check(&members);
+    let mut refusals = dependencies::check(&members);
     refusals.extend(licences::check(&licensed));
     refusals.extend(files::check(&files::read(&root)?));
     for refusal in &refusals {

@@ -36,14 +36,14 @@ pub fn verify(broker: bool) -> anyhow::Result<()> {
     crate::tidy::run()?;
     crate::python::lint()?;
     let half: Vec<&str> = BROKER_HALF.iter().flat_map(|name| ["-p", name]).collect();
-    let doors = ["-p", "andiron-server", "-p", "andiron", "--no-default-features"];
+    let without_spark = ["-p", "andiron-server", "-p", "andiron", "--no-default-features"];
     cargo("clippy and tests of xtask", &["test", "-p", "xtask"])?;
     if broker {
         cargo("clippy and tests, broker half", &[&["test", "--profile", "bench"], &half[..]].concat())?;
-        cargo("clippy and tests, the doors without Spark", &[&["test", "--profile", "bench"], &doors[..]].concat())?;
+        cargo("clippy and tests, server and cli without Spark", &[&["test", "--profile", "bench"], &without_spark[..]].concat())?;
     } else {
         cargo("clippy and tests", &[&["test"], &TESTED[..]].concat())?;
-        cargo("the binary without Spark", &[&["check"], &doors[..]].concat())?;
+        cargo("the binary without Spark", &[&["check"], &without_spark[..]].concat())?;
     }
     println!("verify: all passed");
     Ok(())

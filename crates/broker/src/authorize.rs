@@ -3,7 +3,7 @@
 
 use crate::session::Principal;
 
-/// What somebody wants to do.
+/// An ACL operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[allow(missing_docs)]
 pub enum Operation {
@@ -37,7 +37,7 @@ pub fn authorize(_principal: &Principal, _operation: Operation, _resource: Resou
     true
 }
 
-/// What an answer says when nobody asked which operations are allowed.
+/// The `authorized_operations` of a response when the request did not ask for them.
 pub(crate) const NO_OPERATIONS: i32 = i32::MIN;
 
 /// Every operation there is on a topic, as bits: read, write, create, delete, alter, describe, and both of configs.

@@ -14,7 +14,7 @@ use andiron_storage::{CleanError, CleanStats, CleanerSettings, TopicPartition};
 
 use crate::limits::{CLEANER_MAP_BYTES_MAX, CLEANER_MAP_BYTES_MIN, THROTTLE_CHECK_MS};
 use crate::node::Node;
-use crate::shard::Shard;
+use crate::partition::Partition;
 
 /// What the cleaner threads share.
 pub(crate) struct Cleaners {
@@ -84,26 +84,26 @@ impl Node {
     /// Compacts the log with the largest dirty part of those that are due, and does the retention of compacted logs. False when
     /// there was nothing to compact.
     pub fn clean_dirtiest(&self, now: &dyn Fn() -> i64) -> bool {
-        let mut due: Vec<(f64, Arc<Shard>)> = Vec::new();
-        for shard in self.snapshot().shards() {
-            if !shard.is_compacted() || shard.is_uncleanable() {
+        let mut due: Vec<(f64, Arc<Partition>)> = Vec::new();
+        for partition in self.snapshot().partitions() {
+            if !partition.is_compacted() || partition.is_uncleanable() {
                 continue;
             }
             if !self.config().fsync {
                 // Only what is durable is cleaned, and nothing else would see to that here.
-                shard.sync(now);
+                partition.sync(now);
             }
-            match shard.cleanable(self.cleaned_to(shard), now()) {
-                Ok(Some((cleanable, true))) => due.push((cleanable.ratio(), Arc::clone(shard))),
+            match partition.cleanable(self.cleaned_to(partition), now()) {
+                Ok(Some((cleanable, true))) => due.push((cleanable.ratio(), Arc::clone(partition))),
                 Ok(_) => {}
-                Err(error) => self.set_aside(shard, &error.into()),
+                Err(error) => self.set_aside(partition, &error.into()),
             }
         }
         due.sort_by(|(a, _), (b, _)| b.total_cmp(a));
-        let cleaned = due.iter().any(|(_, shard)| self.clean(shard, now));
+        let cleaned = due.iter().any(|(_, partition)| self.clean(partition, now));
         let mut moved = false;
-        for shard in self.snapshot().shards().filter(|shard| shard.is_compacted()) {
-            moved |= self.apply_retention_to(shard, now());
+        for partition in self.snapshot().partitions().filter(|partition| partition.is_compacted()) {
+            moved |= self.apply_retention_to(partition, now());
         }
         if moved {
             self.write_log_starts();
@@ -112,14 +112,14 @@ impl Node {
     }
 
     /// Compacts one log, unless it is being compacted.
-    fn clean(&self, shard: &Arc<Shard>, now: &dyn Fn() -> i64) -> bool {
-        let Some(_alone) = shard.maintain_alone() else { return false };
-        let from = self.cleaned_to(shard);
-        match self.clean_alone(shard, from, now) {
+    fn clean(&self, partition: &Arc<Partition>, now: &dyn Fn() -> i64) -> bool {
+        let Some(_alone) = partition.try_lock_maintenance() else { return false };
+        let from = self.cleaned_to(partition);
+        match self.clean_alone(partition, from, now) {
             Ok(Some((end, stats))) => {
-                self.note_cleaned(shard, Some(end));
+                self.note_cleaned(partition, Some(end));
                 tracing::info!(
-                    topic = %shard.topic, partition = shard.partition, end,
+                    topic = %partition.topic, partition = partition.index, end,
                     read = stats.read_bytes, written = stats.written_bytes, keys = stats.keys,
                     records = stats.records_read, kept = stats.records_kept, "a log was compacted"
                 );
@@ -128,11 +128,11 @@ impl Node {
             Ok(None) => false,
             Err(CleanError::Stopped | CleanError::Superseded) => false,
             // Its files went away under the cleaner.
-            Err(_) if shard.is_retired() => false,
+            Err(_) if partition.is_retired() => false,
             // There may be space the next time.
             Err(CleanError::Log(error)) if error.is_no_space() => false,
             Err(error) => {
-                self.set_aside(shard, &error);
+                self.set_aside(partition, &error);
                 false
             }
         }
@@ -140,28 +140,28 @@ impl Node {
 
     fn clean_alone(
         &self,
-        shard: &Arc<Shard>,
+        partition: &Arc<Partition>,
         from: Option<i64>,
         now: &dyn Fn() -> i64,
     ) -> Result<Option<(i64, CleanStats)>, CleanError> {
         let began = now();
         // Another thread may have done it in the meantime.
-        let Some((cleanable, true)) = shard.cleanable(from, began)? else { return Ok(None) };
+        let Some((cleanable, true)) = partition.cleanable(from, began)? else { return Ok(None) };
         if cleanable.checkpoint_was_invalid {
-            self.note_cleaned(shard, Some(cleanable.first_dirty));
+            self.note_cleaned(partition, Some(cleanable.first_dirty));
         }
-        let Some(mut job) = shard.begin_clean(&cleanable, began)? else { return Ok(None) };
+        let Some(mut job) = partition.begin_clean(&cleanable, began)? else { return Ok(None) };
         let per_second = self.cleaner_setting("log.cleaner.io.max.bytes.per.second");
         let mut progress = |bytes: u64| {
             let sleep = self.cleaners().throttle.lock().observe(now(), bytes, per_second);
-            if sleep > 0 && !shard.is_retired() {
+            if sleep > 0 && !partition.is_retired() {
                 self.sleep_until_stopped(Duration::from_millis(sleep.unsigned_abs()));
             }
-            self.is_running() && !shard.is_retired()
+            self.is_running() && !partition.is_retired()
         };
         job.build_map(&self.cleaner_settings(), &mut progress)?;
         while let Some(group) = job.clean_next(&mut progress)? {
-            let deleted = shard.swap_in(group, now())?;
+            let deleted = partition.swap_in(group, now())?;
             self.remove_files_later(deleted);
         }
         job.sync_names()?;
@@ -179,17 +179,17 @@ impl Node {
         }
     }
 
-    fn set_aside(&self, shard: &Shard, error: &CleanError) {
+    fn set_aside(&self, partition: &Partition, error: &CleanError) {
         tracing::warn!(
-            topic = %shard.topic, partition = shard.partition, %error,
-            "the log cannot be compacted; it is left as it is until the next start"
+            topic = %partition.topic, partition = partition.index, %error,
+            "compaction failed; partition marked uncleanable until restart"
         );
-        shard.set_uncleanable();
+        partition.set_uncleanable();
     }
 
     /// Up to where a log is clean, if it ever was cleaned.
-    fn cleaned_to(&self, shard: &Shard) -> Option<i64> {
-        let name = TopicPartition::new(&shard.topic, shard.partition);
+    fn cleaned_to(&self, partition: &Partition) -> Option<i64> {
+        let name = TopicPartition::new(&partition.topic, partition.index);
         let dir = self.home_of(&name)?;
         self.cleaners().checkpoints.lock().get(dir)?.get(&name).copied()
     }
@@ -223,8 +223,8 @@ impl Node {
     }
 
     /// A log is clean up to there, or is no more.
-    pub(crate) fn note_cleaned(&self, shard: &Shard, end: Option<i64>) {
-        let name = TopicPartition::new(&shard.topic, shard.partition);
+    pub(crate) fn note_cleaned(&self, partition: &Partition, end: Option<i64>) {
+        let name = TopicPartition::new(&partition.topic, partition.index);
         let Some(at) = self.home_of(&name) else { return };
         let mut all = self.cleaners().checkpoints.lock();
         let Some(offsets) = all.get_mut(at) else { return };

@@ -1,11 +1,11 @@
-//! What a node is started with, in the types that the rest of this room works with. The keys, their defaults and what they
-//! may be are the metadata room's tables; here they are read once, or, where they may change while the node runs, laid
-//! under the image's dynamic configs.
+//! The startup configuration of a node, parsed into this crate's types. The keys, their defaults and what they may be
+//! are the metadata room's tables; here they are read once, or, where they may change while the node runs, laid under
+//! the image's dynamic configs.
 
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use andiron_coordinator::config::{Migration, OfGroup};
+use andiron_coordinator::config::{Migration, BoundedSetting};
 use andiron_coordinator::transactions::TransactionConfig;
 use andiron_coordinator::{Assignor, GroupConfig};
 use andiron_metadata::config::{self, Effective, properties};
@@ -266,14 +266,14 @@ impl BrokerConfig {
             id_expiration_ms: long("transactional.id.expiration.ms"),
             abort_check_interval_ms: long("transaction.abort.timed.out.transaction.cleanup.interval.ms"),
             expiry_check_interval_ms: long("transaction.remove.expired.transaction.cleanup.interval.ms"),
-            add_partitions_patience_ms: long("add.partitions.to.txn.retry.backoff.max.ms"),
+            add_partitions_timeout_ms: long("add.partitions.to.txn.retry.backoff.max.ms"),
         }
     }
 
     /// The settings of group coordinators.
     pub(crate) fn group_config(&self) -> GroupConfig {
         let int = |key: &str| self.settings.int(key);
-        let of_group = |key: &str| OfGroup {
+        let of_group = |key: &str| BoundedSetting {
             default: int(&format!("group.consumer.{key}")),
             min: int(&format!("group.consumer.min.{key}")),
             max: int(&format!("group.consumer.max.{key}")),

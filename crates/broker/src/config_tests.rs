@@ -31,7 +31,7 @@ fn without_a_file_everything_is_on_loopback() {
 }
 
 #[test]
-fn a_send_buffer_that_nobody_asked_for_is_the_larger_one() {
+fn an_unconfigured_send_buffer_is_the_larger_one() {
     for (given, bytes) in [(None, Some(524_288)), (Some("102400"), Some(102_400)), (Some("-1"), None)] {
         let given: Vec<_> = given.iter().map(|bytes| ("socket.send.buffer.bytes", *bytes)).collect();
         assert_eq!(config(&given).unwrap().send_buffer_bytes(), bytes, "{given:?}");

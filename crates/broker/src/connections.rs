@@ -1,5 +1,5 @@
-//! Who may connect: how many at once (`max.connections`, of a listener too, and of an address) and how many a second (KIP-612).
-//! Brokers' and controllers' doors are counted apart, as in Apache Kafka.
+//! Who may connect: how many at once (`max.connections`, of a listener too, and of an address) and how many a second
+//! (KIP-612). Broker and controller listeners are counted separately, as in Apache Kafka.
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
@@ -13,12 +13,12 @@ use andiron_metadata::image::{Image, QuotaEntity};
 use crate::limits::QUOTA_SENSORS_MAX;
 use crate::quotas::{Rate, Windows};
 
-/// What becomes of somebody who wants to connect.
+/// The decision on a new connection.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Admission {
     /// Is let in, and counts until [`crate::Node::disconnected`].
     Admitted,
-    /// Has to wait until somebody leaves.
+    /// The limit is reached; the connection waits until another closes.
     Full,
     /// Is turned away: the connection is to be closed, after so many milliseconds.
     Refused {
@@ -29,15 +29,15 @@ pub enum Admission {
     },
 }
 
-/// The connections through the doors of one kind.
+/// The connections on all listeners of one type.
 #[derive(Debug)]
 pub(crate) struct Connections {
-    now: Mutex<Counted>,
+    now: Mutex<ConnectionCounts>,
     windows: Windows,
 }
 
 #[derive(Debug, Default)]
-struct Counted {
+struct ConnectionCounts {
     total: i64,
     of_listener: HashMap<String, i64>,
     of_address: HashMap<IpAddr, i64>,
@@ -54,8 +54,8 @@ impl Connections {
         Connections { now: Mutex::default(), windows }
     }
 
-    /// Somebody has come to a listener: for how many milliseconds nobody is to be let in, so that the rates of connections
-    /// are kept (`max.connection.creation.rate`). At most a window.
+    /// Records a new connection and returns how long (ms) to delay accepting it, to stay within
+    /// `max.connection.creation.rate`. At most a window.
     pub(crate) fn arrives(&self, settings: &Effective<'_>, listener: &str, now: i64) -> i64 {
         let mut counted = self.now.lock();
         let mut wait = 0;
@@ -71,7 +71,7 @@ impl Connections {
         wait.min(self.windows.longest_wait_ms())
     }
 
-    /// Lets somebody in, if there is room.
+    /// Admits a connection if the connection limits allow it.
     pub(crate) fn admit(
         &self,
         settings: &Effective<'_>,
@@ -115,7 +115,7 @@ impl Connections {
         Admission::Admitted
     }
 
-    /// Somebody who was let in has gone.
+    /// Records that an admitted connection has closed.
     pub(crate) fn left(&self, listener: &str, ip: IpAddr) {
         let mut counted = self.now.lock();
         counted.total -= 1;
@@ -131,7 +131,7 @@ impl Connections {
     }
 }
 
-/// `listener.name.<listener>.<key>`, without a limit where nobody set one.
+/// Reads the limit `listener.name.<listener>.<key>`; unlimited if unset.
 fn of_listener(settings: &Effective<'_>, listener: &str, key: &str) -> i64 {
     let name = format!("listener.name.{}.{key}", listener.to_lowercase());
     settings.broker(&name).and_then(|value| value.trim().parse().ok()).unwrap_or(UNLIMITED)

@@ -4,12 +4,12 @@ use andiron_protocol::ErrorCode;
 use andiron_replication::partition::Refusal;
 use andiron_storage::{AppendError, LogError, ReadError, RecordError};
 
-use crate::shard::{AppendRefused, ReadRefused};
+use crate::partition::{PartitionAppendError, PartitionReadError};
 
 /// The code of a refused append, what to say about it, and which records are to blame.
-pub(crate) fn append(refused: &AppendRefused) -> (ErrorCode, Option<String>, Vec<RecordError>) {
+pub(crate) fn append(refused: &PartitionAppendError) -> (ErrorCode, Option<String>, Vec<RecordError>) {
     match refused {
-        AppendRefused::Partition(refusal) => {
+        PartitionAppendError::Partition(refusal) => {
             let code = match refusal {
                 Refusal::NotLeader => ErrorCode::NotLeaderOrFollower,
                 Refusal::NotEnoughReplicas { .. } => ErrorCode::NotEnoughReplicas,
@@ -17,8 +17,8 @@ pub(crate) fn append(refused: &AppendRefused) -> (ErrorCode, Option<String>, Vec
             };
             (code, None, Vec::new())
         }
-        AppendRefused::Gone => (ErrorCode::UnknownTopicOrPartition, None, Vec::new()),
-        AppendRefused::Log(error) => log_append(error),
+        PartitionAppendError::Gone => (ErrorCode::UnknownTopicOrPartition, None, Vec::new()),
+        PartitionAppendError::Log(error) => log_append(error),
     }
 }
 
@@ -48,11 +48,11 @@ fn log_append(error: &AppendError) -> (ErrorCode, Option<String>, Vec<RecordErro
 }
 
 /// Whether the answer to a refused append says where the log begins (ReplicaManager.appendToLocalLog).
-pub(crate) fn tells_log_start(refused: &AppendRefused) -> bool {
+pub(crate) fn tells_log_start(refused: &PartitionAppendError) -> bool {
     match refused {
-        AppendRefused::Partition(Refusal::NotEnoughReplicas { .. }) => true,
-        AppendRefused::Partition(Refusal::NotLeader | Refusal::Busy) | AppendRefused::Gone => false,
-        AppendRefused::Log(error) => match error {
+        PartitionAppendError::Partition(Refusal::NotEnoughReplicas { .. }) => true,
+        PartitionAppendError::Partition(Refusal::NotLeader | Refusal::Busy) | PartitionAppendError::Gone => false,
+        PartitionAppendError::Log(error) => match error {
             AppendError::Corrupt(_)
             | AppendError::TooLarge { .. }
             | AppendError::LargerThanSegment { .. }
@@ -69,12 +69,12 @@ pub(crate) fn tells_log_start(refused: &AppendRefused) -> bool {
 }
 
 /// The code of a refused read.
-pub(crate) fn read(refused: &ReadRefused) -> ErrorCode {
+pub(crate) fn read(refused: &PartitionReadError) -> ErrorCode {
     match refused {
-        ReadRefused::NotLeader => ErrorCode::NotLeaderOrFollower,
-        ReadRefused::Epoch(code) => *code,
-        ReadRefused::Log(ReadError::OffsetOutOfRange { .. }) => ErrorCode::OffsetOutOfRange,
-        ReadRefused::Log(ReadError::Log(error)) => log(error),
+        PartitionReadError::NotLeader => ErrorCode::NotLeaderOrFollower,
+        PartitionReadError::Epoch(code) => *code,
+        PartitionReadError::Log(ReadError::OffsetOutOfRange { .. }) => ErrorCode::OffsetOutOfRange,
+        PartitionReadError::Log(ReadError::Log(error)) => log(error),
     }
 }
 

@@ -21,7 +21,7 @@ const FINAL_EPOCH: i32 = -1;
 
 /// What a reader wants of one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Wanted {
+pub(crate) struct PartitionFetch {
     pub(crate) name: StrBytes,
     pub(crate) topic_id: Uuid,
     pub(crate) partition: i32,
@@ -33,28 +33,28 @@ pub(crate) struct Wanted {
 
 /// What a Fetch request says about its session and its partitions.
 #[derive(Debug)]
-pub(crate) struct Asked {
+pub(crate) struct FetchSessionRequest {
     session_id: i32,
     epoch: i32,
     by_id: bool,
-    partitions: Vec<Wanted>,
+    partitions: Vec<PartitionFetch>,
     forgotten: Vec<Key>,
 }
 
 type Key = (StrBytes, Uuid, i32);
 
-fn key(wanted: &Wanted) -> Key {
+fn key(wanted: &PartitionFetch) -> Key {
     // Owned on its own: a name as it came keeps the whole frame in memory.
     (StrBytes::from_string(wanted.name.to_string()), wanted.topic_id, wanted.partition)
 }
 
-impl Asked {
+impl FetchSessionRequest {
     /// Reads the request.
-    pub(crate) fn from_request(request: &FetchRequest, version: i16) -> Asked {
+    pub(crate) fn from_request(request: &FetchRequest, version: i16) -> FetchSessionRequest {
         let mut partitions = Vec::new();
         for topic in &request.topics {
             for partition in &topic.partitions {
-                partitions.push(Wanted {
+                partitions.push(PartitionFetch {
                     name: topic.topic.0.clone(),
                     topic_id: topic.topic_id,
                     partition: partition.partition,
@@ -72,14 +72,14 @@ impl Asked {
         }
         let (session_id, epoch) =
             if version >= 7 { (request.session_id, request.session_epoch) } else { (0, FINAL_EPOCH) };
-        Asked { session_id, epoch, by_id: version >= 13, partitions, forgotten }
+        FetchSessionRequest { session_id, epoch, by_id: version >= 13, partitions, forgotten }
     }
 }
 
 /// What is remembered of a partition.
 #[derive(Debug)]
-struct Cached {
-    wanted: Wanted,
+struct CachedPartition {
+    wanted: PartitionFetch,
     high_watermark: i64,
     log_start: i64,
 }
@@ -91,17 +91,17 @@ pub(crate) struct Session {
     epoch: i32,
     by_id: bool,
     used_at: i64,
-    partitions: IndexMap<Key, Cached>,
+    partitions: IndexMap<Key, CachedPartition>,
 }
 
 /// The session that a request runs in.
-pub(crate) struct Opened {
+pub(crate) struct FetchContext {
     kind: Kind,
 }
 
 enum Kind {
     /// None is wanted, or there is no room for one.
-    Sessionless(Vec<Wanted>),
+    Sessionless(Vec<PartitionFetch>),
     /// The first request of a session, answered in full.
     Full(Arc<Mutex<Session>>),
     /// A later one.
@@ -128,14 +128,14 @@ impl FetchSessions {
     }
 
     /// Finds or makes the session of a request, and brings it up to date with what the request changes.
-    pub(crate) fn open(&self, asked: Asked, now: i64) -> Result<Opened, ErrorCode> {
+    pub(crate) fn open(&self, asked: FetchSessionRequest, now: i64) -> Result<FetchContext, ErrorCode> {
         let mut sessions = self.sessions.lock();
         if asked.epoch == INITIAL_EPOCH || asked.epoch == FINAL_EPOCH {
             sessions.by_id.remove(&asked.session_id);
             if asked.epoch == FINAL_EPOCH || !sessions.make_room(now, self.max) {
-                return Ok(Opened { kind: Kind::Sessionless(asked.partitions) });
+                return Ok(FetchContext { kind: Kind::Sessionless(asked.partitions) });
             }
-            return Ok(Opened { kind: Kind::Full(sessions.create(asked, now)) });
+            return Ok(FetchContext { kind: Kind::Full(sessions.create(asked, now)) });
         }
         let session = sessions.by_id.get(&asked.session_id).cloned().ok_or(ErrorCode::FetchSessionIdNotFound)?;
         drop(sessions);
@@ -156,7 +156,7 @@ impl FetchSessions {
                 session.put(wanted);
             }
         }
-        Ok(Opened { kind: Kind::Incremental(session) })
+        Ok(FetchContext { kind: Kind::Incremental(session) })
     }
 
     /// How many sessions there are.
@@ -181,7 +181,7 @@ impl Sessions {
         }
     }
 
-    fn create(&mut self, asked: Asked, now: i64) -> Arc<Mutex<Session>> {
+    fn create(&mut self, asked: FetchSessionRequest, now: i64) -> Arc<Mutex<Session>> {
         while self.by_id.contains_key(&self.next_id) {
             self.next_id = self.next_id.checked_add(1).unwrap_or(1);
         }
@@ -198,19 +198,19 @@ impl Sessions {
 }
 
 impl Session {
-    fn put(&mut self, mut wanted: Wanted) {
+    fn put(&mut self, mut wanted: PartitionFetch) {
         let key = key(&wanted);
         wanted.name = key.0.clone();
         match self.partitions.get_mut(&key) {
             Some(cached) => cached.wanted = wanted,
             None => {
-                self.partitions.insert(key, Cached { wanted, high_watermark: -1, log_start: -1 });
+                self.partitions.insert(key, CachedPartition { wanted, high_watermark: -1, log_start: -1 });
             }
         }
     }
 }
 
-impl Opened {
+impl FetchContext {
     /// What the answer is to name; 0 is no session.
     pub(crate) fn session_id(&self) -> i32 {
         match &self.kind {
@@ -220,7 +220,7 @@ impl Opened {
     }
 
     /// The partitions to read, in order.
-    pub(crate) fn wanted(&self) -> Vec<Wanted> {
+    pub(crate) fn wanted(&self) -> Vec<PartitionFetch> {
         match &self.kind {
             Kind::Sessionless(wanted) => wanted.clone(),
             Kind::Full(session) | Kind::Incremental(session) => {
@@ -233,7 +233,7 @@ impl Opened {
     pub(crate) fn changed<'w, F>(
         &self,
         found: &[FetchPartition<F>],
-        wanted: impl Iterator<Item = &'w Wanted>,
+        wanted: impl Iterator<Item = &'w PartitionFetch>,
         now: i64,
     ) -> Vec<bool> {
         let (session, full) = match &self.kind {

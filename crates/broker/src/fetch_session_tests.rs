@@ -1,10 +1,10 @@
-//! Stories of fetch sessions.
+//! Scenarios of fetch sessions.
 #![allow(clippy::unwrap_used, clippy::panic)]
 
 use super::*;
 
-fn wanted(partition: i32, offset: i64) -> Wanted {
-    Wanted {
+fn wanted(partition: i32, offset: i64) -> PartitionFetch {
+    PartitionFetch {
         name: StrBytes::from_static_str("orders"),
         topic_id: Uuid::nil(),
         partition,
@@ -15,8 +15,8 @@ fn wanted(partition: i32, offset: i64) -> Wanted {
     }
 }
 
-fn asked(session_id: i32, epoch: i32, partitions: Vec<Wanted>) -> Asked {
-    Asked { session_id, epoch, by_id: false, partitions, forgotten: Vec::new() }
+fn asked(session_id: i32, epoch: i32, partitions: Vec<PartitionFetch>) -> FetchSessionRequest {
+    FetchSessionRequest { session_id, epoch, by_id: false, partitions, forgotten: Vec::new() }
 }
 
 fn found(partition: i32, high_watermark: i64) -> FetchPartition<()> {
@@ -29,9 +29,9 @@ fn found(partition: i32, high_watermark: i64) -> FetchPartition<()> {
     }
 }
 
-fn changed(opened: &Opened, found: &[FetchPartition<()>]) -> Vec<bool> {
-    let wanted = opened.wanted();
-    opened.changed(found, wanted.iter(), 0)
+fn changed(context: &FetchContext, found: &[FetchPartition<()>]) -> Vec<bool> {
+    let wanted = context.wanted();
+    context.changed(found, wanted.iter(), 0)
 }
 
 #[test]
@@ -70,7 +70,7 @@ fn a_wrong_session_or_epoch_is_refused() {
 }
 
 #[test]
-fn a_full_house_serves_without_a_session_until_one_has_been_idle() {
+fn a_full_cache_serves_without_a_session_until_one_has_been_idle() {
     let sessions = FetchSessions::new(1, 20);
     for _ in 0..20 {
         sessions.open(asked(0, 0, vec![]), 0).unwrap();

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 /// The parts of one answer.
-pub(crate) struct Gather<T>(Arc<Mutex<Gathering<T>>>);
+pub(crate) struct Gather<T>(Arc<Mutex<State<T>>>);
 
-struct Gathering<T> {
+struct State<T> {
     parts: Vec<Option<T>>,
     missing: usize,
     done: Option<Box<dyn FnOnce(Vec<T>) + Send>>,
@@ -23,7 +23,7 @@ impl<T> Gather<T> {
     /// Calls `done` with `count` parts when all have come.
     pub(crate) fn new(count: usize, done: impl FnOnce(Vec<T>) + Send + 'static) -> Gather<T> {
         let mut gathering =
-            Gathering { parts: (0..count).map(|_| None).collect(), missing: count, done: Some(Box::new(done)) };
+            State { parts: (0..count).map(|_| None).collect(), missing: count, done: Some(Box::new(done)) };
         if count == 0
             && let Some(done) = gathering.done.take()
         {

@@ -10,25 +10,25 @@ use andiron_coordinator::{
 use andiron_metadata::image::Image;
 use andiron_protocol::batch::{BatchHeader, BatchOptions, ControlType, EndTxnMarker};
 use andiron_protocol::{ErrorCode, Uuid};
-use andiron_replication::machine::{Harness, StateMachine};
+use andiron_replication::machine::{ReplicatedMachine, StateMachine};
 use andiron_storage::{AppendOrigin, TransactionProof};
 
 use crate::handlers::Call;
-use crate::hosted::{Host, Hosts, Waiter, batch, read_log};
+use crate::machine_runtime::{MachineRuntime, MachineRuntimes, Waiter, batch, read_log};
 use crate::node::Node;
-use crate::shard::Shard;
+use crate::partition::Partition;
 
 /// The topic of committed offsets.
 pub(crate) const OFFSETS_TOPIC: &str = "__consumer_offsets";
 
 /// What a coordinator said, or why it could not be asked.
-pub(crate) type Asked = Result<Response, ErrorCode>;
+pub(crate) type CoordinatorResult = Result<Response, ErrorCode>;
 
 /// One coordinator.
-pub(crate) type Coordinator = Arc<Host<GroupCoordinator>>;
+pub(crate) type Coordinator = Arc<MachineRuntime<GroupCoordinator>>;
 
 /// All of them.
-pub(crate) type Coordinators = Hosts<GroupCoordinator>;
+pub(crate) type Coordinators = MachineRuntimes<GroupCoordinator>;
 
 /// What a coordinator is given of a client's request.
 pub(crate) fn call(call: &Call<'_>, request: Request) -> GroupCall {
@@ -42,47 +42,47 @@ pub(crate) fn call(call: &Call<'_>, request: Request) -> GroupCall {
 }
 
 /// Asks one coordinator.
-pub(crate) fn ask_one(coordinator: &Coordinator, of: &Call<'_>, request: Request, waiter: Waiter<Response>) {
-    coordinator.ask(of.now, call(of, request), waiter);
+pub(crate) fn submit_to(coordinator: &Coordinator, of: &Call<'_>, request: Request, waiter: Waiter<Response>) {
+    coordinator.submit(of.now, call(of, request), waiter);
     of.node.alarm_before(coordinator.next_deadline());
 }
 
 /// The coordinator of a partition begins, with what its log says.
-pub(crate) fn begin(
-    hosts: &Coordinators,
-    shard: &Arc<Shard>,
+pub(crate) fn load(
+    runtimes: &Coordinators,
+    partition: &Arc<Partition>,
     config: GroupConfig,
     image: &Image,
     now: i64,
 ) -> Result<(), String> {
     let mut machine = GroupCoordinator::new(config);
-    let end = read_log(shard, |header, record| match decode(header, record) {
+    let end = read_log(partition, |header, record| match decode(header, record) {
         Ok(Some(decoded)) => machine.replay(record.offset, &decoded),
         Ok(None) => {}
         Err(error) => {
-            let (partition, offset) = (shard.partition, record.offset);
-            tracing::warn!(partition, offset, %error, "a record of {OFFSETS_TOPIC} is skipped");
+            let (index, offset) = (partition.index, record.offset);
+            tracing::warn!(partition = index, offset, %error, "a record of {OFFSETS_TOPIC} is skipped");
         }
     })?;
     machine.set_image(image.clone(), &BTreeSet::new(), false);
     let loaded = machine.loaded(now);
-    let host = Host::new(Arc::clone(shard), Harness::new(machine, end), AppendOrigin::Coordinator, encode, None, None);
-    host.decide(now, |_| loaded);
-    hosts.insert(shard.partition, host);
+    let runtime = MachineRuntime::new(Arc::clone(partition), ReplicatedMachine::new(machine, end), AppendOrigin::Coordinator, encode, None, None);
+    runtime.decide(now, |_| loaded);
+    runtimes.insert(partition.index, runtime);
     Ok(())
 }
 
 /// Every coordinator learns of the topics as they are now; `changed` came, went or changed since the last time, and `grown`
 /// says whether any came.
-pub(crate) fn image_changed(hosts: &Coordinators, image: &Image, changed: &BTreeSet<&str>, grown: bool) {
-    for coordinator in hosts.all() {
-        coordinator.tell_machine(|machine| machine.set_image(image.clone(), changed, grown));
+pub(crate) fn image_changed(runtimes: &Coordinators, image: &Image, changed: &BTreeSet<&str>, grown: bool) {
+    for coordinator in runtimes.all() {
+        coordinator.update_machine(|machine| machine.set_image(image.clone(), changed, grown));
     }
 }
 
 /// Committed offsets of deleted partitions go.
-pub(crate) fn partitions_deleted(hosts: &Coordinators, partitions: &[(&str, i32)], now: i64) {
-    for coordinator in hosts.all() {
+pub(crate) fn partitions_deleted(runtimes: &Coordinators, partitions: &[(&str, i32)], now: i64) {
+    for coordinator in runtimes.all() {
         coordinator.decide(now, |machine| machine.partitions_deleted(partitions));
     }
 }
@@ -132,7 +132,7 @@ pub(crate) fn coordinators(node: &Arc<Node>) -> Vec<Coordinator> {
 }
 
 /// Asks the coordinator of a partition about a transaction that has it.
-pub(crate) fn ask_in_transaction(
+pub(crate) fn submit_in_transaction(
     node: &Arc<Node>,
     partition: i32,
     now: i64,
@@ -141,7 +141,7 @@ pub(crate) fn ask_in_transaction(
     waiter: Waiter<Response>,
 ) {
     match node.coordinators().get(partition) {
-        Some(coordinator) => coordinator.ask_in_transaction(now, call, proof, waiter),
+        Some(coordinator) => coordinator.submit_in_transaction(now, call, proof, waiter),
         None => waiter(Err(ErrorCode::NotCoordinator)),
     }
 }
@@ -152,10 +152,10 @@ pub(crate) fn partition_of(node: &Arc<Node>, group: &str) -> Option<i32> {
 }
 
 /// Hands a request about one group to the coordinator that keeps it.
-pub(crate) fn ask(call: &Call<'_>, group: &str, request: Request, waiter: Waiter<Response>) {
+pub(crate) fn submit(call: &Call<'_>, group: &str, request: Request, waiter: Waiter<Response>) {
     let found = partition_of(call.node, group).and_then(|partition| call.node.coordinators().get(partition));
     match found {
-        Some(coordinator) => ask_one(&coordinator, call, request, waiter),
+        Some(coordinator) => submit_to(&coordinator, call, request, waiter),
         None => waiter(Err(ErrorCode::NotCoordinator)),
     }
 }

@@ -1,5 +1,6 @@
-//! One file per API. A handler asks whether it may, reads the one image, and either answers at once or hands the owed
-//! answer on to whatever it waits for; it never touches a log.
+//! Request handlers, one file per API or family of APIs. A handler authorizes the request, reads the metadata cache,
+//! and either responds at once or passes the responder to the operation that completes later. Handlers reach logs only
+//! through partitions.
 
 mod acls;
 mod add_offsets_to_txn;
@@ -46,16 +47,16 @@ use bytes::Bytes;
 
 use andiron_metadata::controller;
 use andiron_protocol::ErrorCode;
-use andiron_protocol::api::{self, Offered};
+use andiron_protocol::api::{self, SupportedApi};
 use andiron_protocol::frame::{self, FrameError, Header};
 use andiron_protocol::kafka::protocol::{Encodable, HeaderVersion, Request, StrBytes};
 use andiron_protocol::messages::{ApiKey, SaslAuthenticateRequest, SaslHandshakeRequest};
 
-use crate::answer::{Answer, Reply};
+use crate::response::{ResponseFrame, Reply};
 use crate::node::Node;
 use crate::quotas::{Flow, Quotas};
-use crate::session::{Door, Session};
-use crate::topics::Snapshot;
+use crate::session::{ListenerType, Session};
+use crate::topics::MetadataCache;
 
 pub(crate) use fetch::DelayedFetch;
 
@@ -90,24 +91,24 @@ pub(crate) struct Call<'a> {
     pub(crate) client_id: StrBytes,
 }
 
-/// An answer that is owed: where it goes and in which version.
+/// Sends the response to one request, with its correlation id and API version.
 #[derive(Debug)]
-pub(crate) struct Owed {
+pub(crate) struct Responder {
     pub(crate) correlation_id: i32,
     pub(crate) version: i16,
-    /// For how many milliseconds whoever asked is to wait before the next request.
+    /// How long (ms) the client must wait before its next request.
     pub(crate) throttle_ms: i32,
     pub(crate) reply: Reply,
 }
 
-impl Owed {
-    /// Pays.
+impl Responder {
+    /// Encodes and sends the response.
     pub(crate) fn send<A: Encodable + HeaderVersion>(self, answer: &A) {
         match frame::encode(self.correlation_id, self.version, answer) {
-            Ok(bytes) => self.reply.send(Answer::bytes(bytes)),
+            Ok(bytes) => self.reply.send(ResponseFrame::bytes(bytes)),
             Err(error) => {
                 tracing::error!(version = self.version, %error, answer = std::any::type_name::<A>(), "cannot answer");
-                self.reply.send(Answer::Close);
+                self.reply.send(ResponseFrame::Close);
             }
         }
     }
@@ -117,28 +118,28 @@ impl Owed {
 pub(crate) fn handle(node: &Arc<Node>, session: &Session, frame: Bytes, now: i64, reply: Reply) -> Result<(), Refusal> {
     let frame_bytes = frame.len();
     let (header, body) = frame::read(frame)?;
-    let table: &'static [Offered] = match session.door {
-        Door::Broker => api::BROKER,
-        Door::Controller => api::CONTROLLER,
+    let table: &'static [SupportedApi] = match session.listener_type {
+        ListenerType::Broker => api::BROKER,
+        ListenerType::Controller => api::CONTROLLER,
     };
     let Some(offered) = api::find(table, header.key) else { return Err(Refusal::UnknownApi(header.key)) };
     let Header { version, correlation_id, client_id, .. } = header;
     if !offered.has(version) {
         if offered.key == ApiKey::ApiVersions {
             // The one request that is answered in any version: the client learns here what it may ask.
-            api_versions::unsupported(table, Owed { correlation_id, version: 0, throttle_ms: 0, reply });
+            api_versions::unsupported(table, Responder { correlation_id, version: 0, throttle_ms: 0, reply });
             return Ok(());
         }
         return Err(Refusal::UnsupportedVersion { key: offered.key, version });
     }
     let call = Call { node, session, now, version, client_id: client_id.unwrap_or_default() };
     let throttle_ms = throttle(&call, offered.key, frame_bytes);
-    let owed = Owed { correlation_id, version, throttle_ms, reply };
+    let responder = Responder { correlation_id, version, throttle_ms, reply };
     if !Quotas::measures_time(&node.snapshot().image, &session.principal.name, &call.client_id) {
-        return dispatch(offered.key, &call, body, owed, table);
+        return dispatch(offered.key, &call, body, responder, table);
     }
     let began = Instant::now();
-    let done = dispatch(offered.key, &call, body, owed, table);
+    let done = dispatch(offered.key, &call, body, responder, table);
     call.over_quota(Flow::Time, began.elapsed().as_secs_f64() * 100.0);
     done
 }
@@ -160,7 +161,8 @@ impl Call<'_> {
     }
 }
 
-/// Counts what is written, and says for how long whoever writes or reads is to wait. What is read is counted when it is there.
+/// Records produced bytes against the quota and returns the throttle time of the producer or consumer. What is read is
+/// counted when it is there.
 fn throttle(call: &Call<'_>, key: ApiKey, frame_bytes: usize) -> i32 {
     match key {
         ApiKey::Produce => call.over_quota(Flow::Produce, frame_bytes as f64),
@@ -175,7 +177,7 @@ fn within_quota<T>(
     call: &Call<'_>,
     topics: &mut Vec<T>,
     strict_from: i16,
-    partitions: impl Fn(&Snapshot, &T) -> usize,
+    partitions: impl Fn(&MetadataCache, &T) -> usize,
 ) -> (Vec<T>, i32) {
     let snapshot = call.node.snapshot();
     let who = (&*call.session.principal.name, call.client_id.as_str());
@@ -197,97 +199,97 @@ fn decoded<R: Request>(call: &Call<'_>, body: Bytes) -> Result<R, FrameError> {
     frame::decode::<R>(call.version, body)
 }
 
-fn dispatch(key: ApiKey, call: &Call<'_>, body: Bytes, owed: Owed, table: &'static [Offered]) -> Result<(), Refusal> {
+fn dispatch(key: ApiKey, call: &Call<'_>, body: Bytes, responder: Responder, table: &'static [SupportedApi]) -> Result<(), Refusal> {
     match key {
-        ApiKey::Produce => produce::handle(call, decoded(call, body)?, owed),
-        ApiKey::Fetch => fetch::handle(call, decoded(call, body)?, owed),
-        ApiKey::ListOffsets => list_offsets::handle(call, decoded(call, body)?, owed),
-        ApiKey::Metadata => metadata::handle(call, decoded(call, body)?, owed),
-        ApiKey::OffsetCommit => groups::offset_commit(call, decoded(call, body)?, owed),
-        ApiKey::OffsetFetch => groups::offset_fetch(call, decoded(call, body)?, owed),
-        ApiKey::FindCoordinator => find_coordinator::handle(call, decoded(call, body)?, owed),
-        ApiKey::JoinGroup => groups::join(call, decoded(call, body)?, owed),
-        ApiKey::Heartbeat => groups::heartbeat(call, decoded(call, body)?, owed),
-        ApiKey::LeaveGroup => groups::leave(call, decoded(call, body)?, owed),
-        ApiKey::SyncGroup => groups::sync(call, decoded(call, body)?, owed),
-        ApiKey::DescribeGroups => groups::describe(call, decoded(call, body)?, owed),
-        ApiKey::ListGroups => groups::list(call, decoded(call, body)?, owed),
-        ApiKey::DeleteGroups => groups::delete(call, decoded(call, body)?, owed),
-        ApiKey::ApiVersions => api_versions::handle(call, decoded(call, body)?, owed, table),
-        ApiKey::CreateTopics => create_topics::handle(call, decoded(call, body)?, owed),
-        ApiKey::DeleteTopics => delete_topics::handle(call, decoded(call, body)?, owed),
-        ApiKey::DeleteRecords => delete_records::handle(call, decoded(call, body)?, owed),
-        ApiKey::InitProducerId => init_producer_id::handle(call, decoded(call, body)?, owed),
-        ApiKey::DescribeConfigs => configs::handle(call, decoded(call, body)?, owed),
-        ApiKey::AlterConfigs => alter_configs::replace(call, decoded(call, body)?, owed),
-        ApiKey::IncrementalAlterConfigs => alter_configs::incremental(call, decoded(call, body)?, owed),
-        ApiKey::CreatePartitions => create_partitions::handle(call, decoded(call, body)?, owed),
-        ApiKey::OffsetDelete => groups::offset_delete(call, decoded(call, body)?, owed),
-        ApiKey::ConsumerGroupHeartbeat => groups::consumer_heartbeat(call, decoded(call, body)?, owed),
-        ApiKey::ConsumerGroupDescribe => groups::consumer_describe(call, decoded(call, body)?, owed),
-        ApiKey::DescribeCluster => cluster::handle(call, decoded(call, body)?, owed),
-        ApiKey::AddPartitionsToTxn => add_partitions_to_txn::handle(call, decoded(call, body)?, owed),
-        ApiKey::AddOffsetsToTxn => add_offsets_to_txn::handle(call, decoded(call, body)?, owed),
-        ApiKey::EndTxn => end_txn::handle(call, decoded(call, body)?, owed),
-        ApiKey::WriteTxnMarkers => write_txn_markers::handle(call, decoded(call, body)?, owed),
-        ApiKey::TxnOffsetCommit => txn_offset_commit::handle(call, decoded(call, body)?, owed),
-        ApiKey::DescribeProducers => describe_producers::handle(call, decoded(call, body)?, owed),
-        ApiKey::DescribeTransactions => describe_transactions::handle(call, decoded(call, body)?, owed),
-        ApiKey::ListTransactions => list_transactions::handle(call, decoded(call, body)?, owed),
-        ApiKey::DescribeTopicPartitions => topic_partitions::handle(call, decoded(call, body)?, owed),
-        other => return dispatch_admin(other, call, body, owed),
+        ApiKey::Produce => produce::handle(call, decoded(call, body)?, responder),
+        ApiKey::Fetch => fetch::handle(call, decoded(call, body)?, responder),
+        ApiKey::ListOffsets => list_offsets::handle(call, decoded(call, body)?, responder),
+        ApiKey::Metadata => metadata::handle(call, decoded(call, body)?, responder),
+        ApiKey::OffsetCommit => groups::offset_commit(call, decoded(call, body)?, responder),
+        ApiKey::OffsetFetch => groups::offset_fetch(call, decoded(call, body)?, responder),
+        ApiKey::FindCoordinator => find_coordinator::handle(call, decoded(call, body)?, responder),
+        ApiKey::JoinGroup => groups::join(call, decoded(call, body)?, responder),
+        ApiKey::Heartbeat => groups::heartbeat(call, decoded(call, body)?, responder),
+        ApiKey::LeaveGroup => groups::leave(call, decoded(call, body)?, responder),
+        ApiKey::SyncGroup => groups::sync(call, decoded(call, body)?, responder),
+        ApiKey::DescribeGroups => groups::describe(call, decoded(call, body)?, responder),
+        ApiKey::ListGroups => groups::list(call, decoded(call, body)?, responder),
+        ApiKey::DeleteGroups => groups::delete(call, decoded(call, body)?, responder),
+        ApiKey::ApiVersions => api_versions::handle(call, decoded(call, body)?, responder, table),
+        ApiKey::CreateTopics => create_topics::handle(call, decoded(call, body)?, responder),
+        ApiKey::DeleteTopics => delete_topics::handle(call, decoded(call, body)?, responder),
+        ApiKey::DeleteRecords => delete_records::handle(call, decoded(call, body)?, responder),
+        ApiKey::InitProducerId => init_producer_id::handle(call, decoded(call, body)?, responder),
+        ApiKey::DescribeConfigs => configs::handle(call, decoded(call, body)?, responder),
+        ApiKey::AlterConfigs => alter_configs::replace(call, decoded(call, body)?, responder),
+        ApiKey::IncrementalAlterConfigs => alter_configs::incremental(call, decoded(call, body)?, responder),
+        ApiKey::CreatePartitions => create_partitions::handle(call, decoded(call, body)?, responder),
+        ApiKey::OffsetDelete => groups::offset_delete(call, decoded(call, body)?, responder),
+        ApiKey::ConsumerGroupHeartbeat => groups::consumer_heartbeat(call, decoded(call, body)?, responder),
+        ApiKey::ConsumerGroupDescribe => groups::consumer_describe(call, decoded(call, body)?, responder),
+        ApiKey::DescribeCluster => cluster::handle(call, decoded(call, body)?, responder),
+        ApiKey::AddPartitionsToTxn => add_partitions_to_txn::handle(call, decoded(call, body)?, responder),
+        ApiKey::AddOffsetsToTxn => add_offsets_to_txn::handle(call, decoded(call, body)?, responder),
+        ApiKey::EndTxn => end_txn::handle(call, decoded(call, body)?, responder),
+        ApiKey::WriteTxnMarkers => write_txn_markers::handle(call, decoded(call, body)?, responder),
+        ApiKey::TxnOffsetCommit => txn_offset_commit::handle(call, decoded(call, body)?, responder),
+        ApiKey::DescribeProducers => describe_producers::handle(call, decoded(call, body)?, responder),
+        ApiKey::DescribeTransactions => describe_transactions::handle(call, decoded(call, body)?, responder),
+        ApiKey::ListTransactions => list_transactions::handle(call, decoded(call, body)?, responder),
+        ApiKey::DescribeTopicPartitions => topic_partitions::handle(call, decoded(call, body)?, responder),
+        other => return dispatch_admin(other, call, body, responder),
     }
     Ok(())
 }
 
 /// What operators ask for.
-fn dispatch_admin(key: ApiKey, call: &Call<'_>, body: Bytes, owed: Owed) -> Result<(), Refusal> {
+fn dispatch_admin(key: ApiKey, call: &Call<'_>, body: Bytes, responder: Responder) -> Result<(), Refusal> {
     match key {
-        ApiKey::OffsetForLeaderEpoch => offset_for_leader_epoch::handle(call, decoded(call, body)?, owed),
-        ApiKey::DescribeAcls => acls::describe(call, decoded(call, body)?, owed),
-        ApiKey::CreateAcls => acls::create(call, decoded(call, body)?, owed),
-        ApiKey::DeleteAcls => acls::delete(call, decoded(call, body)?, owed),
-        ApiKey::AlterReplicaLogDirs => log_dirs::alter(call, decoded(call, body)?, owed),
-        ApiKey::DescribeLogDirs => log_dirs::describe(call, decoded(call, body)?, owed),
-        ApiKey::ElectLeaders => elect_leaders::handle(call, decoded(call, body)?, owed),
-        ApiKey::AlterPartitionReassignments => partition_reassignments::alter(call, decoded(call, body)?, owed),
-        ApiKey::ListPartitionReassignments => partition_reassignments::list(call, decoded(call, body)?, owed),
-        ApiKey::DescribeClientQuotas => client_quotas::describe(call, decoded(call, body)?, owed),
-        ApiKey::AlterClientQuotas => client_quotas::alter(call, decoded(call, body)?, owed),
-        ApiKey::DescribeUserScramCredentials => scram_credentials::describe(call, decoded(call, body)?, owed),
-        ApiKey::AlterUserScramCredentials => scram_credentials::alter(call, decoded(call, body)?, owed),
-        ApiKey::DescribeQuorum => describe_quorum::handle(call, decoded(call, body)?, owed),
-        ApiKey::UpdateFeatures => update_features::handle(call, decoded(call, body)?, owed),
-        ApiKey::UnregisterBroker => unregister_broker::handle(call, decoded(call, body)?, owed),
-        ApiKey::ListConfigResources => list_config_resources::handle(call, decoded(call, body)?, owed),
+        ApiKey::OffsetForLeaderEpoch => offset_for_leader_epoch::handle(call, decoded(call, body)?, responder),
+        ApiKey::DescribeAcls => acls::describe(call, decoded(call, body)?, responder),
+        ApiKey::CreateAcls => acls::create(call, decoded(call, body)?, responder),
+        ApiKey::DeleteAcls => acls::delete(call, decoded(call, body)?, responder),
+        ApiKey::AlterReplicaLogDirs => log_dirs::alter(call, decoded(call, body)?, responder),
+        ApiKey::DescribeLogDirs => log_dirs::describe(call, decoded(call, body)?, responder),
+        ApiKey::ElectLeaders => elect_leaders::handle(call, decoded(call, body)?, responder),
+        ApiKey::AlterPartitionReassignments => partition_reassignments::alter(call, decoded(call, body)?, responder),
+        ApiKey::ListPartitionReassignments => partition_reassignments::list(call, decoded(call, body)?, responder),
+        ApiKey::DescribeClientQuotas => client_quotas::describe(call, decoded(call, body)?, responder),
+        ApiKey::AlterClientQuotas => client_quotas::alter(call, decoded(call, body)?, responder),
+        ApiKey::DescribeUserScramCredentials => scram_credentials::describe(call, decoded(call, body)?, responder),
+        ApiKey::AlterUserScramCredentials => scram_credentials::alter(call, decoded(call, body)?, responder),
+        ApiKey::DescribeQuorum => describe_quorum::handle(call, decoded(call, body)?, responder),
+        ApiKey::UpdateFeatures => update_features::handle(call, decoded(call, body)?, responder),
+        ApiKey::UnregisterBroker => unregister_broker::handle(call, decoded(call, body)?, responder),
+        ApiKey::ListConfigResources => list_config_resources::handle(call, decoded(call, body)?, responder),
         ApiKey::SaslHandshake => {
             decoded::<SaslHandshakeRequest>(call, body)?;
-            sasl::handshake(owed);
+            sasl::handshake(responder);
         }
         ApiKey::SaslAuthenticate => {
             decoded::<SaslAuthenticateRequest>(call, body)?;
-            sasl::authenticate(owed);
+            sasl::authenticate(responder);
         }
         other => return Err(Refusal::UnknownApi(other as i16)),
     }
     Ok(())
 }
 
-/// Asks the controller and pays with what `answer` makes of its answer, or `failed` of the error that came instead.
+/// Submits a request to the controller. `answer` converts its response for the client, `failed` an error.
 fn forward<A: Encodable + HeaderVersion>(
     call: &Call<'_>,
     request: controller::Request,
-    owed: Owed,
+    responder: Responder,
     answer: impl FnOnce(controller::Response) -> Option<A> + Send + 'static,
     failed: impl FnOnce(ErrorCode) -> A + Send + 'static,
 ) {
-    call.node.ask_controller(
+    call.node.submit_to_controller(
         call.now,
         request,
         Box::new(move |answered| match answered.map(answer) {
-            Ok(Some(answer)) => owed.send(&answer),
-            Ok(None) => tracing::error!("the controller answered another question"),
-            Err(error) => owed.send(&failed(error)),
+            Ok(Some(answer)) => responder.send(&answer),
+            Ok(None) => tracing::error!("unexpected response type from the controller"),
+            Err(error) => responder.send(&failed(error)),
         }),
     );
 }

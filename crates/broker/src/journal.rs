@@ -5,22 +5,22 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
 use andiron_storage::disk::is_no_space;
-use andiron_storage::{Journal, Leftover, LogDir, LogDirError, Tail};
+use andiron_storage::{Journal, JournalRecovery, LogDir, LogDirError, Tail};
 use parking_lot::Mutex;
 
 use crate::config::BrokerConfig;
-use crate::shard::Shard;
-use crate::topics::Snapshot;
+use crate::partition::Partition;
+use crate::topics::MetadataCache;
 
 /// The journals of a node's log directories, by their places.
 pub(crate) struct Journals {
-    dirs: Vec<OfDir>,
+    dirs: Vec<DirState>,
 }
 
-struct OfDir {
+struct DirState {
     /// None where nothing waits for the disk, or no journal is wanted.
     written: Option<Arc<DirJournal>>,
-    leftover: Mutex<Option<Arc<Leftover>>>,
+    journal_recovery: Mutex<Option<Arc<JournalRecovery>>>,
 }
 
 impl Journals {
@@ -28,30 +28,30 @@ impl Journals {
         let bytes = u64::try_from(config.settings.long("andiron.journal.bytes")).unwrap_or(0);
         let open = |(place, dir): (u32, &Arc<LogDir>)| {
             let opened = Journal::open(Arc::clone(dir.disk()), dir.path(), bytes, dir.was_clean());
-            let (journal, leftover) =
+            let (journal, journal_recovery) =
                 opened.map_err(|source| LogDirError::Io { path: dir.path().to_path_buf(), source })?;
             let written = (config.fsync && bytes > 0).then(|| DirJournal::new(journal, place));
-            Ok(OfDir { written, leftover: Mutex::new(Some(Arc::new(leftover))) })
+            Ok(DirState { written, journal_recovery: Mutex::new(Some(Arc::new(journal_recovery))) })
         };
         let dirs = (0..).zip(dirs).map(open).collect::<Result<_, LogDirError>>()?;
         Ok(Journals { dirs })
     }
 
     /// The journal for a log in a directory, and what the run before has left in one.
-    pub(crate) fn of(&self, dir: usize) -> (Option<Arc<DirJournal>>, Option<Arc<Leftover>>) {
-        self.dirs.get(dir).map_or((None, None), |dir| (dir.written.clone(), dir.leftover.lock().clone()))
+    pub(crate) fn of(&self, dir: usize) -> (Option<Arc<DirJournal>>, Option<Arc<JournalRecovery>>) {
+        self.dirs.get(dir).map_or((None, None), |dir| (dir.written.clone(), dir.journal_recovery.lock().clone()))
     }
 
     /// The logs of the first image have been opened: what the run before has left is done with, unless one that may need it
     /// could not be.
-    pub(crate) fn forget_leftover(&self, snapshot: &Snapshot) {
+    pub(crate) fn finish_recovery(&self, snapshot: &MetadataCache) {
         for dir in &self.dirs {
-            let Some(leftover) = dir.leftover.lock().take() else { continue };
+            let Some(journal_recovery) = dir.journal_recovery.lock().take() else { continue };
             let is_done =
-                |(id, partition)| snapshot.by_id.get(&id).is_none_or(|topic| topic.shard(partition).is_some());
-            if !leftover.logs().all(is_done) {
+                |(id, partition)| snapshot.by_id.get(&id).is_none_or(|topic| topic.partition(partition).is_some());
+            if !journal_recovery.logs().all(is_done) {
                 tracing::warn!("the journal of the run before stays: a log whose records it may have is not open");
-            } else if let Err(error) = leftover.remove() {
+            } else if let Err(error) = journal_recovery.remove() {
                 tracing::warn!(%error, "cannot remove the journal of the run before");
             }
         }
@@ -76,10 +76,10 @@ struct State {
     /// None after an error, or when the directory has been closed.
     journal: Option<Journal>,
     /// Those that have records in the file that is written.
-    current: Vec<Weak<Shard>>,
+    current: Vec<Weak<Partition>>,
     /// Those that had records in the one before.
-    previous: Vec<Weak<Shard>>,
-    /// Counts the files; a shard notes in which it is listed. No two journals count the same numbers, as a shard may move from
+    previous: Vec<Weak<Partition>>,
+    /// Counts the files; a partition notes in which it is listed. No two journals count the same numbers, as a partition may move from
     /// one's directory to the other's.
     file: u64,
 }
@@ -97,22 +97,22 @@ impl DirJournal {
     /// themselves.
     pub(crate) fn commit(
         &self,
-        tails: Vec<(Arc<Shard>, Tail)>,
-        settle: &dyn Fn(Vec<Arc<Shard>>),
+        tails: Vec<(Arc<Partition>, Tail)>,
+        settle: &dyn Fn(Vec<Arc<Partition>>),
         settled: &dyn Fn(),
-    ) -> Vec<Arc<Shard>> {
+    ) -> Vec<Arc<Partition>> {
         let mut state = self.state.lock();
         let State { journal: place, current, previous, file } = &mut *state;
-        let Some(journal) = place.as_mut() else { return tails.into_iter().map(|(shard, _)| shard).collect() };
+        let Some(journal) = place.as_mut() else { return tails.into_iter().map(|(partition, _)| partition).collect() };
         let mut alone = Vec::new();
-        let mut taken: Vec<(Arc<Shard>, Tail)> = Vec::with_capacity(tails.len());
+        let mut taken: Vec<(Arc<Partition>, Tail)> = Vec::with_capacity(tails.len());
         let bytes = tails.iter().map(|(_, tail)| tail.bytes()).sum();
         let mut written = Ok(());
         if journal.is_full(tails.len(), bytes) {
             settled();
-            let safe = previous.drain(..).filter_map(|shard| shard.upgrade()).all(|shard| !shard.is_offline());
+            let safe = previous.drain(..).filter_map(|partition| partition.upgrade()).all(|partition| !partition.is_offline());
             if safe {
-                written = journal.turn();
+                written = journal.rotate();
             } else {
                 written = Err(std::io::Error::other("a log whose records it has cannot be synced"));
             }
@@ -120,16 +120,16 @@ impl DirJournal {
             *file += 1;
             settle(previous.iter().filter_map(Weak::upgrade).collect());
         }
-        for (shard, tail) in tails {
+        for (partition, tail) in tails {
             match journal.add(&tail) {
-                Ok(()) => taken.push((shard, tail)),
-                Err(_) => alone.push(shard),
+                Ok(()) => taken.push((partition, tail)),
+                Err(_) => alone.push(partition),
             }
         }
         written = written.and_then(|()| match journal.write() {
             // It can be used again when there is space; this time the logs are synced.
             Err(error) if is_no_space(&error) => {
-                alone.extend(taken.drain(..).map(|(shard, _)| shard));
+                alone.extend(taken.drain(..).map(|(partition, _)| partition));
                 Ok(())
             }
             other => other,
@@ -138,15 +138,15 @@ impl DirJournal {
             tracing::error!(%error, "the journal cannot be used any more; each log is synced by itself");
             // What only the journal had must be durable where it belongs.
             *place = None;
-            alone.extend(taken.into_iter().map(|(shard, _)| shard));
-            alone.extend(current.drain(..).chain(previous.drain(..)).filter_map(|shard| shard.upgrade()));
+            alone.extend(taken.into_iter().map(|(partition, _)| partition));
+            alone.extend(current.drain(..).chain(previous.drain(..)).filter_map(|partition| partition.upgrade()));
             return alone;
         }
-        for (shard, tail) in taken {
-            if shard.journal_file.swap(*file, Ordering::Relaxed) != *file {
-                current.push(Arc::downgrade(&shard));
+        for (partition, tail) in taken {
+            if partition.journal_file.swap(*file, Ordering::Relaxed) != *file {
+                current.push(Arc::downgrade(&partition));
             }
-            shard.journaled(&tail);
+            partition.journaled(&tail);
         }
         alone
     }

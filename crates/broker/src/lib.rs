@@ -1,7 +1,7 @@
-//! One node without a runtime: sessions, handlers, partitions, coordinators and everything that waits. It opens no socket,
-//! starts no thread and asks no clock; whoever runs it brings requests, threads and the time.
+//! One node without a runtime: sessions, handlers, partitions, coordinators and everything that waits. It opens no
+//! socket and reads no clock; the caller supplies requests, threads and the time.
 
-mod answer;
+mod response;
 mod authorize;
 mod cleaner;
 pub mod config;
@@ -11,7 +11,7 @@ mod fetch_session;
 mod gather;
 mod groups;
 mod handlers;
-mod hosted;
+mod machine_runtime;
 mod journal;
 mod limits;
 mod loggers;
@@ -21,17 +21,17 @@ mod quotas;
 mod registry;
 mod schema_check;
 mod session;
-mod shard;
+mod partition;
 mod sync;
 mod topics;
 mod transactions;
 
 pub use andiron_storage::{Disk, DiskFile, RealDisk};
-pub use answer::{Answer, Part, Reply};
+pub use response::{ResponseFrame, FramePart, Reply};
 pub use authorize::{Operation, Resource, authorize};
 pub use connections::Admission;
 pub use handlers::Refusal;
 pub use loggers::{Level, Loggers, ROOT as ROOT_LOGGER};
 pub use node::{Node, NodeError};
-pub use registry::Answer as RegistryAnswer;
-pub use session::{Door, Principal, Session};
+pub use registry::RegistryAnswer;
+pub use session::{ListenerType, Principal, Session};

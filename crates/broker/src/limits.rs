@@ -1,4 +1,4 @@
-//! The named limits of this room.
+//! The limits of this crate.
 
 /// Fetches that may wait at one partition; more are answered at once with what there is.
 pub(crate) const FETCH_WAITERS_MAX: usize = 10_000;

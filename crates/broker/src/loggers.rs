@@ -10,11 +10,11 @@ use andiron_protocol::ErrorCode;
 /// The logger that stands for all the others.
 pub const ROOT: &str = "root";
 
-/// The logger of all rooms that has none of its own.
-const ALL_ROOMS: &str = "andiron";
+/// The parent logger of all of Andiron's crates.
+const PARENT: &str = "andiron";
 
-/// The loggers besides the root: all rooms, and those that speak up while a broker runs.
-const ROOMS: [&str; 4] = [ALL_ROOMS, "andiron_broker", "andiron_server", "andiron_storage"];
+/// The configurable loggers besides the root: the parent logger and the crates that log in a running broker.
+const NAMES: [&str; 4] = [PARENT, "andiron_broker", "andiron_server", "andiron_storage"];
 
 /// How much is logged, from the least on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -58,31 +58,30 @@ pub struct Loggers {
 /// A change of one logger: a level, or none to follow the root again.
 pub(crate) type Change<'a> = (&'a str, Option<&'a str>);
 
-type Refused = (ErrorCode, Option<String>);
+type ApiError = (ErrorCode, Option<String>);
 
 impl Loggers {
-    /// Whoever logs is told of every change by `apply`; `before` are the levels that hold until somebody says otherwise,
-    /// the root's among them.
+    /// Registers `apply` to be called on every level change. `before` holds the initial levels, including the root's.
     pub fn control(&self, before: BTreeMap<&'static str, Level>, apply: Apply) {
         *self.set.lock() = before;
         let _ = self.apply.set(apply);
     }
 
-    /// The loggers and what holds for each. None if nobody can set them.
+    /// The loggers and what holds for each. Empty until [`Loggers::control`] is called.
     pub(crate) fn levels(&self) -> Vec<(&'static str, Level)> {
         let set = self.set.lock();
         let Some(root) = set.get(ROOT).copied() else { return Vec::new() };
-        let all = set.get(ALL_ROOMS).copied().unwrap_or(root);
+        let all = set.get(PARENT).copied().unwrap_or(root);
         let room = |name: &'static str| (name, set.get(name).copied().unwrap_or(all));
-        ROOMS.into_iter().map(room).chain([(ROOT, root)]).collect()
+        NAMES.into_iter().map(room).chain([(ROOT, root)]).collect()
     }
 
     /// Makes all of the changes or none.
-    pub(crate) fn change(&self, changes: &[Change<'_>], validate_only: bool) -> Result<(), Refused> {
+    pub(crate) fn change(&self, changes: &[Change<'_>], validate_only: bool) -> Result<(), ApiError> {
         let mut set = self.set.lock();
         let mut after = set.clone();
         for (name, level) in changes {
-            let known = ROOMS.into_iter().chain([ROOT]).find(|known| known == name);
+            let known = NAMES.into_iter().chain([ROOT]).find(|known| known == name);
             let known = known
                 .filter(|_| set.contains_key(ROOT))
                 .ok_or_else(|| (ErrorCode::InvalidConfig, Some(format!("Logger {name} does not exist!"))))?;

@@ -1,9 +1,9 @@
-//! One node without a runtime: it has its partitions, its coordinators, the controller and everything that waits, and it
-//! is given requests, time and threads by whoever runs it.
+//! One Kafka node: its partitions, coordinators, controller and delayed operations. The caller supplies requests, time
+//! and threads.
 
 mod apply;
 mod dirs;
-mod house;
+mod maintenance;
 mod metadata_log;
 mod open;
 
@@ -27,24 +27,24 @@ use andiron_protocol::{ErrorCode, KafkaUuid as _, Uuid};
 use andiron_replication::quorum::Voter;
 use andiron_storage::{Disk, LogDir, LogError};
 
-use crate::answer::Reply;
+use crate::response::Reply;
 use crate::cleaner::Cleaners;
 use crate::config::BrokerConfig;
 use crate::connections::{Admission, Connections};
 use crate::fetch_session::FetchSessions;
 use crate::groups::{self, OFFSETS_TOPIC};
 use crate::handlers::{self, Refusal};
-use crate::hosted::{Host, Waiter};
+use crate::machine_runtime::{MachineRuntime, Waiter};
 use crate::journal::Journals;
 use crate::loggers::Loggers;
-use crate::purgatory::{Delayed, Purgatory, Ticket};
+use crate::purgatory::{DelayedOperation, Purgatory, Ticket};
 use crate::quotas::Quotas;
 use crate::registry::Schemas;
-use crate::session::{Door, Session};
-use crate::shard::Shard;
+use crate::session::{ListenerType, Session};
+use crate::partition::Partition;
 use crate::sync::SyncQueue;
-use crate::topics::Snapshot;
-use crate::transactions::turns::Turns;
+use crate::topics::MetadataCache;
+use crate::transactions::producer_queue::ProducerQueue;
 use crate::transactions::{self, STATE_TOPIC};
 
 pub(crate) use metadata_log::TOPIC as METADATA_TOPIC;
@@ -72,16 +72,16 @@ pub(crate) struct Quorum {
 const SCHEMAS_REPLICATION_FACTOR: i16 = 3;
 
 /// What happens when topics that were missing are there, or why they are not.
-pub(crate) type Created = Box<dyn FnOnce(BTreeMap<String, ErrorCode>) + Send>;
+pub(crate) type CreationCallback = Box<dyn FnOnce(BTreeMap<String, ErrorCode>) + Send>;
 
 /// A node.
 pub struct Node {
-    /// For what it leaves with others, to be called by.
+    /// Weak self-reference for callbacks.
     me: Weak<Node>,
     config: BrokerConfig,
     disk: Arc<dyn Disk>,
     dirs: Vec<Arc<LogDir>>,
-    snapshot: ArcSwap<Snapshot>,
+    snapshot: ArcSwap<MetadataCache>,
     applying: Mutex<()>,
     syncs: Arc<SyncQueue>,
     journals: Journals,
@@ -90,16 +90,16 @@ pub struct Node {
     coordinators: groups::Coordinators,
     transactions: transactions::Coordinators,
     registry: Schemas,
-    turns: Turns,
+    producer_queue: ProducerQueue,
     loggers: Loggers,
     quotas: Quotas,
     connections: Connections,
     controller_connections: Connections,
-    metadata_shard: Arc<Shard>,
+    metadata_partition: Arc<Partition>,
     metadata_dir: Arc<LogDir>,
     /// The voters of the quorum, where its log names them.
     voters: Option<Vec<Voter>>,
-    controller: std::sync::OnceLock<Arc<Host<Controller>>>,
+    controller: std::sync::OnceLock<Arc<MachineRuntime<Controller>>>,
     producer_ids: Mutex<ProducerIds>,
     broker_epoch: AtomicI64,
     /// The time of the last call that brought one, for work that is started without.
@@ -109,13 +109,13 @@ pub struct Node {
     draining: AtomicBool,
     stopped: Mutex<bool>,
     stopping: Condvar,
-    house: Mutex<house::House>,
+    maintenance: Mutex<maintenance::Maintenance>,
     /// Why a log could not be opened, where it may be possible when there is space.
     unopened: Mutex<Option<LogError>>,
     cleaners: Cleaners,
 }
 
-/// Producer ids that the controller gave this node, and whoever waits for more.
+/// The current block of producer ids, and the requests waiting for the next block.
 #[derive(Default)]
 struct ProducerIds {
     next: i64,
@@ -152,28 +152,29 @@ impl Node {
         handlers::handle(self, session, frame, now, reply)
     }
 
-    /// Somebody has come to a listener: for how many milliseconds nobody is to be let in there.
-    pub fn arrives(&self, door: Door, listener: &str, now: i64) -> i64 {
+    /// Records a new connection and returns how long (ms) to delay accepting it, to stay within
+    /// `max.connection.creation.rate`.
+    pub fn arrives(&self, listener_type: ListenerType, listener: &str, now: i64) -> i64 {
         let snapshot = self.snapshot();
-        self.connections(door).arrives(&Effective::new(&self.config.settings, &snapshot.image), listener, now)
+        self.connections(listener_type).arrives(&Effective::new(&self.config.settings, &snapshot.image), listener, now)
     }
 
-    /// Lets whoever has come in, if there is room.
-    pub fn admit(&self, door: Door, listener: &str, ip: IpAddr, now: i64) -> Admission {
+    /// Admits a connection if the connection limits allow it.
+    pub fn admit(&self, listener_type: ListenerType, listener: &str, ip: IpAddr, now: i64) -> Admission {
         let snapshot = self.snapshot();
         let settings = Effective::new(&self.config.settings, &snapshot.image);
-        self.connections(door).admit(&settings, &snapshot.image, listener, ip, now)
+        self.connections(listener_type).admit(&settings, &snapshot.image, listener, ip, now)
     }
 
     /// A connection that was let in is gone.
     pub fn disconnected(&self, session: &Session) {
-        self.connections(session.door).left(&session.listener, session.ip);
+        self.connections(session.listener_type).left(&session.listener, session.ip);
     }
 
-    fn connections(&self, door: Door) -> &Connections {
-        match door {
-            Door::Broker => &self.connections,
-            Door::Controller => &self.controller_connections,
+    fn connections(&self, listener_type: ListenerType) -> &Connections {
+        match listener_type {
+            ListenerType::Broker => &self.connections,
+            ListenerType::Controller => &self.controller_connections,
         }
     }
 
@@ -219,8 +220,8 @@ impl Node {
         self.syncs.run(now);
     }
 
-    /// Runs fdatasync for the partitions that are due now, on this thread; false when none was. For whoever runs the node
-    /// without threads for [`Node::run_syncs`].
+    /// Runs fdatasync for the partitions that are due now, on this thread; false when none was. For callers that start
+    /// no threads for [`Node::run_syncs`], such as the simulator.
     pub fn sync_due(&self, now: i64) -> bool {
         self.syncs.run_round(&|| now)
     }
@@ -238,8 +239,8 @@ impl Node {
         }
     }
 
-    /// There is something to do for whoever keeps house.
-    pub(crate) fn wake_keeper(&self) {
+    /// Wakes the maintenance thread.
+    pub(crate) fn wake_maintenance(&self) {
         let _between_look_and_sleep = self.stopped.lock();
         self.stopping.notify_all();
     }
@@ -266,7 +267,7 @@ impl Node {
         &self.quotas
     }
 
-    pub(crate) fn snapshot(&self) -> Arc<Snapshot> {
+    pub(crate) fn snapshot(&self) -> Arc<MetadataCache> {
         self.snapshot.load_full()
     }
 
@@ -295,8 +296,8 @@ impl Node {
     }
 
     /// The order of the requests of transactional producers.
-    pub(crate) fn turns(&self) -> &Turns {
-        &self.turns
+    pub(crate) fn producer_queue(&self) -> &ProducerQueue {
+        &self.producer_queue
     }
 
     /// The time of the last call that brought one.
@@ -305,7 +306,7 @@ impl Node {
     }
 
     /// Keeps `delayed` until its deadline.
-    pub(crate) fn wait_until(&self, deadline: i64, delayed: Arc<dyn Delayed>) -> Ticket {
+    pub(crate) fn wait_until(&self, deadline: i64, delayed: Arc<dyn DelayedOperation>) -> Ticket {
         let (ticket, first) = self.purgatory.insert(deadline, delayed);
         if first {
             self.alarm_before(deadline);
@@ -355,23 +356,23 @@ impl Node {
         };
         Quorum {
             leader: self.config.node_id,
-            epoch: self.metadata_shard.bounds().map_or(-1, |bounds| bounds.leader_epoch),
-            high_watermark: self.metadata_shard.committed(),
-            log_end: self.metadata_shard.log_end(),
+            epoch: self.metadata_partition.bounds().map_or(-1, |bounds| bounds.leader_epoch),
+            high_watermark: self.metadata_partition.committed(),
+            log_end: self.metadata_partition.log_end(),
             voters,
         }
     }
 
     /// Asks the controller.
-    pub(crate) fn ask_controller(&self, now: i64, request: controller::Request, waiter: Waiter<controller::Response>) {
+    pub(crate) fn submit_to_controller(&self, now: i64, request: controller::Request, waiter: Waiter<controller::Response>) {
         match self.controller.get() {
-            Some(controller) => controller.ask(now, request, waiter),
+            Some(controller) => controller.submit(now, request, waiter),
             None => waiter(Err(ErrorCode::NotController)),
         }
     }
 
-    /// Creates topics that somebody asked for, with the broker's defaults; then goes on with why some could not be.
-    pub(crate) fn create_automatically(&self, names: Vec<String>, now: i64, then: Created) {
+    /// Creates topics with the broker's defaults, then calls `then` with the errors by topic.
+    pub(crate) fn create_automatically(&self, names: Vec<String>, now: i64, then: CreationCallback) {
         let ids = names.iter().map(|_| Uuid::random()).collect();
         let topics = names.iter().map(|name| self.automatic_topic(name)).collect();
         let request = CreateTopicsRequest::default().with_topics(topics).with_timeout_ms(30_000);
@@ -381,18 +382,18 @@ impl Node {
                 Ok(controller::Response::CreateTopics(answer)) => {
                     for topic in answer.topics {
                         let error = ErrorCode::from_code(topic.error_code).unwrap_or(ErrorCode::UnknownServerError);
-                        // Somebody else may have been faster.
+                        // A concurrent request may have created the topic.
                         if !matches!(error, ErrorCode::None | ErrorCode::TopicAlreadyExists) {
                             errors.insert(topic.name.to_string(), error);
                         }
                     }
                 }
-                Ok(_) => tracing::error!("the controller answered another question"),
+                Ok(_) => tracing::error!("unexpected response type from the controller"),
                 Err(error) => errors.extend(names.into_iter().map(|name| (name, error))),
             }
             then(errors);
         });
-        self.ask_controller(now, controller::Request::CreateTopics { request, ids }, waiter);
+        self.submit_to_controller(now, controller::Request::CreateTopics { request, ids }, waiter);
     }
 
     fn automatic_topic(&self, name: &str) -> CreatableTopic {
@@ -458,7 +459,7 @@ impl Node {
 
     /// Creates one of the topics in which coordinators keep their state.
     fn create_internal_topic(&self, name: &'static str, now: i64, then: Box<dyn FnOnce(Result<(), ErrorCode>) + Send>) {
-        let created: Created = Box::new(move |errors| match errors.get(name) {
+        let created: CreationCallback = Box::new(move |errors| match errors.get(name) {
             None => then(Ok(())),
             Some(error) => {
                 // A log that cannot be written has said so itself.
@@ -503,7 +504,7 @@ impl Node {
             };
             node.take_producer_ids(block);
         });
-        self.ask_controller(now, controller::Request::AllocateProducerIds(request), answered);
+        self.submit_to_controller(now, controller::Request::AllocateProducerIds(request), answered);
     }
 
     fn take_producer_ids(&self, block: Result<(i64, i32), ErrorCode>) {
@@ -540,7 +541,7 @@ impl Node {
     }
 
     /// Whether a partition exists.
-    pub(crate) fn partition_exists(&self, snapshot: &Snapshot, topic: &str, partition: i32) -> bool {
+    pub(crate) fn partition_exists(&self, snapshot: &MetadataCache, topic: &str, partition: i32) -> bool {
         snapshot.image.partition(topic, partition).is_some()
     }
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 /// Something with a deadline.
-pub trait Delayed: Send + Sync {
+pub trait DelayedOperation: Send + Sync {
     /// The deadline has come: answer with what there is.
     fn expire(&self, now: i64);
 }
@@ -23,19 +23,19 @@ pub struct Ticket {
 /// All deadlines of a node.
 #[derive(Default)]
 pub struct Purgatory {
-    waiting: Mutex<Waiting>,
+    waiting: Mutex<Deadlines>,
 }
 
 #[derive(Default)]
-struct Waiting {
+struct Deadlines {
     next_number: u64,
-    by_deadline: BTreeMap<Ticket, Arc<dyn Delayed>>,
+    by_deadline: BTreeMap<Ticket, Arc<dyn DelayedOperation>>,
 }
 
 impl Purgatory {
-    /// Keeps `delayed` until `deadline`. Says whether this deadline is now the first of all, so that whoever sleeps
-    /// until the first one can be woken.
-    pub fn insert(&self, deadline: i64, delayed: Arc<dyn Delayed>) -> (Ticket, bool) {
+    /// Keeps `delayed` until `deadline`. Also returns whether this is now the earliest deadline, in which case the
+    /// timer thread must be woken.
+    pub fn insert(&self, deadline: i64, delayed: Arc<dyn DelayedOperation>) -> (Ticket, bool) {
         let mut waiting = self.waiting.lock();
         let ticket = Ticket { deadline, number: waiting.next_number };
         waiting.next_number += 1;

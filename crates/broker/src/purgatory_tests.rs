@@ -3,10 +3,10 @@
 
 use super::*;
 
-struct Told(Mutex<Vec<(&'static str, i64)>>);
-struct One(Arc<Told>, &'static str);
+struct ExpiryLog(Mutex<Vec<(&'static str, i64)>>);
+struct One(Arc<ExpiryLog>, &'static str);
 
-impl Delayed for One {
+impl DelayedOperation for One {
     fn expire(&self, now: i64) {
         self.0.0.lock().push((self.1, now));
     }
@@ -14,9 +14,9 @@ impl Delayed for One {
 
 #[test]
 fn deadlines_come_in_order_and_not_for_those_who_are_done() {
-    let told = Arc::new(Told(Mutex::new(Vec::new())));
+    let told = Arc::new(ExpiryLog(Mutex::new(Vec::new())));
     let purgatory = Purgatory::default();
-    let one = |name| -> Arc<dyn Delayed> { Arc::new(One(Arc::clone(&told), name)) };
+    let one = |name| -> Arc<dyn DelayedOperation> { Arc::new(One(Arc::clone(&told), name)) };
     let (_, first) = purgatory.insert(30, one("late"));
     assert!(first);
     let (done, first) = purgatory.insert(10, one("done"));

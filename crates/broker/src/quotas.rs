@@ -36,8 +36,8 @@ impl Flow {
     }
 }
 
-/// Whoever shares one rate: a user, a client, or a client of a user.
-type Sharers = (Flow, Option<String>, Option<String>);
+/// The entity that a rate is tracked for: a user, a client id, or both.
+type QuotaKey = (Flow, Option<String>, Option<String>);
 
 /// Samples of a rate: how many are looked at, and how long each of them is.
 #[derive(Clone, Copy, Debug)]
@@ -52,7 +52,7 @@ impl Windows {
         Windows { ms: seconds.saturating_mul(1_000).max(1), count: count.max(1) }
     }
 
-    /// Nobody is kept waiting longer than a window for a connection, or for time that was taken.
+    /// The maximum throttle time for connection-rate and request-time quotas: one window.
     pub(crate) fn longest_wait_ms(self) -> i64 {
         self.ms
     }
@@ -65,15 +65,15 @@ impl Windows {
 /// The rates of all that have a quota.
 #[derive(Debug)]
 pub(crate) struct Quotas {
-    rates: Mutex<HashMap<Sharers, Rate>>,
-    buckets: Mutex<HashMap<Sharers, Bucket>>,
+    rates: Mutex<HashMap<QuotaKey, Rate>>,
+    buckets: Mutex<HashMap<QuotaKey, Bucket>>,
     windows: Windows,
     partition_windows: Windows,
 }
 
 impl Quotas {
-    /// Nobody has sent anything yet. `windows` are those of rates (`quota.window.*`), `partition_windows` those of changes of
-    /// partitions (`controller.quota.window.*`).
+    /// Creates quotas with no recorded usage. `windows` are those of rates (`quota.window.*`), `partition_windows`
+    /// those of changes of partitions (`controller.quota.window.*`).
     pub(crate) fn new(windows: Windows, partition_windows: Windows) -> Quotas {
         Quotas { rates: Mutex::default(), buckets: Mutex::default(), windows, partition_windows }
     }
@@ -90,13 +90,13 @@ impl Quotas {
         if flow == Flow::Time { wait.min(windows.longest_wait_ms()) } else { wait }
     }
 
-    /// Whether anybody's time is measured here.
+    /// Whether a request-time quota applies.
     pub(crate) fn measures_time(image: &Image, user: &str, client: &str) -> bool {
         find(image, Flow::Time, user, client).is_some()
     }
 
-    /// Takes `count` partitions out of the bucket of whoever makes or deletes them, and says for how many milliseconds to
-    /// wait after it. While tokens are owed, nothing more is given to who is `strict`ly held: the error is that time.
+    /// Takes `count` tokens from the client's partition mutation bucket and returns the throttle time (ms). If `strict`
+    /// and the balance is negative, takes none and returns the throttle time as the error.
     pub(crate) fn change(
         &self,
         image: &Image,
@@ -123,7 +123,7 @@ impl Quotas {
 }
 
 /// The quota that holds for a client of a user, and with whom it is shared: the most exact one that is set.
-fn find(image: &Image, flow: Flow, user: &str, client: &str) -> Option<(f64, Sharers)> {
+fn find(image: &Image, flow: Flow, user: &str, client: &str) -> Option<(f64, QuotaKey)> {
     image.quotas().next()?;
     let (user, client) = (Some(user.to_owned()), Some(client.to_owned()));
     let users = [Some(user.clone()), Some(None), None];
@@ -180,7 +180,8 @@ impl Rate {
     }
 }
 
-/// Tokens that come back at the rate of the quota (KIP-599). They may be owed: then one waits until they are paid.
+/// Tokens that come back at the rate of the quota (KIP-599). The balance may go negative; the client is then throttled
+/// until it is back at zero.
 #[derive(Debug)]
 struct Bucket {
     tokens: f64,

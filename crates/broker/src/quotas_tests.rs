@@ -1,6 +1,6 @@
 //! Who shares a quota with whom, and how long one waits who went over it.
 
-use andiron_metadata::records::{ClientQuotaRecord, QuotaEntity as Part};
+use andiron_metadata::records::{ClientQuotaRecord, QuotaEntity as FramePart};
 
 use super::*;
 
@@ -15,7 +15,7 @@ fn image(quotas: &[(Entity<'_>, f64)]) -> Image {
 fn image_of(key: &str, quotas: &[(Entity<'_>, f64)]) -> Image {
     let mut image = Image::new("c");
     for (offset, (entity, value)) in (0..).zip(quotas) {
-        let part = |(kind, name): &(&str, Option<&str>)| Part {
+        let part = |(kind, name): &(&str, Option<&str>)| FramePart {
             entity_type: (*kind).to_owned(),
             entity_name: name.map(str::to_owned),
         };
@@ -42,7 +42,7 @@ fn the_most_exact_quota_holds() {
 }
 
 #[test]
-fn whoever_goes_over_the_rate_waits_until_it_is_met() {
+fn a_client_over_its_quota_is_throttled_until_the_rate_is_met() {
     let image = image(&[(&[("user", Some("a"))], 1000.0)]);
     let quotas = Quotas::new(TEN_AND_ONE, TEN_AND_ONE);
     let record = |bytes: f64, now: i64| quotas.record(&image, Flow::Produce, "a", "x", bytes, now);
@@ -54,7 +54,7 @@ fn whoever_goes_over_the_rate_waits_until_it_is_met() {
 }
 
 #[test]
-fn nobody_waits_longer_than_a_window_for_time_that_was_taken() {
+fn request_time_throttling_is_capped_at_one_window() {
     let image = image_of("request_percentage", &[(&[("client-id", Some("x"))], 1.0)]);
     let quotas = Quotas::new(TEN_AND_ONE, TEN_AND_ONE);
     assert!(Quotas::measures_time(&image, "a", "x") && !Quotas::measures_time(&image, "a", "y"));
@@ -64,7 +64,7 @@ fn nobody_waits_longer_than_a_window_for_time_that_was_taken() {
 }
 
 #[test]
-fn changes_of_partitions_may_be_owed_once_and_are_refused_until_they_are_paid() {
+fn partition_mutations_may_exceed_the_quota_once_and_are_refused_until_it_refills() {
     let image = image_of("controller_mutation_rate", &[(&[("user", None)], 2.0)]);
     let quotas = Quotas::new(TEN_AND_ONE, TEN_AND_ONE);
     let change = |count: usize, now: i64| quotas.change(&image, ("a", "x"), count, true, now);

@@ -6,33 +6,33 @@ use std::sync::Arc;
 use andiron_protocol::ErrorCode;
 use andiron_protocol::batch::{self, BatchOptions};
 use andiron_registry::{Change, Record, Registry, RegistryError, Reply, State, TOPIC};
-use andiron_replication::machine::{Harness, StateMachine as _};
+use andiron_replication::machine::{ReplicatedMachine, StateMachine as _};
 use andiron_storage::AppendOrigin;
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 
-use crate::hosted::{Host, Waiter, batch, read_log};
+use crate::machine_runtime::{MachineRuntime, Waiter, batch, read_log};
 use crate::node::Node;
-use crate::shard::Shard;
+use crate::partition::Partition;
 
 /// What a registry says to a change.
-pub type Answer = Result<Reply, RegistryError>;
+pub type RegistryAnswer = Result<Reply, RegistryError>;
 
 /// The machine, if it has begun.
 #[derive(Default)]
-pub(crate) struct Schemas(Mutex<Option<Arc<Kept>>>);
+pub(crate) struct Schemas(Mutex<Option<Arc<LoadedRegistry>>>);
 
-struct Kept {
-    shard: Arc<Shard>,
+struct LoadedRegistry {
+    partition: Arc<Partition>,
     leader_epoch: i32,
-    host: Arc<Host<Registry>>,
+    runtime: Arc<MachineRuntime<Registry>>,
     committed: Arc<ArcSwap<State>>,
 }
 
-impl Kept {
-    fn begin(shard: &Arc<Shard>) -> Result<Arc<Kept>, String> {
+impl LoadedRegistry {
+    fn load(partition: &Arc<Partition>) -> Result<Arc<LoadedRegistry>, String> {
         let mut machine = Registry::default();
-        let end = read_log(shard, |_, record| {
+        let end = read_log(partition, |_, record| {
             let decoded = decode(record);
             if let Err(error) = machine.apply(&decoded) {
                 tracing::warn!(offset = record.offset, %error, "a record of {TOPIC} is skipped");
@@ -41,43 +41,43 @@ impl Kept {
         let committed = Arc::new(ArcSwap::from_pointee(machine.view()));
         let published = Arc::clone(&committed);
         let published = Box::new(move |state: &State| published.store(Arc::new(state.clone())));
-        let harness = Harness::new(machine, end);
-        let host = Host::new(Arc::clone(shard), harness, AppendOrigin::Coordinator, encode, Some(published), None);
-        let leader_epoch = shard.bounds().map_or(-1, |bounds| bounds.leader_epoch);
-        Ok(Arc::new(Kept { shard: Arc::clone(shard), leader_epoch, host, committed }))
+        let replicated = ReplicatedMachine::new(machine, end);
+        let runtime = MachineRuntime::new(Arc::clone(partition), replicated, AppendOrigin::Coordinator, encode, Some(published), None);
+        let leader_epoch = partition.bounds().map_or(-1, |bounds| bounds.leader_epoch);
+        Ok(Arc::new(LoadedRegistry { partition: Arc::clone(partition), leader_epoch, runtime, committed }))
     }
 
     /// Whether the state still follows from the log.
-    fn is_current(&self, shard: &Arc<Shard>) -> bool {
-        Arc::ptr_eq(&self.shard, shard)
-            && !self.host.is_overtaken()
-            && shard.bounds().is_some_and(|bounds| bounds.leader_epoch == self.leader_epoch)
+    fn is_current(&self, partition: &Arc<Partition>) -> bool {
+        Arc::ptr_eq(&self.partition, partition)
+            && !self.runtime.is_overtaken()
+            && partition.bounds().is_some_and(|bounds| bounds.leader_epoch == self.leader_epoch)
     }
 }
 
 impl Schemas {
-    /// Whoever waits is told that this node stops.
+    /// Fails all pending requests at shutdown.
     pub(crate) fn abandon(&self) {
         if let Some(kept) = self.0.lock().take() {
-            kept.host.abandon(ErrorCode::NotCoordinator);
+            kept.runtime.abandon(ErrorCode::NotCoordinator);
         }
     }
 
     /// The machine of a partition with everything that is in its log.
-    fn current(&self, shard: &Arc<Shard>) -> Result<Arc<Kept>, String> {
+    fn current(&self, partition: &Arc<Partition>) -> Result<Arc<LoadedRegistry>, String> {
         let mut slot = self.0.lock();
-        let kept = match slot.as_ref().filter(|kept| kept.is_current(shard)) {
+        let kept = match slot.as_ref().filter(|kept| kept.is_current(partition)) {
             Some(kept) => Arc::clone(kept),
             None => {
                 if let Some(old) = slot.take() {
-                    old.host.abandon(ErrorCode::NotCoordinator);
+                    old.runtime.abandon(ErrorCode::NotCoordinator);
                 }
-                Arc::clone(slot.insert(Kept::begin(shard)?))
+                Arc::clone(slot.insert(LoadedRegistry::load(partition)?))
             }
         };
         drop(slot);
-        if shard.committed() > kept.host.end() {
-            kept.host.follow(decode)?;
+        if partition.committed() > kept.runtime.end() {
+            kept.runtime.follow(decode)?;
         }
         Ok(kept)
     }
@@ -109,11 +109,11 @@ fn refused(error: ErrorCode) -> RegistryError {
 
 impl Node {
     /// The partition of `_schemas`; none if nothing was ever registered.
-    fn schemas_shard(&self) -> Result<Option<Arc<Shard>>, RegistryError> {
+    fn schemas_partition(&self) -> Result<Option<Arc<Partition>>, RegistryError> {
         match self.snapshot().topic(TOPIC) {
             None => Ok(None),
-            Some(topic) => match topic.shard(0) {
-                Some(shard) => Ok(Some(Arc::clone(shard))),
+            Some(topic) => match topic.partition(0) {
+                Some(partition) => Ok(Some(Arc::clone(partition))),
                 None => Err(RegistryError::Store(format!("this broker has no replica of {TOPIC}"))),
             },
         }
@@ -121,26 +121,26 @@ impl Node {
 
     /// What is registered, as far as it is committed.
     pub fn schemas(&self) -> Result<Arc<State>, RegistryError> {
-        let Some(shard) = self.schemas_shard()? else { return Ok(Arc::default()) };
-        let kept = self.registry().current(&shard).map_err(RegistryError::Store)?;
+        let Some(partition) = self.schemas_partition()? else { return Ok(Arc::default()) };
+        let kept = self.registry().current(&partition).map_err(RegistryError::Store)?;
         Ok(kept.committed.load_full())
     }
 
     /// Changes what is registered; creates `_schemas` if it is missing. `waiter` is called once, when the change is committed or
     /// refused, perhaps before this returns.
-    pub fn change_schemas(self: &Arc<Self>, now: i64, change: Change, waiter: impl FnOnce(Answer) + Send + 'static) {
+    pub fn change_schemas(self: &Arc<Self>, now: i64, change: Change, waiter: impl FnOnce(RegistryAnswer) + Send + 'static) {
         let node = Arc::clone(self);
         self.ensure_internal_topic(TOPIC, now, move |ready| {
-            let found = ready.map_err(refused).and_then(|()| node.schemas_shard());
+            let found = ready.map_err(refused).and_then(|()| node.schemas_partition());
             let missing = || RegistryError::Store(format!("{TOPIC} cannot be created"));
             let kept = found
-                .and_then(|shard| shard.ok_or_else(missing))
-                .and_then(|shard| node.registry().current(&shard).map_err(RegistryError::Store));
+                .and_then(|partition| partition.ok_or_else(missing))
+                .and_then(|partition| node.registry().current(&partition).map_err(RegistryError::Store));
             match kept {
                 Ok(kept) => {
-                    let waiter: Waiter<Answer> =
+                    let waiter: Waiter<RegistryAnswer> =
                         Box::new(|answer| waiter(answer.unwrap_or_else(|error| Err(refused(error)))));
-                    kept.host.ask(now, change, waiter);
+                    kept.runtime.submit(now, change, waiter);
                 }
                 Err(error) => waiter(Err(error)),
             }

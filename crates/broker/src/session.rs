@@ -1,4 +1,4 @@
-//! One connection as the broker sees it: who is at the other end and by which door it came in.
+//! Per-connection state: the peer, its principal and the listener it connected to.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 
 use andiron_protocol::kafka::protocol::StrBytes;
 
-/// Who asks. Until there is authentication everybody is Kafka's anonymous user.
+/// Who asks. Without authentication this is always `User:ANONYMOUS`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Principal {
     /// `User`.
@@ -18,7 +18,7 @@ pub struct Principal {
 }
 
 impl Principal {
-    /// Whoever comes in over a PLAINTEXT listener.
+    /// The principal of every connection on a PLAINTEXT listener.
     pub fn anonymous() -> Principal {
         Principal { kind: "User", name: Arc::from("ANONYMOUS") }
     }
@@ -26,7 +26,7 @@ impl Principal {
 
 /// What a connection is allowed to ask for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Door {
+pub enum ListenerType {
     /// A listener for clients.
     Broker,
     /// The listener of the controller quorum.
@@ -45,7 +45,7 @@ pub struct Session {
     /// The name of the listener that it came in by.
     pub listener: String,
     /// What that listener offers.
-    pub door: Door,
+    pub listener_type: ListenerType,
     /// Who asks.
     pub principal: Principal,
     software: Mutex<Option<(StrBytes, StrBytes)>>,
@@ -54,14 +54,14 @@ pub struct Session {
 
 impl Session {
     /// A connection that has just been accepted.
-    pub fn new(peer: std::net::SocketAddr, listener: &str, door: Door) -> Session {
+    pub fn new(peer: std::net::SocketAddr, listener: &str, listener_type: ListenerType) -> Session {
         let ip = peer.ip().to_canonical();
         Session {
             peer: peer.to_string(),
             client_host: format!("/{ip}"),
             ip,
             listener: listener.to_owned(),
-            door,
+            listener_type,
             principal: Principal::anonymous(),
             software: Mutex::new(None),
             muted_until: AtomicI64::new(0),

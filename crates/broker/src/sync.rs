@@ -4,8 +4,8 @@
 //! waits a moment for the producers that the last one answered: they are about to send again, and together they cost one
 //! sync where they would cost one for the first and one for the rest. A lone producer never waits here.
 //!
-//! Records can be read before they are durable. What is appended by whoever has read them must not survive a loss of power without them,
-//! so appends are committed when a whole round is over, in every log directory.
+//! Records can be read before they are durable. Records derived from them must not survive a power loss without them,
+//! so appends are committed only when a whole round has finished in every log directory.
 
 use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
@@ -17,19 +17,19 @@ use parking_lot::{Condvar, Mutex};
 
 use crate::journal::DirJournal;
 use crate::limits::{GROUP_COMMIT_GATHER_MAX, JOURNAL_TAIL_BYTES_MAX};
-use crate::shard::Shard;
+use crate::partition::Partition;
 
 /// The partitions that have something to sync.
 #[derive(Default)]
 pub(crate) struct SyncQueue {
     queue: Mutex<Queue>,
-    /// Whoever leads waits here: for something to do, for appends to gather, for a round to end.
+    /// The leading sync thread waits here for work, for more appends, or for the end of a round.
     lead: Condvar,
-    /// Whoever helps waits here for a part of a round.
+    /// The other sync threads wait here for a share of a round.
     help: Condvar,
     /// Appends since the last round began.
     appends: AtomicU64,
-    /// So many appends are worth waiting for; 0 while nobody waits.
+    /// The number of appends the leading thread is waiting for; 0 if it is not waiting.
     awaited: AtomicU64,
     records_synced: AtomicU64,
     syncs: AtomicU64,
@@ -38,13 +38,13 @@ pub(crate) struct SyncQueue {
 #[derive(Default)]
 struct Queue {
     /// For the next round, each once.
-    dirty: Vec<Arc<Shard>>,
+    dirty: Vec<Arc<Partition>>,
     /// Of this round, not taken yet.
-    round: VecDeque<Arc<Shard>>,
+    round: VecDeque<Arc<Partition>>,
     /// Of this round, not done yet.
     unfinished: usize,
     /// To be synced so that a file of a journal can be written again; less urgent than the round.
-    settling: VecDeque<Arc<Shard>>,
+    settling: VecDeque<Arc<Partition>>,
     /// How many of those are not done yet, with those taken.
     unsettled: usize,
     led: bool,
@@ -53,37 +53,37 @@ struct Queue {
 
 /// Partitions that are synced together.
 struct Round {
-    shards: Vec<Arc<Shard>>,
+    partitions: Vec<Arc<Partition>>,
     /// Up to where they are committed when all of that is done.
-    ends: Vec<(Arc<Shard>, i64)>,
+    ends: Vec<(Arc<Partition>, i64)>,
 }
 
 impl Round {
     /// Everything has been synced.
     fn over(self, now: &dyn Fn() -> i64) {
-        for (shard, end) in self.ends {
-            shard.commit(end, now());
+        for (partition, end) in self.ends {
+            partition.commit(end, now());
         }
     }
 }
 
 /// Ends of logs, for one journal.
-type OfJournal = (Arc<DirJournal>, Vec<(Arc<Shard>, Tail)>);
+type JournalWrite = (Arc<DirJournal>, Vec<(Arc<Partition>, Tail)>);
 
-/// What of a round goes into which journal, and who is synced by himself.
-fn sorted(round: Vec<Arc<Shard>>) -> (Vec<OfJournal>, Vec<Arc<Shard>>) {
-    let mut tails: Vec<OfJournal> = Vec::new();
+/// Splits a group-commit round: short tails grouped by journal, and partitions that need their own fdatasync.
+fn sorted(round: Vec<Arc<Partition>>) -> (Vec<JournalWrite>, Vec<Arc<Partition>>) {
+    let mut tails: Vec<JournalWrite> = Vec::new();
     let mut alone = Vec::new();
-    for shard in round {
-        match shard.unsynced() {
+    for partition in round {
+        match partition.unsynced() {
             (Unsynced::Nothing, _) => {}
             (Unsynced::Tail(tail), Some(journal)) if tail.bytes() <= JOURNAL_TAIL_BYTES_MAX => {
                 match tails.iter_mut().find(|(known, _)| Arc::ptr_eq(known, &journal)) {
-                    Some((_, tails)) => tails.push((shard, tail)),
-                    None => tails.push((journal, vec![(shard, tail)])),
+                    Some((_, tails)) => tails.push((partition, tail)),
+                    None => tails.push((journal, vec![(partition, tail)])),
                 }
             }
-            _ => alone.push(shard),
+            _ => alone.push(partition),
         }
     }
     (tails, alone)
@@ -91,11 +91,11 @@ fn sorted(round: Vec<Arc<Shard>>) -> (Vec<OfJournal>, Vec<Arc<Shard>>) {
 
 impl SyncQueue {
     /// An append has left the partition with something to sync.
-    pub(crate) fn push(&self, shard: &Arc<Shard>) {
+    pub(crate) fn push(&self, partition: &Arc<Partition>) {
         let appends = self.appends.fetch_add(1, Ordering::SeqCst) + 1;
         let awaited = self.awaited.load(Ordering::SeqCst);
-        if !shard.sync_is_due.swap(true, Ordering::AcqRel) {
-            self.queue.lock().dirty.push(Arc::clone(shard));
+        if !partition.sync_is_due.swap(true, Ordering::AcqRel) {
+            self.queue.lock().dirty.push(Arc::clone(partition));
             // While appends are gathered, only the last one awaited is news.
             if awaited == 0 {
                 self.lead.notify_one();
@@ -112,17 +112,17 @@ impl SyncQueue {
     pub(crate) fn run(&self, now: &dyn Fn() -> i64) {
         let mut queue = self.queue.lock();
         loop {
-            if let Some(shard) = queue.round.pop_front() {
+            if let Some(partition) = queue.round.pop_front() {
                 drop(queue);
-                self.sync(&shard, now);
+                self.sync(&partition, now);
                 queue = self.queue.lock();
                 queue.unfinished -= 1;
                 if queue.unfinished == 0 {
                     self.lead.notify_one();
                 }
-            } else if let Some(shard) = queue.settling.pop_front() {
+            } else if let Some(partition) = queue.settling.pop_front() {
                 drop(queue);
-                self.sync(&shard, now);
+                self.sync(&partition, now);
                 queue = self.queue.lock();
                 queue.unsettled -= 1;
                 if queue.unsettled == 0 {
@@ -147,27 +147,27 @@ impl SyncQueue {
 
     fn begin_round(&self) -> Round {
         let due = std::mem::take(&mut self.queue.lock().dirty);
-        for shard in &due {
+        for partition in &due {
             // Whatever is appended from here on finds its place in the next round, though this one may serve it too.
-            shard.sync_is_due.store(false, Ordering::Release);
+            partition.sync_is_due.store(false, Ordering::Release);
         }
-        let ends: Vec<(Arc<Shard>, i64)> = due.iter().map(|shard| (Arc::clone(shard), shard.log_end())).collect();
-        let mut shards = due;
+        let ends: Vec<(Arc<Partition>, i64)> = due.iter().map(|partition| (Arc::clone(partition), partition.log_end())).collect();
+        let mut partitions = due;
         // Before the last of these ends, something may have been read that was appended elsewhere a moment ago.
-        let known: HashSet<*const Shard> = shards.iter().map(Arc::as_ptr).collect();
+        let known: HashSet<*const Partition> = partitions.iter().map(Arc::as_ptr).collect();
         let late =
-            self.queue.lock().dirty.iter().filter(|shard| !known.contains(&Arc::as_ptr(shard))).cloned().collect();
-        shards.extend::<Vec<_>>(late);
-        Round { shards, ends }
+            self.queue.lock().dirty.iter().filter(|partition| !known.contains(&Arc::as_ptr(partition))).cloned().collect();
+        partitions.extend::<Vec<_>>(late);
+        Round { partitions, ends }
     }
 
     /// One round on this thread alone; false when nothing was due.
     pub(crate) fn run_round(&self, now: &dyn Fn() -> i64) -> bool {
         let mut round = self.begin_round();
         let any = !round.ends.is_empty();
-        let (tails, alone) = sorted(std::mem::take(&mut round.shards));
-        for shard in self.commit(tails, now).into_iter().chain(alone) {
-            self.sync(&shard, now);
+        let (tails, alone) = sorted(std::mem::take(&mut round.partitions));
+        for partition in self.commit(tails, now).into_iter().chain(alone) {
+            self.sync(&partition, now);
         }
         round.over(now);
         any
@@ -197,7 +197,7 @@ impl SyncQueue {
             drop(queue);
             let began = Instant::now();
             let mut round = self.begin_round();
-            let (tails, alone) = sorted(std::mem::take(&mut round.shards));
+            let (tails, alone) = sorted(std::mem::take(&mut round.partitions));
             let mut queue = self.queue.lock();
             queue.unfinished = alone.len();
             let helpers = if tails.is_empty() { alone.len().saturating_sub(1) } else { alone.len() };
@@ -207,14 +207,14 @@ impl SyncQueue {
             }
             if !tails.is_empty() {
                 drop(queue);
-                for shard in self.commit(tails, now) {
-                    self.sync(&shard, now);
+                for partition in self.commit(tails, now) {
+                    self.sync(&partition, now);
                 }
                 queue = self.queue.lock();
             }
-            while let Some(shard) = queue.round.pop_front() {
+            while let Some(partition) = queue.round.pop_front() {
                 drop(queue);
-                self.sync(&shard, now);
+                self.sync(&partition, now);
                 queue = self.queue.lock();
                 queue.unfinished -= 1;
             }
@@ -229,22 +229,22 @@ impl SyncQueue {
     }
 
     /// Writes the tails to their journals; gives those that must be synced by themselves.
-    fn commit(&self, tails: Vec<OfJournal>, now: &dyn Fn() -> i64) -> Vec<Arc<Shard>> {
+    fn commit(&self, tails: Vec<JournalWrite>, now: &dyn Fn() -> i64) -> Vec<Arc<Partition>> {
         let mut alone = Vec::new();
         for (journal, tails) in tails {
             let records: i64 = tails.iter().map(|(_, tail)| tail.end_offset() - tail.begin_offset()).sum();
             self.records_synced.fetch_add(records.unsigned_abs(), Ordering::Relaxed);
             self.syncs.fetch_add(1, Ordering::Relaxed);
-            alone.extend(journal.commit(tails, &|shards| self.settle(shards), &|| self.wait_until_settled(now)));
+            alone.extend(journal.commit(tails, &|partitions| self.settle(partitions), &|| self.wait_until_settled(now)));
         }
         alone
     }
 
-    /// Has the shards synced, some time soon.
-    fn settle(&self, shards: Vec<Arc<Shard>>) {
+    /// Has the partitions synced, some time soon.
+    fn settle(&self, partitions: Vec<Arc<Partition>>) {
         let mut queue = self.queue.lock();
-        queue.unsettled += shards.len();
-        queue.settling.extend(shards);
+        queue.unsettled += partitions.len();
+        queue.settling.extend(partitions);
         self.help.notify_one();
     }
 
@@ -252,9 +252,9 @@ impl SyncQueue {
     fn wait_until_settled(&self, now: &dyn Fn() -> i64) {
         let mut queue = self.queue.lock();
         while queue.unsettled > 0 {
-            if let Some(shard) = queue.settling.pop_front() {
+            if let Some(partition) = queue.settling.pop_front() {
                 drop(queue);
-                self.sync(&shard, now);
+                self.sync(&partition, now);
                 queue = self.queue.lock();
                 queue.unsettled -= 1;
             } else {
@@ -263,8 +263,8 @@ impl SyncQueue {
         }
     }
 
-    fn sync(&self, shard: &Arc<Shard>, now: &dyn Fn() -> i64) {
-        let (records, syncs) = shard.sync(now);
+    fn sync(&self, partition: &Arc<Partition>, now: &dyn Fn() -> i64) {
+        let (records, syncs) = partition.sync(now);
         self.records_synced.fetch_add(records, Ordering::Relaxed);
         self.syncs.fetch_add(syncs, Ordering::Relaxed);
     }

@@ -1,5 +1,5 @@
-//! What requests are checked against: the committed image and, beside it, the partitions that this node has. Made anew
-//! whenever the image changes, read by every handler without a lock.
+//! What requests are checked against: the committed image and, beside it, the partitions that this node has. Rebuilt
+//! whenever the image changes; handlers read it without a lock.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use andiron_protocol::{ErrorCode, Uuid};
 
 use crate::groups::OFFSETS_TOPIC;
 use crate::schema_check::SchemaCheck;
-use crate::shard::Shard;
+use crate::partition::Partition;
 use crate::transactions::STATE_TOPIC;
 
 /// Share groups are not served here; a folder of Apache Kafka may have their topic.
@@ -27,20 +27,20 @@ pub(crate) struct TopicEntry {
     /// `min.insync.replicas`.
     pub(crate) min_isr: usize,
     pub(crate) schemas: SchemaCheck,
-    pub(crate) shards: Vec<Option<Arc<Shard>>>,
+    pub(crate) partitions: Vec<Option<Arc<Partition>>>,
     /// Partitions that are this node's and whose logs could not be opened.
     pub(crate) unopened: Vec<i32>,
 }
 
 impl TopicEntry {
     /// The partition of this number, if it is here.
-    pub(crate) fn shard(&self, partition: i32) -> Option<&Arc<Shard>> {
-        self.shards.get(usize::try_from(partition).ok()?)?.as_ref()
+    pub(crate) fn partition(&self, index: i32) -> Option<&Arc<Partition>> {
+        self.partitions.get(usize::try_from(index).ok()?)?.as_ref()
     }
 
     /// The same, or why it is not.
-    pub(crate) fn served(&self, partition: i32) -> Result<&Arc<Shard>, ErrorCode> {
-        self.shard(partition).ok_or(if self.unopened.contains(&partition) {
+    pub(crate) fn served(&self, partition: i32) -> Result<&Arc<Partition>, ErrorCode> {
+        self.partition(partition).ok_or(if self.unopened.contains(&partition) {
             ErrorCode::KafkaStorageError
         } else {
             ErrorCode::UnknownTopicOrPartition
@@ -49,13 +49,13 @@ impl TopicEntry {
 }
 
 /// The image and the partitions that belong to it.
-pub(crate) struct Snapshot {
+pub(crate) struct MetadataCache {
     pub(crate) image: Image,
     pub(crate) topics: HashMap<Arc<str>, Arc<TopicEntry>>,
     pub(crate) by_id: HashMap<Uuid, Arc<TopicEntry>>,
 }
 
-impl Snapshot {
+impl MetadataCache {
     /// The topic of this name.
     pub(crate) fn topic(&self, name: &str) -> Option<&Arc<TopicEntry>> {
         self.topics.get(name)
@@ -67,8 +67,8 @@ impl Snapshot {
     }
 
     /// All partitions that are here, in the order of their topics' names.
-    pub(crate) fn shards(&self) -> impl Iterator<Item = &Arc<Shard>> {
+    pub(crate) fn partitions(&self) -> impl Iterator<Item = &Arc<Partition>> {
         let known = self.image.topics().filter_map(|topic| self.topics.get(&topic.name));
-        known.flat_map(|topic| topic.shards.iter().flatten())
+        known.flat_map(|topic| topic.partitions.iter().flatten())
     }
 }

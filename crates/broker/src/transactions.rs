@@ -2,7 +2,7 @@
 //! transactional id; and what they have done elsewhere.
 
 pub(crate) mod markers;
-pub(crate) mod turns;
+pub(crate) mod producer_queue;
 pub(crate) mod verify;
 
 use std::sync::{Arc, Weak};
@@ -15,56 +15,56 @@ use andiron_coordinator::transactions::{
 use andiron_metadata::features::TRANSACTION_VERSION;
 use andiron_protocol::ErrorCode;
 use andiron_protocol::batch::BatchOptions;
-use andiron_replication::machine::Harness;
+use andiron_replication::machine::ReplicatedMachine;
 use andiron_storage::AppendOrigin;
 
-use crate::hosted::{Host, Hosts, Unasked, Waiter, batch, read_log};
+use crate::machine_runtime::{MachineRuntime, MachineRuntimes, UnsolicitedHandler, Waiter, batch, read_log};
 use crate::node::Node;
-use crate::shard::Shard;
+use crate::partition::Partition;
 
 /// The topic of transactional ids.
 pub(crate) const STATE_TOPIC: &str = "__transaction_state";
 
 /// One coordinator.
-pub(crate) type Coordinator = Arc<Host<TransactionCoordinator>>;
+pub(crate) type Coordinator = Arc<MachineRuntime<TransactionCoordinator>>;
 
 /// All of them.
-pub(crate) type Coordinators = Hosts<TransactionCoordinator>;
+pub(crate) type Coordinators = MachineRuntimes<TransactionCoordinator>;
 
 /// The coordinator of a partition begins, with what its log says; it finishes what the last one had prepared.
-pub(crate) fn begin(
-    hosts: &Coordinators,
+pub(crate) fn load(
+    runtimes: &Coordinators,
     node: &Weak<Node>,
-    shard: &Arc<Shard>,
+    partition: &Arc<Partition>,
     config: TransactionConfig,
     transaction_version: i16,
     now: i64,
 ) -> Result<(), String> {
     let mut machine = TransactionCoordinator::new(config, transaction_version);
-    let (partition, coordinator_epoch) = (shard.partition, shard.bounds().map_or(0, |bounds| bounds.leader_epoch));
-    let end = read_log(shard, |header, record| {
+    let (index, coordinator_epoch) = (partition.index, partition.bounds().map_or(0, |bounds| bounds.leader_epoch));
+    let end = read_log(partition, |header, record| {
         if header.attributes.is_control() {
             return;
         }
         match TransactionRecord::decode(record.key, record.value) {
             Ok(decoded) => machine.replay(record.offset, &decoded),
             Err(error) => {
-                tracing::warn!(partition, offset = record.offset, %error, "a record of {STATE_TOPIC} is skipped");
+                tracing::warn!(partition = index, offset = record.offset, %error, "a record of {STATE_TOPIC} is skipped");
             }
         }
     })?;
     let loaded = machine.loaded(now);
     let node = Weak::clone(node);
-    let unasked: Unasked<Response> = Box::new(move |said| {
+    let unsolicited: UnsolicitedHandler<Response> = Box::new(move |said| {
         if let (Some(node), Response::WriteMarkers(markers)) = (node.upgrade(), said) {
-            markers::finish(&node, partition, coordinator_epoch, markers);
+            markers::finish(&node, index, coordinator_epoch, markers);
         }
     });
-    let harness = Harness::new(machine, end);
-    let host = Host::new(Arc::clone(shard), harness, AppendOrigin::Coordinator, encode, None, Some(unasked));
+    let replicated = ReplicatedMachine::new(machine, end);
+    let runtime = MachineRuntime::new(Arc::clone(partition), replicated, AppendOrigin::Coordinator, encode, None, Some(unsolicited));
     // It can be found before it says what is to be finished.
-    hosts.insert(partition, Arc::clone(&host));
-    host.decide(now, |_| loaded);
+    runtimes.insert(index, Arc::clone(&runtime));
+    runtime.decide(now, |_| loaded);
     Ok(())
 }
 
@@ -74,16 +74,16 @@ fn encode(now: i64, records: &[TransactionRecord]) -> Result<bytes::Bytes, Strin
 }
 
 /// Asks the coordinator of a transactional id.
-pub(crate) fn ask(node: &Arc<Node>, transactional_id: &str, now: i64, request: Request, waiter: Waiter<Response>) {
+pub(crate) fn submit(node: &Arc<Node>, transactional_id: &str, now: i64, request: Request, waiter: Waiter<Response>) {
     let partition = node.partition_count(STATE_TOPIC).map(|count| partition_for(transactional_id, count));
     match partition.and_then(|partition| node.transactions().get(partition)) {
-        Some(coordinator) => ask_one(node, &coordinator, now, request, waiter),
+        Some(coordinator) => submit_to(node, &coordinator, now, request, waiter),
         None => waiter(Err(ErrorCode::NotCoordinator)),
     }
 }
 
 /// Asks one coordinator.
-pub(crate) fn ask_one(
+pub(crate) fn submit_to(
     node: &Arc<Node>,
     coordinator: &Coordinator,
     now: i64,
@@ -91,12 +91,12 @@ pub(crate) fn ask_one(
     waiter: Waiter<Response>,
 ) {
     let transaction_version = node.snapshot().image.feature(TRANSACTION_VERSION);
-    coordinator.ask(now, Call { transaction_version, request }, waiter);
+    coordinator.submit(now, Call { transaction_version, request }, waiter);
     node.alarm_before(coordinator.next_deadline());
 }
 
-/// As `ask`, for a request that may need a producer id: it gets one when the coordinator says so.
-pub(crate) fn ask_with_producer_id(
+/// As `submit`, for a request that may need a producer id: it gets one when the coordinator says so.
+pub(crate) fn submit_with_producer_id(
     node: &Arc<Node>,
     transactional_id: Arc<str>,
     now: i64,
@@ -111,12 +111,12 @@ pub(crate) fn ask_with_producer_id(
             asked.next_producer_id(
                 now,
                 Box::new(move |id| match id {
-                    Ok(id) => ask(&node, &again, now, request(Some(id)), waiter),
+                    Ok(id) => submit(&node, &again, now, request(Some(id)), waiter),
                     Err(error) => waiter(Err(error)),
                 }),
             );
         }
         other => waiter(other),
     });
-    ask(node, &transactional_id, now, first, answered);
+    submit(node, &transactional_id, now, first, answered);
 }

@@ -9,9 +9,9 @@ use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 use tracing_subscriber::{EnvFilter, Registry, fmt, reload};
 
-/// What is asked for by nobody: libraries warn, our own rooms inform.
+/// Default filter: `warn` for dependencies, `info` for Andiron's crates.
 const DEFAULT: &str = "warn,andiron=info";
-/// The logger of all our own rooms.
+/// The parent logger of Andiron's crates.
 const ANDIRON: &str = "andiron";
 
 /// Changes how much is logged.
@@ -63,7 +63,7 @@ impl Control {
 /// The levels as a filter has them: the root without a name, the others by theirs.
 fn directives(levels: &BTreeMap<&'static str, Level>) -> String {
     let one = |(name, level): (&&str, &Level)| {
-        // Nothing is fatal here: whoever wants only that wants errors.
+        // `tracing` has no FATAL level; it maps to ERROR.
         let level = match level {
             Level::Fatal | Level::Error => "error",
             Level::Warn => "warn",

@@ -1,7 +1,7 @@
 //! Kafka's shell tools: one binary under many names. `andiron kafka-topics …`, or a link named `kafka-topics` or
 //! `kafka-topics.sh` to this binary. What they take, print and return is Apache Kafka's; the help is ours.
 //!
-//! A tool is a file of its own with a [`Spec`] or a parser of its own and a function from words to an exit code.
+//! A tool is a file of its own with a [`ToolSpec`] or a parser of its own and a function from words to an exit code.
 
 #![allow(dead_code, reason = "the tools share one kit; some of it waits for the next of them")]
 
@@ -64,7 +64,7 @@ pub(crate) use completions::Completions;
 pub(crate) use get_offsets::list as offsets;
 pub(crate) use links::Links;
 pub(crate) use network_log::begin as log_network;
-use options::Spec;
+use options::ToolSpec;
 pub(crate) use overview::{help, overview};
 pub(crate) use properties::parse as parse_properties;
 pub(crate) use session::load_properties;
@@ -76,9 +76,9 @@ const KAFKA_VERSION: &str = "4.3.1";
 const KAFKA_COMMIT: &str = "26b251a451ce941d";
 
 /// What a tool can be asked on its command line, for completions.
-enum Words {
+enum Syntax {
     /// joptsimple's kind.
-    Options(&'static Spec),
+    Options(&'static ToolSpec),
     /// argparse4j's kind.
     Arguments(&'static Parser),
 }
@@ -89,7 +89,7 @@ struct Tool {
     name: &'static str,
     /// From its words to its exit code.
     run: fn(&[String]) -> u8,
-    words: Words,
+    words: Syntax,
 }
 
 /// Every tool, by name.
@@ -122,12 +122,12 @@ const TOOLS: &[Tool] = &[
     of_options(&topics::SPEC, topics::run),
 ];
 
-const fn of_options(spec: &'static Spec, run: fn(&[String]) -> u8) -> Tool {
-    Tool { name: spec.tool, run, words: Words::Options(spec) }
+const fn of_options(spec: &'static ToolSpec, run: fn(&[String]) -> u8) -> Tool {
+    Tool { name: spec.tool, run, words: Syntax::Options(spec) }
 }
 
 const fn of_arguments(parser: &'static Parser, run: fn(&[String]) -> u8) -> Tool {
-    Tool { name: parser.tool, run, words: Words::Arguments(parser) }
+    Tool { name: parser.tool, run, words: Syntax::Arguments(parser) }
 }
 
 /// Runs the tool of this name; `None` if there is none. `program` may be a path and may end with `.sh`.

@@ -2,7 +2,7 @@
 //! whole met is its error.
 
 mod acls;
-mod ask;
+mod routing;
 mod cluster;
 mod configs;
 mod groups;

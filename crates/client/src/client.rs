@@ -46,7 +46,7 @@ impl Client {
         Client::with_transport(config, transport)
     }
 
-    /// A client over another transport, such as a broker in the same process.
+    /// A client over another transport, such as a scripted broker.
     pub fn with_transport(config: ClientConfig, transport: Arc<dyn Transport>) -> Client {
         let (pool, metadata) = (Pool::new(&config, transport), Metadata::new(&config));
         Client { inner: Arc::new(Inner { config, pool, metadata, numbers: AtomicU64::new(0) }) }
@@ -106,7 +106,7 @@ impl Client {
                     Err(CallError::Transport(
                         error @ (TransportError::Connect { .. } | TransportError::Interrupted { .. }),
                     )) => last = error.to_string(),
-                    // Somebody answers: what is wrong with the answer, the next call tells.
+                    // A broker responded; the next call reports any error in the response.
                     _ => return,
                 }
                 failures += 1;
@@ -191,8 +191,8 @@ impl Client {
     /// One reader per range, in the order given, fed by one fetch loop per leader which asks for all its partitions at once
     /// and reads ahead within `limits`. The readers may be awaited by different tasks. Must be called within a runtime.
     pub fn read(&self, ranges: Vec<ReadRange>, isolation: Isolation) -> Vec<PartitionReader> {
-        let patience = Duration::from_millis(u64::from(self.config().default_api_timeout_ms.unsigned_abs()));
-        self.read_within(ranges, isolation, patience)
+        let stall_timeout = Duration::from_millis(u64::from(self.config().default_api_timeout_ms.unsigned_abs()));
+        self.read_within(ranges, isolation, stall_timeout)
     }
 
     /// As [`Client::read`], with the time after which a partition whose records do not come fails.
@@ -200,9 +200,9 @@ impl Client {
         &self,
         ranges: Vec<ReadRange>,
         isolation: Isolation,
-        patience: Duration,
+        stall_timeout: Duration,
     ) -> Vec<PartitionReader> {
-        reader::start(self, ranges, isolation, patience)
+        reader::start(self, ranges, isolation, stall_timeout)
     }
 
     /// A producer with this client's metadata and connections of its own. Must be called within a runtime.

@@ -1,7 +1,7 @@
 //! The client's properties: the names, defaults and complaints of Kafka's Java clients, as one typed value.
 //!
-//! One struct serves producer, consumer and admin, for Spark hands its `kafka.*` options to all three. A name that the
-//! Java clients know and this client has no use for is kept silently; one that nobody knows is kept and warned about.
+//! One struct serves producer, consumer and admin, for Spark hands its `kafka.*` options to all three. Properties of
+//! the Java clients that this client does not use are kept silently; unknown ones are kept with a warning.
 
 mod consumer;
 mod parse;
@@ -18,7 +18,7 @@ use crate::secret::{HIDDEN, is_secret};
 use crate::security::Security;
 use crate::transport::{Address, TcpOptions};
 pub use consumer::{ConsumerConfig, GroupProtocol, OffsetReset};
-use parse::Given;
+use parse::Properties;
 
 /// Why properties do not make a client; the text is that of Java's `ConfigException`.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -208,7 +208,7 @@ impl ClientConfig {
         properties: impl IntoIterator<Item = (K, V)>,
     ) -> Result<ClientConfig, ConfigError> {
         let originals: BTreeMap<String, String> = properties.into_iter().map(|(k, v)| (k.into(), v.into())).collect();
-        let mut given = Given::new(&originals);
+        let mut given = Properties::new(&originals);
         let security = given.security()?;
         let codec = given.codec("compression.type", Codec::None)?;
         let levels = [
@@ -291,7 +291,7 @@ impl ClientConfig {
     }
 
     /// Idempotence is on by default and yields silently to settings that rule it out, unless it was asked for by name.
-    fn settle_idempotence(&mut self, given: &Given<'_>) -> Result<(), ConfigError> {
+    fn settle_idempotence(&mut self, given: &Properties<'_>) -> Result<(), ConfigError> {
         if !self.idempotence {
             return Ok(());
         }
@@ -317,7 +317,7 @@ impl ClientConfig {
         Ok(())
     }
 
-    fn settle_delivery_timeout(&mut self, given: &Given<'_>) -> Result<(), ConfigError> {
+    fn settle_delivery_timeout(&mut self, given: &Properties<'_>) -> Result<(), ConfigError> {
         let least = self.linger_ms.saturating_add(i64::from(self.request_timeout_ms)).min(i64::from(i32::MAX)) as i32;
         if self.delivery_timeout_ms < least {
             if given.has("delivery.timeout.ms") {

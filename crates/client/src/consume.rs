@@ -94,12 +94,12 @@ pub struct PartitionReader {
     pub(crate) range: ReadRange,
     pub(crate) position: i64,
     pub(crate) runs: mpsc::Receiver<Result<BatchRun, FetchError>>,
-    pub(crate) ahead: Arc<Ahead>,
+    pub(crate) ahead: Arc<ReadAhead>,
 }
 
 /// What a reader holds and its fetch loop must not add to beyond the limit.
 #[derive(Debug)]
-pub(crate) struct Ahead {
+pub(crate) struct ReadAhead {
     /// Bytes fetched and not yet taken.
     pub(crate) bytes: AtomicUsize,
     /// Wakes the fetch loops: something was taken. Shared by all readers of one `read`.

@@ -27,7 +27,7 @@ use tokio::time::Instant;
 use crate::client::Client;
 use crate::cluster::TopicPartition;
 use crate::config::{ConfigError, GroupProtocol, Isolation, OffsetReset};
-use crate::coordinator::{Coordinator, Of};
+use crate::coordinator::{Coordinator, CoordinatorType};
 use crate::error::FetchError;
 use crate::limits::COMMITS_PENDING_MAX;
 pub use assignor::Assignor;
@@ -68,7 +68,7 @@ pub trait RebalanceListener: Send {
         let _ = (consumer, partitions);
     }
 
-    /// These are somebody else's already: nothing can be committed for them any more.
+    /// Called with partitions that are already reassigned, so their offsets can no longer be committed.
     async fn partitions_lost(&mut self, consumer: &mut Consumer, partitions: &[TopicPartition]) {
         self.partitions_revoked(consumer, partitions).await;
     }
@@ -114,7 +114,7 @@ impl Consumer {
                 format!("[Consumer clientId={}, groupId=null] ", id.unwrap_or_else(|| "consumer-null-1".to_owned()))
             }
         });
-        let coordinator = group.map(|group| Arc::new(Coordinator::new(client, Of::Group, group)));
+        let coordinator = group.map(|group| Arc::new(Coordinator::new(client, CoordinatorType::Group, group)));
         let worker = worker::Worker::new(client, shared.clone(), coordinator.clone());
         let mut tasks = vec![tokio::spawn(worker.run()).abort_handle()];
         let commits = coordinator.clone().map(|coordinator| {
@@ -181,13 +181,13 @@ impl Consumer {
             return Err(ConsumerError::IllegalState(what.to_owned()));
         }
         state.subscription = subscription;
-        state.subscribed_anew = true;
+        state.subscription_changed = true;
         drop(state);
         self.shared.worker.notify_one();
         Ok(())
     }
 
-    /// Who is to be told of partitions that come and go; `None` for nobody. Holds from the next rebalance on.
+    /// Sets the rebalance listener; `None` removes it. Holds from the next rebalance on.
     pub fn set_rebalance_listener(&mut self, listener: Option<Box<dyn RebalanceListener>>) {
         self.listener = listener;
     }
@@ -206,7 +206,7 @@ impl Consumer {
         let mut state = self.shared.state.lock();
         state.subscription = Subscription::Assigned;
         state.positions.assign(partitions, true);
-        state.subscribed_anew = true;
+        state.subscription_changed = true;
         drop(state);
         self.shared.worker.notify_one();
         Ok(())
@@ -234,7 +234,7 @@ impl Consumer {
         {
             let mut state = self.shared.state.lock();
             state.subscription = Subscription::None;
-            state.subscribed_anew = true;
+            state.subscription_changed = true;
             state.positions.assign(&[], true);
             state.buffer.clear();
             state.changes.clear();
@@ -275,8 +275,8 @@ impl Consumer {
         }
     }
 
-    /// Takes notice of one change of partitions; false if there is none. It is there until the listener has returned, so that
-    /// a `poll` that was dropped meanwhile begins anew with it.
+    /// Takes notice of one change of partitions; false if there is none. The change stays queued until the listener
+    /// returns, so that the next `poll` repeats it if this one is cancelled.
     async fn take_change(&mut self) -> bool {
         let Some(change) = self.shared.state.lock().changes.front().cloned() else { return false };
         let Change { lost, revoked, assigned, added } = change;
@@ -346,7 +346,7 @@ impl Consumer {
                 return Err(error);
             }
         }
-        let undefined = |(partition, held): (&TopicPartition, &positions::Held)| {
+        let undefined = |(partition, held): (&TopicPartition, &positions::PartitionState)| {
             (held.stage == Stage::Reset(OffsetReset::None)).then(|| partition.clone())
         };
         let partitions: Vec<TopicPartition> = state.positions.iter().filter_map(undefined).collect();
@@ -424,7 +424,7 @@ impl Consumer {
             if !offsets.is_empty()
                 && let Err(error) = self.commit_within(offsets, timeout).await
             {
-                // Nobody asked for this commit by name.
+                // This is an automatic commit, so there is no caller to return the error to.
                 tracing::warn!("offsets were not committed at the end: {error}");
             }
             Ok(())

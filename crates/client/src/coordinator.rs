@@ -36,12 +36,12 @@ const COMMIT_INSTANCE_VERSION: i16 = 7;
 
 /// What a coordinator coordinates.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Of {
+pub(crate) enum CoordinatorType {
     Group,
     Transaction,
 }
 
-/// Who commits: a member of a generation (or of a member epoch), or nobody in particular.
+/// The identity in an offset commit: a member with its generation or member epoch, or no member.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Identity {
     pub(crate) member_id: String,
@@ -62,13 +62,13 @@ pub(crate) fn text(text: &str) -> StrBytes {
 /// One coordinator, looked up when it is needed and forgotten when it says that it is none.
 pub(crate) struct Coordinator {
     client: Client,
-    of: Of,
+    of: CoordinatorType,
     key: String,
     known: Mutex<Option<Address>>,
 }
 
 impl Coordinator {
-    pub(crate) fn new(client: &Client, of: Of, key: &str) -> Self {
+    pub(crate) fn new(client: &Client, of: CoordinatorType, key: &str) -> Self {
         Coordinator { client: client.clone(), of, key: key.to_owned(), known: Mutex::new(None) }
     }
 
@@ -86,14 +86,14 @@ impl Coordinator {
         *self.known.lock() = None;
     }
 
-    /// The coordinator; one attempt. Whom nobody could be asked for is a lost network, which is tried again.
+    /// The coordinator; one attempt. If no broker is reachable, returns a retriable network error.
     pub(crate) async fn address(&self) -> Result<Address, ErrorCode> {
         if let Some(known) = self.known.lock().clone() {
             return Ok(known);
         }
         let key_type = match self.of {
-            Of::Group => 0,
-            Of::Transaction => 1,
+            CoordinatorType::Group => 0,
+            CoordinatorType::Transaction => 1,
         };
         for address in self.client.metadata().addresses() {
             let request = |version| {
@@ -134,20 +134,20 @@ impl Coordinator {
     /// The finalized level of a feature, as the coordinator has it; 0 if it does not know it.
     pub(crate) async fn feature(&self, name: &str) -> Result<i16, ErrorCode> {
         let address = self.address().await?;
-        match self.client.pool().shared(&address, Purpose::Ask).await {
+        match self.client.pool().shared(&address, Purpose::Control).await {
             Ok(connection) => Ok(connection.feature(name)),
             Err(_) => Err(ErrorCode::NetworkException),
         }
     }
 
-    /// Asks the coordinator; one attempt. `patience` is how long it may think beyond `request.timeout.ms`.
+    /// Asks the coordinator; one attempt. `extra_timeout` is added to `request.timeout.ms`.
     pub(crate) async fn ask<R: Call>(
         &self,
         purpose: Purpose,
-        patience: std::time::Duration,
+        extra_timeout: std::time::Duration,
         request: impl FnOnce(i16) -> R,
     ) -> Result<R::Response, ErrorCode> {
-        self.ask_up_to(i16::MAX, purpose, patience, request).await
+        self.ask_up_to(i16::MAX, purpose, extra_timeout, request).await
     }
 
     /// As [`Coordinator::ask`], in no version newer than `newest`.
@@ -155,14 +155,14 @@ impl Coordinator {
         &self,
         newest: i16,
         purpose: Purpose,
-        patience: std::time::Duration,
+        extra_timeout: std::time::Duration,
         request: impl FnOnce(i16) -> R,
     ) -> Result<R::Response, ErrorCode> {
         let address = self.address().await?;
         let asked = async {
             let connection = self.client.pool().shared(&address, purpose).await?;
             let version = connection.version::<R>()?.min(newest);
-            connection.call_patiently(version, &request(version), patience).await
+            connection.call_with_extra_timeout(version, &request(version), extra_timeout).await
         };
         match asked.await {
             Ok(answer) => Ok(answer),
@@ -215,7 +215,7 @@ impl Coordinator {
                 .with_group_instance_id(instance.map(text))
                 .with_topics(topics)
         };
-        let asked = self.ask::<OffsetCommitRequest>(Purpose::Ask, std::time::Duration::ZERO, request).await;
+        let asked = self.ask::<OffsetCommitRequest>(Purpose::Control, std::time::Duration::ZERO, request).await;
         let answer: OffsetCommitResponse = asked.map_err(|code| (code, None))?;
         for topic in &answer.topics {
             for part in &topic.partitions {
@@ -260,7 +260,7 @@ impl Coordinator {
             request.with_groups(vec![group])
         };
         let answer: OffsetFetchResponse =
-            self.ask::<OffsetFetchRequest>(Purpose::Ask, std::time::Duration::ZERO, request).await?;
+            self.ask::<OffsetFetchRequest>(Purpose::Control, std::time::Duration::ZERO, request).await?;
         let mut found = BTreeMap::new();
         let mut take = |topic: &str, partition: i32, offset: i64, epoch: i32, metadata: Option<StrBytes>, code: i16| {
             match error_code(code) {

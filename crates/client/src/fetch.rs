@@ -17,7 +17,7 @@ use crate::config::{ClientConfig, Isolation};
 use crate::consume::{AbortedTransaction, Fetched, ListedOffset, OffsetSpec};
 use crate::error::{FetchError, ListOffsetsError, MetadataError};
 use crate::metadata::Leader;
-use crate::session::Turn;
+use crate::session::SessionRequest;
 use crate::wire::{BrokerConnection, CallError, error_code};
 
 /// From this version on topics go by id.
@@ -28,16 +28,16 @@ const RACK_VERSION: i16 = 11;
 
 /// One partition of a request.
 #[derive(Debug, Clone)]
-pub(crate) struct Wanted {
+pub(crate) struct PartitionFetch {
     pub(crate) partition: TopicPartition,
     pub(crate) offset: i64,
-    /// The epoch of the leader as far as it is known, by which one that knows less is found out; -1 asks whoever answers.
+    /// The last known leader epoch, which detects a stale leader; -1 disables the check.
     pub(crate) leader_epoch: i32,
     pub(crate) leader: Leader,
 }
 
 /// One partition of an answer.
-pub(crate) enum Got {
+pub(crate) enum PartitionResult {
     Data(Fetched),
     Error(ErrorCode),
     /// The leader sends us to a replica that is nearer (KIP-392).
@@ -45,28 +45,28 @@ pub(crate) enum Got {
 }
 
 /// Asks one leader outside of any session. The answer holds an entry per wanted partition, in its order; `None` if the
-/// broker left it out. A read of a bounded range is over before a session would pay.
+/// broker left it out. Reads of a bounded range are too short to benefit from a fetch session.
 pub(crate) async fn ask(
     connection: &BrokerConnection,
     config: &ClientConfig,
-    wanted: &[Wanted],
+    wanted: &[PartitionFetch],
     isolation: Isolation,
-) -> Result<Vec<Option<Got>>, CallError> {
-    let turn = Turn::without_session(wanted.len());
+) -> Result<Vec<Option<PartitionResult>>, CallError> {
+    let turn = SessionRequest::without_session(wanted.len());
     let answer = ask_in_session(connection, config, wanted, isolation, &turn, "").await?;
     match answer.code {
         ErrorCode::None => Ok(answer.parts),
-        code => Ok(wanted.iter().map(|_| Some(Got::Error(code))).collect()),
+        code => Ok(wanted.iter().map(|_| Some(PartitionResult::Error(code))).collect()),
     }
 }
 
 /// An answer within a session.
-pub(crate) struct Answer {
+pub(crate) struct SessionResponse {
     /// Of the session as a whole.
     pub(crate) code: ErrorCode,
     pub(crate) session_id: i32,
     /// Per wanted partition; `None` where the broker has nothing to say.
-    pub(crate) parts: Vec<Option<Got>>,
+    pub(crate) parts: Vec<Option<PartitionResult>>,
     /// How long the broker takes no other request over this connection (KIP-219).
     pub(crate) throttled: Duration,
 }
@@ -75,11 +75,11 @@ pub(crate) struct Answer {
 pub(crate) async fn ask_in_session(
     connection: &BrokerConnection,
     config: &ClientConfig,
-    wanted: &[Wanted],
+    wanted: &[PartitionFetch],
     isolation: Isolation,
-    turn: &Turn,
+    turn: &SessionRequest,
     rack: &str,
-) -> Result<Answer, CallError> {
+) -> Result<SessionResponse, CallError> {
     let newest = connection.version::<FetchRequest>()?;
     let by_id = newest >= TOPIC_ID_VERSION && wanted.iter().all(|w| !w.leader.topic_id.is_nil());
     let version = if by_id { newest } else { newest.min(TOPIC_ID_VERSION - 1) };
@@ -129,14 +129,15 @@ pub(crate) async fn ask_in_session(
     if version >= RACK_VERSION {
         request.rack_id = StrBytes::from_string(rack.to_owned());
     }
-    let patience = Duration::from_millis(u64::from(config.fetch_max_wait_ms.unsigned_abs()));
-    let answer = connection.call_patiently(version, &request, patience).await?;
+    let extra_timeout = Duration::from_millis(u64::from(config.fetch_max_wait_ms.unsigned_abs()));
+    let answer = connection.call_with_extra_timeout(version, &request, extra_timeout).await?;
     let (code, session_id) = (error_code(answer.error_code), answer.session_id);
     let throttled = Duration::from_millis(u64::try_from(answer.throttle_time_ms).unwrap_or(0));
-    Ok(Answer { code, session_id, parts: sort(answer, by_id, wanted, config.check_crcs), throttled })
+    Ok(SessionResponse { code, session_id, parts: sort(answer, by_id, wanted, config.check_crcs), throttled })
 }
 
-/// Records as batches of magic 2. Those that cannot be read stay as they are: whoever walks them finds the fault and its place.
+/// Records as batches of magic 2. Unreadable data is left unchanged, so that the decoder reports the error with its
+/// offset.
 fn upgraded(records: Bytes, check_crcs: bool) -> Bytes {
     if !legacy::is_legacy(&records) {
         return records;
@@ -150,10 +151,10 @@ fn upgraded(records: Bytes, check_crcs: bool) -> Bytes {
     }
 }
 
-fn sort(answer: FetchResponse, by_id: bool, wanted: &[Wanted], check_crcs: bool) -> Vec<Option<Got>> {
-    let mut sorted: Vec<Option<Got>> = wanted.iter().map(|_| None).collect();
+fn sort(answer: FetchResponse, by_id: bool, wanted: &[PartitionFetch], check_crcs: bool) -> Vec<Option<PartitionResult>> {
+    let mut sorted: Vec<Option<PartitionResult>> = wanted.iter().map(|_| None).collect();
     // A session's answer names a few of many partitions.
-    let key = |want: &Wanted| {
+    let key = |want: &PartitionFetch| {
         let topic = if by_id { Err(want.leader.topic_id) } else { Ok(want.partition.topic.to_string()) };
         (topic, want.partition.partition)
     };
@@ -165,12 +166,12 @@ fn sort(answer: FetchResponse, by_id: bool, wanted: &[Wanted], check_crcs: bool)
             let Some(place) = places.get(&(of.clone(), part.partition_index)) else { continue };
             let code = error_code(part.error_code);
             sorted[*place] = Some(if !code.is_none() {
-                Got::Error(code)
+                PartitionResult::Error(code)
             } else if part.preferred_read_replica.0 >= 0 {
-                Got::Elsewhere(part.preferred_read_replica.0)
+                PartitionResult::Elsewhere(part.preferred_read_replica.0)
             } else {
                 let aborted = part.aborted_transactions.unwrap_or_default();
-                Got::Data(Fetched {
+                PartitionResult::Data(Fetched {
                     records: upgraded(part.records.unwrap_or_default(), check_crcs),
                     high_watermark: part.high_watermark,
                     last_stable_offset: part.last_stable_offset,
@@ -227,14 +228,14 @@ pub(crate) async fn once(
     loop {
         let last = match client.leader(partition).await? {
             Some(leader) => match attempt(client, partition, offset, isolation, leader).await {
-                Ok(Got::Data(fetched)) => return Ok(fetched),
-                Ok(Got::Error(ErrorCode::OffsetOutOfRange)) => {
+                Ok(PartitionResult::Data(fetched)) => return Ok(fetched),
+                Ok(PartitionResult::Error(ErrorCode::OffsetOutOfRange)) => {
                     return Err(out_of_range(client, partition, offset).await);
                 }
-                Ok(Got::Error(code)) if is_passing(code) => code.to_string(),
+                Ok(PartitionResult::Error(code)) if is_passing(code) => code.to_string(),
                 // Only who says where he is is sent elsewhere.
-                Ok(Got::Elsewhere(node)) => format!("sent to node {node}"),
-                Ok(Got::Error(code)) => return Err(FetchError::Refused { partition: partition.clone(), code }),
+                Ok(PartitionResult::Elsewhere(node)) => format!("sent to node {node}"),
+                Ok(PartitionResult::Error(code)) => return Err(FetchError::Refused { partition: partition.clone(), code }),
                 Err(CallError::Unsupported(key)) => {
                     return Err(FetchError::Protocol(CallError::Unsupported(key).to_string()));
                 }
@@ -259,10 +260,10 @@ async fn attempt(
     offset: i64,
     isolation: Isolation,
     leader: Leader,
-) -> Result<Got, CallError> {
+) -> Result<PartitionResult, CallError> {
     let address = leader.address.clone();
     let connection = client.pool().lease(&address).await?;
-    let wanted = [Wanted { partition: partition.clone(), offset, leader_epoch: -1, leader }];
+    let wanted = [PartitionFetch { partition: partition.clone(), offset, leader_epoch: -1, leader }];
     let answer = ask(&connection, client.config(), &wanted, isolation).await?;
     client.pool().give_back(&address, connection);
     answer

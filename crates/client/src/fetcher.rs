@@ -16,9 +16,9 @@ use crate::cluster::{ClusterView, TopicPartition};
 use crate::config::Isolation;
 use crate::consume::Fetched;
 use crate::error::FetchError;
-use crate::fetch::{self, Answer, Got, Wanted};
+use crate::fetch::{self, SessionResponse, PartitionResult, PartitionFetch};
 use crate::metadata::{self, Metadata};
-use crate::session::{FetchSession, Turn};
+use crate::session::{FetchSession, SessionRequest};
 use crate::transport::Address;
 use crate::wire::{BrokerConnection, CallError};
 
@@ -50,7 +50,7 @@ pub(crate) enum Outcome {
 /// One partition of a request, with the number by which its owner knows it.
 #[derive(Debug)]
 pub(crate) struct Entry {
-    pub(crate) want: Wanted,
+    pub(crate) want: PartitionFetch,
     pub(crate) number: u64,
     served: u64,
 }
@@ -65,18 +65,18 @@ pub(crate) struct Plan {
 
 /// A partition's part of a response: nothing where the broker left it out, as it does with what is unchanged in a session and
 /// with everything while it throttles the client.
-pub(crate) type Part = Result<Option<Got>, String>;
+pub(crate) type Part = Result<Option<PartitionResult>, String>;
 
 /// A response on its way back.
 pub(crate) struct Response {
     node: i32,
     entries: Vec<Entry>,
     connection: Option<(Address, Arc<BrokerConnection>)>,
-    answer: Result<Answer, CallError>,
+    answer: Result<SessionResponse, CallError>,
 }
 
 /// A response sorted by partition.
-pub(crate) struct Settled {
+pub(crate) struct PartitionResults {
     pub(crate) parts: Vec<(Entry, Part)>,
     /// How long the broker will not take another request.
     pub(crate) throttled: Duration,
@@ -93,7 +93,7 @@ struct Node {
 pub(crate) struct Fetcher {
     client: Client,
     isolation: Isolation,
-    /// Whether brokers remember what is read (KIP-227), which pays for reads that last.
+    /// Whether to use fetch sessions (KIP-227), which benefit long-running reads.
     sessions: bool,
     nodes: HashMap<i32, Node>,
     served: u64,
@@ -126,7 +126,7 @@ impl Fetcher {
         if self.nodes.get(&node).is_some_and(|node| node.in_flight) {
             return;
         }
-        let want = Wanted { partition: partition.clone(), offset, leader_epoch: leader.epoch, leader };
+        let want = PartitionFetch { partition: partition.clone(), offset, leader_epoch: leader.epoch, leader };
         let (_, entries) = plan.requests.entry(node).or_insert_with(|| (address, Vec::new()));
         entries.push(Entry { want, number, served: route.served });
     }
@@ -136,10 +136,10 @@ impl Fetcher {
         let mut requests: Vec<BoxFuture<'static, Response>> = Vec::with_capacity(plan.requests.len());
         for (node, (address, mut entries)) in plan.requests {
             entries.sort_by_key(|entry| entry.served);
-            let wanted: Vec<Wanted> = entries.iter().map(|entry| entry.want.clone()).collect();
+            let wanted: Vec<PartitionFetch> = entries.iter().map(|entry| entry.want.clone()).collect();
             let at = self.nodes.entry(node).or_default();
             at.in_flight = true;
-            let turn = if self.sessions { at.session.next(&wanted) } else { Turn::without_session(wanted.len()) };
+            let turn = if self.sessions { at.session.next(&wanted) } else { SessionRequest::without_session(wanted.len()) };
             let kept = at.connection.take().filter(|(of, _)| *of == address);
             let (client, isolation) = (self.client.clone(), self.isolation);
             requests.push(Box::pin(async move {
@@ -161,22 +161,22 @@ impl Fetcher {
         requests
     }
 
-    /// Takes a response apart. What a partition's part means is told by [`Fetcher::judge`].
-    pub(crate) fn settle(&mut self, response: Response) -> Settled {
+    /// Takes a response apart. What a partition's part means is told by [`Fetcher::handle_partition`].
+    pub(crate) fn settle(&mut self, response: Response) -> PartitionResults {
         let Response { node, entries, connection, answer } = response;
         let at = self.nodes.entry(node).or_default();
         at.in_flight = false;
         at.connection = connection;
-        let all = |entries: Vec<Entry>, part: fn(&str) -> Part, text: &str| Settled {
+        let all = |entries: Vec<Entry>, part: fn(&str) -> Part, text: &str| PartitionResults {
             parts: entries.into_iter().map(|entry| (entry, part(text))).collect(),
             throttled: Duration::ZERO,
         };
         match answer {
-            Ok(Answer { code: ErrorCode::None, session_id, parts, throttled }) => {
+            Ok(SessionResponse { code: ErrorCode::None, session_id, parts, throttled }) => {
                 at.session.accepted(session_id);
-                Settled { parts: entries.into_iter().zip(parts.into_iter().map(Ok)).collect(), throttled }
+                PartitionResults { parts: entries.into_iter().zip(parts.into_iter().map(Ok)).collect(), throttled }
             }
-            Ok(Answer { code, .. }) => {
+            Ok(SessionResponse { code, .. }) => {
                 tracing::debug!("node {node} refuses a fetch: {code}");
                 match code {
                     ErrorCode::FetchSessionIdNotFound => at.session.unknown(),
@@ -203,24 +203,24 @@ impl Fetcher {
     }
 
     /// What came of a partition that was asked for.
-    pub(crate) fn judge(
+    pub(crate) fn handle_partition(
         &mut self,
-        want: &Wanted,
-        part: Result<Got, String>,
+        want: &PartitionFetch,
+        part: Result<PartitionResult, String>,
         route: &mut Route,
         now: Instant,
     ) -> Outcome {
         let metadata = self.client.metadata();
         let topic = &want.partition.topic;
         match part {
-            Ok(Got::Data(fetched)) => {
+            Ok(PartitionResult::Data(fetched)) => {
                 if !fetched.records.is_empty() {
                     self.served += 1;
                     route.served = self.served;
                 }
                 Outcome::Data(fetched)
             }
-            Ok(Got::Elsewhere(replica)) => {
+            Ok(PartitionResult::Elsewhere(replica)) => {
                 // The leader goes on being read until the metadata know the replica's broker.
                 if metadata.broker(replica).is_none() {
                     metadata.invalidate(topic);
@@ -229,9 +229,9 @@ impl Fetcher {
                 Outcome::Moved
             }
             // A follower may be behind or ahead of the leader, which has the last word.
-            Ok(Got::Error(ErrorCode::OffsetOutOfRange)) if route.replica.take().is_some() => Outcome::Moved,
-            Ok(Got::Error(ErrorCode::OffsetOutOfRange)) => Outcome::OutOfRange,
-            Ok(Got::Error(code)) if fetch::is_passing(code) => {
+            Ok(PartitionResult::Error(ErrorCode::OffsetOutOfRange)) if route.replica.take().is_some() => Outcome::Moved,
+            Ok(PartitionResult::Error(ErrorCode::OffsetOutOfRange)) => Outcome::OutOfRange,
+            Ok(PartitionResult::Error(code)) if fetch::is_passing(code) => {
                 if code == ErrorCode::UnknownServerError {
                     tracing::warn!("Unknown server error while fetching offset {} for {}", want.offset, want.partition);
                 }
@@ -239,7 +239,7 @@ impl Fetcher {
                 route.replica = None;
                 Outcome::Later(code.to_string())
             }
-            Ok(Got::Error(code)) => Outcome::Refused(code),
+            Ok(PartitionResult::Error(code)) => Outcome::Refused(code),
             Err(reason) => {
                 metadata.invalidate(topic);
                 route.replica = None;
@@ -276,7 +276,7 @@ pub(crate) struct Refresh {
 }
 
 /// What the cluster said of topics without a known leader.
-pub(crate) struct Refreshed {
+pub(crate) struct RefreshResult {
     pub(crate) view: Result<ClusterView, CallError>,
 }
 
@@ -292,7 +292,7 @@ impl Refresh {
         topics: Vec<String>,
         now: Instant,
         wake_at: &mut Instant,
-    ) -> Option<BoxFuture<'static, Refreshed>> {
+    ) -> Option<BoxFuture<'static, RefreshResult>> {
         if self.under_way || topics.is_empty() {
             return None;
         }
@@ -307,11 +307,11 @@ impl Refresh {
             if let Ok(view) = &view {
                 Metadata::warn_of_missing(client.pool(), view);
             }
-            Refreshed { view }
+            RefreshResult { view }
         }))
     }
 
-    pub(crate) fn done(&mut self, refreshed: &Refreshed, now: Instant) {
+    pub(crate) fn done(&mut self, refreshed: &RefreshResult, now: Instant) {
         let learned = refreshed.view.as_ref().is_ok_and(|view| {
             let mut topics = view.topics.values();
             topics.all(|topic| topic.as_ref().is_ok_and(|topic| topic.partitions.iter().all(|p| p.leader >= 0)))

@@ -1,11 +1,10 @@
 //! The Kafka client: connections, metadata, offsets, fetches, a producer, a consumer and a small admin.
 //!
-//! It exists so that the engine's source and sink, the replica fetchers and the shell tools share one connection code,
-//! and so that record batches reach Arrow as the bytes that came from the socket: nothing but the group consumer, which
-//! hands out records as Java's does, decodes one.
+//! The engine's Kafka source and sink and the shell tools share it. Record batches reach Arrow as the bytes read from
+//! the socket; only the group consumer decodes them into records.
 //!
-//! What it does not know: Arrow, Spark, the broker's insides. The bytes travel through [`transport::Transport`], which
-//! a socket implements here and which the server implements over a broker in the same process.
+//! What it does not know: Arrow, Spark, the broker's insides. All I/O goes through [`transport::Transport`]: TCP in
+//! production, scripted brokers in tests.
 
 pub mod admin;
 mod backoff;

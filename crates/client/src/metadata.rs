@@ -65,7 +65,7 @@ impl Metadata {
         self.backoff
     }
 
-    /// Everybody who may be asked: the brokers known, in random order, then the bootstrap addresses.
+    /// Addresses to request metadata from: the known brokers in random order, then the bootstrap addresses.
     pub(crate) fn addresses(&self) -> Vec<Address> {
         let mut addresses: Vec<Address> = self.cache.lock().brokers.values().map(|b| b.address.clone()).collect();
         if addresses.len() > 1 {
@@ -139,7 +139,7 @@ impl Metadata {
         }
     }
 
-    /// Where the controller is; `None` while there is none or nobody can be asked.
+    /// Returns the controller's address; `None` if there is no controller or no broker is reachable.
     pub(crate) async fn controller(&self, pool: &Pool) -> Option<Address> {
         let mut view = self.ask(pool, Some(&[]), false).await.ok()?;
         view.brokers.remove(&view.controller).map(|broker| broker.address)
@@ -225,7 +225,7 @@ impl Metadata {
 
 /// A connection to a broker: one to a controller is an error that says so.
 pub(crate) async fn broker(pool: &Pool, address: &Address) -> Result<Arc<BrokerConnection>, CallError> {
-    let connection = pool.shared(address, Purpose::Ask).await?;
+    let connection = pool.shared(address, Purpose::Control).await?;
     match connection.version::<MetadataRequest>() {
         Ok(_) => Ok(connection),
         Err(_) => Err(CallError::Controller(address.clone())),
@@ -266,9 +266,9 @@ pub(crate) fn broker_info(broker: MetadataResponseBroker) -> BrokerInfo {
     }
 }
 
-type Named = (Arc<str>, Result<Arc<TopicInfo>, ErrorCode>);
+type TopicResult = (Arc<str>, Result<Arc<TopicInfo>, ErrorCode>);
 
-fn topic_info(topic: MetadataResponseTopic) -> Option<Named> {
+fn topic_info(topic: MetadataResponseTopic) -> Option<TopicResult> {
     let name: Arc<str> = Arc::from(topic.name.as_ref()?.as_str());
     let code = error_code(topic.error_code);
     if !code.is_none() {

@@ -30,11 +30,11 @@ fn wire_timestamp(spec: OffsetSpec) -> i64 {
     }
 }
 
-type Asked = (TopicPartition, OffsetSpec);
+type OffsetQuery = (TopicPartition, OffsetSpec);
 
 pub(crate) async fn list(
     client: &Client,
-    asked: &[Asked],
+    asked: &[OffsetQuery],
     isolation: Isolation,
 ) -> Result<Vec<ListedOffset>, ListOffsetsError> {
     let deadline = client.deadline();
@@ -90,7 +90,7 @@ pub(crate) async fn list(
 async fn ask(
     client: &Client,
     leader: &Leader,
-    asked: &[Asked],
+    asked: &[OffsetQuery],
     wanted: &[usize],
     isolation: Isolation,
 ) -> Result<ListOffsetsResponse, CallError> {
@@ -109,7 +109,7 @@ async fn ask(
             ),
         }
     }
-    let connection = client.pool().shared(&leader.address, Purpose::Ask).await?;
+    let connection = client.pool().shared(&leader.address, Purpose::Control).await?;
     let version = connection.version::<ListOffsetsRequest>()?;
     let newest_wanted = wanted.iter().any(|at| asked[*at].1 == OffsetSpec::MaxTimestamp);
     if newest_wanted && version < MAX_TIMESTAMP_VERSION {
@@ -126,7 +126,7 @@ async fn ask(
 fn take(
     client: &Client,
     answer: ListOffsetsResponse,
-    asked: &[Asked],
+    asked: &[OffsetQuery],
     wanted: &[usize],
     found: &mut [Option<ListedOffset>],
     last: &mut String,

@@ -22,7 +22,7 @@ use crate::wire::{BrokerConnection, CallError};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Purpose {
     /// Metadata, offsets, admin.
-    Ask,
+    Control,
     /// One producer's requests; the number tells producers apart, whose order must not depend on one another.
     Produce(u64),
     /// One consumer's JoinGroup, SyncGroup and heartbeats: the coordinator answers a join when all have joined.

@@ -18,10 +18,10 @@ use tokio::time::Instant;
 use crate::backoff::Backoff;
 use crate::client::Client;
 use crate::config::Isolation;
-use crate::consume::{Ahead, BatchRun, Fetched, PartitionReader, ReadRange};
+use crate::consume::{ReadAhead, BatchRun, Fetched, PartitionReader, ReadRange};
 use crate::error::{FetchError, MetadataError};
 use crate::fetch;
-use crate::fetcher::{Fetcher, Outcome, Plan, Refresh, Refreshed, Response, Route, refused};
+use crate::fetcher::{Fetcher, Outcome, Plan, Refresh, RefreshResult, Response, Route, refused};
 use crate::limits::{READ_AHEAD_BYTES_PER_PARTITION, READ_AHEAD_RUNS_PER_PARTITION, UNKNOWN_TOPIC_WHILE_READ_MS_MAX};
 use crate::visible::visible_runs;
 
@@ -35,7 +35,7 @@ struct Part {
     /// Fetched and not taken by the channel yet. The task never waits for one reader: its owner may be waiting for another.
     pending: VecDeque<Run>,
     failed: bool,
-    ahead: Arc<Ahead>,
+    ahead: Arc<ReadAhead>,
     route: Route,
     /// Since when its leader could have sent records and has not.
     waiting_since: Option<Instant>,
@@ -50,16 +50,16 @@ struct Part {
 
 enum Event {
     Fetched(Response),
-    Refreshed(Refreshed),
+    Refreshed(RefreshResult),
     /// What is in the log of a partition that was read outside of it.
     OutOfRange(u64, FetchError),
 }
 
-struct Reading {
+struct ReadLoop {
     client: Client,
     isolation: Isolation,
     /// How long a partition may wait for records before it fails.
-    patience: Duration,
+    stall_timeout: Duration,
     backoff: Backoff,
     fetcher: Fetcher,
     refresh: Refresh,
@@ -71,14 +71,14 @@ pub(crate) fn start(
     client: &Client,
     ranges: Vec<ReadRange>,
     isolation: Isolation,
-    patience: Duration,
+    stall_timeout: Duration,
 ) -> Vec<PartitionReader> {
     let taken = Arc::new(watch::Sender::new(0));
     let mut readers = Vec::with_capacity(ranges.len());
     let mut parts = BTreeMap::new();
     for (number, range) in (0..).zip(ranges) {
         let (sender, runs) = mpsc::channel(READ_AHEAD_RUNS_PER_PARTITION);
-        let ahead = Arc::new(Ahead { bytes: 0.into(), taken: taken.clone() });
+        let ahead = Arc::new(ReadAhead { bytes: 0.into(), taken: taken.clone() });
         let position = range.start;
         if position < range.end {
             parts.insert(number, Part::new(range.clone(), sender, ahead.clone()));
@@ -86,12 +86,12 @@ pub(crate) fn start(
         readers.push(PartitionReader { range, position, runs, ahead });
     }
     if !parts.is_empty() {
-        let reading = Reading {
+        let reading = ReadLoop {
             client: client.clone(),
             isolation,
-            patience,
+            stall_timeout,
             backoff: client.metadata().backoff(),
-            // A bounded range is read before a session would pay.
+            // Reads of a bounded range are too short to benefit from a fetch session.
             fetcher: Fetcher::new(client, isolation, false),
             refresh: Refresh::new(client),
             parts,
@@ -103,7 +103,7 @@ pub(crate) fn start(
 }
 
 impl Part {
-    fn new(range: ReadRange, runs: mpsc::Sender<Run>, ahead: Arc<Ahead>) -> Self {
+    fn new(range: ReadRange, runs: mpsc::Sender<Run>, ahead: Arc<ReadAhead>) -> Self {
         Part {
             position: range.start,
             range,
@@ -151,8 +151,8 @@ impl Part {
     }
 
     /// Whether it has waited too long. One that follows its partition for ever waits for records as long as there are none.
-    fn is_late(&self, now: Instant, patience: Duration) -> bool {
-        let waited = self.waiting_since.is_some_and(|since| now.saturating_duration_since(since) >= patience);
+    fn is_late(&self, now: Instant, stall_timeout: Duration) -> bool {
+        let waited = self.waiting_since.is_some_and(|since| now.saturating_duration_since(since) >= stall_timeout);
         waited && (self.range.end != i64::MAX || self.failures > 0)
     }
 
@@ -171,7 +171,7 @@ impl Part {
     }
 }
 
-impl Reading {
+impl ReadLoop {
     async fn run(mut self, mut taken: watch::Receiver<u64>) {
         loop {
             // Marked before looking: what is taken in between must not be missed.
@@ -209,14 +209,14 @@ impl Reading {
                 continue;
             }
             let since = *part.waiting_since.get_or_insert(now);
-            if part.is_late(now, self.patience) {
+            if part.is_late(now, self.stall_timeout) {
                 let (partition, offset) = (part.range.partition.clone(), part.position);
                 let last = if part.last.is_empty() { "no records".to_owned() } else { part.last.clone() };
                 part.fail(FetchError::TimedOut { partition, offset, last });
                 wake_at = now;
                 continue;
             }
-            wake_at = wake_at.min(since.max(now) + self.patience);
+            wake_at = wake_at.min(since.max(now) + self.stall_timeout);
             if let Some(at) = part.not_before.filter(|at| *at > now) {
                 wake_at = wake_at.min(at);
                 continue;
@@ -253,7 +253,7 @@ impl Reading {
     fn fetched(&mut self, response: Response, now: Instant) {
         let settled = self.fetcher.settle(response);
         let has_records = |part: &crate::fetcher::Part| match part {
-            Ok(Some(fetch::Got::Data(fetched))) => !fetched.records.is_empty(),
+            Ok(Some(fetch::PartitionResult::Data(fetched))) => !fetched.records.is_empty(),
             _ => false,
         };
         let is_busy = !settled.throttled.is_zero() || settled.parts.iter().any(|(_, part)| has_records(part));
@@ -262,7 +262,7 @@ impl Reading {
                 continue;
             };
             if is_busy {
-                // The broker served others, or nobody for a while: this partition's turn comes.
+                // The broker served other partitions or throttled the client, so restart this partition's timeout.
                 part.waiting_since = Some(now + settled.throttled);
             }
             let got = match got {
@@ -271,7 +271,7 @@ impl Reading {
                 Err(reason) => Err(reason),
             };
             let partition = &entry.want.partition;
-            match self.fetcher.judge(&entry.want, got, &mut part.route, now) {
+            match self.fetcher.handle_partition(&entry.want, got, &mut part.route, now) {
                 Outcome::Data(fetched) => match keep(&self.client, part, fetched, self.isolation) {
                     Ok(moved) => {
                         part.failures = 0;
@@ -299,8 +299,8 @@ impl Reading {
     }
 
     /// Tells the partitions without a leader what the cluster said of their topics.
-    fn refreshed(&mut self, refreshed: &Refreshed, now: Instant) {
-        let certain = Duration::from_millis(UNKNOWN_TOPIC_WHILE_READ_MS_MAX).min(self.patience);
+    fn refreshed(&mut self, refreshed: &RefreshResult, now: Instant) {
+        let certain = Duration::from_millis(UNKNOWN_TOPIC_WHILE_READ_MS_MAX).min(self.stall_timeout);
         for part in self.parts.values_mut().filter(|part| !part.is_read()) {
             let partition = &part.range.partition;
             let view = match &refreshed.view {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 /// What is shown in place of a secret, as by Java's `Password`.
 pub const HIDDEN: &str = "[hidden]";
 
-/// A text that is shown to nobody but whom it is meant for.
+/// A string that is redacted when printed.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Secret(Arc<str>);
 

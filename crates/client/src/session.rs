@@ -6,7 +6,7 @@ use std::collections::{HashMap, HashSet};
 use uuid::Uuid;
 
 use crate::cluster::TopicPartition;
-use crate::fetch::Wanted;
+use crate::fetch::PartitionFetch;
 
 /// The epoch that asks for a new session.
 const FIRST: i32 = 0;
@@ -15,7 +15,7 @@ const NONE: i32 = -1;
 
 /// What the broker remembers of one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Asked {
+struct CachedPartition {
     offset: i64,
     leader_epoch: i32,
     topic_id: Uuid,
@@ -23,7 +23,7 @@ struct Asked {
 
 /// One request's part in a session.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Turn {
+pub(crate) struct SessionRequest {
     pub(crate) id: i32,
     pub(crate) epoch: i32,
     /// Which of the wanted partitions the request names.
@@ -32,10 +32,10 @@ pub(crate) struct Turn {
     pub(crate) forgotten: Vec<(TopicPartition, Uuid)>,
 }
 
-impl Turn {
+impl SessionRequest {
     /// A request outside of any session, for all that is wanted.
-    pub(crate) fn without_session(wanted: usize) -> Turn {
-        Turn { id: 0, epoch: NONE, named: (0..wanted).collect(), forgotten: Vec::new() }
+    pub(crate) fn without_session(wanted: usize) -> SessionRequest {
+        SessionRequest { id: 0, epoch: NONE, named: (0..wanted).collect(), forgotten: Vec::new() }
     }
 }
 
@@ -44,27 +44,27 @@ impl Turn {
 pub(crate) struct FetchSession {
     id: i32,
     epoch: i32,
-    partitions: HashMap<TopicPartition, Asked>,
+    partitions: HashMap<TopicPartition, CachedPartition>,
 }
 
 impl FetchSession {
     /// What the next request holds, when all of `wanted` is to be read and nothing else.
-    pub(crate) fn next(&mut self, wanted: &[Wanted]) -> Turn {
-        let asked = |want: &Wanted| Asked {
+    pub(crate) fn next(&mut self, wanted: &[PartitionFetch]) -> SessionRequest {
+        let asked = |want: &PartitionFetch| CachedPartition {
             offset: want.offset,
             leader_epoch: want.leader_epoch,
             topic_id: want.leader.topic_id,
         };
-        let renamed = |want: &&Wanted| {
+        let renamed = |want: &&PartitionFetch| {
             self.partitions.get(&want.partition).is_some_and(|before| before.topic_id != want.leader.topic_id)
         };
         if self.epoch != FIRST && wanted.iter().find(renamed).is_some() {
-            // A topic was made anew under its old name: the session would mix the two up.
+            // A topic was re-created under the same name; start a new session to keep the two apart.
             self.epoch = FIRST;
         }
         if self.epoch == FIRST {
             self.partitions = wanted.iter().map(|want| (want.partition.clone(), asked(want))).collect();
-            return Turn { id: self.id, epoch: FIRST, named: (0..wanted.len()).collect(), forgotten: Vec::new() };
+            return SessionRequest { id: self.id, epoch: FIRST, named: (0..wanted.len()).collect(), forgotten: Vec::new() };
         }
         let mut named = Vec::new();
         for (at, want) in wanted.iter().enumerate() {
@@ -84,7 +84,7 @@ impl FetchSession {
             keep
         });
         forgotten.sort();
-        Turn { id: self.id, epoch: self.epoch, named, forgotten }
+        SessionRequest { id: self.id, epoch: self.epoch, named, forgotten }
     }
 
     /// The broker answered without an error of the session. An id of 0 says that it has no room for one.
@@ -103,7 +103,7 @@ impl FetchSession {
         self.epoch = FIRST;
     }
 
-    /// Nobody knows how far the broker came: the next request ends this session and begins another.
+    /// Marks the broker's session state as unknown, so that the next request replaces the session.
     pub(crate) fn broken(&mut self) {
         self.epoch = FIRST;
     }

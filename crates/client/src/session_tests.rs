@@ -4,10 +4,10 @@ use super::*;
 use crate::metadata::Leader;
 use crate::transport::Address;
 
-fn want(partition: i32, offset: i64) -> Wanted {
+fn want(partition: i32, offset: i64) -> PartitionFetch {
     let address = Address { host: "b".to_owned(), port: 1 };
     let leader = Leader { node: 1, address, topic_id: Uuid::from_u128(1), epoch: 0 };
-    Wanted { partition: TopicPartition::new("t", partition), offset, leader_epoch: 0, leader }
+    PartitionFetch { partition: TopicPartition::new("t", partition), offset, leader_epoch: 0, leader }
 }
 
 #[test]
@@ -36,7 +36,7 @@ fn a_broker_without_room_is_asked_for_everything_each_time() {
 }
 
 #[test]
-fn a_lost_session_begins_anew() {
+fn a_lost_session_restarts_with_a_full_fetch() {
     let mut session = FetchSession::default();
     session.next(&[want(0, 0)]);
     session.accepted(77);
@@ -49,12 +49,12 @@ fn a_lost_session_begins_anew() {
 }
 
 #[test]
-fn a_topic_made_anew_ends_the_session() {
+fn a_recreated_topic_ends_the_session() {
     let mut session = FetchSession::default();
     session.next(&[want(0, 0)]);
     session.accepted(77);
-    let mut anew = want(0, 0);
-    anew.leader.topic_id = Uuid::from_u128(2);
-    let turn = session.next(&[anew]);
+    let mut fresh = want(0, 0);
+    fresh.leader.topic_id = Uuid::from_u128(2);
+    let turn = session.next(&[fresh]);
     assert_eq!((turn.id, turn.epoch, turn.named), (77, 0, vec![0]));
 }

@@ -83,7 +83,7 @@ pub trait Connection: Send + Sync + 'static {
     /// Hands the request over; waits only while too many are unanswered. The answer is awaited apart.
     async fn send(&self, request: RequestFrame) -> Result<PendingResponse, TransportError>;
 
-    /// True once nothing can be sent any more; the pool then connects anew.
+    /// True once nothing can be sent any more; the pool then reconnects.
     fn is_closed(&self) -> bool;
 
     /// Ends it: what is unanswered fails as lost. Called after a timeout, when nothing on it can be trusted to be answered.

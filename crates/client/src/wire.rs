@@ -65,7 +65,7 @@ impl From<CallError> for MetadataError {
     }
 }
 
-/// The error of a code in an answer; a code that nobody knows is the unknown error, as in Java.
+/// Converts a response's error code; unknown codes become UNKNOWN_SERVER_ERROR, as in Java.
 pub(crate) fn error_code(code: i16) -> ErrorCode {
     ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError)
 }
@@ -82,7 +82,7 @@ pub(crate) struct BrokerConnection {
     usage: Mutex<Usage>,
     /// With SASL: who the broker takes this client for, and for how long.
     login: Option<Login>,
-    /// Whether the broker has answered anything but what it answers to everybody.
+    /// Whether the broker has responded to a request that a SASL listener would require a login for.
     is_welcome: AtomicBool,
 }
 
@@ -220,7 +220,7 @@ impl BrokerConnection {
         }
     }
 
-    /// Hands a frame over, whoever the broker takes this client for.
+    /// Sends a frame regardless of the authentication state.
     pub(crate) async fn hand_over(&self, frame: RequestFrame) -> Result<PendingResponse, CallError> {
         self.usage.lock().sent = Instant::now();
         Ok(self.connection.send(frame).await?)
@@ -277,7 +277,7 @@ impl BrokerConnection {
         Ok(answer)
     }
 
-    /// A listener with SASL tells everybody its versions, and closes the connection at the next request without a login.
+    /// A SASL listener answers ApiVersions without a login and closes the connection at the next request.
     fn explain(&self, error: TransportError) -> TransportError {
         let is_unwelcome =
             !self.versions.is_empty() && !self.is_welcome.load(Ordering::Relaxed) && self.login.is_none();
@@ -306,15 +306,15 @@ impl BrokerConnection {
         self.call_in(version, &request(version)).await
     }
 
-    /// Asks something that the broker may think about for `patience` before its time is counted.
-    pub(crate) async fn call_patiently<R: Call>(
+    /// Sends a request whose timeout is extended by `extra_timeout`.
+    pub(crate) async fn call_with_extra_timeout<R: Call>(
         &self,
         version: i16,
         request: &R,
-        patience: Duration,
+        extra_timeout: Duration,
     ) -> Result<R::Response, CallError> {
         let pending = self.send(self.encode(version, request)?).await?;
-        self.read_response::<R>(self.wait_for(pending, self.request_timeout + patience).await?, version)
+        self.read_response::<R>(self.wait_for(pending, self.request_timeout + extra_timeout).await?, version)
     }
 }
 

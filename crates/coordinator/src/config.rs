@@ -6,7 +6,7 @@ use crate::consumer::Assignor;
 
 /// A setting that a group may have of its own, within the broker's bounds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct OfGroup {
+pub struct BoundedSetting {
     /// What holds for groups that say nothing.
     pub default: i32,
     /// The least that a group may say.
@@ -15,7 +15,7 @@ pub struct OfGroup {
     pub max: i32,
 }
 
-impl OfGroup {
+impl BoundedSetting {
     fn of(self, image: &Image, group: &str, name: &str) -> i32 {
         let said = image.config(&Resource::new(ResourceKind::GROUP, group), name).and_then(|said| said.parse().ok());
         // Bounds that cross are the broker's own mistake; then the lower one counts.
@@ -68,11 +68,11 @@ pub struct GroupConfig {
     /// `group.consumer.max.size`: members of one consumer group.
     pub consumer_max_size: i32,
     /// `group.consumer.session.timeout.ms`, and its bounds.
-    pub consumer_session_timeout: OfGroup,
+    pub consumer_session_timeout: BoundedSetting,
     /// `group.consumer.heartbeat.interval.ms`, and its bounds.
-    pub consumer_heartbeat_interval: OfGroup,
+    pub consumer_heartbeat_interval: BoundedSetting,
     /// `group.consumer.assignment.interval.ms`, and its bounds.
-    pub consumer_assignment_interval: OfGroup,
+    pub consumer_assignment_interval: BoundedSetting,
     /// `group.consumer.assignors`, the default first.
     pub consumer_assignors: Vec<Assignor>,
     /// `group.consumer.regex.refresh.interval.ms`.
@@ -114,9 +114,9 @@ impl Default for GroupConfig {
             offsets_retention_ms: 10_080 * 60_000,
             offsets_retention_check_interval_ms: 600_000,
             consumer_max_size: i32::MAX,
-            consumer_session_timeout: OfGroup { default: 45_000, min: 45_000, max: 60_000 },
-            consumer_heartbeat_interval: OfGroup { default: 5_000, min: 5_000, max: 15_000 },
-            consumer_assignment_interval: OfGroup { default: 1_000, min: 0, max: 15_000 },
+            consumer_session_timeout: BoundedSetting { default: 45_000, min: 45_000, max: 60_000 },
+            consumer_heartbeat_interval: BoundedSetting { default: 5_000, min: 5_000, max: 15_000 },
+            consumer_assignment_interval: BoundedSetting { default: 1_000, min: 0, max: 15_000 },
             consumer_assignors: vec![Assignor::Uniform, Assignor::Range],
             consumer_regex_refresh_interval_ms: 600_000,
             consumer_migration: Migration { upgrade: true, downgrade: true },

@@ -32,7 +32,7 @@ pub struct RequestContext {
     pub random: Uuid,
 }
 
-/// A request and who sent it: what the harness feeds the machine with.
+/// The state machine's input: a request and its context.
 #[derive(Clone, Debug)]
 pub struct Call {
     /// Who asks, and how.
@@ -64,8 +64,8 @@ pub struct EndOfTransaction {
     pub committed: bool,
 }
 
-/// A request to the coordinator. Where a request names many groups, it holds those of this coordinator's partition
-/// only (`routing` splits and merges).
+/// A request to the coordinator. The broker splits requests that name several groups, so each holds only groups of this
+/// coordinator's partition.
 #[derive(Clone, Debug)]
 #[allow(missing_docs)] // each is the Kafka API of its name
 pub enum Request {
@@ -166,7 +166,7 @@ impl Response {
 /// An answer and whom it is for.
 pub type Reply = (Ticket, Response);
 
-/// What the machine wants done; the harness says in which order.
+/// The records to append and the responses to send.
 pub type Effects = Decision<Record, Response>;
 
 /// Text of ours on its way to the wire.

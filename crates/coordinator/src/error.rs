@@ -50,8 +50,8 @@ pub enum JoinError {
     /// The member must ask again under the id that the answer carries.
     #[error("the member must join with the id it is given")]
     MemberIdRequired,
-    /// The same member has asked again, and that request will be answered.
-    #[error("the member has asked again")]
+    /// A newer request of the same member replaces this one.
+    #[error("superseded by a newer request of the same member")]
     Superseded,
     /// The group is on another node now.
     #[error("the group has moved to another coordinator")]

@@ -1,4 +1,4 @@
-//! Every bound of this room that Kafka has no setting for.
+//! The limits of this crate that Kafka has no setting for.
 
 /// How long a member that has no id yet may wait for its first rebalance before it is given up. It cannot beat, so its
 /// session timeout does not apply; a client that is still there asks again.
@@ -19,6 +19,6 @@ pub const PATTERN_REST_MS: i64 = 10_000;
 /// What the compiled form of one pattern may take.
 pub const PATTERN_PROGRAM_BYTES_MAX: usize = 1 << 20;
 
-/// How long at least a rebalance waits anew of which only static members are left that do not come. Their rebalance timeout may be
-/// 0, and the deadline would be due at once, again and again.
+/// The minimum extension of a rebalance in which only absent static members remain. Their rebalance timeout may be 0,
+/// and the deadline would be due at once, again and again.
 pub const REBALANCE_REST_MS: i64 = 1_000;

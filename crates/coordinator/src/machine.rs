@@ -14,7 +14,7 @@ use andiron_metadata::image::Image;
 use andiron_protocol::ErrorCode;
 use andiron_replication::machine::{StateMachine, Ticket};
 
-use crate::classic::{Group, Step};
+use crate::classic::{Group, ClassicContext};
 use crate::config::GroupConfig;
 use crate::consumer::{self, Topics};
 use crate::effects::{Call, Effects, Reply, Request, Response};
@@ -25,7 +25,7 @@ use crate::record::Record;
 use crate::timers::{Timer, Timers};
 
 /// All groups of one partition of `__consumer_offsets`. Make one when the partition's leadership is won, `replay` the
-/// partition, call `loaded`, put it into a harness, then feed it requests; `unload` it when leadership goes.
+/// partition, call `loaded`, wrap it in a `ReplicatedMachine`, then feed it requests; `unload` it when leadership goes.
 #[derive(Debug)]
 pub struct GroupCoordinator {
     config: GroupConfig,
@@ -84,14 +84,14 @@ impl GroupCoordinator {
     }
 
     /// Ends loading: the members found in the log have one session timeout from now to show themselves. The effects
-    /// (mostly none) go to `Harness::carry_out`.
+    /// (mostly none) go to `ReplicatedMachine::carry_out`.
     pub fn loaded(&mut self, now: i64) -> Effects {
         let mut out = Effects::default();
         self.loading = false;
         self.timers.set(Timer::Cleanup, now.saturating_add(self.config.offsets_retention_check_interval_ms));
         let Self { groups, consumer_groups, config, topics, timers, .. } = self;
         for group in groups.values_mut() {
-            group.start_sessions(&mut Step { now, config, timers, out: &mut out });
+            group.start_sessions(&mut ClassicContext { now, config, timers, out: &mut out });
         }
         for group in consumer_groups.values() {
             group.start_sessions(now, config, topics, timers);
@@ -114,7 +114,7 @@ impl GroupCoordinator {
         }
     }
 
-    /// The partitions of a deleted topic: their committed offsets go. The effects go to `Harness::carry_out`.
+    /// The partitions of a deleted topic: their committed offsets go. The effects go to `ReplicatedMachine::carry_out`.
     pub fn partitions_deleted(&mut self, partitions: &[(&str, i32)]) -> Effects {
         let mut out = Effects::default();
         for (topic, partition) in partitions {
@@ -123,7 +123,7 @@ impl GroupCoordinator {
         out
     }
 
-    /// Leadership is lost: whoever waits to join or for an assignment is told NOT_COORDINATOR, and the machine is empty.
+    /// Clears the state and fails pending JoinGroup and SyncGroup requests with NOT_COORDINATOR.
     pub fn unload(&mut self) -> Vec<Reply> {
         let mut replies = Vec::new();
         for group in std::mem::take(&mut self.groups).into_values() {
@@ -172,15 +172,15 @@ impl GroupCoordinator {
             Timer::Join(group) => self.classic_due(&group, now, out, Group::join_timed_out),
             Timer::Sync(group) => self.classic_due(&group, now, out, Group::sync_timed_out),
             Timer::Session(group, member) => {
-                self.classic_due(&group, now, out, |group, step| group.session_ended(&member, step));
+                self.classic_due(&group, now, out, |group, cx| group.session_ended(&member, cx));
             }
         }
     }
 
-    fn classic_due(&mut self, id: &str, now: i64, out: &mut Effects, act: impl FnOnce(&mut Group, &mut Step<'_>)) {
+    fn classic_due(&mut self, id: &str, now: i64, out: &mut Effects, act: impl FnOnce(&mut Group, &mut ClassicContext<'_>)) {
         let Self { groups, config, timers, .. } = self;
         if let Some(group) = groups.get_mut(id) {
-            act(group, &mut Step { now, config, timers, out });
+            act(group, &mut ClassicContext { now, config, timers, out });
         }
     }
 }
@@ -270,14 +270,14 @@ impl StateMachine for GroupCoordinator {
             let Some(value) = value else {
                 // It was about to become a consumer group or to be deleted: it is as it was.
                 if let Some(group) = groups.get_mut(id.as_str()) {
-                    group.start_sessions(&mut Step { now, config, timers, out: &mut out });
+                    group.start_sessions(&mut ClassicContext { now, config, timers, out: &mut out });
                 }
                 continue;
             };
             if !value.members.is_empty() {
                 // An assignment that is not in the log must not be used. All join again, and write the next generation.
                 if let Some(group) = groups.get_mut(id.as_str()) {
-                    group.prepare_rebalance(&mut Step { now, config, timers, out: &mut out });
+                    group.prepare_rebalance(&mut ClassicContext { now, config, timers, out: &mut out });
                 }
             } else if value.generation == 0
                 && (offsets.of_group(id).next().is_none() || consumer_groups.contains_key(id.as_str()))

@@ -21,7 +21,7 @@ const NO_EPOCH: i32 = -1;
 
 /// One committed offset.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Committed {
+pub(crate) struct CommittedOffset {
     offset: i64,
     leader_epoch: i32,
     metadata: Arc<str>,
@@ -33,7 +33,7 @@ pub(crate) struct Committed {
     record_offset: i64,
 }
 
-impl Committed {
+impl CommittedOffset {
     fn from_value(record_offset: i64, value: &OffsetCommitValue) -> Self {
         Self {
             offset: value.offset,
@@ -47,16 +47,16 @@ impl Committed {
     }
 }
 
-type Partitions = BTreeMap<i32, Committed>;
+type Partitions = BTreeMap<i32, CommittedOffset>;
 type Topics = BTreeMap<Arc<str>, Partitions>;
-type Place = (Arc<str>, Arc<str>, i32);
+type OffsetKey = (Arc<str>, Arc<str>, i32);
 
 /// The offsets of all groups of a coordinator.
 #[derive(Debug, Default)]
 pub(crate) struct Offsets {
     groups: BTreeMap<Arc<str>, Topics>,
     /// Written by producers whose transaction is open.
-    open: BTreeMap<i64, BTreeMap<Place, Committed>>,
+    open: BTreeMap<i64, BTreeMap<OffsetKey, CommittedOffset>>,
 }
 
 impl Offsets {
@@ -67,7 +67,7 @@ impl Offsets {
                 key.group.as_str().into(),
                 key.topic.as_str().into(),
                 key.partition,
-                Committed::from_value(record_offset, value),
+                CommittedOffset::from_value(record_offset, value),
             ),
             None => {
                 self.take(&key.group, &key.topic, key.partition);
@@ -82,7 +82,7 @@ impl Offsets {
     /// The same in a transaction: seen when it commits.
     pub fn replay_open(&mut self, record_offset: i64, producer: i64, key: &OffsetCommitKey, value: &OffsetCommitValue) {
         let place = (key.group.as_str().into(), key.topic.as_str().into(), key.partition);
-        self.open.entry(producer).or_default().insert(place, Committed::from_value(record_offset, value));
+        self.open.entry(producer).or_default().insert(place, CommittedOffset::from_value(record_offset, value));
     }
 
     /// The producer's transaction has ended. Names the groups that have offsets by it.
@@ -98,7 +98,7 @@ impl Offsets {
         groups
     }
 
-    fn put(&mut self, group: Arc<str>, topic: Arc<str>, partition: i32, offset: Committed) {
+    fn put(&mut self, group: Arc<str>, topic: Arc<str>, partition: i32, offset: CommittedOffset) {
         self.groups.entry(group).or_default().entry(topic).or_default().insert(partition, offset);
     }
 
@@ -116,12 +116,12 @@ impl Offsets {
     }
 
     /// The offset, if one is committed.
-    pub fn get(&self, group: &str, topic: &str, partition: i32) -> Option<&Committed> {
+    pub fn get(&self, group: &str, topic: &str, partition: i32) -> Option<&CommittedOffset> {
         self.groups.get(group)?.get(topic)?.get(&partition)
     }
 
     /// All offsets of a group.
-    pub fn of_group(&self, group: &str) -> impl Iterator<Item = (&Arc<str>, i32, &Committed)> {
+    pub fn of_group(&self, group: &str) -> impl Iterator<Item = (&Arc<str>, i32, &CommittedOffset)> {
         let topics = self.groups.get(group).into_iter().flatten();
         topics.flat_map(|(topic, partitions)| partitions.iter().map(move |(at, offset)| (topic, *at, offset)))
     }
@@ -133,7 +133,7 @@ impl Offsets {
 
     /// Whether a transaction that has not ended has an offset of the partition.
     pub fn is_open(&self, group: &str, topic: &str, partition: i32) -> bool {
-        let here = |(owner, of, at): &Place| *at == partition && &**owner == group && &**of == topic;
+        let here = |(owner, of, at): &OffsetKey| *at == partition && &**owner == group && &**of == topic;
         self.open.values().any(|offsets| offsets.keys().any(here))
     }
 
@@ -160,7 +160,7 @@ impl Offsets {
     /// The answer to OffsetFetch: the partitions asked for, or all that have an offset.
     pub fn fetch(&self, asked: &GroupOffsets) -> OffsetFetchResponseGroup {
         let group = asked.group.group_id.as_str();
-        let answer = |topic: &str, partition: i32, offset: Option<&Committed>| {
+        let answer = |topic: &str, partition: i32, offset: Option<&CommittedOffset>| {
             let plain = OffsetFetchResponsePartitions::default()
                 .with_partition_index(partition)
                 .with_committed_offset(NO_OFFSET)

@@ -1,5 +1,5 @@
-//! The controller: decides on changes of the cluster's metadata. What goes in and comes out are Kafka's own messages, so
-//! that a request can come from a handler next door or, forwarded, from another node.
+//! The controller: decides on changes of the cluster's metadata. Requests and responses are Kafka's own messages, so
+//! that local and forwarded requests are handled alike.
 
 mod brokers;
 mod configs;
@@ -109,7 +109,7 @@ impl Controller {
         Self { image, config, before_transaction: None, fault: None }
     }
 
-    /// The image with all that was replayed. What is committed is the harness's `view()`.
+    /// The image with all that was replayed. For the committed image, use `ReplicatedMachine::view`.
     pub fn image(&self) -> &Image {
         &self.image
     }

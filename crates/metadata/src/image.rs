@@ -98,7 +98,7 @@ impl Broker {
     }
 }
 
-/// The image. What is not in the log (the cluster's id, who leads the quorum) is put in by whoever loads it.
+/// The image. The loader supplies what is not in the log: the cluster id and the quorum leader.
 #[derive(Clone, Debug)]
 pub struct Image {
     cluster_id: Arc<str>,

@@ -1,4 +1,4 @@
-//! The named limits of this room.
+//! The limits of this crate.
 
 /// Producer ids in one block, as Kafka gives them away.
 pub const PRODUCER_ID_BLOCK: i32 = 1_000;

@@ -42,7 +42,7 @@ pub enum ReadError {
 
 /// What a snapshot held.
 #[derive(Clone, Debug)]
-pub struct Loaded {
+pub struct SnapshotContents {
     /// The image. Its cluster id is the caller's.
     pub image: Image,
     /// The voters, in a dynamic quorum.
@@ -76,7 +76,7 @@ fn write_records(
 }
 
 /// Reads the snapshot of this id.
-pub fn read(bytes: &[u8], id: SnapshotId, cluster_id: &str) -> Result<Loaded, ReadError> {
+pub fn read(bytes: &[u8], id: SnapshotId, cluster_id: &str) -> Result<SnapshotContents, ReadError> {
     let read = SnapshotReader::read(bytes)?;
     let mut image = Image::new(cluster_id);
     for value in &read.values {
@@ -84,7 +84,7 @@ pub fn read(bytes: &[u8], id: SnapshotId, cluster_id: &str) -> Result<Loaded, Re
     }
     image.advance(id.end_offset - 1, id.epoch);
     let last_contained_log_timestamp = read.last_contained_log_timestamp;
-    Ok(Loaded { image, voters: read.voters, last_contained_log_timestamp })
+    Ok(SnapshotContents { image, voters: read.voters, last_contained_log_timestamp })
 }
 
 /// The bytes of `bootstrap.checkpoint`.

@@ -15,7 +15,7 @@ message! {
         /// Bytes that only its assignor understands.
         user_data: Option<Bytes> [0..],
         /// What it holds (cooperative rebalances).
-        owned_partitions: Vec<OfTopic> [1..],
+        owned_partitions: Vec<TopicPartitions> [1..],
         /// The generation it holds them by.
         generation_id: i32 [2..] = -1,
         /// `client.rack`.
@@ -24,12 +24,12 @@ message! {
     /// What a member is given.
     pub struct Assignment(versions 0..=3) {
         /// The partitions.
-        assigned_partitions: Vec<OfTopic> [0..],
+        assigned_partitions: Vec<TopicPartitions> [0..],
         /// Bytes that only its assignor understands.
         user_data: Option<Bytes> [0..],
     }
     /// Partitions of one topic.
-    pub struct OfTopic(part) {
+    pub struct TopicPartitions(part) {
         /// The topic.
         topic: String [0..],
         /// Its partitions.

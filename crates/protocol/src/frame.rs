@@ -56,7 +56,7 @@ pub enum FrameError {
 /// The header of a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Header {
-    /// The API asked for, perhaps one that nobody knows.
+    /// The API key, which may be unknown.
     pub key: i16,
     /// The version of the request.
     pub version: i16,
@@ -68,7 +68,7 @@ pub struct Header {
 
 /// One part of an answer: `F` is a handle of a file, which only the storage below and the socket above look into.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Part<F> {
+pub enum FramePart<F> {
     /// Bytes to send as they are.
     Bytes(Bytes),
     /// A range of a file to send as it is.
@@ -82,12 +82,12 @@ pub enum Part<F> {
     },
 }
 
-impl<F> Part<F> {
+impl<F> FramePart<F> {
     /// How many bytes this part puts on the wire.
     pub fn len(&self) -> usize {
         match self {
-            Part::Bytes(bytes) => bytes.len(),
-            Part::File { len, .. } => *len,
+            FramePart::Bytes(bytes) => bytes.len(),
+            FramePart::File { len, .. } => *len,
         }
     }
 
@@ -107,7 +107,7 @@ pub fn length(prefix: [u8; 4], max: usize) -> Result<usize, FrameError> {
     }
 }
 
-/// Takes a frame apart into header and body. Of an API that nobody knows only the fixed fields of the header are read.
+/// Takes a frame apart into header and body. For an unknown API only the fixed header fields are read.
 pub fn read(frame: Bytes) -> Result<(Header, Bytes), FrameError> {
     let &[k0, k1, v0, v1, c0, c1, c2, c3, ..] = &frame[..] else {
         return Err(FrameError::Header);

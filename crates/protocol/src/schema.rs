@@ -42,7 +42,7 @@ pub use bytes::Bytes;
 pub use json::{Json, ToJson};
 pub use uuid::Uuid;
 pub use wire::{
-    At, Nullable, Wire, get_tags, get_uvarint, get_varint, put_tags, put_uvarint, put_varint, take, uvarint_len,
+    SchemaVersion, Nullable, Wire, get_tags, get_uvarint, get_varint, put_tags, put_uvarint, put_varint, take, uvarint_len,
 };
 
 /// Why a structure could not be read or written.
@@ -140,14 +140,14 @@ macro_rules! message {
             }
         }
         impl $name {
-            fn at(version: i16) -> Result<$crate::schema::At, $crate::schema::SchemaError> {
+            fn at(version: i16) -> Result<$crate::schema::SchemaVersion, $crate::schema::SchemaError> {
                 if !<Self as $crate::schema::Message>::VERSIONS.contains(&version) {
                     return Err($crate::schema::SchemaError::Version { name: stringify!($name), version: i32::from(version) });
                 }
                 #[allow(unused_mut)]
                 let mut flexible = false;
                 $( flexible |= std::ops::RangeBounds::<i16>::contains(&($flexible), &version); )?
-                Ok($crate::schema::At { version, flexible })
+                Ok($crate::schema::SchemaVersion { version, flexible })
             }
         }
         $crate::message! { $($rest)* }
@@ -204,7 +204,7 @@ macro_rules! message_struct {
 
         #[allow(unused_variables, unused_mut)]
         impl $crate::schema::Wire for $name {
-            fn put(&self, at: $crate::schema::At, out: &mut Vec<u8>) -> Result<(), $crate::schema::SchemaError> {
+            fn put(&self, at: $crate::schema::SchemaVersion, out: &mut Vec<u8>) -> Result<(), $crate::schema::SchemaError> {
                 let plain = Self::default();
                 let mut tagged: Vec<(u32, Vec<u8>)> = Vec::new();
                 $( if std::ops::RangeBounds::<i16>::contains(&($since), &at.version) {
@@ -225,7 +225,7 @@ macro_rules! message_struct {
                 Ok(())
             }
 
-            fn get(at: $crate::schema::At, from: &mut &[u8]) -> Result<Self, $crate::schema::SchemaError> {
+            fn get(at: $crate::schema::SchemaVersion, from: &mut &[u8]) -> Result<Self, $crate::schema::SchemaError> {
                 let mut read = Self::default();
                 $( if std::ops::RangeBounds::<i16>::contains(&($since), &at.version) {
                     let tag: &[u32] = &[$($tag)?];

@@ -10,7 +10,7 @@ pub const ITERATIONS_MIN: i32 = 4_096;
 /// How often it is hashed at most, as in Kafka.
 pub const ITERATIONS_MAX: i32 = 16_384;
 
-/// How often it is hashed if nobody says, as in Kafka's tools.
+/// The default iteration count, as in Kafka's tools.
 pub const ITERATIONS_DEFAULT: i32 = 4_096;
 
 /// A mechanism (`ScramMechanism`).

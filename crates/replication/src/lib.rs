@@ -1,5 +1,5 @@
-//! What it takes for a log to be more than a file: the quorum's facts, a partition's in-sync replicas and high watermark,
-//! and the harness in which every replicated state machine lives. Pure: no clock, no file, no socket.
+//! Replication logic: quorum state files, ISR and high-watermark tracking, and the replicated state machine. Pure: no
+//! clock, no file, no socket.
 
 pub mod limits;
 pub mod machine;

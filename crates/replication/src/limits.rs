@@ -1,6 +1,6 @@
-//! The named limits of this room.
+//! The limits of this crate.
 
-/// Answers that may wait for their records to be committed in one harness; above it requests are refused as busy.
+/// The maximum number of responses of one machine that wait for a commit; further requests are refused as busy.
 pub const PARKED_ANSWERS_MAX: usize = 100_000;
 
 /// Producers that may wait for the high watermark of one partition; above it appends are refused as busy.

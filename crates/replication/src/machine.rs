@@ -1,14 +1,14 @@
 //! The one shape of every replicated state machine: the controller, the group coordinator, the transaction coordinator
 //! and the schema registry decide, append, replay, and answer once what they appended is committed.
 //!
-//! How an append that fails is undone: there is nothing to undo. A machine has one writer (whoever holds its log's lock),
-//! so no other decision can fall between the moment a decision is made and the moment its records are in the log. The
-//! harness therefore replays a decision's records only after the append succeeded; a decision whose append failed is
-//! dropped and the durable state never saw it. Kafka replays first and needs timeline collections to go back.
+//! How an append that fails is undone: there is nothing to undo. A machine has one writer, the holder of its lock, so
+//! no other decision can come between a decision and the append of its records. [`ReplicatedMachine`] therefore replays
+//! a decision's records only after the append succeeded; a decision whose append failed is dropped and the durable
+//! state never saw it. Kafka replays first and needs timeline collections to go back.
 //!
-//! How nobody is told what is not committed: a parked answer, also one without records of its own, waits until everything
-//! that was in the log when it was decided is committed. Others read `view()`, the state as of the high watermark; it is
-//! cheap because a machine that offers one keeps its state in shared (persistent) maps.
+//! Uncommitted state is never exposed: a parked response, even one without records of its own, waits until the log is
+//! committed up to where it ended at the time of the decision. Others read `view()`, the state as of the high
+//! watermark; it is cheap because a machine that offers one keeps its state in shared (persistent) maps.
 
 use std::collections::VecDeque;
 
@@ -19,13 +19,13 @@ use crate::limits::PARKED_ANSWERS_MAX;
 #[cfg(test)]
 mod tests;
 
-/// The caller's own name for a request whose answer is outstanding; machine and harness only hand it back.
+/// The caller's opaque id for a pending request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Ticket(pub u64);
 
 impl Ticket {
-    /// The name of no request: an answer to it goes to whoever keeps the machine, as something that is to be done.
-    pub const UNASKED: Ticket = Ticket(0);
+    /// Marks a response that belongs to no request: an action for the machine's owner.
+    pub const UNSOLICITED: Ticket = Ticket(0);
 }
 
 /// What a decision asks for.
@@ -71,8 +71,8 @@ pub trait StateMachine {
     /// Applies a record: the only way in which durable state changes. Must not fail on a record that `handle` produced.
     fn replay(&mut self, offset: i64, record: &Self::Record);
 
-    /// The records of this decision could not be appended. Whoever is parked on it and gets no reply from here is named to
-    /// the caller, who answers with the error.
+    /// The records of this decision could not be appended. Parked requests that get no reply here are returned to the
+    /// caller, which fails them with the error.
     fn append_failed(
         &mut self,
         _now: i64,
@@ -107,7 +107,7 @@ pub struct Outcome<A> {
     pub failed: Option<(ErrorCode, Vec<Ticket>)>,
 }
 
-struct Parked<A, V> {
+struct PendingCommit<A, V> {
     /// Given when the high watermark reaches this offset.
     until: i64,
     answers: Vec<(Ticket, A)>,
@@ -115,20 +115,20 @@ struct Parked<A, V> {
 }
 
 /// Keeps a machine, the answers that wait, and the committed view.
-pub struct Harness<M: StateMachine> {
+pub struct ReplicatedMachine<M: StateMachine> {
     machine: M,
     /// The offset behind the last record replayed.
     end: i64,
     high_watermark: i64,
     view: M::View,
-    parked: VecDeque<Parked<M::Response, M::View>>,
+    parked: VecDeque<PendingCommit<M::Response, M::View>>,
     waiting: usize,
     /// Records were replayed that the view may not show.
     followed: bool,
 }
 
-impl<M: StateMachine> Harness<M> {
-    /// A harness around a machine whose log has been replayed into it up to `end`; all of that counts as committed.
+impl<M: StateMachine> ReplicatedMachine<M> {
+    /// Wraps a machine that has replayed its log up to `end`, all of which counts as committed.
     pub fn new(machine: M, end: i64) -> Self {
         let view = machine.view();
         Self { machine, end, high_watermark: end, view, parked: VecDeque::new(), waiting: 0, followed: false }
@@ -164,8 +164,8 @@ impl<M: StateMachine> Harness<M> {
         self.waiting
     }
 
-    /// Decides a request, has its records appended (`append` gives the offset of the first one), replays them, and parks
-    /// the answers. Whoever calls this holds the log's lock, and calls `committed` afterwards with the high watermark.
+    /// Decides a request, has its records appended (`append` gives the offset of the first one), replays them, and
+    /// parks the answers. The caller must hold the log's lock, and call `committed` with the high watermark afterwards.
     pub fn request(
         &mut self,
         now: i64,
@@ -226,20 +226,20 @@ impl<M: StateMachine> Harness<M> {
         if appended || !parked.is_empty() {
             self.waiting += parked.len();
             let view = appended.then(|| self.machine.view());
-            self.parked.push_back(Parked { until: self.end, answers: parked, view });
+            self.parked.push_back(PendingCommit { until: self.end, answers: parked, view });
         }
         Outcome { replies, appended, failed: None }
     }
 
-    /// Applies a record that came from the log, not from a decision of this harness: at start, or as a follower.
+    /// Applies a record read from the log, at startup or as a follower.
     pub fn replay(&mut self, offset: i64, record: &M::Record) {
         self.machine.replay(offset, record);
         self.end = offset + 1;
         self.followed = true;
     }
 
-    /// The log is committed up to here: the answers that waited for it, in order. What was replayed without a decision
-    /// of this harness becomes visible when all of it is committed.
+    /// The log is committed up to here: the answers that waited for it, in order. Records applied by `replay` become
+    /// visible once all of them are committed.
     pub fn committed(&mut self, high_watermark: i64) -> Vec<(Ticket, M::Response)> {
         let advanced = high_watermark > self.high_watermark || self.followed;
         self.high_watermark = self.high_watermark.max(high_watermark);
@@ -259,8 +259,8 @@ impl<M: StateMachine> Harness<M> {
         answers
     }
 
-    /// This node leads the log no more: nobody knows whether the records of these answers will be committed. Returns whom
-    /// to tell so. The machine is to be built again from the log, which may have been truncated.
+    /// Gives up leadership; the records of pending requests may or may not be committed. Returns whom to tell so. The
+    /// machine is to be built again from the log, which may have been truncated.
     pub fn resign(self) -> (M, Vec<Ticket>) {
         let tickets = self.parked.into_iter().flat_map(|parked| parked.answers).map(|(ticket, _)| ticket);
         let tickets = tickets.collect();

@@ -67,7 +67,7 @@ pub struct Leadership {
 pub enum Event<T> {
     /// This node became leader, or the ISR changed while it is. `log_end` and `durable` say how far its log goes.
     Lead {
-        /// The image's word.
+        /// Leader, ISR and replicas from the metadata image.
         leadership: Leadership,
         /// The end of the local log.
         log_end: i64,
@@ -156,7 +156,7 @@ struct Lead {
 
 /// The machine of one partition.
 #[derive(Clone, Debug)]
-pub struct Partition<T> {
+pub struct ReplicaState<T> {
     node: i32,
     durability: Durability,
     lead: Option<Lead>,
@@ -167,7 +167,7 @@ pub struct Partition<T> {
     waiting: VecDeque<(i64, T)>,
 }
 
-impl<T> Partition<T> {
+impl<T> ReplicaState<T> {
     /// A partition on this node, of which nothing is known yet.
     pub fn new(node: i32, durability: Durability) -> Self {
         let (log_end, durable, high_watermark, committed) = (0, 0, 0, 0);
@@ -200,11 +200,11 @@ impl<T> Partition<T> {
     }
 
     /// Whether an append may be tried: asked before the log is.
-    pub fn check_append(&self, acks: Acks, isr_min: usize) -> Result<i32, Refusal> {
+    pub fn check_append(&self, acks: Acks, min_isr: usize) -> Result<i32, Refusal> {
         let Some(lead) = &self.lead else { return Err(Refusal::NotLeader) };
         let isr = lead.leadership.isr.len();
         // Kafka counts min.insync.replicas no higher than there are replicas.
-        let min = isr_min.min(lead.leadership.replicas.len());
+        let min = min_isr.min(lead.leadership.replicas.len());
         if acks == Acks::All && isr < min {
             return Err(Refusal::NotEnoughReplicas { isr, min });
         }

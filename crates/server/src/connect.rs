@@ -1,12 +1,12 @@
-//! The Spark Connect door: gRPC in, plans to the engine, rows and reports out. It runs on a runtime of its own, so that no
-//! query delays a broker's heartbeat, and nothing of DataFusion exists before a client's first plan.
+//! The Spark Connect server: gRPC in, plans to the engine, rows and reports out. It runs on a runtime of its own, so
+//! that no query delays a broker's heartbeat, and nothing of DataFusion exists before a client's first plan.
 
 mod analyze;
 mod artifacts;
 mod codec;
 mod config;
 mod defaults;
-mod door;
+mod service_state;
 mod errors;
 mod execute;
 mod limits;
@@ -22,30 +22,30 @@ use andiron_engine::{Engine, EngineOptions};
 use tokio::{runtime::Runtime, sync::watch, task::JoinHandle};
 use tonic::transport::server::{Server, TcpIncoming};
 
-use door::Door;
+use service_state::ServiceState;
 
-/// An open Spark Connect door.
-pub struct ConnectDoor {
+/// A running Spark Connect server.
+pub struct ConnectServer {
     address: SocketAddr,
     closing: watch::Sender<bool>,
     serving: Vec<JoinHandle<()>>,
     runtime: Option<Runtime>,
-    door: Arc<Door>,
+    service_state: Arc<ServiceState>,
 }
 
 /// A Spark Connect server by itself, without a broker in the same process.
 ///
 /// # Errors
 /// When threads or the socket are refused by the system.
-pub fn open(listener: std::net::TcpListener) -> std::io::Result<ConnectDoor> {
+pub fn open(listener: std::net::TcpListener) -> std::io::Result<ConnectServer> {
     serve(vec![listener], Engine::new(EngineOptions::default()))
 }
 
-/// Opens the door on listeners of one port: returns at once, clients are answered from then on.
+/// Starts the server on the sockets of one port and returns at once.
 ///
 /// # Errors
 /// When threads or the socket are refused by the system.
-pub fn serve(listeners: Vec<std::net::TcpListener>, engine: Arc<Engine>) -> std::io::Result<ConnectDoor> {
+pub fn serve(listeners: Vec<std::net::TcpListener>, engine: Arc<Engine>) -> std::io::Result<ConnectServer> {
     let first = listeners.first().ok_or_else(|| std::io::Error::other("no socket to listen on"))?;
     let address = first.local_addr()?;
     // Queries run here too: plans recurse, so the threads have room.
@@ -57,8 +57,8 @@ pub fn serve(listeners: Vec<std::net::TcpListener>, engine: Arc<Engine>) -> std:
         .build()?;
     let (closing, closed) = watch::channel(false);
     engine.set_connect_url(format!("sc://localhost:{}", address.port()));
-    let door = Arc::new(Door::new(engine));
-    runtime.spawn(session::keep_house(Arc::clone(&door), closed.clone()));
+    let service_state = Arc::new(ServiceState::new(engine));
+    runtime.spawn(session::expire_sessions(Arc::clone(&service_state), closed.clone()));
     let mut serving = Vec::new();
     for listener in listeners {
         listener.set_nonblocking(true)?;
@@ -66,8 +66,8 @@ pub fn serve(listeners: Vec<std::net::TcpListener>, engine: Arc<Engine>) -> std:
             let _inside = runtime.enter();
             tokio::net::TcpListener::from_std(listener)?
         };
-        let service = service::ConnectService::new(Arc::clone(&door));
-        let queries = queries::QueriesService::new(Arc::clone(&door));
+        let service = service::ConnectService::new(Arc::clone(&service_state));
+        let queries = queries::QueriesService::new(Arc::clone(&service_state));
         let mut closed = closed.clone();
         serving.push(runtime.spawn(async move {
             let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
@@ -80,14 +80,14 @@ pub fn serve(listeners: Vec<std::net::TcpListener>, engine: Arc<Engine>) -> std:
                 .serve_with_incoming_shutdown(incoming, until)
                 .await;
             if let Err(error) = served {
-                tracing::error!(%error, "the Spark Connect door closed");
+                tracing::error!(%error, "the Spark Connect server stopped");
             }
         }));
     }
-    Ok(ConnectDoor { address, closing, serving, runtime: Some(runtime), door })
+    Ok(ConnectServer { address, closing, serving, runtime: Some(runtime), service_state })
 }
 
-impl ConnectDoor {
+impl ConnectServer {
     /// Where it listens.
     #[must_use]
     pub fn address(&self) -> SocketAddr {
@@ -103,8 +103,8 @@ impl ConnectDoor {
     /// Takes no more clients, stops all queries, and waits a moment for both.
     pub async fn shutdown(mut self) {
         let Some(runtime) = self.runtime.take() else { return };
-        let door = Arc::clone(&self.door);
-        let stopped = runtime.spawn(async move { door.stop_all().await });
+        let service_state = Arc::clone(&self.service_state);
+        let stopped = runtime.spawn(async move { service_state.stop_all().await });
         let _ = tokio::time::timeout(limits::SHUTDOWN_MAX, stopped).await;
         let _ = self.closing.send(true);
         for serving in std::mem::take(&mut self.serving) {
@@ -114,7 +114,7 @@ impl ConnectDoor {
     }
 }
 
-impl Drop for ConnectDoor {
+impl Drop for ConnectServer {
     fn drop(&mut self) {
         let _ = self.closing.send(true);
         if let Some(runtime) = self.runtime.take() {

@@ -9,7 +9,7 @@ use crate::{Instance, Starter};
 /// Why a node does not start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// Somebody listens there already.
+    /// Another process listens on the port.
     #[error("the port of listener {listener} is in use: {address}")]
     PortInUse {
         /// Its name.
@@ -45,7 +45,7 @@ pub enum StartError {
         /// The process that has it.
         instance: Instance,
     },
-    /// The node behind the doors does not start.
+    /// The node failed to start.
     #[error(transparent)]
     Node(#[from] NodeError),
     /// A helper thread could not be started.

@@ -1,5 +1,5 @@
-//! Every door to a node: Kafka's TCP port now, Spark Connect beside it, and the threads that give the node its time. What
-//! happens behind a door is the broker's and the engine's matter.
+//! The listeners of a node (Kafka, Spark Connect, schema registry) and its background threads. Requests are handled by
+//! the `broker` and `engine` crates.
 
 #[cfg(feature = "spark")]
 pub mod connect;

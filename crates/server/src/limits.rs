@@ -1,4 +1,4 @@
-//! The named limits of the doors.
+//! The limits of the listeners.
 
 /// Requests of one connection that may wait for their answers; more are not read until one is answered.
 pub(crate) const REQUESTS_IN_FLIGHT_MAX: usize = 64;
@@ -20,7 +20,7 @@ pub(crate) const ACCEPT_RETRY_MS: u64 = 100;
 /// raised meanwhile.
 pub(crate) const ROOM_CHECK_MS: u64 = 1_000;
 
-/// How often port 0 is tried anew when the port found is taken on another address.
+/// How often binding port 0 is retried when the chosen port is taken on another address.
 pub(crate) const PORT_TRIES_MAX: usize = 16;
 
 /// Threads that run fdatasync for partitions; each serves one partition at a time. They mostly wait, and the file system

@@ -1,13 +1,13 @@
-//! The Kafka door: sockets, frames in, parts out. One task reads a connection and one writes it; requests are handed to
-//! the broker in the order they came, and answers leave in that order whenever they are ready. Whatever a stranger sends,
-//! only that stranger's connection ends.
+//! The Kafka listener: reads request frames and writes responses. One task reads a connection and one writes it;
+//! requests are handed to the broker in the order they came, and answers leave in that order whenever they are ready.
+//! Whatever a stranger sends, only that stranger's connection ends.
 
 mod listen;
 mod send;
 #[cfg(target_os = "linux")]
 mod sendfile;
 
-pub(crate) use listen::{Listening, bind};
+pub(crate) use listen::{ListenerSockets, bind};
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use tokio::io::Interest;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 
-use andiron_broker::{Admission, Answer, Door, Node, Reply, Session};
+use andiron_broker::{Admission, ResponseFrame, ListenerType, Node, Reply, Session};
 use andiron_protocol::frame;
 
 use crate::limits::{ACCEPT_RETRY_MS, READ_STEP_BYTES, REQUESTS_IN_FLIGHT_MAX, ROOM_CHECK_MS};
@@ -29,15 +29,15 @@ use crate::limits::{ACCEPT_RETRY_MS, READ_STEP_BYTES, REQUESTS_IN_FLIGHT_MAX, RO
 pub(crate) struct Context {
     pub(crate) node: Arc<Node>,
     pub(crate) listener: Arc<str>,
-    pub(crate) door: Door,
+    pub(crate) listener_type: ListenerType,
     pub(crate) request_bytes_max: usize,
     /// Sizes of a socket's buffers; none leaves it to the system.
     pub(crate) send_buffer_bytes: Option<usize>,
     pub(crate) receive_buffer_bytes: Option<usize>,
     /// `connections.max.idle.ms`; never where it is negative.
     pub(crate) idle_max: Option<Duration>,
-    /// Rings when a connection of one of these doors has ended: there may be room for another.
-    pub(crate) room: Arc<Notify>,
+    /// Notified when a connection of this listener type closes, so that a waiting one can be admitted.
+    pub(crate) connection_closed: Arc<Notify>,
     /// Turns true when the node drains: readers stop, what is answered is still sent.
     pub(crate) draining: watch::Receiver<bool>,
 }
@@ -74,31 +74,31 @@ pub(crate) async fn accept(listener: TcpListener, context: Context) {
 async fn admit(peer: SocketAddr, context: &Context) -> Option<Duration> {
     let ip = peer.ip().to_canonical();
     let (node, listener) = (&context.node, &context.listener);
-    let wait = u64::try_from(node.arrives(context.door, listener, crate::now_ms())).unwrap_or(0);
+    let wait = u64::try_from(node.arrives(context.listener_type, listener, crate::now_ms())).unwrap_or(0);
     if wait > 0 {
         tokio::time::sleep(Duration::from_millis(wait)).await;
     }
     loop {
-        let room = context.room.notified();
-        tokio::pin!(room);
-        // From here on, so that nobody leaves unnoticed between the look and the wait.
-        room.as_mut().enable();
-        match node.admit(context.door, listener, ip, crate::now_ms()) {
+        let connection_closed = context.connection_closed.notified();
+        tokio::pin!(connection_closed);
+        // Register before checking the limit, so that a connection that closes in between is not missed.
+        connection_closed.as_mut().enable();
+        match node.admit(context.listener_type, listener, ip, crate::now_ms()) {
             Admission::Admitted => return None,
             Admission::Refused { after_ms, reason } => {
                 tracing::info!(%listener, "{reason}");
                 return Some(Duration::from_millis(after_ms));
             }
             Admission::Full => {
-                tracing::debug!(%listener, %peer, "as many connections as there may be: the next waits");
+                tracing::debug!(%listener, %peer, "connection limit reached; accept paused");
                 let look_again = tokio::time::sleep(Duration::from_millis(ROOM_CHECK_MS));
-                tokio::select! { () = room => {}, () = look_again => {} }
+                tokio::select! { () = connection_closed => {}, () = look_again => {} }
             }
         }
     }
 }
 
-/// Whoever connects too often is kept waiting for the end.
+/// Delays closing a connection from an address that exceeds its connection rate.
 async fn close_later(stream: TcpStream, after: Duration, mut draining: watch::Receiver<bool>) {
     tokio::select! {
         () = tokio::time::sleep(after) => {}
@@ -107,7 +107,7 @@ async fn close_later(stream: TcpStream, after: Duration, mut draining: watch::Re
     drop(stream);
 }
 
-type Slot = oneshot::Receiver<Answer>;
+type Slot = oneshot::Receiver<ResponseFrame>;
 
 async fn connection(stream: TcpStream, peer: SocketAddr, context: Context) {
     if let Err(error) = stream.set_nodelay(true) {
@@ -120,26 +120,26 @@ async fn connection(stream: TcpStream, peer: SocketAddr, context: Context) {
     let (slots, waiting) = mpsc::channel::<Slot>(REQUESTS_IN_FLIGHT_MAX);
     let used = Arc::new(AtomicI64::new(crate::now_ms()));
     let writer = tokio::spawn(write(Arc::clone(&stream), waiting, Arc::clone(&used)));
-    let session = Session::new(peer, &context.listener, context.door);
+    let session = Session::new(peer, &context.listener, context.listener_type);
     let ended = read(&stream, &session, &context, &slots, &used).await;
     drop(slots);
     match ended {
         // What was asked before the end is still answered; the writer ends with the last of it.
-        Ended::Draining => {
+        CloseReason::Draining => {
             let _ = writer.await;
         }
-        Ended::ByPeer => writer.abort(),
-        Ended::Idle => {
+        CloseReason::ByPeer => writer.abort(),
+        CloseReason::Idle => {
             tracing::debug!(%peer, listener = %context.listener, "closing an idle connection");
             writer.abort();
         }
-        Ended::Broken(reason) => {
+        CloseReason::Broken(reason) => {
             tracing::warn!(%peer, listener = %context.listener, "closing the connection: {reason}");
             writer.abort();
         }
     }
     context.node.disconnected(&session);
-    context.room.notify_waiters();
+    context.connection_closed.notify_waiters();
 }
 
 fn size_buffers(stream: &TcpStream, context: &Context) -> rustix::io::Result<()> {
@@ -152,7 +152,7 @@ fn size_buffers(stream: &TcpStream, context: &Context) -> rustix::io::Result<()>
     Ok(())
 }
 
-enum Ended {
+enum CloseReason {
     ByPeer,
     Idle,
     Draining,
@@ -165,9 +165,9 @@ async fn read(
     context: &Context,
     slots: &mpsc::Sender<Slot>,
     used: &AtomicI64,
-) -> Ended {
+) -> CloseReason {
     let mut draining = context.draining.clone();
-    // One timer that is set anew only when it rings, so that a busy connection pays nothing for it.
+    // The timer is reset only when it fires, so that it costs a busy connection nothing.
     let idle = tokio::time::sleep(context.idle_max.unwrap_or_default());
     tokio::pin!(idle);
     let mut buffer = BytesMut::new();
@@ -175,7 +175,7 @@ async fn read(
         while let Some(prefix) = buffer.first_chunk::<4>() {
             let length = match frame::length(*prefix, context.request_bytes_max) {
                 Ok(length) => length,
-                Err(error) => return Ended::Broken(error.to_string()),
+                Err(error) => return CloseReason::Broken(error.to_string()),
             };
             if buffer.len() < 4 + length {
                 // Grows by what has come, not by what was promised.
@@ -184,22 +184,22 @@ async fn read(
             }
             let mut whole = buffer.split_to(4 + length).freeze();
             let _ = whole.split_to(4);
-            let Ok(place) = slots.reserve().await else { return Ended::ByPeer };
+            let Ok(place) = slots.reserve().await else { return CloseReason::ByPeer };
             let (send, slot) = oneshot::channel();
             place.send(slot);
             let reply = Reply::new(move |answer| {
                 let _ = send.send(answer);
             });
             if let Err(refused) = context.node.handle(session, whole, crate::now_ms(), reply) {
-                return Ended::Broken(refused.to_string());
+                return CloseReason::Broken(refused.to_string());
             }
             let muted = u64::try_from(session.muted_until() - crate::now_ms()).unwrap_or(0);
             if muted > 0 {
                 // What was asked is answered meanwhile; nothing more is taken.
                 tokio::select! {
                     () = tokio::time::sleep(Duration::from_millis(muted)) => {}
-                    _ = slots.closed() => return Ended::ByPeer,
-                    _ = draining.wait_for(|draining| *draining) => return Ended::Draining,
+                    _ = slots.closed() => return CloseReason::ByPeer,
+                    _ = draining.wait_for(|draining| *draining) => return CloseReason::Draining,
                 }
             }
         }
@@ -208,27 +208,27 @@ async fn read(
             buffer = BytesMut::new();
         }
         tokio::select! {
-            ready = stream.ready(Interest::READABLE) => if ready.is_err() { return Ended::ByPeer },
-            _ = slots.closed() => return Ended::ByPeer,
+            ready = stream.ready(Interest::READABLE) => if ready.is_err() { return CloseReason::ByPeer },
+            _ = slots.closed() => return CloseReason::ByPeer,
             () = &mut idle, if context.idle_max.is_some() => {
                 let since = u64::try_from(crate::now_ms() - used.load(Ordering::Relaxed)).unwrap_or(0);
                 let left = context.idle_max.unwrap_or_default().saturating_sub(Duration::from_millis(since));
                 if left.is_zero() {
-                    return Ended::Idle;
+                    return CloseReason::Idle;
                 }
                 idle.as_mut().reset(tokio::time::Instant::now() + left);
                 continue;
             }
-            _ = draining.wait_for(|draining| *draining) => return Ended::Draining,
+            _ = draining.wait_for(|draining| *draining) => return CloseReason::Draining,
         }
         if buffer.capacity() == buffer.len() {
             buffer.reserve(READ_STEP_BYTES);
         }
         match stream.try_read_buf(&mut buffer) {
-            Ok(0) => return Ended::ByPeer,
+            Ok(0) => return CloseReason::ByPeer,
             Ok(_) => used.store(crate::now_ms(), Ordering::Relaxed),
             Err(error) if error.kind() == std::io::ErrorKind::WouldBlock => {}
-            Err(_) => return Ended::ByPeer,
+            Err(_) => return CloseReason::ByPeer,
         }
     }
 }
@@ -237,15 +237,15 @@ async fn read(
 async fn write(stream: Arc<TcpStream>, mut waiting: mpsc::Receiver<Slot>, used: Arc<AtomicI64>) {
     while let Some(slot) = waiting.recv().await {
         match slot.await {
-            Ok(Answer::Frame(parts)) => {
+            Ok(ResponseFrame::Frame(parts)) => {
                 if let Err(error) = send::parts(&stream, parts).await {
                     tracing::debug!(%error, "cannot send an answer");
                     return;
                 }
                 used.store(crate::now_ms(), Ordering::Relaxed);
             }
-            Ok(Answer::Silent) => {}
-            Ok(Answer::Close) | Err(_) => return,
+            Ok(ResponseFrame::Silent) => {}
+            Ok(ResponseFrame::Close) | Err(_) => return,
         }
     }
 }

@@ -1,5 +1,5 @@
-//! A running node: binds first, so that a port in use is told before anything is opened; then opens the node, gives it
-//! its threads (fdatasync, deadlines, the log's housekeeping) and opens the doors.
+//! Starts and stops a node. Ports are bound first, so that a conflict is reported before any log is opened; then the
+//! node is opened, its threads (fdatasync, timers, maintenance) start, and connections are accepted.
 
 use std::fs::File;
 use std::sync::Arc;
@@ -9,11 +9,11 @@ use std::time::Duration;
 use tokio::sync::{Notify, watch};
 
 use andiron_broker::config::{BrokerConfig, Listener};
-use andiron_broker::{Door, Node, RealDisk};
+use andiron_broker::{ListenerType, Node, RealDisk};
 
 use crate::instance::{self, Instance, Starter};
 use crate::limits::{DRAIN_MS_MAX, SYNC_THREADS, TIMER_SLEEP_MS_MAX};
-use crate::net::{self, Context, Listening};
+use crate::net::{self, Context, ListenerSockets};
 use crate::{StartError, now_ms, registry};
 
 /// The name of Spark Connect's listener among those of Kafka.
@@ -22,7 +22,7 @@ pub const SPARK_CONNECT: &str = "Spark Connect";
 /// The setting of its port.
 pub const SPARK_CONNECT_PORT: &str = "spark.connect.grpc.binding.port";
 
-/// Where a door can be found.
+/// The address of a listener.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Address {
     /// The listener's name: `PLAINTEXT`, `CONTROLLER`.
@@ -51,9 +51,9 @@ impl Address {
     }
 }
 
-/// A node with its doors open.
+/// A node that accepts connections.
 pub struct Running {
-    /// Its doors.
+    /// The addresses of its listeners.
     pub addresses: Vec<Address>,
     node: Arc<Node>,
     draining: watch::Sender<bool>,
@@ -62,11 +62,11 @@ pub struct Running {
     /// What tells other processes of this one.
     registrations: Vec<File>,
     #[cfg(feature = "spark")]
-    spark: Option<crate::connect::ConnectDoor>,
+    spark: Option<crate::connect::ConnectServer>,
 }
 
 impl Running {
-    /// The node itself, for other doors into the same process.
+    /// The node, for in-process callers.
     pub fn node(&self) -> &Arc<Node> {
         &self.node
     }
@@ -76,7 +76,7 @@ impl Running {
         self.addresses.iter().find(|a| a.listener != "CONTROLLER").map_or(0, |a| a.port)
     }
 
-    /// Closes the doors, answers what can be answered, brings everything to the disk and leaves the mark of a clean stop.
+    /// Closes the listeners, completes pending requests, flushes the logs and writes the clean-shutdown marker.
     pub async fn shutdown(self) {
         // Queries first: they may still write to Kafka.
         #[cfg(feature = "spark")]
@@ -133,9 +133,9 @@ fn start_by(starter: Starter, config: BrokerConfig, spark_connect: Option<u16>) 
 }
 
 fn open(starter: Starter, mut config: BrokerConfig, spark_connect: Option<u16>) -> Result<Running, StartError> {
-    let mut doors = Vec::new();
+    let mut endpoints = Vec::new();
     for listener in &config.listeners {
-        doors.push((listener.clone(), net::bind(listener)?));
+        endpoints.push((listener.clone(), net::bind(listener)?));
     }
     let schemas = registry::bind(&config)?;
     #[cfg(feature = "spark")]
@@ -146,7 +146,7 @@ fn open(starter: Starter, mut config: BrokerConfig, spark_connect: Option<u16>) 
         // `andiron status` asks the broker for it.
         Arc::make_mut(&mut config.settings).found(SPARK_CONNECT_PORT, port.to_string());
     }
-    let mut addresses: Vec<Address> = doors.iter().map(|(listener, at)| address(listener, at)).collect();
+    let mut addresses: Vec<Address> = endpoints.iter().map(|(listener, at)| address(listener, at)).collect();
     let ports: Vec<(String, u16)> = addresses.iter().map(|a| (a.listener.clone(), a.port)).collect();
     config.resolve(&ports, &host_name());
     let disk = Arc::new(RealDisk::default());
@@ -154,20 +154,20 @@ fn open(starter: Starter, mut config: BrokerConfig, spark_connect: Option<u16>) 
     let (draining, drained) = watch::channel(false);
     let helpers = helpers(&node)?;
     let mut accepting = Vec::new();
-    let rooms = [Arc::new(Notify::new()), Arc::new(Notify::new())];
-    for (listener, at) in doors {
-        let door = if node.config().is_controller_listener(&listener.name) { Door::Controller } else { Door::Broker };
+    let connection_closed = [Arc::new(Notify::new()), Arc::new(Notify::new())];
+    for (listener, at) in endpoints {
+        let listener_type = if node.config().is_controller_listener(&listener.name) { ListenerType::Controller } else { ListenerType::Broker };
         for socket in at.sockets {
             let socket = tokio::net::TcpListener::from_std(socket).map_err(StartError::Socket)?;
             let context = Context {
                 node: Arc::clone(&node),
                 listener: Arc::from(listener.name.as_str()),
-                door,
+                listener_type,
                 request_bytes_max: node.config().socket_request_max_bytes,
                 send_buffer_bytes: node.config().send_buffer_bytes(),
                 receive_buffer_bytes: node.config().receive_buffer_bytes(),
                 idle_max: idle_max(node.config()),
-                room: Arc::clone(&rooms[usize::from(door == Door::Controller)]),
+                connection_closed: Arc::clone(&connection_closed[usize::from(listener_type == ListenerType::Controller)]),
                 draining: drained.clone(),
             };
             accepting.push(tokio::spawn(net::accept(socket, context)));
@@ -226,7 +226,7 @@ fn idle_max(config: &BrokerConfig) -> Option<Duration> {
 /// The sockets of Spark Connect, unless its port is empty. Its clients can run any Python on this machine, so it listens on
 /// loopback only where no other address is given.
 #[cfg(feature = "spark")]
-fn bind_spark(config: &BrokerConfig) -> Result<Option<(Listener, Listening)>, StartError> {
+fn bind_spark(config: &BrokerConfig) -> Result<Option<(Listener, ListenerSockets)>, StartError> {
     let port = config.settings.get(SPARK_CONNECT_PORT).unwrap_or_default();
     if port.trim().is_empty() {
         return Ok(None);
@@ -247,7 +247,7 @@ fn bind_spark(config: &BrokerConfig) -> Result<Option<(Listener, Listening)>, St
     Ok(Some((listener, at)))
 }
 
-fn address(listener: &Listener, at: &Listening) -> Address {
+fn address(listener: &Listener, at: &ListenerSockets) -> Address {
     let host = if listener.host.is_empty() { "*".to_owned() } else { listener.host.clone() };
     Address { listener: listener.name.clone(), host, port: at.port }
 }
@@ -273,10 +273,10 @@ fn helpers(node: &Arc<Node>) -> Result<Vec<JoinHandle<()>>, StartError> {
             node.sleep_until_alarm(Duration::from_millis(sleep.unsigned_abs()));
         }
     })?);
-    helpers.push(helper("andiron-keeper".to_owned(), node, |node| {
+    helpers.push(helper("andiron-maintenance".to_owned(), node, |node| {
         while node.is_running() {
             let now = now_ms();
-            let sleep = (node.keep_house(now) - now_ms()).max(1);
+            let sleep = (node.run_maintenance(now) - now_ms()).max(1);
             node.sleep_until_stopped(Duration::from_millis(sleep.unsigned_abs()));
         }
     })?);

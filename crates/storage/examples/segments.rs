@@ -1,5 +1,6 @@
-//! Writes a partition with every codec for Apache Kafka's tools to judge, or opens the partitions of a log directory and says what
-//! is in them, or appends a batch to each and closes them clean, for Apache Kafka to take over: `segments write|open|touch DIR`.
+//! Writes a partition with every codec for Apache Kafka's tools to check, or opens the partitions of a log directory
+//! and says what is in them, or appends a batch to each and closes them clean, for Apache Kafka to take over: `segments
+//! write|open|touch DIR`.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use std::path::Path;

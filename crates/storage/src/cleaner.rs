@@ -1,7 +1,7 @@
-//! Compaction, Kafka's way (Cleaner of org.apache.kafka.storage.internals.log): the dirty part of a log is read into a map of
-//! each key's last offset, then the segments are written anew without what has been superseded, a group of small ones into one,
-//! and each group takes the place of its sources when it is whole and on the disk. A [`CleanJob`] is made under the log's lock
-//! ([`crate::Log::begin_clean`]) and copies without it; [`crate::Log::swap_in`] is a few renames.
+//! Log compaction, as in Kafka's `Cleaner`. The dirty part of the log is read into a map of each key's last offset.
+//! Segments are then rewritten without superseded records, small ones merged, and each new segment replaces its sources
+//! once it is durable. A [`CleanJob`] is made under the log's lock ([`crate::Log::begin_clean`]) and copies without it;
+//! [`crate::Log::swap_in`] is a few renames.
 
 use std::collections::{HashMap, VecDeque};
 use std::io::{self, IoSlice};
@@ -14,7 +14,7 @@ use andiron_protocol::batch::{Batch, BatchError, BatchHeader};
 use crate::config::LogConfig;
 use crate::disk::{Disk, DiskFile};
 use crate::limits::CLEANER_PROGRESS_BYTES;
-use crate::scan::{Scan, Stopped};
+use crate::scan::{Scan, ScanError};
 use crate::segment::{Segment, file_name};
 use crate::txn_index::{self, AbortedTransaction};
 use crate::types::{LogError, TopicPartition, unless_gone};
@@ -56,7 +56,7 @@ pub struct Cleanable {
     pub cleanable_bytes: u64,
     /// Something in it is older than `max.compaction.lag.ms` allows.
     pub overdue: bool,
-    /// The checkpoint had an offset that the log does not have: it is to be written anew with `first_dirty`.
+    /// The checkpointed offset is outside the log and must be replaced with `first_dirty`.
     pub checkpoint_was_invalid: bool,
 }
 
@@ -78,7 +78,7 @@ impl Cleanable {
 /// Why a clean came to no end. The log is as it was, or as the groups before left it.
 #[derive(Debug, thiserror::Error)]
 pub enum CleanError {
-    /// Whoever watches the progress said so.
+    /// The progress callback cancelled the compaction.
     #[error("the cleaning was stopped")]
     Stopped,
     /// The log was truncated, deleted or lost segments to retention meanwhile.
@@ -160,12 +160,12 @@ pub struct CleanJob {
     /// Indexes of aborted transactions of all segments of the log.
     pub(crate) transaction_indexes: Vec<PathBuf>,
     pub(crate) producers: HashMap<i64, LastRecord>,
-    pub(crate) work: Work,
+    pub(crate) work: CleanState,
 }
 
 /// How far a job is.
 #[derive(Default)]
-pub(crate) struct Work {
+pub(crate) struct CleanState {
     buffer_bytes: usize,
     map: Option<OffsetMap>,
     aborted: Vec<AbortedTransaction>,
@@ -175,7 +175,7 @@ pub(crate) struct Work {
     unreported: u64,
 }
 
-impl std::fmt::Debug for Work {
+impl std::fmt::Debug for CleanState {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Work").field("groups", &self.groups).field("stats", &self.stats).finish_non_exhaustive()
     }
@@ -249,7 +249,7 @@ impl CleanJob {
         self.work.stats
     }
 
-    /// Writes the next group of segments anew and syncs it; None when there is none left.
+    /// Rewrites and syncs the next group of segments; `None` if none is left.
     pub fn clean_next(&mut self, progress: Progress<'_>) -> Result<Option<CleanedGroup>, CleanError> {
         let Some(range) = self.work.groups.pop_front() else { return Ok(None) };
         let Some(map) = self.work.map.take() else { return Ok(None) };
@@ -304,7 +304,7 @@ impl CleanJob {
         at: usize,
         filter: &Filter<'_>,
         segment: &mut Segment,
-        work: &mut Work,
+        work: &mut CleanState,
         progress: Progress<'_>,
     ) -> Result<(), CleanError> {
         let source = &self.sources[at];
@@ -336,7 +336,7 @@ impl CleanJob {
         segment: &mut Segment,
         out: &mut Vec<u8>,
         headers: &mut Vec<BatchHeader>,
-        work: &mut Work,
+        work: &mut CleanState,
         progress: Progress<'_>,
     ) -> Result<(), CleanError> {
         let written = segment
@@ -358,8 +358,8 @@ impl CleanJob {
                 Err(error) => Err(self.corrupt(source, position, &error)),
             },
             Ok(None) => Ok(None),
-            Err(Stopped::Torn) => Err(self.corrupt(source, at, &BatchError::Records("no whole batch"))),
-            Err(Stopped::Io(error)) => self.io("reading", Err(error)),
+            Err(ScanError::Torn) => Err(self.corrupt(source, at, &BatchError::Records("no whole batch"))),
+            Err(ScanError::Io(error)) => self.io("reading", Err(error)),
         }
     }
 

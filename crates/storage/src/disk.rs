@@ -71,7 +71,7 @@ pub trait Disk: Send + Sync + std::fmt::Debug {
     fn file_size(&self, path: &Path) -> io::Result<u64>;
     /// Milliseconds since the epoch at which the file was last written.
     fn modified_ms(&self, path: &Path) -> io::Result<i64>;
-    /// How large the file system of a directory is; none where nobody knows.
+    /// Returns the size of a directory's file system; `None` if unknown.
     fn space(&self, _dir: &Path) -> Option<Space> {
         None
     }

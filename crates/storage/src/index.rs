@@ -1,6 +1,6 @@
-//! The sparse indexes of a segment: offset -> position and timestamp -> offset. Entries are of one size and sorted; the file is
-//! preallocated while its segment is active and cut to its entries when it is not. The newest entries wait in memory, so that
-//! an append does not pay a system call for eight bytes; what a crash takes, recovery builds anew from the log.
+//! The sparse indexes of a segment: offset -> position and timestamp -> offset. Entries are of one size and sorted; the
+//! file is preallocated while its segment is active and cut to its entries when it is not. The newest entries are
+//! buffered to save a system call per append; recovery rebuilds lost entries from the log.
 
 use std::io::{self, IoSlice};
 use std::path::Path;

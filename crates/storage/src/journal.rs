@@ -68,11 +68,11 @@ pub enum Unsynced {
     /// Only batches at its end, which a journal can take.
     Tail(Tail),
     /// Names, other files or closed segments: that takes a [`crate::SyncTicket`].
-    More,
+    NeedsFsync,
 }
 
 #[derive(Debug)]
-struct Written {
+struct JournalFile {
     file: Arc<dyn DiskFile>,
     path: PathBuf,
     number: u64,
@@ -86,8 +86,8 @@ pub struct Journal {
     dir: PathBuf,
     file_bytes: u64,
     next: u64,
-    current: Option<Written>,
-    previous: Option<Written>,
+    current: Option<JournalFile>,
+    previous: Option<JournalFile>,
     /// Entries that wait to be written.
     entries: Vec<u8>,
 }
@@ -95,7 +95,7 @@ pub struct Journal {
 impl Journal {
     /// The journal of a directory, in files of so many bytes, and what the run before has left in its own. After a clean end
     /// the logs need nothing of it, and it is removed.
-    pub fn open(disk: Arc<dyn Disk>, dir: &Path, file_bytes: u64, clean: bool) -> io::Result<(Journal, Leftover)> {
+    pub fn open(disk: Arc<dyn Disk>, dir: &Path, file_bytes: u64, clean: bool) -> io::Result<(Journal, JournalRecovery)> {
         let mut files = Vec::new();
         for entry in disk.list(dir)?.into_iter().filter(|entry| !entry.is_dir) {
             if let Some(number) = entry.name.strip_prefix(NAME).and_then(|number| number.parse::<u64>().ok()) {
@@ -104,7 +104,7 @@ impl Journal {
         }
         files.sort_unstable();
         let next = files.last().map_or(0, |(number, _)| number.saturating_add(1));
-        let mut left = Leftover { disk: Arc::clone(&disk), paths: Vec::new(), entries: BTreeMap::new() };
+        let mut left = JournalRecovery { disk: Arc::clone(&disk), paths: Vec::new(), entries: BTreeMap::new() };
         for (number, path) in files {
             if !clean {
                 left.read(number, &path)?;
@@ -147,7 +147,7 @@ impl Journal {
         Ok(())
     }
 
-    /// Whether another `bytes` of tails, in `count` of them, are too much for the file at hand: [`Journal::turn`] must come first.
+    /// Whether another `bytes` of tails, in `count` of them, are too much for the file at hand: [`Journal::rotate`] must come first.
     pub fn is_full(&self, count: usize, bytes: usize) -> bool {
         let more = self.entries.len() + count * HEADER_BYTES + bytes;
         self.current.as_ref().is_some_and(|file| file.at > 0 && file.at + more as u64 > self.file_bytes)
@@ -155,7 +155,7 @@ impl Journal {
 
     /// Goes on in another file: the one before the last, whose entries are given up. Only to be called when everything that it
     /// had is durable in the logs.
-    pub fn turn(&mut self) -> io::Result<()> {
+    pub fn rotate(&mut self) -> io::Result<()> {
         let oldest = self.previous.take();
         self.previous = self.current.take();
         if let Some(oldest) = oldest {
@@ -163,7 +163,7 @@ impl Journal {
             self.disk.rename(&oldest.path, &path)?;
             oldest.file.moved(&path);
             self.disk.sync_dir(&self.dir)?;
-            self.current = Some(Written { path, number: self.next, at: 0, ..oldest });
+            self.current = Some(JournalFile { path, number: self.next, at: 0, ..oldest });
             self.next += 1;
         }
         Ok(())
@@ -185,7 +185,7 @@ impl Journal {
             let path = self.path(self.next);
             let file = self.disk.open(&path, OpenMode::Truncate)?;
             self.disk.sync_dir(&self.dir)?;
-            self.current = Some(Written { file, path, number: self.next, at: 0 });
+            self.current = Some(JournalFile { file, path, number: self.next, at: 0 });
             self.next += 1;
         }
         if let Some(current) = &mut self.current {
@@ -213,14 +213,14 @@ impl Journal {
 
 /// What a run that did not end cleanly has left in its journal. To be kept until all logs of the directory have been opened.
 #[derive(Debug)]
-pub struct Leftover {
+pub struct JournalRecovery {
     disk: Arc<dyn Disk>,
     paths: Vec<PathBuf>,
     /// Whole batches, by topic and partition, in the order of their writing.
     entries: BTreeMap<(Uuid, i32), Vec<FileRange>>,
 }
 
-impl Leftover {
+impl JournalRecovery {
     /// Takes stock of a file, up to where its entries are whole and its own.
     fn read(&mut self, number: u64, path: &Path) -> io::Result<()> {
         let file = self.disk.open(path, OpenMode::Read)?;

@@ -105,8 +105,8 @@ impl LeaderEpochs {
         self.entries.clear();
     }
 
-    /// Writes the file anew and returns it, to be synced (with its directory) before offsets of the new epoch count as durable.
-    /// A file torn by a power loss before that is recognised, and the epochs gathered from the log.
+    /// Rewrites the file and returns it, to be synced (with its directory) before offsets of the new epoch count as
+    /// durable. A file torn by a power loss before that is recognised, and the epochs gathered from the log.
     pub fn write(&self, disk: &dyn Disk) -> io::Result<Arc<dyn DiskFile>> {
         let mut tmp = self.path.clone();
         tmp.set_extension("tmp");

@@ -24,12 +24,12 @@ pub use cleaner::{CleanError, CleanJob, CleanStats, Cleanable, CleanedGroup, Cle
 pub use config::{CompressionType, LogConfig};
 pub use disk::{DirEntry, DirLock, Disk, DiskFile, FileRange, OpenMode, RealDisk};
 pub use free_space::FreeSpace;
-pub use journal::{Journal, Leftover, Tail, Unsynced};
+pub use journal::{Journal, JournalRecovery, Tail, Unsynced};
 pub use log::{Log, OpenLog, remove_deleted};
 pub use log_dir::{LogDir, LogDirError, MetaProperties};
 pub use producer_state::{ProducerBatch, ProducerEntry};
 pub use txn_index::AbortedTransaction;
 pub use types::{
-    AppendError, AppendOrigin, Appended, DeletedFiles, LogError, ReadError, ReadOutcome, RecordError, RecordErrors,
-    Recovered, SyncTicket, TimestampAndOffset, TopicPartition, TransactionProof, VerificationGuard,
+    AppendError, AppendOrigin, AppendInfo, DeletedFiles, LogError, ReadError, ReadOutcome, RecordError, RecordErrors,
+    RecoveryInfo, SyncTicket, TimestampAndOffset, TopicPartition, TransactionProof, VerificationGuard,
 };

@@ -43,12 +43,12 @@ pub struct Log {
     end: i64,
     synced: i64,
     /// How far the journal has what is not synced.
-    journaled: Journaled,
+    journaled: JournalPosition,
     producers: ProducerState,
     /// Offsets at which a producer snapshot lies on disk.
     snapshots: BTreeSet<i64>,
     epochs: LeaderEpochs,
-    pending: Pending,
+    pending: PendingSync,
     /// Known boundaries of batches: (offset, base of its segment, position), ascending.
     marks: VecDeque<(i64, i64, u32)>,
     /// Counts truncations: a sync that began before one says nothing about what came after.
@@ -64,7 +64,7 @@ pub struct Log {
 
 /// A place in the log up to which the journal has it.
 #[derive(Clone, Copy, Debug, Default)]
-struct Journaled {
+struct JournalPosition {
     offset: i64,
     segment: i64,
     position: u32,
@@ -73,13 +73,13 @@ struct Journaled {
 
 /// Files and names that must be made durable together with the next batches.
 #[derive(Debug, Default)]
-struct Pending {
+struct PendingSync {
     count: u64,
     files: Vec<(u64, Arc<dyn DiskFile>)>,
     dirs: Vec<(u64, PathBuf)>,
 }
 
-impl Pending {
+impl PendingSync {
     fn file(&mut self, file: Arc<dyn DiskFile>) {
         self.count += 1;
         self.files.push((self.count, file));
@@ -305,11 +305,11 @@ impl Log {
             return Unsynced::Nothing;
         }
         let (Some(topic_id), [closed @ .., active]) = (self.topic_id, self.segments.as_slice()) else {
-            return Unsynced::More;
+            return Unsynced::NeedsFsync;
         };
         let is_synced = |s: &Segment| s.synced == s.size && s.indexes_synced && s.names_synced;
         if !self.pending.is_empty() || !active.names_synced || !closed.last().is_none_or(is_synced) {
-            return Unsynced::More;
+            return Unsynced::NeedsFsync;
         }
         let journaled = self.journaled;
         let here = journaled.generation == self.generation && journaled.segment == active.base;
@@ -326,7 +326,7 @@ impl Log {
                 end_offset: self.end,
                 generation: self.generation,
             }),
-            _ => Unsynced::More,
+            _ => Unsynced::NeedsFsync,
         }
     }
 
@@ -335,7 +335,7 @@ impl Log {
         if tail.generation != self.generation || tail.end_offset <= self.durable_offset() {
             return;
         }
-        self.journaled = Journaled {
+        self.journaled = JournalPosition {
             offset: tail.end_offset,
             segment: tail.segment,
             position: tail.to,

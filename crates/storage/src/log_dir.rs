@@ -97,7 +97,7 @@ impl LogDir {
         if clean.is_some() {
             disk.remove_file(&marker).map_err(at)?;
         }
-        // After a kill nobody knows which names the run before had made durable: its own, and those of partitions.
+        // After a crash the directory entries of the previous run may not be durable yet.
         disk.sync_dir(path).map_err(at)?;
         if let (None, Some(parent)) = (clean, path.parent().filter(|parent| !parent.as_os_str().is_empty())) {
             disk.sync_dir(parent).map_err(at)?;

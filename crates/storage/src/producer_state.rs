@@ -117,7 +117,7 @@ pub(crate) struct CompletedTxn {
 
 /// What the state says of a batch that is to be appended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Judgement {
+pub(crate) enum SequenceCheck {
     /// New: append it.
     New,
     /// Appended before, there.
@@ -132,7 +132,7 @@ pub(crate) struct ProducerState {
     ongoing: BTreeMap<i64, i64>,
     /// First offset -> offset of the marker, of ended transactions whose marker is not below the high watermark yet.
     unreplicated: BTreeMap<i64, i64>,
-    /// Soft: whoever is verified here when the node stops asks again.
+    /// Not persisted: producers retry after a restart.
     verifying: HashMap<i64, Verification>,
     next_guard: u64,
     /// The state holds everything below this offset.
@@ -148,8 +148,8 @@ impl ProducerState {
         *self = ProducerState { map_end_offset: self.map_end_offset, ..ProducerState::default() };
     }
 
-    /// Begins to verify that a producer's transaction has this partition; none if its transaction is under way here, so that
-    /// nobody needs to be asked. Whoever asks again before anything was appended gets the same guard.
+    /// Starts verifying that this partition belongs to a producer's transaction; `None` if the transaction is already
+    /// ongoing here. Repeated calls before the next append return the same guard.
     pub fn start_verification(
         &mut self,
         producer_id: i64,
@@ -186,9 +186,9 @@ impl ProducerState {
         entry.is_some_and(|entry| entry.current_txn_first_offset.is_some() && entry.epoch == epoch)
     }
 
-    /// Judges a client's or a coordinator's data batch before it is written. `verify`: whether a transaction that is not
-    /// under way here must have been verified.
-    pub fn judge(
+    /// Validates a client's or a coordinator's data batch before it is written. `verify`: whether a transaction that is
+    /// not under way here must have been verified.
+    pub fn validate_batch(
         &self,
         partition: &TopicPartition,
         header: &BatchHeader,
@@ -196,7 +196,7 @@ impl ProducerState {
         origin: AppendOrigin,
         proof: TransactionProof,
         verify: bool,
-    ) -> Result<Judgement, AppendError> {
+    ) -> Result<SequenceCheck, AppendError> {
         let (id, epoch) = (header.producer_id, header.producer_epoch);
         let entry = self.producers.get(&id);
         let numbered = origin == AppendOrigin::Client && header.base_sequence != NO_SEQUENCE;
@@ -204,13 +204,13 @@ impl ProducerState {
         if let Some(entry) = entry.filter(|entry| numbered && entry.epoch == epoch)
             && let Some(seen) = entry.batches.iter().find(|b| b.first_sequence() == first && b.last_sequence == last)
         {
-            return Ok(Judgement::Duplicate(*seen));
+            return Ok(SequenceCheck::Duplicate(*seen));
         }
         let verification = self.verifying.get(&id);
         if header.attributes.is_transactional() && verify && !self.has_ongoing(id, epoch) {
-            let vouched =
+            let is_verified =
                 matches!(proof, TransactionProof::Verified(guard) if verification.is_some_and(|v| v.guard == guard));
-            if !vouched {
+            if !is_verified {
                 return Err(AppendError::InvalidTxnState("Record was not part of an ongoing transaction".to_owned()));
             }
         }
@@ -225,7 +225,7 @@ impl ProducerState {
             }
         }
         if !numbered {
-            return Ok(Judgement::New);
+            return Ok(SequenceCheck::New);
         }
         let unordered = |why: String| {
             Err(AppendError::OutOfOrderSequence(format!(
@@ -241,7 +241,7 @@ impl ProducerState {
             }
         }
         // Of a producer that is not known (new, expired, or its records all deleted) any sequence number is taken.
-        let Some(entry) = entry.filter(|entry| entry.epoch != NO_PRODUCER_EPOCH) else { return Ok(Judgement::New) };
+        let Some(entry) = entry.filter(|entry| entry.epoch != NO_PRODUCER_EPOCH) else { return Ok(SequenceCheck::New) };
         if epoch != entry.epoch {
             if first != 0 {
                 return Err(AppendError::OutOfOrderSequence(format!(
@@ -249,20 +249,20 @@ impl ProducerState {
                     entry.epoch
                 )));
             }
-            return Ok(Judgement::New);
+            return Ok(SequenceCheck::New);
         }
         let current = entry.last_sequence();
         let in_order = i64::from(first) == i64::from(current) + 1 || (first == 0 && current == i32::MAX);
         if !in_order {
             return unordered(format!("{current} (current end sequence number)"));
         }
-        Ok(Judgement::New)
+        Ok(SequenceCheck::New)
     }
 
     /// Whether a transaction marker may be appended: not from a fenced coordinator or for a fenced producer. From
     /// `transaction.version` 2 on a marker has an epoch of its own, above that of the records it ends; the same one again is
     /// the repetition of a coordinator that does not know whether its first try was written.
-    pub fn judge_marker(
+    pub fn validate_marker(
         &self,
         partition: &TopicPartition,
         header: &BatchHeader,

@@ -49,7 +49,7 @@ pub(crate) fn find_header(
 
 /// Why a walk over whole batches stopped before the end.
 #[derive(Debug)]
-pub(crate) enum Stopped {
+pub(crate) enum ScanError {
     /// The file cannot be read.
     Io(io::Error),
     /// The bytes there are no whole batch.
@@ -77,19 +77,19 @@ impl<'f> Scan<'f> {
     }
 
     /// The next batch and its position; None at the end.
-    pub fn next(&mut self) -> Result<Option<(u64, Batch<'_>)>, Stopped> {
+    pub fn next(&mut self) -> Result<Option<(u64, Batch<'_>)>, ScanError> {
         let left = self.end - self.position;
         if left == 0 {
             return Ok(None);
         }
         if left < HEADER_BYTES as u64 {
-            return Err(Stopped::Torn);
+            return Err(ScanError::Torn);
         }
         self.have(HEADER_BYTES)?;
-        let header = BatchHeader::read(&self.buffer[self.start..self.start + self.len]).map_err(|_| Stopped::Torn)?;
+        let header = BatchHeader::read(&self.buffer[self.start..self.start + self.len]).map_err(|_| ScanError::Torn)?;
         let size = header.size();
         if size as u64 > left {
-            return Err(Stopped::Torn);
+            return Err(ScanError::Torn);
         }
         self.have(size)?;
         let at = self.position;
@@ -101,7 +101,7 @@ impl<'f> Scan<'f> {
     }
 
     /// Makes the buffer hold `need` bytes from the position on; `need` has been compared with the end of the file.
-    fn have(&mut self, need: usize) -> Result<(), Stopped> {
+    fn have(&mut self, need: usize) -> Result<(), ScanError> {
         if self.len >= need {
             return Ok(());
         }
@@ -113,8 +113,8 @@ impl<'f> Scan<'f> {
         }
         while self.len < need {
             let at = self.position + self.len as u64;
-            match self.file.read_at(&mut self.buffer[self.len..want], at).map_err(Stopped::Io)? {
-                0 => return Err(Stopped::Torn),
+            match self.file.read_at(&mut self.buffer[self.len..want], at).map_err(ScanError::Io)? {
+                0 => return Err(ScanError::Torn),
                 n => self.len += n,
             }
         }

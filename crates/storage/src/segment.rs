@@ -179,7 +179,7 @@ impl Segment {
         Ok(self.time.get_or_init(|| index))
     }
 
-    /// Begins both indexes anew.
+    /// Replaces both indexes with empty ones.
     pub fn new_indexes(&mut self, config: &LogConfig) -> io::Result<()> {
         self.index = OnceLock::from(Index::create(&*self.disk, &self.path("index"), config.segment_index_bytes)?);
         self.time = OnceLock::from(Index::create(&*self.disk, &self.path("timeindex"), config.segment_index_bytes)?);
@@ -458,8 +458,8 @@ impl Segment {
         Ok(cut)
     }
 
-    /// Forgets what was known and begins the indexes anew, to be told of every batch again by [`Segment::note`]. Nothing of the
-    /// segment counts as durable. Returns the log file and its length.
+    /// Resets the segment's state and indexes; the caller must pass every batch to [`Segment::note`] again. Nothing of
+    /// the segment counts as durable. Returns the log file and its length.
     pub fn restart(&mut self, config: &LogConfig, transactions: bool) -> io::Result<(Arc<dyn DiskFile>, u64)> {
         let file = self.log()?.clone();
         let len = file.size()?;

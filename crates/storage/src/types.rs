@@ -90,7 +90,7 @@ pub enum TransactionProof {
 
 /// What an append did.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Appended {
+pub struct AppendInfo {
     /// Offset of the first record.
     pub base_offset: i64,
     /// Offset of the last record.
@@ -362,7 +362,7 @@ pub(crate) fn unless_gone(synced: io::Result<()>) -> io::Result<()> {
 
 /// What opening a log had to do.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Recovered {
+pub struct RecoveryInfo {
     /// The log was scanned because the last shutdown was not clean.
     pub scanned: bool,
     /// Bytes cut off behind the last whole batch.
@@ -371,7 +371,7 @@ pub struct Recovered {
     pub restored_bytes: u64,
     /// Base offset of the first segment that was scanned.
     pub first_scanned: Option<i64>,
-    /// Base offsets of segments whose indexes were built anew.
+    /// Base offsets of segments whose indexes were rebuilt.
     pub rebuilt_indexes: Vec<i64>,
     /// Base offsets of segments dropped because they stood behind a torn one.
     pub dropped_segments: Vec<i64>,

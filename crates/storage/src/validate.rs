@@ -11,9 +11,9 @@ use bytes::Bytes;
 use crate::config::{CompressionType, LogConfig};
 use crate::types::{AppendError, AppendOrigin, RecordErrors, TopicPartition};
 
-/// A batch that may be appended: its header to be patched, and its records as they came or anew.
+/// A batch ready to append: its header, still to be patched, and its original or re-encoded records.
 #[derive(Debug)]
-pub(crate) struct Checked<'a> {
+pub(crate) struct ValidatedBatch<'a> {
     pub header: BatchHeader,
     body: Body<'a>,
 }
@@ -24,7 +24,7 @@ enum Body<'a> {
     Rebuilt(Bytes),
 }
 
-impl Checked<'_> {
+impl ValidatedBatch<'_> {
     pub fn body(&self) -> &[u8] {
         match &self.body {
             Body::AsCame(bytes) => bytes,
@@ -58,7 +58,7 @@ pub(crate) fn check<'a>(
     origin: AppendOrigin,
     end_offset: i64,
     now: i64,
-) -> Result<Vec<Checked<'a>>, AppendError> {
+) -> Result<Vec<ValidatedBatch<'a>>, AppendError> {
     let mut checked = Vec::with_capacity(1);
     let mut batches = Batches::new(bytes);
     let mut offset = end_offset;
@@ -90,7 +90,7 @@ fn check_one<'a>(
     origin: AppendOrigin,
     offset: i64,
     now: i64,
-) -> Result<Checked<'a>, AppendError> {
+) -> Result<ValidatedBatch<'a>, AppendError> {
     let mut header = batch.header;
     let size = batch.bytes.len();
     let too_large = |size| AppendError::TooLarge { partition: partition.clone(), size, max: config.max_message_bytes };
@@ -156,12 +156,12 @@ fn check_one<'a>(
             return Err(too_large(rebuilt.len()));
         }
         let header = BatchHeader::read(&rebuilt).map_err(broken)?;
-        return Ok(Checked { header, body: Body::Rebuilt(rebuilt) });
+        return Ok(ValidatedBatch { header, body: Body::Rebuilt(rebuilt) });
     }
     if stale_crc {
         header.crc = crc_of(&header, batch.body());
     }
-    Ok(Checked { header, body: Body::AsCame(batch.body()) })
+    Ok(ValidatedBatch { header, body: Body::AsCame(batch.body()) })
 }
 
 /// What a topic asks of each record of a batch.

@@ -14,4 +14,4 @@ pub mod recovery;
 pub mod time;
 pub mod trigger;
 
-pub use machine::{Act, MicroBatch, Outcome, Step};
+pub use machine::{Action, MicroBatch, Outcome, Step};

@@ -1,4 +1,4 @@
-//! Every bound of this room by name.
+//! The limits of this crate.
 
 /// Spark's `spark.sql.streaming.minBatchesToRetain`: how many batches stay readable in the checkpoint's logs.
 pub const MIN_BATCHES_TO_RETAIN: i64 = 100;

@@ -1,4 +1,4 @@
-//! The micro-batch machine: says the next act of a query and is told its outcome. Spark's contract is the order of
+//! The micro-batch machine: says the next action of a query and is told its outcome. Spark's contract is the order of
 //! durable writes: offsets before the batch, the commit after it, and what a batch consumed is forgotten by its
 //! source only once the next batch's offsets are written.
 //!
@@ -35,7 +35,7 @@ impl Settings {
 
 /// What the driver is to do next.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Act {
+pub enum Action {
     /// Ask every source how far it could read from here: `from` has one entry per source.
     AskSources {
         /// Where the next batch starts, source by source.
@@ -75,16 +75,16 @@ pub enum Act {
     Stop,
 }
 
-/// An act with its number.
+/// An action with its number.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Step {
-    /// 1 for the first act of a run, and so on.
+    /// 1 for the first action of a run, and so on.
     pub number: u64,
     /// What to do.
-    pub act: Act,
+    pub action: Action,
 }
 
-/// What came of the act that was given last.
+/// What came of the action that was given last.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
     /// The sources' answers, one each: how far the next batch may read; `None` = there is nothing to read at all.
@@ -99,17 +99,17 @@ pub enum Outcome {
     Woken,
 }
 
-/// An outcome that does not belong to the act that was given: a mistake of the driver, not of its input.
+/// An outcome that does not belong to the action that was given: a mistake of the driver, not of its input.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{outcome} is no outcome of the act that was given")]
-pub struct OutOfTurn {
+#[error("unexpected outcome {outcome} for the current step")]
+pub struct UnexpectedOutcome {
     /// The outcome that came.
     pub outcome: &'static str,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Phase {
-    /// Between triggers: the next act depends on the time and on what was found.
+    /// Between triggers: the next action depends on the time and on what was found.
     Idle,
     Asking,
     WritingOffsets {
@@ -137,7 +137,7 @@ pub struct MicroBatch {
     batch: i64,
     committed: Vec<OffsetText>,
     phase: Phase,
-    acts: u64,
+    actions: u64,
     trigger_started: Option<i64>,
     next_trigger: Option<i64>,
     nothing_new: bool,
@@ -162,7 +162,7 @@ impl MicroBatch {
             batch,
             committed,
             phase,
-            acts: 0,
+            actions: 0,
             trigger_started: None,
             next_trigger: None,
             nothing_new: false,
@@ -189,70 +189,70 @@ impl MicroBatch {
         self.nothing_new
     }
 
-    /// Ask for the end: the next act is [`Act::Stop`], whatever was under way.
+    /// Ask for the end: the next action is [`Action::Stop`], whatever was under way.
     pub fn stop(&mut self) {
         self.stopping = true;
     }
 
-    /// The next act.
+    /// The next action.
     pub fn next(&mut self, now: i64) -> Step {
-        let act = self.decide(now);
-        self.acts += 1;
-        Step { number: self.acts, act }
+        let action = self.decide(now);
+        self.actions += 1;
+        Step { number: self.actions, action }
     }
 
-    fn decide(&mut self, now: i64) -> Act {
+    fn decide(&mut self, now: i64) -> Action {
         if self.stopping {
             self.phase = Phase::Stopped;
         }
         match self.phase.clone() {
-            Phase::Stopped => Act::Stop,
+            Phase::Stopped => Action::Stop,
             Phase::Idle => self.between_triggers(now),
             Phase::Planned { end, again } => {
                 self.trigger_started.get_or_insert(now);
                 self.phase = Phase::Running { end: end.clone() };
-                Act::RunBatch { batch: self.batch, start: self.committed.clone(), end, again }
+                Action::RunBatch { batch: self.batch, start: self.committed.clone(), end, again }
             }
-            // An act whose outcome was not told is given again: the driver may have been interrupted.
-            Phase::Asking => Act::AskSources { from: self.committed.clone() },
+            // An action whose outcome was not told is given again: the driver may have been interrupted.
+            Phase::Asking => Action::AskSources { from: self.committed.clone() },
             Phase::WritingOffsets { end } => self.write_offsets(end),
             Phase::Running { end } => {
-                Act::RunBatch { batch: self.batch, start: self.committed.clone(), end, again: true }
+                Action::RunBatch { batch: self.batch, start: self.committed.clone(), end, again: true }
             }
-            Phase::WritingCommit { .. } => Act::WriteCommit { batch: self.batch },
-            Phase::Sleeping => Act::Sleep { until: self.next_trigger.unwrap_or(now) },
+            Phase::WritingCommit { .. } => Action::WriteCommit { batch: self.batch },
+            Phase::Sleeping => Action::Sleep { until: self.next_trigger.unwrap_or(now) },
         }
     }
 
-    fn between_triggers(&mut self, now: i64) -> Act {
+    fn between_triggers(&mut self, now: i64) -> Action {
         let trigger = self.settings.trigger;
         if (self.ran_once && trigger == Trigger::Once) || (self.nothing_new && trigger.ends_by_itself()) {
             self.phase = Phase::Stopped;
-            return Act::Stop;
+            return Action::Stop;
         }
         if let Some(due) = self.next_trigger
             && now < due
         {
             self.phase = Phase::Sleeping;
-            return Act::Sleep { until: due };
+            return Action::Sleep { until: due };
         }
         self.next_trigger = None;
         self.trigger_started = Some(now);
         self.phase = Phase::Asking;
-        Act::AskSources { from: self.committed.clone() }
+        Action::AskSources { from: self.committed.clone() }
     }
 
-    fn write_offsets(&self, end: Vec<OffsetText>) -> Act {
+    fn write_offsets(&self, end: Vec<OffsetText>) -> Action {
         // As Spark counts: batch N keeps the `min_batches_to_retain` batches before it, and itself.
         let oldest = self.batch - self.settings.min_batches_to_retain;
-        Act::WriteOffsets { batch: self.batch, end, prune_below: (oldest > 0).then_some(oldest) }
+        Action::WriteOffsets { batch: self.batch, end, prune_below: (oldest > 0).then_some(oldest) }
     }
 
-    /// Takes the outcome of the act that was given last.
+    /// Takes the outcome of the action that was given last.
     ///
     /// # Errors
-    /// When the outcome does not belong to that act; the machine is unchanged then.
-    pub fn told(&mut self, now: i64, outcome: Outcome) -> Result<(), OutOfTurn> {
+    /// When the outcome does not belong to that action; the machine is unchanged then.
+    pub fn complete(&mut self, now: i64, outcome: Outcome) -> Result<(), UnexpectedOutcome> {
         match (self.phase.clone(), outcome) {
             (Phase::Asking, Outcome::Latest(latest)) => self.on_latest(now, latest),
             (Phase::WritingOffsets { end }, Outcome::OffsetsWritten) => {
@@ -271,7 +271,7 @@ impl MicroBatch {
                 self.next_trigger = None;
             }
             (_, outcome) => {
-                return Err(OutOfTurn { outcome: outcome.name() });
+                return Err(UnexpectedOutcome { outcome: outcome.name() });
             }
         }
         Ok(())

@@ -5,7 +5,7 @@ use crate::machine::OffsetText;
 
 /// What was found in a checkpoint.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Facts {
+pub struct CheckpointState {
     /// The highest batch in `offsets/` with its content.
     pub latest_offsets: Option<(i64, OffsetSeq)>,
     /// The content of `offsets/N-1`, where N is the highest batch.
@@ -41,7 +41,7 @@ pub enum Start {
 
 /// Why a checkpoint cannot be gone on with.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Refused {
+pub enum RecoveryError {
     /// `offsets/N-1` is gone although N is not committed.
     #[error("batch {0} doesn't exist")]
     PreviousBatchMissing(i64),
@@ -64,21 +64,21 @@ pub enum Refused {
 ///
 /// # Errors
 /// When the checkpoint contradicts itself or belongs to another query.
-pub fn decide(facts: Facts) -> Result<Start, Refused> {
+pub fn decide(facts: CheckpointState) -> Result<Start, RecoveryError> {
     let Some((batch, offsets)) = facts.latest_offsets else {
         return match facts.latest_commit {
-            Some((committed, _)) => Err(Refused::CommitWithoutOffsets(committed)),
+            Some((committed, _)) => Err(RecoveryError::CommitWithoutOffsets(committed)),
             None => Ok(Start::NewQuery),
         };
     };
     let fits = |offsets: &OffsetSeq| {
         let had = offsets.sources.len();
-        if had == facts.sources { Ok(()) } else { Err(Refused::SourcesChanged { had, has: facts.sources }) }
+        if had == facts.sources { Ok(()) } else { Err(RecoveryError::SourcesChanged { had, has: facts.sources }) }
     };
     fits(&offsets)?;
     if let Some((committed, _)) = facts.latest_commit {
         if committed > batch {
-            return Err(Refused::CommitWithoutOffsets(committed));
+            return Err(RecoveryError::CommitWithoutOffsets(committed));
         }
         if committed == batch {
             return Ok(Start::StartAfter { batch, end: offsets.sources });
@@ -90,7 +90,7 @@ pub fn decide(facts: Facts) -> Result<Start, Refused> {
             fits(&previous)?;
             Some(previous.sources)
         }
-        (_, None) => return Err(Refused::PreviousBatchMissing(batch - 1)),
+        (_, None) => return Err(RecoveryError::PreviousBatchMissing(batch - 1)),
     };
     Ok(Start::RunAgain { batch, start, end: offsets.sources })
 }

@@ -48,7 +48,7 @@ pub(crate) fn partition() -> TopicPartition {
 
 /// A record that was appended.
 #[derive(Clone, Debug)]
-pub(crate) struct Written {
+pub(crate) struct AppendedRecord {
     pub(crate) key: String,
     pub(crate) value: Option<String>,
     /// When, and the time that the record itself says.
@@ -70,7 +70,7 @@ pub(crate) struct Transaction {
 /// All that was appended, as its clients know it.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Model {
-    pub(crate) records: BTreeMap<i64, Written>,
+    pub(crate) records: BTreeMap<i64, AppendedRecord>,
     pub(crate) transactions: Vec<Transaction>,
     /// Producer -> offset -> the last sequence number of the batch that begins there.
     pub(crate) sequences: BTreeMap<i64, BTreeMap<i64, i32>>,
@@ -106,7 +106,7 @@ impl Model {
         self.open().map(|(_, t)| t.first).min().unwrap_or(self.end)
     }
 
-    pub(crate) fn committed(&self, offset: i64) -> Option<&Written> {
+    pub(crate) fn committed(&self, offset: i64) -> Option<&AppendedRecord> {
         let written = self.records.get(&offset)?;
         match written.transaction {
             None => Some(written),
@@ -122,9 +122,9 @@ impl Model {
     }
 }
 
-/// What the story did so far.
+/// What the scenario did so far.
 #[derive(Default)]
-pub(crate) struct Told {
+pub(crate) struct History {
     pub(crate) model: Model,
     /// Before a truncation that is under way.
     pub(crate) before: Option<Model>,
@@ -140,14 +140,14 @@ pub(crate) struct Told {
     pub(crate) phases: Phases,
 }
 
-pub(crate) struct Story {
+pub(crate) struct Scenario {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) clock: SimClock,
     pub(crate) dir: LogDir,
     pub(crate) log: Log,
 }
 
-pub(crate) fn open(disk: &Arc<dyn Disk>, clock: &SimClock, policy: Policy, from_scratch: bool) -> Result<Story, Stop> {
+pub(crate) fn open(disk: &Arc<dyn Disk>, clock: &SimClock, policy: Policy, from_scratch: bool) -> Result<Scenario, Stop> {
     open_with(disk, clock, config(policy), from_scratch)
 }
 
@@ -156,7 +156,7 @@ pub(crate) fn open_with(
     clock: &SimClock,
     config: LogConfig,
     from_scratch: bool,
-) -> Result<Story, Stop> {
+) -> Result<Scenario, Stop> {
     let dir = LogDir::open(disk.clone(), Path::new(ROOT))?;
     let point = |offsets: BTreeMap<TopicPartition, i64>| offsets.get(&partition()).copied().unwrap_or(0);
     let (recovery_point, log_start_offset) = (point(dir.recovery_points()?), point(dir.log_start_offsets()?));
@@ -171,14 +171,14 @@ pub(crate) fn open_with(
         now: clock.now(),
     };
     let (log, _) = Log::open(disk.clone(), partition(), open)?;
-    Ok(Story { disk: disk.clone(), clock: clock.clone(), dir, log })
+    Ok(Scenario { disk: disk.clone(), clock: clock.clone(), dir, log })
 }
 
-impl Story {
+impl Scenario {
     /// One batch of these keys; keys behind a minus are tombstones.
     pub(crate) fn append(
         &mut self,
-        told: &mut Told,
+        history: &mut History,
         producer: i64,
         codec: Codec,
         txn: Option<usize>,
@@ -187,7 +187,7 @@ impl Story {
         let at = self.log.log_end_offset();
         let mut options = BatchOptions { codec, transactional: txn.is_some(), ..BatchOptions::default() };
         if producer >= 0 {
-            let of_one = told.model.sequences.entry(producer).or_default();
+            let of_one = history.model.sequences.entry(producer).or_default();
             let sequence = of_one.last_key_value().map_or(0, |(_, last)| last + 1);
             of_one.insert(at, sequence + keys.len() as i32 - 1);
             options = BatchOptions { producer_id: producer, producer_epoch: 0, base_sequence: sequence, ..options };
@@ -196,23 +196,23 @@ impl Story {
         for (offset, key) in (at..).zip(keys) {
             let (key, value) = match key.strip_prefix('-') {
                 Some(key) => (key.to_owned(), None),
-                None => ((*key).to_owned(), Some(format!("{}-{}", told.serial, "v".repeat(30)))),
+                None => ((*key).to_owned(), Some(format!("{}-{}", history.serial, "v".repeat(30)))),
             };
             let at = self.clock.now();
-            let timestamp = at + told.skew;
+            let timestamp = at + history.skew;
             builder.append(timestamp, Some(key.as_bytes()), value.as_deref().map(str::as_bytes));
-            told.model.records.insert(offset, Written { key, value, at, timestamp, transaction: txn });
-            told.serial += 1;
+            history.model.records.insert(offset, AppendedRecord { key, value, at, timestamp, transaction: txn });
+            history.serial += 1;
         }
         if let Some(number) = txn
-            && number == told.model.transactions.len()
+            && number == history.model.transactions.len()
         {
-            told.model.transactions.push(Transaction { producer, first: at, marker: None });
+            history.model.transactions.push(Transaction { producer, first: at, marker: None });
         }
-        self.write(told, &builder.build().unwrap(), AppendOrigin::Client)
+        self.write(history, &builder.build().unwrap(), AppendOrigin::Client)
     }
 
-    pub(crate) fn end(&mut self, told: &mut Told, producer: i64, number: usize, commit: bool) -> Result<(), Stop> {
+    pub(crate) fn end(&mut self, history: &mut History, producer: i64, number: usize, commit: bool) -> Result<(), Stop> {
         let mut builder = BatchBuilder::new(BatchOptions {
             producer_id: producer,
             producer_epoch: 0,
@@ -223,28 +223,28 @@ impl Story {
         let kind = if commit { ControlType::Commit } else { ControlType::Abort };
         let value = EndTxnMarker { coordinator_epoch: 1 }.to_bytes();
         builder.append(self.clock.now(), Some(&control_key(kind)), Some(&value));
-        told.model.transactions[number].marker = Some((self.log.log_end_offset(), commit));
-        self.write(told, &builder.build().unwrap(), AppendOrigin::Coordinator)
+        history.model.transactions[number].marker = Some((self.log.log_end_offset(), commit));
+        self.write(history, &builder.build().unwrap(), AppendOrigin::Coordinator)
     }
 
-    pub(crate) fn write(&mut self, told: &mut Told, batch: &[u8], origin: AppendOrigin) -> Result<(), Stop> {
+    pub(crate) fn write(&mut self, history: &mut History, batch: &[u8], origin: AppendOrigin) -> Result<(), Stop> {
         self.clock.advance(10);
         let appended = self.log.append_as_leader(batch, EPOCH, origin, self.clock.now());
-        let last_record = told.model.records.last_key_value().map(|(at, _)| *at);
-        let markers = told.model.transactions.iter().filter_map(|t| t.marker.map(|(at, _)| at));
-        told.model.end = markers.chain(last_record).max().map_or(0, |at| at + 1);
+        let last_record = history.model.records.last_key_value().map(|(at, _)| *at);
+        let markers = history.model.transactions.iter().filter_map(|t| t.marker.map(|(at, _)| at));
+        history.model.end = markers.chain(last_record).max().map_or(0, |at| at + 1);
         appended?;
-        assert_eq!(self.log.log_end_offset(), told.model.end);
+        assert_eq!(self.log.log_end_offset(), history.model.end);
         Ok(())
     }
 
-    pub(crate) fn sync(&mut self, told: &mut Told) -> Result<(), Stop> {
+    pub(crate) fn sync(&mut self, history: &mut History) -> Result<(), Stop> {
         if let Some(ticket) = self.log.sync_ticket() {
             ticket.run()?;
             self.log.synced(&ticket);
             self.log.on_high_watermark(ticket.end_offset());
         }
-        told.durable = told.durable.max(self.log.synced_offset());
+        history.durable = history.durable.max(self.log.synced_offset());
         Ok(())
     }
 
@@ -255,50 +255,50 @@ impl Story {
     }
 
     /// Cleans as far as a map of so many bytes reaches; gives the offset up to which the log is clean.
-    pub(crate) fn clean(&mut self, told: &mut Told, map_bytes: usize) -> Result<i64, Stop> {
+    pub(crate) fn clean(&mut self, history: &mut History, map_bytes: usize) -> Result<i64, Stop> {
         let settings = CleanerSettings { map_bytes, load_factor: 0.9, buffer_bytes: 300, secret: 3 };
-        self.clean_by(told, &settings)
+        self.clean_by(history, &settings)
     }
 
-    pub(crate) fn clean_by(&mut self, told: &mut Told, settings: &CleanerSettings) -> Result<i64, Stop> {
+    pub(crate) fn clean_by(&mut self, history: &mut History, settings: &CleanerSettings) -> Result<i64, Stop> {
         let now = self.clock.now();
         let cleaned = self.dir.cleaner_offsets()?.get(&partition()).copied();
         let synced = self.log.synced_offset();
-        let stable = if told.believes { synced } else { self.log.last_stable_offset(synced) };
+        let stable = if history.believes { synced } else { self.log.last_stable_offset(synced) };
         let cleanable = self.log.cleanable(cleaned, stable, now)?;
-        told.phases.begin("clean");
+        history.phases.begin("clean");
         let mut job = self.log.begin_clean(&cleanable, now)?;
         job.build_map(settings, &mut |_| true)?;
         while let Some(group) = job.clean_next(&mut |_| true)? {
-            told.phases.begin("swap");
-            told.deleted.push(self.log.swap_in(group, now)?);
-            told.phases.begin("clean");
+            history.phases.begin("swap");
+            history.deleted.push(self.log.swap_in(group, now)?);
+            history.phases.begin("clean");
         }
-        told.phases.begin("cleaner checkpoint");
+        history.phases.begin("cleaner checkpoint");
         job.sync_names()?;
         self.dir.write_cleaner_offsets(&[(partition(), job.end_offset())].into())?;
-        told.phases.begin("append and sync");
+        history.phases.begin("append and sync");
         Ok(job.end_offset())
     }
 
     /// Removes what was renamed to `.deleted`, as happens some time later.
-    pub(crate) fn remove(&mut self, told: &mut Told) -> Result<(), Stop> {
-        told.phases.begin("removal of what was replaced");
-        for files in told.deleted.drain(..) {
+    pub(crate) fn remove(&mut self, history: &mut History) -> Result<(), Stop> {
+        history.phases.begin("removal of what was replaced");
+        for files in history.deleted.drain(..) {
             remove_deleted(&*self.disk, &files)?;
         }
-        told.phases.begin("append and sync");
+        history.phases.begin("append and sync");
         Ok(())
     }
 
-    pub(crate) fn retain(&mut self, told: &mut Told) -> Result<(), Stop> {
-        told.phases.begin("retention");
+    pub(crate) fn retain(&mut self, history: &mut History) -> Result<(), Stop> {
+        history.phases.begin("retention");
         let deleted = self.log.delete_old_segments(self.log.synced_offset(), self.clock.now());
-        told.start = told.start.max(self.log.log_start_offset());
+        history.start = history.start.max(self.log.log_start_offset());
         if let Some(deleted) = deleted? {
-            told.start = told.start.max(self.log.log_start_offset());
+            history.start = history.start.max(self.log.log_start_offset());
             self.checkpoint()?;
-            told.deleted.push(deleted);
+            history.deleted.push(deleted);
         }
         Ok(())
     }

@@ -19,7 +19,7 @@ const START: i64 = 1_700_000_000_000;
 
 /// What was promised.
 #[derive(Default)]
-struct Told {
+struct History {
     old_end: i64,
     /// The deletion was begun, and has been promised.
     deleting: bool,
@@ -66,51 +66,51 @@ fn write(log: &mut Log, batches: usize, sequence: i32) -> Result<i64, Stop> {
     Ok(log.synced_offset())
 }
 
-fn story(disk: &SimDisk, told: &mut Told) -> Result<(), Stop> {
+fn scenario(disk: &SimDisk, history: &mut History) -> Result<(), Stop> {
     let phases = Phases::of(disk);
     let shared: Arc<dyn Disk> = Arc::new(disk.clone());
     phases.begin("start");
     let dir = LogDir::open(shared.clone(), Path::new(ROOT))?;
     phases.begin("the old topic");
     let mut log = open(&shared, &dir, OLD, START)?;
-    told.old_end = write(&mut log, 12, 0)?;
+    history.old_end = write(&mut log, 12, 0)?;
     log.delete_records(9)?;
-    dir.write_recovery_points(&[(partition(), told.old_end)].into())?;
+    dir.write_recovery_points(&[(partition(), history.old_end)].into())?;
     dir.write_log_start_offsets(&[(partition(), 9)].into())?;
     dir.write_cleaner_offsets(&[(partition(), 9)].into())?;
     phases.begin("topic deletion");
-    told.deleting = true;
+    history.deleting = true;
     let gone = log.mark_deleted(Uuid::from_u128(7))?;
     // The checkpoints forget the topic before another may have its name.
     dir.write_recovery_points(&[].into())?;
     dir.write_log_start_offsets(&[].into())?;
     dir.write_cleaner_offsets(&[].into())?;
-    told.deleted = true;
+    history.deleted = true;
     phases.begin("the new topic");
     let mut log = open(&shared, &dir, NEW, START)?;
-    told.new_end = write(&mut log, 3, 0)?;
+    history.new_end = write(&mut log, 3, 0)?;
     phases.begin("removal of the old topic's files");
     shared.remove_dir_all(&gone)?;
     shared.sync_dir(Path::new(ROOT))?;
     phases.begin("the new topic");
-    told.new_end = write(&mut log, 3, 3)?;
+    history.new_end = write(&mut log, 3, 3)?;
     phases.begin("clean stop");
     log.close_clean()?;
-    dir.write_recovery_points(&[(partition(), told.new_end)].into())?;
+    dir.write_recovery_points(&[(partition(), history.new_end)].into())?;
     dir.mark_clean(1)?;
     Ok(())
 }
 
-fn check(left: &SimDisk, told: &Told, at_crash: &str) {
+fn check(left: &SimDisk, history: &History, at_crash: &str) {
     let disk: Arc<dyn Disk> = Arc::new(left.clone());
     let dir = LogDir::open(disk.clone(), Path::new(ROOT)).unwrap();
     let there = disk.exists(&dir.partition_dir(&partition()));
-    if told.deleted {
+    if history.deleted {
         // Nothing of the old topic is taken for the new one.
         let log = open(&disk, &dir, NEW, START).unwrap_or_else(|e| panic!("{at_crash}: {e:?}"));
         assert_eq!(log.log_start_offset(), 0, "{at_crash}");
         assert!(
-            log.log_end_offset() >= told.new_end && log.log_end_offset() <= 6,
+            log.log_end_offset() >= history.new_end && log.log_end_offset() <= 6,
             "{at_crash}: {}",
             log.log_end_offset()
         );
@@ -122,29 +122,29 @@ fn check(left: &SimDisk, told: &Told, at_crash: &str) {
         );
     } else if there {
         let log = open(&disk, &dir, OLD, START).unwrap_or_else(|e| panic!("{at_crash}: {e:?}"));
-        assert!(log.log_end_offset() >= told.old_end, "{at_crash}: {} of {}", log.log_end_offset(), told.old_end);
+        assert!(log.log_end_offset() >= history.old_end, "{at_crash}: {} of {}", log.log_end_offset(), history.old_end);
     } else {
-        assert!(told.deleting || told.old_end == 0, "{at_crash}: the topic is gone and nobody deleted it");
+        assert!(history.deleting || history.old_end == 0, "{at_crash}: the topic is missing although it was not deleted");
         let marked = dir.deleted_dirs().unwrap().len();
-        assert_eq!(marked, usize::from(told.deleting), "{at_crash}: what is to be deleted can be found");
+        assert_eq!(marked, usize::from(history.deleting), "{at_crash}: what is to be deleted can be found");
     }
 }
 
 #[test]
-fn a_crash_at_any_file_operation_of_a_topic_that_is_deleted_and_made_anew() {
+fn a_crash_at_any_file_operation_of_a_topic_that_is_deleted_and_recreated() {
     let whole = SimDisk::new(1);
-    let mut told = Told::default();
-    story(&whole, &mut told).unwrap();
+    let mut history = History::default();
+    scenario(&whole, &mut history).unwrap();
     let (operations, tally, seeds) = (whole.operations(), whole.tally(), 6);
-    check(&whole.restart(Loss::Power), &told, "no crash");
+    check(&whole.restart(Loss::Power), &history, "no crash");
     for at in 1..=operations {
         for seed in 0..seeds {
             let loss = if seed == 0 { Loss::Process } else { Loss::Power };
-            let (disk, mut told) = (SimDisk::new(at * seeds + seed), Told::default());
+            let (disk, mut history) = (SimDisk::new(at * seeds + seed), History::default());
             disk.crash_at(at);
-            assert!(story(&disk, &mut told).is_err());
+            assert!(scenario(&disk, &mut history).is_err());
             let at_crash = format!("crash at operation {at} of {operations}, seed {seed}, {loss:?}");
-            check(&disk.restart(loss), &told, &at_crash);
+            check(&disk.restart(loss), &history, &at_crash);
         }
     }
     summary("a topic's deletion", &tally, seeds, &[Operation::Rename, Operation::RemoveDir, Operation::SyncDir]);

@@ -8,7 +8,7 @@ use andiron_simulator::{Loss, SimClock, SimDisk};
 use andiron_storage::{AppendError, AppendOrigin, Disk, LogError};
 use bytes::Bytes;
 
-use crate::storage_crash::{Told, check, open, records};
+use crate::storage_crash::{History, check, open, records};
 
 const BATCHES: i64 = 45;
 
@@ -39,14 +39,14 @@ fn batch(at: i64, now: i64) -> (Bytes, Vec<String>, AppendOrigin) {
 
 /// Appends all batches to a log whose file system has space for so many more bytes, and gets more when a batch was refused,
 /// unless the machine stops then. Says how often one was refused.
-fn story(space: u64, stop: Option<Loss>) -> u64 {
+fn scenario(space: u64, stop: Option<Loss>) -> u64 {
     let at_stop = format!("{space} bytes, {stop:?}");
     let disk = SimDisk::new(space);
     let shared: Arc<dyn Disk> = Arc::new(disk.clone());
     let clock = SimClock::new(1_700_000_000_000);
     let (mut s, _) = open(&shared, &clock, false).unwrap();
     disk.set_capacity(Some(disk.used() + space));
-    let mut told = Told::default();
+    let mut history = History::default();
     let mut refused = 0;
     for at in 0..BATCHES {
         let now = clock.advance(10);
@@ -73,7 +73,7 @@ fn story(space: u64, stop: Option<Loss>) -> u64 {
                         }
                         let left = left.restart(Loss::Process);
                         left.set_capacity(None);
-                        check(&left, &clock, &told, &at_stop);
+                        check(&left, &clock, &history, &at_stop);
                         return refused;
                     }
                     disk.set_capacity(Some(disk.used() + space));
@@ -81,31 +81,31 @@ fn story(space: u64, stop: Option<Loss>) -> u64 {
             }
         }
         for (offset, key) in (end..).zip(keys) {
-            told.appended.entry(offset).or_default().push(key);
+            history.appended.entry(offset).or_default().push(key);
         }
         if at % 4 == 3 {
-            s.sync(&mut told).unwrap();
+            s.sync(&mut history).unwrap();
         }
     }
     disk.set_capacity(None);
-    s.sync(&mut told).unwrap();
-    assert_eq!(told.durable, s.log.log_end_offset(), "{at_stop}");
+    s.sync(&mut history).unwrap();
+    assert_eq!(history.durable, s.log.log_end_offset(), "{at_stop}");
     let aborted = s.log.aborted_transactions(0, i64::MAX).unwrap();
     assert_eq!(aborted.len() as i64, (BATCHES / 5 + 1) / 2, "{at_stop}: each is indexed once");
-    check(&disk.restart(stop.unwrap_or(Loss::Power)), &clock, &told, &at_stop);
+    check(&disk.restart(stop.unwrap_or(Loss::Power)), &clock, &history, &at_stop);
     refused
 }
 
 #[test]
 fn a_file_system_that_is_full_at_any_byte_refuses_a_batch_whole() {
     let mut refused = 0;
-    // A batch has some 200 bytes, and the space is given anew each time.
+    // A batch has about 200 bytes; the free space is reset for each run.
     for space in (400..900).step_by(11) {
-        refused += story(space, None);
+        refused += scenario(space, None);
     }
     for space in (1..12_000).step_by(131) {
         for stop in [Loss::Process, Loss::Power] {
-            refused += story(space, Some(stop));
+            refused += scenario(space, Some(stop));
         }
     }
     println!("a full disk: {refused} batches refused");
@@ -119,7 +119,7 @@ fn what_a_failed_write_has_left_does_not_come_back_with_a_loss_of_power() {
         let shared: Arc<dyn Disk> = Arc::new(disk.clone());
         let clock = SimClock::new(1_700_000_000_000);
         let (mut s, _) = open(&shared, &clock, false).unwrap();
-        let mut told = Told::default();
+        let mut history = History::default();
         for at in 0..3 {
             let now = clock.advance(10);
             let (batch, keys, origin) = batch(at, now);
@@ -132,11 +132,11 @@ fn what_a_failed_write_has_left_does_not_come_back_with_a_loss_of_power() {
             }
             let end = s.log.append_as_leader(&batch, 4, origin, now).unwrap().base_offset;
             for (offset, key) in (end..).zip(keys) {
-                told.appended.entry(offset).or_default().push(key);
+                history.appended.entry(offset).or_default().push(key);
             }
-            s.sync(&mut told).unwrap();
+            s.sync(&mut history).unwrap();
         }
-        assert_eq!(told.durable, 9);
-        check(&disk.restart(Loss::Power), &clock, &told, &format!("seed {seed}"));
+        assert_eq!(history.durable, 9);
+        check(&disk.restart(Loss::Power), &clock, &history, &format!("seed {seed}"));
     }
 }

@@ -1,13 +1,13 @@
-//! Stories in the made-up world.
+//! Scenarios in the made-up world.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod arbitrary_cleaning;
 mod cleaning;
-mod cleaning_arbitrary;
+mod cleaning_seeds;
 mod cleaning_crash;
 mod deletion_crash;
 mod full_disk;
 mod journal_crash;
-mod kills;
+mod power_loss;
 mod stop;
 mod storage_crash;

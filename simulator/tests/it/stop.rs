@@ -1,4 +1,4 @@
-//! What ends a story before its time, and what it was at.
+//! What ends a scenario before its time, and what it was at.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -6,7 +6,7 @@ use std::sync::Arc;
 use andiron_simulator::{Operation, SimClock, SimDisk, Tally};
 use andiron_storage::Disk;
 
-/// What ended a story early.
+/// What ended a scenario early.
 #[derive(Debug)]
 pub(crate) struct Stop {
     pub(crate) error: Box<dyn std::error::Error>,
@@ -18,7 +18,7 @@ impl<E: std::error::Error + 'static> From<E> for Stop {
     }
 }
 
-/// Tells the disk what the story is at, so that its operations can be counted by that.
+/// Tells the disk what the scenario is at, so that its operations can be counted by that.
 #[derive(Default)]
 pub(crate) struct Phases(Option<SimDisk>);
 
@@ -34,23 +34,23 @@ impl Phases {
     }
 }
 
-/// Tells a story on a new disk, up to the operation at which everything stops, if any. `told` begins what is told in it.
+/// Tells a scenario on a new disk, up to the operation at which everything stops, if any. `history` begins what is told in it.
 pub(crate) fn tell<T>(
     crash_at: Option<u64>,
     seed: u64,
-    told: impl FnOnce(Phases) -> T,
-    story: impl FnOnce(&Arc<dyn Disk>, &SimClock, &mut T) -> Result<(), Stop>,
+    history: impl FnOnce(Phases) -> T,
+    scenario: impl FnOnce(&Arc<dyn Disk>, &SimClock, &mut T) -> Result<(), Stop>,
 ) -> (SimDisk, SimClock, T) {
     let disk = SimDisk::new(seed);
     if let Some(at) = crash_at {
         disk.crash_at(at);
     }
     let clock = SimClock::new(1_700_000_000_000);
-    let mut told = told(Phases::of(&disk));
+    let mut history = history(Phases::of(&disk));
     let shared: Arc<dyn Disk> = Arc::new(disk.clone());
-    let ended = story(&shared, &clock, &mut told);
+    let ended = scenario(&shared, &clock, &mut history);
     assert_eq!(ended.is_err(), crash_at.is_some(), "{ended:?}");
-    (disk, clock, told)
+    (disk, clock, history)
 }
 
 /// One line: at how many operations of each phase a crash was tried, and of which kinds they are. Every kind of `wanted` must be

@@ -9,7 +9,7 @@ use andiron_protocol::batch::{BatchBuilder, BatchOptions, Batches, ControlType, 
 use andiron_protocol::compression::Codec;
 use andiron_simulator::{Loss, Operation, SimClock, SimDisk};
 use andiron_storage::{
-    AppendError, AppendOrigin, DeletedFiles, Disk, Log, LogConfig, LogDir, LogDirError, OpenLog, OpenMode, Recovered,
+    AppendError, AppendOrigin, DeletedFiles, Disk, Log, LogConfig, LogDir, LogDirError, OpenLog, OpenMode, RecoveryInfo,
     TopicPartition, remove_deleted,
 };
 use uuid::Uuid;
@@ -34,9 +34,9 @@ fn partition() -> TopicPartition {
     TopicPartition::new("t", 0)
 }
 
-/// What the story did so far, as its client knows it.
+/// What the scenario did so far, as its client knows it.
 #[derive(Default)]
-pub(crate) struct Told {
+pub(crate) struct History {
     /// Keys that were ever appended at an offset; after a truncation there may be several.
     pub(crate) appended: BTreeMap<i64, Vec<String>>,
     /// Everything below is promised.
@@ -52,14 +52,14 @@ pub(crate) struct Told {
     phases: Phases,
 }
 
-pub(crate) struct Story {
+pub(crate) struct Scenario {
     disk: Arc<dyn Disk>,
     clock: SimClock,
     dir: LogDir,
     pub(crate) log: Log,
 }
 
-pub(crate) fn open(disk: &Arc<dyn Disk>, clock: &SimClock, from_scratch: bool) -> Result<(Story, Recovered), Stop> {
+pub(crate) fn open(disk: &Arc<dyn Disk>, clock: &SimClock, from_scratch: bool) -> Result<(Scenario, RecoveryInfo), Stop> {
     let dir = LogDir::open(disk.clone(), Path::new(ROOT))?;
     let point = |offsets: BTreeMap<TopicPartition, i64>| offsets.get(&partition()).copied().unwrap_or(0);
     let (recovery_point, log_start_offset) = (point(dir.recovery_points()?), point(dir.log_start_offsets()?));
@@ -74,27 +74,27 @@ pub(crate) fn open(disk: &Arc<dyn Disk>, clock: &SimClock, from_scratch: bool) -
         now: clock.now(),
     };
     let (log, recovered) = Log::open(disk.clone(), partition(), open)?;
-    Ok((Story { disk: disk.clone(), clock: clock.clone(), dir, log }, recovered))
+    Ok((Scenario { disk: disk.clone(), clock: clock.clone(), dir, log }, recovered))
 }
 
-impl Story {
-    fn append(&mut self, told: &mut Told, producer: i64, codec: Codec, transactional: bool) -> Result<(), Stop> {
-        let sequence = told.sequences.entry(producer).or_insert(0);
+impl Scenario {
+    fn append(&mut self, history: &mut History, producer: i64, codec: Codec, transactional: bool) -> Result<(), Stop> {
+        let sequence = history.sequences.entry(producer).or_insert(0);
         let mut options = BatchOptions { codec, transactional, ..BatchOptions::default() };
         if producer >= 0 {
             options = BatchOptions { producer_id: producer, producer_epoch: 0, base_sequence: *sequence, ..options };
         }
         let mut builder = BatchBuilder::new(options);
-        let keys: Vec<String> = (0..7).map(|i| format!("{}-{i}", told.serial)).collect();
-        told.serial += 1;
+        let keys: Vec<String> = (0..7).map(|i| format!("{}-{i}", history.serial)).collect();
+        history.serial += 1;
         for (i, key) in keys.iter().enumerate() {
             builder.append(self.clock.now() + i as i64, Some(key.as_bytes()), Some(&[b'v'; 40]));
         }
         *sequence += 7;
-        self.write(told, &builder.build().unwrap(), keys, AppendOrigin::Client)
+        self.write(history, &builder.build().unwrap(), keys, AppendOrigin::Client)
     }
 
-    fn end_transaction(&mut self, told: &mut Told, producer: i64, kind: ControlType) -> Result<(), Stop> {
+    fn end_transaction(&mut self, history: &mut History, producer: i64, kind: ControlType) -> Result<(), Stop> {
         let options = BatchOptions {
             producer_id: producer,
             producer_epoch: 0,
@@ -106,28 +106,28 @@ impl Story {
         let value = EndTxnMarker { coordinator_epoch: 1 }.to_bytes();
         builder.append(self.clock.now(), Some(&control_key(kind)), Some(&value));
         let key = String::from_utf8_lossy(&control_key(kind)).into_owned();
-        self.write(told, &builder.build().unwrap(), vec![key], AppendOrigin::Coordinator)
+        self.write(history, &builder.build().unwrap(), vec![key], AppendOrigin::Coordinator)
     }
 
-    fn write(&mut self, told: &mut Told, batch: &[u8], keys: Vec<String>, origin: AppendOrigin) -> Result<(), Stop> {
+    fn write(&mut self, history: &mut History, batch: &[u8], keys: Vec<String>, origin: AppendOrigin) -> Result<(), Stop> {
         self.clock.advance(10);
         let at = self.log.log_end_offset();
         for (i, key) in keys.into_iter().enumerate() {
-            told.appended.entry(at + i as i64).or_default().push(key);
+            history.appended.entry(at + i as i64).or_default().push(key);
         }
         let appended = self.log.append_as_leader(batch, 4, origin, self.clock.now())?;
         assert_eq!((appended.base_offset, appended.duplicate), (at, false));
         Ok(())
     }
 
-    pub(crate) fn sync(&mut self, told: &mut Told) -> Result<(), Stop> {
+    pub(crate) fn sync(&mut self, history: &mut History) -> Result<(), Stop> {
         if let Some(ticket) = self.log.sync_ticket() {
             if let Err(error) = ticket.run() {
                 self.log.set_offline();
                 return Err(error.into());
             }
             self.log.synced(&ticket);
-            told.durable = self.log.synced_offset();
+            history.durable = self.log.synced_offset();
         }
         Ok(())
     }
@@ -138,91 +138,91 @@ impl Story {
         Ok(())
     }
 
-    fn close(mut self, told: &mut Told) -> Result<(), Stop> {
+    fn close(mut self, history: &mut History) -> Result<(), Stop> {
         self.log.close_clean()?;
-        told.durable = self.log.log_end_offset();
+        history.durable = self.log.log_end_offset();
         self.checkpoint()?;
         self.dir.mark_clean(1)?;
-        told.closed = true;
+        history.closed = true;
         Ok(())
     }
 }
 
-/// The story that is cut off at every operation.
-fn story(disk: &Arc<dyn Disk>, clock: &SimClock, told: &mut Told) -> Result<(), Stop> {
-    told.phases.begin("first start");
+/// The scenario that is cut off at every operation.
+fn scenario(disk: &Arc<dyn Disk>, clock: &SimClock, history: &mut History) -> Result<(), Stop> {
+    history.phases.begin("first start");
     let (mut s, _) = open(disk, clock, false)?;
     s.log.assign_epoch(4, 0)?;
-    told.phases.begin("append and sync");
+    history.phases.begin("append and sync");
     for round in 0..3 {
         for (i, codec) in Codec::ALL.into_iter().enumerate() {
-            s.append(told, -1, codec, false)?;
-            s.append(told, 1, codec, false)?;
+            s.append(history, -1, codec, false)?;
+            s.append(history, 1, codec, false)?;
             if i == 2 {
-                s.append(told, 2, Codec::None, true)?;
+                s.append(history, 2, Codec::None, true)?;
             }
         }
-        s.sync(told)?;
+        s.sync(history)?;
         let kind = if round == 1 { ControlType::Commit } else { ControlType::Abort };
-        s.end_transaction(told, 2, kind)?;
-        s.append(told, 1, Codec::None, false)?;
+        s.end_transaction(history, 2, kind)?;
+        s.append(history, 1, Codec::None, false)?;
         if round == 1 {
-            s.sync(told)?;
-            told.phases.begin("checkpoints");
+            s.sync(history)?;
+            history.phases.begin("checkpoints");
             s.checkpoint()?;
-            told.phases.begin("append and sync");
+            history.phases.begin("append and sync");
         }
     }
-    s.sync(told)?;
-    told.phases.begin("delete-records");
+    s.sync(history)?;
+    history.phases.begin("delete-records");
     // DeleteRecords and retention.
-    told.start = s.log.delete_records(30)?;
+    history.start = s.log.delete_records(30)?;
     s.checkpoint()?;
-    told.phases.begin("retention");
+    history.phases.begin("retention");
     let deleted = s.log.delete_old_segments(s.log.synced_offset(), clock.now())?;
-    told.start = told.start.max(s.log.log_start_offset());
+    history.start = history.start.max(s.log.log_start_offset());
     if let Some(deleted) = deleted {
         forget(&s, &deleted)?;
     }
     s.checkpoint()?;
-    told.phases.begin("clean stop");
-    s.append(told, 1, Codec::Lz4, false)?;
-    s.close(told)?;
+    history.phases.begin("clean stop");
+    s.append(history, 1, Codec::Lz4, false)?;
+    s.close(history)?;
 
     // A restart, and as a follower that must give way.
-    told.closed = false;
-    told.phases.begin("start");
+    history.closed = false;
+    history.phases.begin("start");
     let (mut s, recovered) = open(disk, clock, false)?;
     assert!(!recovered.scanned, "a clean close needs no recovery");
-    told.phases.begin("append and sync");
-    s.append(told, 1, Codec::None, false)?;
-    s.append(told, 3, Codec::None, true)?;
-    s.sync(told)?;
+    history.phases.begin("append and sync");
+    s.append(history, 1, Codec::None, false)?;
+    s.append(history, 3, Codec::None, true)?;
+    s.sync(history)?;
     let to = s.log.log_end_offset() - 21;
-    told.truncating = Some(to);
-    told.durable = told.durable.min(to);
-    told.phases.begin("truncation");
+    history.truncating = Some(to);
+    history.durable = history.durable.min(to);
+    history.phases.begin("truncation");
     s.log.truncate_to(to, clock.now())?;
-    told.phases.begin("append and sync");
+    history.phases.begin("append and sync");
     // What producer 1 and 3 wrote last is gone.
     let sequences: Vec<_> = s.log.producers().iter().map(|(id, e)| (*id, e.last_sequence() + 1)).collect();
-    told.sequences = sequences.into_iter().collect();
+    history.sequences = sequences.into_iter().collect();
     s.checkpoint()?;
     for _ in 0..4 {
-        s.append(told, 1, Codec::None, false)?;
-        s.append(told, 3, Codec::Zstd, true)?;
+        s.append(history, 1, Codec::None, false)?;
+        s.append(history, 3, Codec::Zstd, true)?;
     }
-    s.sync(told)?;
-    s.append(told, 1, Codec::None, false)?;
-    told.phases.begin("roll");
+    s.sync(history)?;
+    s.append(history, 1, Codec::None, false)?;
+    history.phases.begin("roll");
     s.log.roll(clock.now())?;
-    told.phases.begin("append and sync");
-    s.append(told, 1, Codec::None, false)?;
-    told.phases.begin("clean stop");
-    s.close(told)
+    history.phases.begin("append and sync");
+    s.append(history, 1, Codec::None, false)?;
+    history.phases.begin("clean stop");
+    s.close(history)
 }
 
-fn forget(s: &Story, deleted: &DeletedFiles) -> Result<(), Stop> {
+fn forget(s: &Scenario, deleted: &DeletedFiles) -> Result<(), Stop> {
     Ok(remove_deleted(&*s.disk, deleted)?)
 }
 
@@ -277,26 +277,26 @@ fn is_index(name: &str) -> bool {
 }
 
 /// Starts again on what the crash left and holds it against what was told.
-pub(crate) fn check(left: &SimDisk, clock: &SimClock, told: &Told, at_crash: &str) {
+pub(crate) fn check(left: &SimDisk, clock: &SimClock, history: &History, at_crash: &str) {
     let disk: Arc<dyn Disk> = Arc::new(left.clone());
     let (s, recovered) = open(&disk, clock, false).unwrap_or_else(|e| panic!("{at_crash}: {e:?}"));
     let log = &s.log;
-    if told.closed {
+    if history.closed {
         assert!(!recovered.scanned, "{at_crash}: closed clean, yet {recovered:?}");
     }
-    assert!(log.log_end_offset() >= told.durable, "{at_crash}: {} of {} are lost", log.log_end_offset(), told.durable);
-    assert!(log.log_start_offset() <= told.start, "{at_crash}: begins at {}", log.log_start_offset());
+    assert!(log.log_end_offset() >= history.durable, "{at_crash}: {} of {} are lost", log.log_end_offset(), history.durable);
+    assert!(log.log_start_offset() <= history.start, "{at_crash}: begins at {}", log.log_start_offset());
     let found = records(log, at_crash);
     for (offset, key) in &found {
-        let known = told.appended.get(offset).unwrap_or_else(|| panic!("{at_crash}: {offset} was never appended"));
+        let known = history.appended.get(offset).unwrap_or_else(|| panic!("{at_crash}: {offset} was never appended"));
         assert!(known.contains(key), "{at_crash}: {key} at {offset}");
-        let promised = *offset < told.durable;
-        let settled = promised && told.truncating.is_some_and(|to| *offset >= to);
-        if promised && (settled || told.truncating.is_none()) {
+        let promised = *offset < history.durable;
+        let settled = promised && history.truncating.is_some_and(|to| *offset >= to);
+        if promised && (settled || history.truncating.is_none()) {
             assert_eq!(known.last(), Some(key), "{at_crash}: offset {offset}");
         }
     }
-    for offset in told.start..told.durable {
+    for offset in history.start..history.durable {
         assert!(found.contains_key(&offset), "{at_crash}: {offset} is lost");
     }
     if let Some(first) = found.keys().next() {
@@ -311,11 +311,11 @@ pub(crate) fn check(left: &SimDisk, clock: &SimClock, told: &Told, at_crash: &st
     let aborted = log.aborted_transactions(log.log_start_offset(), end).unwrap();
 
     // Closed clean it opens without recovery, the same.
-    let mut closing = Told::default();
+    let mut closing = History::default();
     s.close(&mut closing).unwrap();
     let indexes = files(left, is_index);
     let (s, recovered) = open(&disk, clock, false).unwrap();
-    assert_eq!((recovered, s.log.log_end_offset()), (Recovered::default(), end), "{at_crash}");
+    assert_eq!((recovered, s.log.log_end_offset()), (RecoveryInfo::default(), end), "{at_crash}");
     assert_eq!((producers(&s.log), s.log.last_stable_offset(end)), (state.clone(), stable), "{at_crash}");
     drop(s);
 
@@ -341,31 +341,31 @@ pub(crate) fn check(left: &SimDisk, clock: &SimClock, told: &Told, at_crash: &st
 
     // And it goes on.
     let (mut s, _) = open(&disk, clock, false).unwrap();
-    let mut more = Told::default();
+    let mut more = History::default();
     s.append(&mut more, -1, Codec::None, false).unwrap();
     s.sync(&mut more).unwrap();
     assert_eq!(more.durable, end + 7, "{at_crash}");
 }
 
-fn run(crash_at: Option<u64>, seed: u64) -> (SimDisk, SimClock, Told) {
-    tell(crash_at, seed, |phases| Told { phases, ..Told::default() }, story)
+fn run(crash_at: Option<u64>, seed: u64) -> (SimDisk, SimClock, History) {
+    tell(crash_at, seed, |phases| History { phases, ..History::default() }, scenario)
 }
 
 #[test]
 fn a_crash_at_any_file_operation() {
-    let (whole, clock, told) = run(None, 1);
+    let (whole, clock, history) = run(None, 1);
     let tally = whole.tally();
-    check(&whole.restart(Loss::Power), &clock, &told, "no crash");
+    check(&whole.restart(Loss::Power), &clock, &history, "no crash");
     let operations = whole.operations();
     let seeds = 4;
     for at in 1..=operations {
         for seed in 0..seeds {
             let loss = if seed == 0 { Loss::Process } else { Loss::Power };
-            let (disk, clock, told) = run(Some(at), at * seeds + seed);
+            let (disk, clock, history) = run(Some(at), at * seeds + seed);
             check(
                 &disk.restart(loss),
                 &clock,
-                &told,
+                &history,
                 &format!("crash at operation {at} of {operations}, seed {seed}, {loss:?}"),
             );
         }
@@ -379,12 +379,12 @@ fn an_aborted_transaction_that_recovery_indexed_again_is_known_after_the_next_cr
     for seed in 0..20 {
         let first = SimDisk::new(seed);
         let clock = SimClock::new(1_700_000_000_000);
-        let mut told = Told::default();
+        let mut history = History::default();
         let shared: Arc<dyn Disk> = Arc::new(first.clone());
         let (mut s, _) = open(&shared, &clock, false).unwrap();
-        s.append(&mut told, 1, Codec::None, true).unwrap();
-        s.end_transaction(&mut told, 1, ControlType::Abort).unwrap();
-        s.sync(&mut told).unwrap();
+        s.append(&mut history, 1, Codec::None, true).unwrap();
+        s.end_transaction(&mut history, 1, ControlType::Abort).unwrap();
+        s.sync(&mut history).unwrap();
         s.checkpoint().unwrap();
         let end = s.log.log_end_offset();
         let second = first.restart(Loss::Power);
@@ -406,16 +406,16 @@ fn a_failed_sync_closes_the_log() {
     let disk = SimDisk::new(1);
     let shared: Arc<dyn Disk> = Arc::new(disk.clone());
     let clock = SimClock::new(1_700_000_000_000);
-    let mut told = Told::default();
+    let mut history = History::default();
     let (mut s, _) = open(&shared, &clock, false).unwrap();
-    s.append(&mut told, 1, Codec::None, false).unwrap();
+    s.append(&mut history, 1, Codec::None, false).unwrap();
     disk.fail_next_sync();
-    assert!(s.sync(&mut told).is_err());
-    let refused = s.append(&mut told, 1, Codec::None, false);
+    assert!(s.sync(&mut history).is_err());
+    let refused = s.append(&mut history, 1, Codec::None, false);
     let refused = refused.unwrap_err().error.downcast::<AppendError>().unwrap();
     assert!(refused.may_have_happened());
     assert!(s.log.sync_ticket().is_none(), "a failed sync is never tried again");
-    assert_eq!(told.durable, 0);
+    assert_eq!(history.durable, 0);
 }
 
 #[test]

@@ -21,17 +21,17 @@ const PERMISSIVE: [&str; 16] = [
 ];
 
 /// A package and the SPDX expression it declares.
-pub struct Licensed {
+pub struct Package {
     pub name: String,
     pub licence: Option<String>,
 }
 
 /// Every package that offers no permissive way to use it.
-pub fn check(packages: &[Licensed]) -> Vec<String> {
+pub fn check(packages: &[Package]) -> Vec<String> {
     packages.iter().filter_map(|p| refusal(p).map(|why| format!("dependency {}: {why}", p.name))).collect()
 }
 
-fn refusal(package: &Licensed) -> Option<String> {
+fn refusal(package: &Package) -> Option<String> {
     let Some(text) = &package.licence else {
         return Some("declares no licence".into());
     };

@@ -1,38 +1,38 @@
 //! Each rule refuses what it is there for, and lets the rest pass.
 #![allow(clippy::unwrap_used, clippy::panic)]
 
-use super::arrows::{self, Member};
+use super::dependencies::{self, Member};
 use super::files::{self, Source};
-use super::licences::{self, Licensed};
+use super::licences::{self, Package};
 
-fn uses(name: &str, dependencies: &[&str]) -> Vec<String> {
-    arrows::check(&[Member { name: name.into(), uses: dependencies.iter().map(|d| (*d).to_owned()).collect() }])
+fn uses(name: &str, used: &[&str]) -> Vec<String> {
+    dependencies::check(&[Member { name: name.into(), uses: used.iter().map(|d| (*d).to_owned()).collect() }])
 }
 
 #[test]
-fn an_arrow_that_points_back_is_refused() {
+fn a_dependency_on_a_higher_layer_is_refused() {
     assert_eq!(
         uses("andiron-storage", &["andiron-broker"]),
-        ["storage uses broker: no arrow broker -> storage in the design"]
+        ["storage uses broker, which the table of dependencies does not allow"]
     );
     assert_eq!(uses("andiron-engine", &["andiron-broker"]).len(), 1);
     assert_eq!(uses("andiron-simulator", &["andiron-engine"]).len(), 1);
 }
 
 #[test]
-fn arrows_downwards_are_transitive() {
+fn allowed_dependencies_are_transitive() {
     let none: Vec<String> = Vec::new();
     assert_eq!(uses("andiron", &["andiron-protocol", "andiron-client", "andiron-server"]), none);
     assert_eq!(uses("andiron-coordinator", &["andiron-protocol", "andiron-replication"]), none);
 }
 
 #[test]
-fn a_crate_nobody_drew_is_refused() {
+fn a_crate_missing_from_the_table_is_refused() {
     assert!(uses("andiron-utils", &[])[0].contains("not in the table"));
 }
 
 #[test]
-fn a_runtime_in_a_pure_room_is_refused() {
+fn a_runtime_in_a_pure_crate_is_refused() {
     assert!(uses("andiron-broker", &["tokio"])[0].contains("broker depends on tokio"));
     assert!(uses("andiron-plan", &["tonic-prost"])[0].contains("plan depends on tonic-prost"));
     assert!(uses("andiron-client", &["tokio"]).is_empty());
@@ -69,7 +69,7 @@ fn a_file_that_does_not_say_why_it_exists_is_refused() {
 #[test]
 fn a_licence_that_is_not_permissive_is_refused() {
     let licence =
-        |text: Option<&str>| licences::check(&[Licensed { name: "x 1.0".into(), licence: text.map(Into::into) }]);
+        |text: Option<&str>| licences::check(&[Package { name: "x 1.0".into(), licence: text.map(Into::into) }]);
     assert_eq!(
         licence(Some("GPL-3.0-only")),
         ["dependency x 1.0: its licence \"GPL-3.0-only\" is not a permissive one"]

@@ -7,7 +7,7 @@ use andiron_coordinator::transactions::{AddPartitions, Producer, Request, Respon
 use andiron_protocol::ErrorCode;
 use andiron_protocol::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 
-use super::{Call, Owed};
+use super::{Call, Responder};
 use crate::authorize::{Operation, Resource, authorize};
 use crate::groups::{self, OFFSETS_TOPIC};
 use crate::transactions;
@@ -15,12 +15,12 @@ use crate::transactions;
 /// The first version whose clients know PRODUCER_FENCED.
 const PRODUCER_FENCED_FROM: i16 = 2;
 
-pub(super) fn handle(call: &Call<'_>, request: AddOffsetsToTxnRequest, owed: Owed) {
+pub(super) fn handle(call: &Call<'_>, request: AddOffsetsToTxnRequest, responder: Responder) {
     let version = call.version;
     let answer = move |error: ErrorCode| {
         let old = error == ErrorCode::ProducerFenced && version < PRODUCER_FENCED_FROM;
         let error = if old { ErrorCode::InvalidProducerEpoch } else { error };
-        owed.send(&AddOffsetsToTxnResponse::default().with_error_code(error.code()));
+        responder.send(&AddOffsetsToTxnResponse::default().with_error_code(error.code()));
     };
     if !authorize(&call.session.principal, Operation::Write, Resource::TransactionalId(&request.transactional_id)) {
         return answer(ErrorCode::TransactionalIdAuthorizationFailed);
@@ -28,7 +28,7 @@ pub(super) fn handle(call: &Call<'_>, request: AddOffsetsToTxnRequest, owed: Owe
     if !authorize(&call.session.principal, Operation::Read, Resource::Group(&request.group_id)) {
         return answer(ErrorCode::GroupAuthorizationFailed);
     }
-    // A producer may ask before anybody has looked for the group.
+    // The offsets topic may not exist yet: this request can precede the first FindCoordinator for a group.
     let (node, now) = (Arc::clone(call.node), call.now);
     call.node.ensure_internal_topic(OFFSETS_TOPIC, call.now, move |ready| {
         let partition = match ready {
@@ -55,6 +55,6 @@ pub(super) fn handle(call: &Call<'_>, request: AddOffsetsToTxnRequest, owed: Owe
                 Err(error) => error,
             });
         };
-        transactions::ask(&node, &request.transactional_id, now, asked, Box::new(answered));
+        transactions::submit(&node, &request.transactional_id, now, asked, Box::new(answered));
     });
 }

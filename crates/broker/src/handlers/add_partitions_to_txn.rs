@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use andiron_coordinator::transactions::effects::Partition;
+use andiron_coordinator::transactions::effects::TopicPartition;
 use andiron_coordinator::transactions::{AddPartitions, Producer, Request, Response};
 use andiron_protocol::ErrorCode;
 use andiron_protocol::messages::add_partitions_to_txn_request::{
@@ -15,7 +15,7 @@ use andiron_protocol::messages::add_partitions_to_txn_response::{
 };
 use andiron_protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
 
-use super::{Call, Owed};
+use super::{Call, Responder};
 use crate::authorize::{Operation, Resource, authorize};
 use crate::gather::Gather;
 use crate::topics::is_internal;
@@ -27,7 +27,7 @@ const BROKERS_FROM: i16 = 4;
 /// The first version whose clients know PRODUCER_FENCED.
 const PRODUCER_FENCED_FROM: i16 = 2;
 
-pub(super) fn handle(call: &Call<'_>, request: AddPartitionsToTxnRequest, owed: Owed) {
+pub(super) fn handle(call: &Call<'_>, request: AddPartitionsToTxnRequest, responder: Responder) {
     if call.version < BROKERS_FROM {
         let transaction = AddPartitionsToTxnTransaction::default()
             .with_transactional_id(request.v3_and_below_transactional_id)
@@ -35,17 +35,17 @@ pub(super) fn handle(call: &Call<'_>, request: AddPartitionsToTxnRequest, owed: 
             .with_producer_epoch(request.v3_and_below_producer_epoch)
             .with_topics(request.v3_and_below_topics);
         one(call, transaction, move |result| {
-            owed.send(&AddPartitionsToTxnResponse::default().with_results_by_topic_v3_and_below(result.topic_results));
+            responder.send(&AddPartitionsToTxnResponse::default().with_results_by_topic_v3_and_below(result.topic_results));
         });
         return;
     }
     if !authorize(&call.session.principal, Operation::ClusterAction, Resource::Cluster) {
         let code = ErrorCode::ClusterAuthorizationFailed.code();
-        owed.send(&AddPartitionsToTxnResponse::default().with_error_code(code));
+        responder.send(&AddPartitionsToTxnResponse::default().with_error_code(code));
         return;
     }
     let gather = Gather::new(request.transactions.len(), move |results| {
-        owed.send(&AddPartitionsToTxnResponse::default().with_results_by_transaction(results));
+        responder.send(&AddPartitionsToTxnResponse::default().with_results_by_transaction(results));
     });
     for (place, transaction) in request.transactions.into_iter().enumerate() {
         let gather = gather.clone();
@@ -72,7 +72,7 @@ fn one(
     if !authorize(&call.session.principal, Operation::Write, Resource::TransactionalId(&transactional_id)) {
         return then(result(&|_, _| ErrorCode::TransactionalIdAuthorizationFailed));
     }
-    let (mut partitions, mut refused) = (BTreeSet::new(), BTreeSet::<(Partition, ErrorCode)>::new());
+    let (mut partitions, mut refused) = (BTreeSet::new(), BTreeSet::<(TopicPartition, ErrorCode)>::new());
     let snapshot = call.node.snapshot();
     for topic in &topics {
         let name: Arc<str> = Arc::from(topic.name.as_str());
@@ -121,7 +121,7 @@ fn one(
             if is_missing { ErrorCode::TransactionAbortable } else { error }
         }));
     };
-    transactions::ask(call.node, &id, call.now, request, Box::new(answered));
+    transactions::submit(call.node, &id, call.now, request, Box::new(answered));
 }
 
 fn topic_result(

@@ -12,18 +12,18 @@ use andiron_protocol::messages::{
     AlterConfigsRequest, AlterConfigsResponse, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
 };
 
-use super::{Call, Owed, forward};
+use super::{Call, Responder, forward};
 use crate::authorize::{self, Operation, authorize};
-use crate::session::Door;
+use crate::session::ListenerType;
 
 const SET: i8 = 0;
 const DELETE: i8 = 1;
 const APPEND: i8 = 2;
 
-type Refused = (ErrorCode, Option<String>);
+type ApiError = (ErrorCode, Option<String>);
 
 /// What this node has against a change of such a resource.
-fn objection(call: &Call<'_>, kind: i8, name: &str) -> Option<Refused> {
+fn objection(call: &Call<'_>, kind: i8, name: &str) -> Option<ApiError> {
     let invalid = |message: String| Some((ErrorCode::InvalidRequest, Some(message)));
     let resource = match ResourceKind(kind) {
         ResourceKind::TOPIC => authorize::Resource::Topic(name),
@@ -41,7 +41,7 @@ fn objection(call: &Call<'_>, kind: i8, name: &str) -> Option<Refused> {
     let node = call.node.config().node_id;
     match ResourceKind(kind) {
         ResourceKind::TOPIC | ResourceKind::CLIENT_METRICS | ResourceKind::GROUP => None,
-        ResourceKind::BROKER if name.is_empty() || call.session.door == Door::Controller => None,
+        ResourceKind::BROKER if name.is_empty() || call.session.listener_type == ListenerType::Controller => None,
         ResourceKind::BROKER | ResourceKind::BROKER_LOGGER => match name.parse::<i32>() {
             Ok(id) if id == node => None,
             Ok(_) => invalid(format!("Unexpected broker id, expected {node}, but received {name}")),
@@ -51,8 +51,8 @@ fn objection(call: &Call<'_>, kind: i8, name: &str) -> Option<Refused> {
     }
 }
 
-pub(super) fn replace(call: &Call<'_>, mut request: AlterConfigsRequest, owed: Owed) {
-    let told = |kind: i8, name: StrBytes, (error, message): Refused| {
+pub(super) fn replace(call: &Call<'_>, mut request: AlterConfigsRequest, responder: Responder) {
+    let told = |kind: i8, name: StrBytes, (error, message): ApiError| {
         AlterConfigsResourceResponse::default()
             .with_resource_type(kind)
             .with_resource_name(name)
@@ -87,11 +87,11 @@ pub(super) fn replace(call: &Call<'_>, mut request: AlterConfigsRequest, owed: O
         let failed = names.into_iter().map(|(kind, name)| told(kind, name, (error, None)));
         AlterConfigsResponse::default().with_responses(refused.into_iter().chain(failed).collect())
     };
-    forward(call, Request::AlterConfigs(request), owed, answer, failed);
+    forward(call, Request::AlterConfigs(request), responder, answer, failed);
 }
 
-pub(super) fn incremental(call: &Call<'_>, mut request: IncrementalAlterConfigsRequest, owed: Owed) {
-    let told = |kind: i8, name: StrBytes, (error, message): Refused| {
+pub(super) fn incremental(call: &Call<'_>, mut request: IncrementalAlterConfigsRequest, responder: Responder) {
+    let told = |kind: i8, name: StrBytes, (error, message): ApiError| {
         IncrementalResource::default()
             .with_resource_type(kind)
             .with_resource_name(name)
@@ -125,10 +125,10 @@ pub(super) fn incremental(call: &Call<'_>, mut request: IncrementalAlterConfigsR
         let failed = names.into_iter().map(|(kind, name)| told(kind, name, (error, None)));
         IncrementalAlterConfigsResponse::default().with_responses(done.into_iter().chain(failed).collect())
     };
-    forward(call, Request::IncrementalAlterConfigs(request), owed, answer, failed);
+    forward(call, Request::IncrementalAlterConfigs(request), responder, answer, failed);
 }
 
-fn set_levels(call: &Call<'_>, asked: &AlterConfigsResource, validate_only: bool) -> Result<(), Refused> {
+fn set_levels(call: &Call<'_>, asked: &AlterConfigsResource, validate_only: bool) -> Result<(), ApiError> {
     let mut changes = Vec::with_capacity(asked.configs.len());
     for config in &asked.configs {
         match config.config_operation {

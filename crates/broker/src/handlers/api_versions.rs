@@ -1,12 +1,12 @@
 //! ApiVersions: what can be asked here, and at which levels the cluster's features stand.
 
 use andiron_protocol::ErrorCode;
-use andiron_protocol::api::Offered;
+use andiron_protocol::api::SupportedApi;
 use andiron_protocol::kafka::protocol::StrBytes;
 use andiron_protocol::messages::api_versions_response::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey};
 use andiron_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 
-use super::{Call, Owed};
+use super::{Call, Responder};
 
 /// What a client library may call itself, as Kafka checks it.
 fn is_valid_software_text(text: &str) -> bool {
@@ -15,8 +15,8 @@ fn is_valid_software_text(text: &str) -> bool {
     edge(text.chars().next()) && edge(text.chars().next_back()) && text.chars().all(inner)
 }
 
-fn keys(table: &'static [Offered]) -> Vec<ApiVersion> {
-    let entry = |offered: &Offered| {
+fn keys(table: &'static [SupportedApi]) -> Vec<ApiVersion> {
+    let entry = |offered: &SupportedApi| {
         ApiVersion::default()
             .with_api_key(offered.key as i16)
             .with_min_version(offered.advertised_min())
@@ -25,17 +25,17 @@ fn keys(table: &'static [Offered]) -> Vec<ApiVersion> {
     table.iter().map(entry).collect()
 }
 
-pub(super) fn unsupported(table: &'static [Offered], owed: Owed) {
+pub(super) fn unsupported(table: &'static [SupportedApi], responder: Responder) {
     let answer =
         ApiVersionsResponse::default().with_error_code(ErrorCode::UnsupportedVersion.code()).with_api_keys(keys(table));
-    owed.send(&answer);
+    responder.send(&answer);
 }
 
-pub(super) fn handle(call: &Call<'_>, request: ApiVersionsRequest, owed: Owed, table: &'static [Offered]) {
+pub(super) fn handle(call: &Call<'_>, request: ApiVersionsRequest, responder: Responder, table: &'static [SupportedApi]) {
     if call.version >= 3 {
         let (name, version) = (request.client_software_name, request.client_software_version);
         if !is_valid_software_text(&name) || !is_valid_software_text(&version) {
-            owed.send(&ApiVersionsResponse::default().with_error_code(ErrorCode::InvalidRequest.code()));
+            responder.send(&ApiVersionsResponse::default().with_error_code(ErrorCode::InvalidRequest.code()));
             return;
         }
         call.session.set_software(name, version);
@@ -65,5 +65,5 @@ pub(super) fn handle(call: &Call<'_>, request: ApiVersionsRequest, owed: Owed, t
             .with_finalized_features(features.iter().filter_map(finalized).collect())
             .with_finalized_features_epoch(call.node.metadata_offset());
     }
-    owed.send(&answer);
+    responder.send(&answer);
 }

@@ -1,4 +1,4 @@
-//! DescribeClientQuotas and AlterClientQuotas: how much of the broker somebody may have.
+//! DescribeClientQuotas and AlterClientQuotas: quotas of users, client ids and IP addresses.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,14 +12,14 @@ use andiron_protocol::messages::{
     AlterClientQuotasRequest, AlterClientQuotasResponse, DescribeClientQuotasRequest, DescribeClientQuotasResponse,
 };
 
-use super::{Call, Owed, forward};
+use super::{Call, Responder, forward};
 use crate::authorize::{Operation, Resource, authorize};
 
 const EXACT: i8 = 0;
 const DEFAULT: i8 = 1;
 const ANY: i8 = 2;
 
-pub(super) fn describe(call: &Call<'_>, request: DescribeClientQuotasRequest, owed: Owed) {
+pub(super) fn describe(call: &Call<'_>, request: DescribeClientQuotasRequest, responder: Responder) {
     let answer = DescribeClientQuotasResponse::default().with_error_message(None);
     let filter = if authorize(&call.session.principal, Operation::DescribeConfigs, Resource::Cluster) {
         Filter::read(&request)
@@ -30,7 +30,7 @@ pub(super) fn describe(call: &Call<'_>, request: DescribeClientQuotasRequest, ow
         Ok(filter) => filter,
         Err((error, message)) => {
             let message = Some(StrBytes::from_string(message));
-            owed.send(&answer.with_error_code(error.code()).with_error_message(message).with_entries(None));
+            responder.send(&answer.with_error_code(error.code()).with_error_message(message).with_entries(None));
             return;
         }
     };
@@ -49,7 +49,7 @@ pub(super) fn describe(call: &Call<'_>, request: DescribeClientQuotasRequest, ow
             .with_entity(entity.iter().map(part).collect())
             .with_values(values.iter().map(value).collect())
     });
-    owed.send(&answer.with_entries(Some(entries.collect())));
+    responder.send(&answer.with_entries(Some(entries.collect())));
 }
 
 /// Whose quotas are asked for.
@@ -108,7 +108,7 @@ impl Filter {
     }
 }
 
-pub(super) fn alter(call: &Call<'_>, request: AlterClientQuotasRequest, owed: Owed) {
+pub(super) fn alter(call: &Call<'_>, request: AlterClientQuotasRequest, responder: Responder) {
     let asked = request.entries.clone();
     let failed = move |error: ErrorCode| {
         let entries = asked.into_iter().map(|entry| {
@@ -123,12 +123,12 @@ pub(super) fn alter(call: &Call<'_>, request: AlterClientQuotasRequest, owed: Ow
         AlterClientQuotasResponse::default().with_entries(entries.collect())
     };
     if !authorize(&call.session.principal, Operation::AlterConfigs, Resource::Cluster) {
-        owed.send(&failed(ErrorCode::ClusterAuthorizationFailed));
+        responder.send(&failed(ErrorCode::ClusterAuthorizationFailed));
         return;
     }
     let answer = |answered| match answered {
         controller::Response::AlterClientQuotas(answer) => Some(answer),
         _ => None,
     };
-    forward(call, controller::Request::AlterClientQuotas(request), owed, answer, failed);
+    forward(call, controller::Request::AlterClientQuotas(request), responder, answer, failed);
 }

@@ -5,15 +5,15 @@ use andiron_protocol::kafka::protocol::StrBytes;
 use andiron_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use andiron_protocol::messages::{BrokerId, DescribeClusterRequest, DescribeClusterResponse};
 
-use super::{Call, Owed};
+use super::{Call, Responder};
 use crate::authorize::{CLUSTER_OPERATIONS, NO_OPERATIONS};
-use crate::session::Door;
+use crate::session::ListenerType;
 
 const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;
 
-pub(super) fn handle(call: &Call<'_>, request: DescribeClusterRequest, owed: Owed) {
-    let here = if call.session.door == Door::Controller { CONTROLLERS } else { BROKERS };
+pub(super) fn handle(call: &Call<'_>, request: DescribeClusterRequest, responder: Responder) {
+    let here = if call.session.listener_type == ListenerType::Controller { CONTROLLERS } else { BROKERS };
     let asked = if call.version >= 1 { request.endpoint_type } else { BROKERS };
     if asked != here {
         let (error, message) = if matches!(asked, BROKERS | CONTROLLERS) {
@@ -24,7 +24,7 @@ pub(super) fn handle(call: &Call<'_>, request: DescribeClusterRequest, owed: Owe
         let answer = DescribeClusterResponse::default()
             .with_error_code(error.code())
             .with_error_message(Some(StrBytes::from_static_str(message)));
-        owed.send(&if call.version >= 1 { answer.with_endpoint_type(here) } else { answer });
+        responder.send(&if call.version >= 1 { answer.with_endpoint_type(here) } else { answer });
         return;
     }
     let snapshot = call.node.snapshot();
@@ -40,7 +40,7 @@ pub(super) fn handle(call: &Call<'_>, request: DescribeClusterRequest, owed: Owe
     if call.version >= 1 {
         answer = answer.with_endpoint_type(here);
     }
-    owed.send(&answer);
+    responder.send(&answer);
 }
 
 fn brokers(call: &Call<'_>, fenced_too: bool) -> Vec<DescribeClusterBroker> {

@@ -10,12 +10,12 @@ use andiron_protocol::messages::describe_configs_response::{
 };
 use andiron_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 
-use super::{Call, Owed};
+use super::{Call, Responder};
 use crate::authorize::{self, Operation, authorize};
 use crate::loggers::Level;
-use crate::topics::Snapshot;
+use crate::topics::MetadataCache;
 
-pub(super) fn handle(call: &Call<'_>, request: DescribeConfigsRequest, owed: Owed) {
+pub(super) fn handle(call: &Call<'_>, request: DescribeConfigsRequest, responder: Responder) {
     let snapshot = call.node.snapshot();
     let documentation = call.version >= 3 && request.include_documentation;
     let results = request.resources.iter().map(|asked| {
@@ -40,12 +40,12 @@ pub(super) fn handle(call: &Call<'_>, request: DescribeConfigsRequest, owed: Owe
         }
     });
     let results = results.collect();
-    owed.send(&DescribeConfigsResponse::default().with_results(results));
+    responder.send(&DescribeConfigsResponse::default().with_results(results));
 }
 
-type Refused = (ErrorCode, Option<String>);
+type ApiError = (ErrorCode, Option<String>);
 
-fn entries(call: &Call<'_>, snapshot: &Snapshot, asked: &DescribeConfigsResource) -> Result<Vec<Entry>, Refused> {
+fn entries(call: &Call<'_>, snapshot: &MetadataCache, asked: &DescribeConfigsResource) -> Result<Vec<Entry>, ApiError> {
     let name = asked.resource_name.as_str();
     let resource = Resource::new(ResourceKind(asked.resource_type), name);
     let config = call.node.config();
@@ -91,7 +91,7 @@ fn entries(call: &Call<'_>, snapshot: &Snapshot, asked: &DescribeConfigsResource
 }
 
 /// The levels of this node's loggers.
-fn loggers(call: &Call<'_>, name: &str) -> Result<Vec<Entry>, Refused> {
+fn loggers(call: &Call<'_>, name: &str) -> Result<Vec<Entry>, ApiError> {
     let node = call.node.config().node_id;
     if name.is_empty() {
         return Err((ErrorCode::InvalidRequest, Some("Broker id must not be empty".into())));

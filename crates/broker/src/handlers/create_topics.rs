@@ -6,12 +6,12 @@ use andiron_protocol::messages::create_topics_response::CreatableTopicResult;
 use andiron_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
 use andiron_protocol::{ErrorCode, KafkaUuid as _, Uuid};
 
-use super::{Call, OVER_QUOTA, Owed, within_quota};
+use super::{Call, OVER_QUOTA, Responder, within_quota};
 
 /// From this version on clients know that they may have to try again.
 const STRICT_QUOTA_FROM: i16 = 6;
 
-pub(super) fn handle(call: &Call<'_>, mut request: CreateTopicsRequest, owed: Owed) {
+pub(super) fn handle(call: &Call<'_>, mut request: CreateTopicsRequest, responder: Responder) {
     let default = call.node.config().settings.int("num.partitions");
     let (over_quota, throttle_ms) = within_quota(call, &mut request.topics, STRICT_QUOTA_FROM, |_, topic| {
         let asked = if topic.num_partitions < 0 { default } else { topic.num_partitions };
@@ -27,19 +27,19 @@ pub(super) fn handle(call: &Call<'_>, mut request: CreateTopicsRequest, owed: Ow
     let ids = request.topics.iter().map(|_| Uuid::random()).collect();
     let names: Vec<_> = request.topics.iter().map(|topic| topic.name.clone()).collect();
     let version = call.version;
-    call.node.ask_controller(
+    call.node.submit_to_controller(
         call.now,
         Request::CreateTopics { request, ids },
         Box::new(move |answered| match answered {
             Ok(Response::CreateTopics(mut answer)) => {
                 answer.topics.extend(over_quota);
-                owed.send(&for_version(answer.with_throttle_time_ms(throttle_ms), version));
+                responder.send(&for_version(answer.with_throttle_time_ms(throttle_ms), version));
             }
-            Ok(_) => tracing::error!("the controller answered another question"),
+            Ok(_) => tracing::error!("unexpected response type from the controller"),
             Err(error) => {
                 let refused = |name| CreatableTopicResult::default().with_name(name).with_error_code(error.code());
                 let answer = CreateTopicsResponse::default().with_topics(names.into_iter().map(refused).collect());
-                owed.send(&for_version(answer, version));
+                responder.send(&for_version(answer, version));
             }
         }),
     );

@@ -4,7 +4,7 @@ use andiron_protocol::ErrorCode;
 use andiron_protocol::messages::delete_records_response::{DeleteRecordsPartitionResult, DeleteRecordsTopicResult};
 use andiron_protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
 
-use super::{Call, Owed};
+use super::{Call, Responder};
 use crate::authorize::{Operation, Resource, authorize};
 use crate::errors;
 use crate::topics::{TopicEntry, is_internal};
@@ -12,7 +12,7 @@ use crate::topics::{TopicEntry, is_internal};
 /// Stands for the high watermark.
 const HIGH_WATERMARK: i64 = -1;
 
-pub(super) fn handle(call: &Call<'_>, request: DeleteRecordsRequest, owed: Owed) {
+pub(super) fn handle(call: &Call<'_>, request: DeleteRecordsRequest, responder: Responder) {
     let snapshot = call.node.snapshot();
     let topics = request.topics.into_iter().map(|topic| {
         let entry = snapshot.topic(&topic.name);
@@ -35,22 +35,22 @@ pub(super) fn handle(call: &Call<'_>, request: DeleteRecordsRequest, owed: Owed)
         DeleteRecordsTopicResult::default().with_name(topic.name.clone()).with_partitions(partitions.collect())
     });
     let topics = topics.collect();
-    owed.send(&DeleteRecordsResponse::default().with_topics(topics));
+    responder.send(&DeleteRecordsResponse::default().with_topics(topics));
 }
 
-fn delete(entry: Option<&TopicEntry>, partition: i32, offset: i64) -> Result<i64, ErrorCode> {
+fn delete(entry: Option<&TopicEntry>, index: i32, offset: i64) -> Result<i64, ErrorCode> {
     let entry = entry.ok_or(ErrorCode::UnknownTopicOrPartition)?;
-    let shard = entry.served(partition)?;
+    let partition = entry.served(index)?;
     if is_internal(&entry.name) {
         return Err(ErrorCode::InvalidTopicException);
     }
-    let bounds = shard.served()?;
-    if shard.is_only_compacted() {
+    let bounds = partition.served_bounds()?;
+    if partition.is_only_compacted() {
         return Err(ErrorCode::PolicyViolation);
     }
     let to = if offset == HIGH_WATERMARK { bounds.high_watermark } else { offset };
     if to < 0 || to > bounds.high_watermark {
         return Err(ErrorCode::OffsetOutOfRange);
     }
-    shard.delete_records(to).map_err(|e| errors::log(&e))
+    partition.delete_records(to).map_err(|e| errors::log(&e))
 }

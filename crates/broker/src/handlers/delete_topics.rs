@@ -7,7 +7,7 @@ use andiron_protocol::messages::delete_topics_response::DeletableTopicResult;
 use andiron_protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse};
 use andiron_protocol::{ErrorCode, Uuid};
 
-use super::{Call, OVER_QUOTA, Owed, within_quota};
+use super::{Call, OVER_QUOTA, Responder, within_quota};
 
 /// The first version that may name topics by id.
 const TOPIC_STATES_FROM: i16 = 6;
@@ -15,13 +15,13 @@ const TOPIC_STATES_FROM: i16 = 6;
 /// From this version on clients know that they may have to try again.
 const STRICT_QUOTA_FROM: i16 = 5;
 
-pub(super) fn handle(call: &Call<'_>, mut request: DeleteTopicsRequest, owed: Owed) {
+pub(super) fn handle(call: &Call<'_>, mut request: DeleteTopicsRequest, responder: Responder) {
     let by_name = std::mem::take(&mut request.topic_names);
     request.topics.extend(by_name.into_iter().map(|name| DeleteTopicState::default().with_name(Some(name))));
     let named = |topic: DeleteTopicState| (topic.name, topic.topic_id);
     if !call.node.config().delete_topic_enable {
         let topics = request.topics.into_iter().map(named).collect();
-        owed.send(&refused(topics, ErrorCode::TopicDeletionDisabled, call.version));
+        responder.send(&refused(topics, ErrorCode::TopicDeletionDisabled, call.version));
         return;
     }
     let (over_quota, throttle_ms) = within_quota(call, &mut request.topics, STRICT_QUOTA_FROM, |snapshot, topic| {
@@ -35,26 +35,26 @@ pub(super) fn handle(call: &Call<'_>, mut request: DeleteTopicsRequest, owed: Ow
     for topic in &mut over_quota {
         topic.error_message = (call.version >= STRICT_QUOTA_FROM).then_some(StrBytes::from_static_str(OVER_QUOTA));
     }
-    call.node.ask_controller(
+    call.node.submit_to_controller(
         call.now,
         Request::DeleteTopics(request),
         Box::new(move |answered| match answered {
             Ok(Response::DeleteTopics(mut answer)) => {
                 for topic in &mut answer.responses {
-                    if owed.version < TOPIC_STATES_FROM {
+                    if responder.version < TOPIC_STATES_FROM {
                         topic.topic_id = Uuid::nil();
                     }
-                    if owed.version < 5 {
+                    if responder.version < 5 {
                         topic.error_message = None;
                     }
                 }
                 answer.responses.extend(over_quota);
-                owed.send(&answer.with_throttle_time_ms(throttle_ms));
+                responder.send(&answer.with_throttle_time_ms(throttle_ms));
             }
-            Ok(_) => tracing::error!("the controller answered another question"),
+            Ok(_) => tracing::error!("unexpected response type from the controller"),
             Err(error) => {
-                let version = owed.version;
-                owed.send(&refused(names, error, version));
+                let version = responder.version;
+                responder.send(&refused(names, error, version));
             }
         }),
     );

@@ -7,10 +7,10 @@ use andiron_protocol::messages::describe_producers_response::{PartitionResponse,
 use andiron_protocol::messages::{DescribeProducersRequest, DescribeProducersResponse, ProducerId};
 use andiron_storage::ProducerEntry;
 
-use super::{Call, Owed};
+use super::{Call, Responder};
 use crate::authorize::{Operation, Resource, authorize};
 
-pub(super) fn handle(call: &Call<'_>, request: DescribeProducersRequest, owed: Owed) {
+pub(super) fn handle(call: &Call<'_>, request: DescribeProducersRequest, responder: Responder) {
     let snapshot = call.node.snapshot();
     let topics = request.topics.into_iter().map(|topic| {
         let entry = if invalid_topic_name(&topic.name).is_some() {
@@ -23,8 +23,8 @@ pub(super) fn handle(call: &Call<'_>, request: DescribeProducersRequest, owed: O
         let partitions = topic.partition_indexes.into_iter().map(|index| {
             let answer = PartitionResponse::default().with_partition_index(index);
             let producers = entry.and_then(|entry| {
-                let shard = entry.served(index)?;
-                shard.producers().ok_or(ErrorCode::NotLeaderOrFollower)
+                let partition = entry.served(index)?;
+                partition.producers().ok_or(ErrorCode::NotLeaderOrFollower)
             });
             match producers {
                 Ok(producers) => answer.with_active_producers(producers.iter().map(shown).collect()),
@@ -35,7 +35,7 @@ pub(super) fn handle(call: &Call<'_>, request: DescribeProducersRequest, owed: O
         });
         TopicResponse::default().with_name(topic.name.clone()).with_partitions(partitions.collect())
     });
-    owed.send(&DescribeProducersResponse::default().with_topics(topics.collect()));
+    responder.send(&DescribeProducersResponse::default().with_topics(topics.collect()));
 }
 
 fn shown((id, entry): &(i64, ProducerEntry)) -> ProducerState {

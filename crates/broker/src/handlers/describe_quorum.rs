@@ -1,4 +1,4 @@
-//! DescribeQuorum: who votes on the metadata log, who leads it and how far everybody is.
+//! DescribeQuorum: the voters of the metadata log, its leader and each replica's log end offset.
 
 use andiron_protocol::ErrorCode;
 use andiron_protocol::kafka::protocol::StrBytes;
@@ -6,17 +6,17 @@ use andiron_protocol::messages::describe_quorum_request::TopicData as Asked;
 use andiron_protocol::messages::describe_quorum_response::{Listener, Node, PartitionData, ReplicaState, TopicData};
 use andiron_protocol::messages::{BrokerId, DescribeQuorumRequest, DescribeQuorumResponse};
 
-use super::{Call, Owed};
+use super::{Call, Responder};
 use crate::authorize::{Operation, Resource, authorize};
 use crate::node::METADATA_TOPIC;
 
-pub(super) fn handle(call: &Call<'_>, request: DescribeQuorumRequest, owed: Owed) {
+pub(super) fn handle(call: &Call<'_>, request: DescribeQuorumRequest, responder: Responder) {
     let answer = DescribeQuorumResponse::default();
     // What is wrong is said in words from version 2 on.
     let words = |error: ErrorCode| (call.version >= 2).then(|| StrBytes::from_string(error.message()));
     if !authorize(&call.session.principal, Operation::Describe, Resource::Cluster) {
         let error = ErrorCode::ClusterAuthorizationFailed;
-        owed.send(&answer.with_error_code(error.code()).with_error_message(words(error)));
+        responder.send(&answer.with_error_code(error.code()).with_error_message(words(error)));
         return;
     }
     let asks_for_the_one = matches!(
@@ -37,7 +37,7 @@ pub(super) fn handle(call: &Call<'_>, request: DescribeQuorumRequest, owed: Owed
                 .with_topic_name(topic.topic_name.clone())
                 .with_partitions(topic.partitions.iter().map(partition).collect())
         };
-        owed.send(&answer.with_topics(request.topics.iter().map(topic).collect()));
+        responder.send(&answer.with_topics(request.topics.iter().map(topic).collect()));
         return;
     }
     let quorum = call.node.quorum();
@@ -71,5 +71,5 @@ pub(super) fn handle(call: &Call<'_>, request: DescribeQuorumRequest, owed: Owed
         answer =
             answer.with_nodes(vec![Node::default().with_node_id(BrokerId(quorum.leader)).with_listeners(listeners)]);
     }
-    owed.send(&answer);
+    responder.send(&answer);
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use andiron_coordinator::transactions::{Described, Request, Response};
+use andiron_coordinator::transactions::{TransactionDescription, Request, Response};
 use andiron_protocol::ErrorCode;
 use andiron_protocol::kafka::protocol::StrBytes;
 use andiron_protocol::messages::describe_transactions_response::{TopicData, TransactionState};
@@ -11,14 +11,14 @@ use andiron_protocol::messages::{
     DescribeTransactionsRequest, DescribeTransactionsResponse, ProducerId, TopicName, TransactionalId,
 };
 
-use super::{Call, Owed};
+use super::{Call, Responder};
 use crate::authorize::{Operation, Resource, authorize};
 use crate::gather::Gather;
 use crate::transactions;
 
-pub(super) fn handle(call: &Call<'_>, request: DescribeTransactionsRequest, owed: Owed) {
+pub(super) fn handle(call: &Call<'_>, request: DescribeTransactionsRequest, responder: Responder) {
     let gather = Gather::new(request.transactional_ids.len(), move |states| {
-        owed.send(&DescribeTransactionsResponse::default().with_transaction_states(states));
+        responder.send(&DescribeTransactionsResponse::default().with_transaction_states(states));
     });
     for (place, id) in request.transactional_ids.into_iter().enumerate() {
         let gather = gather.clone();
@@ -37,7 +37,7 @@ pub(super) fn handle(call: &Call<'_>, request: DescribeTransactionsRequest, owed
             };
             gather.put(place, state);
         };
-        transactions::ask(call.node, &name, call.now, asked, Box::new(answered));
+        transactions::submit(call.node, &name, call.now, asked, Box::new(answered));
     }
 }
 
@@ -45,7 +45,7 @@ fn refused(id: TransactionalId, error: ErrorCode) -> TransactionState {
     TransactionState::default().with_transactional_id(id).with_error_code(error.code())
 }
 
-fn described(id: TransactionalId, transaction: &Described) -> TransactionState {
+fn described(id: TransactionalId, transaction: &TransactionDescription) -> TransactionState {
     let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
     for (topic, partition) in &transaction.partitions {
         topics.entry(topic).or_default().push(*partition);

@@ -4,10 +4,10 @@ use andiron_metadata::controller::{Request, Response};
 use andiron_protocol::ErrorCode;
 use andiron_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse};
 
-use super::{Call, Owed, forward};
+use super::{Call, Responder, forward};
 use crate::authorize::{Operation, Resource, authorize};
 
-pub(super) fn handle(call: &Call<'_>, request: ElectLeadersRequest, owed: Owed) {
+pub(super) fn handle(call: &Call<'_>, request: ElectLeadersRequest, responder: Responder) {
     let version = call.version;
     // Version 0 has no place for an error of the whole; its clients see that nothing was elected.
     let failed = move |error: ErrorCode| {
@@ -15,7 +15,7 @@ pub(super) fn handle(call: &Call<'_>, request: ElectLeadersRequest, owed: Owed) 
         if version >= 1 { answer.with_error_code(error.code()) } else { answer }
     };
     if !authorize(&call.session.principal, Operation::Alter, Resource::Cluster) {
-        owed.send(&failed(ErrorCode::ClusterAuthorizationFailed));
+        responder.send(&failed(ErrorCode::ClusterAuthorizationFailed));
         return;
     }
     let answer = move |answered| match answered {
@@ -23,5 +23,5 @@ pub(super) fn handle(call: &Call<'_>, request: ElectLeadersRequest, owed: Owed) 
         Response::ElectLeaders(answer) => Some(answer),
         _ => None,
     };
-    forward(call, Request::ElectLeaders(request), owed, answer, failed);
+    forward(call, Request::ElectLeaders(request), responder, answer, failed);
 }

@@ -1,29 +1,29 @@
-//! Fetch: what lies in the partitions from an offset on, as ranges of files; at once if there is enough, else when there is
-//! or when the reader's patience ends.
+//! Fetch: returns records as file ranges. Responds once `fetch.min.bytes` are available or `fetch.max.wait.ms` has
+//! passed.
 
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 
 use andiron_protocol::ErrorCode;
-use andiron_protocol::frame::fetch::{FetchAnswer, FetchPartition, FetchTopic, encode};
+use andiron_protocol::frame::fetch::{FetchResponseData, FetchPartition, FetchTopic, encode};
 use andiron_protocol::kafka::protocol::StrBytes;
 use andiron_protocol::messages::FetchRequest;
 use andiron_storage::DiskFile;
 
-use super::{Call, Owed};
-use crate::answer::Answer;
+use super::{Call, Responder};
+use crate::response::ResponseFrame;
 use crate::authorize::{Operation, Resource, authorize};
 use crate::errors;
-use crate::fetch_session::{Asked, Opened, Wanted};
+use crate::fetch_session::{FetchSessionRequest, FetchContext, PartitionFetch};
 use crate::node::Node;
-use crate::purgatory::{Delayed, Ticket};
+use crate::purgatory::{DelayedOperation, Ticket};
 use crate::quotas::Flow;
-use crate::shard::{Isolation, Read, ReadRefused, Shard};
-use crate::topics::Snapshot;
+use crate::partition::{Isolation, Read, PartitionReadError, Partition};
+use crate::topics::MetadataCache;
 
 type Topic = FetchTopic<Arc<dyn DiskFile>>;
-type Partition = FetchPartition<Arc<dyn DiskFile>>;
+type PartitionResponse = FetchPartition<Arc<dyn DiskFile>>;
 
 /// The first version that names topics by id.
 const TOPIC_IDS_FROM: i16 = 13;
@@ -34,9 +34,9 @@ const DIVERGENCE_FROM: i16 = 12;
 
 /// One partition of a fetch, found or not.
 struct Item {
-    wanted: Wanted,
+    wanted: PartitionFetch,
     name: StrBytes,
-    shard: Result<Arc<Shard>, ErrorCode>,
+    partition: Result<Arc<Partition>, ErrorCode>,
 }
 
 /// A Fetch, waiting or about to be answered.
@@ -49,12 +49,12 @@ pub(crate) struct DelayedFetch {
     version: i16,
     /// The user and the client that read.
     reader: (Arc<str>, StrBytes),
-    pending: Mutex<Option<Pending>>,
+    pending: Mutex<Option<PendingResponse>>,
 }
 
-struct Pending {
-    owed: Owed,
-    opened: Opened,
+struct PendingResponse {
+    responder: Responder,
+    context: FetchContext,
     ticket: Option<Ticket>,
     waits: bool,
 }
@@ -67,7 +67,7 @@ impl std::fmt::Debug for DelayedFetch {
 
 /// What one pass over the partitions found.
 struct Pass {
-    partitions: Vec<Partition>,
+    partitions: Vec<PartitionResponse>,
     bytes: usize,
     /// Something that must be told at once: an error, a divergence.
     urgent: bool,
@@ -75,11 +75,11 @@ struct Pass {
 
 impl DelayedFetch {
     /// More may be readable: answers if it is enough.
-    pub(crate) fn try_complete(self: &Arc<Self>, woken_by: &Shard, now: i64) {
+    pub(crate) fn try_complete(self: &Arc<Self>, woken_by: &Partition, now: i64) {
         if self.pending.lock().is_none() {
             return;
         }
-        // Whoever wakes a reader has taken it out of its list: back in first, and only then a look.
+        // Waking a fetch unregisters it. Register again before reading, so that no append is missed.
         woken_by.wait(self);
         let pass = self.read();
         if pass.urgent || pass.bytes >= self.bytes_min {
@@ -99,17 +99,17 @@ impl DelayedFetch {
         pass
     }
 
-    fn read_one(&self, item: &Item, left: usize, at_least_one: bool) -> Partition {
+    fn read_one(&self, item: &Item, left: usize, at_least_one: bool) -> PartitionResponse {
         let wanted = &item.wanted;
-        let shard = match &item.shard {
-            Ok(shard) => shard,
-            Err(error) => return Partition::refused(wanted.partition, *error),
+        let partition = match &item.partition {
+            Ok(partition) => partition,
+            Err(error) => return PartitionResponse::refused(wanted.partition, *error),
         };
         if self.version >= DIVERGENCE_FROM
-            && let Some(diverging) = diverging(shard, wanted)
-            && let Some(bounds) = shard.bounds()
+            && let Some(diverging) = diverging(partition, wanted)
+            && let Some(bounds) = partition.bounds()
         {
-            return Partition {
+            return PartitionResponse {
                 partition: wanted.partition,
                 error: ErrorCode::None,
                 high_watermark: bounds.high_watermark,
@@ -122,10 +122,10 @@ impl DelayedFetch {
         }
         let bytes_max = left.min(usize::try_from(wanted.bytes_max).unwrap_or(0));
         let epoch = (wanted.leader_epoch >= 0).then_some(wanted.leader_epoch);
-        match shard.read(wanted.offset, bytes_max, self.isolation, at_least_one, epoch) {
+        match partition.read(wanted.offset, bytes_max, self.isolation, at_least_one, epoch) {
             Ok(read) => self.found(wanted.partition, read),
             Err(refused) => {
-                if matches!(refused, ReadRefused::Log(_)) {
+                if matches!(refused, PartitionReadError::Log(_)) {
                     tracing::debug!(topic = %item.name, partition = wanted.partition, ?refused, "read refused");
                 }
                 let error = match errors::read(&refused) {
@@ -133,13 +133,13 @@ impl DelayedFetch {
                     ErrorCode::KafkaStorageError if self.version < STORAGE_ERROR_FROM => ErrorCode::NotLeaderOrFollower,
                     error => error,
                 };
-                Partition::refused(wanted.partition, error)
+                PartitionResponse::refused(wanted.partition, error)
             }
         }
     }
 
-    fn found(&self, partition: i32, read: Read) -> Partition {
-        Partition {
+    fn found(&self, partition: i32, read: Read) -> PartitionResponse {
+        PartitionResponse {
             partition,
             error: ErrorCode::None,
             high_watermark: read.bounds.high_watermark,
@@ -158,32 +158,32 @@ impl DelayedFetch {
             if let Some(ticket) = pending.ticket {
                 self.node.purgatory().remove(ticket);
             }
-            for shard in self.items.iter().filter_map(|item| item.shard.as_ref().ok()) {
-                shard.forget(self);
+            for partition in self.items.iter().filter_map(|item| item.partition.as_ref().ok()) {
+                partition.forget(self);
             }
         }
-        let session_id = pending.opened.session_id();
-        let wanted = pending.opened.changed(&pass.partitions, self.items.iter().map(|i| &i.wanted), now);
+        let session_id = pending.context.session_id();
+        let wanted = pending.context.changed(&pass.partitions, self.items.iter().map(|i| &i.wanted), now);
         let mut topics: Vec<Topic> = Vec::new();
-        for (index, (item, partition)) in self.items.iter().zip(pass.partitions).enumerate() {
+        for (index, (item, response)) in self.items.iter().zip(pass.partitions).enumerate() {
             if !wanted.get(index).copied().unwrap_or(true) {
                 continue;
             }
             match topics.last_mut() {
                 Some(last) if last.id == item.wanted.topic_id && last.name == item.name => {
-                    last.partitions.push(partition);
+                    last.partitions.push(response);
                 }
                 _ => topics.push(Topic {
                     name: item.name.clone(),
                     id: item.wanted.topic_id,
-                    partitions: vec![partition],
+                    partitions: vec![response],
                 }),
             }
         }
         self.count(pass_bytes, now);
-        let answer = FetchAnswer { throttle_time_ms: 0, error: ErrorCode::None, session_id, topics };
-        let Owed { correlation_id, version, reply, .. } = pending.owed;
-        reply.send(Answer::Frame(encode(correlation_id, version, answer)));
+        let answer = FetchResponseData { throttle_time_ms: 0, error: ErrorCode::None, session_id, topics };
+        let Responder { correlation_id, version, reply, .. } = pending.responder;
+        reply.send(ResponseFrame::Frame(encode(correlation_id, version, answer)));
     }
 
     /// What was read counts towards the reader's quota; whether it is over it, its next Fetch is told.
@@ -194,12 +194,12 @@ impl DelayedFetch {
     }
 
     /// The partitions to be woken by.
-    pub(crate) fn shards(&self) -> impl Iterator<Item = &Arc<Shard>> {
-        self.items.iter().filter_map(|item| item.shard.as_ref().ok())
+    pub(crate) fn partitions(&self) -> impl Iterator<Item = &Arc<Partition>> {
+        self.items.iter().filter_map(|item| item.partition.as_ref().ok())
     }
 }
 
-impl Delayed for DelayedFetch {
+impl DelayedOperation for DelayedFetch {
     fn expire(&self, now: i64) {
         if self.pending.lock().is_none() {
             return;
@@ -210,34 +210,34 @@ impl Delayed for DelayedFetch {
 }
 
 /// Where the reader's log and this one part, if they do.
-fn diverging(shard: &Shard, wanted: &Wanted) -> Option<(i32, i64)> {
+fn diverging(partition: &Partition, wanted: &PartitionFetch) -> Option<(i32, i64)> {
     if wanted.last_fetched_epoch < 0 {
         return None;
     }
-    let (epoch, end) = shard.end_offset_for_epoch(wanted.last_fetched_epoch)?;
+    let (epoch, end) = partition.end_offset_for_epoch(wanted.last_fetched_epoch)?;
     (epoch < wanted.last_fetched_epoch || end < wanted.offset).then_some((epoch, end))
 }
 
-pub(super) fn handle(call: &Call<'_>, request: FetchRequest, owed: Owed) {
+pub(super) fn handle(call: &Call<'_>, request: FetchRequest, responder: Responder) {
     let snapshot = call.node.snapshot();
-    if owed.throttle_ms > 0 && (call.version < 7 || request.session_epoch <= 0) {
-        // Whoever is over the quota reads nothing now; a session is begun by the next try.
-        owed.nothing(ErrorCode::None, 0);
+    if responder.throttle_ms > 0 && (call.version < 7 || request.session_epoch <= 0) {
+        // A throttled client gets an empty response; its next request creates the fetch session.
+        responder.nothing(ErrorCode::None, 0);
         return;
     }
-    let asked = Asked::from_request(&request, call.version);
-    let opened = match call.node.fetch_sessions().open(asked, call.now) {
-        Ok(opened) => opened,
+    let asked = FetchSessionRequest::from_request(&request, call.version);
+    let context = match call.node.fetch_sessions().open(asked, call.now) {
+        Ok(context) => context,
         Err(error) => {
-            owed.nothing(error, 0);
+            responder.nothing(error, 0);
             return;
         }
     };
-    if owed.throttle_ms > 0 {
-        owed.nothing(ErrorCode::None, opened.session_id());
+    if responder.throttle_ms > 0 {
+        responder.nothing(ErrorCode::None, context.session_id());
         return;
     }
-    let items = opened.wanted().into_iter().map(|wanted| find(call, &snapshot, wanted)).collect();
+    let items = context.wanted().into_iter().map(|wanted| find(call, &snapshot, wanted)).collect();
     let bytes_max = usize::try_from(request.max_bytes).unwrap_or(0).min(call.node.config().fetch_max_bytes);
     let fetch = Arc::new(DelayedFetch {
         node: Arc::clone(call.node),
@@ -248,7 +248,7 @@ pub(super) fn handle(call: &Call<'_>, request: FetchRequest, owed: Owed) {
         version: call.version,
         // Owned on its own: a client's id as it came keeps the whole frame in memory.
         reader: (Arc::clone(&call.session.principal.name), StrBytes::from_string(call.client_id.to_string())),
-        pending: Mutex::new(Some(Pending { owed, opened, ticket: None, waits: false })),
+        pending: Mutex::new(Some(PendingResponse { responder, context, ticket: None, waits: false })),
     });
     let pass = fetch.read();
     if pass.urgent || pass.bytes >= fetch.bytes_min || request.max_wait_ms <= 0 || fetch.items.is_empty() {
@@ -258,19 +258,19 @@ pub(super) fn handle(call: &Call<'_>, request: FetchRequest, owed: Owed) {
     wait(call, &fetch, i64::from(request.max_wait_ms));
 }
 
-impl Owed {
+impl Responder {
     /// An answer that says nothing of any partition.
     fn nothing(self, error: ErrorCode, session_id: i32) {
-        let Owed { correlation_id, version, throttle_ms, reply } = self;
+        let Responder { correlation_id, version, throttle_ms, reply } = self;
         let topics = Vec::<Topic>::new();
-        let answer = FetchAnswer { throttle_time_ms: throttle_ms, error, session_id, topics };
-        reply.send(Answer::Frame(encode(correlation_id, version, answer)));
+        let answer = FetchResponseData { throttle_time_ms: throttle_ms, error, session_id, topics };
+        reply.send(ResponseFrame::Frame(encode(correlation_id, version, answer)));
     }
 }
 
 /// Registers first and looks again after that, so that nothing appended in between is missed.
 fn wait(call: &Call<'_>, fetch: &Arc<DelayedFetch>, max_wait_ms: i64) {
-    let deadline: Arc<dyn Delayed> = Arc::<DelayedFetch>::clone(fetch);
+    let deadline: Arc<dyn DelayedOperation> = Arc::<DelayedFetch>::clone(fetch);
     let ticket = call.node.wait_until(call.now + max_wait_ms, deadline);
     match fetch.pending.lock().as_mut() {
         Some(pending) => {
@@ -279,22 +279,22 @@ fn wait(call: &Call<'_>, fetch: &Arc<DelayedFetch>, max_wait_ms: i64) {
         }
         None => call.node.purgatory().remove(ticket),
     }
-    let room = fetch.shards().all(|shard| shard.wait(fetch));
+    let room = fetch.partitions().all(|partition| partition.wait(fetch));
     let pass = fetch.read();
     if !room || pass.urgent || pass.bytes >= fetch.bytes_min {
         fetch.complete(pass, call.now);
     }
 }
 
-fn find(call: &Call<'_>, snapshot: &Snapshot, wanted: Wanted) -> Item {
+fn find(call: &Call<'_>, snapshot: &MetadataCache, wanted: PartitionFetch) -> Item {
     let by_id = call.version >= TOPIC_IDS_FROM;
     let entry = if by_id { snapshot.topic_by_id(wanted.topic_id) } else { snapshot.topic(&wanted.name) };
     let unknown = if by_id { ErrorCode::UnknownTopicId } else { ErrorCode::UnknownTopicOrPartition };
-    let shard = entry.ok_or(unknown).and_then(|entry| {
+    let partition = entry.ok_or(unknown).and_then(|entry| {
         if !authorize(&call.session.principal, Operation::Read, Resource::Topic(&entry.name)) {
             return Err(ErrorCode::TopicAuthorizationFailed);
         }
         entry.served(wanted.partition).cloned()
     });
-    Item { name: wanted.name.clone(), wanted, shard }
+    Item { name: wanted.name.clone(), wanted, partition }
 }

@@ -8,7 +8,7 @@ use andiron_protocol::kafka::protocol::StrBytes;
 use andiron_protocol::messages::find_coordinator_response::Coordinator;
 use andiron_protocol::messages::{BrokerId, FindCoordinatorRequest, FindCoordinatorResponse};
 
-use super::{Call, Owed};
+use super::{Call, Responder};
 use crate::authorize::{Operation, Resource, authorize};
 use crate::groups::OFFSETS_TOPIC;
 use crate::transactions::STATE_TOPIC;
@@ -16,7 +16,7 @@ use crate::transactions::STATE_TOPIC;
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
 
-pub(super) fn handle(call: &Call<'_>, request: FindCoordinatorRequest, owed: Owed) {
+pub(super) fn handle(call: &Call<'_>, request: FindCoordinatorRequest, responder: Responder) {
     let keys = if call.version >= 4 { request.coordinator_keys } else { vec![request.key] };
     let key_type = request.key_type;
     let listener = call.session.listener.clone();
@@ -50,15 +50,15 @@ pub(super) fn handle(call: &Call<'_>, request: FindCoordinatorRequest, owed: Owe
             coordinator
         };
         let mut found: Vec<Coordinator> = keys.into_iter().map(found).collect();
-        if owed.version >= 4 {
-            owed.send(&FindCoordinatorResponse::default().with_coordinators(found));
+        if responder.version >= 4 {
+            responder.send(&FindCoordinatorResponse::default().with_coordinators(found));
         } else if let Some(one) = found.pop() {
             let mut answer = FindCoordinatorResponse::default()
                 .with_error_code(one.error_code)
                 .with_node_id(one.node_id)
                 .with_host(one.host)
                 .with_port(one.port);
-            if owed.version >= 1 {
+            if responder.version >= 1 {
                 // The old form repeats the error in words, and says "NONE" where there is none.
                 let words = one.error_message.filter(|words| !words.is_empty()).or_else(|| {
                     let error = ErrorCode::from_code(one.error_code).unwrap_or(ErrorCode::UnknownServerError);
@@ -66,7 +66,7 @@ pub(super) fn handle(call: &Call<'_>, request: FindCoordinatorRequest, owed: Owe
                 });
                 answer = answer.with_error_message(words);
             }
-            owed.send(&answer);
+            responder.send(&answer);
         }
     });
 }

@@ -22,10 +22,10 @@ use andiron_protocol::messages::{
 use andiron_protocol::messages::{delete_groups_response, describe_groups_response};
 
 use super::named::Order;
-use super::{Call, Owed};
+use super::{Call, Responder};
 use crate::authorize::{Operation, Resource, authorize};
 use crate::gather::Gather;
-use crate::groups::{self, Asked};
+use crate::groups::{self, CoordinatorResult};
 
 /// The first version of JoinGroup in which the name of a protocol may be null.
 const NULLABLE_PROTOCOL_NAME_FROM: i16 = 7;
@@ -35,33 +35,33 @@ const SYNC_NAMES_PROTOCOL_FROM: i16 = 5;
 const GROUP_ERROR_FROM: i16 = 2;
 
 /// Hands a request about one group to its coordinator; `refuse` makes the answer when there is none.
-fn ask<A>(
+fn submit<A>(
     call: &Call<'_>,
     group: &GroupId,
     request: Request,
-    owed: Owed,
+    responder: Responder,
     pick: fn(Response) -> Option<A>,
     refuse: impl Fn(ErrorCode) -> A + Send + 'static,
 ) where
     A: andiron_protocol::kafka::protocol::Encodable + andiron_protocol::kafka::protocol::HeaderVersion + 'static,
 {
     if !authorize(&call.session.principal, Operation::Read, Resource::Group(group)) {
-        owed.send(&refuse(ErrorCode::GroupAuthorizationFailed));
+        responder.send(&refuse(ErrorCode::GroupAuthorizationFailed));
         return;
     }
     if group.is_empty() && !matches!(request, Request::ConsumerGroupHeartbeat(_)) {
         // No coordinator has to be there to say so.
-        owed.send(&refuse(ErrorCode::InvalidGroupId));
+        responder.send(&refuse(ErrorCode::InvalidGroupId));
         return;
     }
-    let answer = move |asked: Asked| match asked {
+    let answer = move |asked: CoordinatorResult| match asked {
         Ok(response) => match pick(response) {
-            Some(answer) => owed.send(&answer),
-            None => tracing::error!("the group coordinator answered another question"),
+            Some(answer) => responder.send(&answer),
+            None => tracing::error!("unexpected response type from the group coordinator"),
         },
-        Err(error) => owed.send(&refuse(error)),
+        Err(error) => responder.send(&refuse(error)),
     };
-    groups::ask(call, group, request, Box::new(answer));
+    groups::submit(call, group, request, Box::new(answer));
 }
 
 macro_rules! picked {
@@ -73,7 +73,7 @@ macro_rules! picked {
     };
 }
 
-pub(super) fn join(call: &Call<'_>, request: JoinGroupRequest, owed: Owed) {
+pub(super) fn join(call: &Call<'_>, request: JoinGroupRequest, responder: Responder) {
     let group = request.group_id.clone();
     let nullable = call.version >= NULLABLE_PROTOCOL_NAME_FROM;
     let member = request.member_id.clone();
@@ -88,38 +88,38 @@ pub(super) fn join(call: &Call<'_>, request: JoinGroupRequest, owed: Owed) {
     let config = call.node.config().group_config();
     let timeouts = config.min_session_timeout_ms..=config.max_session_timeout_ms;
     if !group.is_empty() && !timeouts.contains(&request.session_timeout_ms) {
-        owed.send(&refuse(ErrorCode::InvalidSessionTimeout));
+        responder.send(&refuse(ErrorCode::InvalidSessionTimeout));
         return;
     }
-    ask(call, &group, Request::JoinGroup(request), owed, picked!(JoinGroup), refuse);
+    submit(call, &group, Request::JoinGroup(request), responder, picked!(JoinGroup), refuse);
 }
 
-pub(super) fn sync(call: &Call<'_>, request: SyncGroupRequest, owed: Owed) {
+pub(super) fn sync(call: &Call<'_>, request: SyncGroupRequest, responder: Responder) {
     let refuse = |error: ErrorCode| SyncGroupResponse::default().with_error_code(error.code());
     if call.version >= SYNC_NAMES_PROTOCOL_FROM && (request.protocol_type.is_none() || request.protocol_name.is_none())
     {
-        owed.send(&refuse(ErrorCode::InconsistentGroupProtocol));
+        responder.send(&refuse(ErrorCode::InconsistentGroupProtocol));
         return;
     }
     let group = request.group_id.clone();
-    ask(call, &group, Request::SyncGroup(request), owed, picked!(SyncGroup), refuse);
+    submit(call, &group, Request::SyncGroup(request), responder, picked!(SyncGroup), refuse);
 }
 
-pub(super) fn heartbeat(call: &Call<'_>, request: HeartbeatRequest, owed: Owed) {
+pub(super) fn heartbeat(call: &Call<'_>, request: HeartbeatRequest, responder: Responder) {
     let group = request.group_id.clone();
-    ask(call, &group, Request::Heartbeat(request), owed, picked!(Heartbeat), |error| {
+    submit(call, &group, Request::Heartbeat(request), responder, picked!(Heartbeat), |error| {
         HeartbeatResponse::default().with_error_code(error.code())
     });
 }
 
-pub(super) fn leave(call: &Call<'_>, request: LeaveGroupRequest, owed: Owed) {
+pub(super) fn leave(call: &Call<'_>, request: LeaveGroupRequest, responder: Responder) {
     let group = request.group_id.clone();
-    ask(call, &group, Request::LeaveGroup(request), owed, picked!(LeaveGroup), |error| {
+    submit(call, &group, Request::LeaveGroup(request), responder, picked!(LeaveGroup), |error| {
         LeaveGroupResponse::default().with_error_code(error.code())
     });
 }
 
-pub(super) fn offset_commit(call: &Call<'_>, mut request: OffsetCommitRequest, owed: Owed) {
+pub(super) fn offset_commit(call: &Call<'_>, mut request: OffsetCommitRequest, responder: Responder) {
     let snapshot = call.node.snapshot();
     for topic in &mut request.topics {
         // The id is stored with the offset, as Apache Kafka 4.3 does, though no version offered here carries it.
@@ -129,23 +129,23 @@ pub(super) fn offset_commit(call: &Call<'_>, mut request: OffsetCommitRequest, o
     let answer = |topics| OffsetCommitResponse::default().with_topics(topics);
     let group = request.group_id.clone();
     if !authorize(&call.session.principal, Operation::Read, Resource::Group(&group)) {
-        owed.send(&answer(order.all(ErrorCode::GroupAuthorizationFailed)));
+        responder.send(&answer(order.all(ErrorCode::GroupAuthorizationFailed)));
         return;
     }
     order.sort(call, &snapshot, &mut request.topics);
     if request.topics.is_empty() {
-        owed.send(&answer(order.all(ErrorCode::None)));
+        responder.send(&answer(order.all(ErrorCode::None)));
         return;
     }
-    let answered = move |asked: Asked| match asked {
-        Ok(Response::OffsetCommit(told)) => owed.send(&answer(order.merged(&told.topics))),
-        Ok(_) => tracing::error!("the group coordinator answered another question"),
-        Err(error) => owed.send(&answer(order.all(error))),
+    let answered = move |asked: CoordinatorResult| match asked {
+        Ok(Response::OffsetCommit(told)) => responder.send(&answer(order.merged(&told.topics))),
+        Ok(_) => tracing::error!("unexpected response type from the group coordinator"),
+        Err(error) => responder.send(&answer(order.all(error))),
     };
-    groups::ask(call, &group, Request::OffsetCommit(request), Box::new(answered));
+    groups::submit(call, &group, Request::OffsetCommit(request), Box::new(answered));
 }
 
-pub(super) fn offset_fetch(call: &Call<'_>, request: OffsetFetchRequest, owed: Owed) {
+pub(super) fn offset_fetch(call: &Call<'_>, request: OffsetFetchRequest, responder: Responder) {
     let require_stable = request.require_stable;
     let asked = if call.version >= 8 {
         request.groups
@@ -160,11 +160,11 @@ pub(super) fn offset_fetch(call: &Call<'_>, request: OffsetFetchRequest, owed: O
     };
     let of_first = asked.first().and_then(|group| group.topics.clone()).unwrap_or_default();
     let gather = Gather::new(asked.len(), move |groups: Vec<OffsetFetchResponseGroup>| {
-        if owed.version >= 8 {
-            owed.send(&OffsetFetchResponse::default().with_groups(groups));
+        if responder.version >= 8 {
+            responder.send(&OffsetFetchResponse::default().with_groups(groups));
         } else {
-            let version = owed.version;
-            owed.send(&single_group(groups.into_iter().next().unwrap_or_default(), &of_first, version));
+            let version = responder.version;
+            responder.send(&single_group(groups.into_iter().next().unwrap_or_default(), &of_first, version));
         }
     });
     for (place, group) in asked.into_iter().enumerate() {
@@ -177,12 +177,12 @@ pub(super) fn offset_fetch(call: &Call<'_>, request: OffsetFetchRequest, owed: O
             gather.put(place, refused(ErrorCode::GroupAuthorizationFailed));
             continue;
         }
-        let answer = move |asked: Asked| match asked {
+        let answer = move |asked: CoordinatorResult| match asked {
             Ok(Response::OffsetFetch(answer)) => gather.put(place, answer),
             Ok(_) => gather.put(place, refused(ErrorCode::UnknownServerError)),
             Err(error) => gather.put(place, refused(error)),
         };
-        groups::ask(call, &id, Request::OffsetFetch(GroupOffsets { group, require_stable }), Box::new(answer));
+        groups::submit(call, &id, Request::OffsetFetch(GroupOffsets { group, require_stable }), Box::new(answer));
     }
 }
 
@@ -222,10 +222,10 @@ fn single_group(
     if version >= 2 { answer.with_error_code(group.error_code) } else { answer }
 }
 
-pub(super) fn describe(call: &Call<'_>, request: DescribeGroupsRequest, owed: Owed) {
+pub(super) fn describe(call: &Call<'_>, request: DescribeGroupsRequest, responder: Responder) {
     let operations = request.include_authorized_operations;
     let gather = Gather::new(request.groups.len(), move |groups: Vec<describe_groups_response::DescribedGroup>| {
-        owed.send(&DescribeGroupsResponse::default().with_groups(groups));
+        responder.send(&DescribeGroupsResponse::default().with_groups(groups));
     });
     for (place, group) in request.groups.into_iter().enumerate() {
         let (gather, name) = (gather.clone(), group.clone());
@@ -236,7 +236,7 @@ pub(super) fn describe(call: &Call<'_>, request: DescribeGroupsRequest, owed: Ow
             gather.put(place, refused(ErrorCode::GroupAuthorizationFailed));
             continue;
         }
-        let answer = move |asked: Asked| match asked {
+        let answer = move |asked: CoordinatorResult| match asked {
             Ok(Response::DescribeGroups(mut answer)) => {
                 let described = answer.groups.pop().unwrap_or_else(|| refused(ErrorCode::UnknownServerError));
                 gather.put(place, described);
@@ -247,14 +247,14 @@ pub(super) fn describe(call: &Call<'_>, request: DescribeGroupsRequest, owed: Ow
         let one = DescribeGroupsRequest::default()
             .with_groups(vec![group.clone()])
             .with_include_authorized_operations(operations);
-        groups::ask(call, &group, Request::DescribeGroups(one), Box::new(answer));
+        groups::submit(call, &group, Request::DescribeGroups(one), Box::new(answer));
     }
 }
 
-pub(super) fn delete(call: &Call<'_>, request: DeleteGroupsRequest, owed: Owed) {
+pub(super) fn delete(call: &Call<'_>, request: DeleteGroupsRequest, responder: Responder) {
     let gather =
         Gather::new(request.groups_names.len(), move |results: Vec<delete_groups_response::DeletableGroupResult>| {
-            owed.send(&DeleteGroupsResponse::default().with_results(results));
+            responder.send(&DeleteGroupsResponse::default().with_results(results));
         });
     for (place, group) in request.groups_names.into_iter().enumerate() {
         let (gather, name) = (gather.clone(), group.clone());
@@ -265,7 +265,7 @@ pub(super) fn delete(call: &Call<'_>, request: DeleteGroupsRequest, owed: Owed) 
             gather.put(place, refused(ErrorCode::GroupAuthorizationFailed));
             continue;
         }
-        let answer = move |asked: Asked| match asked {
+        let answer = move |asked: CoordinatorResult| match asked {
             Ok(Response::DeleteGroups(mut answer)) => {
                 let result = answer.results.pop().unwrap_or_else(|| refused(ErrorCode::UnknownServerError));
                 gather.put(place, result);
@@ -274,7 +274,7 @@ pub(super) fn delete(call: &Call<'_>, request: DeleteGroupsRequest, owed: Owed) 
             Err(error) => gather.put(place, refused(error)),
         };
         let one = DeleteGroupsRequest::default().with_groups_names(vec![group.clone()]);
-        groups::ask(call, &group, Request::DeleteGroups(one), Box::new(answer));
+        groups::submit(call, &group, Request::DeleteGroups(one), Box::new(answer));
     }
 }
 
@@ -285,31 +285,31 @@ fn consumer_groups_on(call: &Call<'_>) -> bool {
         && settings.list("group.coordinator.rebalance.protocols").iter().any(|protocol| protocol == "consumer")
 }
 
-pub(super) fn consumer_heartbeat(call: &Call<'_>, request: ConsumerGroupHeartbeatRequest, owed: Owed) {
+pub(super) fn consumer_heartbeat(call: &Call<'_>, request: ConsumerGroupHeartbeatRequest, responder: Responder) {
     let refuse = |error: ErrorCode| ConsumerGroupHeartbeatResponse::default().with_error_code(error.code());
     if !consumer_groups_on(call) {
-        owed.send(&refuse(ErrorCode::UnsupportedVersion));
+        responder.send(&refuse(ErrorCode::UnsupportedVersion));
         return;
     }
     let topics = request.subscribed_topic_names.iter().flatten();
     let mut topics = topics.map(|topic| Resource::Topic(topic));
     if !topics.all(|topic| authorize(&call.session.principal, Operation::Describe, topic)) {
-        owed.send(&refuse(ErrorCode::TopicAuthorizationFailed));
+        responder.send(&refuse(ErrorCode::TopicAuthorizationFailed));
         return;
     }
     let group = request.group_id.clone();
-    ask(call, &group, Request::ConsumerGroupHeartbeat(request), owed, picked!(ConsumerGroupHeartbeat), refuse);
+    submit(call, &group, Request::ConsumerGroupHeartbeat(request), responder, picked!(ConsumerGroupHeartbeat), refuse);
 }
 
-pub(super) fn consumer_describe(call: &Call<'_>, request: ConsumerGroupDescribeRequest, owed: Owed) {
-    type Described = consumer_group_describe_response::DescribedGroup;
+pub(super) fn consumer_describe(call: &Call<'_>, request: ConsumerGroupDescribeRequest, responder: Responder) {
+    type ConsumerGroupDescription = consumer_group_describe_response::DescribedGroup;
     let on = consumer_groups_on(call);
-    let gather = Gather::new(request.group_ids.len(), move |groups: Vec<Described>| {
-        owed.send(&ConsumerGroupDescribeResponse::default().with_groups(groups));
+    let gather = Gather::new(request.group_ids.len(), move |groups: Vec<ConsumerGroupDescription>| {
+        responder.send(&ConsumerGroupDescribeResponse::default().with_groups(groups));
     });
     for (place, group) in request.group_ids.into_iter().enumerate() {
         let (gather, name) = (gather.clone(), group.clone());
-        let refused = move |error: ErrorCode| Described::default().with_group_id(name).with_error_code(error.code());
+        let refused = move |error: ErrorCode| ConsumerGroupDescription::default().with_group_id(name).with_error_code(error.code());
         if !on {
             gather.put(place, refused(ErrorCode::UnsupportedVersion));
             continue;
@@ -318,7 +318,7 @@ pub(super) fn consumer_describe(call: &Call<'_>, request: ConsumerGroupDescribeR
             gather.put(place, refused(ErrorCode::GroupAuthorizationFailed));
             continue;
         }
-        let answer = move |asked: Asked| match asked {
+        let answer = move |asked: CoordinatorResult| match asked {
             Ok(Response::ConsumerGroupDescribe(mut answer)) => {
                 let described = answer.groups.pop().unwrap_or_else(|| refused(ErrorCode::UnknownServerError));
                 gather.put(place, described);
@@ -327,46 +327,46 @@ pub(super) fn consumer_describe(call: &Call<'_>, request: ConsumerGroupDescribeR
             Err(error) => gather.put(place, refused(error)),
         };
         let one = ConsumerGroupDescribeRequest::default().with_group_ids(vec![group.clone()]);
-        groups::ask(call, &group, Request::ConsumerGroupDescribe(one), Box::new(answer));
+        groups::submit(call, &group, Request::ConsumerGroupDescribe(one), Box::new(answer));
     }
 }
 
-pub(super) fn offset_delete(call: &Call<'_>, mut request: OffsetDeleteRequest, owed: Owed) {
+pub(super) fn offset_delete(call: &Call<'_>, mut request: OffsetDeleteRequest, responder: Responder) {
     let refuse = |error: ErrorCode| OffsetDeleteResponse::default().with_error_code(error.code());
     let group = request.group_id.clone();
     if !authorize(&call.session.principal, Operation::Delete, Resource::Group(&group)) {
-        owed.send(&refuse(ErrorCode::GroupAuthorizationFailed));
+        responder.send(&refuse(ErrorCode::GroupAuthorizationFailed));
         return;
     }
     let mut order = Order::of(&request.topics);
     order.sort(call, &call.node.snapshot(), &mut request.topics);
-    let answered = move |asked: Asked| match asked {
-        Ok(Response::OffsetDelete(told)) if told.error_code != 0 => owed.send(&told),
+    let answered = move |asked: CoordinatorResult| match asked {
+        Ok(Response::OffsetDelete(told)) if told.error_code != 0 => responder.send(&told),
         Ok(Response::OffsetDelete(told)) => {
-            owed.send(&OffsetDeleteResponse::default().with_topics(order.merged(&told.topics)));
+            responder.send(&OffsetDeleteResponse::default().with_topics(order.merged(&told.topics)));
         }
-        Ok(_) => tracing::error!("the group coordinator answered another question"),
-        Err(error) => owed.send(&refuse(error)),
+        Ok(_) => tracing::error!("unexpected response type from the group coordinator"),
+        Err(error) => responder.send(&refuse(error)),
     };
-    groups::ask(call, &group, Request::OffsetDelete(request), Box::new(answered));
+    groups::submit(call, &group, Request::OffsetDelete(request), Box::new(answered));
 }
 
 /// Every coordinator lists its own groups.
-pub(super) fn list(call: &Call<'_>, request: ListGroupsRequest, owed: Owed) {
+pub(super) fn list(call: &Call<'_>, request: ListGroupsRequest, responder: Responder) {
     let coordinators = groups::coordinators(call.node);
     let gather = Gather::new(coordinators.len(), move |answers: Vec<ListGroupsResponse>| {
         let error = answers.iter().map(|a| a.error_code).find(|code| *code != 0).unwrap_or(0);
         let mut groups: Vec<_> = answers.into_iter().flat_map(|a| a.groups).collect();
         groups.sort_by(|a, b| a.group_id.cmp(&b.group_id));
-        owed.send(&ListGroupsResponse::default().with_error_code(error).with_groups(groups));
+        responder.send(&ListGroupsResponse::default().with_error_code(error).with_groups(groups));
     });
     for (place, coordinator) in coordinators.into_iter().enumerate() {
         let gather = gather.clone();
-        let answer = move |asked: Asked| match asked {
+        let answer = move |asked: CoordinatorResult| match asked {
             Ok(Response::ListGroups(answer)) => gather.put(place, answer),
             Ok(_) => gather.put(place, ListGroupsResponse::default()),
             Err(error) => gather.put(place, ListGroupsResponse::default().with_error_code(error.code())),
         };
-        groups::ask_one(&coordinator, call, Request::ListGroups(request.clone()), Box::new(answer));
+        groups::submit_to(&coordinator, call, Request::ListGroups(request.clone()), Box::new(answer));
     }
 }

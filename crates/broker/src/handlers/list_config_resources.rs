@@ -8,7 +8,7 @@ use andiron_protocol::kafka::protocol::StrBytes;
 use andiron_protocol::messages::list_config_resources_response::ConfigResource;
 use andiron_protocol::messages::{ListConfigResourcesRequest, ListConfigResourcesResponse};
 
-use super::{Call, Owed};
+use super::{Call, Responder};
 use crate::authorize::{Operation, Resource, authorize};
 
 const ALL: [ResourceKind; 5] = [
@@ -19,10 +19,10 @@ const ALL: [ResourceKind; 5] = [
     ResourceKind::GROUP,
 ];
 
-pub(super) fn handle(call: &Call<'_>, request: ListConfigResourcesRequest, owed: Owed) {
+pub(super) fn handle(call: &Call<'_>, request: ListConfigResourcesRequest, responder: Responder) {
     let answer = ListConfigResourcesResponse::default();
     if !authorize(&call.session.principal, Operation::DescribeConfigs, Resource::Cluster) {
-        owed.send(&answer.with_error_code(ErrorCode::ClusterAuthorizationFailed.code()));
+        responder.send(&answer.with_error_code(ErrorCode::ClusterAuthorizationFailed.code()));
         return;
     }
     // Version 0 knew client metrics only; later none named is all.
@@ -32,7 +32,7 @@ pub(super) fn handle(call: &Call<'_>, request: ListConfigResourcesRequest, owed:
         _ => request.resource_types.iter().map(|kind| ResourceKind(*kind)).collect(),
     };
     if !kinds.iter().all(|kind| ALL.contains(kind)) {
-        owed.send(&answer.with_error_code(ErrorCode::UnsupportedVersion.code()));
+        responder.send(&answer.with_error_code(ErrorCode::UnsupportedVersion.code()));
         return;
     }
     let snapshot = call.node.snapshot();
@@ -51,5 +51,5 @@ pub(super) fn handle(call: &Call<'_>, request: ListConfigResourcesRequest, owed:
             if call.version >= 1 { resource.with_resource_type(kind.0) } else { resource }
         }));
     }
-    owed.send(&answer.with_config_resources(resources));
+    responder.send(&answer.with_config_resources(resources));
 }

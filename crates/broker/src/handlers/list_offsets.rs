@@ -1,6 +1,6 @@
-//! ListOffsets: where a partition begins, ends, and what was written at or after a point in time. After a change of leader or a
-//! crash nobody is told an end that is lower than one that was told before (KIP-207): the answer waits until all before the end is
-//! committed.
+//! ListOffsets: where a partition begins, ends, and what was written at or after a point in time. The end offset must
+//! not go backwards after a leader change or a crash (KIP-207), so the response waits until the log is committed up to
+//! it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -10,11 +10,11 @@ use andiron_protocol::messages::list_offsets_request::{ListOffsetsPartition, Lis
 use andiron_protocol::messages::list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
 use andiron_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
 
-use super::{Call, Owed};
+use super::{Call, Responder};
 use crate::authorize::{Operation, Resource, authorize};
 use crate::errors;
 use crate::gather::Gather;
-use crate::shard::{AwaitsCommit, Bounds, Shard, Token, check_epoch};
+use crate::partition::{CommitListener, LogOffsetSnapshot, Partition, PendingAppend, check_epoch};
 use crate::topics::TopicEntry;
 
 const LATEST: i64 = -1;
@@ -39,10 +39,10 @@ fn supported_from(timestamp: i64) -> i16 {
 }
 
 /// What a partition answers: timestamp, offset, leader epoch; -1 where it has none.
-type Found = (i64, i64, i32);
-const UNKNOWN: Found = (-1, -1, -1);
+type OffsetResult = (i64, i64, i32);
+const UNKNOWN: OffsetResult = (-1, -1, -1);
 
-pub(super) fn handle(call: &Call<'_>, request: ListOffsetsRequest, owed: Owed) {
+pub(super) fn handle(call: &Call<'_>, request: ListOffsetsRequest, responder: Responder) {
     let snapshot = call.node.snapshot();
     let end = match (request.replica_id.0, request.isolation_level) {
         (DEBUGGING, _) => End::Written,
@@ -80,9 +80,9 @@ pub(super) fn handle(call: &Call<'_>, request: ListOffsetsRequest, owed: Owed) {
     let mut ends = Vec::new();
     for (t, (topic, answer)) in request.topics.iter().zip(&topics).enumerate() {
         for (p, (asked, answer)) in topic.partitions.iter().zip(&answer.partitions).enumerate() {
-            let shard = snapshot.topic(&topic.name).and_then(|entry| entry.shard(asked.partition_index));
-            if let Some(shard) = shard.filter(|_| asked.timestamp == LATEST && answer.error_code == 0) {
-                ends.push((Arc::clone(shard), t, p));
+            let partition = snapshot.topic(&topic.name).and_then(|entry| entry.partition(asked.partition_index));
+            if let Some(partition) = partition.filter(|_| asked.timestamp == LATEST && answer.error_code == 0) {
+                ends.push((Arc::clone(partition), t, p));
             }
         }
     }
@@ -92,26 +92,26 @@ pub(super) fn handle(call: &Call<'_>, request: ListOffsetsRequest, owed: Owed) {
             let answer = &mut topics[t].partitions[p];
             (answer.error_code, answer.offset, answer.leader_epoch) = (error.code(), -1, -1);
         }
-        owed.send(&ListOffsetsResponse::default().with_topics(topics));
+        responder.send(&ListOffsetsResponse::default().with_topics(topics));
     });
-    for (place, (shard, ..)) in ends.into_iter().enumerate() {
-        if !shard.await_commit(call.now, Token { waiter: Arc::new(gather.clone()), place }) {
-            gather.put(place, ErrorCode::None);
+    for (slot, (partition, ..)) in ends.into_iter().enumerate() {
+        if !partition.await_commit(call.now, PendingAppend { waiter: Arc::new(gather.clone()), slot }) {
+            gather.put(slot, ErrorCode::None);
         }
     }
 }
 
-impl AwaitsCommit for Gather<ErrorCode> {
-    fn committed(&self, place: usize) {
-        self.put(place, ErrorCode::None);
+impl CommitListener for Gather<ErrorCode> {
+    fn committed(&self, slot: usize) {
+        self.put(slot, ErrorCode::None);
     }
 
-    fn failed(&self, place: usize, error: ErrorCode) {
-        self.put(place, error);
+    fn failed(&self, slot: usize, error: ErrorCode) {
+        self.put(slot, error);
     }
 }
 
-/// Where a partition ends for whoever asks.
+/// Which end offset applies to a request.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum End {
     /// For consumers of committed records.
@@ -129,9 +129,9 @@ fn named_twice(topics: &[ListOffsetsTopic]) -> BTreeSet<(String, i32)> {
     all.filter(|partition| !seen.insert(*partition)).map(|(name, index)| (name.to_string(), index)).collect()
 }
 
-fn one(entry: Option<&TopicEntry>, asked: &ListOffsetsPartition, end: End, version: i16) -> Result<Found, ErrorCode> {
-    let shard = entry.ok_or(ErrorCode::UnknownTopicOrPartition)?.served(asked.partition_index)?;
-    let bounds = shard.served()?;
+fn one(entry: Option<&TopicEntry>, asked: &ListOffsetsPartition, end: End, version: i16) -> Result<OffsetResult, ErrorCode> {
+    let partition = entry.ok_or(ErrorCode::UnknownTopicOrPartition)?.served(asked.partition_index)?;
+    let bounds = partition.served_bounds()?;
     let epoch = (version >= 4).then_some(asked.current_leader_epoch);
     check_epoch(bounds.leader_epoch, epoch)?;
     let end = match end {
@@ -141,26 +141,26 @@ fn one(entry: Option<&TopicEntry>, asked: &ListOffsetsPartition, end: End, versi
     };
     match asked.timestamp {
         LATEST => Ok((-1, end, bounds.leader_epoch)),
-        EARLIEST | EARLIEST_LOCAL => Ok(earliest(shard, &bounds)),
+        EARLIEST | EARLIEST_LOCAL => Ok(earliest(partition, &bounds)),
         // Nothing is tiered.
         LATEST_TIERED => Ok(UNKNOWN),
-        MAX_TIMESTAMP => by_time(shard, None, end, &bounds),
-        timestamp => by_time(shard, Some(timestamp), end, &bounds),
+        MAX_TIMESTAMP => by_time(partition, None, end, &bounds),
+        timestamp => by_time(partition, Some(timestamp), end, &bounds),
     }
 }
 
-fn earliest(shard: &Shard, bounds: &Bounds) -> Found {
+fn earliest(partition: &Partition, bounds: &LogOffsetSnapshot) -> OffsetResult {
     // In an empty log the first record will be of the epoch that is now, as Apache Kafka notes when a leader begins.
     let epoch = if bounds.log_start == bounds.log_end {
         bounds.leader_epoch
     } else {
-        shard.epoch_for_offset(bounds.log_start).unwrap_or(-1)
+        partition.epoch_for_offset(bounds.log_start).unwrap_or(-1)
     };
     (-1, bounds.log_start, epoch)
 }
 
-fn by_time(shard: &Shard, timestamp: Option<i64>, end: i64, bounds: &Bounds) -> Result<Found, ErrorCode> {
-    let found = shard.by_time(timestamp).map_err(|e| errors::read(&e))?;
+fn by_time(partition: &Partition, timestamp: Option<i64>, end: i64, bounds: &LogOffsetSnapshot) -> Result<OffsetResult, ErrorCode> {
+    let found = partition.by_time(timestamp).map_err(|e| errors::read(&e))?;
     match found {
         Some(found) if found.offset < end => {
             Ok((found.timestamp, found.offset, found.leader_epoch.unwrap_or(bounds.leader_epoch)))

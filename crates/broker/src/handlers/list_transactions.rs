@@ -1,23 +1,23 @@
 //! ListTransactions: every coordinator of this node lists its own.
 
-use andiron_coordinator::transactions::{ListFilter, Listed, Request, Response, TransactionState as State};
+use andiron_coordinator::transactions::{ListFilter, TransactionListing, Request, Response, TransactionState as State};
 use andiron_protocol::ErrorCode;
 use andiron_protocol::kafka::protocol::StrBytes;
 use andiron_protocol::messages::list_transactions_response::TransactionState;
 use andiron_protocol::messages::{ListTransactionsRequest, ListTransactionsResponse, ProducerId, TransactionalId};
 
-use super::{Call, Owed};
+use super::{Call, Responder};
 use crate::authorize::{Operation, Resource, authorize};
 use crate::gather::Gather;
 use crate::transactions;
 
-pub(super) fn handle(call: &Call<'_>, request: ListTransactionsRequest, owed: Owed) {
+pub(super) fn handle(call: &Call<'_>, request: ListTransactionsRequest, responder: Responder) {
     let named = !request.state_filters.is_empty();
     let (known, unknown): (Vec<StrBytes>, Vec<StrBytes>) =
         request.state_filters.into_iter().partition(|name| State::from_name(name).is_some());
     if named && known.is_empty() {
-        // Nothing is in a state that nobody knows.
-        owed.send(&ListTransactionsResponse::default().with_unknown_state_filters(unknown));
+        // No transaction can match an unknown state.
+        responder.send(&ListTransactionsResponse::default().with_unknown_state_filters(unknown));
         return;
     }
     let filter = ListFilter {
@@ -28,7 +28,7 @@ pub(super) fn handle(call: &Call<'_>, request: ListTransactionsRequest, owed: Ow
     };
     let coordinators = call.node.transactions().all();
     let principal = call.session.principal.clone();
-    let gather = Gather::new(coordinators.len(), move |answers: Vec<Result<Vec<Listed>, ErrorCode>>| {
+    let gather = Gather::new(coordinators.len(), move |answers: Vec<Result<Vec<TransactionListing>, ErrorCode>>| {
         let mut answer = ListTransactionsResponse::default().with_unknown_state_filters(unknown);
         let mut states = Vec::new();
         for listed in answers {
@@ -43,7 +43,7 @@ pub(super) fn handle(call: &Call<'_>, request: ListTransactionsRequest, owed: Ow
         if answer.error_code == 0 {
             answer.transaction_states = states.iter().map(shown).collect();
         }
-        owed.send(&answer);
+        responder.send(&answer);
     });
     for (place, coordinator) in coordinators.into_iter().enumerate() {
         let gather = gather.clone();
@@ -57,11 +57,11 @@ pub(super) fn handle(call: &Call<'_>, request: ListTransactionsRequest, owed: Ow
                 },
             );
         };
-        transactions::ask_one(call.node, &coordinator, call.now, Request::List(filter.clone()), Box::new(answered));
+        transactions::submit_to(call.node, &coordinator, call.now, Request::List(filter.clone()), Box::new(answered));
     }
 }
 
-fn shown(listed: &Listed) -> TransactionState {
+fn shown(listed: &TransactionListing) -> TransactionState {
     TransactionState::default()
         .with_transactional_id(TransactionalId(StrBytes::from_string(listed.transactional_id.to_string())))
         .with_producer_id(ProducerId(listed.producer_id))

@@ -14,14 +14,14 @@ use andiron_protocol::messages::{
     AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse, DescribeLogDirsRequest, DescribeLogDirsResponse, TopicName,
 };
 
-use super::{Call, Owed};
+use super::{Call, Responder};
 use crate::authorize::{Operation, Resource, authorize};
 
-pub(super) fn describe(call: &Call<'_>, request: DescribeLogDirsRequest, owed: Owed) {
+pub(super) fn describe(call: &Call<'_>, request: DescribeLogDirsRequest, responder: Responder) {
     let answer = DescribeLogDirsResponse::default();
     if !authorize(&call.session.principal, Operation::Describe, Resource::Cluster) {
         let error = ErrorCode::ClusterAuthorizationFailed.code();
-        owed.send(&if call.version >= 3 { answer.with_error_code(error) } else { answer });
+        responder.send(&if call.version >= 3 { answer.with_error_code(error) } else { answer });
         return;
     }
     let wanted: Option<HashSet<(&str, i32)>> = request.topics.as_ref().map(|topics| {
@@ -30,16 +30,16 @@ pub(super) fn describe(call: &Call<'_>, request: DescribeLogDirsRequest, owed: O
     });
     let results = call.node.describe_log_dirs().into_iter().map(|dir| {
         let mut topics: BTreeMap<&str, Vec<DescribeLogDirsPartition>> = BTreeMap::new();
-        let here = dir.shards.iter().map(|shard| (shard, false));
-        for (shard, is_future) in here.chain(dir.coming.iter().map(|shard| (shard, true))) {
-            if wanted.as_ref().is_none_or(|wanted| wanted.contains(&(&*shard.topic, shard.partition))) {
-                let partition = DescribeLogDirsPartition::default()
-                    .with_partition_index(shard.partition)
+        let here = dir.partitions.iter().map(|partition| (partition, false));
+        for (partition, is_future) in here.chain(dir.coming.iter().map(|partition| (partition, true))) {
+            if wanted.as_ref().is_none_or(|wanted| wanted.contains(&(&*partition.topic, partition.index))) {
+                let described = DescribeLogDirsPartition::default()
+                    .with_partition_index(partition.index)
                     // Of what is still to be copied nothing is there yet.
-                    .with_partition_size(if is_future { 0 } else { i64::try_from(shard.size()).unwrap_or(i64::MAX) })
-                    .with_offset_lag(if is_future { shard.log_end() } else { 0 })
+                    .with_partition_size(if is_future { 0 } else { i64::try_from(partition.size()).unwrap_or(i64::MAX) })
+                    .with_offset_lag(if is_future { partition.log_end() } else { 0 })
                     .with_is_future_key(is_future);
-                topics.entry(&shard.topic).or_default().push(partition);
+                topics.entry(&partition.topic).or_default().push(described);
             }
         }
         let topics = topics.into_iter().map(|(name, partitions)| {
@@ -59,10 +59,10 @@ pub(super) fn describe(call: &Call<'_>, request: DescribeLogDirsRequest, owed: O
             result
         }
     });
-    owed.send(&answer.with_results(results.collect()));
+    responder.send(&answer.with_results(results.collect()));
 }
 
-pub(super) fn alter(call: &Call<'_>, request: AlterReplicaLogDirsRequest, owed: Owed) {
+pub(super) fn alter(call: &Call<'_>, request: AlterReplicaLogDirsRequest, responder: Responder) {
     let allowed = authorize(&call.session.principal, Operation::Alter, Resource::Cluster);
     let mut results: BTreeMap<&str, Vec<AlterReplicaLogDirPartitionResult>> = BTreeMap::new();
     for dir in &request.dirs {
@@ -88,5 +88,5 @@ pub(super) fn alter(call: &Call<'_>, request: AlterReplicaLogDirsRequest, owed: 
             .with_topic_name(TopicName(StrBytes::from_string(name.to_owned())))
             .with_partitions(partitions)
     });
-    owed.send(&AlterReplicaLogDirsResponse::default().with_results(results.collect()));
+    responder.send(&AlterReplicaLogDirsResponse::default().with_results(results.collect()));
 }

@@ -14,14 +14,14 @@ use andiron_protocol::messages::metadata_response::{
 };
 use andiron_protocol::messages::{BrokerId, MetadataRequest, MetadataResponse, TopicName};
 
-use super::{Call, Owed};
+use super::{Call, Responder};
 use crate::authorize::{self, NO_OPERATIONS, Operation, Resource, authorize};
 use crate::node::{METADATA_TOPIC, Node};
 use crate::session::Principal;
-use crate::topics::{Snapshot, is_internal};
+use crate::topics::{MetadataCache, is_internal};
 
 /// What is left of a call when its answer has to wait.
-struct Question {
+struct MetadataQuery {
     request: MetadataRequest,
     listener: String,
     principal: Principal,
@@ -31,12 +31,12 @@ struct Question {
 /// The first version that may name a topic by its id alone.
 const TOPIC_IDS_FROM: i16 = 12;
 
-pub(super) fn handle(call: &Call<'_>, mut request: MetadataRequest, owed: Owed) {
+pub(super) fn handle(call: &Call<'_>, mut request: MetadataRequest, responder: Responder) {
     let snapshot = call.node.snapshot();
     let has_id = |topic: &MetadataRequestTopic| !topic.topic_id.is_nil();
     if let Some(asked) = &mut request.topics {
         if call.version < TOPIC_IDS_FROM && asked.iter().any(|topic| topic.name.is_none() || has_id(topic)) {
-            owed.send(&invalid(asked));
+            responder.send(&invalid(asked));
             return;
         }
         // Where some are named by id, only those are answered.
@@ -57,21 +57,21 @@ pub(super) fn handle(call: &Call<'_>, mut request: MetadataRequest, owed: Owed) 
             }
         }
     }
-    let question = Question {
+    let question = MetadataQuery {
         request,
         listener: call.session.listener.clone(),
         principal: call.session.principal.clone(),
         version: call.version,
     };
     if missing.is_empty() {
-        owed.send(&answer(&snapshot, &question, &BTreeMap::new()));
+        responder.send(&answer(&snapshot, &question, &BTreeMap::new()));
         return;
     }
     let node = Arc::clone(call.node);
     call.node.create_automatically(
         missing.into_iter().collect(),
         call.now,
-        Box::new(move |errors| owed.send(&answer(&Node::snapshot(&node), &question, &errors))),
+        Box::new(move |errors| responder.send(&answer(&Node::snapshot(&node), &question, &errors))),
     );
 }
 
@@ -94,8 +94,8 @@ fn asks_for_all(request: &MetadataRequest, version: i16) -> bool {
     }
 }
 
-fn answer(snapshot: &Snapshot, question: &Question, refused: &BTreeMap<String, ErrorCode>) -> MetadataResponse {
-    let Question { request, listener, principal, version } = question;
+fn answer(snapshot: &MetadataCache, question: &MetadataQuery, refused: &BTreeMap<String, ErrorCode>) -> MetadataResponse {
+    let MetadataQuery { request, listener, principal, version } = question;
     let image = &snapshot.image;
     let brokers = image.live_brokers().filter_map(|broker| {
         let endpoint = broker.endpoint(listener)?;
@@ -136,7 +136,7 @@ fn answer(snapshot: &Snapshot, question: &Question, refused: &BTreeMap<String, E
 }
 
 fn one(
-    snapshot: &Snapshot,
+    snapshot: &MetadataCache,
     asked: &MetadataRequestTopic,
     described: &dyn Fn(&str) -> Option<MetadataResponseTopic>,
     refused: &BTreeMap<String, ErrorCode>,
@@ -156,7 +156,7 @@ fn one(
     })
 }
 
-fn topic(snapshot: &Snapshot, name: &str, operations: bool) -> Option<MetadataResponseTopic> {
+fn topic(snapshot: &MetadataCache, name: &str, operations: bool) -> Option<MetadataResponseTopic> {
     let topic = snapshot.image.topic(name)?;
     let partitions =
         (0..).zip(&topic.partitions).map(|(index, partition)| described_partition(snapshot, index, partition));
@@ -169,7 +169,7 @@ fn topic(snapshot: &Snapshot, name: &str, operations: bool) -> Option<MetadataRe
     Some(answer)
 }
 
-fn described_partition(snapshot: &Snapshot, index: i32, partition: &Partition) -> MetadataResponsePartition {
+fn described_partition(snapshot: &MetadataCache, index: i32, partition: &Partition) -> MetadataResponsePartition {
     let error = if partition.leader == NO_LEADER { ErrorCode::LeaderNotAvailable } else { ErrorCode::None };
     MetadataResponsePartition::default()
         .with_error_code(error.code())
@@ -186,7 +186,7 @@ pub(super) fn ids(ids: &[i32]) -> Vec<BrokerId> {
 }
 
 /// Replicas on brokers that are not there.
-pub(super) fn offline(snapshot: &Snapshot, partition: &Partition) -> Vec<BrokerId> {
+pub(super) fn offline(snapshot: &MetadataCache, partition: &Partition) -> Vec<BrokerId> {
     let gone = |id: &&i32| snapshot.image.broker(**id).is_none_or(|broker| broker.fenced);
     partition.replicas.iter().filter(gone).copied().map(BrokerId).collect()
 }

@@ -15,27 +15,27 @@ use andiron_protocol::messages::txn_offset_commit_response::{
 
 use super::Call;
 use crate::authorize::{Operation, Resource, authorize};
-use crate::topics::Snapshot;
+use crate::topics::MetadataCache;
 
 /// A topic of such a request.
-pub(super) trait Asked: Clone {
+pub(super) trait RequestTopic: Clone {
     /// The topic of the answer to it.
-    type Answer;
+    type ResponseTopic;
 
     fn name(&self) -> &str;
     /// Keeps the partitions that `keep` is true of.
     fn retain(&mut self, keep: &mut dyn FnMut(i32) -> bool);
     fn is_empty(&self) -> bool;
     /// The answer with a code for each partition.
-    fn answer(&self, code: &dyn Fn(i32) -> i16) -> Self::Answer;
+    fn answer(&self, code: &dyn Fn(i32) -> i16) -> Self::ResponseTopic;
     /// The codes of an answer's topic go to `put`, with its name and their partitions.
-    fn read(answer: &Self::Answer, put: &mut dyn FnMut(&str, i32, i16));
+    fn read(answer: &Self::ResponseTopic, put: &mut dyn FnMut(&str, i32, i16));
 }
 
 macro_rules! asked {
     ($topic:ident, $answer:ident, $partition:ident) => {
-        impl Asked for $topic {
-            type Answer = $answer;
+        impl RequestTopic for $topic {
+            type ResponseTopic = $answer;
 
             fn name(&self) -> &str {
                 &self.name
@@ -76,13 +76,13 @@ pub(super) struct Order<T> {
     codes: BTreeMap<String, BTreeMap<i32, i16>>,
 }
 
-impl<T: Asked> Order<T> {
+impl<T: RequestTopic> Order<T> {
     pub(super) fn of(topics: &[T]) -> Order<T> {
         Order { topics: topics.to_vec(), codes: BTreeMap::new() }
     }
 
     /// Takes out of `topics` what no coordinator is to be asked for.
-    pub(super) fn sort(&mut self, call: &Call<'_>, snapshot: &Snapshot, topics: &mut Vec<T>) {
+    pub(super) fn sort(&mut self, call: &Call<'_>, snapshot: &MetadataCache, topics: &mut Vec<T>) {
         for topic in &mut *topics {
             let name = topic.name().to_owned();
             let allowed = authorize(&call.session.principal, Operation::Read, Resource::Topic(&name));
@@ -109,14 +109,14 @@ impl<T: Asked> Order<T> {
     }
 
     /// The answer, where one code is that of all the others.
-    pub(super) fn all(&self, error: ErrorCode) -> Vec<T::Answer> {
+    pub(super) fn all(&self, error: ErrorCode) -> Vec<T::ResponseTopic> {
         let known = |topic: &T, partition| self.codes.get(topic.name())?.get(&partition).copied();
         let answer = |topic: &T| topic.answer(&|partition| known(topic, partition).unwrap_or(error.code()));
         self.topics.iter().map(answer).collect()
     }
 
     /// The answer, where a coordinator has told the others.
-    pub(super) fn merged(mut self, told: &[T::Answer]) -> Vec<T::Answer> {
+    pub(super) fn merged(mut self, told: &[T::ResponseTopic]) -> Vec<T::ResponseTopic> {
         for topic in told {
             T::read(topic, &mut |name, partition, code| self.put(name, partition, code));
         }

@@ -5,15 +5,15 @@ use andiron_protocol::messages::offset_for_leader_epoch_request::OffsetForLeader
 use andiron_protocol::messages::offset_for_leader_epoch_response::{EpochEndOffset, OffsetForLeaderTopicResult};
 use andiron_protocol::messages::{OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse};
 
-use super::{Call, Owed};
+use super::{Call, Responder};
 use crate::authorize::{Operation, Resource, authorize};
-use crate::shard::check_epoch;
+use crate::partition::check_epoch;
 use crate::topics::TopicEntry;
 
 /// No epoch, and no offset.
 const UNDEFINED: (i32, i64) = (-1, -1);
 
-pub(super) fn handle(call: &Call<'_>, request: OffsetForLeaderEpochRequest, owed: Owed) {
+pub(super) fn handle(call: &Call<'_>, request: OffsetForLeaderEpochRequest, responder: Responder) {
     let snapshot = call.node.snapshot();
     let topics = request.topics.into_iter().map(|topic| {
         let entry = snapshot.topic(&topic.topic);
@@ -37,12 +37,12 @@ pub(super) fn handle(call: &Call<'_>, request: OffsetForLeaderEpochRequest, owed
         OffsetForLeaderTopicResult::default().with_topic(topic.topic.clone()).with_partitions(partitions.collect())
     });
     let topics = topics.collect();
-    owed.send(&OffsetForLeaderEpochResponse::default().with_topics(topics));
+    responder.send(&OffsetForLeaderEpochResponse::default().with_topics(topics));
 }
 
 fn end_of(entry: Option<&TopicEntry>, asked: &OffsetForLeaderPartition) -> Result<(i32, i64), ErrorCode> {
-    let shard = entry.ok_or(ErrorCode::UnknownTopicOrPartition)?.served(asked.partition)?;
-    let bounds = shard.served()?;
+    let partition = entry.ok_or(ErrorCode::UnknownTopicOrPartition)?.served(asked.partition)?;
+    let bounds = partition.served_bounds()?;
     check_epoch(bounds.leader_epoch, Some(asked.current_leader_epoch))?;
     let (ours, end) = (bounds.leader_epoch, bounds.log_end);
     if asked.leader_epoch < 0 || asked.leader_epoch > ours {
@@ -51,7 +51,7 @@ fn end_of(entry: Option<&TopicEntry>, asked: &OffsetForLeaderPartition) -> Resul
     if asked.leader_epoch == ours {
         return Ok((ours, end));
     }
-    let found = shard.end_offset_for_epoch(asked.leader_epoch);
+    let found = partition.end_offset_for_epoch(asked.leader_epoch);
     // The log learns of an epoch with its first record: those after its last, up to ours, have none.
-    Ok(found.or_else(|| shard.end_offset_for_epoch(shard.epoch_for_offset(end)?)).unwrap_or(UNDEFINED))
+    Ok(found.or_else(|| partition.end_offset_for_epoch(partition.epoch_for_offset(end)?)).unwrap_or(UNDEFINED))
 }

@@ -12,17 +12,17 @@ use andiron_protocol::messages::{
     ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse, TopicName,
 };
 
-use super::{Call, Owed, forward};
+use super::{Call, Responder, forward};
 use crate::authorize::{Operation, Resource, authorize};
 
-pub(super) fn alter(call: &Call<'_>, request: AlterPartitionReassignmentsRequest, owed: Owed) {
+pub(super) fn alter(call: &Call<'_>, request: AlterPartitionReassignmentsRequest, responder: Responder) {
     let failed = |error: ErrorCode| {
         AlterPartitionReassignmentsResponse::default()
             .with_error_code(error.code())
             .with_error_message(Some(StrBytes::from_string(error.message())))
     };
     if !authorize(&call.session.principal, Operation::Alter, Resource::Cluster) {
-        owed.send(&failed(ErrorCode::ClusterAuthorizationFailed));
+        responder.send(&failed(ErrorCode::ClusterAuthorizationFailed));
         return;
     }
     let version = call.version;
@@ -34,13 +34,13 @@ pub(super) fn alter(call: &Call<'_>, request: AlterPartitionReassignmentsRequest
         }),
         _ => None,
     };
-    forward(call, Request::AlterPartitionReassignments(request), owed, answer, failed);
+    forward(call, Request::AlterPartitionReassignments(request), responder, answer, failed);
 }
 
-pub(super) fn list(call: &Call<'_>, request: ListPartitionReassignmentsRequest, owed: Owed) {
+pub(super) fn list(call: &Call<'_>, request: ListPartitionReassignmentsRequest, responder: Responder) {
     let answer = ListPartitionReassignmentsResponse::default();
     if !authorize(&call.session.principal, Operation::Describe, Resource::Cluster) {
-        owed.send(&answer.with_error_code(ErrorCode::ClusterAuthorizationFailed.code()));
+        responder.send(&answer.with_error_code(ErrorCode::ClusterAuthorizationFailed.code()));
         return;
     }
     let snapshot = call.node.snapshot();
@@ -54,7 +54,7 @@ pub(super) fn list(call: &Call<'_>, request: ListPartitionReassignmentsRequest, 
         }
         None => snapshot.image.topics().filter_map(|topic| moving(topic, &mut (0..count(topic)))).collect(),
     };
-    owed.send(&answer.with_error_message(None).with_topics(topics));
+    responder.send(&answer.with_error_message(None).with_topics(topics));
 }
 
 fn count(topic: &Topic) -> i32 {

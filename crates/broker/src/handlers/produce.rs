@@ -18,15 +18,15 @@ use andiron_protocol::messages::produce_response::{
 use andiron_protocol::messages::{ProduceRequest, ProduceResponse};
 use andiron_storage::{AppendOrigin, RecordError, TransactionProof};
 
-use super::{Call, Owed};
-use crate::answer::Answer;
+use super::{Call, Responder};
+use crate::response::ResponseFrame;
 use crate::authorize::{Operation, Resource, authorize};
 use crate::errors;
 use crate::node::Node;
-use crate::purgatory::{Delayed, Ticket};
-use crate::shard::{AppendRefused, AwaitsCommit, Shard, Token};
+use crate::purgatory::{DelayedOperation, Ticket};
+use crate::partition::{PartitionAppendError, CommitListener, Partition, PendingAppend};
 use crate::topics::{TopicEntry, is_internal};
-use crate::transactions::verify::{Asking, Support, vouch};
+use crate::transactions::verify::{VerificationRequest, TransactionSupportedOperation, verify_partitions};
 
 const ALL: i16 = -1;
 const NONE: i16 = 0;
@@ -54,10 +54,10 @@ pub(crate) struct DelayedProduce {
 struct State {
     topics: Vec<TopicProduceResponse>,
     /// Where each waiting append's answer is: topic, partition. None once it is settled.
-    places: Vec<Option<(usize, usize)>>,
+    slots: Vec<Option<(usize, usize)>>,
     /// Appends that are not settled, and the handler itself while it is at work.
     open: usize,
-    owed: Option<Owed>,
+    responder: Option<Responder>,
     ticket: Option<Ticket>,
 }
 
@@ -67,13 +67,13 @@ impl std::fmt::Debug for DelayedProduce {
     }
 }
 
-impl AwaitsCommit for DelayedProduce {
-    fn committed(&self, place: usize) {
-        self.settle(place, ErrorCode::None);
+impl CommitListener for DelayedProduce {
+    fn committed(&self, slot: usize) {
+        self.settle(slot, ErrorCode::None);
     }
 
-    fn failed(&self, place: usize, error: ErrorCode) {
-        self.settle(place, error);
+    fn failed(&self, slot: usize, error: ErrorCode) {
+        self.settle(slot, error);
     }
 }
 
@@ -81,24 +81,24 @@ impl DelayedProduce {
     /// One more partition is waited for: the number of its place.
     fn wait_for(&self, topic: usize, partition: usize) -> usize {
         let mut state = self.state.lock();
-        state.places.push(Some((topic, partition)));
+        state.slots.push(Some((topic, partition)));
         state.open += 1;
-        state.places.len() - 1
+        state.slots.len() - 1
     }
 
     /// The append was refused, and why.
     fn note(
         &self,
-        place: Place,
+        at: ResponseIndex,
         error: ErrorCode,
         message: Option<String>,
         records: Vec<RecordError>,
         log_start: Option<i64>,
     ) {
         let mut state = self.state.lock();
-        state.fail(place.topic, place.partition, error);
-        if let Some(answer) = state.answer_at(place.topic, place.partition)
-            && place.version >= 8
+        state.fail(at.topic, at.partition, error);
+        if let Some(answer) = state.answer_at(at.topic, at.partition)
+            && at.version >= 8
         {
             answer.error_message = message.map(StrBytes::from_string);
             answer.log_start_offset = log_start.unwrap_or(-1);
@@ -113,9 +113,9 @@ impl DelayedProduce {
         }
     }
 
-    fn settle(&self, place: usize, error: ErrorCode) {
+    fn settle(&self, slot: usize, error: ErrorCode) {
         let mut state = self.state.lock();
-        let Some((topic, partition)) = state.places.get_mut(place).and_then(Option::take) else { return };
+        let Some((topic, partition)) = state.slots.get_mut(slot).and_then(Option::take) else { return };
         if !error.is_none() {
             state.fail(topic, partition, error);
         }
@@ -127,15 +127,15 @@ impl DelayedProduce {
         if state.open > 0 {
             return;
         }
-        let Some(owed) = state.owed.take() else { return };
+        let Some(responder) = state.responder.take() else { return };
         let topics = std::mem::take(&mut state.topics);
         let ticket = state.ticket.take();
         drop(state);
         if let Some(ticket) = ticket {
             self.node.purgatory().remove(ticket);
         }
-        let throttle_ms = owed.throttle_ms;
-        owed.send(&ProduceResponse::default().with_responses(topics).with_throttle_time_ms(throttle_ms));
+        let throttle_ms = responder.throttle_ms;
+        responder.send(&ProduceResponse::default().with_responses(topics).with_throttle_time_ms(throttle_ms));
     }
 }
 
@@ -154,11 +154,11 @@ impl State {
     }
 }
 
-impl Delayed for DelayedProduce {
+impl DelayedOperation for DelayedProduce {
     fn expire(&self, _now: i64) {
         let mut state = self.state.lock();
-        let places: Vec<(usize, usize)> = state.places.iter_mut().filter_map(Option::take).collect();
-        for (topic, partition) in places {
+        let slots: Vec<(usize, usize)> = state.slots.iter_mut().filter_map(Option::take).collect();
+        for (topic, partition) in slots {
             state.fail(topic, partition, ErrorCode::RequestTimedOut);
             state.open -= 1;
         }
@@ -167,11 +167,11 @@ impl Delayed for DelayedProduce {
 }
 
 /// An append that is to be made in its producer's turn.
-struct InTransaction {
-    shard: Arc<Shard>,
-    place: Place,
+struct TransactionalAppend {
+    partition: Arc<Partition>,
+    at: ResponseIndex,
     /// Its number among those that are waited for.
-    waits_at: usize,
+    pending_slot: usize,
     records: Bytes,
 }
 
@@ -198,7 +198,7 @@ fn check(call: &Call<'_>, request: &ProduceRequest) -> Result<Option<Producer>, 
     if producers.all(|producer| producer == first) { Ok(Some(first)) } else { Err(ErrorCode::InvalidProducerIdMapping) }
 }
 
-pub(super) fn handle(call: &Call<'_>, request: ProduceRequest, owed: Owed) {
+pub(super) fn handle(call: &Call<'_>, request: ProduceRequest, responder: Responder) {
     let acks = request.acks;
     let checked = check(call, &request);
     let transactional_id = request.transactional_id.clone();
@@ -206,9 +206,9 @@ pub(super) fn handle(call: &Call<'_>, request: ProduceRequest, owed: Owed) {
         node: Arc::clone(call.node),
         state: Mutex::new(State {
             topics: request.topic_data.iter().map(|topic| blank(topic, call.version)).collect(),
-            places: Vec::new(),
+            slots: Vec::new(),
             open: 1,
-            owed: Some(owed),
+            responder: Some(responder),
             ticket: None,
         }),
     });
@@ -224,31 +224,31 @@ pub(super) fn handle(call: &Call<'_>, request: ProduceRequest, owed: Owed) {
             let allowed = authorize(&call.session.principal, Operation::Write, Resource::Topic(&entry.name));
             if allowed { Ok(entry) } else { Err(ErrorCode::TopicAuthorizationFailed) }
         });
-        for (p, partition) in topic.partition_data.into_iter().enumerate() {
+        for (p, data) in topic.partition_data.into_iter().enumerate() {
             let entry = match (checked, &found) {
                 (Err(error), _) => Err(error),
                 (Ok(_), Ok(entry)) => Ok(*entry),
                 (Ok(_), Err(error)) => Err(*error),
             };
             let found = entry.and_then(|entry| {
-                let shard = entry.served(partition.index)?;
-                let records = only_batch(call.version, partition.records.as_ref())?;
+                let partition = entry.served(data.index)?;
+                let records = only_batch(call.version, data.records.as_ref())?;
                 if !(ALL..=LEADER).contains(&acks) {
                     return Err(ErrorCode::InvalidRequiredAcks);
                 }
                 may_write(call, entry)?;
-                Ok((entry, shard, records))
+                Ok((entry, partition, records))
             });
             match found {
-                Ok((entry, shard, records)) => {
-                    let place = Place { topic: t, partition: p, version: call.version, isr_min: entry.min_isr };
+                Ok((entry, partition, records)) => {
+                    let at = ResponseIndex { topic: t, partition: p, version: call.version, min_isr: entry.min_isr };
                     if let Some(refused) = unknown_schema(call.node, entry, &records) {
-                        refuse(&delayed, shard, place, &refused);
+                        refuse(&delayed, partition, at, &refused);
                     } else if transactional_producer(Some(&records)).is_some() {
-                        let (shard, waits_at) = (Arc::clone(shard), delayed.wait_for(t, p));
-                        in_transaction.push(InTransaction { shard, place, waits_at, records });
+                        let (partition, pending_slot) = (Arc::clone(partition), delayed.wait_for(t, p));
+                        in_transaction.push(TransactionalAppend { partition, at, pending_slot, records });
                     } else {
-                        append(&delayed, call.now, shard, place, None, TransactionProof::None, records, acks);
+                        append(&delayed, call.now, partition, at, None, TransactionProof::None, records, acks);
                     }
                 }
                 Err(error) => delayed.state.lock().fail(t, p, error),
@@ -257,49 +257,49 @@ pub(super) fn handle(call: &Call<'_>, request: ProduceRequest, owed: Owed) {
     }
     if let (Ok(Some(producer)), false, Some(transactional_id)) = (checked, in_transaction.is_empty(), transactional_id)
     {
-        let asking = Asking {
+        let verification = VerificationRequest {
             node: Arc::clone(call.node),
             transactional_id: Arc::from(transactional_id.as_str()),
             producer,
-            support: Support::of_produce(call.version),
+            support: TransactionSupportedOperation::of_produce(call.version),
             now: call.now,
         };
         let waiting = Arc::clone(&delayed);
-        let work = move || append_in_transaction(waiting, asking, in_transaction, acks);
-        call.node.turns().take(producer.id, Box::new(work));
+        let work = move || append_in_transaction(waiting, verification, in_transaction, acks);
+        call.node.producer_queue().enqueue(producer.id, Box::new(work));
     }
     conclude(call, &delayed, acks, request.timeout_ms);
 }
 
-/// Has the partitions vouched for, and then appends to them.
-fn append_in_transaction(delayed: Arc<DelayedProduce>, asking: Asking, all: Vec<InTransaction>, acks: i16) {
+/// Verifies that the partitions belong to the transaction, then appends to them.
+fn append_in_transaction(delayed: Arc<DelayedProduce>, verification: VerificationRequest, all: Vec<TransactionalAppend>, acks: i16) {
     let sequence = |records: &Bytes| BatchHeader::read(records).map_or(NO_SEQUENCE, |header| header.base_sequence);
-    let wanted = all.iter().map(|one| (Arc::clone(&one.shard), sequence(&one.records))).collect();
-    let (node, producer, support, now) = (Arc::clone(&asking.node), asking.producer, asking.support, asking.now);
-    vouch(asking, wanted, move |vouched| {
+    let wanted = all.iter().map(|one| (Arc::clone(&one.partition), sequence(&one.records))).collect();
+    let (node, producer, support, now) = (Arc::clone(&verification.node), verification.producer, verification.support, verification.now);
+    verify_partitions(verification, wanted, move |proofs| {
         // The answer is not to leave before it says where the records are.
         delayed.state.lock().open += 1;
-        for (one, proof) in all.into_iter().zip(vouched) {
+        for (one, proof) in all.into_iter().zip(proofs) {
             match proof {
                 Ok(proof) => {
-                    append(&delayed, now, &one.shard, one.place, Some(one.waits_at), proof, one.records, acks);
+                    append(&delayed, now, &one.partition, one.at, Some(one.pending_slot), proof, one.records, acks);
                 }
                 Err(error) => {
                     let (error, message) = for_producer(error, support);
-                    delayed.note(one.place, error, message, Vec::new(), None);
-                    delayed.settle(one.waits_at, ErrorCode::None);
+                    delayed.note(one.at, error, message, Vec::new(), None);
+                    delayed.settle(one.pending_slot, ErrorCode::None);
                 }
             }
         }
         let mut state = delayed.state.lock();
         state.open -= 1;
         delayed.finish_if_settled(state);
-        node.turns().over(producer.id);
+        node.producer_queue().complete(producer.id);
     });
 }
 
 /// What a producer is told if its partition could not be verified: older ones retry NOT_ENOUGH_REPLICAS as they should.
-fn for_producer(error: ErrorCode, support: Support) -> (ErrorCode, Option<String>) {
+fn for_producer(error: ErrorCode, support: TransactionSupportedOperation) -> (ErrorCode, Option<String>) {
     match error {
         ErrorCode::InvalidTxnState => (error, Some("Partition was not added to the transaction".to_owned())),
         ErrorCode::ConcurrentTransactions if support.epoch_bump() => (error, None),
@@ -318,13 +318,13 @@ fn for_producer(error: ErrorCode, support: Support) -> (ErrorCode, Option<String
 }
 
 #[derive(Clone, Copy)]
-struct Place {
+struct ResponseIndex {
     topic: usize,
     partition: usize,
     /// The version of the answer.
     version: i16,
     /// `min.insync.replicas`.
-    isr_min: usize,
+    min_isr: usize,
 }
 
 fn blank(topic: &TopicProduceData, version: i16) -> TopicProduceResponse {
@@ -382,25 +382,25 @@ fn batch_size(bytes: &[u8]) -> Result<Option<usize>, ErrorCode> {
     }
 }
 
-/// Appends a batch. `waits_at`: its number among those that are waited for, if it has one already.
+/// Appends a batch. `pending_slot`: its number among those that are waited for, if it has one already.
 #[allow(clippy::too_many_arguments)] // each is of another layer: the answer, the partition, the batch
 fn append(
     delayed: &Arc<DelayedProduce>,
     now: i64,
-    shard: &Arc<Shard>,
-    place: Place,
-    waits_at: Option<usize>,
+    partition: &Arc<Partition>,
+    at: ResponseIndex,
+    pending_slot: Option<usize>,
     proof: TransactionProof,
     records: Bytes,
     acks: i16,
 ) {
-    let waits_at = waits_at.or_else(|| (acks == ALL).then(|| delayed.wait_for(place.topic, place.partition)));
-    let token = waits_at.filter(|_| acks == ALL);
-    let token = token.map(|place| Token { waiter: Arc::<DelayedProduce>::clone(delayed), place });
-    match shard.append_in_transaction(now, &records, AppendOrigin::Client, proof, place.isr_min, token) {
+    let pending_slot = pending_slot.or_else(|| (acks == ALL).then(|| delayed.wait_for(at.topic, at.partition)));
+    let token = pending_slot.filter(|_| acks == ALL);
+    let token = token.map(|slot| PendingAppend { waiter: Arc::<DelayedProduce>::clone(delayed), slot });
+    match partition.append_in_transaction(now, &records, AppendOrigin::Client, proof, at.min_isr, token) {
         Ok(appended) => {
             let mut state = delayed.state.lock();
-            if let Some(answer) = state.answer_at(place.topic, place.partition)
+            if let Some(answer) = state.answer_at(at.topic, at.partition)
                 && answer.error_code == 0
             {
                 answer.base_offset = appended.base_offset;
@@ -408,13 +408,13 @@ fn append(
                 answer.log_start_offset = appended.log_start_offset;
             }
             drop(state);
-            if let Some(at) = waits_at.filter(|_| acks != ALL) {
+            if let Some(at) = pending_slot.filter(|_| acks != ALL) {
                 delayed.settle(at, ErrorCode::None);
             }
         }
         Err(refused) => {
-            refuse(delayed, shard, place, &refused);
-            if let Some(at) = waits_at {
+            refuse(delayed, partition, at, &refused);
+            if let Some(at) = pending_slot {
                 // The answer has its error already, with all that belongs to it.
                 delayed.settle(at, ErrorCode::None);
             }
@@ -423,23 +423,23 @@ fn append(
 }
 
 /// Puts a refusal into the answer.
-fn refuse(delayed: &DelayedProduce, shard: &Shard, place: Place, refused: &AppendRefused) {
+fn refuse(delayed: &DelayedProduce, partition: &Partition, at: ResponseIndex, refused: &PartitionAppendError) {
     let (error, message, records) = errors::append(refused);
-    tracing::debug!(topic = %shard.topic, partition = shard.partition, ?refused, "append refused");
-    let log_start = errors::tells_log_start(refused).then(|| shard.bounds().map(|bounds| bounds.log_start));
-    delayed.note(place, error, message, records, log_start.flatten());
+    tracing::debug!(topic = %partition.topic, partition = partition.index, ?refused, "append refused");
+    let log_start = errors::tells_log_start(refused).then(|| partition.bounds().map(|bounds| bounds.log_start));
+    delayed.note(at, error, message, records, log_start.flatten());
 }
 
 /// Why a topic whose records must name schemas does not take a batch.
-fn unknown_schema(node: &Node, entry: &TopicEntry, records: &Bytes) -> Option<AppendRefused> {
+fn unknown_schema(node: &Node, entry: &TopicEntry, records: &Bytes) -> Option<PartitionAppendError> {
     if entry.schemas.is_off() {
         return None;
     }
     match node.schemas() {
-        Ok(state) => entry.schemas.refusal(&state, records).map(AppendRefused::Log),
+        Ok(state) => entry.schemas.refusal(&state, records).map(PartitionAppendError::Log),
         Err(error) => {
             tracing::warn!(topic = %entry.name, %error, "records cannot be checked: the schema registry does not answer");
-            Some(AppendRefused::Gone)
+            Some(PartitionAppendError::Gone)
         }
     }
 }
@@ -455,18 +455,18 @@ fn conclude(call: &Call<'_>, delayed: &Arc<DelayedProduce>, acks: i16, timeout_m
             Some(partition) => {
                 let error = ErrorCode::from_code(partition.error_code);
                 tracing::info!(peer = %call.session.peer, ?error, "closing the connection: a Produce with acks=0 failed");
-                Answer::Close
+                ResponseFrame::Close
             }
-            None => Answer::Silent,
+            None => ResponseFrame::Silent,
         };
-        if let Some(owed) = state.owed.take() {
-            owed.reply.send(answer);
+        if let Some(responder) = state.responder.take() {
+            responder.reply.send(answer);
         }
         return;
     }
     if state.open > 0 {
         let deadline = call.now + i64::from(timeout_ms.max(0));
-        let waiting: Arc<dyn Delayed> = Arc::<DelayedProduce>::clone(delayed);
+        let waiting: Arc<dyn DelayedOperation> = Arc::<DelayedProduce>::clone(delayed);
         state.ticket = Some(call.node.wait_until(deadline, waiting));
     }
     delayed.finish_if_settled(state);

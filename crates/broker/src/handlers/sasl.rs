@@ -1,19 +1,20 @@
-//! SaslHandshake and SaslAuthenticate on a listener without SASL, or after it: whoever asks is told that it is not the time.
+//! SaslHandshake and SaslAuthenticate on a listener without SASL, or after authentication: both fail with
+//! ILLEGAL_SASL_STATE.
 
 use andiron_protocol::ErrorCode;
 use andiron_protocol::kafka::protocol::StrBytes;
 use andiron_protocol::messages::{SaslAuthenticateResponse, SaslHandshakeResponse};
 
-use super::Owed;
+use super::Responder;
 
-pub(super) fn handshake(owed: Owed) {
-    owed.send(&SaslHandshakeResponse::default().with_error_code(ErrorCode::IllegalSaslState.code()));
+pub(super) fn handshake(responder: Responder) {
+    responder.send(&SaslHandshakeResponse::default().with_error_code(ErrorCode::IllegalSaslState.code()));
 }
 
-pub(super) fn authenticate(owed: Owed) {
+pub(super) fn authenticate(responder: Responder) {
     let message = "SaslAuthenticate request received after successful authentication";
     let answer = SaslAuthenticateResponse::default()
         .with_error_code(ErrorCode::IllegalSaslState.code())
         .with_error_message(Some(StrBytes::from_static_str(message)));
-    owed.send(&answer);
+    responder.send(&answer);
 }

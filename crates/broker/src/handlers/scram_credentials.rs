@@ -15,13 +15,13 @@ use andiron_protocol::messages::{
     DescribeUserScramCredentialsResponse,
 };
 
-use super::{Call, Owed, forward};
+use super::{Call, Responder, forward};
 use crate::authorize::{Operation, Resource, authorize};
 
-pub(super) fn describe(call: &Call<'_>, request: DescribeUserScramCredentialsRequest, owed: Owed) {
+pub(super) fn describe(call: &Call<'_>, request: DescribeUserScramCredentialsRequest, responder: Responder) {
     let answer = DescribeUserScramCredentialsResponse::default().with_error_message(None);
     if !authorize(&call.session.principal, Operation::Describe, Resource::Cluster) {
-        owed.send(&answer.with_error_code(ErrorCode::ClusterAuthorizationFailed.code()));
+        responder.send(&answer.with_error_code(ErrorCode::ClusterAuthorizationFailed.code()));
         return;
     }
     let snapshot = call.node.snapshot();
@@ -30,7 +30,7 @@ pub(super) fn describe(call: &Call<'_>, request: DescribeUserScramCredentialsReq
         Some([_, ..]) => {
             request.users.iter().flatten().for_each(|user| *asked.entry(user.name.to_string()).or_default() += 1);
         }
-        // Nobody is everybody.
+        // An empty list means all users.
         Some([]) | None => {
             asked.extend(snapshot.image.scram_credentials().map(|credential| (credential.name.clone(), 1)));
         }
@@ -55,7 +55,7 @@ pub(super) fn describe(call: &Call<'_>, request: DescribeUserScramCredentialsReq
         result.with_credential_infos(infos)
     });
     let results = results.collect();
-    owed.send(&answer.with_results(results));
+    responder.send(&answer.with_results(results));
 }
 
 fn infos(image: &Image, user: &str) -> Vec<CredentialInfo> {
@@ -66,7 +66,7 @@ fn infos(image: &Image, user: &str) -> Vec<CredentialInfo> {
     .collect()
 }
 
-pub(super) fn alter(call: &Call<'_>, request: AlterUserScramCredentialsRequest, owed: Owed) {
+pub(super) fn alter(call: &Call<'_>, request: AlterUserScramCredentialsRequest, responder: Responder) {
     let users = request.deletions.iter().map(|deletion| deletion.name.clone());
     let mut users: Vec<StrBytes> = users.chain(request.upsertions.iter().map(|u| u.name.clone())).collect();
     users.sort_by(|a, b| a.as_bytes().cmp(b.as_bytes()));
@@ -81,12 +81,12 @@ pub(super) fn alter(call: &Call<'_>, request: AlterUserScramCredentialsRequest, 
         AlterUserScramCredentialsResponse::default().with_results(users.into_iter().map(one).collect())
     };
     if !authorize(&call.session.principal, Operation::Alter, Resource::Cluster) {
-        owed.send(&failed(ErrorCode::ClusterAuthorizationFailed));
+        responder.send(&failed(ErrorCode::ClusterAuthorizationFailed));
         return;
     }
     let answer = |answered| match answered {
         Response::AlterUserScramCredentials(answer) => Some(answer),
         _ => None,
     };
-    forward(call, Request::AlterUserScramCredentials(request), owed, answer, failed);
+    forward(call, Request::AlterUserScramCredentials(request), responder, answer, failed);
 }

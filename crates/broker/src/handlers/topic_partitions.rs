@@ -10,12 +10,12 @@ use andiron_protocol::messages::{
 };
 
 use super::metadata::{ids, offline};
-use super::{Call, Owed};
+use super::{Call, Responder};
 use crate::authorize::{Operation, Resource, TOPIC_OPERATIONS, authorize};
 use crate::limits::DESCRIBE_PARTITIONS_MAX;
-use crate::topics::{Snapshot, is_internal};
+use crate::topics::{MetadataCache, is_internal};
 
-pub(super) fn handle(call: &Call<'_>, request: DescribeTopicPartitionsRequest, owed: Owed) {
+pub(super) fn handle(call: &Call<'_>, request: DescribeTopicPartitionsRequest, responder: Responder) {
     let snapshot = call.node.snapshot();
     let limit = usize::try_from(request.response_partition_limit).unwrap_or(0).clamp(1, DESCRIBE_PARTITIONS_MAX);
     let (first_name, first_partition) = match &request.cursor {
@@ -53,7 +53,7 @@ pub(super) fn handle(call: &Call<'_>, request: DescribeTopicPartitionsRequest, o
             break;
         }
     }
-    owed.send(&answer);
+    responder.send(&answer);
 }
 
 fn cursor(name: &str, partition: i32) -> Cursor {
@@ -69,7 +69,7 @@ fn refused(name: &str, error: ErrorCode) -> DescribeTopicPartitionsResponseTopic
 
 /// Partitions from `from` on, as many as there is room for, and where the next page begins.
 fn described(
-    snapshot: &Snapshot,
+    snapshot: &MetadataCache,
     name: &str,
     from: i32,
     room: usize,

@@ -10,12 +10,12 @@ use andiron_protocol::batch::NO_SEQUENCE;
 use andiron_protocol::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 
 use super::named::Order;
-use super::{Call, Owed};
+use super::{Call, Responder};
 use crate::authorize::{Operation, Resource, authorize};
-use crate::groups::{self, Asked, OFFSETS_TOPIC};
-use crate::transactions::verify::{Asking, Support, vouch};
+use crate::groups::{self, CoordinatorResult, OFFSETS_TOPIC};
+use crate::transactions::verify::{VerificationRequest, TransactionSupportedOperation, verify_partitions};
 
-pub(super) fn handle(call: &Call<'_>, mut request: TxnOffsetCommitRequest, owed: Owed) {
+pub(super) fn handle(call: &Call<'_>, mut request: TxnOffsetCommitRequest, responder: Responder) {
     let mut order = Order::of(&request.topics);
     let answer = |topics| TxnOffsetCommitResponse::default().with_topics(topics);
     let principal = &call.session.principal;
@@ -27,40 +27,40 @@ pub(super) fn handle(call: &Call<'_>, mut request: TxnOffsetCommitRequest, owed:
         None
     };
     if let Some(error) = whole {
-        owed.send(&answer(order.all(error)));
+        responder.send(&answer(order.all(error)));
         return;
     }
     let snapshot = call.node.snapshot();
     order.sort(call, &snapshot, &mut request.topics);
     if request.topics.is_empty() {
-        owed.send(&answer(order.all(ErrorCode::None)));
+        responder.send(&answer(order.all(ErrorCode::None)));
         return;
     }
-    let found = groups::partition_of(call.node, &request.group_id).and_then(|partition| {
-        let shard = snapshot.topic(OFFSETS_TOPIC)?.shard(partition)?;
-        Some((partition, Arc::clone(shard)))
+    let found = groups::partition_of(call.node, &request.group_id).and_then(|index| {
+        let partition = snapshot.topic(OFFSETS_TOPIC)?.partition(index)?;
+        Some((index, Arc::clone(partition)))
     });
-    let Some((partition, shard)) = found else {
-        owed.send(&answer(order.all(ErrorCode::NotCoordinator)));
+    let Some((index, partition)) = found else {
+        responder.send(&answer(order.all(ErrorCode::NotCoordinator)));
         return;
     };
-    let asking = Asking {
+    let verification = VerificationRequest {
         node: Arc::clone(call.node),
         transactional_id: Arc::from(request.transactional_id.as_str()),
         producer: Producer { id: request.producer_id.0, epoch: request.producer_epoch },
-        support: Support::of_offset_commit(call.version),
+        support: TransactionSupportedOperation::of_offset_commit(call.version),
         now: call.now,
     };
     let (node, now) = (Arc::clone(call.node), call.now);
     let group_call = groups::call(call, Request::TxnOffsetCommit(request));
-    let answered = move |asked: Asked| match asked {
-        Ok(Response::TxnOffsetCommit(told)) => owed.send(&answer(order.merged(&told.topics))),
-        Ok(_) => tracing::error!("the group coordinator answered another question"),
-        Err(error) => owed.send(&answer(order.all(error))),
+    let answered = move |asked: CoordinatorResult| match asked {
+        Ok(Response::TxnOffsetCommit(told)) => responder.send(&answer(order.merged(&told.topics))),
+        Ok(_) => tracing::error!("unexpected response type from the group coordinator"),
+        Err(error) => responder.send(&answer(order.all(error))),
     };
-    vouch(asking, vec![(shard, NO_SEQUENCE)], move |mut vouched| {
-        match vouched.pop().unwrap_or(Err(ErrorCode::UnknownServerError)) {
-            Ok(proof) => groups::ask_in_transaction(&node, partition, now, group_call, proof, Box::new(answered)),
+    verify_partitions(verification, vec![(partition, NO_SEQUENCE)], move |mut proofs| {
+        match proofs.pop().unwrap_or(Err(ErrorCode::UnknownServerError)) {
+            Ok(proof) => groups::submit_in_transaction(&node, index, now, group_call, proof, Box::new(answered)),
             Err(error) => answered(Err(error)),
         }
     });

@@ -5,17 +5,17 @@ use andiron_protocol::ErrorCode;
 use andiron_protocol::kafka::protocol::StrBytes;
 use andiron_protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 
-use super::{Call, Owed, forward};
+use super::{Call, Responder, forward};
 use crate::authorize::{Operation, Resource, authorize};
 
-pub(super) fn handle(call: &Call<'_>, request: UpdateFeaturesRequest, owed: Owed) {
+pub(super) fn handle(call: &Call<'_>, request: UpdateFeaturesRequest, responder: Responder) {
     let failed = |error: ErrorCode| {
         UpdateFeaturesResponse::default()
             .with_error_code(error.code())
             .with_error_message(Some(StrBytes::from_string(error.message())))
     };
     if !authorize(&call.session.principal, Operation::Alter, Resource::Cluster) {
-        owed.send(&failed(ErrorCode::ClusterAuthorizationFailed));
+        responder.send(&failed(ErrorCode::ClusterAuthorizationFailed));
         return;
     }
     let version = call.version;
@@ -25,5 +25,5 @@ pub(super) fn handle(call: &Call<'_>, request: UpdateFeaturesRequest, owed: Owed
         Response::UpdateFeatures(answer) => Some(answer),
         _ => None,
     };
-    forward(call, Request::UpdateFeatures(request), owed, answer, failed);
+    forward(call, Request::UpdateFeatures(request), responder, answer, failed);
 }

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use andiron_coordinator::EndOfTransaction;
-use andiron_coordinator::transactions::effects::Partition;
+use andiron_coordinator::transactions::effects::TopicPartition;
 use andiron_protocol::ErrorCode;
 use andiron_protocol::messages::write_txn_markers_request::WritableTxnMarker;
 use andiron_protocol::messages::write_txn_markers_response::{
@@ -12,20 +12,20 @@ use andiron_protocol::messages::write_txn_markers_response::{
 };
 use andiron_protocol::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 
-use super::{Call, Owed};
+use super::{Call, Responder};
 use crate::authorize::{Operation, Resource, authorize};
 use crate::gather::Gather;
 use crate::transactions::markers::{self, Marker};
 
-/// The version served does not say by which version of transactions a marker is to be judged.
+/// The supported request version carries no transaction version, so markers are validated as version 0.
 const TRANSACTION_VERSION: i16 = 0;
 
-pub(super) fn handle(call: &Call<'_>, request: WriteTxnMarkersRequest, owed: Owed) {
+pub(super) fn handle(call: &Call<'_>, request: WriteTxnMarkersRequest, responder: Responder) {
     let allowed = [Operation::ClusterAction, Operation::Alter]
         .into_iter()
         .any(|operation| authorize(&call.session.principal, operation, Resource::Cluster));
     let gather = Gather::new(request.markers.len(), move |results| {
-        owed.send(&WriteTxnMarkersResponse::default().with_markers(results));
+        responder.send(&WriteTxnMarkersResponse::default().with_markers(results));
     });
     for (place, marker) in request.markers.into_iter().enumerate() {
         let gather = gather.clone();
@@ -48,7 +48,7 @@ pub(super) fn handle(call: &Call<'_>, request: WriteTxnMarkersRequest, owed: Owe
     }
 }
 
-fn partitions(marker: &WritableTxnMarker) -> Vec<Partition> {
+fn partitions(marker: &WritableTxnMarker) -> Vec<TopicPartition> {
     let of_topic = |topic: &andiron_protocol::messages::write_txn_markers_request::WritableTxnMarkerTopic| {
         let name: Arc<str> = Arc::from(topic.name.as_str());
         topic.partition_indexes.iter().map(|index| (name.clone(), *index)).collect::<Vec<_>>()

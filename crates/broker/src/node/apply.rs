@@ -1,27 +1,27 @@
 //! Brings the node's partitions in line with an image that has been committed: opens what is new, leads what it is to
-//! lead, takes over settings, retires what is deleted. Only then is the image shown to handlers, so that whoever is told of
-//! a topic finds it.
+//! lead, takes over settings, retires what is deleted. The image is published to handlers last, so that every topic in
+//! a response already has its logs.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use andiron_metadata::features::TRANSACTION_VERSION;
-use andiron_metadata::image::{Image, Partition, Topic};
+use andiron_metadata::image::{self, Image, Topic};
 use andiron_protocol::Uuid;
-use andiron_replication::partition::{Durability, Leadership, Partition as Replica};
+use andiron_replication::partition::{Durability, Leadership, ReplicaState};
 use andiron_storage::{Log, LogConfig, LogDir, LogError, OpenLog, TopicPartition};
 
 use super::Node;
 use crate::groups::{self, OFFSETS_TOPIC};
 use crate::limits::log_threads;
 use crate::schema_check::SchemaCheck;
-use crate::shard::Shard;
-use crate::topics::{Snapshot, TopicEntry};
+use crate::partition::Partition;
+use crate::topics::{MetadataCache, TopicEntry};
 use crate::transactions::{self, STATE_TOPIC};
 
 /// Logs that were opened ahead, by topic and partition.
-type Opened = HashMap<(Uuid, i32), Result<Arc<Shard>, LogError>>;
+type OpenedPartitions = HashMap<(Uuid, i32), Result<Arc<Partition>, LogError>>;
 
 /// What the checkpoints of a log directory said when it was opened.
 #[derive(Default)]
@@ -69,10 +69,10 @@ impl Node {
         // Beside an empty image every topic counts as changed.
         let (image, topics, by_id) =
             (Image::new(before.image.cluster_id()), before.topics.clone(), before.by_id.clone());
-        self.bring_in_line(&before.image, &Snapshot { image, topics, by_id }, now);
+        self.bring_in_line(&before.image, &MetadataCache { image, topics, by_id }, now);
     }
 
-    fn bring_in_line(&self, image: &Image, before: &Snapshot, now: i64) {
+    fn bring_in_line(&self, image: &Image, before: &MetadataCache, now: i64) {
         let mut opened = self.open_missing(image, before, now);
         let mut topics = HashMap::with_capacity(image.topic_count());
         let mut by_id = HashMap::with_capacity(image.topic_count());
@@ -85,22 +85,22 @@ impl Node {
         }
         let gone: Vec<Arc<TopicEntry>> =
             before.topics.values().filter(|entry| !by_id.contains_key(&entry.id)).cloned().collect();
-        self.snapshot.store(Arc::new(Snapshot { image: image.clone(), topics, by_id }));
+        self.snapshot.store(Arc::new(MetadataCache { image: image.clone(), topics, by_id }));
         let (changed, grown) = changed_topics(&before.image, image);
         groups::image_changed(&self.coordinators, image, &changed, grown);
         // Those of groups first: what the others have to finish may end in their logs.
         let (of_groups, of_transactions): (Vec<_>, Vec<_>) =
-            coordinators.into_iter().partition(|shard| &*shard.topic == OFFSETS_TOPIC);
-        for shard in of_groups {
-            if let Err(error) = groups::begin(&self.coordinators, &shard, self.config.group_config(), image, now) {
-                tracing::error!(partition = shard.partition, error, "cannot load the offsets of groups");
+            coordinators.into_iter().partition(|partition| &*partition.topic == OFFSETS_TOPIC);
+        for partition in of_groups {
+            if let Err(error) = groups::load(&self.coordinators, &partition, self.config.group_config(), image, now) {
+                tracing::error!(partition = partition.index, error, "failed to load group coordinator state");
             }
         }
         let version = image.feature(TRANSACTION_VERSION);
-        for shard in of_transactions {
+        for partition in of_transactions {
             let config = self.config.transaction_config();
-            if let Err(error) = transactions::begin(&self.transactions, &self.me, &shard, config, version, now) {
-                tracing::error!(partition = shard.partition, error, "cannot load the states of transactions");
+            if let Err(error) = transactions::load(&self.transactions, &self.me, &partition, config, version, now) {
+                tracing::error!(partition = partition.index, error, "failed to load transaction coordinator state");
             }
         }
         for entry in &gone {
@@ -116,10 +116,10 @@ impl Node {
         image: &Image,
         topic: &Arc<Topic>,
         known: Option<&Arc<TopicEntry>>,
-        before: &Snapshot,
+        before: &MetadataCache,
         now: i64,
-        opened: &mut Opened,
-        coordinators: &mut Vec<Arc<Shard>>,
+        opened: &mut OpenedPartitions,
+        coordinators: &mut Vec<Arc<Partition>>,
     ) -> Arc<TopicEntry> {
         let unchanged = before.image.topic(&topic.name).is_some_and(|old| Arc::ptr_eq(old, topic));
         if let (true, Some(known)) =
@@ -128,27 +128,27 @@ impl Node {
             return Arc::clone(known);
         }
         let (log_config, min_isr) = self.config.topic(image, &topic.name);
-        let mut shards = Vec::with_capacity(topic.partitions.len());
+        let mut partitions = Vec::with_capacity(topic.partitions.len());
         let mut unopened = Vec::new();
-        for (number, partition) in (0..).zip(&topic.partitions) {
-            if !partition.replicas.contains(&self.config.node_id) {
-                shards.push(None);
+        for (number, registration) in (0..).zip(&topic.partitions) {
+            if !registration.replicas.contains(&self.config.node_id) {
+                partitions.push(None);
                 continue;
             }
-            let known = known.and_then(|entry| entry.shard(number));
-            let shard = match known {
-                Some(shard) => {
-                    shard.set_config(log_config.clone());
-                    Ok(Arc::clone(shard))
+            let known = known.and_then(|entry| entry.partition(number));
+            let partition = match known {
+                Some(partition) => {
+                    partition.set_config(log_config.clone());
+                    Ok(Arc::clone(partition))
                 }
                 None => match opened.remove(&(topic.id, number)) {
                     Some(opened) => opened,
-                    None => self.open_shard(&TopicPartition::new(&topic.name, number), topic.id, &log_config, now),
+                    None => self.open_partition(&TopicPartition::new(&topic.name, number), topic.id, &log_config, now),
                 },
             };
-            match shard {
-                Ok(shard) => {
-                    let leads = self.lead_or_resign(&shard, partition, now);
+            match partition {
+                Ok(partition) => {
+                    let leads = self.lead_or_resign(&partition, registration, now);
                     let kept = match &*topic.name {
                         OFFSETS_TOPIC if leads => self.coordinators.has(number),
                         STATE_TOPIC if leads => self.transactions.has(number),
@@ -163,9 +163,9 @@ impl Node {
                         _ => true,
                     };
                     if !kept {
-                        coordinators.push(Arc::clone(&shard));
+                        coordinators.push(Arc::clone(&partition));
                     }
-                    shards.push(Some(shard));
+                    partitions.push(Some(partition));
                 }
                 Err(error) => {
                     if error.is_no_space() {
@@ -174,40 +174,40 @@ impl Node {
                         tracing::error!(topic = %topic.name, partition = number, %error, "cannot open the log");
                     }
                     unopened.push(number);
-                    shards.push(None);
+                    partitions.push(None);
                 }
             }
         }
         let schemas = SchemaCheck::new(&topic.name, self.config.schema_validation(image, &topic.name));
-        Arc::new(TopicEntry { name: Arc::clone(&topic.name), id: topic.id, min_isr, schemas, shards, unopened })
+        Arc::new(TopicEntry { name: Arc::clone(&topic.name), id: topic.id, min_isr, schemas, partitions, unopened })
     }
 
     /// Opens the logs that this image has and the one before had not, on several threads if they are many: a log that was
     /// not closed cleanly is read through, and each waits for the disk.
-    fn open_missing(&self, image: &Image, before: &Snapshot, now: i64) -> Opened {
+    fn open_missing(&self, image: &Image, before: &MetadataCache, now: i64) -> OpenedPartitions {
         let mut missing = Vec::new();
         for topic in image.topics() {
             let known = before.topic_by_id(topic.id);
             let (log_config, _) = match known {
-                Some(entry) if entry.shards.len() == topic.partitions.len() => continue,
+                Some(entry) if entry.partitions.len() == topic.partitions.len() => continue,
                 _ => self.config.topic(image, &topic.name),
             };
             for (number, partition) in (0..).zip(&topic.partitions) {
                 let here = partition.replicas.contains(&self.config.node_id);
-                if here && known.is_none_or(|entry| entry.shard(number).is_none()) {
+                if here && known.is_none_or(|entry| entry.partition(number).is_none()) {
                     missing.push((TopicPartition::new(&topic.name, number), topic.id, log_config.clone()));
                 }
             }
         }
         let threads = log_threads(missing.len());
         if threads == 1 {
-            return Opened::new();
+            return OpenedPartitions::new();
         }
         let share = missing.len().div_ceil(threads);
         std::thread::scope(|scope| {
             let open = |some: &[(TopicPartition, Uuid, LogConfig)]| {
                 let one = |(name, id, config): &(TopicPartition, Uuid, LogConfig)| {
-                    ((*id, name.partition), self.open_shard(name, *id, config, now))
+                    ((*id, name.partition), self.open_partition(name, *id, config, now))
                 };
                 some.iter().map(one).collect::<Vec<_>>()
             };
@@ -217,20 +217,20 @@ impl Node {
         })
     }
 
-    fn open_shard(
+    fn open_partition(
         &self,
         partition: &TopicPartition,
         topic_id: Uuid,
         config: &LogConfig,
         now: i64,
-    ) -> Result<Arc<Shard>, LogError> {
-        let known = self.house.lock().homes.contains_key(partition);
+    ) -> Result<Arc<Partition>, LogError> {
+        let known = self.maintenance.lock().homes.contains_key(partition);
         let (home, dir) = self.dir_of(partition);
-        let (journal, leftover) = self.journals.of(home);
+        let (journal, journal_recovery) = self.journals.of(home);
         let (recovery_point, log_start_offset, clean) = {
-            let house = self.house.lock();
+            let maintenance = self.maintenance.lock();
             let of = |offsets: &BTreeMap<TopicPartition, i64>| offsets.get(partition).copied().unwrap_or(0);
-            let checkpoints = &house.checkpoints;
+            let checkpoints = &maintenance.checkpoints;
             (of(&checkpoints.recovery_points), of(&checkpoints.log_starts), checkpoints.clean)
         };
         let open = OpenLog {
@@ -240,15 +240,16 @@ impl Node {
             log_start_offset,
             recovery_point,
             clean_shutdown: clean,
-            journal: leftover,
+            journal: journal_recovery,
             now,
         };
         let (new_dir, space) = (open.dir.clone(), Arc::clone(dir.free_space()));
         let opened = Log::open(Arc::clone(&self.disk), partition.clone(), open);
         if opened.is_err() && !known {
-            // Nothing was ever written to it. It is begun anew, perhaps where there is space.
+            // Nothing was ever written to it. Remove it, so that the next attempt can choose a directory with free
+            // space.
             let _ = self.disk.remove_dir_all(&new_dir);
-            self.house.lock().homes.remove(partition);
+            self.maintenance.lock().homes.remove(partition);
         }
         let (mut log, recovered) = opened?;
         log.set_free_space(space);
@@ -256,86 +257,86 @@ impl Node {
             tracing::warn!(%partition, bytes = recovered.truncated_bytes, "cut off a torn end of the log");
         }
         if recovered.restored_bytes > 0 {
-            tracing::info!(%partition, bytes = recovered.restored_bytes, "the journal had the end of the log");
+            tracing::info!(%partition, bytes = recovered.restored_bytes, "restored log tail from the journal");
         }
         let durability = if self.config.fsync { Durability::Synced } else { Durability::Appended };
-        let replica = Replica::new(self.config.node_id, durability);
+        let replica = ReplicaState::new(self.config.node_id, durability);
         let syncs = self.config.fsync.then(|| Arc::clone(&self.syncs));
-        Ok(Shard::new(log, replica, syncs, journal, known && !clean))
+        Ok(Partition::new(log, replica, syncs, journal, known && !clean))
     }
 
     /// Takes over who leads, and says whether it is this node.
-    fn lead_or_resign(&self, shard: &Arc<Shard>, partition: &Partition, now: i64) -> bool {
-        if partition.leader != self.config.node_id {
-            shard.resign(now);
+    fn lead_or_resign(&self, partition: &Arc<Partition>, registration: &image::Partition, now: i64) -> bool {
+        if registration.leader != self.config.node_id {
+            partition.resign(now);
             return false;
         }
         let leadership = Leadership {
-            epoch: partition.leader_epoch,
-            partition_epoch: partition.partition_epoch,
-            replicas: partition.replicas.clone(),
-            isr: partition.isr.clone(),
+            epoch: registration.leader_epoch,
+            partition_epoch: registration.partition_epoch,
+            replicas: registration.replicas.clone(),
+            isr: registration.isr.clone(),
         };
-        if shard.leadership_is(&leadership) {
+        if partition.leadership_is(&leadership) {
             return true;
         }
-        let name = TopicPartition::new(&shard.topic, shard.partition);
-        let checkpointed = self.house.lock().checkpoints.high_watermarks.get(&name).copied().unwrap_or(0);
-        shard.lead(now, leadership, checkpointed);
+        let name = TopicPartition::new(&partition.topic, partition.index);
+        let checkpointed = self.maintenance.lock().checkpoints.high_watermarks.get(&name).copied().unwrap_or(0);
+        partition.lead(now, leadership, checkpointed);
         true
     }
 
     /// The log directory that has the partition, or the one that is to get it: the emptiest.
     fn dir_of(&self, partition: &TopicPartition) -> (usize, &Arc<LogDir>) {
-        let mut house = self.house.lock();
-        let home = house.homes.get(partition).copied();
+        let mut maintenance = self.maintenance.lock();
+        let home = maintenance.homes.get(partition).copied();
         if let Some((at, dir)) = home.and_then(|at| Some((at, self.dirs.get(at)?))) {
             return (at, dir);
         }
         let mut counts = vec![0usize; self.dirs.len()];
-        for at in house.homes.values() {
+        for at in maintenance.homes.values() {
             if let Some(count) = counts.get_mut(*at) {
                 *count += 1;
             }
         }
         let at = (0..counts.len()).min_by_key(|at| counts.get(*at).copied()).unwrap_or(0);
-        house.homes.insert(partition.clone(), at);
+        maintenance.homes.insert(partition.clone(), at);
         (at, &self.dirs[at])
     }
 
-    /// The topic is gone: its logs are marked, and their files removed a little later, when nobody reads them any more.
+    /// Marks the logs of a deleted topic. Their files are removed after a delay, so that reads in progress can finish.
     fn retire(&self, entry: &TopicEntry, now: i64) {
-        let shards: Vec<&Arc<Shard>> = entry.shards.iter().flatten().collect();
-        let threads = log_threads(shards.len());
-        let share = shards.len().div_ceil(threads).max(1);
+        let partitions: Vec<&Arc<Partition>> = entry.partitions.iter().flatten().collect();
+        let threads = log_threads(partitions.len());
+        let share = partitions.len().div_ceil(threads).max(1);
         std::thread::scope(|scope| {
-            for some in shards.chunks(share) {
-                scope.spawn(move || some.iter().for_each(|shard| self.retire_one(shard, now)));
+            for some in partitions.chunks(share) {
+                scope.spawn(move || some.iter().for_each(|partition| self.retire_one(partition, now)));
             }
         });
-        let partitions: Vec<(&str, i32)> = shards.iter().map(|shard| (&*entry.name, shard.partition)).collect();
-        groups::partitions_deleted(&self.coordinators, &partitions, now);
+        let deleted: Vec<(&str, i32)> = partitions.iter().map(|partition| (&*entry.name, partition.index)).collect();
+        groups::partitions_deleted(&self.coordinators, &deleted, now);
     }
 
-    fn retire_one(&self, shard: &Shard, now: i64) {
-        let Some(mut log) = shard.retire(now, || self.wake_keeper()) else { return };
+    fn retire_one(&self, partition: &Partition, now: i64) {
+        let Some(mut log) = partition.retire(now, || self.wake_maintenance()) else { return };
         let delay = log.config().file_delete_delay_ms;
         match log.mark_deleted(Uuid::new_v4()) {
             Ok(dir) => self.remove_later(dir, now + delay),
             Err(error) => {
-                tracing::error!(topic = %shard.topic, partition = shard.partition, %error, "cannot delete the log");
+                tracing::error!(topic = %partition.topic, partition = partition.index, %error, "cannot delete the log");
             }
         }
-        self.note_cleaned(shard, None);
-        let mut house = self.house.lock();
-        let name = TopicPartition::new(&shard.topic, shard.partition);
-        house.homes.remove(&name);
-        house.checkpoints.recovery_points.remove(&name);
-        house.checkpoints.high_watermarks.remove(&name);
-        house.checkpoints.log_starts.remove(&name);
+        self.note_cleaned(partition, None);
+        let mut maintenance = self.maintenance.lock();
+        let name = TopicPartition::new(&partition.topic, partition.index);
+        maintenance.homes.remove(&name);
+        maintenance.checkpoints.recovery_points.remove(&name);
+        maintenance.checkpoints.high_watermarks.remove(&name);
+        maintenance.checkpoints.log_starts.remove(&name);
     }
 
     pub(super) fn remove_later(&self, dir: PathBuf, at: i64) {
-        self.house.lock().deleted_dirs.push((at, dir));
+        self.maintenance.lock().deleted_dirs.push((at, dir));
     }
 }

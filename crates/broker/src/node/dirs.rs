@@ -11,18 +11,18 @@ use andiron_storage::disk::{Space, copy_dir};
 use andiron_storage::{Log, LogError, OpenLog, TopicPartition};
 
 use super::Node;
-use crate::shard::Shard;
+use crate::partition::Partition;
 
 /// A log directory as clients are told of it.
-pub(crate) struct Described {
+pub(crate) struct LogDirDescription {
     /// Where it is, from the root on.
     pub(crate) path: String,
     /// How large its file system is, if that is known.
     pub(crate) space: Option<Space>,
     /// The partitions in it.
-    pub(crate) shards: Vec<Arc<Shard>>,
+    pub(crate) partitions: Vec<Arc<Partition>>,
     /// The partitions that are on their way to it.
-    pub(crate) coming: Vec<Arc<Shard>>,
+    pub(crate) coming: Vec<Arc<Partition>>,
 }
 
 /// From the root on, as Java prints a path. One that cannot be made so is told as it is.
@@ -32,24 +32,24 @@ fn absolute(path: &Path) -> PathBuf {
 
 impl Node {
     /// The directories of `log.dirs` with what lies in them.
-    pub(crate) fn describe_log_dirs(&self) -> Vec<Described> {
+    pub(crate) fn describe_log_dirs(&self) -> Vec<LogDirDescription> {
         let snapshot = self.snapshot();
-        let mut described: Vec<Described> = (self.dirs.iter())
-            .map(|dir| Described {
+        let mut described: Vec<LogDirDescription> = (self.dirs.iter())
+            .map(|dir| LogDirDescription {
                 path: absolute(dir.path()).display().to_string(),
                 space: self.disk.space(dir.path()),
-                shards: Vec::new(),
+                partitions: Vec::new(),
                 coming: Vec::new(),
             })
             .collect();
-        let house = self.house.lock();
-        for shard in snapshot.shards() {
-            let name = TopicPartition::new(&shard.topic, shard.partition);
-            if let Some(dir) = house.homes.get(&name).and_then(|at| described.get_mut(*at)) {
-                dir.shards.push(Arc::clone(shard));
+        let maintenance = self.maintenance.lock();
+        for partition in snapshot.partitions() {
+            let name = TopicPartition::new(&partition.topic, partition.index);
+            if let Some(dir) = maintenance.homes.get(&name).and_then(|at| described.get_mut(*at)) {
+                dir.partitions.push(Arc::clone(partition));
             }
-            if let Some(dir) = house.moves.get(&name).and_then(|at| described.get_mut(*at)) {
-                dir.coming.push(Arc::clone(shard));
+            if let Some(dir) = maintenance.moves.get(&name).and_then(|at| described.get_mut(*at)) {
+                dir.coming.push(Arc::clone(partition));
             }
         }
         // One that has nothing but the metadata log is not among them.
@@ -59,27 +59,27 @@ impl Node {
 
     /// A partition is to lie in another of the log directories. The move is housekeeping; until it is over the partition is
     /// told to be on its way.
-    pub(crate) fn begin_move(&self, topic: &str, partition: i32, dir: &str) -> Result<(), ErrorCode> {
+    pub(crate) fn begin_move(&self, topic: &str, index: i32, dir: &str) -> Result<(), ErrorCode> {
         let place = self.config.log_dirs.iter().position(|known| absolute(known).as_path() == Path::new(dir));
         let to = place.ok_or(ErrorCode::LogDirNotFound)?;
         let snapshot = self.snapshot();
-        let shard = snapshot.topic(topic).and_then(|topic| topic.shard(partition));
-        let shard = shard.ok_or(ErrorCode::ReplicaNotAvailable)?;
-        let name = TopicPartition::new(&shard.topic, shard.partition);
-        let mut house = self.house.lock();
-        if house.homes.get(&name) == Some(&to) {
-            house.moves.remove(&name);
+        let partition = snapshot.topic(topic).and_then(|topic| topic.partition(index));
+        let partition = partition.ok_or(ErrorCode::ReplicaNotAvailable)?;
+        let name = TopicPartition::new(&partition.topic, partition.index);
+        let mut maintenance = self.maintenance.lock();
+        if maintenance.homes.get(&name) == Some(&to) {
+            maintenance.moves.remove(&name);
         } else {
-            house.moves.insert(name, to);
-            drop(house);
-            self.wake_keeper();
+            maintenance.moves.insert(name, to);
+            drop(maintenance);
+            self.wake_maintenance();
         }
         Ok(())
     }
 
     /// Moves what is to be moved, one partition after the other. Its writers and readers wait for it; it waits for who compacts it.
     pub(super) fn make_moves(&self, now: i64) {
-        let due = self.house.lock().moves.clone();
+        let due = self.maintenance.lock().moves.clone();
         for (name, to) in due {
             match self.make_move(&name, to, now) {
                 Ok(true) => {}
@@ -88,10 +88,10 @@ impl Node {
                     tracing::error!(partition = %name, %error, "cannot move the log to another directory");
                 }
             }
-            let mut house = self.house.lock();
-            // Somebody may want it elsewhere by now.
-            if house.moves.get(&name) == Some(&to) {
-                house.moves.remove(&name);
+            let mut maintenance = self.maintenance.lock();
+            // A newer request may have changed the destination.
+            if maintenance.moves.get(&name) == Some(&to) {
+                maintenance.moves.remove(&name);
             }
         }
     }
@@ -101,19 +101,19 @@ impl Node {
         let snapshot = self.snapshot();
         let topic = snapshot.topic(&name.topic);
         let (Some(topic), Some(target)) = (topic, self.dirs.get(to)) else { return Ok(true) };
-        let Some(shard) = topic.shard(name.partition) else { return Ok(true) };
-        let Some(_alone) = shard.maintain_alone() else { return Ok(false) };
+        let Some(partition) = topic.partition(name.partition) else { return Ok(true) };
+        let Some(_alone) = partition.try_lock_maintenance() else { return Ok(false) };
         let final_dir = target.partition_dir(name);
         let future = target.path().join(name.dir_name_as("future", Uuid::new_v4()));
         let io = |source| LogError::Io { what: "moving", path: future.clone(), source };
-        let (old, moved) = shard.exchange(|log, journal| {
+        let (old, moved) = partition.replace_log(|log, journal| {
             let from = log.dir().to_path_buf();
             log.close_clean()?;
             if let Err(error) = copy_dir(&*self.disk, &from, &future).map_err(io) {
                 return Ok((self.reopen(name, log, from, now)?, Err(error)));
             }
-            // From here on there is no way back. The old name goes before anybody writes to the new log: of two that a crash
-            // leaves either will do.
+            // From here on there is no way back. The old directory is renamed before the first write to the new log, so
+            // if a crash leaves both, they are identical.
             self.disk.rename(&future, &final_dir).and_then(|()| self.disk.sync_dir(target.path())).map_err(io)?;
             let left = log.mark_deleted(Uuid::new_v4())?;
             *journal = self.journals.of(to).0;
@@ -127,13 +127,14 @@ impl Node {
             }
         }
         {
-            let mut house = self.house.lock();
+            let mut maintenance = self.maintenance.lock();
             // A topic that was deleted meanwhile has no home any more.
-            if shard.checkpoint().is_some() {
-                house.homes.insert(name.clone(), to);
+            if partition.checkpoint().is_some() {
+                maintenance.homes.insert(name.clone(), to);
             }
         }
-        // In no directory's checkpoints is a partition that has left it, lest another of its name be taken for it.
+        // Remove the moved partition from the old directory's checkpoints, so that a re-created topic of the same name
+        // does not inherit them.
         self.move_cleaned(name, to);
         self.renew_checkpoints();
         self.tell_directory(topic.id, name.partition, to, now);
@@ -178,6 +179,6 @@ impl Node {
             Ok(Response::AssignReplicasToDirs(answer)) if answer.error_code == 0 => {}
             other => tracing::warn!(?other, "the controller was not told where a partition lies"),
         });
-        self.ask_controller(now, Request::AssignReplicasToDirs(request), waiter);
+        self.submit_to_controller(now, Request::AssignReplicasToDirs(request), waiter);
     }
 }

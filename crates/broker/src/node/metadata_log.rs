@@ -13,16 +13,16 @@ use andiron_metadata::{features, snapshot};
 use andiron_protocol::Uuid;
 use andiron_protocol::batch::{BatchOptions, Batches};
 use andiron_replication::machine::StateMachine;
-use andiron_replication::partition::{Durability, Leadership, Partition as Replica};
+use andiron_replication::partition::{Durability, Leadership, ReplicaState};
 use andiron_replication::quorum::{ControlRecord, QuorumState, SnapshotId, Voter, VoterEndpoint, epoch_start};
 use andiron_storage::disk::{read_small, replace_small};
 use andiron_storage::{AppendOrigin, Log, LogConfig, LogDir, OpenLog, TopicPartition};
 
 use super::NodeError;
 use crate::config::BrokerConfig;
-use crate::hosted::batch;
+use crate::machine_runtime::batch;
 use crate::limits::REPLAY_STEP_BYTES;
-use crate::shard::Shard;
+use crate::partition::Partition;
 use crate::sync::SyncQueue;
 
 /// The topic of the metadata log; its id is the number 1.
@@ -35,8 +35,8 @@ const BOOTSTRAP: &str = "bootstrap.checkpoint";
 const QUORUM_STATE: &str = "quorum-state";
 
 /// The metadata log, led, and the controller with everything in it.
-pub(super) struct Opened {
-    pub(super) shard: Arc<Shard>,
+pub(super) struct MetadataLog {
+    pub(super) partition: Arc<Partition>,
     pub(super) controller: Controller,
     pub(super) bootstrap: Vec<Record>,
     /// The voters, where the log names them: then `kraft.version` is 1.
@@ -80,7 +80,7 @@ pub(super) fn format(config: &BrokerConfig, dir: &LogDir, directory_id: Uuid, no
 }
 
 /// What was found out while the log was read.
-struct Replayed {
+struct ReplayResult {
     image: Image,
     /// Where the log is to be replayed from.
     from: i64,
@@ -96,10 +96,10 @@ pub(super) fn open(
     cluster_id: &str,
     syncs: &Arc<SyncQueue>,
     now: i64,
-) -> Result<Opened, NodeError> {
+) -> Result<MetadataLog, NodeError> {
     let disk = Arc::clone(dir.disk());
-    let partition = TopicPartition::new(TOPIC, 0);
-    let path = dir.partition_dir(&partition);
+    let topic_partition = TopicPartition::new(TOPIC, 0);
+    let path = dir.partition_dir(&topic_partition);
     disk.create_dir_all(&path).map_err(|e| wrong(&path, e))?;
     let mut replayed = last_snapshot(dir, &path, cluster_id)?;
     let open = OpenLog {
@@ -112,7 +112,7 @@ pub(super) fn open(
         journal: None,
         now,
     };
-    let (mut log, _) = Log::open(disk, partition, open)?;
+    let (mut log, _) = Log::open(disk, topic_partition, open)?;
     log.set_free_space(Arc::clone(dir.free_space()));
     if log.log_end_offset() < replayed.from {
         // The snapshot stands for more than the log holds.
@@ -129,39 +129,39 @@ pub(super) fn open(
     let state = QuorumState::leading(config.node_id, epoch, static_voters).to_json();
     let state_path = path.join(QUORUM_STATE);
     replace_small(&**dir.disk(), &state_path, state.as_bytes()).map_err(|e| wrong(&state_path, e))?;
-    let shard = lead(config, log, epoch, &replayed, syncs, now)?;
-    controller.advance(shard.log_end() - 1, epoch);
+    let partition = lead(config, log, epoch, &replayed, syncs, now)?;
+    controller.advance(partition.log_end() - 1, epoch);
     let bootstrap_path = dir.path().join(BOOTSTRAP);
     let bootstrap = match read_small(&**dir.disk(), &bootstrap_path).map_err(|e| wrong(&bootstrap_path, e))? {
         Some(bytes) => snapshot::read_bootstrap(&bytes).map_err(|e| wrong(&bootstrap_path, e))?,
         None => features::fresh(),
     };
     let (voters, snapshot_end) = (replayed.voters, replayed.from);
-    Ok(Opened { shard, controller, bootstrap, voters, snapshot_end })
+    Ok(MetadataLog { partition, controller, bootstrap, voters, snapshot_end })
 }
 
 fn lead(
     config: &BrokerConfig,
     log: Log,
     epoch: i32,
-    replayed: &Replayed,
+    replayed: &ReplayResult,
     syncs: &Arc<SyncQueue>,
     now: i64,
-) -> Result<Arc<Shard>, NodeError> {
+) -> Result<Arc<Partition>, NodeError> {
     let durability = if config.fsync { Durability::Synced } else { Durability::Appended };
     let queue = config.fsync.then(|| Arc::clone(syncs));
-    let shard = Shard::new(log, Replica::new(config.node_id, durability), queue, None, true);
+    let partition = Partition::new(log, ReplicaState::new(config.node_id, durability), queue, None, true);
     let me = vec![config.node_id];
     let leadership = Leadership { epoch, partition_epoch: 0, replicas: me.clone(), isr: me };
-    let end = shard.log_end();
-    shard.lead(now, leadership, end);
+    let end = partition.log_end();
+    partition.lead(now, leadership, end);
     let voters = replayed.voters.as_deref().filter(|_| !replayed.named);
     let batch = epoch_start(end, epoch, now, config.node_id, voters).map_err(|e| NodeError::Replay(e.to_string()))?;
-    shard
+    partition
         .append(now, &batch, AppendOrigin::RaftLeader, 1, None)
         .map_err(|e| NodeError::Replay(format!("the epoch cannot begin: {e:?}")))?;
-    shard.sync_alone(now);
-    Ok(shard)
+    partition.sync_alone(now);
+    Ok(partition)
 }
 
 fn log_config(config: &BrokerConfig) -> LogConfig {
@@ -184,11 +184,11 @@ fn quorum_state(dir: &LogDir, path: &Path) -> Result<Option<QuorumState>, NodeEr
 }
 
 /// The newest whole snapshot, or nothing.
-fn last_snapshot(dir: &LogDir, path: &Path, cluster_id: &str) -> Result<Replayed, NodeError> {
+fn last_snapshot(dir: &LogDir, path: &Path, cluster_id: &str) -> Result<ReplayResult, NodeError> {
     let entries = dir.disk().list(path).map_err(|e| wrong(path, e))?;
     let mut ids: Vec<SnapshotId> = entries.iter().filter_map(|e| SnapshotId::from_file_name(&e.name)).collect();
     ids.sort_unstable();
-    let mut found = Replayed { image: Image::new(cluster_id), from: 0, voters: None, named: false };
+    let mut found = ReplayResult { image: Image::new(cluster_id), from: 0, voters: None, named: false };
     if let Some(id) = ids.pop() {
         let path = path.join(id.file_name());
         let bytes = read_small(&**dir.disk(), &path).map_err(|e| wrong(&path, e))?.unwrap_or_default();
@@ -230,7 +230,7 @@ pub(super) fn write_snapshot(
 }
 
 /// This node can only lead a quorum of its own yet.
-fn check_voters(config: &BrokerConfig, replayed: &Replayed, path: &Path) -> Result<(), NodeError> {
+fn check_voters(config: &BrokerConfig, replayed: &ReplayResult, path: &Path) -> Result<(), NodeError> {
     let others = replayed.voters.iter().flatten().any(|voter| voter.voter_id != config.node_id);
     let listed = config.settings.list("controller.quorum.voters");
     let me = format!("{}@", config.node_id);
@@ -240,7 +240,7 @@ fn check_voters(config: &BrokerConfig, replayed: &Replayed, path: &Path) -> Resu
     Ok(())
 }
 
-fn replay(log: &Log, replayed: &mut Replayed, controller: &mut Controller, path: &Path) -> Result<(), NodeError> {
+fn replay(log: &Log, replayed: &mut ReplayResult, controller: &mut Controller, path: &Path) -> Result<(), NodeError> {
     let mut scratch = Vec::new();
     let (mut at, end) = (log.log_start_offset().max(replayed.from), log.log_end_offset());
     while at < end {

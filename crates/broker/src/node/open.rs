@@ -18,24 +18,24 @@ use andiron_protocol::messages::{
     controller_registration_request,
 };
 use andiron_protocol::{ErrorCode, KafkaUuid, Uuid};
-use andiron_replication::machine::Harness;
+use andiron_replication::machine::ReplicatedMachine;
 use andiron_storage::{AppendOrigin, Disk, LogDir, LogDirError, LogError, MetaProperties, TopicPartition};
 
 use super::apply::Checkpoints;
-use super::house::House;
+use super::maintenance::Maintenance;
 use super::{Alarm, Node, ProducerIds};
 use crate::cleaner::Cleaners;
 use crate::config::BrokerConfig;
 use crate::connections::Connections;
 use crate::fetch_session::FetchSessions;
-use crate::hosted::{Host, Published};
+use crate::machine_runtime::{MachineRuntime, ViewListener};
 use crate::journal::Journals;
 use crate::loggers::Loggers;
 use crate::node::metadata_log;
 use crate::purgatory::Purgatory;
 use crate::quotas::{Quotas, Windows};
 use crate::sync::SyncQueue;
-use crate::topics::Snapshot;
+use crate::topics::MetadataCache;
 
 /// Why a node cannot be opened.
 #[derive(Debug, thiserror::Error)]
@@ -143,11 +143,11 @@ impl Node {
         identity.write(&config, &dirs)?;
         let metadata = metadata_log::open(&config, &metadata_dir, &identity.cluster_id, &syncs, now)?;
         let journals = Journals::open(&config, &dirs)?;
-        let mut house = house(&dirs, &metadata.shard.topic)?;
-        house.begin(&config, metadata.snapshot_end, now);
+        let mut maintenance = maintenance(&dirs, &metadata.partition.topic)?;
+        maintenance.schedule(&config, metadata.snapshot_end, now);
         let cleaned = dirs.iter().map(|dir| dir.cleaner_offsets()).collect::<Result<Vec<_>, _>>()?;
         let empty =
-            Snapshot { image: Image::new(&identity.cluster_id), topics: Default::default(), by_id: Default::default() };
+            MetadataCache { image: Image::new(&identity.cluster_id), topics: Default::default(), by_id: Default::default() };
         let seed = Uuid::new_v4().as_u128() as i32;
         let long = |key: &str| config.settings.long(key);
         let windows = Windows::new(long("quota.window.size.seconds"), long("quota.window.num"));
@@ -169,12 +169,12 @@ impl Node {
             coordinators: Default::default(),
             registry: Default::default(),
             transactions: Default::default(),
-            turns: Default::default(),
+            producer_queue: Default::default(),
             loggers: Loggers::default(),
             quotas,
             connections: Connections::new(windows),
             controller_connections: Connections::new(windows),
-            metadata_shard: Arc::clone(&metadata.shard),
+            metadata_partition: Arc::clone(&metadata.partition),
             metadata_dir,
             voters: metadata.voters,
             controller: OnceLock::new(),
@@ -186,7 +186,7 @@ impl Node {
             draining: AtomicBool::new(false),
             stopped: Mutex::new(false),
             stopping: Condvar::new(),
-            house: Mutex::new(house),
+            maintenance: Mutex::new(maintenance),
             unopened: Mutex::new(None),
             cleaners: Cleaners::new(cleaned),
             config,
@@ -194,28 +194,28 @@ impl Node {
         node.set_strays_aside(metadata.controller.image());
         node.forget_the_gone();
         let me: Weak<Node> = Arc::downgrade(&node);
-        let published: Published<Image> = Box::new(move |image| {
+        let published: ViewListener<Image> = Box::new(move |image| {
             if let Some(node) = me.upgrade() {
                 let now = node.clock.load(Ordering::Relaxed);
                 node.apply(image, now);
             }
         });
-        let end = metadata.shard.log_end();
-        let host = Host::new(
-            Arc::clone(&metadata.shard),
-            Harness::new(metadata.controller, end),
+        let end = metadata.partition.log_end();
+        let runtime = MachineRuntime::new(
+            Arc::clone(&metadata.partition),
+            ReplicatedMachine::new(metadata.controller, end),
             AppendOrigin::RaftLeader,
             metadata_log::encode,
             Some(published),
             None,
         );
-        let _ = node.controller.set(host);
+        let _ = node.controller.set(runtime);
         node.join_cluster(metadata.bootstrap, &identity, now)?;
         // What the run before has left in the journals is for all logs of it.
         if let Some(error) = node.unopened.lock().take() {
             return Err(error.into());
         }
-        node.journals.forget_leftover(&node.snapshot());
+        node.journals.finish_recovery(&node.snapshot());
         Ok(node)
     }
 
@@ -226,14 +226,14 @@ impl Node {
         identity: &Identity,
         now: i64,
     ) -> Result<(), NodeError> {
-        self.ask_and_wait("begin the metadata log", now, Request::Activate { bootstrap })?;
+        self.submit_and_wait("begin the metadata log", now, Request::Activate { bootstrap })?;
         let incarnation_id = Uuid::new_v4();
         let controller = ControllerRegistrationRequest::default()
             .with_controller_id(self.config.node_id)
             .with_incarnation_id(incarnation_id)
             .with_listeners(self.controller_listeners())
             .with_features(controller_features());
-        self.ask_and_wait("register the controller", now, Request::RegisterController(controller))?;
+        self.submit_and_wait("register the controller", now, Request::RegisterController(controller))?;
         let broker = BrokerRegistrationRequest::default()
             .with_broker_id(BrokerId(self.config.node_id))
             .with_cluster_id(StrBytes::from_string(identity.cluster_id.clone()))
@@ -242,12 +242,12 @@ impl Node {
             .with_features(broker_features())
             .with_rack(self.config.settings.get("broker.rack").map(StrBytes::from_string))
             .with_log_dirs(identity.directories.clone());
-        let registered = self.ask_and_wait("register the broker", now, Request::RegisterBroker(broker))?;
+        let registered = self.submit_and_wait("register the broker", now, Request::RegisterBroker(broker))?;
         if let Response::RegisterBroker(answer) = registered {
             refused("register the broker", answer.error_code)?;
             self.broker_epoch.store(answer.broker_epoch, Ordering::Release);
         }
-        let alive = self.ask_and_wait("let the broker in", now, Request::Heartbeat(self.heartbeat(false)))?;
+        let alive = self.submit_and_wait("let the broker in", now, Request::Heartbeat(self.heartbeat(false)))?;
         if let Response::Heartbeat(answer) = alive {
             refused("let the broker in", answer.error_code)?;
         }
@@ -264,12 +264,12 @@ impl Node {
     }
 
     /// Asks the controller, syncs its log on this thread, and has the answer.
-    pub(super) fn ask_and_wait(&self, what: &'static str, now: i64, request: Request) -> Result<Response, NodeError> {
+    pub(super) fn submit_and_wait(&self, what: &'static str, now: i64, request: Request) -> Result<Response, NodeError> {
         let place = Arc::new(Mutex::new(None));
         let answer = Arc::clone(&place);
-        self.ask_controller(now, request, Box::new(move |answered| *answer.lock() = Some(answered)));
+        self.submit_to_controller(now, request, Box::new(move |answered| *answer.lock() = Some(answered)));
         if place.lock().is_none() {
-            self.metadata_shard.sync_alone(now);
+            self.metadata_partition.sync_alone(now);
         }
         let answered = place.lock().take();
         match answered {
@@ -284,7 +284,7 @@ impl Node {
         // First it is in controlled shutdown and leads nothing any more, then it is fenced.
         for _ in 0..2 {
             let request = Request::Heartbeat(self.heartbeat(true));
-            if let Err(error) = self.ask_and_wait("let the broker go", now, request) {
+            if let Err(error) = self.submit_and_wait("let the broker go", now, request) {
                 tracing::warn!(%error, "the controller was not told of the stop");
                 return;
             }
@@ -313,15 +313,15 @@ impl Node {
 
     /// Partitions on the disk that the cluster does not know are set aside, as Apache Kafka does, not deleted.
     fn set_strays_aside(&self, image: &Image) {
-        let mut house = self.house.lock();
-        let strays: Vec<(TopicPartition, usize)> = house
+        let mut maintenance = self.maintenance.lock();
+        let strays: Vec<(TopicPartition, usize)> = maintenance
             .homes
             .iter()
             .filter(|(name, _)| image.partition(&name.topic, name.partition).is_none())
             .map(|(name, at)| (name.clone(), *at))
             .collect();
         for (name, at) in strays {
-            house.homes.remove(&name);
+            maintenance.homes.remove(&name);
             let Some(dir) = self.dirs.get(at) else { continue };
             match dir.set_aside(&name, Uuid::new_v4()) {
                 Ok(aside) => {
@@ -403,8 +403,8 @@ fn check_identity(
 }
 
 /// What the folders hold: checkpoints, partitions, and what an unfinished deletion left.
-fn house(dirs: &[Arc<LogDir>], metadata_topic: &str) -> Result<House, NodeError> {
-    let mut house = House::default();
+fn maintenance(dirs: &[Arc<LogDir>], metadata_topic: &str) -> Result<Maintenance, NodeError> {
+    let mut maintenance = Maintenance::default();
     let mut checkpoints = Checkpoints { clean: true, ..Checkpoints::default() };
     for (at, dir) in dirs.iter().enumerate() {
         checkpoints.clean &= dir.was_clean();
@@ -415,19 +415,19 @@ fn house(dirs: &[Arc<LogDir>], metadata_topic: &str) -> Result<House, NodeError>
             if &*partition.topic == metadata_topic {
                 continue;
             }
-            // A move ended between two names: nobody has written to either since.
-            if house.homes.contains_key(&partition) {
+            // A move was interrupted between its two renames, so both copies are identical.
+            if maintenance.homes.contains_key(&partition) {
                 let aside = dir.set_aside(&partition, Uuid::new_v4())?;
                 tracing::warn!(%partition, aside = %aside.display(), "a partition lies in two log directories; one is set aside");
                 continue;
             }
-            house.homes.insert(partition, at);
+            maintenance.homes.insert(partition, at);
         }
-        house.moves.extend(dir.coming()?.into_iter().map(|partition| (partition, at)));
-        house.deleted_dirs.extend(dir.deleted_dirs()?.into_iter().map(|path| (0, path)));
+        maintenance.moves.extend(dir.coming()?.into_iter().map(|partition| (partition, at)));
+        maintenance.deleted_dirs.extend(dir.deleted_dirs()?.into_iter().map(|path| (0, path)));
     }
-    house.checkpoints = checkpoints;
-    let House { moves, homes, .. } = &mut house;
+    maintenance.checkpoints = checkpoints;
+    let Maintenance { moves, homes, .. } = &mut maintenance;
     moves.retain(|partition, to| homes.get(partition).is_some_and(|home| home != to));
-    Ok(house)
+    Ok(maintenance)
 }

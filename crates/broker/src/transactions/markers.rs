@@ -1,12 +1,12 @@
-//! The markers that end a transaction: a control batch into every partition that the transaction wrote to. Whoever decided, a
-//! coordinator of this node or of another one, the partitions of this node get theirs here.
+//! The markers that end a transaction: a control batch into every partition that the transaction wrote to. Markers from
+//! local and remote coordinators take the same path.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use andiron_coordinator::transactions::effects::Partition;
+use andiron_coordinator::transactions::effects::TopicPartition;
 use andiron_coordinator::transactions::{Call as TransactionCall, Markers, Request, Response};
 use andiron_coordinator::{Call as GroupCall, EndOfTransaction, Request as GroupRequest, RequestContext};
 use andiron_metadata::features::TRANSACTION_VERSION;
@@ -20,14 +20,14 @@ use crate::gather::Gather;
 use crate::groups::{self, OFFSETS_TOPIC};
 use crate::limits::MARKER_RETRY_MS;
 use crate::node::Node;
-use crate::purgatory::Delayed;
-use crate::shard::{AwaitsCommit, Token};
+use crate::purgatory::DelayedOperation;
+use crate::partition::{CommitListener, PendingAppend};
 
 /// What a marker says.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Marker {
     pub(crate) end: EndOfTransaction,
-    /// The version of transactions by which its epoch is judged.
+    /// The transaction version that determines how the marker's epoch is validated.
     pub(crate) transaction_version: i16,
 }
 
@@ -36,7 +36,7 @@ pub(crate) fn write(
     node: &Arc<Node>,
     now: i64,
     marker: Marker,
-    partitions: &[Partition],
+    partitions: &[TopicPartition],
     done: impl FnOnce(Vec<ErrorCode>) + Send + 'static,
 ) {
     let gather = Gather::new(partitions.len(), done);
@@ -63,7 +63,7 @@ fn end_in_group_coordinator(
     let call = GroupCall { context, request: GroupRequest::EndOfTransaction(marker.end) };
     let proof = TransactionProof::Marker(marker.transaction_version);
     let answered = move |answer: groups::Asked| written(answer.err().unwrap_or(ErrorCode::None));
-    groups::ask_in_transaction(node, partition, now, call, proof, Box::new(answered));
+    groups::submit_in_transaction(node, partition, now, call, proof, Box::new(answered));
 }
 
 fn append(
@@ -71,23 +71,23 @@ fn append(
     now: i64,
     marker: Marker,
     topic: &str,
-    partition: i32,
+    index: i32,
     written: impl FnOnce(ErrorCode) + Send + 'static,
 ) {
     let snapshot = node.snapshot();
     let Some(entry) = snapshot.topic(topic) else { return written(ErrorCode::UnknownTopicOrPartition) };
-    let shard = match entry.served(partition) {
-        Ok(shard) => shard,
+    let partition = match entry.served(index) {
+        Ok(partition) => partition,
         Err(error) => return written(error),
     };
     let Ok(batch) = batch(now, marker.end) else { return written(ErrorCode::UnknownServerError) };
-    let appending = Arc::new(Appending { written: Mutex::new(Some(Box::new(written))) });
-    let token = Token { waiter: Arc::<Appending>::clone(&appending), place: 0 };
+    let appending = Arc::new(PendingMarker { written: Mutex::new(Some(Box::new(written))) });
+    let token = PendingAppend { waiter: Arc::<PendingMarker>::clone(&appending), slot: 0 };
     let proof = TransactionProof::Marker(marker.transaction_version);
     let origin = AppendOrigin::Coordinator;
-    if let Err(refused) = shard.append_in_transaction(now, &batch, origin, proof, entry.min_isr, Some(token)) {
+    if let Err(refused) = partition.append_in_transaction(now, &batch, origin, proof, entry.min_isr, Some(token)) {
         if !refused.is_no_space() {
-            tracing::warn!(%topic, partition, ?refused, "a transaction marker was refused");
+            tracing::warn!(%topic, partition = index, ?refused, "a transaction marker was refused");
         }
         appending.settle(errors::append(&refused).0);
     }
@@ -107,15 +107,15 @@ fn batch(now: i64, end: EndOfTransaction) -> Result<bytes::Bytes, andiron_protoc
     builder.build()
 }
 
-/// Whoever wants to know what became of a marker.
-type Written = Box<dyn FnOnce(ErrorCode) + Send>;
+/// Called with the result of writing a marker.
+type MarkerCallback = Box<dyn FnOnce(ErrorCode) + Send>;
 
 /// A marker that is appended and not committed yet.
-struct Appending {
-    written: Mutex<Option<Written>>,
+struct PendingMarker {
+    written: Mutex<Option<MarkerCallback>>,
 }
 
-impl Appending {
+impl PendingMarker {
     fn settle(&self, code: ErrorCode) {
         let written = self.written.lock().take();
         if let Some(written) = written {
@@ -124,12 +124,12 @@ impl Appending {
     }
 }
 
-impl AwaitsCommit for Appending {
-    fn committed(&self, _place: usize) {
+impl CommitListener for PendingMarker {
+    fn committed(&self, _slot: usize) {
         self.settle(ErrorCode::None);
     }
 
-    fn failed(&self, _place: usize, error: ErrorCode) {
+    fn failed(&self, _slot: usize, error: ErrorCode) {
         self.settle(error);
     }
 }
@@ -137,11 +137,11 @@ impl AwaitsCommit for Appending {
 /// A transaction of a coordinator of this node is prepared: its markers are written, however often it takes, and then it is
 /// complete.
 pub(crate) fn finish(node: &Arc<Node>, state_partition: i32, coordinator_epoch: i32, markers: Markers) {
-    let finishing = Finishing { node: Arc::clone(node), state_partition, coordinator_epoch, markers };
+    let finishing = TransactionCompletion { node: Arc::clone(node), state_partition, coordinator_epoch, markers };
     finishing.write();
 }
 
-struct Finishing {
+struct TransactionCompletion {
     node: Arc<Node>,
     /// The partition of `__transaction_state` whose coordinator it is.
     state_partition: i32,
@@ -150,7 +150,7 @@ struct Finishing {
     markers: Markers,
 }
 
-impl Finishing {
+impl TransactionCompletion {
     fn write(self) {
         let Markers { producer, commit, transaction_version, .. } = self.markers;
         let end = EndOfTransaction {
@@ -160,13 +160,13 @@ impl Finishing {
             committed: commit,
         };
         let marker = Marker { end, transaction_version };
-        let partitions: Vec<Partition> = self.markers.partitions.iter().cloned().collect();
+        let partitions: Vec<TopicPartition> = self.markers.partitions.iter().cloned().collect();
         let node = Arc::clone(&self.node);
         let asked = partitions.clone();
         write(&node, node.now(), marker, &asked, move |codes| self.written(partitions, &codes));
     }
 
-    fn written(mut self, partitions: Vec<Partition>, codes: &[ErrorCode]) {
+    fn written(mut self, partitions: Vec<TopicPartition>, codes: &[ErrorCode]) {
         let mut left = BTreeSet::new();
         for (partition, code) in partitions.into_iter().zip(codes) {
             match code {
@@ -200,20 +200,20 @@ impl Finishing {
             }
         };
         let transaction_version = node.snapshot().image.feature(TRANSACTION_VERSION);
-        coordinator.ask(node.now(), TransactionCall { transaction_version, request }, Box::new(answered));
+        coordinator.submit(node.now(), TransactionCall { transaction_version, request }, Box::new(answered));
         node.alarm_before(coordinator.next_deadline());
     }
 
     fn again_later(self) {
         let node = Arc::clone(&self.node);
         let deadline = node.now().saturating_add(MARKER_RETRY_MS);
-        node.wait_until(deadline, Arc::new(Later(Mutex::new(Some(self)))));
+        node.wait_until(deadline, Arc::new(DelayedRetry(Mutex::new(Some(self)))));
     }
 }
 
-struct Later(Mutex<Option<Finishing>>);
+struct DelayedRetry(Mutex<Option<TransactionCompletion>>);
 
-impl Delayed for Later {
+impl DelayedOperation for DelayedRetry {
     fn expire(&self, now: i64) {
         // At the node's end nothing is tried any more: the next start does it.
         let finishing = self.0.lock().take().filter(|_| now != i64::MAX);

@@ -4,18 +4,18 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use andiron_coordinator::transactions::effects::Partition;
+use andiron_coordinator::transactions::effects::TopicPartition;
 use andiron_coordinator::transactions::{AddPartitions, Producer, Request, Response};
 use andiron_protocol::ErrorCode;
 use andiron_storage::{TransactionProof, VerificationGuard};
 
-use super::ask;
+use super::submit;
 use crate::node::Node;
-use crate::shard::Shard;
+use crate::partition::Partition;
 
 /// What a client of a request's version knows of.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Support {
+pub(crate) enum TransactionSupportedOperation {
     /// It adds partitions itself, and knows INVALID_TXN_STATE.
     DefaultError,
     /// It also knows TRANSACTION_ABORTABLE.
@@ -24,125 +24,125 @@ pub(crate) enum Support {
     AddPartition,
 }
 
-impl Support {
+impl TransactionSupportedOperation {
     /// Of a Produce.
-    pub(crate) fn of_produce(version: i16) -> Support {
+    pub(crate) fn of_produce(version: i16) -> TransactionSupportedOperation {
         match version {
-            ..=10 => Support::DefaultError,
-            11 => Support::GenericError,
-            _ => Support::AddPartition,
+            ..=10 => TransactionSupportedOperation::DefaultError,
+            11 => TransactionSupportedOperation::GenericError,
+            _ => TransactionSupportedOperation::AddPartition,
         }
     }
 
     /// Of a TxnOffsetCommit.
-    pub(crate) fn of_offset_commit(version: i16) -> Support {
+    pub(crate) fn of_offset_commit(version: i16) -> TransactionSupportedOperation {
         match version {
-            ..=3 => Support::DefaultError,
-            4 => Support::GenericError,
-            _ => Support::AddPartition,
+            ..=3 => TransactionSupportedOperation::DefaultError,
+            4 => TransactionSupportedOperation::GenericError,
+            _ => TransactionSupportedOperation::AddPartition,
         }
     }
 
     /// Whether the producer's epoch is bumped with every transaction.
     pub(crate) fn epoch_bump(self) -> bool {
-        self == Support::AddPartition
+        self == TransactionSupportedOperation::AddPartition
     }
 }
 
-/// A producer's request, for which partitions are to be vouched for.
+/// The producer and transaction to verify partitions for.
 #[derive(Clone)]
-pub(crate) struct Asking {
+pub(crate) struct VerificationRequest {
     pub(crate) node: Arc<Node>,
     pub(crate) transactional_id: Arc<str>,
     pub(crate) producer: Producer,
-    pub(crate) support: Support,
+    pub(crate) support: TransactionSupportedOperation,
     pub(crate) now: i64,
 }
 
 /// A partition, and the sequence number of the batch that it is to take.
-pub(crate) type Wanted = (Arc<Shard>, i32);
+pub(crate) type PartitionSequence = (Arc<Partition>, i32);
 
 /// What came of it for each partition: what to append with, or why not to.
-pub(crate) type Vouched = Vec<Result<TransactionProof, ErrorCode>>;
+pub(crate) type VerificationResults = Vec<Result<TransactionProof, ErrorCode>>;
 
-/// Has partitions vouched for, if their transaction is not under way in them, and goes on with `then`: at once, or when the
-/// coordinator has answered.
-pub(crate) fn vouch(asking: Asking, wanted: Vec<Wanted>, then: impl FnOnce(Vouched) + Send + 'static) {
-    // Where nobody adds partitions and nobody verifies, whatever comes is taken.
-    if !asking.support.epoch_bump() && !asking.node.verifies_transactions() {
-        return then(wanted.iter().map(|_| Ok(TransactionProof::None)).collect());
+/// Verifies the partitions in which the transaction is not yet ongoing. Calls `then` at once, or when the coordinator
+/// has responded.
+pub(crate) fn verify_partitions(verification: VerificationRequest, targets: Vec<PartitionSequence>, then: impl FnOnce(VerificationResults) + Send + 'static) {
+    // Transaction verification is disabled and the client adds partitions itself: nothing to check.
+    if !verification.support.epoch_bump() && !verification.node.verifies_transactions() {
+        return then(targets.iter().map(|_| Ok(TransactionProof::None)).collect());
     }
-    let found = wanted.iter().map(|_| None).collect();
-    Vouching { asking, wanted, found, then: Box::new(then) }.go_on();
+    let found = targets.iter().map(|_| None).collect();
+    Verification { verification, targets, found, then: Box::new(then) }.advance();
 }
 
-struct Vouching {
-    asking: Asking,
-    wanted: Vec<Wanted>,
+struct Verification {
+    verification: VerificationRequest,
+    targets: Vec<PartitionSequence>,
     found: Vec<Option<Result<TransactionProof, ErrorCode>>>,
-    then: Box<dyn FnOnce(Vouched) + Send>,
+    then: Box<dyn FnOnce(VerificationResults) + Send>,
 }
 
-impl Vouching {
-    fn start(&self, (shard, sequence): &Wanted) -> Option<VerificationGuard> {
-        let Asking { producer, support, now, .. } = &self.asking;
-        shard.start_verification(producer.id, producer.epoch, *sequence, support.epoch_bump(), *now)
+impl Verification {
+    fn start(&self, (partition, sequence): &PartitionSequence) -> Option<VerificationGuard> {
+        let VerificationRequest { producer, support, now, .. } = &self.verification;
+        partition.start_verification(producer.id, producer.epoch, *sequence, support.epoch_bump(), *now)
     }
 
-    fn go_on(mut self) {
+    fn advance(mut self) {
         let mut guards = Vec::new();
-        for place in 0..self.wanted.len() {
-            let (Some(wanted), Some(None)) = (self.wanted.get(place), self.found.get(place)) else { continue };
-            match self.start(wanted) {
-                Some(guard) => guards.push((place, guard)),
-                None => self.find(place, Ok(TransactionProof::None)),
+        for slot in 0..self.targets.len() {
+            let (Some(targets), Some(None)) = (self.targets.get(slot), self.found.get(slot)) else { continue };
+            match self.start(targets) {
+                Some(guard) => guards.push((slot, guard)),
+                None => self.set_result(slot, Ok(TransactionProof::None)),
             }
         }
         if guards.is_empty() {
             let missing = Err(ErrorCode::UnknownServerError);
             return (self.then)(self.found.into_iter().map(|found| found.unwrap_or(missing)).collect());
         }
-        let names = guards.iter().filter_map(|(place, _)| self.wanted.get(*place)).map(name).collect();
-        let asking = self.asking.clone();
-        ask_coordinator(&asking, names, move |answer| self.answered(guards, answer));
+        let names = guards.iter().filter_map(|(slot, _)| self.targets.get(*slot)).map(name).collect();
+        let verification = self.verification.clone();
+        verify_with_coordinator(&verification, names, move |answer| self.on_response(guards, answer));
     }
 
-    fn answered(mut self, guards: Vec<(usize, VerificationGuard)>, answer: Result<BTreeSet<Partition>, ErrorCode>) {
-        for (place, guard) in guards {
-            let Some(wanted) = self.wanted.get(place) else { continue };
-            match self.asking.support.said(&answer, &name(wanted)) {
-                Err(error) => self.find(place, Err(error)),
+    fn on_response(mut self, guards: Vec<(usize, VerificationGuard)>, answer: Result<BTreeSet<TopicPartition>, ErrorCode>) {
+        for (slot, guard) in guards {
+            let Some(targets) = self.targets.get(slot) else { continue };
+            match self.verification.support.check_response(&answer, &name(targets)) {
+                Err(error) => self.set_result(slot, Err(error)),
                 // A transaction ended in the partition meanwhile, mostly the one before, for which the coordinator had us wait:
                 // what it said may be about that one. It is asked again.
-                Ok(()) => match self.start(wanted) {
+                Ok(()) => match self.start(targets) {
                     Some(again) if again != guard => {}
-                    Some(_) => self.find(place, Ok(TransactionProof::Verified(guard))),
-                    None => self.find(place, Ok(TransactionProof::None)),
+                    Some(_) => self.set_result(slot, Ok(TransactionProof::Verified(guard))),
+                    None => self.set_result(slot, Ok(TransactionProof::None)),
                 },
             }
         }
-        self.go_on();
+        self.advance();
     }
 
-    fn find(&mut self, place: usize, found: Result<TransactionProof, ErrorCode>) {
-        if let Some(at) = self.found.get_mut(place) {
+    fn set_result(&mut self, slot: usize, found: Result<TransactionProof, ErrorCode>) {
+        if let Some(at) = self.found.get_mut(slot) {
             *at = Some(found);
         }
     }
 }
 
-fn name((shard, _): &Wanted) -> Partition {
-    (Arc::clone(&shard.topic), shard.partition)
+fn name((partition, _): &PartitionSequence) -> TopicPartition {
+    (Arc::clone(&partition.topic), partition.index)
 }
 
-impl Support {
+impl TransactionSupportedOperation {
     /// Whether the partition is in the transaction, by what the coordinator said: the partitions that are not, or an error.
-    fn said(self, answer: &Result<BTreeSet<Partition>, ErrorCode>, partition: &Partition) -> Result<(), ErrorCode> {
+    fn check_response(self, answer: &Result<BTreeSet<TopicPartition>, ErrorCode>, partition: &TopicPartition) -> Result<(), ErrorCode> {
         match answer {
             Ok(missing) if !missing.contains(partition) => Ok(()),
-            Ok(_) if self == Support::DefaultError => Err(ErrorCode::InvalidTxnState),
+            Ok(_) if self == TransactionSupportedOperation::DefaultError => Err(ErrorCode::InvalidTxnState),
             Ok(_) => Err(ErrorCode::TransactionAbortable),
-            // Whoever produces knows the old name only.
+            // Produce responses use the older error code.
             Err(ErrorCode::ProducerFenced) => Err(ErrorCode::InvalidProducerEpoch),
             Err(error) => Err(*error),
         }
@@ -150,21 +150,21 @@ impl Support {
 }
 
 /// Asks the coordinator whether partitions are in a producer's transaction, or has them added.
-fn ask_coordinator(
-    asking: &Asking,
-    partitions: BTreeSet<Partition>,
-    then: impl FnOnce(Result<BTreeSet<Partition>, ErrorCode>) + Send + 'static,
+fn verify_with_coordinator(
+    verification: &VerificationRequest,
+    partitions: BTreeSet<TopicPartition>,
+    then: impl FnOnce(Result<BTreeSet<TopicPartition>, ErrorCode>) + Send + 'static,
 ) {
-    let adds = asking.support == Support::AddPartition;
+    let adds = verification.support == TransactionSupportedOperation::AddPartition;
     let request = Request::AddPartitions(AddPartitions {
-        transactional_id: asking.transactional_id.clone(),
-        producer: asking.producer,
+        transactional_id: verification.transactional_id.clone(),
+        producer: verification.producer,
         partitions,
         client_version: if adds { 2 } else { 0 },
         verify_only: !adds,
         patient: adds,
     });
-    let answered = move |answer: Result<Response, ErrorCode>| {
+    let on_response = move |answer: Result<Response, ErrorCode>| {
         then(match answer {
             Ok(Response::AddPartitions(Ok(missing))) => Ok(missing),
             Ok(Response::AddPartitions(Err(error))) => Err(error.code()),
@@ -172,5 +172,5 @@ fn ask_coordinator(
             Err(error) => Err(error),
         });
     };
-    ask(&asking.node, &asking.transactional_id, asking.now, request, Box::new(answered));
+    submit(&verification.node, &verification.transactional_id, verification.now, request, Box::new(on_response));
 }

@@ -1,6 +1,6 @@
 //! What operators ask for: every API in every version, and what becomes of it.
 
-use andiron_broker::Door;
+use andiron_broker::ListenerType;
 use andiron_broker::Session;
 use andiron_protocol::batch::BatchOptions;
 use andiron_protocol::messages::*;
@@ -162,7 +162,7 @@ pub(crate) fn try_version(f: &Fixture, key: ApiKey, v: i16) -> bool {
 fn the_controllers_listener_answers_operators_too() {
     let mut f = Fixture::new();
     f.metadata(&["orders"]);
-    f.session = Session::new("127.0.0.1:50000".parse().unwrap(), "CONTROLLER", Door::Controller);
+    f.session = Session::new("127.0.0.1:50000".parse().unwrap(), "CONTROLLER", ListenerType::Controller);
     let mut tried = 0;
     for offered in api::CONTROLLER {
         for version in offered.min..=offered.max {
@@ -202,9 +202,9 @@ fn a_partition_moves_to_another_directory_with_its_records_and_stays_there() {
     let mut told: Vec<_> = answer.results.iter().map(of).collect();
     told.sort();
     assert_eq!(told, [vec![(false, 0)], vec![(true, 3)]], "where it is, and where it goes");
-    f.node.keep_house(f.now);
+    f.node.run_maintenance(f.now);
     produce(&f, batch(BatchOptions::default(), &[f.now; 2]));
-    f.node.keep_house(f.now + 200);
+    f.node.run_maintenance(f.now + 200);
     let at = |dir: &std::path::Path| {
         let names = std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
         names.filter(|name| name.starts_with("orders")).collect::<Vec<_>>()
@@ -229,7 +229,7 @@ fn a_partition_moves_to_another_directory_with_its_records_and_stays_there() {
         }
     }
     f.crash(&[]);
-    f.node.keep_house(f.now + 200);
+    f.node.run_maintenance(f.now + 200);
     assert_eq!(count(&f.ask(11, &fetch_request(0, 0, (0, -1)))), 5, "records");
     let mut names = [at(to), at(from)].concat();
     names.sort();
@@ -239,7 +239,7 @@ fn a_partition_moves_to_another_directory_with_its_records_and_stays_there() {
 }
 
 #[test]
-fn scram_users_and_quotas_are_kept_by_a_restart_and_the_password_is_told_to_nobody() {
+fn scram_users_and_quotas_survive_a_restart_and_passwords_are_not_returned() {
     let mut f = Fixture::new();
     assert!(try_version(&f, ApiKey::AlterUserScramCredentials, 0) && try_version(&f, ApiKey::AlterClientQuotas, 1));
     f.restart();
@@ -252,7 +252,7 @@ fn scram_users_and_quotas_are_kept_by_a_restart_and_the_password_is_told_to_nobo
     assert_eq!((values[0].key.as_str(), values[0].value), ("producer_byte_rate", 1e9));
 }
 
-/// A quota of `rate` bytes a second for whoever is called `it`, which this test is.
+/// Sets a quota of `rate` for this test's client id, `it`.
 fn limit(f: &Fixture, key: &str, rate: f64) {
     let client = alter_client_quotas_request::EntityData::default()
         .with_entity_type(text("client-id"))
@@ -294,7 +294,7 @@ fn a_reader_over_its_quota_reads_nothing_until_it_has_waited() {
 }
 
 #[test]
-fn who_makes_partitions_faster_than_the_quota_is_refused_until_they_are_paid_for() {
+fn partition_creation_over_the_quota_is_refused_until_it_refills() {
     let f = Fixture::new();
     limit(&f, "controller_mutation_rate", 1.0);
     let create = |version: i16, names: &[&str], partitions: i32| {
@@ -322,7 +322,7 @@ fn who_makes_partitions_faster_than_the_quota_is_refused_until_they_are_paid_for
 }
 
 #[test]
-fn who_takes_more_of_the_brokers_time_than_the_quota_is_not_read_from_for_a_while() {
+fn a_client_over_its_request_quota_is_muted() {
     let f = Fixture::new();
     f.metadata(&["orders"]);
     assert_eq!(f.session.muted_until(), 0);

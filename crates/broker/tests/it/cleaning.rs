@@ -119,7 +119,7 @@ fn a_policy_that_changes_is_obeyed_at_once_and_a_restart_goes_on_from_the_checkp
     f.restart();
     assert!(!clean(&f), "what is clean stays so");
     f.ask(4, &DeleteTopicsRequest::default().with_topic_names(vec![name_of("orders")]));
-    assert_eq!(checkpoint(&f), "0\n0\n", "a topic of the same name begins anew");
+    assert_eq!(checkpoint(&f), "0\n0\n", "a re-created topic starts from the beginning");
 }
 
 #[test]
@@ -143,9 +143,9 @@ fn a_log_that_cannot_be_cleaned_is_set_aside_and_the_others_are_not() {
     assert!(names.map(|n| n.unwrap().file_name()).all(|n| !n.to_string_lossy().contains("cleaned")));
 }
 
-/// The topic that is made anew has its files where the cleaner writes.
+/// The re-created topic uses the directory that the cleaner writes to.
 #[test]
-fn a_topic_that_is_deleted_while_it_is_cleaned_is_made_anew_only_when_the_cleaner_has_left() {
+fn a_topic_deleted_during_compaction_is_recreated_only_after_the_cleaner_stops() {
     let mut f = Fixture::new();
     create(&f, "orders", &SMALL);
     for _ in 0..5 {
@@ -165,14 +165,14 @@ fn a_topic_that_is_deleted_while_it_is_cleaned_is_made_anew_only_when_the_cleane
     };
     let (begun, met) = (std::cell::Cell::new(false), std::cell::Cell::new(false));
     let (begin, wait_to_begin) = channel();
-    let (anew, made_anew) = channel();
+    let (fresh, recreated) = channel();
     let f = &f;
     std::thread::scope(|scope| {
         scope.spawn(move || {
             wait_to_begin.recv().unwrap();
             f.ask(4, &DeleteTopicsRequest::default().with_topic_names(vec![name_of("orders")]));
             create(f, "orders", &SMALL);
-            anew.send(()).unwrap();
+            fresh.send(()).unwrap();
         });
         f.node.clean_dirtiest(&|| {
             if !begun.get() && names().iter().any(|name| name.ends_with(".cleaned")) {
@@ -181,13 +181,13 @@ fn a_topic_that_is_deleted_while_it_is_cleaned_is_made_anew_only_when_the_cleane
                 while known() {
                     std::thread::yield_now();
                 }
-                met.set(made_anew.recv_timeout(Duration::from_millis(300)).is_ok());
+                met.set(recreated.recv_timeout(Duration::from_millis(300)).is_ok());
             }
             f.now
         });
         drop(begin);
-        assert!(begun.get() && !met.get(), "made anew under the cleaner");
-        made_anew.recv().unwrap();
+        assert!(begun.get() && !met.get(), "re-created while the cleaner was running");
+        recreated.recv().unwrap();
     });
     assert!(names().iter().all(|name| !name.ends_with(".cleaned") && !name.ends_with(".deleted")), "{:?}", names());
     assert_eq!(bytes(f, "orders"), 0);
@@ -205,7 +205,7 @@ fn a_compacted_log_obeys_retention_and_delete_records_when_it_is_asked_to() {
     }
     let (before, now) = (bytes(&f, "both"), f.now);
     f.now += 20_000;
-    f.node.keep_house(f.now);
+    f.node.run_maintenance(f.now);
     assert_eq!(bytes(&f, "both"), before, "compacted logs are the cleaner's");
     clean(&f);
     assert!(bytes(&f, "both") < before && f.now > now);
@@ -229,7 +229,7 @@ fn the_begin_of_a_log_is_written_down_as_often_as_asked() {
     f.ask(2, &DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(1_000));
     let written = |f: &Fixture| std::fs::read_to_string(f.folder.path().join("log/log-start-offset-checkpoint")).ok();
     assert_eq!(written(&f), None);
-    f.node.keep_house(f.now);
+    f.node.run_maintenance(f.now);
     assert_eq!(written(&f).as_deref(), Some("0\n1\nevents 0 1\n"));
 }
 

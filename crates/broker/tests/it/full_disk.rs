@@ -17,14 +17,14 @@ use crate::node::{Fixture, START, name_of};
 use crate::produce_and_fetch::{count, fetch_request, produce};
 
 /// A small file system, there for as long as this is.
-struct Mounted<'a>(&'a Path);
+struct Mount<'a>(&'a Path);
 
-impl<'a> Mounted<'a> {
+impl<'a> Mount<'a> {
     /// None, with the reason on the test's output, where it cannot be mounted.
     fn new(at: &'a Path) -> Option<Self> {
         let mounted = Command::new("mount").args(["-t", "tmpfs", "-o", "size=16m", "tmpfs"]).arg(at).output();
         match mounted {
-            Ok(output) if output.status.success() => Some(Mounted(at)),
+            Ok(output) if output.status.success() => Some(Mount(at)),
             Ok(output) => {
                 println!("skipped: {}", String::from_utf8_lossy(&output.stderr));
                 None
@@ -37,7 +37,7 @@ impl<'a> Mounted<'a> {
     }
 }
 
-impl Drop for Mounted<'_> {
+impl Drop for Mount<'_> {
     fn drop(&mut self) {
         let _ = Command::new("umount").arg("--lazy").arg(self.0).status();
     }
@@ -119,7 +119,7 @@ fn read(f: &Fixture) -> i64 {
 #[test]
 fn a_full_file_system_gives_one_line_and_takes_records_again_when_there_is_space() {
     let folder = tempfile::tempdir().unwrap();
-    let Some(_mounted) = Mounted::new(folder.path()) else { return };
+    let Some(_mounted) = Mount::new(folder.path()) else { return };
     let filler = folder.path().join("filler");
     let mut f = Fixture::with(&[("log.dirs", &folder.path().join("log").display().to_string())]);
     let lines = Lines::default();
@@ -131,13 +131,13 @@ fn a_full_file_system_gives_one_line_and_takes_records_again_when_there_is_space
         f.now += 10;
         assert_ne!(produce(&f, large()).error_code, 0);
         f.node.tick(f.now);
-        f.node.keep_house(f.now);
+        f.node.run_maintenance(f.now);
     }
     assert_eq!(read(&f), taken);
     let said = lines.take();
     assert!(matches!(&said[..], [one] if one.contains("delete topics or records")), "{said:?}");
 
-    // Somebody else takes what was left for the broker itself.
+    // Another process uses up the space reserved for the broker.
     let mut file = std::fs::File::create(&filler).unwrap();
     while file.write(&[1; 4_096]).is_ok() {}
     let create = |f: &Fixture| {
@@ -152,7 +152,7 @@ fn a_full_file_system_gives_one_line_and_takes_records_again_when_there_is_space
     for _ in 0..100 {
         f.now += 1_000;
         f.node.tick(f.now);
-        f.node.keep_house(f.now);
+        f.node.run_maintenance(f.now);
     }
     assert_eq!((read(&f), lines.take()), (taken, Vec::new()));
 
@@ -161,7 +161,7 @@ fn a_full_file_system_gives_one_line_and_takes_records_again_when_there_is_space
     f.now += 1_000;
     let created = create(&f);
     assert!(matches!(created, Some(ErrorCode::None | ErrorCode::TopicAlreadyExists)), "{created:?}");
-    f.node.keep_house(f.now);
+    f.node.run_maintenance(f.now);
     assert!(folder.path().join("log/more-0").exists(), "its log is opened when there is space");
     // The space is as it was before: too little, or, beside the mark, just enough to go on for a moment.
     taken += fill(&mut f);

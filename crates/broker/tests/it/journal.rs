@@ -68,7 +68,7 @@ fn a_partition_that_has_moved_is_in_the_journal_of_its_directory() {
     for (offset, home) in [(0, home), (2, 1 - home), (4, home)] {
         if offset > 0 {
             assert_eq!(move_to(&f, &dirs[home]), 0);
-            f.node.keep_house(f.now);
+            f.node.run_maintenance(f.now);
         }
         while f.node.sync_due(f.now) {}
         assert!(dirs[home].join("orders-0").exists());

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, channel};
 
 use andiron_broker::config::BrokerConfig;
-use andiron_broker::{Answer, Door, Node, Part, RealDisk, Reply, Session};
+use andiron_broker::{ResponseFrame, ListenerType, Node, FramePart, RealDisk, Reply, Session};
 use andiron_protocol::kafka::protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes};
 use andiron_protocol::messages::metadata_request::MetadataRequestTopic;
 use andiron_protocol::messages::{MetadataRequest, MetadataResponse, RequestHeader, TopicName};
@@ -46,7 +46,7 @@ impl Fixture {
         let folder = tempfile::tempdir().unwrap();
         let more = owned(more);
         let node = open(folder.path(), &more, START);
-        let session = Session::new("127.0.0.1:50000".parse().unwrap(), "PLAINTEXT", Door::Broker);
+        let session = Session::new("127.0.0.1:50000".parse().unwrap(), "PLAINTEXT", ListenerType::Broker);
         Fixture { node, session, now: START, folder, more }
     }
 
@@ -80,7 +80,7 @@ impl Fixture {
     }
 
     /// Sends a request; the answer comes out of the receiver when it is given.
-    pub(crate) fn send<R: Request>(&self, version: i16, request: &R) -> Receiver<Answer> {
+    pub(crate) fn send<R: Request>(&self, version: i16, request: &R) -> Receiver<ResponseFrame> {
         let mut frame = BytesMut::new();
         let header = RequestHeader::default()
             .with_request_api_key(R::KEY)
@@ -121,13 +121,13 @@ pub(crate) fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
 }
 
-pub(crate) fn decode<R: Request>(version: i16, answer: Answer) -> R::Response {
-    let Answer::Frame(parts) = answer else { panic!("version {version}: {answer:?}") };
+pub(crate) fn decode<R: Request>(version: i16, answer: ResponseFrame) -> R::Response {
+    let ResponseFrame::Frame(parts) = answer else { panic!("version {version}: {answer:?}") };
     let mut frame = BytesMut::new();
     for part in parts {
         match part {
-            Part::Bytes(bytes) => frame.extend_from_slice(&bytes),
-            Part::File { file, position, len } => {
+            FramePart::Bytes(bytes) => frame.extend_from_slice(&bytes),
+            FramePart::File { file, position, len } => {
                 let mut bytes = vec![0; len];
                 file.read_exact_at(&mut bytes, position).unwrap();
                 frame.extend_from_slice(&bytes);

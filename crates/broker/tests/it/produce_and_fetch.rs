@@ -171,7 +171,7 @@ fn offsets_are_found_by_time() {
     }
 }
 
-/// KIP-207: whoever was told an end before the crash must not be told a lower one.
+/// KIP-207: the end offset after a crash must not be lower than one returned before it.
 #[test]
 fn the_end_is_told_when_what_is_before_it_is_durable() {
     let mut f = Fixture::new();

@@ -285,7 +285,7 @@ fn list_offsets_refuses_timestamps_of_later_versions_and_partitions_named_twice(
         ("the same of an unknown topic", 6, "no", (0, -3), (E::UnsupportedVersion, -1, -1)),
         ("the first local offset", 7, "t", (0, -4), (E::UnsupportedVersion, -1, -1)),
         ("the last tiered offset", 8, "t", (0, -5), (E::UnsupportedVersion, -1, -1)),
-        ("a timestamp that nobody knows", 9, "t", (0, -9), (E::UnsupportedVersion, -1, -1)),
+        ("an unknown special timestamp", 9, "t", (0, -9), (E::UnsupportedVersion, -1, -1)),
     ] {
         assert_eq!(ask(version, topic, &[asked]), [answer], "{what}");
     }

@@ -52,7 +52,7 @@ fn a_deleted_topic_is_gone_at_once_and_its_files_after_their_delay() {
     assert_eq!(answer.responses[0].error_code, 0);
     let marked = folders(f.folder.path());
     assert!(marked.len() == 1 && marked[0].ends_with("-delete"), "{marked:?}");
-    f.node.keep_house(f.now + 200);
+    f.node.run_maintenance(f.now + 200);
     assert_eq!(folders(f.folder.path()), [""; 0]);
     assert_ne!(f.metadata(&["orders"]).topics[0].topic_id, id, "a new topic of the old name");
 }
@@ -62,7 +62,7 @@ fn a_deleted_topic_is_gone_at_once_and_its_files_after_their_delay() {
 fn a_topic_of_an_old_name_begins_at_0_whatever_crashes_between() {
     let checkpoints =
         ["recovery-point-offset-checkpoint", "log-start-offset-checkpoint", "replication-offset-checkpoint"];
-    for crash_before_it_is_made_anew in [false, true] {
+    for crash_before_recreation in [false, true] {
         let mut f = Fixture::with(&[("log.flush.start.offset.checkpoint.interval.ms", "700")]);
         let path = |f: &Fixture, name: &str| f.folder.path().join("log").join(name);
         f.metadata(&["orders"]);
@@ -73,12 +73,12 @@ fn a_topic_of_an_old_name_begins_at_0_whatever_crashes_between() {
         let topic = DeleteRecordsTopic::default().with_name(name_of("orders")).with_partitions(vec![partition]);
         f.ask(2, &DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(1_000));
         f.now += 60_000;
-        f.node.keep_house(f.now);
+        f.node.run_maintenance(f.now);
         let old = checkpoints.map(|name| std::fs::read_to_string(path(&f, name)).unwrap());
         assert_eq!(old, ["0\n1\norders 0 3\n", "0\n1\norders 0 2\n", "0\n1\norders 0 3\n"]);
         f.ask(4, &DeleteTopicsRequest::default().with_topic_names(vec![name_of("orders")]));
         assert_eq!(checkpoints.map(|name| std::fs::read_to_string(path(&f, name)).unwrap()), ["0\n0\n"; 3]);
-        if crash_before_it_is_made_anew {
+        if crash_before_recreation {
             // The power went before they were written.
             for (name, old) in checkpoints.iter().zip(&old) {
                 std::fs::write(path(&f, name), old).unwrap();
@@ -139,7 +139,7 @@ fn append_200_bytes(f: &Fixture) -> i16 {
 fn a_snapshot_of_the_metadata_stands_for_the_log_before_it() {
     let mut f = Fixture::with(&[("metadata.log.max.snapshot.interval.ms", "1000")]);
     let id = f.metadata(&["orders"]).topics[0].topic_id;
-    f.node.keep_house(f.now + 2_000);
+    f.node.run_maintenance(f.now + 2_000);
     let snapshots = || -> Vec<String> {
         let folder = f.folder.path().join("log/__cluster_metadata-0");
         let names = std::fs::read_dir(folder).unwrap().map(|e| e.unwrap().file_name().into_string().unwrap());

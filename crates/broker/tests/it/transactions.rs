@@ -388,7 +388,7 @@ fn requests_of_a_transaction_do_not_overtake_each_other() {
     std::thread::scope(|scope| {
         scope.spawn(|| node.run_syncs(&|| START));
         let _stops = Stops(&node);
-        let wait = |answer: std::sync::mpsc::Receiver<andiron_broker::Answer>| {
+        let wait = |answer: std::sync::mpsc::Receiver<andiron_broker::ResponseFrame>| {
             answer.recv_timeout(std::time::Duration::from_secs(30)).expect("an answer")
         };
         let topic = metadata_request::MetadataRequestTopic::default().with_name(Some(name_of("orders")));

@@ -199,7 +199,7 @@ fn try_group_version(f: &Fixture, key: ApiKey, v: i16) {
             assert_eq!(answer.error_code, if v >= 4 { 79 } else { 0 });
         }
         ApiKey::SyncGroup => {
-            let request = SyncGroupRequest::default().with_group_id(group("nobody")).with_member_id(text("m"));
+            let request = SyncGroupRequest::default().with_group_id(group("unknown")).with_member_id(text("m"));
             let request = if v >= 5 {
                 request.with_protocol_name(Some(text("range"))).with_protocol_type(Some(text("consumer")))
             } else {
@@ -208,11 +208,11 @@ fn try_group_version(f: &Fixture, key: ApiKey, v: i16) {
             assert_eq!(f.ask(v, &request).error_code, 25);
         }
         ApiKey::Heartbeat => {
-            let request = HeartbeatRequest::default().with_group_id(group("nobody")).with_member_id(text("m"));
+            let request = HeartbeatRequest::default().with_group_id(group("unknown")).with_member_id(text("m"));
             assert_eq!(f.ask(v, &request).error_code, 25);
         }
         ApiKey::LeaveGroup => {
-            let request = LeaveGroupRequest::default().with_group_id(group("nobody"));
+            let request = LeaveGroupRequest::default().with_group_id(group("unknown"));
             let request = if v >= 3 {
                 let member = leave_group_request::MemberIdentity::default().with_member_id(text("m"));
                 request.with_members(vec![member])
@@ -300,9 +300,9 @@ fn try_group_version(f: &Fixture, key: ApiKey, v: i16) {
     }
 }
 
-/// Nobody has the transactional id: what is answered says so.
+/// Uses an unknown transactional id and expects the matching error.
 fn try_transaction_version(f: &Fixture, key: ApiKey, v: i16) {
-    let id = || TransactionalId(text("nobody"));
+    let id = || TransactionalId(text("unknown"));
     let unknown = andiron_protocol::ErrorCode::InvalidProducerIdMapping.code();
     match key {
         ApiKey::AddPartitionsToTxn => {
@@ -376,7 +376,7 @@ fn every_offered_version_of_every_api_is_answered() {
     f.metadata(&["orders"]);
     // The coordinator must be there before groups are asked of it.
     try_group_version(&f, ApiKey::FindCoordinator, 0);
-    let transactions = FindCoordinatorRequest::default().with_key_type(1).with_key(text("nobody"));
+    let transactions = FindCoordinatorRequest::default().with_key_type(1).with_key(text("unknown"));
     assert_eq!(f.ask(1, &transactions).error_code, 0);
     for offered in api::BROKER {
         for version in offered.min..=offered.max {

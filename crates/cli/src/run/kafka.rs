@@ -145,8 +145,8 @@ async fn is_kafka(port: u16) -> Option<bool> {
     Some(matches!(tokio::time::timeout(ANSWER_MAX, answer).await, Ok(Ok(true))))
 }
 
-/// Waits until the `andiron run` whose broker answers on the port has ended, and returns where its data are. Never returns
-/// if the broker is another program's: whoever started that one decides how long it runs.
+/// Waits until the `andiron run` whose broker answers on the port has ended, and returns where its data are. Never
+/// returns if the broker was not started by `andiron run`.
 async fn end_of_other_run() -> PathBuf {
     let Some(log_dir) = log_dir_of_other_run().await else { return std::future::pending().await };
     let (ended, wait) = oneshot::channel();

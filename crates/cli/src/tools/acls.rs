@@ -8,18 +8,18 @@ use andiron_client::Admin;
 use andiron_client::admin::{Acl, AclFilter};
 use serde_json::json;
 
-use super::failure::{Stop, Thrown};
-use super::options::{Given, Spec, flag, maybe_value, value};
+use super::failure::{ToolExit, JavaException};
+use super::options::{ParsedArgs, ToolSpec, flag, maybe_value, value};
 use super::print::{Rows, say};
 use super::session::{admin, block_on, load_properties, with};
 use entries::{ANY, Entry, Resource};
 
-pub(super) const SPEC: Spec = Spec {
+pub(super) const SPEC: ToolSpec = ToolSpec {
     tool: "kafka-acls",
     about: "This tool helps to manage acls on kafka.",
     json: true,
     flags: &[
-        value("bootstrap-server", "host:port,...", "Where the cluster is. This or --bootstrap-controller is required."),
+        value("bootstrap-server", "host:port,...", "Brokers to connect to. This or --bootstrap-controller is required."),
         value("bootstrap-controller", "host:port,...", "Where its controllers are."),
         maybe_value("command-config", "file", "Properties for the admin client."),
         flag("add", "Add entries."),
@@ -41,7 +41,7 @@ pub(super) const SPEC: Spec = Spec {
             "operation",
             "What may be done or may not, All if not given; Read, Write, Create and so on.",
         ),
-        value("allow-principal", "type:name", "Who may, as User:alice; User:* is everybody."),
+        value("allow-principal", "type:name", "Principal to allow, such as User:alice; User:* matches all users."),
         value("deny-principal", "type:name", "Who may not, whatever else allows it."),
         value("allow-host", "host", "From where those of --allow-principal may; * if not given."),
         value("deny-host", "host", "From where those of --deny-principal may not; * if not given."),
@@ -62,11 +62,11 @@ pub(super) fn run(args: &[String]) -> u8 {
     })
 }
 
-fn usage(sentence: &str) -> Stop {
-    Stop::Usage(sentence.to_owned())
+fn usage(sentence: &str) -> ToolExit {
+    ToolExit::Usage(sentence.to_owned())
 }
 
-fn prepare(args: &[String]) -> Result<Given, Stop> {
+fn prepare(args: &[String]) -> Result<ParsedArgs, ToolExit> {
     let given = SPEC.parse(args).map_err(|thrown| usage(thrown.text()))?;
     SPEC.begin(&given)?;
     match given.count(&["bootstrap-server", "bootstrap-controller"]) {
@@ -101,14 +101,14 @@ fn prepare(args: &[String]) -> Result<Given, Stop> {
     Ok(given)
 }
 
-fn client(given: &Given) -> Result<Admin, Thrown> {
+fn client(given: &ParsedArgs) -> Result<Admin, JavaException> {
     let properties = given.one("command-config")?.map_or_else(|| Ok(Vec::new()), load_properties)?;
     // Controllers are asked as brokers are.
     let place = if given.has("bootstrap-server") { "bootstrap-server" } else { "bootstrap-controller" };
     admin(with(properties, "bootstrap.servers", given.one(place)?.unwrap_or_default()))
 }
 
-async fn act(given: &Given, admin: &Admin) -> Result<(), Stop> {
+async fn act(given: &ParsedArgs, admin: &Admin) -> Result<(), ToolExit> {
     if given.has("add") {
         add(given, admin).await
     } else if given.has("remove") {
@@ -131,8 +131,8 @@ fn filter(resource: &Resource, entry: Option<&Entry>) -> AclFilter {
     }
 }
 
-async fn described(admin: &Admin, filter: &AclFilter) -> Result<Vec<(Resource, Entry)>, Thrown> {
-    let found = admin.describe_acls(filter).await.map_err(|error| Thrown::from(error).in_execution())?;
+async fn described(admin: &Admin, filter: &AclFilter) -> Result<Vec<(Resource, Entry)>, JavaException> {
+    let found = admin.describe_acls(filter).await.map_err(|error| JavaException::from(error).in_execution())?;
     let binding = |acl: Acl| {
         let resource = Resource { kind: acl.resource_type, name: acl.resource_name, pattern: acl.pattern_type };
         let Acl { principal, host, operation, permission, .. } = acl;
@@ -145,7 +145,7 @@ fn lines(entries: &[Entry]) -> String {
     entries.iter().map(|entry| format!("\t{entry}")).collect::<Vec<String>>().join("\n")
 }
 
-async fn add(given: &Given, admin: &Admin) -> Result<(), Stop> {
+async fn add(given: &ParsedArgs, admin: &Admin) -> Result<(), ToolExit> {
     for (resource, entries) in entries::to_add(given)? {
         let there = described(admin, &filter(&resource, None)).await?;
         let (mut new, mut acls) = (Vec::new(), Vec::new());
@@ -169,15 +169,15 @@ async fn add(given: &Given, admin: &Admin) -> Result<(), Stop> {
             continue;
         }
         say(format_args!("Adding ACLs for resource `{resource}`: \n {}\n", lines(&new)));
-        let outcomes = admin.create_acls(&acls).await.map_err(|error| Thrown::from(error).in_execution())?;
+        let outcomes = admin.create_acls(&acls).await.map_err(|error| JavaException::from(error).in_execution())?;
         if let Some(refusal) = outcomes.into_iter().find_map(Result::err) {
-            return Err(Thrown::from(refusal).in_execution().into());
+            return Err(JavaException::from(refusal).in_execution().into());
         }
     }
     Ok(())
 }
 
-async fn remove(given: &Given, admin: &Admin) -> Result<(), Stop> {
+async fn remove(given: &ParsedArgs, admin: &Admin) -> Result<(), ToolExit> {
     for (resource, entries) in entries::wanted(given)? {
         let question = if entries.is_empty() {
             format!("Are you sure you want to delete all ACLs for resource filter `{resource}`? (y/n)")
@@ -193,31 +193,31 @@ async fn remove(given: &Given, admin: &Admin) -> Result<(), Stop> {
         } else {
             entries.iter().map(|entry| filter(&resource, Some(entry))).collect()
         };
-        let outcomes = admin.delete_acls(&filters).await.map_err(|error| Thrown::from(error).in_execution())?;
+        let outcomes = admin.delete_acls(&filters).await.map_err(|error| JavaException::from(error).in_execution())?;
         if let Some(refusal) = outcomes.into_iter().find_map(Result::err) {
-            return Err(Thrown::from(refusal).in_execution().into());
+            return Err(JavaException::from(refusal).in_execution().into());
         }
     }
     Ok(())
 }
 
-/// Asks on a terminal. Without one nobody can be asked, and nothing is removed: in Java there is no `Console` then, and its
-/// tool falls over just this.
-fn confirmed(question: &str) -> Result<bool, Thrown> {
+/// Asks on a terminal. Without a terminal nothing is removed: Java has no `Console` then, and its tool fails the same
+/// way.
+fn confirmed(question: &str) -> Result<bool, JavaException> {
     say(question);
     if !std::io::stdin().is_terminal() || !std::io::stdout().is_terminal() {
-        return Err(Thrown::new(
+        return Err(JavaException::new(
             "java.lang.NullPointerException",
             "Cannot invoke \"java.io.Console.readLine()\" because the return value of \"java.lang.System.console()\" is null",
         ));
     }
     let mut answer = String::new();
     let read = std::io::stdin().lock().read_line(&mut answer);
-    read.map_err(|error| Thrown::new("java.io.IOException", error.to_string()))?;
+    read.map_err(|error| JavaException::new("java.io.IOException", error.to_string()))?;
     Ok(answer.trim_end_matches(['\n', '\r']).eq_ignore_ascii_case("y"))
 }
 
-async fn list(given: &Given, admin: &Admin) -> Result<(), Stop> {
+async fn list(given: &ParsedArgs, admin: &Admin) -> Result<(), ToolExit> {
     let resources = entries::resources(given, false)?;
     let principals = entries::principals(given, "principal")?;
     let mut found = Vec::new();

@@ -8,7 +8,7 @@ use super::print::{complain, say};
 
 /// What an argument takes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Takes {
+pub(crate) enum Arity {
     /// Nothing (`storeTrue`).
     Nothing,
     /// One value; of several the last one counts.
@@ -40,7 +40,7 @@ pub(crate) struct Arg {
     /// Its names with dashes; it is known by the first.
     pub(crate) names: &'static [&'static str],
     /// What it takes.
-    pub(crate) takes: Takes,
+    pub(crate) takes: Arity,
     /// What its values must be.
     pub(crate) kind: Kind,
     /// Whether it must be there.
@@ -55,12 +55,12 @@ pub(crate) struct Arg {
 
 /// An argument with one value of text.
 pub(crate) const fn arg(names: &'static [&'static str], about: &'static str) -> Arg {
-    Arg { names, takes: Takes::One, kind: Kind::Text, required: false, group: None, choices: &[], about }
+    Arg { names, takes: Arity::One, kind: Kind::Text, required: false, group: None, choices: &[], about }
 }
 
 /// An argument without a value.
 pub(crate) const fn switch(names: &'static [&'static str], about: &'static str) -> Arg {
-    Arg { takes: Takes::Nothing, ..arg(names, about) }
+    Arg { takes: Arity::Nothing, ..arg(names, about) }
 }
 
 impl Arg {
@@ -75,7 +75,7 @@ impl Arg {
     }
 
     /// Takes something else than one value.
-    pub(crate) const fn takes(self, takes: Takes) -> Arg {
+    pub(crate) const fn takes(self, takes: Arity) -> Arg {
         Arg { takes, ..self }
     }
 
@@ -149,7 +149,7 @@ pub(crate) struct Parser {
 
 /// Why there are no arguments.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Unparsed {
+pub(crate) enum ParseExit {
     /// The help was asked for, and printed.
     Help,
     /// What is wrong.
@@ -194,7 +194,7 @@ impl Arguments {
     }
 }
 
-struct Reading<'a> {
+struct ParseState<'a> {
     words: std::iter::Peekable<std::slice::Iter<'a, String>>,
     only_words: bool,
     found: Arguments,
@@ -204,9 +204,9 @@ struct Reading<'a> {
 
 impl Parser {
     /// Reads a command line.
-    pub(crate) fn parse(&self, words: &[String]) -> Result<Arguments, Unparsed> {
+    pub(crate) fn parse(&self, words: &[String]) -> Result<Arguments, ParseExit> {
         let mut reading =
-            Reading { words: words.iter().peekable(), only_words: false, found: Arguments::default(), missing: None };
+            ParseState { words: words.iter().peekable(), only_words: false, found: Arguments::default(), missing: None };
         let args = self.common(self.args);
         let rest = reading.read(&args, self, None)?;
         if let Some(word) = rest {
@@ -216,7 +216,7 @@ impl Parser {
             reading.settle(&args, self.required_groups);
             let Some(command) = self.commands.iter().find(|command| command.name == word) else {
                 let names: Vec<String> = self.commands.iter().map(|command| format!("'{}'", command.name)).collect();
-                return Err(Unparsed::Wrong(format!("invalid choice: '{word}' (choose from {})", names.join(", "))));
+                return Err(ParseExit::Wrong(format!("invalid choice: '{word}' (choose from {})", names.join(", "))));
             };
             reading.found.command = Some(command.name);
             let args = self.common(command.args);
@@ -227,9 +227,9 @@ impl Parser {
         } else if self.commands.is_empty() {
             reading.settle(&args, self.required_groups);
         } else {
-            return Err(Unparsed::Wrong("too few arguments".to_owned()));
+            return Err(ParseExit::Wrong("too few arguments".to_owned()));
         }
-        reading.missing.map_or(Ok(reading.found), |missing| Err(Unparsed::Wrong(missing)))
+        reading.missing.map_or(Ok(reading.found), |missing| Err(ParseExit::Wrong(missing)))
     }
 
     fn common(&self, args: &[Arg]) -> Vec<Arg> {
@@ -272,9 +272,9 @@ impl Parser {
         say(format_args!("{}\n\n{}\n", self.usage(command), command.map_or(self.about, |command| command.about)));
         for arg in self.common(command.map_or(self.args, |command| command.args)) {
             let value = match arg.takes {
-                Takes::Nothing => "",
-                Takes::One | Takes::Each => " <value>",
-                Takes::Many => " <value> ...",
+                Arity::Nothing => "",
+                Arity::One | Arity::Each => " <value>",
+                Arity::Many => " <value> ...",
             };
             say(format_args!("  {}{value}\n      {}", arg.names.join(", "), arg.about));
         }
@@ -291,25 +291,25 @@ impl Parser {
         let mut words: BTreeMap<&str, (&'static str, bool, &'static str)> = BTreeMap::new();
         for arg in all {
             let name = arg.names.iter().find(|name| name.starts_with("--")).copied().unwrap_or(arg.names[0]);
-            words.insert(name, (name.trim_start_matches('-'), arg.takes != Takes::Nothing, arg.about));
+            words.insert(name, (name.trim_start_matches('-'), arg.takes != Arity::Nothing, arg.about));
         }
         words.into_values().collect()
     }
 }
 
-impl Reading<'_> {
+impl ParseState<'_> {
     fn is_flag(&self, word: &str) -> bool {
         // What looks like a negative number is a value.
         !self.only_words && word.len() > 1 && word.starts_with('-') && word.parse::<f64>().is_err()
     }
 
-    fn unrecognized(&self, word: &str) -> Unparsed {
+    fn unrecognized(&self, word: &str) -> ParseExit {
         let rest: Vec<String> = std::iter::once(word.to_owned()).chain(self.words.clone().cloned()).collect();
-        Unparsed::Wrong(format!("unrecognized arguments: '{}'", rest.join(" ")))
+        ParseExit::Wrong(format!("unrecognized arguments: '{}'", rest.join(" ")))
     }
 
     /// Reads arguments up to the first word that belongs to none; that word.
-    fn read(&mut self, args: &[Arg], parser: &Parser, command: Option<&Command>) -> Result<Option<String>, Unparsed> {
+    fn read(&mut self, args: &[Arg], parser: &Parser, command: Option<&Command>) -> Result<Option<String>, ParseExit> {
         let mut of_group: BTreeMap<&str, Arg> = BTreeMap::new();
         while let Some(word) = self.words.next() {
             if word == "--" && !self.only_words {
@@ -324,16 +324,16 @@ impl Reading<'_> {
                 None => (word.as_str(), None),
             };
             let Some((arg, attached)) = find(args, name, attached, word)? else {
-                return Err(Unparsed::Wrong(format!("unrecognized arguments: '{word}'")));
+                return Err(ParseExit::Wrong(format!("unrecognized arguments: '{word}'")));
             };
             if arg.names == HELP.names {
                 parser.help(command);
-                return Err(Unparsed::Help);
+                return Err(ParseExit::Help);
             }
             if let Some(group) = arg.group {
                 let first = of_group.entry(group).or_insert(arg);
                 if first.names != arg.names {
-                    return Err(Unparsed::Wrong(format!(
+                    return Err(ParseExit::Wrong(format!(
                         "argument {}: not allowed with argument {}",
                         arg.title(),
                         first.title()
@@ -345,14 +345,14 @@ impl Reading<'_> {
         Ok(None)
     }
 
-    fn take(&mut self, arg: &Arg, attached: Option<String>) -> Result<(), Unparsed> {
+    fn take(&mut self, arg: &Arg, attached: Option<String>) -> Result<(), ParseExit> {
         let mut values = Vec::new();
-        if arg.takes == Takes::Nothing {
+        if arg.takes == Arity::Nothing {
             if let Some(value) = attached {
-                return Err(Unparsed::Wrong(format!("argument {}: ignore implicit argument '{value}'", arg.title())));
+                return Err(ParseExit::Wrong(format!("argument {}: ignore implicit argument '{value}'", arg.title())));
             }
         } else {
-            let most = if arg.takes == Takes::Many { usize::MAX } else { 1 };
+            let most = if arg.takes == Arity::Many { usize::MAX } else { 1 };
             let embedded = attached.is_some();
             values.extend(attached);
             while !embedded && values.len() < most {
@@ -364,13 +364,13 @@ impl Reading<'_> {
                 values.push(next);
             }
             if values.is_empty() {
-                let how_many = if arg.takes == Takes::Many { "1 argument(s)" } else { "one argument" };
-                return Err(Unparsed::Wrong(format!("argument {}: expected {how_many}", arg.title())));
+                let how_many = if arg.takes == Arity::Many { "1 argument(s)" } else { "one argument" };
+                return Err(ParseExit::Wrong(format!("argument {}: expected {how_many}", arg.title())));
             }
-            values.iter().try_for_each(|value| arg.check(value)).map_err(Unparsed::Wrong)?;
+            values.iter().try_for_each(|value| arg.check(value)).map_err(ParseExit::Wrong)?;
         }
         let slot = self.found.values.entry(arg.names[0]).or_default();
-        if arg.takes != Takes::Each {
+        if arg.takes != Arity::Each {
             slot.clear();
         }
         slot.extend(values);
@@ -398,10 +398,10 @@ impl Reading<'_> {
     }
 }
 
-type Resolved = Option<(Arg, Option<String>)>;
+type OptionMatch = Option<(Arg, Option<String>)>;
 
 /// The argument of this name, of which it is the only prefix, or of this letter with its value attached.
-fn find(args: &[Arg], name: &str, attached: Option<String>, word: &str) -> Result<Resolved, Unparsed> {
+fn find(args: &[Arg], name: &str, attached: Option<String>, word: &str) -> Result<OptionMatch, ParseExit> {
     let exact = args.iter().find(|arg| arg.names.contains(&name));
     if let Some(arg) = exact {
         return Ok(Some((*arg, attached)));
@@ -413,14 +413,14 @@ fn find(args: &[Arg], name: &str, attached: Option<String>, word: &str) -> Resul
         [only] => return Ok(args.iter().find(|arg| arg.names.contains(only)).map(|arg| (*arg, attached))),
         several => {
             let several = several.join(", ");
-            return Err(Unparsed::Wrong(format!("ambiguous option: {name} could match {several}")));
+            return Err(ParseExit::Wrong(format!("ambiguous option: {name} could match {several}")));
         }
     }
     if name.starts_with("--") {
         return Ok(None);
     }
     let letter = args.iter().find(|arg| {
-        arg.takes != Takes::Nothing && arg.names.iter().any(|known| known.len() == 2 && word.starts_with(known))
+        arg.takes != Arity::Nothing && arg.names.iter().any(|known| known.len() == 2 && word.starts_with(known))
     });
     Ok(letter.map(|arg| (*arg, Some(word[2..].to_owned()))))
 }

@@ -22,8 +22,8 @@ const PARSER: Parser = Parser {
             args: &[
                 arg(&["--id", "-i"], "").kind(Kind::Int).required(),
                 arg(&["--directory-id", "-d"], "").required(),
-                arg(&["--feature"], "").takes(Takes::Each),
-                arg(&["--props"], "").takes(Takes::Many),
+                arg(&["--feature"], "").takes(Arity::Each),
+                arg(&["--props"], "").takes(Arity::Many),
                 arg(&["--acks"], "").kind(Kind::Int).choices(&["0", "1", "-1"]),
             ],
         },
@@ -34,8 +34,8 @@ const PARSER: Parser = Parser {
 fn parse(line: &str) -> Result<Arguments, String> {
     let words: Vec<String> = line.split_whitespace().map(str::to_owned).collect();
     PARSER.parse(&words).map_err(|unparsed| match unparsed {
-        Unparsed::Help => "help".to_owned(),
-        Unparsed::Wrong(complaint) => complaint,
+        ParseExit::Help => "help".to_owned(),
+        ParseExit::Wrong(complaint) => complaint,
     })
 }
 
@@ -94,6 +94,6 @@ fn a_required_group_may_be_the_commands_own() {
     let parse = |line: &str| NESTED.parse(&line.split_whitespace().map(str::to_owned).collect::<Vec<_>>());
     assert!(parse("id --here x").is_ok());
     assert!(
-        matches!(parse("id"), Err(Unparsed::Wrong(said)) if said.starts_with("one of the arguments --here --there"))
+        matches!(parse("id"), Err(ParseExit::Wrong(said)) if said.starts_with("one of the arguments --here --there"))
     );
 }

@@ -6,18 +6,18 @@ use andiron_client::Admin;
 use andiron_client::admin::NodeVersions;
 use serde_json::json;
 
-use super::failure::{Stop, Thrown};
-use super::options::{Given, Spec, value};
+use super::failure::{ToolExit, JavaException};
+use super::options::{ParsedArgs, ToolSpec, value};
 use super::print::{Rows, say};
 use super::session::{admin_of, block_on};
 
-pub(super) const SPEC: Spec = Spec {
+pub(super) const SPEC: ToolSpec = ToolSpec {
     tool: "kafka-broker-api-versions",
     about: "This tool helps to retrieve broker version information.",
     json: true,
     flags: &[
         value("command-config", "file", "Properties for the admin client."),
-        value("bootstrap-server", "host:port,...", "Where the cluster is. Required."),
+        value("bootstrap-server", "host:port,...", "Brokers to connect to. Required."),
     ],
 };
 
@@ -122,19 +122,19 @@ const APIS: &[(i16, &str, i16, bool)] = &[
 pub(super) fn run(args: &[String]) -> u8 {
     let outcome = prepare(args)
         .and_then(|(given, admin)| block_on(show(&given, &admin)).unwrap_or_else(|thrown| Err(thrown.into())));
-    SPEC.end(outcome, Thrown::told)
+    SPEC.end(outcome, JavaException::told)
 }
 
-fn prepare(args: &[String]) -> Result<(Given, Admin), Stop> {
+fn prepare(args: &[String]) -> Result<(ParsedArgs, Admin), ToolExit> {
     let given = SPEC.parse(args)?;
     SPEC.begin(&given)?;
     given.require(&["bootstrap-server"])?;
     // The original has a client of its own for this, whose addresses are checked without a wrapping.
-    let admin = admin_of(&given).map_err(|thrown| thrown.cause.map_or_else(|| Thrown::illegal(""), |cause| *cause))?;
+    let admin = admin_of(&given).map_err(|thrown| thrown.cause.map_or_else(|| JavaException::illegal(""), |cause| *cause))?;
     Ok((given, admin))
 }
 
-async fn show(given: &Given, admin: &Admin) -> Result<(), Stop> {
+async fn show(given: &ParsedArgs, admin: &Admin) -> Result<(), ToolExit> {
     let mut rows = Rows::default();
     for (broker, versions) in admin.broker_versions().await? {
         let rack = broker.rack.as_deref().unwrap_or("null");
@@ -153,7 +153,7 @@ async fn show(given: &Given, admin: &Admin) -> Result<(), Stop> {
                 }
             }
             Ok(versions) => say(format_args!("{node} -> (\n\t{}\n)", lines(&versions).join(",\n\t"))),
-            Err(error) => say(format_args!("{node} -> ERROR: {}", Thrown::from(error).in_execution().text())),
+            Err(error) => say(format_args!("{node} -> ERROR: {}", JavaException::from(error).in_execution().text())),
         }
     }
     if given.json() {

@@ -3,12 +3,12 @@
 use andiron_client::{Admin, AdminError};
 use serde_json::json;
 
-use super::arguments::{Arg, Arguments, Command, Kind, Parser, Unparsed, arg, switch};
-use super::failure::{Stop, Thrown};
+use super::arguments::{Arg, Arguments, Command, Kind, Parser, ParseExit, arg, switch};
+use super::failure::{ToolExit, JavaException};
 use super::print::{Rows, pad, print_json, say};
 use super::session::{admin, block_on, bootstrap_of, load_properties};
 
-const SERVER: Arg = arg(&["--bootstrap-server", "-b"], "Where the cluster is.").group("where");
+const SERVER: Arg = arg(&["--bootstrap-server", "-b"], "Brokers to connect to.").group("where");
 const CONTROLLER: Arg = arg(&["--bootstrap-controller", "-C"], "Where its controllers are.").group("where");
 const CONFIG: Arg = arg(&["--config"], "The old name of --command-config.");
 const COMMAND_CONFIG: Arg = arg(&["--command-config", "-c"], "Properties for the admin client.");
@@ -44,7 +44,7 @@ pub(super) const PARSER: Parser = Parser {
                 CONTROLLER,
                 CONFIG,
                 COMMAND_CONFIG,
-                switch(&["--include-fenced-brokers"], "Brokers too that may not serve."),
+                switch(&["--include-fenced-brokers"], "Include fenced brokers."),
             ],
         },
     ],
@@ -54,27 +54,27 @@ pub(super) const PARSER: Parser = Parser {
 pub(super) fn run(args: &[String]) -> u8 {
     let read = match PARSER.parse(args) {
         Ok(read) => read,
-        Err(Unparsed::Help) => return 1,
-        Err(Unparsed::Wrong(complaint)) => {
+        Err(ParseExit::Help) => return 1,
+        Err(ParseExit::Wrong(complaint)) => {
             PARSER.complain(&complaint);
             return 1;
         }
     };
     match act(&read) {
         Ok(()) => 0,
-        Err(Stop::Thrown(thrown)) => thrown.told(),
-        Err(Stop::Exit(code)) => code,
-        Err(Stop::Usage(complaint)) => {
+        Err(ToolExit::Exception(thrown)) => thrown.told(),
+        Err(ToolExit::Exit(code)) => code,
+        Err(ToolExit::Usage(complaint)) => {
             PARSER.complain(&complaint);
             1
         }
     }
 }
 
-fn act(read: &Arguments) -> Result<(), Stop> {
+fn act(read: &Arguments) -> Result<(), ToolExit> {
     let (old, new) = (read.text("--config"), read.text("--command-config"));
     if old.is_some() && new.is_some() {
-        return Err(Thrown::new(
+        return Err(JavaException::new(
             "net.sourceforge.argparse4j.inf.ArgumentParserException",
             "--config and --command-config cannot be specified together.",
         )
@@ -87,7 +87,7 @@ fn act(read: &Arguments) -> Result<(), Stop> {
     }
     let properties = old.or(new).map_or_else(|| Ok(Vec::new()), load_properties)?;
     let (server, controller) = (read.text("--bootstrap-server"), read.text("--bootstrap-controller"));
-    let admin = admin(bootstrap_of(properties, server, controller).map_err(Stop::Usage)?)?;
+    let admin = admin(bootstrap_of(properties, server, controller).map_err(ToolExit::Usage)?)?;
     block_on(async {
         match read.command {
             Some("unregister") => unregister(read, &admin).await,
@@ -97,8 +97,8 @@ fn act(read: &Arguments) -> Result<(), Stop> {
     })?
 }
 
-async fn cluster_id(read: &Arguments, admin: &Admin) -> Result<(), Stop> {
-    let cluster = admin.describe_cluster(false).await.map_err(|error| Thrown::from(error).in_execution())?;
+async fn cluster_id(read: &Arguments, admin: &Admin) -> Result<(), ToolExit> {
+    let cluster = admin.describe_cluster(false).await.map_err(|error| JavaException::from(error).in_execution())?;
     if read.json() {
         print_json(&json!({"clusterId": cluster.cluster_id}));
     } else {
@@ -107,34 +107,34 @@ async fn cluster_id(read: &Arguments, admin: &Admin) -> Result<(), Stop> {
     Ok(())
 }
 
-async fn unregister(read: &Arguments, admin: &Admin) -> Result<(), Stop> {
+async fn unregister(read: &Arguments, admin: &Admin) -> Result<(), ToolExit> {
     let id: i32 = read.number("--id").unwrap_or_default();
     match admin.unregister_broker(id).await {
         Ok(Ok(())) => {
             say(format_args!("Broker {id} is no longer registered."));
             Ok(())
         }
-        Ok(Err(refusal)) => Err(Thrown::from(refusal).in_execution().into()),
+        Ok(Err(refusal)) => Err(JavaException::from(refusal).in_execution().into()),
         Err(error) => {
             if matches!(error, AdminError::Unsupported { .. }) {
                 say("The target cluster does not support the broker unregistration API.");
             }
-            Err(Thrown::from(error).in_execution().into())
+            Err(JavaException::from(error).in_execution().into())
         }
     }
 }
 
-async fn endpoints(read: &Arguments, admin: &Admin) -> Result<(), Stop> {
+async fn endpoints(read: &Arguments, admin: &Admin) -> Result<(), ToolExit> {
     let fenced = read.has("--include-fenced-brokers");
     let controllers = read.text("--bootstrap-controller").is_some();
     if fenced && controllers {
-        return Err(Thrown::illegal(
+        return Err(JavaException::illegal(
             "The option --include-fenced-brokers is only supported with --bootstrap-server option",
         )
         .into());
     }
     let cluster =
-        admin.describe_nodes(controllers, fenced).await.map_err(|error| Thrown::from(error).in_execution())?;
+        admin.describe_nodes(controllers, fenced).await.map_err(|error| JavaException::from(error).in_execution())?;
     let kind = if controllers { "controller" } else { "broker" };
     let state = |fenced: bool| if fenced { "fenced" } else { "unfenced" };
     if read.json() {

@@ -4,8 +4,8 @@ use std::process::ExitCode;
 
 use clap::{Args, ValueEnum};
 
-use super::options::Takes;
-use super::{TOOLS, Tool, Words};
+use super::options::Arity;
+use super::{TOOLS, Tool, Syntax};
 
 /// Print a script that completes the tools and their options: source it in your shell
 #[derive(Debug, Args)]
@@ -24,10 +24,10 @@ impl Tool {
     /// (name without dashes, whether a value follows, what it does).
     fn words(&self) -> Vec<(&'static str, bool, &'static str)> {
         match &self.words {
-            Words::Options(spec) => {
-                spec.all().map(|flag| (flag.name, flag.takes != Takes::Nothing, flag.about)).collect()
+            Syntax::Options(spec) => {
+                spec.all().map(|flag| (flag.name, flag.takes != Arity::Nothing, flag.about)).collect()
             }
-            Words::Arguments(parser) => parser.words(),
+            Syntax::Arguments(parser) => parser.words(),
         }
     }
 }

@@ -6,8 +6,8 @@ mod describe;
 use andiron_client::Admin;
 use andiron_client::admin::{ConfigKind, QuotaMatch};
 
-use super::failure::{ILLEGAL_ARGUMENT, Stop, Thrown};
-use super::options::{Given, Spec, flag, value};
+use super::failure::{ILLEGAL_ARGUMENT, ToolExit, JavaException};
+use super::options::{ParsedArgs, ToolSpec, flag, value};
 use super::print::complain;
 use super::session::{admin, block_on, bootstrap, command_config};
 
@@ -35,12 +35,12 @@ const DEFAULTS: &[(&str, &str)] = &[
     ("ip-defaults", "ips"),
 ];
 
-pub(super) const SPEC: Spec = Spec {
+pub(super) const SPEC: ToolSpec = ToolSpec {
     tool: "kafka-configs",
     about: "This tool helps to manipulate and describe entity config for a topic, client, user, broker, ip, client-metrics or group",
     json: true,
     flags: &[
-        value("bootstrap-server", "host:port,...", "Where the cluster is."),
+        value("bootstrap-server", "host:port,...", "Brokers to connect to."),
         value("bootstrap-controller", "host:port,...", "Where its controllers are."),
         value("command-config", "file", "Properties for the admin client."),
         flag("alter", "Set and delete configs."),
@@ -99,18 +99,18 @@ pub(super) fn run(args: &[String]) -> u8 {
     })
 }
 
-fn prepare(args: &[String]) -> Result<(Given, Entities, Admin), Stop> {
+fn prepare(args: &[String]) -> Result<(ParsedArgs, Entities, Admin), ToolExit> {
     let given = SPEC.parse(args)?;
     SPEC.begin(&given)?;
     let entities = check(&given)?;
     let admin = admin(bootstrap(&given, command_config(&given)?)?)?;
     if given.has("alter") && entities.types.len() != entities.names.len() {
-        return Err(Thrown::illegal("An entity name must be specified for every entity type").into());
+        return Err(JavaException::illegal("An entity name must be specified for every entity type").into());
     }
     Ok((given, entities, admin))
 }
 
-fn entities(given: &Given) -> Result<Entities, Thrown> {
+fn entities(given: &ParsedArgs) -> Result<Entities, JavaException> {
     let mut types = given.all("entity-type").to_vec();
     let here = |flags: &'static [(&'static str, &'static str)]| flags.iter().filter(|(name, _)| given.has(name));
     types.extend(here(NAMED).chain(here(DEFAULTS)).map(|(_, of_type)| (*of_type).to_owned()));
@@ -126,10 +126,10 @@ fn entities(given: &Given) -> Result<Entities, Thrown> {
     Ok(Entities { types, names })
 }
 
-fn check(given: &Given) -> Result<Entities, Stop> {
-    let wrong = |message: String| Stop::from(Thrown::illegal(message));
+fn check(given: &ParsedArgs) -> Result<Entities, ToolExit> {
+    let wrong = |message: String| ToolExit::from(JavaException::illegal(message));
     if given.count(&["alter", "describe"]) != 1 {
-        return Err(Stop::Usage("Command must include exactly one action: --describe, --alter".to_owned()));
+        return Err(ToolExit::Usage("Command must include exactly one action: --describe, --alter".to_owned()));
     }
     given.forbid("describe", &["add-config", "delete-config"])?;
     let entities = entities(given)?;
@@ -194,7 +194,7 @@ fn check(given: &Given) -> Result<Entities, Stop> {
     Ok(entities)
 }
 
-fn check_action(given: &Given, entities: &Entities, named: bool) -> Result<(), String> {
+fn check_action(given: &ParsedArgs, entities: &Entities, named: bool) -> Result<(), String> {
     let types = entities.types.join(",");
     let has = |of_type: &str| entities.types.iter().any(|t| t == of_type);
     let has_default = has("users") || has("clients") || has("brokers") || has("ips");
@@ -255,9 +255,9 @@ fn quota_type(of_type: &str) -> &'static str {
 }
 
 /// Types with their names; a type without a name is meant with any.
-fn components(entities: &Entities) -> Result<Vec<(&'static str, QuotaMatch)>, Thrown> {
+fn components(entities: &Entities) -> Result<Vec<(&'static str, QuotaMatch)>, JavaException> {
     if entities.names.len() > entities.types.len() {
-        return Err(Thrown::illegal("More entity names specified than entity types"));
+        return Err(JavaException::illegal("More entity names specified than entity types"));
     }
     let mut names = entities.names.iter();
     let component = |of_type: &String| {

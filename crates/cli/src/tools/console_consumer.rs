@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 use andiron_client::{Consumer, ConsumerRecord, TopicPartition};
 
 use super::consuming::{close, consumer};
-use super::failure::{Stop, Thrown};
-use super::options::{Given, Spec, flag, value};
+use super::failure::{ToolExit, JavaException};
+use super::options::{ParsedArgs, ToolSpec, flag, value};
 use super::pairs::{key_values, merge};
 use super::print::{complain, log_error, say};
 use super::session::{block_on, load_properties, with};
@@ -23,7 +23,7 @@ const LOGGER: &str = "org.apache.kafka.tools.consumer.ConsoleConsumer";
 const FOREVER: Duration = Duration::from_secs(10 * 365 * 86_400);
 const FORMATTER: &str = "org.apache.kafka.tools.consumer.DefaultMessageFormatter";
 
-pub(super) const SPEC: Spec = Spec {
+pub(super) const SPEC: ToolSpec = ToolSpec {
     tool: "kafka-console-consumer",
     about: "This tool helps to read data from Kafka topics and outputs it to standard output.",
     json: false,
@@ -67,7 +67,7 @@ enum Start {
 
 /// What is read.
 #[derive(Debug)]
-enum What {
+enum Subscription {
     Topic(String),
     Pattern(String),
     Partition(TopicPartition, Start),
@@ -75,7 +75,7 @@ enum What {
 
 /// What the command line comes to.
 struct Settings {
-    what: What,
+    what: Subscription,
     properties: Vec<(String, String)>,
     formatter: Formatter,
     max_messages: i64,
@@ -88,9 +88,9 @@ struct Settings {
 pub(super) fn run(args: &[String]) -> u8 {
     let settings = match prepare(args) {
         Ok(settings) => settings,
-        Err(Stop::Exit(code)) => return code,
-        Err(Stop::Usage(sentence)) => return SPEC.usage(&sentence),
-        Err(Stop::Thrown(thrown)) => return thrown.uncaught(),
+        Err(ToolExit::Exit(code)) => return code,
+        Err(ToolExit::Usage(sentence)) => return SPEC.usage(&sentence),
+        Err(ToolExit::Exception(thrown)) => return thrown.uncaught(),
     };
     let events = settings.events;
     let code = match block_on(consume(settings)).and_then(|done| done) {
@@ -107,13 +107,13 @@ pub(super) fn run(args: &[String]) -> u8 {
     code
 }
 
-fn prepare(args: &[String]) -> Result<Settings, Stop> {
-    let given = SPEC.parse(args).map_err(|thrown| Stop::Usage(thrown.text().to_owned()))?;
+fn prepare(args: &[String]) -> Result<Settings, ToolExit> {
+    let given = SPEC.parse(args).map_err(|thrown| ToolExit::Usage(thrown.text().to_owned()))?;
     SPEC.begin(&given)?;
     given.exactly_one(&["topic", "include"])?;
     let partition = given.int("partition")?;
     let from_beginning = given.has("from-beginning");
-    let usage = |sentence: &str| Err(Stop::Usage(sentence.to_owned()));
+    let usage = |sentence: &str| Err(ToolExit::Usage(sentence.to_owned()));
     if partition.is_some() {
         if !given.has("topic") {
             return usage("The topic is required when partition is specified.");
@@ -127,7 +127,7 @@ fn prepare(args: &[String]) -> Result<Settings, Stop> {
     given.require(&["bootstrap-server"])?;
     for (old, new) in [("consumer-property", "command-property"), ("consumer.config", "command-config")] {
         if given.has(old) && given.has(new) {
-            return Err(Stop::Usage(format!("Options --{old} and --{new} cannot be specified together.")));
+            return Err(ToolExit::Usage(format!("Options --{old} and --{new} cannot be specified together.")));
         }
     }
     for (old, new) in [("consumer-property", "command-property"), ("consumer.config", "command-config")] {
@@ -144,9 +144,9 @@ fn prepare(args: &[String]) -> Result<Settings, Stop> {
     let formatter = formatter(&given)?;
     let topic = given.one("topic")?.unwrap_or_default().to_owned();
     let what = match (partition, given.one("include")?) {
-        (Some(partition), _) => What::Partition(TopicPartition::new(topic, partition), from),
-        (None, Some(pattern)) => What::Pattern(pattern.to_owned()),
-        (None, None) => What::Topic(topic),
+        (Some(partition), _) => Subscription::Partition(TopicPartition::new(topic, partition), from),
+        (None, Some(pattern)) => Subscription::Pattern(pattern.to_owned()),
+        (None, None) => Subscription::Topic(topic),
     };
     Ok(Settings {
         what,
@@ -159,7 +159,7 @@ fn prepare(args: &[String]) -> Result<Settings, Stop> {
     })
 }
 
-fn consumer_properties(given: &Given, assigned: bool) -> Result<Vec<(String, String)>, Stop> {
+fn consumer_properties(given: &ParsedArgs, assigned: bool) -> Result<Vec<(String, String)>, ToolExit> {
     let file = given.one(if given.has("consumer.config") { "consumer.config" } else { "command-config" })?;
     let of_file = file.map_or_else(|| Ok(Vec::new()), load_properties)?;
     let option = if given.has("consumer-property") { "consumer-property" } else { "command-property" };
@@ -173,13 +173,13 @@ fn consumer_properties(given: &Given, assigned: bool) -> Result<Vec<(String, Str
     groups.dedup();
     if groups.len() > 1 {
         let groups: Vec<String> = super::java::in_hash_order(groups).iter().map(|group| format!("'{group}'")).collect();
-        return Err(Stop::Usage(format!(
+        return Err(ToolExit::Usage(format!(
             "The group ids provided in different places (directly using '--group', via '--consumer-property', or via '--consumer.config') do not match. Detected group ids: {}",
             groups.join(", ")
         )));
     }
     if !groups.is_empty() && assigned {
-        return Err(Stop::Usage("Options group and partition cannot be specified together.".to_owned()));
+        return Err(ToolExit::Usage("Options group and partition cannot be specified together.".to_owned()));
     }
     let mut properties = of_file;
     for (name, value) in extra {
@@ -204,21 +204,21 @@ fn consumer_properties(given: &Given, assigned: bool) -> Result<Vec<(String, Str
     Ok(properties)
 }
 
-fn offset_reset(given: &Given, properties: Vec<(String, String)>) -> Result<Vec<(String, String)>, Stop> {
+fn offset_reset(given: &ParsedArgs, properties: Vec<(String, String)>) -> Result<Vec<(String, String)>, ToolExit> {
     let from_beginning = given.has("from-beginning");
     match properties.iter().find(|(name, _)| name == "auto.offset.reset") {
         Some((_, reset)) if from_beginning && reset != "earliest" => {
             complain(format_args!(
                 "Can't simultaneously specify --from-beginning and 'auto.offset.reset={reset}', please remove one option"
             ));
-            Err(Stop::Exit(1))
+            Err(ToolExit::Exit(1))
         }
         Some(_) => Ok(properties),
         None => Ok(with(properties, "auto.offset.reset", if from_beginning { "earliest" } else { "latest" })),
     }
 }
 
-fn offset(given: &Given) -> Result<Start, Stop> {
+fn offset(given: &ParsedArgs) -> Result<Start, ToolExit> {
     let Some(text) = given.one("offset")? else {
         return Ok(if given.has("from-beginning") { Start::Earliest } else { Start::Latest });
     };
@@ -226,18 +226,18 @@ fn offset(given: &Given) -> Result<Start, Stop> {
         ("earliest", _) => Ok(Start::Earliest),
         ("latest", _) => Ok(Start::Latest),
         (_, Ok(offset)) if offset >= 0 => Ok(Start::Offset(offset)),
-        _ => Err(Stop::Usage(format!(
+        _ => Err(ToolExit::Usage(format!(
             "The provided offset value '{text}' is incorrect. Valid values are 'earliest', 'latest', or a non-negative long."
         ))),
     }
 }
 
-fn formatter(given: &Given) -> Result<Formatter, Stop> {
+fn formatter(given: &ParsedArgs) -> Result<Formatter, ToolExit> {
     let class = given.one("formatter")?.unwrap_or(FORMATTER);
     // Whether the class is there is asked before anything else.
-    Formatter::new(class, &BTreeMap::new()).map_err(Stop::Usage)?;
+    Formatter::new(class, &BTreeMap::new()).map_err(ToolExit::Usage)?;
     if given.has("formatter-property") && given.has("property") {
-        return Err(Stop::Usage(
+        return Err(ToolExit::Usage(
             "Options --property and --formatter-property cannot be specified together.".to_owned(),
         ));
     }
@@ -248,7 +248,7 @@ fn formatter(given: &Given) -> Result<Formatter, Stop> {
     }
     let mut properties: BTreeMap<String, String> = BTreeMap::new();
     if let Some(file) = given.one("formatter-config")? {
-        let read = load_properties(file).map_err(|thrown| Stop::Usage(thrown.text().to_owned()))?;
+        let read = load_properties(file).map_err(|thrown| ToolExit::Usage(thrown.text().to_owned()))?;
         properties.extend(read);
     }
     for (option, name) in [("key-deserializer", "key.deserializer"), ("value-deserializer", "value.deserializer")] {
@@ -257,24 +257,24 @@ fn formatter(given: &Given) -> Result<Formatter, Stop> {
         }
     }
     properties.extend(key_values(given.all(if given.has("property") { "property" } else { "formatter-property" })));
-    Formatter::new(class, &properties).map_err(Stop::Usage)
+    Formatter::new(class, &properties).map_err(ToolExit::Usage)
 }
 
-async fn consume(settings: Settings) -> Result<u8, Thrown> {
+async fn consume(settings: Settings) -> Result<u8, JavaException> {
     let mut consumer = consumer(settings.properties.clone())?;
     let protocol = settings.properties.iter().find(|(name, _)| name == "group.protocol");
     let classic = protocol.is_none_or(|(_, protocol)| protocol.eq_ignore_ascii_case("classic"));
-    if classic && !matches!(settings.what, What::Partition(..)) {
+    if classic && !matches!(settings.what, Subscription::Partition(..)) {
         complain(
             "The consumer rebalance protocol (KIP-848) is production-ready! Set group.protocol=consumer to try it out. See https://kafka.apache.org/documentation/#consumer_rebalance_protocol",
         );
     }
     match &settings.what {
-        What::Topic(topic) => consumer.subscribe([topic.as_str()]).await?,
-        What::Pattern(pattern) => consumer.subscribe_pattern(pattern)?,
-        What::Partition(partition, start) => seek(&mut consumer, partition, *start).await?,
+        Subscription::Topic(topic) => consumer.subscribe([topic.as_str()]).await?,
+        Subscription::Pattern(pattern) => consumer.subscribe_pattern(pattern)?,
+        Subscription::Partition(partition, start) => seek(&mut consumer, partition, *start).await?,
     }
-    let mut printing = Printing { settings: &settings, received: VecDeque::new(), printed: 0 };
+    let mut printing = Printer { settings: &settings, received: VecDeque::new(), printed: 0 };
     let done = tokio::select! {
         done = printing.print_all(&mut consumer) => done.map(|()| 0),
         code = stopped() => Ok(code),
@@ -285,7 +285,7 @@ async fn consume(settings: Settings) -> Result<u8, Thrown> {
     done
 }
 
-async fn seek(consumer: &mut Consumer, partition: &TopicPartition, start: Start) -> Result<(), Thrown> {
+async fn seek(consumer: &mut Consumer, partition: &TopicPartition, start: Start) -> Result<(), JavaException> {
     let all = [partition.clone()];
     consumer.assign(&all).await?;
     match start {
@@ -297,14 +297,14 @@ async fn seek(consumer: &mut Consumer, partition: &TopicPartition, start: Start)
 }
 
 /// The records on their way to the output.
-struct Printing<'a> {
+struct Printer<'a> {
     settings: &'a Settings,
     received: VecDeque<ConsumerRecord>,
     printed: i64,
 }
 
-impl Printing<'_> {
-    async fn print_all(&mut self, consumer: &mut Consumer) -> Result<(), Thrown> {
+impl Printer<'_> {
+    async fn print_all(&mut self, consumer: &mut Consumer) -> Result<(), JavaException> {
         let mut out = BufWriter::new(io::stdout());
         let settings = self.settings;
         while self.printed < settings.max_messages || settings.max_messages == -1 {
@@ -339,7 +339,7 @@ impl Printing<'_> {
                 }
                 Ok(_) if began.elapsed() <= self.settings.timeout => continue,
                 // Where an exception is logged, log4j says so when it has no message.
-                Ok(_) => Thrown::new("org.apache.kafka.common.errors.TimeoutException", "null"),
+                Ok(_) => JavaException::new("org.apache.kafka.common.errors.TimeoutException", "null"),
                 Err(error) => error.into(),
             };
             log_error(LOGGER, "Error processing message, terminating consumer process: ");

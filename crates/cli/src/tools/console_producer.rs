@@ -8,19 +8,19 @@ use std::io::{IsTerminal as _, Write as _};
 use andiron_client::producer::Header;
 use andiron_client::{ProduceError, ProducerRecord, RecordMetadata};
 
-use super::failure::{Stop, Thrown};
+use super::failure::{ToolExit, JavaException};
 use super::lines;
-use super::options::{Given, Spec, flag, maybe_value, value};
+use super::options::{ParsedArgs, ToolSpec, flag, maybe_value, value};
 use super::pairs::{key_values, merge};
 use super::print::{complain, log_error, say};
-use super::sending::{OnTheirWay, producer};
+use super::sending::{InFlight, producer};
 use super::session::{block_on, load_properties, with};
 use line_reader::{Line, LineReader};
 
 const LOGGER: &str = "org.apache.kafka.clients.producer.internals.ErrorLoggingCallback";
 const READER: &str = "org.apache.kafka.tools.LineMessageReader";
 
-pub(super) const SPEC: Spec = Spec {
+pub(super) const SPEC: ToolSpec = ToolSpec {
     tool: "kafka-console-producer",
     about: "This tool helps to read data from standard input and publish it to Kafka.",
     json: false,
@@ -59,9 +59,9 @@ pub(super) const SPEC: Spec = Spec {
 pub(super) fn run(args: &[String]) -> u8 {
     let settings = match prepare(args) {
         Ok(settings) => settings,
-        Err(Stop::Exit(code)) => return code,
-        Err(Stop::Usage(sentence)) => return SPEC.usage(&sentence),
-        Err(Stop::Thrown(thrown)) => {
+        Err(ToolExit::Exit(code)) => return code,
+        Err(ToolExit::Usage(sentence)) => return SPEC.usage(&sentence),
+        Err(ToolExit::Exception(thrown)) => {
             thrown.print_trace();
             return 1;
         }
@@ -84,8 +84,8 @@ struct Settings {
     producer: Vec<(String, String)>,
 }
 
-fn prepare(args: &[String]) -> Result<Settings, Stop> {
-    let given = SPEC.parse(args).map_err(|thrown| Stop::Usage(thrown.text().to_owned()))?;
+fn prepare(args: &[String]) -> Result<Settings, ToolExit> {
+    let given = SPEC.parse(args).map_err(|thrown| ToolExit::Usage(thrown.text().to_owned()))?;
     SPEC.begin(&given)?;
     given.require(&["topic"])?;
     let alternatives = [
@@ -95,7 +95,7 @@ fn prepare(args: &[String]) -> Result<Settings, Stop> {
     ];
     for (new, old) in alternatives {
         if given.has(new) && given.has(old) {
-            return Err(Stop::Usage(format!("Options --{new} and --{old} cannot be specified together.")));
+            return Err(ToolExit::Usage(format!("Options --{new} and --{old} cannot be specified together.")));
         }
     }
     for (new, old) in [
@@ -115,13 +115,13 @@ fn prepare(args: &[String]) -> Result<Settings, Stop> {
         );
     }
     super::session::valid_servers(given.one("bootstrap-server")?.unwrap_or_default())?;
-    settings(&given).map_err(Stop::Thrown)
+    settings(&given).map_err(ToolExit::Exception)
 }
 
-fn settings(given: &Given) -> Result<Settings, Thrown> {
+fn settings(given: &ParsedArgs) -> Result<Settings, JavaException> {
     let class = given.one("line-reader")?.unwrap_or(READER);
     if class != READER {
-        return Err(Thrown::new("java.lang.ClassNotFoundException", class));
+        return Err(JavaException::new("java.lang.ClassNotFoundException", class));
     }
     let topic = given.one("topic")?.unwrap_or_default().to_owned();
     let mut reader = BTreeMap::new();
@@ -134,11 +134,11 @@ fn settings(given: &Given) -> Result<Settings, Thrown> {
     Ok(Settings { topic, sync: given.has("sync"), reader, producer: producer_properties(given)? })
 }
 
-fn either<'g>(given: &'g Given, new: &str, old: &str) -> &'g [String] {
+fn either<'g>(given: &'g ParsedArgs, new: &str, old: &str) -> &'g [String] {
     given.all(if given.has(old) { old } else { new })
 }
 
-fn producer_properties(given: &Given) -> Result<Vec<(String, String)>, Thrown> {
+fn producer_properties(given: &ParsedArgs) -> Result<Vec<(String, String)>, JavaException> {
     let file = given.one(if given.has("producer.config") { "producer.config" } else { "command-config" })?;
     let mut properties = file.map_or_else(|| Ok(Vec::new()), load_properties)?;
     for (name, value) in key_values(either(given, "command-property", "producer-property")) {
@@ -173,14 +173,14 @@ fn producer_properties(given: &Given) -> Result<Vec<(String, String)>, Thrown> {
     Ok(merge(properties, "acks", given.has("request-required-acks"), acks))
 }
 
-async fn produce(settings: Settings) -> Result<(), Thrown> {
+async fn produce(settings: Settings) -> Result<(), JavaException> {
     let mut reader = LineReader::new(&settings.reader)?;
     let producer = producer(settings.producer)?;
     let mut lines = lines::read_ahead(std::io::stdin(), prompt);
-    let mut on_their_way = OnTheirWay::default();
+    let mut in_flight = InFlight::default();
     let mut outcome = Ok(());
     while let Some(line) = lines.recv().await {
-        let line = line.map_err(|error| Thrown::new("org.apache.kafka.common.KafkaException", error.to_string()));
+        let line = line.map_err(|error| JavaException::new("org.apache.kafka.common.KafkaException", error.to_string()));
         let line = match line.and_then(|line| reader.read(&line)) {
             Ok(line) => line,
             Err(thrown) => {
@@ -193,13 +193,13 @@ async fn produce(settings: Settings) -> Result<(), Thrown> {
         match sent {
             Ok(delivery) if settings.sync => {
                 if let Err(error) = delivery.wait().await {
-                    outcome = Err(Thrown::from(error).within("java.util.concurrent.ExecutionException"));
+                    outcome = Err(JavaException::from(error).within("java.util.concurrent.ExecutionException"));
                     break;
                 }
             }
             Ok(delivery) => {
-                on_their_way.add(delivery, sizes);
-                on_their_way.arrived(|outcome, sizes| tell(&settings.topic, outcome, sizes));
+                in_flight.add(delivery, sizes);
+                in_flight.arrived(|outcome, sizes| tell(&settings.topic, outcome, sizes));
             }
             Err(thrown) if settings.sync => {
                 outcome = Err(thrown.within("java.util.concurrent.ExecutionException"));
@@ -210,7 +210,7 @@ async fn produce(settings: Settings) -> Result<(), Thrown> {
     }
     // What was sent is still delivered, whatever came after it.
     let _ = producer.flush().await;
-    on_their_way.all(|outcome, sizes| tell(&settings.topic, outcome, sizes)).await;
+    in_flight.all(|outcome, sizes| tell(&settings.topic, outcome, sizes)).await;
     outcome
 }
 
@@ -218,7 +218,7 @@ async fn send(
     producer: &andiron_client::Producer,
     topic: &str,
     line: &Line,
-) -> Result<andiron_client::Delivery, Thrown> {
+) -> Result<andiron_client::Delivery, JavaException> {
     let headers: Vec<Header<'_>> =
         line.headers.iter().map(|(key, value)| Header { key, value: value.as_deref().map(str::as_bytes) }).collect();
     let record = ProducerRecord {
@@ -239,7 +239,7 @@ fn tell(topic: &str, outcome: Result<RecordMetadata, ProduceError>, sizes: Sizes
     }
 }
 
-fn failed(topic: &str, (key, value): Sizes, thrown: &Thrown) {
+fn failed(topic: &str, (key, value): Sizes, thrown: &JavaException) {
     let size = |bytes: Option<usize>| bytes.map_or("null".to_owned(), |bytes| format!("{bytes} bytes"));
     let (key, value) = (size(key), size(value));
     let text = format!("Error when sending message to topic {topic} with key: {key}, value: {value} with error:");

@@ -15,9 +15,9 @@ use andiron_protocol::error::ErrorCode;
 use serde_json::json;
 
 use super::exceptions;
-use super::failure::{ILLEGAL_ARGUMENT, Stop, Thrown};
+use super::failure::{ILLEGAL_ARGUMENT, ToolExit, JavaException};
 use super::java::{hash_order, in_hash_order, string_hash};
-use super::options::{Given, Spec, flag, maybe_value, value};
+use super::options::{ParsedArgs, ToolSpec, flag, maybe_value, value};
 use super::print::{Rows, complain, pad, say, write};
 use super::session::{admin, block_on, command_config, with};
 
@@ -31,12 +31,12 @@ const SCENARIOS: &[&str] =
 const STATES: &[&str] =
     &["PreparingRebalance", "CompletingRebalance", "Stable", "Dead", "Empty", "Assigning", "Reconciling"];
 
-pub(super) const SPEC: Spec = Spec {
+pub(super) const SPEC: ToolSpec = ToolSpec {
     tool: "kafka-consumer-groups",
     about: "This tool helps to list all consumer groups, describe a consumer group, delete consumer group info, or reset consumer group offsets.",
     json: true,
     flags: &[
-        value("bootstrap-server", "host:port,...", "Where the cluster is. Required but with --validate-regex."),
+        value("bootstrap-server", "host:port,...", "Brokers to connect to. Required except with --validate-regex."),
         value("command-config", "file", "Properties for the admin client."),
         value("timeout", "ms", "How long one call may take; 30000 if not given."),
         flag("list", "List consumer groups."),
@@ -72,14 +72,14 @@ pub(super) const SPEC: Spec = Spec {
 pub(super) fn run(args: &[String]) -> u8 {
     let given = match SPEC.parse(args) {
         Ok(given) => given,
-        Err(thrown) => return SPEC.end(Err(thrown.into()), Thrown::uncaught),
+        Err(thrown) => return SPEC.end(Err(thrown.into()), JavaException::uncaught),
     };
     // Options that cannot be read are told with the help only once all are checked, uncaught before.
     if let Err(stop) = check(&given) {
-        return SPEC.end(Err(stop), Thrown::uncaught);
+        return SPEC.end(Err(stop), JavaException::uncaught);
     }
     match act(&given) {
-        Err(Stop::Thrown(thrown)) if thrown.class == ILLEGAL_ARGUMENT => SPEC.usage(thrown.text()),
+        Err(ToolExit::Exception(thrown)) if thrown.class == ILLEGAL_ARGUMENT => SPEC.usage(thrown.text()),
         outcome => SPEC.end(outcome, |thrown| {
             error(format_args!("Executing consumer group command failed due to {}", thrown.text()));
             thrown.print_trace();
@@ -93,11 +93,11 @@ fn error(text: impl std::fmt::Display) {
     say(format_args!("\nError: {text}"));
 }
 
-fn usage(text: impl Into<String>) -> Stop {
-    Stop::Usage(text.into())
+fn usage(text: impl Into<String>) -> ToolExit {
+    ToolExit::Usage(text.into())
 }
 
-fn check(given: &Given) -> Result<(), Stop> {
+fn check(given: &ParsedArgs) -> Result<(), ToolExit> {
     SPEC.begin(given)?;
     if !given.has("validate-regex") {
         given.require(&["bootstrap-server"])?;
@@ -148,7 +148,7 @@ fn check(given: &Given) -> Result<(), Stop> {
     given.forbid("topic", &["list", "describe"])
 }
 
-fn act(given: &Given) -> Result<(), Stop> {
+fn act(given: &ParsedArgs) -> Result<(), ToolExit> {
     if given.count(ACTIONS) != 1 {
         let actions: Vec<String> = ACTIONS.iter().map(|action| format!("--{action}")).collect();
         return Err(usage(format!("Command must include exactly one action: {}", actions.join(", "))));
@@ -181,16 +181,16 @@ fn act(given: &Given) -> Result<(), Stop> {
 }
 
 /// Consumer groups of either protocol, and those that only commit offsets.
-async fn listed(admin: &Admin, states: &[String], types: &[String]) -> Result<Vec<GroupListing>, Thrown> {
+async fn listed(admin: &Admin, states: &[String], types: &[String]) -> Result<Vec<GroupListing>, JavaException> {
     let both = ["Classic".to_owned(), "Consumer".to_owned()];
     let types = if types.is_empty() { &both[..] } else { types };
-    let groups = admin.list_groups(states, types).await.map_err(|error| Thrown::from(error).in_execution())?;
+    let groups = admin.list_groups(states, types).await.map_err(|error| JavaException::from(error).in_execution())?;
     let groups = groups.into_iter().filter(|group| group.protocol == "consumer" || group.protocol.is_empty());
     Ok(hash_order(groups.collect(), |group| string_hash(&group.group)))
 }
 
 /// The groups that are meant, each once.
-async fn chosen(given: &Given, admin: &Admin) -> Result<Vec<String>, Thrown> {
+async fn chosen(given: &ParsedArgs, admin: &Admin) -> Result<Vec<String>, JavaException> {
     if given.has("all-groups") {
         let groups = listed(admin, &[], &[]).await.map_err(|thrown| thrown.within("java.lang.RuntimeException"))?;
         return Ok(groups.into_iter().map(|group| group.group).collect());
@@ -203,22 +203,22 @@ fn words(text: Option<&str>) -> Vec<String> {
     text.unwrap_or_default().split(',').map(|word| word.trim().to_owned()).filter(|_| text != Some("")).collect()
 }
 
-fn states(given: &Given) -> Result<Vec<String>, Thrown> {
+fn states(given: &ParsedArgs) -> Result<Vec<String>, JavaException> {
     let Some(text) = given.one("state")?.filter(|text| !text.is_empty()) else { return Ok(Vec::new()) };
     let known = |word: &String| STATES.iter().find(|state| state.eq_ignore_ascii_case(word)).map(|s| (*s).to_owned());
-    let wrong = || Thrown::illegal(format!("Invalid state list '{text}'. Valid states are: {}", STATES.join(", ")));
+    let wrong = || JavaException::illegal(format!("Invalid state list '{text}'. Valid states are: {}", STATES.join(", ")));
     words(Some(text)).iter().map(|word| known(word).ok_or_else(wrong)).collect()
 }
 
-fn types(given: &Given) -> Result<Vec<String>, Thrown> {
+fn types(given: &ParsedArgs) -> Result<Vec<String>, JavaException> {
     let Some(text) = given.one("type")?.filter(|text| !text.is_empty()) else { return Ok(Vec::new()) };
     let known =
         |word: &String| ["Classic", "Consumer"].iter().find(|t| t.eq_ignore_ascii_case(word)).map(|t| (*t).to_owned());
-    let wrong = || Thrown::illegal(format!("Invalid types list '{text}'. Valid types are: Consumer, Classic"));
+    let wrong = || JavaException::illegal(format!("Invalid types list '{text}'. Valid types are: Consumer, Classic"));
     words(Some(text)).iter().map(|word| known(word).ok_or_else(wrong)).collect()
 }
 
-async fn list(given: &Given, admin: &Admin) -> Result<(), Stop> {
+async fn list(given: &ParsedArgs, admin: &Admin) -> Result<(), ToolExit> {
     let (show_type, show_state) = (given.has("type"), given.has("state"));
     let groups = if show_type || show_state {
         let (types, states) = (types(given)?, states(given)?);
@@ -257,13 +257,13 @@ async fn list(given: &Given, admin: &Admin) -> Result<(), Stop> {
     Ok(())
 }
 
-async fn delete(given: &Given, admin: &Admin) -> Result<(), Stop> {
+async fn delete(given: &ParsedArgs, admin: &Admin) -> Result<(), ToolExit> {
     let (mut gone, mut failed) = (Vec::new(), Vec::new());
     for group in chosen(given, admin).await? {
         match admin.delete_group(&group).await {
             Ok(Ok(())) => gone.push(group),
-            Ok(Err(refusal)) => failed.push((group, Thrown::from(refusal))),
-            Err(error) => failed.push((group, Thrown::from(error))),
+            Ok(Err(refusal)) => failed.push((group, JavaException::from(refusal))),
+            Err(error) => failed.push((group, JavaException::from(error))),
         }
     }
     let quoted = |groups: &[String]| groups.iter().map(|g| format!("'{g}'")).collect::<Vec<String>>().join(", ");
@@ -286,7 +286,7 @@ async fn delete(given: &Given, admin: &Admin) -> Result<(), Stop> {
     Ok(())
 }
 
-async fn delete_offsets(given: &Given, admin: &Admin) -> Result<(), Stop> {
+async fn delete_offsets(given: &ParsedArgs, admin: &Admin) -> Result<(), ToolExit> {
     let group = given.one("group")?.unwrap_or_default();
     let mut outcomes: Vec<(TopicPartition, Option<String>)> = Vec::new();
     let (with_partitions, whole): (Vec<&String>, Vec<&String>) =
@@ -302,7 +302,7 @@ async fn delete_offsets(given: &Given, admin: &Admin) -> Result<(), Stop> {
                 wanted.extend(topic.partitions.iter().map(|p| TopicPartition::new(name.as_str(), p.partition)))
             }
             Err(refusal) => {
-                let why = Thrown::from(refusal).in_execution().text().to_owned();
+                let why = JavaException::from(refusal).in_execution().text().to_owned();
                 outcomes.push((TopicPartition::new(name.as_str(), -1), Some(why)));
             }
         }
@@ -315,12 +315,12 @@ async fn delete_offsets(given: &Given, admin: &Admin) -> Result<(), Stop> {
                 if !code.is_none() {
                     whole_call = code;
                 }
-                outcomes.push((partition, (!code.is_none()).then(|| Thrown::of(code, "").to_string())));
+                outcomes.push((partition, (!code.is_none()).then(|| JavaException::of(code, "").to_string())));
             }
         }
         Err((code, words)) => {
             whole_call = code;
-            let why = Thrown::of(code, &words).to_string();
+            let why = JavaException::of(code, &words).to_string();
             outcomes.extend(wanted.into_iter().map(|partition| (partition, Some(why.clone()))));
         }
     }

@@ -8,9 +8,9 @@ use andiron_client::{Consumer, RebalanceListener, TopicPartition};
 
 use super::clock::now_ms;
 use super::consuming::{close, consumer};
-use super::failure::{Stop, Thrown};
+use super::failure::{ToolExit, JavaException};
 use super::java_format::fixed;
-use super::options::{Given, Spec, flag, maybe_value, value};
+use super::options::{ParsedArgs, ToolSpec, flag, maybe_value, value};
 use super::pairs::key_values;
 use super::print::{complain, say};
 use super::sending::block_on_threads;
@@ -20,7 +20,7 @@ use super::simple_date;
 const POLL: Duration = Duration::from_millis(100);
 const MEGABYTE: f64 = 1_024.0 * 1_024.0;
 
-pub(super) const SPEC: Spec = Spec {
+pub(super) const SPEC: ToolSpec = ToolSpec {
     tool: "kafka-consumer-perf-test",
     about: "This tool is used to verify the consumer performance.",
     json: false,
@@ -49,12 +49,12 @@ pub(super) const SPEC: Spec = Spec {
 /// Runs the tool: the exit code.
 pub(super) fn run(args: &[String]) -> u8 {
     let done =
-        prepare(args).and_then(|given| block_on_threads(measure(&given)).and_then(|done| done).map_err(Stop::Thrown));
+        prepare(args).and_then(|given| block_on_threads(measure(&given)).and_then(|done| done).map_err(ToolExit::Exception));
     match done {
         Ok(()) => 0,
-        Err(Stop::Exit(code)) => code,
-        Err(Stop::Usage(sentence)) => SPEC.usage(&sentence),
-        Err(Stop::Thrown(thrown)) => {
+        Err(ToolExit::Exit(code)) => code,
+        Err(ToolExit::Usage(sentence)) => SPEC.usage(&sentence),
+        Err(ToolExit::Exception(thrown)) => {
             complain(thrown.text());
             complain(thrown.trace());
             1
@@ -62,8 +62,8 @@ pub(super) fn run(args: &[String]) -> u8 {
     }
 }
 
-fn prepare(args: &[String]) -> Result<Given, Stop> {
-    let given = SPEC.parse(args).map_err(|thrown| Stop::Usage(thrown.text().to_owned()))?;
+fn prepare(args: &[String]) -> Result<ParsedArgs, ToolExit> {
+    let given = SPEC.parse(args).map_err(|thrown| ToolExit::Usage(thrown.text().to_owned()))?;
     SPEC.begin(&given)?;
     given.require(&["bootstrap-server"])?;
     given.exactly_one(&["topic", "include"])?;
@@ -78,14 +78,14 @@ fn prepare(args: &[String]) -> Result<Given, Stop> {
     Ok(given)
 }
 
-fn properties(given: &Given) -> Result<Vec<(String, String)>, Thrown> {
+fn properties(given: &ParsedArgs) -> Result<Vec<(String, String)>, JavaException> {
     let file = given.one(if given.has("consumer.config") { "consumer.config" } else { "command-config" })?;
     let mut properties = file.map_or_else(|| Ok(Vec::new()), load_properties)?;
     for (name, value) in key_values(given.all("command-property")) {
         properties = with(properties, &name, &value);
     }
     let group = format!("perf-consumer-{}", andiron_protocol::Uuid::new_v4().as_u128() % 100_000);
-    let number = |name: &str, default: i32| Ok::<_, Thrown>(given.int(name)?.unwrap_or(default).to_string());
+    let number = |name: &str, default: i32| Ok::<_, JavaException>(given.int(name)?.unwrap_or(default).to_string());
     for (name, value) in [
         ("bootstrap.servers", given.one("bootstrap-server")?.unwrap_or_default()),
         ("group.id", given.one("group")?.unwrap_or(&group)),
@@ -104,7 +104,7 @@ fn properties(given: &Given) -> Result<Vec<(String, String)>, Thrown> {
 
 /// How long the consumer was without partitions, as its listener sees it.
 #[derive(Debug, Default)]
-struct Joining {
+struct RebalanceTime {
     /// All of it, in ms.
     total: AtomicI64,
     /// Since the last report.
@@ -113,7 +113,7 @@ struct Joining {
     held: AtomicUsize,
 }
 
-struct Listener(Arc<Joining>);
+struct Listener(Arc<RebalanceTime>);
 
 #[async_trait::async_trait]
 impl RebalanceListener for Listener {
@@ -142,7 +142,7 @@ struct Read {
     records: i64,
 }
 
-async fn measure(given: &Given) -> Result<(), Thrown> {
+async fn measure(given: &ParsedArgs) -> Result<(), JavaException> {
     let detailed = given.has("show-detailed-stats");
     let date_format = given.one("date-format")?.unwrap_or("yyyy-MM-dd HH:mm:ss:SSS");
     if !given.has("hide-header") {
@@ -153,7 +153,7 @@ async fn measure(given: &Given) -> Result<(), Thrown> {
     }
     let mut consumer = consumer(properties(given)?)?;
     let started = now_ms();
-    let joining = Arc::new(Joining { since: AtomicI64::new(started), ..Joining::default() });
+    let joining = Arc::new(RebalanceTime { since: AtomicI64::new(started), ..RebalanceTime::default() });
     consumer.set_rebalance_listener(Some(Box::new(Listener(joining.clone()))));
     match given.one("topic")? {
         Some(topic) => consumer.subscribe([topic]).await?,
@@ -183,16 +183,16 @@ async fn measure(given: &Given) -> Result<(), Thrown> {
 }
 
 async fn consume(
-    given: &Given,
+    given: &ParsedArgs,
     consumer: &mut Consumer,
-    joining: &Joining,
+    joining: &RebalanceTime,
     detailed: Option<&str>,
-) -> Result<Read, Thrown> {
+) -> Result<Read, JavaException> {
     let wanted = given.long("messages")?.or(given.long("num-records")?).unwrap_or(0);
     let timeout = given.long("timeout")?.unwrap_or(10_000);
     let interval = given.long("reporting-interval")?.unwrap_or(5_000);
     if interval <= 0 {
-        return Err(Thrown::illegal("Reporting interval must be greater than 0."));
+        return Err(JavaException::illegal("Reporting interval must be greater than 0."));
     }
     let mut read = Read { at: now_ms(), ..Read::default() };
     let (mut reported, mut last_record) = (read, read.at);
@@ -223,7 +223,7 @@ async fn consume(
     Ok(read)
 }
 
-fn report(read: &Read, before: &Read, joined: i64, date_format: &str) -> Result<(), Thrown> {
+fn report(read: &Read, before: &Read, joined: i64, date_format: &str) -> Result<(), JavaException> {
     let elapsed = (read.at - before.at) as f64;
     let megabytes = (read.bytes - before.bytes) as f64 / MEGABYTE;
     let records = (read.records - before.records) as f64;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use andiron_client::{Client, ClientConfig, CommitError, Consumer, ConsumerError, FetchError};
 
-use super::failure::{ILLEGAL_ARGUMENT, Thrown};
+use super::failure::{ILLEGAL_ARGUMENT, JavaException};
 use super::sending::constructing;
 
 /// How long a consumer may take to leave.
@@ -12,18 +12,18 @@ const CLOSE: Duration = Duration::from_secs(30);
 const KAFKA: &str = "org.apache.kafka.common.KafkaException";
 
 /// `new KafkaConsumer(properties)`. Must be called within a runtime.
-pub(crate) fn consumer(properties: Vec<(String, String)>) -> Result<Consumer, Thrown> {
+pub(crate) fn consumer(properties: Vec<(String, String)>) -> Result<Consumer, JavaException> {
     let made = ClientConfig::from_properties(properties).and_then(|config| Client::new(config).consumer());
     made.map_err(|error| constructing(error, "Failed to construct kafka consumer"))
 }
 
-/// `consumer.close()`: what cannot be committed any more is told to nobody, as in Java.
+/// Closes the consumer. A failed final commit is ignored, as in Java.
 pub(crate) async fn close(consumer: Consumer) {
     let _ = consumer.close(CLOSE).await;
 }
 
-impl From<ConsumerError> for Thrown {
-    fn from(error: ConsumerError) -> Thrown {
+impl From<ConsumerError> for JavaException {
+    fn from(error: ConsumerError) -> JavaException {
         let class = match &error {
             ConsumerError::NothingToRead | ConsumerError::IllegalState(_) | ConsumerError::Closed => {
                 "java.lang.IllegalStateException"
@@ -33,7 +33,7 @@ impl From<ConsumerError> for Thrown {
             ConsumerError::NoOffset { .. } => "org.apache.kafka.clients.consumer.NoOffsetForPartitionException",
             ConsumerError::OffsetOutOfRange { .. } => "org.apache.kafka.clients.consumer.OffsetOutOfRangeException",
             ConsumerError::LogTruncation { .. } => "org.apache.kafka.clients.consumer.LogTruncationException",
-            ConsumerError::Group { code, message } => return Thrown::of(*code, message),
+            ConsumerError::Group { code, message } => return JavaException::of(*code, message),
             ConsumerError::Commit(CommitError::NotAMember) => "org.apache.kafka.clients.consumer.CommitFailedException",
             ConsumerError::Commit(CommitError::Rebalancing) => {
                 "org.apache.kafka.common.errors.RebalanceInProgressException"
@@ -43,10 +43,10 @@ impl From<ConsumerError> for Thrown {
             }
             ConsumerError::Metadata(error) => return error.clone().into(),
             ConsumerError::ListOffsets(error) => return error.clone().into(),
-            ConsumerError::Fetch(FetchError::Refused { code, .. }) => return Thrown::of(*code, ""),
+            ConsumerError::Fetch(FetchError::Refused { code, .. }) => return JavaException::of(*code, ""),
             ConsumerError::TimedOut { .. } => "org.apache.kafka.common.errors.TimeoutException",
             ConsumerError::Commit(_) | ConsumerError::Fetch(_) => KAFKA,
         };
-        Thrown::new(class, error.to_string())
+        JavaException::new(class, error.to_string())
     }
 }

@@ -3,20 +3,20 @@
 use andiron_client::{Admin, TopicPartition};
 use serde_json::{Value, json};
 
-use super::failure::{Stop, Thrown};
+use super::failure::{ToolExit, JavaException};
 use super::java::{hash_order, partition_hash};
-use super::options::{Given, Spec, value};
+use super::options::{ParsedArgs, ToolSpec, value};
 use super::print::{Rows, say};
 use super::session::{admin_of, block_on, read_file};
 
 const ADMIN_OPERATION: &str = "org.apache.kafka.tools.AdminOperationException";
 
-pub(super) const SPEC: Spec = Spec {
+pub(super) const SPEC: ToolSpec = ToolSpec {
     tool: "kafka-delete-records",
     about: "This tool helps to delete records of the given partitions down to the specified offset.",
     json: true,
     flags: &[
-        value("bootstrap-server", "host:port,...", "Where the cluster is. Required."),
+        value("bootstrap-server", "host:port,...", "Brokers to connect to. Required."),
         value(
             "offset-json-file",
             "file",
@@ -27,10 +27,10 @@ pub(super) const SPEC: Spec = Spec {
 };
 
 pub(super) fn run(args: &[String]) -> u8 {
-    SPEC.end(act(args), Thrown::told)
+    SPEC.end(act(args), JavaException::told)
 }
 
-fn act(args: &[String]) -> Result<(), Stop> {
+fn act(args: &[String]) -> Result<(), ToolExit> {
     let given = SPEC.parse(args)?;
     SPEC.begin(&given)?;
     given.require(&["bootstrap-server", "offset-json-file"])?;
@@ -40,11 +40,11 @@ fn act(args: &[String]) -> Result<(), Stop> {
     block_on(delete(&given, &admin, below))?
 }
 
-fn wrong(message: impl Into<String>) -> Thrown {
-    Thrown::new(ADMIN_OPERATION, message)
+fn wrong(message: impl Into<String>) -> JavaException {
+    JavaException::new(ADMIN_OPERATION, message)
 }
 
-fn below(text: &str) -> Result<Vec<(TopicPartition, i64)>, Thrown> {
+fn below(text: &str) -> Result<Vec<(TopicPartition, i64)>, JavaException> {
     let file: Value = serde_json::from_str(text).map_err(|_| wrong("The input string is not a valid JSON"))?;
     let version = match file.get("version") {
         None => 1,
@@ -69,7 +69,7 @@ fn below(text: &str) -> Result<Vec<(TopicPartition, i64)>, Thrown> {
         twice.dedup();
         let twice = hash_order(twice, |p| partition_hash(&p.topic, p.partition));
         let names: Vec<String> = twice.iter().map(TopicPartition::to_string).collect();
-        return Err(Thrown::new(
+        return Err(JavaException::new(
             "org.apache.kafka.tools.AdminCommandFailedException",
             format!("Offset json file contains duplicate topic partitions: {}", names.join(",")),
         ));
@@ -77,16 +77,16 @@ fn below(text: &str) -> Result<Vec<(TopicPartition, i64)>, Thrown> {
     Ok(hash_order(below, |(p, _)| partition_hash(&p.topic, p.partition)))
 }
 
-async fn delete(given: &Given, admin: &Admin, below: Vec<(TopicPartition, i64)>) -> Result<(), Stop> {
+async fn delete(given: &ParsedArgs, admin: &Admin, below: Vec<(TopicPartition, i64)>) -> Result<(), ToolExit> {
     let mut rows = Rows::default();
     if !given.json() {
         say("Executing records delete operation");
         say("Records delete operation completed:");
     }
     for (partition, outcome) in admin.delete_records(&below).await? {
-        let outcome = outcome.map_err(|code| Thrown::of(code, "").in_execution());
+        let outcome = outcome.map_err(|code| JavaException::of(code, "").in_execution());
         if given.json() {
-            let (low, error) = (outcome.as_ref().ok(), outcome.as_ref().err().map(Thrown::text));
+            let (low, error) = (outcome.as_ref().ok(), outcome.as_ref().err().map(JavaException::text));
             rows.row([
                 ("topic", json!(*partition.topic)),
                 ("partition", json!(partition.partition)),

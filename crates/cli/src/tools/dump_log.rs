@@ -12,15 +12,15 @@ use std::path::{Path, PathBuf};
 
 use andiron_storage::inspect;
 
-use super::failure::{Stop, Thrown};
-use super::options::{Given, Spec, flag, maybe_value, value};
+use super::failure::{ToolExit, JavaException};
+use super::options::{ParsedArgs, ToolSpec, flag, maybe_value, value};
 use decoder::{Decoder, Plain};
 use findings::Findings;
 
 const STRING_DECODER: &str = "org.apache.kafka.tools.api.StringDecoder";
 
 /// The options.
-pub(super) const SPEC: Spec = Spec {
+pub(super) const SPEC: ToolSpec = ToolSpec {
     tool: "kafka-dump-log",
     about: "This tool helps to parse a log file and dump its contents to the console, useful for debugging a seemingly corrupt log segment.",
     flags: &[
@@ -51,9 +51,9 @@ pub(super) const SPEC: Spec = Spec {
 pub(super) fn run(args: &[String]) -> u8 {
     match begin(args) {
         Ok(()) => 0,
-        Err(Stop::Exit(code)) => code,
-        Err(Stop::Usage(sentence)) => SPEC.usage(&sentence),
-        Err(Stop::Thrown(thrown)) => {
+        Err(ToolExit::Exit(code)) => code,
+        Err(ToolExit::Usage(sentence)) => SPEC.usage(&sentence),
+        Err(ToolExit::Exception(thrown)) => {
             let code = thrown.uncaught();
             SPEC.suggest(thrown.text());
             code
@@ -61,7 +61,7 @@ pub(super) fn run(args: &[String]) -> u8 {
     }
 }
 
-fn begin(args: &[String]) -> Result<(), Stop> {
+fn begin(args: &[String]) -> Result<(), ToolExit> {
     let given = SPEC.parse(args)?;
     SPEC.begin(&given)?;
     given.require(&["files"])?;
@@ -75,7 +75,7 @@ fn begin(args: &[String]) -> Result<(), Stop> {
 /// What is asked for. As in the original an option's value is not looked at before it is needed.
 #[derive(Debug)]
 struct Options<'a> {
-    given: &'a Given,
+    given: &'a ParsedArgs,
 }
 
 impl Options<'_> {
@@ -83,7 +83,7 @@ impl Options<'_> {
         self.given.has(name)
     }
 
-    fn files(&self) -> Result<Vec<String>, Thrown> {
+    fn files(&self) -> Result<Vec<String>, JavaException> {
         let mut files: Vec<String> =
             self.given.one("files")?.unwrap_or_default().split(',').map(str::to_owned).collect();
         while files.len() > 1 && files.last().is_some_and(String::is_empty) {
@@ -105,15 +105,15 @@ impl Options<'_> {
         ])
     }
 
-    fn max_message_size(&self) -> Result<i32, Thrown> {
+    fn max_message_size(&self) -> Result<i32, JavaException> {
         Ok(self.given.int("max-message-size")?.unwrap_or(5 << 20))
     }
 
-    fn max_bytes(&self) -> Result<i32, Thrown> {
+    fn max_bytes(&self) -> Result<i32, JavaException> {
         Ok(self.given.int("max-bytes")?.unwrap_or(i32::MAX))
     }
 
-    fn decoder(&self) -> Result<Decoder, Thrown> {
+    fn decoder(&self) -> Result<Decoder, JavaException> {
         let topics = [
             ("offsets-decoder", Decoder::Offsets),
             ("transaction-log-decoder", Decoder::TransactionLog),
@@ -124,7 +124,7 @@ impl Options<'_> {
         }
         if self.has("remote-log-metadata-decoder") {
             let text = "--remote-log-metadata-decoder is not supported: there is no remote log here";
-            return Err(Thrown::new("java.lang.UnsupportedOperationException", text));
+            return Err(JavaException::new("java.lang.UnsupportedOperationException", text));
         }
         if self.has("share-group-state-decoder") {
             return Ok(Decoder::ShareGroupState);
@@ -136,7 +136,7 @@ impl Options<'_> {
 }
 
 /// Shows one file after the other; what disagrees comes last, on `err`.
-fn dump(options: &Options<'_>, out: &mut dyn Write, err: &mut dyn Write) -> Result<(), Thrown> {
+fn dump(options: &Options<'_>, out: &mut dyn Write, err: &mut dyn Write) -> Result<(), JavaException> {
     let mut findings = Findings::default();
     for file in &options.files()? {
         let shown = java_path(file);
@@ -156,7 +156,7 @@ fn dump(options: &Options<'_>, out: &mut dyn Write, err: &mut dyn Write) -> Resu
     written(findings.tell(err))
 }
 
-fn dump_producers(path: &Path, out: &mut dyn Write, err: &mut dyn Write) -> Result<(), Thrown> {
+fn dump_producers(path: &Path, out: &mut dyn Write, err: &mut dyn Write) -> Result<(), JavaException> {
     let producers = match inspect::producers(&read(path)?) {
         Ok(producers) => producers,
         Err(fault) => return written(writeln!(err, "{fault}")),
@@ -187,7 +187,7 @@ fn dump_producers(path: &Path, out: &mut dyn Write, err: &mut dyn Write) -> Resu
     Ok(())
 }
 
-fn dump_aborted(path: &Path, out: &mut dyn Write) -> Result<(), Thrown> {
+fn dump_aborted(path: &Path, out: &mut dyn Write) -> Result<(), JavaException> {
     base_offset(path)?;
     // An index of aborted transactions that is not there is one without entries.
     if !path.exists() {
@@ -200,7 +200,7 @@ fn dump_aborted(path: &Path, out: &mut dyn Write) -> Result<(), Thrown> {
             "Unexpected aborted transaction version {version} in transaction index {}, current version is 0",
             file.display()
         );
-        return Err(Thrown::new("org.apache.kafka.common.KafkaException", text));
+        return Err(JavaException::new("org.apache.kafka.common.KafkaException", text));
     }
     for (version, aborted) in entries {
         written(writeln!(
@@ -213,27 +213,27 @@ fn dump_aborted(path: &Path, out: &mut dyn Write) -> Result<(), Thrown> {
 }
 
 /// A file that cannot be opened or read.
-fn unreadable(path: &Path, error: &io::Error) -> Thrown {
+fn unreadable(path: &Path, error: &io::Error) -> JavaException {
     let path = path.display().to_string();
     match error.kind() {
-        io::ErrorKind::NotFound => Thrown::new("java.nio.file.NoSuchFileException", path),
-        io::ErrorKind::PermissionDenied => Thrown::new("java.nio.file.AccessDeniedException", path),
-        _ => Thrown::new("java.io.IOException", format!("{path}: {error}")),
+        io::ErrorKind::NotFound => JavaException::new("java.nio.file.NoSuchFileException", path),
+        io::ErrorKind::PermissionDenied => JavaException::new("java.nio.file.AccessDeniedException", path),
+        _ => JavaException::new("java.io.IOException", format!("{path}: {error}")),
     }
 }
 
 /// A text that should be a number.
-fn not_a_number(text: &str) -> Thrown {
-    Thrown::new("java.lang.NumberFormatException", format!("For input string: \"{text}\""))
+fn not_a_number(text: &str) -> JavaException {
+    JavaException::new("java.lang.NumberFormatException", format!("For input string: \"{text}\""))
 }
 
 /// The whole of a small file.
-fn read(path: &Path) -> Result<Vec<u8>, Thrown> {
+fn read(path: &Path) -> Result<Vec<u8>, JavaException> {
     std::fs::read(path).map_err(|error| unreadable(path, &error))
 }
 
 /// The offset that a segment's file names begin with.
-fn base_offset(path: &Path) -> Result<i64, Thrown> {
+fn base_offset(path: &Path) -> Result<i64, JavaException> {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let digits = name.split('.').next().unwrap_or_default();
     digits.parse().map_err(|_| not_a_number(digits))
@@ -261,8 +261,8 @@ fn absolute(path: &Path) -> PathBuf {
 }
 
 /// A reader that went away (`… | head`) ends the tool.
-fn written(done: io::Result<()>) -> Result<(), Thrown> {
-    done.map_err(|error| Thrown::new("java.io.IOException", error.to_string()))
+fn written(done: io::Result<()>) -> Result<(), JavaException> {
+    done.map_err(|error| JavaException::new("java.io.IOException", error.to_string()))
 }
 
 #[cfg(test)]

@@ -11,10 +11,10 @@ use bytes::Bytes;
 
 use super::clock::now_ms;
 use super::consuming::{close, consumer};
-use super::failure::{Stop, Thrown};
+use super::failure::{ToolExit, JavaException};
 use super::java_format::fixed;
 use super::java_random::JavaRandom;
-use super::options::{Given, Spec, maybe_value, value};
+use super::options::{ParsedArgs, ToolSpec, maybe_value, value};
 use super::print::{complain, say};
 use super::sending::producer;
 use super::session::{block_on, load_properties, with};
@@ -22,7 +22,7 @@ use super::session::{block_on, load_properties, with};
 const POLL: Duration = Duration::from_secs(60);
 const REQUIRED: &[&str] = &["bootstrap-server", "topic", "num-records", "producer-acks", "record-size"];
 
-pub(super) const SPEC: Spec = Spec {
+pub(super) const SPEC: ToolSpec = ToolSpec {
     tool: "kafka-e2e-latency",
     about: "This tool measures end-to-end latency in Kafka by sending messages and timing their reception.",
     json: false,
@@ -49,12 +49,12 @@ pub(super) fn run(args: &[String]) -> u8 {
             return 1;
         }
     };
-    let done = prepare(&args).and_then(|asked| block_on(measure(&asked)).and_then(|done| done).map_err(Stop::Thrown));
+    let done = prepare(&args).and_then(|asked| block_on(measure(&asked)).and_then(|done| done).map_err(ToolExit::Exception));
     match done {
         Ok(()) => 0,
-        Err(Stop::Exit(code)) => code,
-        Err(Stop::Usage(sentence)) => SPEC.usage(&sentence),
-        Err(Stop::Thrown(thrown)) => {
+        Err(ToolExit::Exit(code)) => code,
+        Err(ToolExit::Usage(sentence)) => SPEC.usage(&sentence),
+        Err(ToolExit::Exception(thrown)) => {
             complain(thrown.text());
             complain(thrown.trace());
             1
@@ -82,7 +82,7 @@ fn by_name(args: &[String]) -> Result<Vec<String>, String> {
 }
 
 /// What is measured.
-struct Asked {
+struct Settings {
     topic: String,
     records: usize,
     acks: String,
@@ -94,26 +94,26 @@ struct Asked {
     properties: Vec<(String, String)>,
 }
 
-fn prepare(args: &[String]) -> Result<Asked, Stop> {
-    let given = SPEC.parse(args).map_err(|thrown| Stop::Usage(thrown.text().to_owned()))?;
+fn prepare(args: &[String]) -> Result<Settings, ToolExit> {
+    let given = SPEC.parse(args).map_err(|thrown| ToolExit::Usage(thrown.text().to_owned()))?;
     SPEC.begin(&given)?;
     given.require(REQUIRED)?;
     let acks = given.one("producer-acks")?.unwrap_or_default().to_owned();
     if !["1", "all"].contains(&acks.as_str()) {
         let sentence = "Invalid value for --producer-acks. Latency testing requires synchronous acknowledgement. Please use '1' or 'all'.";
-        return Err(Stop::Usage(sentence.to_owned()));
+        return Err(ToolExit::Usage(sentence.to_owned()));
     }
     let file = given.one("command-config")?;
     let properties = file.map_or_else(|| Ok(Vec::new()), load_properties);
     let size = |name: &str| number(&given, name, 0, "a non-negative integer");
     let records = match given.int("num-records")?.unwrap_or(0) {
         records if records > 0 => records.unsigned_abs() as usize,
-        _ => return Err(Stop::Usage("Value for --num-records must be a positive integer.".to_owned())),
+        _ => return Err(ToolExit::Usage("Value for --num-records must be a positive integer.".to_owned())),
     };
     let (size_of_value, key_size) = (size("record-size")?, size("record-key-size")?);
     let header_key_size = size("record-header-key-size")?;
     let header_size = number(&given, "record-header-size", -1, "a non-negative integer or -1 for null header value")?;
-    let asked = Asked {
+    let asked = Settings {
         topic: given.one("topic")?.unwrap_or_default().to_owned(),
         records,
         acks,
@@ -128,14 +128,14 @@ fn prepare(args: &[String]) -> Result<Asked, Stop> {
 }
 
 /// A size; `None` for -1, where that is allowed.
-fn number(given: &Given, name: &str, least: i32, what: &str) -> Result<Option<usize>, Stop> {
+fn number(given: &ParsedArgs, name: &str, least: i32, what: &str) -> Result<Option<usize>, ToolExit> {
     match given.int(name)?.unwrap_or(0) {
-        size if size < least => Err(Stop::Usage(format!("Value for --{name} must be {what}."))),
+        size if size < least => Err(ToolExit::Usage(format!("Value for --{name} must be {what}."))),
         size => Ok(usize::try_from(size).ok()),
     }
 }
 
-async fn measure(asked: &Asked) -> Result<(), Thrown> {
+async fn measure(asked: &Settings) -> Result<(), JavaException> {
     let mut reading = asked.properties.clone();
     for (name, value) in [
         ("group.id", format!("test-group-{}", now_ms()).as_str()),
@@ -160,7 +160,7 @@ async fn measure(asked: &Asked) -> Result<(), Thrown> {
     let mut random = JavaRandom::new(0);
     let (mut total, mut latencies) = (Duration::ZERO, Vec::with_capacity(asked.records));
     for number in 0..asked.records {
-        let sent = Sent::new(&mut random, asked);
+        let sent = Payload::new(&mut random, asked);
         let began = Instant::now();
         let outcome = there_and_back(&producer, &mut consumer, asked, &sent).await;
         let elapsed = began.elapsed();
@@ -187,7 +187,7 @@ async fn measure(asked: &Asked) -> Result<(), Thrown> {
 }
 
 /// The topic's partitions; it is made if it is not there.
-async fn partitions(asked: &Asked) -> Result<Vec<TopicPartition>, Thrown> {
+async fn partitions(asked: &Settings) -> Result<Vec<TopicPartition>, JavaException> {
     let client = Client::new(ClientConfig::from_properties(asked.properties.clone())?);
     let known = client.topics(&Topics::All).await?;
     if !known.iter().any(|topic| *topic.name == *asked.topic) {
@@ -220,17 +220,17 @@ async fn partitions(asked: &Asked) -> Result<Vec<TopicPartition>, Thrown> {
     Ok((0..).zip(&topic.partitions).map(|(number, _)| TopicPartition::new(topic.name.clone(), number)).collect())
 }
 
-async fn create(client: &Client, topic: NewTopic) -> Result<(), Thrown> {
+async fn create(client: &Client, topic: NewTopic) -> Result<(), JavaException> {
     let made = client.admin().create_topics(&[topic], false).await?;
-    made.into_iter().try_for_each(|topic| topic.result).map_err(Thrown::from)
+    made.into_iter().try_for_each(|topic| topic.result).map_err(JavaException::from)
 }
 
 async fn there_and_back(
     producer: &Producer,
     consumer: &mut Consumer,
-    asked: &Asked,
-    sent: &Sent,
-) -> Result<Vec<ConsumerRecord>, Thrown> {
+    asked: &Settings,
+    sent: &Payload,
+) -> Result<Vec<ConsumerRecord>, JavaException> {
     let headers: Vec<Header<'_>> =
         sent.headers.iter().map(|(key, value)| Header { key, value: value.as_deref() }).collect();
     let record = ProducerRecord {
@@ -241,7 +241,7 @@ async fn there_and_back(
         ..ProducerRecord::default()
     };
     let delivery = producer.send(&record).await?;
-    delivery.wait().await.map_err(|error| Thrown::from(error).within("java.util.concurrent.ExecutionException"))?;
+    delivery.wait().await.map_err(|error| JavaException::from(error).within("java.util.concurrent.ExecutionException"))?;
     Ok(consumer.poll(POLL).await?.into_iter().collect())
 }
 
@@ -251,14 +251,14 @@ type SentHeader = (String, Option<Vec<u8>>);
 type ReadHeader = (Bytes, Option<Bytes>);
 
 /// What one record carries: one letter each, drawn in the original's order.
-struct Sent {
+struct Payload {
     key: Vec<u8>,
     value: Vec<u8>,
     headers: Vec<SentHeader>,
 }
 
-impl Sent {
-    fn new(random: &mut JavaRandom, asked: &Asked) -> Sent {
+impl Payload {
+    fn new(random: &mut JavaRandom, asked: &Settings) -> Payload {
         let mut letters = |size: usize| vec![b'A' + random.below(26) as u8; size];
         let (key, value) = (letters(asked.key_size), letters(asked.size));
         let mut headers = Vec::new();
@@ -266,11 +266,11 @@ impl Sent {
             let name = String::from_utf8_lossy(&letters(asked.header_key_size)).into_owned();
             headers.push((name, asked.header_size.map(&mut letters)));
         }
-        Sent { key, value, headers }
+        Payload { key, value, headers }
     }
 
-    fn check(&self, records: &[ConsumerRecord]) -> Result<(), Thrown> {
-        let wrong = |text: String| Err(Thrown::new("java.lang.RuntimeException", text));
+    fn check(&self, records: &[ConsumerRecord]) -> Result<(), JavaException> {
+        let wrong = |text: String| Err(JavaException::new("java.lang.RuntimeException", text));
         let Some(record) = records.first() else {
             return wrong(format!("poll() timed out before finding a result (timeout:[{}ms])", POLL.as_millis()));
         };

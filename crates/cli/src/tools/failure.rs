@@ -11,60 +11,60 @@ use super::print::complain;
 
 /// Why a tool stops before its end.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Stop {
+pub(crate) enum ToolExit {
     /// `CommandLineUtils.printUsageAndExit`: the sentence and the help on standard error, exit code 1.
     Usage(String),
     /// All is said; the exit code.
     Exit(u8),
     /// An exception; each tool has its own way to report one.
-    Thrown(Thrown),
+    Exception(JavaException),
 }
 
 /// An exception as Java's tools print it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Thrown {
+pub(crate) struct JavaException {
     /// The class with its package.
     pub(crate) class: String,
     /// `getMessage()`; `None` for null.
     pub(crate) message: Option<String>,
     /// `getCause()`.
-    pub(crate) cause: Option<Box<Thrown>>,
+    pub(crate) cause: Option<Box<JavaException>>,
     /// `getSuppressed()`.
-    pub(crate) suppressed: Vec<Thrown>,
+    pub(crate) suppressed: Vec<JavaException>,
 }
 
 pub(crate) const ILLEGAL_ARGUMENT: &str = "java.lang.IllegalArgumentException";
 const TIMEOUT: &str = "org.apache.kafka.common.errors.TimeoutException";
 
-impl Thrown {
+impl JavaException {
     /// An exception of a class with a message.
-    pub(crate) fn new(class: impl Into<String>, message: impl Into<String>) -> Thrown {
-        Thrown { class: class.into(), message: Some(message.into()), cause: None, suppressed: Vec::new() }
+    pub(crate) fn new(class: impl Into<String>, message: impl Into<String>) -> JavaException {
+        JavaException { class: class.into(), message: Some(message.into()), cause: None, suppressed: Vec::new() }
     }
 
     /// An exception of a class without a message.
-    pub(crate) fn bare(class: impl Into<String>) -> Thrown {
-        Thrown { message: None, ..Thrown::new(class, "") }
+    pub(crate) fn bare(class: impl Into<String>) -> JavaException {
+        JavaException { message: None, ..JavaException::new(class, "") }
     }
 
     /// `IllegalArgumentException`.
-    pub(crate) fn illegal(message: impl Into<String>) -> Thrown {
-        Thrown::new(ILLEGAL_ARGUMENT, message)
+    pub(crate) fn illegal(message: impl Into<String>) -> JavaException {
+        JavaException::new(ILLEGAL_ARGUMENT, message)
     }
 
     /// The exception of an error code, in the broker's words if it had any.
-    pub(crate) fn of(code: ErrorCode, words: &str) -> Thrown {
+    pub(crate) fn of(code: ErrorCode, words: &str) -> JavaException {
         let message = if words.is_empty() { exceptions::message(code) } else { words };
-        Thrown::new(exceptions::class(code), message)
+        JavaException::new(exceptions::class(code), message)
     }
 
     /// This one as the cause of another, which then says what this one says, as `new RuntimeException(e)` does.
-    pub(crate) fn within(self, class: &str) -> Thrown {
-        Thrown { cause: Some(Box::new(self.clone())), ..Thrown::new(class, self.to_string()) }
+    pub(crate) fn within(self, class: &str) -> JavaException {
+        JavaException { cause: Some(Box::new(self.clone())), ..JavaException::new(class, self.to_string()) }
     }
 
     /// As a call of Java's admin client throws it from `KafkaFuture.get`.
-    pub(crate) fn in_execution(self) -> Thrown {
+    pub(crate) fn in_execution(self) -> JavaException {
         self.within("java.util.concurrent.ExecutionException")
     }
 
@@ -98,18 +98,18 @@ impl Thrown {
     }
 
     /// As an exception within a `RuntimeException`, of a future whose failure was not told apart.
-    pub(crate) fn in_runtime(self) -> Thrown {
+    pub(crate) fn in_runtime(self) -> JavaException {
         self.in_execution().within("java.lang.RuntimeException")
     }
 
-    /// What the Java machine prints of an exception that nobody catches; the exit code is 1.
+    /// Prints the exception as the JVM prints an uncaught one; the exit code is 1.
     pub(crate) fn uncaught(&self) -> u8 {
         complain(format!("Exception in thread \"main\" {}", self.trace()));
         1
     }
 }
 
-impl fmt::Display for Thrown {
+impl fmt::Display for JavaException {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.message {
             Some(message) => write!(f, "{}: {message}", self.class),
@@ -118,81 +118,81 @@ impl fmt::Display for Thrown {
     }
 }
 
-impl From<Thrown> for Stop {
-    fn from(thrown: Thrown) -> Stop {
-        Stop::Thrown(thrown)
+impl From<JavaException> for ToolExit {
+    fn from(thrown: JavaException) -> ToolExit {
+        ToolExit::Exception(thrown)
     }
 }
 
-impl From<(ErrorCode, String)> for Thrown {
-    fn from((code, words): (ErrorCode, String)) -> Thrown {
-        Thrown::of(code, &words)
+impl From<(ErrorCode, String)> for JavaException {
+    fn from((code, words): (ErrorCode, String)) -> JavaException {
+        JavaException::of(code, &words)
     }
 }
 
-impl From<AdminError> for Thrown {
-    fn from(error: AdminError) -> Thrown {
+impl From<AdminError> for JavaException {
+    fn from(error: AdminError) -> JavaException {
         match error {
-            AdminError::Refused { code, detail } => Thrown::of(code, detail.strip_prefix(": ").unwrap_or(&detail)),
+            AdminError::Refused { code, detail } => JavaException::of(code, detail.strip_prefix(": ").unwrap_or(&detail)),
             AdminError::Metadata(error) => error.into(),
             AdminError::TimedOut { call, .. } => {
-                Thrown::new(TIMEOUT, format!("Timed out waiting for a node assignment. Call: {call}"))
+                JavaException::new(TIMEOUT, format!("Timed out waiting for a node assignment. Call: {call}"))
             }
-            AdminError::Unsupported { call } => Thrown::new(
+            AdminError::Unsupported { call } => JavaException::new(
                 "org.apache.kafka.common.errors.UnsupportedVersionException",
                 format!("The node does not support {}", call.to_ascii_uppercase()),
             ),
-            AdminError::Protocol(what) => Thrown::new("org.apache.kafka.common.KafkaException", what),
+            AdminError::Protocol(what) => JavaException::new("org.apache.kafka.common.KafkaException", what),
         }
     }
 }
 
-impl From<MetadataError> for Thrown {
-    fn from(error: MetadataError) -> Thrown {
+impl From<MetadataError> for JavaException {
+    fn from(error: MetadataError) -> JavaException {
         match error {
-            MetadataError::UnknownTopic { .. } => Thrown::of(ErrorCode::UnknownTopicOrPartition, ""),
-            MetadataError::InvalidTopic { .. } => Thrown::of(ErrorCode::InvalidTopicException, ""),
-            MetadataError::Refused { code, .. } => Thrown::of(code, ""),
+            MetadataError::UnknownTopic { .. } => JavaException::of(ErrorCode::UnknownTopicOrPartition, ""),
+            MetadataError::InvalidTopic { .. } => JavaException::of(ErrorCode::InvalidTopicException, ""),
+            MetadataError::Refused { code, .. } => JavaException::of(code, ""),
             MetadataError::TimedOut { .. } => {
-                Thrown::new(TIMEOUT, "Timed out waiting for a node assignment. Call: describeTopics")
+                JavaException::new(TIMEOUT, "Timed out waiting for a node assignment. Call: describeTopics")
             }
             // What TLS has against the other side is the cause, as in Java.
-            MetadataError::Authentication(AuthenticationError::Ssl(cause)) => Thrown {
-                cause: Some(Box::new(Thrown::new("javax.net.ssl.SSLHandshakeException", cause.as_str()))),
-                ..Thrown::new(AuthenticationError::Ssl(cause).class(), "SSL handshake failed")
+            MetadataError::Authentication(AuthenticationError::Ssl(cause)) => JavaException {
+                cause: Some(Box::new(JavaException::new("javax.net.ssl.SSLHandshakeException", cause.as_str()))),
+                ..JavaException::new(AuthenticationError::Ssl(cause).class(), "SSL handshake failed")
             },
-            MetadataError::Authentication(error) => Thrown::new(error.class(), error.to_string()),
+            MetadataError::Authentication(error) => JavaException::new(error.class(), error.to_string()),
             MetadataError::InvalidPattern { .. } | MetadataError::Protocol(_) => {
-                Thrown::new("org.apache.kafka.common.KafkaException", error.to_string())
+                JavaException::new("org.apache.kafka.common.KafkaException", error.to_string())
             }
         }
     }
 }
 
-impl From<ListOffsetsError> for Thrown {
-    fn from(error: ListOffsetsError) -> Thrown {
+impl From<ListOffsetsError> for JavaException {
+    fn from(error: ListOffsetsError) -> JavaException {
         match error {
             ListOffsetsError::Metadata(error) => error.into(),
-            ListOffsetsError::Refused { code, .. } => Thrown::of(code, ""),
+            ListOffsetsError::Refused { code, .. } => JavaException::of(code, ""),
             ListOffsetsError::TimedOut { .. } => {
-                Thrown::new(TIMEOUT, "Timed out waiting for a node assignment. Call: listOffsets")
+                JavaException::new(TIMEOUT, "Timed out waiting for a node assignment. Call: listOffsets")
             }
-            ListOffsetsError::Protocol(what) => Thrown::new("org.apache.kafka.common.KafkaException", what),
+            ListOffsetsError::Protocol(what) => JavaException::new("org.apache.kafka.common.KafkaException", what),
         }
     }
 }
 
-impl From<ConfigError> for Thrown {
-    fn from(error: ConfigError) -> Thrown {
-        Thrown::new("org.apache.kafka.common.config.ConfigException", error.to_string())
+impl From<ConfigError> for JavaException {
+    fn from(error: ConfigError) -> JavaException {
+        JavaException::new("org.apache.kafka.common.config.ConfigException", error.to_string())
     }
 }
 
 macro_rules! stops_by {
     ($($error:ty),*) => {
-        $(impl From<$error> for Stop {
-            fn from(error: $error) -> Stop {
-                Stop::Thrown(error.into())
+        $(impl From<$error> for ToolExit {
+            fn from(error: $error) -> ToolExit {
+                ToolExit::Exception(error.into())
             }
         })*
     };

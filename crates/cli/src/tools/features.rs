@@ -6,8 +6,8 @@ use andiron_client::Admin;
 use andiron_client::admin::FeatureUpdate;
 use serde_json::json;
 
-use super::arguments::{Arg, Arguments, Command, Kind, Parser, Takes, Unparsed, arg, switch};
-use super::failure::{Stop, Thrown};
+use super::arguments::{Arg, Arguments, Command, Kind, Parser, Arity, ParseExit, arg, switch};
+use super::failure::{ToolExit, JavaException};
 use super::print::{Rows, complain, pad, say};
 use super::session::{admin, block_on, bootstrap_of, load_properties};
 
@@ -37,18 +37,18 @@ const SAFE_DOWNGRADE: i8 = 2;
 const UNSAFE_DOWNGRADE: i8 = 3;
 
 const FEATURE: Arg =
-    arg(&["--feature"], "A feature with its level: metadata.version=5. May be repeated.").takes(Takes::Each);
+    arg(&["--feature"], "A feature with its level: metadata.version=5. May be repeated.").takes(Arity::Each);
 const METADATA_FLAG: Arg = arg(&["--metadata"], "The metadata version; the old way to say it.");
 const RELEASE: Arg = arg(&["--release-version"], "The release whose levels all features get.");
 const DRY_RUN: Arg = switch(&["--dry-run"], "Only say whether it could be done.");
-const UNSAFE: Arg = switch(&["--unsafe"], "Even if metadata are lost by it.");
+const UNSAFE: Arg = switch(&["--unsafe"], "Allow downgrades that lose metadata.");
 
 pub(super) const PARSER: Parser = Parser {
     tool: "kafka-features",
     prog: "kafka-features",
     about: "The features of a cluster and their levels.",
     args: &[
-        arg(&["--bootstrap-server"], "Where the cluster is.").group("where"),
+        arg(&["--bootstrap-server"], "Brokers to connect to.").group("where"),
         arg(&["--bootstrap-controller"], "Where its controllers are.").group("where"),
         arg(&["--command-config"], "Properties for the admin client."),
     ],
@@ -75,14 +75,14 @@ pub(super) const PARSER: Parser = Parser {
 pub(super) fn run(args: &[String]) -> u8 {
     let read = match PARSER.parse(args) {
         Ok(read) => read,
-        Err(Unparsed::Help) => return 0,
-        Err(Unparsed::Wrong(complaint)) => return command_line_error(&complaint),
+        Err(ParseExit::Help) => return 0,
+        Err(ParseExit::Wrong(complaint)) => return command_line_error(&complaint),
     };
     match act(&read) {
         Ok(()) => 0,
-        Err(Stop::Exit(code)) => code,
-        Err(Stop::Usage(complaint)) => command_line_error(&complaint),
-        Err(Stop::Thrown(thrown)) => {
+        Err(ToolExit::Exit(code)) => code,
+        Err(ToolExit::Usage(complaint)) => command_line_error(&complaint),
+        Err(ToolExit::Exception(thrown)) => {
             complain(thrown.text());
             1
         }
@@ -94,11 +94,11 @@ fn command_line_error(complaint: &str) -> u8 {
     1
 }
 
-fn terse(message: impl Into<String>) -> Thrown {
-    Thrown::new("org.apache.kafka.tools.TerseException", message)
+fn terse(message: impl Into<String>) -> JavaException {
+    JavaException::new("org.apache.kafka.tools.TerseException", message)
 }
 
-fn act(read: &Arguments) -> Result<(), Stop> {
+fn act(read: &Arguments) -> Result<(), ToolExit> {
     match read.command {
         Some("version-mapping") => return Ok(mapping(read)?),
         Some("feature-dependencies") => return Ok(dependencies(read)?),
@@ -106,7 +106,7 @@ fn act(read: &Arguments) -> Result<(), Stop> {
     }
     let properties = read.text("--command-config").map_or_else(|| Ok(Vec::new()), load_properties)?;
     let (server, controller) = (read.text("--bootstrap-server"), read.text("--bootstrap-controller"));
-    let admin = admin(bootstrap_of(properties, server, controller).map_err(Stop::Usage)?)?;
+    let admin = admin(bootstrap_of(properties, server, controller).map_err(ToolExit::Usage)?)?;
     let dry = read.has("--dry-run");
     let down = if read.has("--unsafe") { UNSAFE_DOWNGRADE } else { SAFE_DOWNGRADE };
     match read.command {
@@ -128,14 +128,14 @@ fn level_name(level: i16) -> Option<&'static str> {
 }
 
 /// `MetadataVersion.fromVersionString`.
-fn metadata_level(text: &str) -> Result<i16, Thrown> {
+fn metadata_level(text: &str) -> Result<i16, JavaException> {
     let levels = || (LEAST_LEVEL..).zip(METADATA_VERSIONS.iter().copied());
     let of_release = |(level, name): &(i16, &str)| {
         *level <= PRODUCTION_LEVEL && name.split_once('-').is_some_and(|(release, _)| release == text)
     };
     let found = levels().find(|(_, name)| *name == text).or_else(|| levels().filter(of_release).last());
     found.map(|(level, _)| level).ok_or_else(|| {
-        Thrown::illegal(format!(
+        JavaException::illegal(format!(
             "Unknown metadata.version '{text}'. Supported metadata.version are: {}",
             METADATA_VERSIONS.join(", ")
         ))
@@ -147,9 +147,9 @@ fn level_at(steps: Steps, metadata: i16) -> i16 {
     steps.iter().filter(|(from, _)| *from <= metadata).map(|(_, level)| *level).next_back().unwrap_or(0)
 }
 
-fn name_and_level(text: &str) -> Result<(String, i16), Thrown> {
+fn name_and_level(text: &str) -> Result<(String, i16), JavaException> {
     let wrong = |what: String| {
-        Thrown::new("java.lang.RuntimeException", format!("Can't parse feature=level string {text}: {what}"))
+        JavaException::new("java.lang.RuntimeException", format!("Can't parse feature=level string {text}: {what}"))
     };
     let (name, level) = text.split_once('=').ok_or_else(|| wrong("equals sign not found.".to_owned()))?;
     let level = level.trim();
@@ -159,17 +159,17 @@ fn name_and_level(text: &str) -> Result<(String, i16), Thrown> {
 
 type Updates = BTreeMap<String, FeatureUpdate>;
 
-fn put(updates: &mut Updates, feature: &str, level: i16, upgrade_type: i8) -> Result<(), Thrown> {
+fn put(updates: &mut Updates, feature: &str, level: i16, upgrade_type: i8) -> Result<(), JavaException> {
     let update = FeatureUpdate { feature: feature.to_owned(), level, upgrade_type };
     match updates.insert(feature.to_owned(), update) {
         None => Ok(()),
         Some(_) => {
-            Err(Thrown::new("java.lang.RuntimeException", format!("Feature {feature} was specified more than once.")))
+            Err(JavaException::new("java.lang.RuntimeException", format!("Feature {feature} was specified more than once.")))
         }
     }
 }
 
-fn levels(read: &Arguments, upgrade_type: i8) -> Result<Updates, Thrown> {
+fn levels(read: &Arguments, upgrade_type: i8) -> Result<Updates, JavaException> {
     let mut updates = Updates::new();
     if let Some(release) = read.text("--release-version") {
         if read.has("--metadata") || read.has("--feature") {
@@ -195,7 +195,7 @@ fn levels(read: &Arguments, upgrade_type: i8) -> Result<Updates, Thrown> {
     Ok(updates)
 }
 
-async fn update(op: &str, updates: Updates, dry: bool, admin: &Admin) -> Result<(), Stop> {
+async fn update(op: &str, updates: Updates, dry: bool, admin: &Admin) -> Result<(), ToolExit> {
     if updates.is_empty() {
         return Err(terse(format!("You must specify at least one feature to {op}")).into());
     }
@@ -203,10 +203,10 @@ async fn update(op: &str, updates: Updates, dry: bool, admin: &Admin) -> Result<
     let outcomes: Vec<(String, Option<String>)> = match admin.update_features(&all, dry).await {
         Ok(outcomes) => outcomes
             .into_iter()
-            .map(|outcome| (outcome.resource, outcome.result.err().map(|r| Thrown::from(r).text().to_owned())))
+            .map(|outcome| (outcome.resource, outcome.result.err().map(|r| JavaException::from(r).text().to_owned())))
             .collect(),
         Err(error) => {
-            let thrown = Thrown::from(error);
+            let thrown = JavaException::from(error);
             updates.keys().map(|feature| (feature.clone(), Some(thrown.text().to_owned()))).collect()
         }
     };
@@ -234,12 +234,12 @@ async fn update(op: &str, updates: Updates, dry: bool, admin: &Admin) -> Result<
     Ok(())
 }
 
-async fn describe(read: &Arguments, admin: &Admin) -> Result<(), Stop> {
+async fn describe(read: &Arguments, admin: &Admin) -> Result<(), ToolExit> {
     let node: Option<i32> = read.number("--node-id");
     if let Some(node) = node.filter(|node| *node < 0) {
-        return Err(Thrown::illegal(format!("Invalid node id {node}: must be non-negative.")).into());
+        return Err(JavaException::illegal(format!("Invalid node id {node}: must be non-negative.")).into());
     }
-    let mut found = admin.describe_features(node).await.map_err(|error| Thrown::from(error).in_execution())?;
+    let mut found = admin.describe_features(node).await.map_err(|error| JavaException::from(error).in_execution())?;
     found.supported.sort();
     let shown = |feature: &str, level: i16| match level_name(level) {
         _ if feature != METADATA => level.to_string(),
@@ -275,7 +275,7 @@ async fn describe(read: &Arguments, admin: &Admin) -> Result<(), Stop> {
     Ok(())
 }
 
-fn mapping(read: &Arguments) -> Result<(), Thrown> {
+fn mapping(read: &Arguments) -> Result<(), JavaException> {
     let latest = level_name(PRODUCTION_LEVEL).unwrap_or_default();
     let release = read.text("--release-version").unwrap_or(latest);
     let metadata = metadata_level(release)?;
@@ -293,7 +293,7 @@ fn mapping(read: &Arguments) -> Result<(), Thrown> {
     Ok(())
 }
 
-fn dependencies(read: &Arguments) -> Result<(), Thrown> {
+fn dependencies(read: &Arguments) -> Result<(), JavaException> {
     for text in read.all("--feature") {
         let (feature, level) = name_and_level(text)?;
         if feature == METADATA {
@@ -304,7 +304,7 @@ fn dependencies(read: &Arguments) -> Result<(), Thrown> {
         let known = FEATURES.iter().find(|(known, ..)| *known == feature);
         let (_, most, _) = known.ok_or_else(|| terse(format!("Unknown feature: {feature}")))?;
         if !(0..=*most).contains(&level) {
-            return Err(Thrown::illegal(format!("No feature:{feature} with feature level {level}")));
+            return Err(JavaException::illegal(format!("No feature:{feature} with feature level {level}")));
         }
         // Only one level of one feature needs another.
         const ELR_NEEDS: i16 = 23;

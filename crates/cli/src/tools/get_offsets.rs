@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use andiron_client::{Admin, Isolation, ListOffsetsError, OffsetSpec, TopicPartition};
 use serde_json::json;
 
-use super::failure::{Stop, Thrown};
-use super::options::{Given, Spec, flag, value};
+use super::failure::{ToolExit, JavaException};
+use super::options::{ParsedArgs, ToolSpec, flag, value};
 use super::print::{Rows, complain, say};
 use super::session::{admin, block_on, command_config, valid_servers, with};
 use super::topic_filter::{TopicFilter, is_internal};
@@ -15,12 +15,12 @@ use super::topic_filter::{TopicFilter, is_internal};
 const TERSE: &str = "org.apache.kafka.tools.TerseException";
 const PARTITIONS_PER_ANSWER: i32 = 2000;
 
-pub(super) const SPEC: Spec = Spec {
+pub(super) const SPEC: ToolSpec = ToolSpec {
     tool: "kafka-get-offsets",
     about: "An interactive shell for getting topic-partition offsets.",
     json: true,
     flags: &[
-        value("bootstrap-server", "host:port,...", "Where the cluster is. Required."),
+        value("bootstrap-server", "host:port,...", "Brokers to connect to. Required."),
         value(
             "topic-partitions",
             "topic:partitions,...",
@@ -38,8 +38,8 @@ pub(super) const SPEC: Spec = Spec {
     ],
 };
 
-fn terse(message: impl Into<String>) -> Thrown {
-    Thrown::new(TERSE, message)
+fn terse(message: impl Into<String>) -> JavaException {
+    JavaException::new(TERSE, message)
 }
 
 pub(super) fn run(args: &[String]) -> u8 {
@@ -55,9 +55,9 @@ pub(super) fn run(args: &[String]) -> u8 {
     })
 }
 
-fn prepare(args: &[String]) -> Result<(Given, OffsetSpec, Vec<Rule>, Admin), Stop> {
+fn prepare(args: &[String]) -> Result<(ParsedArgs, OffsetSpec, Vec<Rule>, Admin), ToolExit> {
     if args.is_empty() {
-        return Err(Stop::Usage(SPEC.about.to_owned()));
+        return Err(ToolExit::Usage(SPEC.about.to_owned()));
     }
     let given = SPEC.parse(args).map_err(|thrown| terse(thrown.text()))?;
     SPEC.begin(&given)?;
@@ -74,7 +74,7 @@ fn prepare(args: &[String]) -> Result<(Given, OffsetSpec, Vec<Rule>, Admin), Sto
     Ok((given, time, rules, admin))
 }
 
-fn time(text: &str) -> Result<OffsetSpec, Thrown> {
+fn time(text: &str) -> Result<OffsetSpec, JavaException> {
     let number = match text {
         "latest" => -1,
         "earliest" => -2,
@@ -118,7 +118,7 @@ impl Partitions {
     }
 }
 
-fn rules(given: &Given) -> Result<Vec<Rule>, Thrown> {
+fn rules(given: &ParsedArgs) -> Result<Vec<Rule>, JavaException> {
     if let Some(text) = given.one("topic-partitions")? {
         return text.split(',').map(rule).collect();
     }
@@ -132,7 +132,7 @@ fn rules(given: &Given) -> Result<Vec<Rule>, Thrown> {
 }
 
 /// `topic`, `topic:1`, `topic:1-3`, `topic:1-`, `topic:-3`; without a topic all of them.
-fn rule(text: &str) -> Result<Rule, Thrown> {
+fn rule(text: &str) -> Result<Rule, JavaException> {
     let (topic, partitions) = text.split_once(':').unwrap_or((text, "-"));
     let wrong = || terse(format!("Invalid rule specification: {text}")).within("java.lang.RuntimeException");
     let number = |text: &str, default| match text {
@@ -148,14 +148,14 @@ fn rule(text: &str) -> Result<Rule, Thrown> {
     Ok(Rule { topics: TopicFilter::new(if topic.is_empty() { ".*" } else { topic })?, partitions })
 }
 
-async fn offsets(given: &Given, time: OffsetSpec, rules: &[Rule], admin: &Admin) -> Result<(), Stop> {
+async fn offsets(given: &ParsedArgs, time: OffsetSpec, rules: &[Rule], admin: &Admin) -> Result<(), ToolExit> {
     let hide = given.has("exclude-internal-topics");
-    let all = admin.list_topics().await.map_err(|error| Thrown::from(error).in_execution())?;
+    let all = admin.list_topics().await.map_err(|error| JavaException::from(error).in_execution())?;
     let wanted = |topic: &String| !(hide && is_internal(topic)) && rules.iter().any(|rule| rule.topics.allows(topic));
     let topics: Vec<String> = all.into_iter().map(|topic| topic.name).filter(wanted).collect();
     let mut partitions = Vec::new();
     for (name, topic) in admin.describe_topics(&topics, PARTITIONS_PER_ANSWER).await? {
-        let topic = topic.map_err(|refusal| Thrown::from(refusal).in_execution())?;
+        let topic = topic.map_err(|refusal| JavaException::from(refusal).in_execution())?;
         let numbers = topic.partitions.iter().map(|partition| partition.partition);
         let wanted = |number: &i32| rules.iter().any(|rule| rule.topics.allows(&name) && rule.partitions.has(*number));
         partitions.extend(numbers.filter(wanted).map(|number| TopicPartition::new(name.as_str(), number)));
@@ -194,7 +194,7 @@ async fn offsets(given: &Given, time: OffsetSpec, rules: &[Rule], admin: &Admin)
     Ok(())
 }
 
-pub(crate) type Offset = Result<Option<i64>, Thrown>;
+pub(crate) type Offset = Result<Option<i64>, JavaException>;
 
 /// All at once; one that is refused makes each be asked for alone, so that the others are not lost with it.
 pub(crate) async fn list(
@@ -207,7 +207,7 @@ pub(crate) async fn list(
     match admin.client().list_offsets(&asked, Isolation::ReadUncommitted).await {
         Ok(listed) => partitions.iter().cloned().zip(listed.into_iter().map(|listed| Ok(listed.offset))).collect(),
         Err(error) if partitions.len() == 1 || !matches!(error, ListOffsetsError::Refused { .. }) => {
-            let thrown = Thrown::from(error);
+            let thrown = JavaException::from(error);
             partitions.iter().map(|partition| (partition.clone(), Err(thrown.clone()))).collect()
         }
         Err(_) => {

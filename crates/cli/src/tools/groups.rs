@@ -4,19 +4,19 @@ use andiron_client::Admin;
 use andiron_client::admin::GroupListing;
 use serde_json::json;
 
-use super::failure::{Stop, Thrown};
-use super::options::{Given, Spec, flag, value};
+use super::failure::{ToolExit, JavaException};
+use super::options::{ParsedArgs, ToolSpec, flag, value};
 use super::print::{Rows, log_error, pad, say};
 use super::session::{admin_of, block_on};
 
 const LOGGER: &str = "org.apache.kafka.tools.GroupsCommand";
 
-pub(super) const SPEC: Spec = Spec {
+pub(super) const SPEC: ToolSpec = ToolSpec {
     tool: "kafka-groups",
     about: "This tool helps to list groups of all types.",
     json: true,
     flags: &[
-        value("bootstrap-server", "host:port,...", "Where the cluster is.").required(),
+        value("bootstrap-server", "host:port,...", "Brokers to connect to.").required(),
         value("command-config", "file", "Properties for the admin client."),
         flag("list", "List the groups."),
         value("group-type", "type", "Only groups of this type: classic, consumer, share or streams."),
@@ -34,7 +34,7 @@ pub(super) fn run(args: &[String]) -> u8 {
     let ready = prepare(args).and_then(|given| Ok((admin_of(&given)?, given)));
     let (admin, given) = match ready {
         Ok(ready) => ready,
-        Err(stop) => return SPEC.end(Err(stop), Thrown::told),
+        Err(stop) => return SPEC.end(Err(stop), JavaException::told),
     };
     let outcome = block_on(list(&given, &admin)).unwrap_or_else(|thrown| Err(thrown.into()));
     SPEC.end(outcome, |thrown| {
@@ -44,14 +44,14 @@ pub(super) fn run(args: &[String]) -> u8 {
     })
 }
 
-fn prepare(args: &[String]) -> Result<Given, Stop> {
-    let given = SPEC.parse(args).map_err(|thrown| Stop::Usage(thrown.text().to_owned()))?;
+fn prepare(args: &[String]) -> Result<ParsedArgs, ToolExit> {
+    let given = SPEC.parse(args).map_err(|thrown| ToolExit::Usage(thrown.text().to_owned()))?;
     SPEC.begin(&given)?;
     if !given.has("list") {
-        return Err(Stop::Usage("Command must include exactly one action: --list.".to_owned()));
+        return Err(ToolExit::Usage("Command must include exactly one action: --list.".to_owned()));
     }
     if given.has("group-type") && group_type(&given)?.is_none() {
-        return Err(Thrown::illegal("--group-type must be a valid group type.").into());
+        return Err(JavaException::illegal("--group-type must be a valid group type.").into());
     }
     given.forbid("consumer", &["group-type", "protocol", "share", "streams"])?;
     given.forbid("share", &["consumer", "group-type", "protocol", "streams"])?;
@@ -59,12 +59,12 @@ fn prepare(args: &[String]) -> Result<Given, Stop> {
     Ok(given)
 }
 
-fn group_type(given: &Given) -> Result<Option<&'static str>, Thrown> {
+fn group_type(given: &ParsedArgs) -> Result<Option<&'static str>, JavaException> {
     let wanted = given.one("group-type")?.unwrap_or_default();
     Ok(TYPES.iter().find(|name| name.eq_ignore_ascii_case(wanted)).copied())
 }
 
-async fn list(given: &Given, admin: &Admin) -> Result<(), Stop> {
+async fn list(given: &ParsedArgs, admin: &Admin) -> Result<(), ToolExit> {
     let (of_type, protocol) = (group_type(given)?, given.one("protocol")?);
     let is = |group: &GroupListing, name: &str| group.group_type.eq_ignore_ascii_case(name);
     let wanted = |group: &GroupListing| {

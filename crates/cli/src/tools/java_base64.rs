@@ -1,6 +1,6 @@
 //! `java.util.Base64`: its two alphabets, and what its decoder says of text that is none.
 
-use super::failure::Thrown;
+use super::failure::JavaException;
 
 /// Which letters stand for 62 and 63.
 #[derive(Debug, Clone, Copy)]
@@ -26,11 +26,11 @@ impl Alphabet {
 }
 
 /// `Decoder.decode`: padding may be left out, and bits behind the last byte are not looked at.
-pub(crate) fn decode(text: &str, alphabet: Alphabet) -> Result<Vec<u8>, Thrown> {
+pub(crate) fn decode(text: &str, alphabet: Alphabet) -> Result<Vec<u8>, JavaException> {
     // As ISO-8859-1, of which everything else is a question mark.
     let letters: Vec<u8> = text.chars().map(|c| u8::try_from(u32::from(c)).unwrap_or(b'?')).collect();
     if letters.len() == 1 {
-        return Err(Thrown::illegal("Input byte[] should at least have 2 bytes for base64 bytes"));
+        return Err(JavaException::illegal("Input byte[] should at least have 2 bytes for base64 bytes"));
     }
     let (mut decoded, mut unit, mut read, mut at) = (Vec::new(), 0u32, 0, 0);
     while let Some(letter) = letters.get(at) {
@@ -39,14 +39,14 @@ pub(crate) fn decode(text: &str, alphabet: Alphabet) -> Result<Vec<u8>, Thrown> 
             let lonely = read == 2 && letters.get(at) != Some(&b'=');
             at += usize::from(read == 2);
             if read == 0 || lonely {
-                return Err(Thrown::illegal("Input byte array has wrong 4-byte ending unit"));
+                return Err(JavaException::illegal("Input byte array has wrong 4-byte ending unit"));
             }
             break;
         }
         let Some(value) = alphabet.value(*letter) else {
             let signed = i8::from_ne_bytes([*letter]);
             let sign = if signed < 0 { "-" } else { "" };
-            return Err(Thrown::illegal(format!("Illegal base64 character {sign}{:x}", signed.unsigned_abs())));
+            return Err(JavaException::illegal(format!("Illegal base64 character {sign}{:x}", signed.unsigned_abs())));
         };
         unit = unit << 6 | value;
         read += 1;
@@ -56,13 +56,13 @@ pub(crate) fn decode(text: &str, alphabet: Alphabet) -> Result<Vec<u8>, Thrown> 
         }
     }
     match read {
-        1 => return Err(Thrown::illegal("Last unit does not have enough valid bits")),
+        1 => return Err(JavaException::illegal("Last unit does not have enough valid bits")),
         2 => decoded.push((unit >> 4) as u8),
         3 => decoded.extend_from_slice(&((unit >> 2) as u16).to_be_bytes()),
         _ => {}
     }
     if at < letters.len() {
-        return Err(Thrown::illegal(format!("Input byte array has incorrect ending byte at {at}")));
+        return Err(JavaException::illegal(format!("Input byte array has incorrect ending byte at {at}")));
     }
     Ok(decoded)
 }

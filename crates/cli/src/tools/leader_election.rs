@@ -5,9 +5,9 @@ use andiron_client::{Admin, AdminError, TopicPartition};
 use andiron_protocol::error::ErrorCode;
 use serde_json::{Value, json};
 
-use super::failure::{Stop, Thrown};
+use super::failure::{ToolExit, JavaException};
 use super::java::{hash_order, partition_hash};
-use super::options::{Given, Spec, flag, value};
+use super::options::{ParsedArgs, ToolSpec, flag, value};
 use super::print::{Rows, say};
 use super::session::{admin, block_on, load_properties, read_file, with};
 
@@ -15,12 +15,12 @@ const FAILED: &str = "org.apache.kafka.tools.AdminCommandFailedException";
 const OPERATION: &str = "org.apache.kafka.tools.AdminOperationException";
 const TIMEOUT_MS: i32 = 30_000;
 
-pub(super) const SPEC: Spec = Spec {
+pub(super) const SPEC: ToolSpec = ToolSpec {
     tool: "kafka-leader-election",
     about: "This tool attempts to elect a new leader for a set of topic partitions. The type of elections supported are preferred replicas and unclean replicas.",
     json: true,
     flags: &[
-        value("bootstrap-server", "host:port,...", "Where the cluster is. Required."),
+        value("bootstrap-server", "host:port,...", "Brokers to connect to. Required."),
         value("admin.config", "file", "The old name of --command-config."),
         value("command-config", "file", "Properties for the admin client."),
         value("path-to-json-file", "file", "{\"partitions\": [{\"topic\": \"t\", \"partition\": 0}]}"),
@@ -35,16 +35,16 @@ pub(super) fn run(args: &[String]) -> u8 {
     let outcome = prepare(args).and_then(|(given, admin, election, partitions)| {
         block_on(elect(&given, &admin, election, partitions)).unwrap_or_else(|thrown| Err(thrown.into()))
     });
-    SPEC.end(outcome, Thrown::told)
+    SPEC.end(outcome, JavaException::told)
 }
 
-fn failed(message: impl Into<String>) -> Thrown {
-    Thrown::new(FAILED, message)
+fn failed(message: impl Into<String>) -> JavaException {
+    JavaException::new(FAILED, message)
 }
 
-type Prepared = (Given, Admin, Election, Option<Vec<TopicPartition>>);
+type ElectionPlan = (ParsedArgs, Admin, Election, Option<Vec<TopicPartition>>);
 
-fn prepare(args: &[String]) -> Result<Prepared, Stop> {
+fn prepare(args: &[String]) -> Result<ElectionPlan, ToolExit> {
     let given = SPEC.parse(args)?;
     SPEC.begin(&given)?;
     let missing: Vec<&str> =
@@ -89,17 +89,17 @@ fn prepare(args: &[String]) -> Result<Prepared, Stop> {
     Ok((given, admin, election, partitions))
 }
 
-fn election(given: &Given) -> Result<Election, Thrown> {
+fn election(given: &ParsedArgs) -> Result<Election, JavaException> {
     let text = given.one("election-type")?.unwrap_or_default();
     match text.to_ascii_uppercase().as_str() {
         "PREFERRED" => Ok(Election::Preferred),
         "UNCLEAN" => Ok(Election::Unclean),
-        _ => Err(Thrown {
-            cause: Some(Box::new(Thrown::new(
+        _ => Err(JavaException {
+            cause: Some(Box::new(JavaException::new(
                 "joptsimple.ValueConversionException",
                 format!("Value [{text}] is not one of [[PREFERRED,UNCLEAN]]"),
             ))),
-            ..Thrown::new(
+            ..JavaException::new(
                 "joptsimple.OptionArgumentConversionException",
                 format!("Cannot parse argument '{text}' of option election-type"),
             )
@@ -107,13 +107,13 @@ fn election(given: &Given) -> Result<Election, Thrown> {
     }
 }
 
-fn from_file(file: &str) -> Result<Vec<TopicPartition>, Thrown> {
+fn from_file(file: &str) -> Result<Vec<TopicPartition>, JavaException> {
     let text = read_file(file).map_err(|thrown| thrown.within("java.lang.RuntimeException"))?;
-    let empty = || Thrown::new(OPERATION, "Replica election data is empty");
+    let empty = || JavaException::new(OPERATION, "Replica election data is empty");
     let file: Value = serde_json::from_str(&text).map_err(|_| empty())?;
-    let missing = || Thrown::new(OPERATION, "Replica election data is missing \"partitions\" field");
+    let missing = || JavaException::new(OPERATION, "Replica election data is missing \"partitions\" field");
     let list = file.get("partitions").ok_or_else(missing)?;
-    let in_runtime = |thrown: Thrown| thrown.within("java.lang.RuntimeException");
+    let in_runtime = |thrown: JavaException| thrown.within("java.lang.RuntimeException");
     let mut partitions = Vec::new();
     for entry in super::json::array(list).map_err(in_runtime)? {
         let topic = super::json::text(entry, "topic").map_err(in_runtime)?;
@@ -130,30 +130,30 @@ fn from_file(file: &str) -> Result<Vec<TopicPartition>, Thrown> {
     }
     if !twice.is_empty() {
         let message = format!("Replica election data contains duplicate partitions: [{}]", twice.join(", "));
-        return Err(Thrown::new(OPERATION, message));
+        return Err(JavaException::new(OPERATION, message));
     }
     Ok(once)
 }
 
 async fn elect(
-    given: &Given,
+    given: &ParsedArgs,
     admin: &Admin,
     election: Election,
     partitions: Option<Vec<TopicPartition>>,
-) -> Result<(), Stop> {
+) -> Result<(), ToolExit> {
     let outcomes = match admin.elect_leaders(election, partitions.as_deref()).await {
         Ok(outcomes) => outcomes,
         Err(error @ AdminError::TimedOut { .. }) => {
             let message = "Timeout waiting for election results";
             say(message);
-            return Err(Thrown { cause: Some(Box::new(error.into())), ..failed(message) }.into());
+            return Err(JavaException { cause: Some(Box::new(error.into())), ..failed(message) }.into());
         }
         Err(AdminError::Refused { code: ErrorCode::ClusterAuthorizationFailed, .. }) => {
             let message = "Not authorized to perform leader election";
             say(message);
             return Err(failed(message).into());
         }
-        Err(error) => return Err(Thrown::from(error).in_runtime().into()),
+        Err(error) => return Err(JavaException::from(error).in_runtime().into()),
     };
     let kind = if election == Election::Preferred { "PREFERRED" } else { "UNCLEAN" };
     let outcomes = hash_order(outcomes, |o| partition_hash(&o.resource.topic, o.resource.partition));
@@ -170,7 +170,7 @@ async fn elect(
         match why {
             None => done.push(partition.to_string()),
             Some((ErrorCode::ElectionNotNeeded, _)) => needless.push(partition.to_string()),
-            Some(refusal) => wrong.push((partition, Thrown::from(refusal))),
+            Some(refusal) => wrong.push((partition, JavaException::from(refusal))),
         }
     }
     if given.json() {
@@ -191,5 +191,5 @@ async fn elect(
         return Ok(());
     }
     let rest = failed(format!("{} replica(s) could not be elected", wrong.len()));
-    Err(Thrown { suppressed: wrong.into_iter().map(|(_, why)| why).collect(), ..rest }.into())
+    Err(JavaException { suppressed: wrong.into_iter().map(|(_, why)| why).collect(), ..rest }.into())
 }

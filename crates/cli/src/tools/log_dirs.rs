@@ -6,20 +6,20 @@ use andiron_client::Admin;
 use andiron_client::admin::{LogDir, ReplicaInfo};
 use serde_json::{Value, json};
 
-use super::failure::{Stop, Thrown};
+use super::failure::{ToolExit, JavaException};
 use super::java::{hash_order, in_hash_order, partition_hash, string_hash};
-use super::options::{Given, Spec, flag, value};
+use super::options::{ParsedArgs, ToolSpec, flag, value};
 use super::print::{complain, say};
 use super::session::{admin, block_on, command_config, with};
 
 const TERSE: &str = "org.apache.kafka.tools.TerseException";
 
-pub(super) const SPEC: Spec = Spec {
+pub(super) const SPEC: ToolSpec = ToolSpec {
     tool: "kafka-log-dirs",
     about: "This tool helps to query log directory usage on the specified brokers.",
     json: true,
     flags: &[
-        value("bootstrap-server", "host:port,...", "Where the cluster is. Required."),
+        value("bootstrap-server", "host:port,...", "Brokers to connect to. Required."),
         value("command-config", "file", "Properties for the admin client."),
         flag("describe", "Describe the log directories. Required."),
         value("topic-list", "topic,...", "Only replicas of these topics."),
@@ -39,7 +39,7 @@ pub(super) fn run(args: &[String]) -> u8 {
     })
 }
 
-fn prepare(args: &[String]) -> Result<(Given, Admin), Stop> {
+fn prepare(args: &[String]) -> Result<(ParsedArgs, Admin), ToolExit> {
     let given = SPEC.parse(args)?;
     SPEC.begin(&given)?;
     given.require(&["bootstrap-server", "describe"])?;
@@ -51,7 +51,7 @@ fn prepare(args: &[String]) -> Result<(Given, Admin), Stop> {
     Ok((given, admin))
 }
 
-fn pieces<'a>(given: &'a Given, name: &str) -> Result<Vec<&'a str>, Thrown> {
+fn pieces<'a>(given: &'a ParsedArgs, name: &str) -> Result<Vec<&'a str>, JavaException> {
     Ok(given.one(name)?.unwrap_or_default().split(',').filter(|piece| !piece.is_empty()).collect())
 }
 
@@ -59,18 +59,18 @@ fn joined(ids: &BTreeSet<i32>) -> String {
     ids.iter().map(i32::to_string).collect::<Vec<String>>().join(",")
 }
 
-async fn describe(given: &Given, admin: &Admin) -> Result<(), Stop> {
+async fn describe(given: &ParsedArgs, admin: &Admin) -> Result<(), ToolExit> {
     let topics = pieces(given, "topic-list")?;
-    let cluster = admin.describe_cluster(false).await.map_err(|error| Thrown::from(error).in_execution())?;
+    let cluster = admin.describe_cluster(false).await.map_err(|error| JavaException::from(error).in_execution())?;
     let there: BTreeSet<i32> = cluster.brokers.iter().map(|(broker, _)| broker.id).collect();
     let number = |text: &&str| {
-        let wrong = || Thrown::new("java.lang.NumberFormatException", format!("For input string: \"{text}\""));
+        let wrong = || JavaException::new("java.lang.NumberFormatException", format!("For input string: \"{text}\""));
         text.parse::<i32>().map_err(|_| wrong())
     };
-    let asked = pieces(given, "broker-list")?.iter().map(number).collect::<Result<BTreeSet<i32>, Thrown>>()?;
+    let asked = pieces(given, "broker-list")?.iter().map(number).collect::<Result<BTreeSet<i32>, JavaException>>()?;
     let absent: BTreeSet<i32> = asked.difference(&there).copied().collect();
     if !absent.is_empty() {
-        return Err(Thrown::new(
+        return Err(JavaException::new(
             TERSE,
             format!(
                 "ERROR: The given brokers do not exist from --broker-list: {}. Current existent brokers: {}",
@@ -86,7 +86,7 @@ async fn describe(given: &Given, admin: &Admin) -> Result<(), Stop> {
     }
     let mut described = Vec::new();
     for broker in &brokers {
-        let dirs = admin.describe_log_dirs(*broker).await.map_err(|error| Thrown::from(error).in_execution())?;
+        let dirs = admin.describe_log_dirs(*broker).await.map_err(|error| JavaException::from(error).in_execution())?;
         let dirs = hash_order(dirs, |dir| string_hash(&dir.path));
         let dirs: Vec<Value> = dirs.into_iter().map(|dir| json_dir(dir, &topics)).collect();
         described.push(json!({"broker": broker, "logDirs": dirs}));
@@ -108,7 +108,7 @@ fn json_dir(dir: LogDir, topics: &[&str]) -> Value {
         json!({"partition": replica.partition.to_string(), "size": replica.size, "offsetLag": replica.offset_lag,
             "isFuture": replica.is_future})
     };
-    let error = (!dir.error.is_none()).then(|| Thrown::of(dir.error, "").class);
+    let error = (!dir.error.is_none()).then(|| JavaException::of(dir.error, "").class);
     let replicas: Vec<Value> = replicas.iter().map(replica).collect();
     json!({"partitions": replicas, "error": error, "logDir": dir.path})
 }

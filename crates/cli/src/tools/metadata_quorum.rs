@@ -6,8 +6,8 @@ use andiron_protocol::KafkaUuid as _;
 use andiron_protocol::Uuid;
 use serde_json::{Value, json};
 
-use super::arguments::{Arguments, Command, Kind, Parser, Unparsed, arg, switch};
-use super::failure::{Stop, Thrown};
+use super::arguments::{Arguments, Command, Kind, Parser, ParseExit, arg, switch};
+use super::failure::{ToolExit, JavaException};
 use super::print::{Rows, complain, print_json, say, tab_table};
 use super::session::{admin, block_on, bootstrap_of, load_properties};
 
@@ -17,9 +17,9 @@ type Properties = Vec<(String, String)>;
 pub(super) const PARSER: Parser = Parser {
     tool: "kafka-metadata-quorum",
     prog: "kafka-metadata-quorum",
-    about: "The metadata quorum: who votes, who leads, how far everybody is.",
+    about: "Describe the metadata quorum: voters, leader and replication lag.",
     args: &[
-        arg(&["--bootstrap-server"], "Where the cluster is.").group("where"),
+        arg(&["--bootstrap-server"], "Brokers to connect to.").group("where"),
         arg(&["--bootstrap-controller"], "Where its controllers are.").group("where"),
         arg(&["--command-config"], "Properties for the admin client; with add-controller those of the controller too."),
     ],
@@ -55,32 +55,32 @@ pub(super) const PARSER: Parser = Parser {
 pub(super) fn run(args: &[String]) -> u8 {
     let read = match PARSER.parse(args) {
         Ok(read) => read,
-        Err(Unparsed::Help) => return 0,
-        Err(Unparsed::Wrong(complaint)) => {
+        Err(ParseExit::Help) => return 0,
+        Err(ParseExit::Wrong(complaint)) => {
             PARSER.complain(&complaint);
             return 1;
         }
     };
     match act(&read) {
         Ok(()) => 0,
-        Err(Stop::Exit(code)) => code,
-        Err(Stop::Thrown(thrown)) if thrown.class == TERSE => {
+        Err(ToolExit::Exit(code)) => code,
+        Err(ToolExit::Exception(thrown)) if thrown.class == TERSE => {
             complain(thrown.text());
             1
         }
-        Err(Stop::Thrown(thrown)) => thrown.told(),
-        Err(Stop::Usage(complaint)) => {
+        Err(ToolExit::Exception(thrown)) => thrown.told(),
+        Err(ToolExit::Usage(complaint)) => {
             PARSER.complain(&complaint);
             1
         }
     }
 }
 
-fn terse(message: impl Into<String>) -> Thrown {
-    Thrown::new(TERSE, message)
+fn terse(message: impl Into<String>) -> JavaException {
+    JavaException::new(TERSE, message)
 }
 
-fn act(read: &Arguments) -> Result<(), Stop> {
+fn act(read: &Arguments) -> Result<(), ToolExit> {
     let properties = match read.text("--command-config") {
         None => Vec::new(),
         Some(file) if !std::path::Path::new(file).exists() => {
@@ -89,7 +89,7 @@ fn act(read: &Arguments) -> Result<(), Stop> {
         Some(file) => load_properties(file)?,
     };
     let (server, controller) = (read.text("--bootstrap-server"), read.text("--bootstrap-controller"));
-    let admin = admin(bootstrap_of(properties.clone(), server, controller).map_err(Stop::Usage)?)?;
+    let admin = admin(bootstrap_of(properties.clone(), server, controller).map_err(ToolExit::Usage)?)?;
     match read.command {
         Some("add-controller") => {
             if read.text("--command-config").is_none() {
@@ -125,16 +125,16 @@ fn act(read: &Arguments) -> Result<(), Stop> {
     }
 }
 
-fn leader(quorum: &Quorum) -> Result<&QuorumReplica, Thrown> {
-    let none = || Thrown::new("java.util.NoSuchElementException", "No value present");
+fn leader(quorum: &Quorum) -> Result<&QuorumReplica, JavaException> {
+    let none = || JavaException::new("java.util.NoSuchElementException", "No value present");
     quorum.voters.iter().find(|voter| voter.node == quorum.leader).ok_or_else(none)
 }
 
-async fn status(read: &Arguments, admin: &Admin) -> Result<(), Stop> {
+async fn status(read: &Arguments, admin: &Admin) -> Result<(), ToolExit> {
     let controllers = read.has("--bootstrap-controller");
     let cluster = admin.describe_nodes(controllers, false).await;
-    let cluster = cluster.map_err(|error| Thrown::from(error).in_execution())?;
-    let quorum = admin.describe_quorum().await.map_err(|error| Thrown::from(error).in_execution())?;
+    let cluster = cluster.map_err(|error| JavaException::from(error).in_execution())?;
+    let quorum = admin.describe_quorum().await.map_err(|error| JavaException::from(error).in_execution())?;
     let leader = leader(&quorum)?;
     let last = quorum.voters.iter().min_by_key(|voter| voter.log_end_offset).unwrap_or(leader);
     let lag = leader.log_end_offset - last.log_end_offset;
@@ -190,15 +190,15 @@ fn endpoint(name: &str, host: &str, port: u16) -> String {
     if host.contains(':') { format!("{name}://[{host}]:{port}") } else { format!("{name}://{host}:{port}") }
 }
 
-async fn replicas(read: &Arguments, admin: &Admin) -> Result<(), Stop> {
-    let quorum = admin.describe_quorum().await.map_err(|error| Thrown::from(error).in_execution())?;
+async fn replicas(read: &Arguments, admin: &Admin) -> Result<(), ToolExit> {
+    let quorum = admin.describe_quorum().await.map_err(|error| JavaException::from(error).in_execution())?;
     let leader = leader(&quorum)?;
     let followers = quorum.voters.iter().filter(|voter| voter.node != quorum.leader);
     let all = std::iter::once((leader, "Leader"))
         .chain(followers.map(|replica| (replica, "Follower")))
         .chain(quorum.observers.iter().map(|replica| (replica, "Observer")));
     let now = super::clock::now_ms();
-    let time = |at: i64, what: &str| -> Result<String, Thrown> {
+    let time = |at: i64, what: &str| -> Result<String, JavaException> {
         if at < 0 || !read.has("--human-readable") {
             return Ok(at.max(-1).to_string());
         }
@@ -206,7 +206,7 @@ async fn replicas(read: &Arguments, admin: &Admin) -> Result<(), Stop> {
             let message = format!(
                 "Error while computing relative time, possible drift in system clock.\nCurrent timestamp is {now}, {what} timestamp is {at}"
             );
-            return Err(Thrown::new("org.apache.kafka.common.KafkaException", message));
+            return Err(JavaException::new("org.apache.kafka.common.KafkaException", message));
         }
         Ok(format!("{} ms ago", now - at))
     };
@@ -243,7 +243,7 @@ async fn replicas(read: &Arguments, admin: &Admin) -> Result<(), Stop> {
     Ok(())
 }
 
-async fn remove(read: &Arguments, admin: &Admin) -> Result<(), Stop> {
+async fn remove(read: &Arguments, admin: &Admin) -> Result<(), ToolExit> {
     let id: i32 = read.number("--controller-id").unwrap_or_default();
     if id < 0 {
         return Err(terse(format!("Invalid negative --controller-id: {id}")).into());
@@ -253,8 +253,8 @@ async fn remove(read: &Arguments, admin: &Admin) -> Result<(), Stop> {
         .map_err(|thrown| terse(format!("Failed to parse --controller-directory-id: {}", thrown.text())))?;
     let dry = read.has("--dry-run");
     if !dry {
-        let outcome = admin.remove_voter(id, directory).await.map_err(|error| Thrown::from(error).in_execution())?;
-        outcome.map_err(|refusal| Thrown::from(refusal).in_execution())?;
+        let outcome = admin.remove_voter(id, directory).await.map_err(|error| JavaException::from(error).in_execution())?;
+        outcome.map_err(|refusal| JavaException::from(refusal).in_execution())?;
     }
     let what = if dry { "DRY RUN of removing " } else { "Removed " };
     say(format_args!("{what} KRaft controller {id} with directory id {}", directory.to_kafka()));
@@ -265,11 +265,11 @@ fn get<'a>(properties: &'a Properties, name: &str) -> Option<&'a str> {
     properties.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
 }
 
-fn controller(properties: &Properties) -> Result<(i32, Uuid, Vec<NodeListener>), Thrown> {
+fn controller(properties: &Properties) -> Result<(i32, Uuid, Vec<NodeListener>), JavaException> {
     let valid = "Is this a valid controller configuration file?";
     let id =
         get(properties, "node.id").ok_or_else(|| terse(format!("node.id not found in configuration file. {valid}")))?;
-    let wrong = |_| Thrown::new("java.lang.NumberFormatException", format!("For input string: \"{id}\""));
+    let wrong = |_| JavaException::new("java.lang.NumberFormatException", format!("For input string: \"{id}\""));
     let id: i32 = id.parse().map_err(wrong)?;
     if id < 0 {
         return Err(terse(format!("node.id was negative in configuration file. {valid}")));
@@ -310,13 +310,13 @@ fn controller(properties: &Properties) -> Result<(i32, Uuid, Vec<NodeListener>),
     Ok((id, directory, endpoints))
 }
 
-async fn add(read: &Arguments, admin: &Admin, properties: &Properties) -> Result<(), Stop> {
+async fn add(read: &Arguments, admin: &Admin, properties: &Properties) -> Result<(), ToolExit> {
     let (id, directory, endpoints) = controller(properties)?;
     let dry = read.has("--dry-run");
     if !dry {
         let outcome = admin.add_voter(id, directory, &endpoints).await;
-        let outcome = outcome.map_err(|error| Thrown::from(error).in_execution())?;
-        outcome.map_err(|refusal| Thrown::from(refusal).in_execution())?;
+        let outcome = outcome.map_err(|error| JavaException::from(error).in_execution())?;
+        outcome.map_err(|refusal| JavaException::from(refusal).in_execution())?;
     }
     let what = if dry { "DRY RUN of adding" } else { "Added" };
     let endpoints: Vec<String> = endpoints.iter().map(|(name, host, port)| endpoint(name, host, *port)).collect();

@@ -3,11 +3,11 @@
 
 use std::collections::BTreeMap;
 
-use super::failure::{Stop, Thrown};
+use super::failure::{ToolExit, JavaException};
 
 /// Whether an option has a value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Takes {
+pub(crate) enum Arity {
     /// None.
     Nothing,
     /// One; what it is, for the help.
@@ -22,7 +22,7 @@ pub(crate) struct Flag {
     /// The name, without dashes.
     pub(crate) name: &'static str,
     /// Its value.
-    pub(crate) takes: Takes,
+    pub(crate) takes: Arity,
     /// What it does, for the help.
     pub(crate) about: &'static str,
     /// Whether joptsimple itself insists on it (`required()`).
@@ -33,17 +33,17 @@ pub(crate) struct Flag {
 
 /// An option without a value.
 pub(crate) const fn flag(name: &'static str, about: &'static str) -> Flag {
-    Flag { name, takes: Takes::Nothing, about, required: false, only_with: &[] }
+    Flag { name, takes: Arity::Nothing, about, required: false, only_with: &[] }
 }
 
 /// An option with a value.
 pub(crate) const fn value(name: &'static str, what: &'static str, about: &'static str) -> Flag {
-    Flag { name, takes: Takes::Value(what), about, required: false, only_with: &[] }
+    Flag { name, takes: Arity::Value(what), about, required: false, only_with: &[] }
 }
 
 /// An option with a value that may be left out.
 pub(crate) const fn maybe_value(name: &'static str, what: &'static str, about: &'static str) -> Flag {
-    Flag { name, takes: Takes::MaybeValue(what), about, required: false, only_with: &[] }
+    Flag { name, takes: Arity::MaybeValue(what), about, required: false, only_with: &[] }
 }
 
 impl Flag {
@@ -60,7 +60,7 @@ impl Flag {
 
 /// The options of one tool.
 #[derive(Debug)]
-pub(crate) struct Spec {
+pub(crate) struct ToolSpec {
     /// The tool's name.
     pub(crate) tool: &'static str,
     /// One sentence on what it does; shown when it is called without a word, and above the help.
@@ -75,7 +75,7 @@ const HELP: Flag = flag("help", "Print this help.");
 const VERSION: Flag = flag("version", "Print the version.");
 const JSON: Flag = flag("json", "Print tables as JSON.");
 
-impl Spec {
+impl ToolSpec {
     /// All options, the common ones last.
     pub(crate) fn all(&self) -> impl Iterator<Item = Flag> {
         let common = [HELP, VERSION].into_iter().chain(self.json.then_some(JSON));
@@ -89,9 +89,9 @@ impl Spec {
     /// The help, in our own words.
     pub(crate) fn help(&self) -> String {
         let head = |flag: &Flag| match flag.takes {
-            Takes::Nothing => format!("  --{}", flag.name),
-            Takes::Value(what) => format!("  --{} <{what}>", flag.name),
-            Takes::MaybeValue(what) => format!("  --{} [{what}]", flag.name),
+            Arity::Nothing => format!("  --{}", flag.name),
+            Arity::Value(what) => format!("  --{} <{what}>", flag.name),
+            Arity::MaybeValue(what) => format!("  --{} [{what}]", flag.name),
         };
         let width = self.all().map(|flag| head(&flag).len()).max().unwrap_or(0).min(HELP_COLUMN_MAX);
         let mut text = format!("Usage: {} <options>\n", self.tool);
@@ -104,10 +104,10 @@ impl Spec {
         text
     }
 
-    /// Reads a command line. `--help`, `--version` and an empty line are for [`Spec::begin`].
-    pub(crate) fn parse(&'static self, args: &[String]) -> Result<Given, Thrown> {
+    /// Reads a command line. `--help`, `--version` and an empty line are for [`ToolSpec::begin`].
+    pub(crate) fn parse(&'static self, args: &[String]) -> Result<ParsedArgs, JavaException> {
         let mut given =
-            Given { spec: self, seen: BTreeMap::new(), order: Vec::new(), rest: Vec::new(), words: args.len() };
+            ParsedArgs { spec: self, seen: BTreeMap::new(), order: Vec::new(), rest: Vec::new(), words: args.len() };
         let mut args = args.iter().peekable();
         let mut only_rest = false;
         while let Some(word) = args.next() {
@@ -132,7 +132,7 @@ impl Spec {
                 } else {
                     name.to_owned()
                 };
-                return Err(Thrown::new(
+                return Err(JavaException::new(
                     "joptsimple.UnrecognizedOptionException",
                     format!("{first} is not a recognized option"),
                 ));
@@ -140,17 +140,17 @@ impl Spec {
             given.order.push(flag.name);
             let values = given.seen.entry(flag.name).or_default();
             match flag.takes {
-                Takes::Nothing => {}
-                Takes::Value(_) => match attached.or_else(|| args.next().cloned()) {
+                Arity::Nothing => {}
+                Arity::Value(_) => match attached.or_else(|| args.next().cloned()) {
                     Some(value) => values.push(value),
                     None => {
-                        return Err(Thrown::new(
+                        return Err(JavaException::new(
                             "joptsimple.OptionMissingRequiredArgumentException",
                             format!("Option {name} requires an argument"),
                         ));
                     }
                 },
-                Takes::MaybeValue(_) => {
+                Arity::MaybeValue(_) => {
                     let next = args.peek().filter(|next| self::dashes(next) == 0).map(|next| (*next).clone());
                     if let Some(value) = attached {
                         values.push(value);
@@ -167,24 +167,24 @@ impl Spec {
 
     /// What `CommandLineUtils.maybePrintHelpOrVersion` does: no words or `--help` end with the help, `--version` with the
     /// version.
-    pub(crate) fn begin(&self, given: &Given) -> Result<(), Stop> {
+    pub(crate) fn begin(&self, given: &ParsedArgs) -> Result<(), ToolExit> {
         if given.words == 0 || given.has("help") {
-            return Err(Stop::Usage(self.about.to_owned()));
+            return Err(ToolExit::Usage(self.about.to_owned()));
         }
         if given.has("version") {
             super::print::say(super::KAFKA_VERSION);
-            return Err(Stop::Exit(0));
+            return Err(ToolExit::Exit(0));
         }
         Ok(())
     }
 
     /// Turns a tool's outcome into its exit code; `report` tells of an exception as this tool does.
-    pub(crate) fn end(&self, outcome: Result<(), Stop>, report: impl FnOnce(&Thrown) -> u8) -> u8 {
+    pub(crate) fn end(&self, outcome: Result<(), ToolExit>, report: impl FnOnce(&JavaException) -> u8) -> u8 {
         match outcome {
             Ok(()) => 0,
-            Err(Stop::Exit(code)) => code,
-            Err(Stop::Usage(sentence)) => self.usage(&sentence),
-            Err(Stop::Thrown(thrown)) => {
+            Err(ToolExit::Exit(code)) => code,
+            Err(ToolExit::Usage(sentence)) => self.usage(&sentence),
+            Err(ToolExit::Exception(thrown)) => {
                 let code = report(&thrown);
                 self.suggest(thrown.text());
                 code
@@ -246,11 +246,11 @@ pub(crate) fn distance(a: &str, b: &str) -> usize {
 }
 
 /// The value of an option that is no number.
-pub(crate) fn unreadable(name: &str, text: &str) -> Thrown {
-    let why = Thrown::new("java.lang.NumberFormatException", format!("For input string: \"{text}\""));
-    Thrown {
+pub(crate) fn unreadable(name: &str, text: &str) -> JavaException {
+    let why = JavaException::new("java.lang.NumberFormatException", format!("For input string: \"{text}\""));
+    JavaException {
         cause: Some(Box::new(why.within("joptsimple.internal.ReflectionException"))),
-        ..Thrown::new(
+        ..JavaException::new(
             "joptsimple.OptionArgumentConversionException",
             format!("Cannot parse argument '{text}' of option {name}"),
         )
@@ -259,16 +259,16 @@ pub(crate) fn unreadable(name: &str, text: &str) -> Thrown {
 
 /// A command line that was read.
 #[derive(Debug)]
-pub(crate) struct Given {
-    spec: &'static Spec,
+pub(crate) struct ParsedArgs {
+    spec: &'static ToolSpec,
     seen: BTreeMap<&'static str, Vec<String>>,
     order: Vec<&'static str>,
     rest: Vec<String>,
     words: usize,
 }
 
-impl Given {
-    fn check(&self) -> Result<(), Thrown> {
+impl ParsedArgs {
+    fn check(&self) -> Result<(), JavaException> {
         if self.has("help") || self.has("version") {
             return Ok(());
         }
@@ -276,14 +276,14 @@ impl Given {
         let missing: Vec<&str> = self.spec.all().filter(|f| f.required && !self.has(f.name)).map(|f| f.name).collect();
         if !missing.is_empty() {
             let message = format!("Missing required option(s) [{}]", names(super::java::in_hash_order(missing)));
-            return Err(Thrown::new("joptsimple.MissingRequiredOptionsException", message));
+            return Err(JavaException::new("joptsimple.MissingRequiredOptionsException", message));
         }
         let lonely = |f: &Flag| self.has(f.name) && !f.only_with.is_empty() && !self.any(f.only_with);
         let lonely: Vec<&str> = self.spec.all().filter(lonely).map(|f| f.name).collect();
         if !lonely.is_empty() {
             let message =
                 format!("Option(s) [{}] are unavailable given other options on the command line", names(lonely));
-            return Err(Thrown::new("joptsimple.UnavailableOptionException", message));
+            return Err(JavaException::new("joptsimple.UnavailableOptionException", message));
         }
         Ok(())
     }
@@ -310,33 +310,33 @@ impl Given {
     }
 
     /// The value of an option; two of them are one too many.
-    pub(crate) fn one(&self, name: &str) -> Result<Option<&str>, Thrown> {
+    pub(crate) fn one(&self, name: &str) -> Result<Option<&str>, JavaException> {
         match self.all(name) {
             [] => Ok(None),
             [value] => Ok(Some(value)),
-            _ => Err(Thrown::new(
+            _ => Err(JavaException::new(
                 "joptsimple.MultipleArgumentsForOptionException",
                 format!("Found multiple arguments for option {name}, but you asked for only one"),
             )),
         }
     }
 
-    fn number<T: std::str::FromStr>(&self, name: &str) -> Result<Option<T>, Thrown> {
+    fn number<T: std::str::FromStr>(&self, name: &str) -> Result<Option<T>, JavaException> {
         self.one(name)?.map(|text| text.parse().map_err(|_| unreadable(name, text))).transpose()
     }
 
     /// The value as Java's `Integer`.
-    pub(crate) fn int(&self, name: &str) -> Result<Option<i32>, Thrown> {
+    pub(crate) fn int(&self, name: &str) -> Result<Option<i32>, JavaException> {
         self.number(name)
     }
 
     /// The value as Java's `Long`.
-    pub(crate) fn long(&self, name: &str) -> Result<Option<i64>, Thrown> {
+    pub(crate) fn long(&self, name: &str) -> Result<Option<i64>, JavaException> {
         self.number(name)
     }
 
     /// The value as Java's `Double`.
-    pub(crate) fn double(&self, name: &str) -> Result<Option<f64>, Thrown> {
+    pub(crate) fn double(&self, name: &str) -> Result<Option<f64>, JavaException> {
         self.number(name)
     }
 
@@ -356,30 +356,30 @@ impl Given {
     }
 
     /// `CommandLineUtils.checkRequiredArgs`.
-    pub(crate) fn require(&self, names: &[&str]) -> Result<(), Stop> {
+    pub(crate) fn require(&self, names: &[&str]) -> Result<(), ToolExit> {
         match names.iter().find(|name| !self.has(name)) {
-            Some(missing) => Err(Stop::Usage(format!("Missing required argument \"[{missing}]\""))),
+            Some(missing) => Err(ToolExit::Usage(format!("Missing required argument \"[{missing}]\""))),
             None => Ok(()),
         }
     }
 
     /// `CommandLineUtils.checkInvalidArgs`: with the one there, none of the others.
-    pub(crate) fn forbid(&self, used: &str, others: &[&str]) -> Result<(), Stop> {
+    pub(crate) fn forbid(&self, used: &str, others: &[&str]) -> Result<(), ToolExit> {
         match others.iter().find(|other| **other != used && self.has(other)) {
             Some(other) if self.has(used) => {
-                Err(Stop::Usage(format!("Option \"[{used}]\" can't be used with option \"[{other}]\"")))
+                Err(ToolExit::Usage(format!("Option \"[{used}]\" can't be used with option \"[{other}]\"")))
             }
             _ => Ok(()),
         }
     }
 
     /// `CommandLineUtils.checkOneOfArgs`.
-    pub(crate) fn exactly_one(&self, names: &[&str]) -> Result<(), Stop> {
+    pub(crate) fn exactly_one(&self, names: &[&str]) -> Result<(), ToolExit> {
         if self.count(names) == 1 {
             return Ok(());
         }
         let names: Vec<String> = names.iter().map(|name| format!("[{name}]")).collect();
-        Err(Stop::Usage(format!("Exactly one of the following arguments is required: {}", names.join(", "))))
+        Err(ToolExit::Usage(format!("Exactly one of the following arguments is required: {}", names.join(", "))))
     }
 }
 

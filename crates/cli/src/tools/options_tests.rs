@@ -4,7 +4,7 @@
 
 use super::*;
 
-const SPEC: Spec = Spec {
+const SPEC: ToolSpec = ToolSpec {
     tool: "kafka-example",
     about: "An example.",
     json: false,
@@ -18,7 +18,7 @@ const SPEC: Spec = Spec {
     ],
 };
 
-fn parse(words: &[&str]) -> Result<Given, String> {
+fn parse(words: &[&str]) -> Result<ParsedArgs, String> {
     let words: Vec<String> = words.iter().map(|word| (*word).to_owned()).collect();
     SPEC.parse(&words).map_err(|thrown| thrown.to_string())
 }

@@ -1,6 +1,6 @@
 //! Kafka's tools by what they are for: the list below `andiron --help`, and the help of one of them.
 
-use super::{TOOLS, Words};
+use super::{TOOLS, Syntax};
 
 /// The tools in groups, each with what it does in a few words.
 const GROUPS: &[(&str, &[(&str, &str)])] = &[
@@ -78,8 +78,8 @@ pub(crate) fn overview() -> String {
 /// Prints the help of a tool on standard output; whether there is one of this name.
 pub(crate) fn help(name: &str) -> bool {
     match super::find(name).map(|tool| &tool.words) {
-        Some(Words::Options(spec)) => super::print::write(format_args!("{}\n\n{}", spec.about, spec.help())),
-        Some(Words::Arguments(parser)) => parser.help(None),
+        Some(Syntax::Options(spec)) => super::print::write(format_args!("{}\n\n{}", spec.about, spec.help())),
+        Some(Syntax::Arguments(parser)) => parser.help(None),
         None => return false,
     }
     true

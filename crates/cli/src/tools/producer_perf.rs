@@ -4,11 +4,11 @@ mod stats;
 
 use andiron_client::{ProduceError, ProducerRecord};
 
-use super::arguments::{Arguments, Kind, Parser, Takes, Unparsed, arg, switch};
+use super::arguments::{Arguments, Kind, Parser, Arity, ParseExit, arg, switch};
 use super::clock::now_ms;
-use super::failure::Thrown;
+use super::failure::JavaException;
 use super::print::say;
-use super::sending::{OnTheirWay, block_on_threads, producer};
+use super::sending::{InFlight, block_on_threads, producer};
 use super::session::{load_properties, with};
 use super::splittable_random::SplittableRandom;
 use super::throttle::Throttle;
@@ -22,16 +22,16 @@ pub(super) const PARSER: Parser = Parser {
     prog: "kafka-producer-perf-test",
     about: "Measures how fast records can be written.",
     args: &[
-        arg(&["--bootstrap-server"], "Where the cluster is; stands over all properties."),
+        arg(&["--bootstrap-server"], "Brokers to connect to; overrides bootstrap.servers in the properties."),
         arg(&["--topic"], "The topic to write to.").required(),
         arg(&["--num-records"], "How many records.").required().kind(Kind::Long),
         arg(&["--record-size"], "Bytes of each record.").kind(Kind::Int).group("payload"),
         arg(&["--payload-file"], "A file whose lines are the records, at random.").group("payload"),
         switch(&["--payload-monotonic"], "Records are numbers that count up.").group("payload"),
-        arg(&["--payload-delimiter"], "What parts the records of the file (a new line)."),
+        arg(&["--payload-delimiter"], "Delimiter between records in the payload file (default: newline)."),
         arg(&["--throughput"], "Records a second, about; -1 for all that is possible.").required().kind(Kind::Double),
-        arg(&["--producer-props"], "Deprecated: --command-property.").takes(Takes::Many),
-        arg(&["--command-property"], "Properties of the producer, name=value.").takes(Takes::Many),
+        arg(&["--producer-props"], "Deprecated: --command-property.").takes(Arity::Many),
+        arg(&["--command-property"], "Properties of the producer, name=value.").takes(Arity::Many),
         arg(&["--producer.config"], "Deprecated: --command-config."),
         arg(&["--command-config"], "A file with properties of the producer."),
         switch(&["--print-metrics"], "Accepted; there are no metrics to print."),
@@ -49,16 +49,16 @@ pub(super) const PARSER: Parser = Parser {
 pub(super) fn run(args: &[String]) -> u8 {
     let settings = match PARSER.parse(args).map(|arguments| settings(&arguments)) {
         Ok(Ok(settings)) => settings,
-        Err(Unparsed::Help) => return 0,
-        Err(Unparsed::Wrong(_)) if args.is_empty() => {
+        Err(ParseExit::Help) => return 0,
+        Err(ParseExit::Wrong(_)) if args.is_empty() => {
             let _ = PARSER.parse(&["--help".to_owned()]);
             return 0;
         }
-        Err(Unparsed::Wrong(complaint)) | Ok(Err(Wrong::Argument(complaint))) => {
+        Err(ParseExit::Wrong(complaint)) | Ok(Err(SetupError::Argument(complaint))) => {
             PARSER.complain(&complaint);
             return 1;
         }
-        Ok(Err(Wrong::Thrown(thrown))) => return thrown.uncaught(),
+        Ok(Err(SetupError::Exception(thrown))) => return thrown.uncaught(),
     };
     match block_on_threads(produce(settings)).and_then(|done| done) {
         Ok(()) => 0,
@@ -66,14 +66,14 @@ pub(super) fn run(args: &[String]) -> u8 {
     }
 }
 
-enum Wrong {
+enum SetupError {
     Argument(String),
-    Thrown(Thrown),
+    Exception(JavaException),
 }
 
-impl From<Thrown> for Wrong {
-    fn from(thrown: Thrown) -> Wrong {
-        Wrong::Thrown(thrown)
+impl From<JavaException> for SetupError {
+    fn from(thrown: JavaException) -> SetupError {
+        SetupError::Exception(thrown)
     }
 }
 
@@ -96,7 +96,7 @@ struct Settings {
     properties: Vec<(String, String)>,
 }
 
-fn settings(arguments: &Arguments) -> Result<Settings, Wrong> {
+fn settings(arguments: &Arguments) -> Result<Settings, SetupError> {
     let long = |name: &str, default: i64| arguments.number(name).unwrap_or(default);
     let (records, warmup) = (long("--num-records", 0), long("--warmup-records", 0).max(0));
     let size: Option<i32> = arguments.number("--record-size");
@@ -128,7 +128,7 @@ fn settings(arguments: &Arguments) -> Result<Settings, Wrong> {
         (interval_ms <= 0, "--reporting-interval should be greater than zero."),
     ];
     if let Some((_, complaint)) = complaints.iter().find(|(wrong, _)| *wrong) {
-        return Err(Wrong::Argument((*complaint).to_owned()));
+        return Err(SetupError::Argument((*complaint).to_owned()));
     }
     let payload = match (arguments.text("--payload-file"), size) {
         (Some(file), _) => Payload::Lines(lines(file, arguments.text("--payload-delimiter").unwrap_or("\\n"))?),
@@ -150,7 +150,7 @@ fn settings(arguments: &Arguments) -> Result<Settings, Wrong> {
     Ok(Settings { topic, records, warmup, payload, throughput, interval_ms, transaction_ms, properties })
 }
 
-fn properties(arguments: &Arguments) -> Result<Vec<(String, String)>, Thrown> {
+fn properties(arguments: &Arguments) -> Result<Vec<(String, String)>, JavaException> {
     let file = arguments.text("--producer.config").or(arguments.text("--command-config"));
     let mut properties = file.map_or_else(|| Ok(Vec::new()), load_properties)?;
     let old = arguments.all("--producer-props");
@@ -158,7 +158,7 @@ fn properties(arguments: &Arguments) -> Result<Vec<(String, String)>, Thrown> {
     for pair in given {
         let pieces: Vec<&str> = pair.split('=').collect();
         let [name, value] = pieces.as_slice() else {
-            return Err(Thrown::illegal(format!("Invalid property: {pair}")));
+            return Err(JavaException::illegal(format!("Invalid property: {pair}")));
         };
         properties = with(properties, name, value);
     }
@@ -180,16 +180,16 @@ fn properties(arguments: &Arguments) -> Result<Vec<(String, String)>, Thrown> {
 }
 
 /// The records of a file; as Java's `Scanner`, with a regular expression between them and nothing behind the last.
-fn lines(file: &str, delimiter: &str) -> Result<Vec<Vec<u8>>, Thrown> {
+fn lines(file: &str, delimiter: &str) -> Result<Vec<Vec<u8>>, JavaException> {
     let path = std::path::absolute(file).unwrap_or_else(|_| file.into());
     say(format_args!("Reading payloads from: {}", path.display()));
     let text = std::fs::read(&path).unwrap_or_default();
     if text.is_empty() {
-        return Err(Thrown::illegal("File does not exist or empty file provided."));
+        return Err(JavaException::illegal("File does not exist or empty file provided."));
     }
     let text = String::from_utf8_lossy(&text).into_owned();
     let unreadable =
-        |error: fancy_regex::Error| Thrown::new("java.util.regex.PatternSyntaxException", error.to_string());
+        |error: fancy_regex::Error| JavaException::new("java.util.regex.PatternSyntaxException", error.to_string());
     let delimiter = if delimiter == "\\n" { "\n" } else { delimiter };
     let pattern = fancy_regex::Regex::new(delimiter).map_err(unreadable)?;
     let mut lines = Vec::new();
@@ -203,7 +203,7 @@ fn lines(file: &str, delimiter: &str) -> Result<Vec<Vec<u8>>, Thrown> {
     Ok(lines)
 }
 
-async fn produce(settings: Settings) -> Result<(), Thrown> {
+async fn produce(settings: Settings) -> Result<(), JavaException> {
     let producer = producer(settings.properties.clone())?;
     let mut random = SplittableRandom::new(0);
     let mut payload = Vec::new();
@@ -216,7 +216,7 @@ async fn produce(settings: Settings) -> Result<(), Thrown> {
     let mut stats = Stats::new(settings.records, settings.interval_ms, false);
     let mut steady: Option<Stats> = None;
     let mut throttle = Throttle::new(settings.throughput);
-    let mut on_their_way = OnTheirWay::default();
+    let mut in_flight = InFlight::default();
     if settings.transaction_ms.is_some() {
         producer.init_transactions().await?;
     }
@@ -235,10 +235,10 @@ async fn produce(settings: Settings) -> Result<(), Thrown> {
         let record = ProducerRecord { topic: &settings.topic, value: Some(&payload), ..ProducerRecord::default() };
         match producer.send(&record).await {
             Ok(delivery) => {
-                let about = Sent { started, bytes: payload.len(), steady: steady.is_some() };
-                on_their_way.add(delivery, about);
+                let about = SentRecord { started, bytes: payload.len(), steady: steady.is_some() };
+                in_flight.add(delivery, about);
             }
-            Err(error) => Thrown::from(error).print_trace(),
+            Err(error) => JavaException::from(error).print_trace(),
         }
         if let (Some(held), Some(since)) = (settings.transaction_ms, open_since)
             && held <= started - since
@@ -246,14 +246,14 @@ async fn produce(settings: Settings) -> Result<(), Thrown> {
             producer.commit_transaction().await?;
             open_since = None;
         }
-        on_their_way.arrived(|outcome, sent| tell(outcome, &sent, &mut stats, &mut steady));
+        in_flight.arrived(|outcome, sent| tell(outcome, &sent, &mut stats, &mut steady));
         throttle.pace(i).await;
     }
     if open_since.is_some() {
         producer.commit_transaction().await?;
     }
     let _ = producer.flush().await;
-    on_their_way.all(|outcome, sent| tell(outcome, &sent, &mut stats, &mut steady)).await;
+    in_flight.all(|outcome, sent| tell(outcome, &sent, &mut stats, &mut steady)).await;
     stats.print_total();
     if let Some(steady) = &mut steady {
         steady.print_total();
@@ -262,13 +262,13 @@ async fn produce(settings: Settings) -> Result<(), Thrown> {
 }
 
 /// What is remembered of a record.
-struct Sent {
+struct SentRecord {
     started: i64,
     bytes: usize,
     steady: bool,
 }
 
-fn tell<T>(outcome: Result<T, ProduceError>, sent: &Sent, stats: &mut Stats, steady: &mut Option<Stats>) {
+fn tell<T>(outcome: Result<T, ProduceError>, sent: &SentRecord, stats: &mut Stats, steady: &mut Option<Stats>) {
     let now = now_ms();
     let latency = i32::try_from(now - sent.started).unwrap_or(i32::MAX);
     match outcome {
@@ -278,7 +278,7 @@ fn tell<T>(outcome: Result<T, ProduceError>, sent: &Sent, stats: &mut Stats, ste
                 steady.record(latency, sent.bytes, now);
             }
         }
-        Err(error) => Thrown::from(error).print_trace(),
+        Err(error) => JavaException::from(error).print_trace(),
     }
 }
 

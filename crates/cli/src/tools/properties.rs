@@ -2,12 +2,12 @@
 
 use andiron_metadata::config::{properties, text};
 
-use super::failure::Thrown;
+use super::failure::JavaException;
 
 /// The entries in order; of a name that stands twice the last one.
-pub(crate) fn parse(bytes: &[u8]) -> Result<Vec<(String, String)>, Thrown> {
-    let text = text::decode(bytes).map_err(|error| Thrown::new("java.io.IOException", error.to_string()))?;
-    let given = properties::parse(&text).map_err(|_| Thrown::illegal("Malformed \\uxxxx encoding."))?;
+pub(crate) fn parse(bytes: &[u8]) -> Result<Vec<(String, String)>, JavaException> {
+    let text = text::decode(bytes).map_err(|error| JavaException::new("java.io.IOException", error.to_string()))?;
+    let given = properties::parse(&text).map_err(|_| JavaException::illegal("Malformed \\uxxxx encoding."))?;
     let mut entries: Vec<(String, String)> = Vec::with_capacity(given.len());
     for (name, value) in given {
         entries.retain(|(known, _)| *known != name);

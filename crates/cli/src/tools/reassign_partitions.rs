@@ -14,13 +14,13 @@ use andiron_client::{Admin, TopicPartition};
 use andiron_protocol::error::ErrorCode;
 use serde_json::json;
 
-use super::failure::{Stop, Thrown};
+use super::failure::{ToolExit, JavaException};
 use super::java::{hash_order, in_hash_order, partition_hash};
 use super::java_random::JavaRandom;
-use super::options::{Given, Spec, flag, maybe_value, value};
+use super::options::{ParsedArgs, ToolSpec, flag, maybe_value, value};
 use super::print::{Rows, say, write};
 use super::session::{admin, block_on, load_properties, read_file, with};
-use placement::Usable;
+use placement::UsableBroker;
 use plan::{Plan, Replica};
 use throttles::Moves;
 
@@ -30,7 +30,7 @@ const UNKNOWN: &str = "org.apache.kafka.common.errors.UnknownTopicOrPartitionExc
 /// Partitions asked for at once.
 const PARTITIONS_PER_ANSWER: i32 = 2000;
 
-pub(super) const SPEC: Spec = Spec {
+pub(super) const SPEC: ToolSpec = ToolSpec {
     tool: "kafka-reassign-partitions",
     about: "This tool helps to move topic partitions between replicas.",
     json: true,
@@ -43,7 +43,7 @@ pub(super) const SPEC: Spec = Spec {
         maybe_value(
             "bootstrap-server",
             "host:port,...",
-            "Where the cluster is. This or --bootstrap-controller is required.",
+            "Brokers to connect to. This or --bootstrap-controller is required.",
         ),
         maybe_value("bootstrap-controller", "host:port,...", "Where its controllers are, for --cancel and --list."),
         value("command-config", "file", "Properties for the admin client."),
@@ -100,9 +100,9 @@ const ACTIONS: &[(&str, &[&str], &[&str])] = &[
 pub(super) fn run(args: &[String]) -> u8 {
     let given = match prepare(args) {
         Ok(given) => given,
-        Err(stop) => return SPEC.end(Err(stop), Thrown::uncaught),
+        Err(stop) => return SPEC.end(Err(stop), JavaException::uncaught),
     };
-    let outcome = client(&given).and_then(|admin| block_on(act(&given, &admin))?).map_err(Stop::from);
+    let outcome = client(&given).and_then(|admin| block_on(act(&given, &admin))?).map_err(ToolExit::from);
     SPEC.end(outcome, |thrown| {
         if thrown.class == TERSE {
             say(thrown.text());
@@ -114,12 +114,12 @@ pub(super) fn run(args: &[String]) -> u8 {
     })
 }
 
-fn failed(message: impl Into<String>) -> Thrown {
-    Thrown::new("org.apache.kafka.tools.AdminCommandFailedException", message)
+fn failed(message: impl Into<String>) -> JavaException {
+    JavaException::new("org.apache.kafka.tools.AdminCommandFailedException", message)
 }
 
-fn terse(message: impl Into<String>) -> Thrown {
-    Thrown::new(TERSE, message)
+fn terse(message: impl Into<String>) -> JavaException {
+    JavaException::new(TERSE, message)
 }
 
 fn joined<T: Display>(things: impl IntoIterator<Item = T>, between: &str) -> String {
@@ -130,40 +130,40 @@ fn plural(count: usize) -> &'static str {
     if count == 1 { "" } else { "s" }
 }
 
-fn in_call(error: impl Into<Thrown>) -> Thrown {
+fn in_call(error: impl Into<JavaException>) -> JavaException {
     error.into().in_execution()
 }
 
-fn prepare(args: &[String]) -> Result<Given, Stop> {
+fn prepare(args: &[String]) -> Result<ParsedArgs, ToolExit> {
     let given = SPEC.parse(args)?;
     SPEC.begin(&given)?;
     let mut asked = ACTIONS.iter().filter(|(action, _, _)| given.has(action));
     let (Some((action, required, allowed)), None) = (asked.next(), asked.next()) else {
         let actions = joined(ACTIONS.iter().map(|(action, _, _)| format!("--{action}")), ", ");
-        return Err(Stop::Usage(format!("Command must include exactly one action: {actions}")));
+        return Err(ToolExit::Usage(format!("Command must include exactly one action: {actions}")));
     };
     match given.count(&["bootstrap-server", "bootstrap-controller"]) {
-        0 => return Err(Stop::Usage("Please specify either --bootstrap-server or --bootstrap-controller".to_owned())),
+        0 => return Err(ToolExit::Usage("Please specify either --bootstrap-server or --bootstrap-controller".to_owned())),
         1 => {}
         _ => {
             let complaint = "Please don't specify both --bootstrap-server and --bootstrap-controller";
-            return Err(Stop::Usage(complaint.to_owned()));
+            return Err(ToolExit::Usage(complaint.to_owned()));
         }
     }
     given.require(required)?;
     let names: Vec<&str> = SPEC.flags.iter().map(|flag| flag.name).collect();
     let known = |name: &&str| name == action || required.contains(name) || allowed.contains(name);
     match given.in_order(&names).iter().find(|name| !known(name)) {
-        Some(other) => Err(Stop::Usage(format!("Option \"[{other}]\" can't be used with action \"[{action}]\""))),
+        Some(other) => Err(ToolExit::Usage(format!("Option \"[{other}]\" can't be used with action \"[{action}]\""))),
         None => Ok(given),
     }
 }
 
-fn client(given: &Given) -> Result<Admin, Thrown> {
+fn client(given: &ParsedArgs) -> Result<Admin, JavaException> {
     let mut properties = given.one("command-config")?.map_or_else(|| Ok(Vec::new()), load_properties)?;
     // Controllers are asked as brokers are.
     let place = if given.has("bootstrap-controller") { "bootstrap-controller" } else { "bootstrap-server" };
-    let servers = given.one(place)?.ok_or_else(|| Thrown::bare("java.lang.NullPointerException"))?;
+    let servers = given.one(place)?.ok_or_else(|| JavaException::bare("java.lang.NullPointerException"))?;
     properties = with(properties, "bootstrap.servers", servers);
     if !properties.iter().any(|(name, _)| name == "client.id") {
         properties = with(properties, "client.id", "reassign-partitions-tool");
@@ -171,7 +171,7 @@ fn client(given: &Given) -> Result<Admin, Thrown> {
     admin(properties)
 }
 
-async fn act(given: &Given, admin: &Admin) -> Result<(), Thrown> {
+async fn act(given: &ParsedArgs, admin: &Admin) -> Result<(), JavaException> {
     let file = |name: &str| read_file(given.one(name)?.unwrap_or_default());
     if given.has("verify") {
         verify(given, admin, &file("reassignment-json-file")?).await
@@ -186,7 +186,7 @@ async fn act(given: &Given, admin: &Admin) -> Result<(), Thrown> {
     }
 }
 
-async fn list(given: &Given, admin: &Admin) -> Result<(), Thrown> {
+async fn list(given: &ParsedArgs, admin: &Admin) -> Result<(), JavaException> {
     let mut found = admin.list_partition_reassignments(None).await.map_err(in_call)?;
     found.sort_by(|a, b| a.partition.cmp(&b.partition));
     if given.json() {
@@ -243,7 +243,7 @@ impl State {
     }
 }
 
-async fn verify(given: &Given, admin: &Admin, file: &str) -> Result<(), Thrown> {
+async fn verify(given: &ParsedArgs, admin: &Admin, file: &str) -> Result<(), JavaException> {
     let plan = Plan::read(file)?;
     let under_way = admin.list_partition_reassignments(None).await.map_err(in_call)?;
     let mut states = states(admin, &plan, &under_way).await?;
@@ -277,7 +277,7 @@ async fn verify(given: &Given, admin: &Admin, file: &str) -> Result<(), Thrown> 
     Ok(())
 }
 
-async fn states(admin: &Admin, plan: &Plan, under_way: &[Reassignment]) -> Result<Vec<State>, Thrown> {
+async fn states(admin: &Admin, plan: &Plan, under_way: &[Reassignment]) -> Result<Vec<State>, JavaException> {
     let moving: HashMap<&TopicPartition, &Reassignment> = under_way.iter().map(|one| (&one.partition, one)).collect();
     let still = plan.partitions.iter().filter(|(partition, _)| !moving.contains_key(partition));
     let names: BTreeSet<String> = still.map(|(partition, _)| partition.topic.to_string()).collect();
@@ -307,7 +307,7 @@ fn replicas_in(topic: &TopicDescription, partition: i32) -> Vec<i32> {
     found.map(|found| found.replicas.clone()).unwrap_or_default()
 }
 
-async fn clear_throttles(admin: &Admin, plan: &Plan, quiet: bool) -> Result<(), Thrown> {
+async fn clear_throttles(admin: &Admin, plan: &Plan, quiet: bool) -> Result<(), JavaException> {
     let cluster = admin.describe_cluster(false).await.map_err(in_call)?;
     let mut brokers: BTreeSet<i32> = cluster.brokers.iter().map(|(broker, _)| broker.id).collect();
     brokers.extend(plan.partitions.iter().flat_map(|(_, replicas)| replicas));
@@ -326,7 +326,7 @@ async fn clear_throttles(admin: &Admin, plan: &Plan, quiet: bool) -> Result<(), 
 }
 
 /// The partitions of topics with their replicas.
-async fn partitions_of(admin: &Admin, topics: Vec<String>) -> Result<Vec<(TopicPartition, Vec<i32>)>, Thrown> {
+async fn partitions_of(admin: &Admin, topics: Vec<String>) -> Result<Vec<(TopicPartition, Vec<i32>)>, JavaException> {
     let described = admin.describe_topics(&topics, PARTITIONS_PER_ANSWER).await.map_err(in_call)?;
     let mut found = Vec::new();
     for (name, topic) in described {
@@ -335,7 +335,7 @@ async fn partitions_of(admin: &Admin, topics: Vec<String>) -> Result<Vec<(TopicP
                 topic.partitions.into_iter().map(|p| (TopicPartition::new(name.as_str(), p.partition), p.replicas)),
             ),
             Err((ErrorCode::UnknownTopicOrPartition, _)) => {
-                return Err(in_call(Thrown::new(UNKNOWN, format!("Topic {name} not found."))));
+                return Err(in_call(JavaException::new(UNKNOWN, format!("Topic {name} not found."))));
             }
             Err(refusal) => return Err(in_call(refusal)),
         }
@@ -348,29 +348,29 @@ async fn dirs_of(
     admin: &Admin,
     partitions: &[(TopicPartition, Vec<i32>)],
     alive: &BTreeSet<i32>,
-) -> Result<BTreeMap<Replica, String>, Thrown> {
+) -> Result<BTreeMap<Replica, String>, JavaException> {
     let all = partitions.iter().flat_map(|(partition, ids)| ids.iter().map(|id| Replica::new(partition, *id)));
     let there: BTreeSet<Replica> = all.filter(|replica| alive.contains(&replica.broker)).collect();
     let found = moves::dirs(admin, there.iter()).await?;
     Ok(found.into_iter().filter_map(|(replica, dirs)| Some((replica, dirs.current?))).collect())
 }
 
-async fn generate(given: &Given, admin: &Admin, file: &str) -> Result<(), Thrown> {
+async fn generate(given: &ParsedArgs, admin: &Admin, file: &str) -> Result<(), JavaException> {
     let (brokers, topics) = plan::generation(given.one("broker-list")?.unwrap_or_default(), file)?;
     let current = partitions_of(admin, topics).await?;
     let cluster = admin.describe_cluster(false).await.map_err(in_call)?;
     let alive = cluster.brokers.iter().map(|(broker, _)| broker.id).collect();
     let dirs = dirs_of(admin, &current, &alive).await?;
     let racks = !given.has("disable-rack-aware");
-    let usable: Vec<Usable> = cluster
+    let usable: Vec<UsableBroker> = cluster
         .brokers
         .into_iter()
         .filter(|(broker, _)| brokers.contains(&broker.id))
-        .map(|(broker, _)| Usable { id: broker.id, rack: broker.rack.filter(|_| racks) })
+        .map(|(broker, _)| UsableBroker { id: broker.id, rack: broker.rack.filter(|_| racks) })
         .collect();
     let without = usable.iter().filter(|broker| broker.rack.is_none()).count();
     if racks && without != 0 && without != usable.len() {
-        return Err(Thrown::new(
+        return Err(JavaException::new(
             ADMIN_OPERATION,
             "Not all brokers have rack information. Add --disable-rack-aware in command line to make replica assignment without rack information.",
         ));
@@ -396,7 +396,7 @@ async fn generate(given: &Given, admin: &Admin, file: &str) -> Result<(), Thrown
     Ok(())
 }
 
-async fn execute(given: &Given, admin: &Admin, file: &str) -> Result<(), Thrown> {
+async fn execute(given: &ParsedArgs, admin: &Admin, file: &str) -> Result<(), JavaException> {
     let rate = |name: &str| given.long(name).map(|rate| rate.unwrap_or(-1));
     let (throttle, dirs_throttle) = (rate("throttle")?, rate("replica-alter-log-dirs-throttle")?);
     let timeout = timeout(given)?;
@@ -449,13 +449,13 @@ async fn execute(given: &Given, admin: &Admin, file: &str) -> Result<(), Thrown>
     Ok(())
 }
 
-fn timeout(given: &Given) -> Result<i64, Thrown> {
+fn timeout(given: &ParsedArgs) -> Result<i64, JavaException> {
     const TIMEOUT_MS: i64 = 10_000;
     Ok(given.long("timeout")?.unwrap_or(TIMEOUT_MS))
 }
 
 /// The replicas that the partitions of a plan have now; all of them must be there.
-async fn current_of(admin: &Admin, plan: &Plan) -> Result<Vec<(TopicPartition, Vec<i32>)>, Thrown> {
+async fn current_of(admin: &Admin, plan: &Plan) -> Result<Vec<(TopicPartition, Vec<i32>)>, JavaException> {
     let wanted: BTreeSet<&TopicPartition> = plan.partitions.iter().map(|(partition, _)| partition).collect();
     let topics: BTreeSet<String> = wanted.iter().map(|partition| partition.topic.to_string()).collect();
     let mut current = partitions_of(admin, topics.into_iter().collect()).await?;
@@ -466,20 +466,20 @@ async fn current_of(admin: &Admin, plan: &Plan) -> Result<Vec<(TopicPartition, V
         return Ok(current);
     }
     let missing = joined(hash_order(missing, |p| partition_hash(&p.topic, p.partition)), ", ");
-    Err(in_call(Thrown::new(UNKNOWN, format!("Unable to find partition: {missing}"))))
+    Err(in_call(JavaException::new(UNKNOWN, format!("Unable to find partition: {missing}"))))
 }
 
 /// Begins or ends reassignments; what went wrong, a line for each partition, sorted by partition.
 async fn alter(admin: &Admin, wanted: &[(TopicPartition, Option<Vec<i32>>)], may_change_factor: bool) -> Vec<String> {
-    let mut wrong: Vec<(TopicPartition, Thrown)> =
+    let mut wrong: Vec<(TopicPartition, JavaException)> =
         match admin.alter_partition_reassignments(wanted, may_change_factor).await {
             Ok(outcomes) => {
-                let wrong = |refusal: (ErrorCode, String)| Thrown::from(refusal);
+                let wrong = |refusal: (ErrorCode, String)| JavaException::from(refusal);
                 outcomes.into_iter().filter_map(|one| Some((one.resource, one.result.err().map(wrong)?))).collect()
             }
             // What the whole call met, each of its partitions met.
             Err(error) => {
-                let thrown = Thrown::from(error);
+                let thrown = JavaException::from(error);
                 wanted.iter().map(|(partition, _)| (partition.clone(), thrown.clone())).collect()
             }
         };
@@ -487,7 +487,7 @@ async fn alter(admin: &Admin, wanted: &[(TopicPartition, Option<Vec<i32>>)], may
     wrong.into_iter().map(|(partition, thrown)| format!("{partition}: {}", thrown.text())).collect()
 }
 
-async fn cancel(given: &Given, admin: &Admin, file: &str) -> Result<(), Thrown> {
+async fn cancel(given: &ParsedArgs, admin: &Admin, file: &str) -> Result<(), JavaException> {
     let timeout = timeout(given)?;
     let plan = Plan::read(file)?;
     let named: BTreeSet<TopicPartition> = plan.partitions.iter().map(|(partition, _)| partition.clone()).collect();

@@ -8,7 +8,7 @@ use andiron_client::{
     TransactionError,
 };
 
-use super::failure::Thrown;
+use super::failure::JavaException;
 
 /// Threads for the client of a tool that measures.
 const CLIENT_THREADS: usize = 2;
@@ -17,31 +17,31 @@ const TIMEOUT: &str = "org.apache.kafka.common.errors.TimeoutException";
 
 /// Runs a tool's asynchronous part where the client's tasks have threads of their own: a loop that only sends does not
 /// wait for them.
-pub(crate) fn block_on_threads<T>(work: impl Future<Output = T>) -> Result<T, Thrown> {
+pub(crate) fn block_on_threads<T>(work: impl Future<Output = T>) -> Result<T, JavaException> {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(CLIENT_THREADS).enable_all().build();
-    let runtime = runtime.map_err(|error| Thrown::new("java.io.IOException", error.to_string()))?;
+    let runtime = runtime.map_err(|error| JavaException::new("java.io.IOException", error.to_string()))?;
     Ok(runtime.block_on(work))
 }
 
 /// `new KafkaProducer(properties)`. Must be called within a runtime.
-pub(crate) fn producer(properties: Vec<(String, String)>) -> Result<Producer, Thrown> {
+pub(crate) fn producer(properties: Vec<(String, String)>) -> Result<Producer, JavaException> {
     let made = ClientConfig::from_properties(properties).and_then(|config| Client::new(config).producer());
     made.map_err(|error| constructing(error, "Failed to construct kafka producer"))
 }
 
 /// Wrong addresses are wrapped in another exception, wrong values are not.
-pub(crate) fn constructing(error: ConfigError, what: &str) -> Thrown {
+pub(crate) fn constructing(error: ConfigError, what: &str) -> JavaException {
     match error {
-        ConfigError::Bootstrap { .. } | ConfigError::Missing(_) => Thrown {
+        ConfigError::Bootstrap { .. } | ConfigError::Missing(_) => JavaException {
             cause: Some(Box::new(error.into())),
-            ..Thrown::new("org.apache.kafka.common.KafkaException", what)
+            ..JavaException::new("org.apache.kafka.common.KafkaException", what)
         },
         error => error.into(),
     }
 }
 
-impl From<SendError> for Thrown {
-    fn from(error: SendError) -> Thrown {
+impl From<SendError> for JavaException {
+    fn from(error: SendError) -> JavaException {
         let class = match error {
             SendError::Metadata(error @ MetadataError::Authentication(_)) => return error.into(),
             SendError::LargerThanRequest { .. } | SendError::LargerThanMemory { .. } => {
@@ -51,48 +51,48 @@ impl From<SendError> for Thrown {
             SendError::TopicMissing { .. } | SendError::PartitionMissing { .. } => TIMEOUT,
             _ => "org.apache.kafka.common.KafkaException",
         };
-        Thrown::new(class, error.to_string())
+        JavaException::new(class, error.to_string())
     }
 }
 
-impl From<TransactionError> for Thrown {
-    fn from(error: TransactionError) -> Thrown {
+impl From<TransactionError> for JavaException {
+    fn from(error: TransactionError) -> JavaException {
         let class = match error {
             TransactionError::NotTransactional | TransactionError::IllegalState(_) => "java.lang.IllegalStateException",
             TransactionError::Fenced => "org.apache.kafka.common.errors.ProducerFencedException",
             TransactionError::TimedOut { .. } => TIMEOUT,
             TransactionError::Abortable(_) | TransactionError::Fatal(_) => "org.apache.kafka.common.KafkaException",
         };
-        Thrown::new(class, error.to_string())
+        JavaException::new(class, error.to_string())
     }
 }
 
-impl From<ProduceError> for Thrown {
-    fn from(error: ProduceError) -> Thrown {
+impl From<ProduceError> for JavaException {
+    fn from(error: ProduceError) -> JavaException {
         match &error {
-            ProduceError::Refused { code, detail, .. } => Thrown::of(*code, detail.trim_start_matches([':', ' '])),
-            ProduceError::Expired { .. } => Thrown::new(TIMEOUT, error.to_string()),
+            ProduceError::Refused { code, detail, .. } => JavaException::of(*code, detail.trim_start_matches([':', ' '])),
+            ProduceError::Expired { .. } => JavaException::new(TIMEOUT, error.to_string()),
             ProduceError::Transport { .. } => {
-                Thrown::new("org.apache.kafka.common.errors.NetworkException", error.to_string())
+                JavaException::new("org.apache.kafka.common.errors.NetworkException", error.to_string())
             }
-            _ => Thrown::new("org.apache.kafka.common.KafkaException", error.to_string()),
+            _ => JavaException::new("org.apache.kafka.common.KafkaException", error.to_string()),
         }
     }
 }
 
 /// Records on their way, each with what the tool wants to know of it when it has arrived.
 #[derive(Debug)]
-pub(crate) struct OnTheirWay<T> {
+pub(crate) struct InFlight<T> {
     sent: VecDeque<(Delivery, T)>,
 }
 
-impl<T> Default for OnTheirWay<T> {
+impl<T> Default for InFlight<T> {
     fn default() -> Self {
-        OnTheirWay { sent: VecDeque::new() }
+        InFlight { sent: VecDeque::new() }
     }
 }
 
-impl<T> OnTheirWay<T> {
+impl<T> InFlight<T> {
     /// One more.
     pub(crate) fn add(&mut self, delivery: Delivery, about: T) {
         self.sent.push_back((delivery, about));

@@ -7,10 +7,10 @@ use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use super::options::{Given, Spec, flag, value};
+use super::options::{ParsedArgs, ToolSpec, flag, value};
 use super::print::{complain, say, write};
 
-pub(super) const SPEC: Spec = Spec {
+pub(super) const SPEC: ToolSpec = ToolSpec {
     tool: "kafka-server-start",
     about: "Starts a broker: kafka-server-start [-daemon] server.properties [--override property=value]*",
     json: false,
@@ -37,7 +37,7 @@ pub(super) fn run(args: &[String]) -> u8 {
         Err(thrown) => return SPEC.end(Err(thrown.into()), |thrown| SPEC.usage(thrown.text())),
     };
     if let Err(stop) = SPEC.begin(&given) {
-        return SPEC.end(Err(stop), super::failure::Thrown::told);
+        return SPEC.end(Err(stop), super::failure::JavaException::told);
     }
     let [file] = given.rest() else {
         let superfluous = given.rest().get(1..).unwrap_or_default().join(",");
@@ -56,7 +56,7 @@ pub(super) fn run(args: &[String]) -> u8 {
     }
 }
 
-fn serve(file: &str, given: &Given) -> anyhow::Result<u8> {
+fn serve(file: &str, given: &ParsedArgs) -> anyhow::Result<u8> {
     let serve = crate::serve::Serve { file: Some(file.into()), overrides: given.all("override").to_vec() };
     serve.run(crate::logging::begin(), || {
         if std::env::var_os(STARTED_BY).is_some() {
@@ -70,7 +70,7 @@ fn serve(file: &str, given: &Given) -> anyhow::Result<u8> {
 }
 
 /// Starts this program once more and waits until its listeners are open, or until it has ended.
-fn start_in_background(file: &str, given: &Given) -> anyhow::Result<u8> {
+fn start_in_background(file: &str, given: &ParsedArgs) -> anyhow::Result<u8> {
     use anyhow::Context as _;
     let folder = log_folder();
     std::fs::create_dir_all(&folder).with_context(|| format!("cannot make {}", folder.display()))?;

@@ -6,11 +6,11 @@ use std::path::{Path, PathBuf};
 
 use rustix::process::{Pid, Signal, geteuid, kill_process};
 
-use super::options::{Given, Spec, value};
+use super::options::{ParsedArgs, ToolSpec, value};
 use super::print::{complain, say};
 use super::{failure, properties};
 
-pub(super) const SPEC: Spec = Spec {
+pub(super) const SPEC: ToolSpec = ToolSpec {
     tool: "kafka-server-stop",
     about: "Stops the brokers of this user that were started by kafka-server-start.",
     json: false,
@@ -21,7 +21,7 @@ pub(super) const SPEC: Spec = Spec {
 };
 
 pub(super) fn run(args: &[String]) -> u8 {
-    let stopped = SPEC.parse(args).map_err(failure::Stop::from).and_then(|given| {
+    let stopped = SPEC.parse(args).map_err(failure::ToolExit::from).and_then(|given| {
         if !args.is_empty() {
             SPEC.begin(&given)?;
         }
@@ -30,7 +30,7 @@ pub(super) fn run(args: &[String]) -> u8 {
     SPEC.end(stopped, |thrown| SPEC.usage(thrown.text()))
 }
 
-fn stop(given: &Given) -> Result<(), failure::Stop> {
+fn stop(given: &ParsedArgs) -> Result<(), failure::ToolExit> {
     let (node, roles) = (given.one("node-id")?, given.one("process-role")?);
     if node.is_some() && roles.is_some() {
         say("When both node-id and process-role are provided, the value for node-id will take precedence");
@@ -38,7 +38,7 @@ fn stop(given: &Given) -> Result<(), failure::Stop> {
     let all = servers();
     if all.is_empty() {
         say("No kafka server to stop");
-        return Err(failure::Stop::Exit(1));
+        return Err(failure::ToolExit::Exit(1));
     }
     let wanted = |server: &&Server| match (node, roles) {
         (Some(id), _) => server.setting("node.id").as_deref() == Some(id),
@@ -56,7 +56,7 @@ fn stop(given: &Given) -> Result<(), failure::Stop> {
             code = 1;
         }
     }
-    if code == 0 { Ok(()) } else { Err(failure::Stop::Exit(code)) }
+    if code == 0 { Ok(()) } else { Err(failure::ToolExit::Exit(code)) }
 }
 
 /// A process that runs `kafka-server-start`.

@@ -3,43 +3,43 @@
 use andiron_client::{Admin, Client, ClientConfig, ConfigError};
 use andiron_metadata::config::text;
 
-use super::failure::{Stop, Thrown};
-use super::options::Given;
+use super::failure::{ToolExit, JavaException};
+use super::options::ParsedArgs;
 
 /// Runs a tool's asynchronous part on this thread.
-pub(crate) fn block_on<T>(work: impl Future<Output = T>) -> Result<T, Thrown> {
+pub(crate) fn block_on<T>(work: impl Future<Output = T>) -> Result<T, JavaException> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.map_err(|error| Thrown::new("java.io.IOException", error.to_string()))?;
+    let runtime = runtime.map_err(|error| JavaException::new("java.io.IOException", error.to_string()))?;
     Ok(runtime.block_on(work))
 }
 
 /// `Utils.loadProps`: a properties file.
-pub(crate) fn load_properties(file: &str) -> Result<Vec<(String, String)>, Thrown> {
+pub(crate) fn load_properties(file: &str) -> Result<Vec<(String, String)>, JavaException> {
     super::properties::parse(&bytes(file)?)
 }
 
 /// `Utils.readFileAsString`.
-pub(crate) fn read_file(file: &str) -> Result<String, Thrown> {
+pub(crate) fn read_file(file: &str) -> Result<String, JavaException> {
     let text =
-        |bytes: Vec<u8>| text::decode(&bytes).map_err(|error| Thrown::new("java.io.IOException", error.to_string()));
+        |bytes: Vec<u8>| text::decode(&bytes).map_err(|error| JavaException::new("java.io.IOException", error.to_string()));
     match bytes(file).and_then(text) {
         Ok(text) => Ok(text),
-        Err(cause) => Err(Thrown {
+        Err(cause) => Err(JavaException {
             cause: Some(Box::new(cause)),
-            ..Thrown::new("java.io.IOException", format!("Unable to read file {file}"))
+            ..JavaException::new("java.io.IOException", format!("Unable to read file {file}"))
         }),
     }
 }
 
-fn bytes(file: &str) -> Result<Vec<u8>, Thrown> {
+fn bytes(file: &str) -> Result<Vec<u8>, JavaException> {
     std::fs::read(file).map_err(|error| match error.kind() {
-        std::io::ErrorKind::NotFound => Thrown::new("java.nio.file.NoSuchFileException", file),
-        _ => Thrown::new("java.io.IOException", error.to_string()),
+        std::io::ErrorKind::NotFound => JavaException::new("java.nio.file.NoSuchFileException", file),
+        _ => JavaException::new("java.io.IOException", error.to_string()),
     })
 }
 
 /// The properties of `--command-config`, none without it.
-pub(crate) fn command_config(given: &Given) -> Result<Vec<(String, String)>, Thrown> {
+pub(crate) fn command_config(given: &ParsedArgs) -> Result<Vec<(String, String)>, JavaException> {
     given.one("command-config")?.map_or_else(|| Ok(Vec::new()), load_properties)
 }
 
@@ -51,16 +51,16 @@ pub(crate) fn with(mut properties: Vec<(String, String)>, name: &str, value: &st
 }
 
 /// `Admin.create`: wrong addresses are wrapped, wrong values are not.
-pub(crate) fn admin(properties: Vec<(String, String)>) -> Result<Admin, Thrown> {
-    let wrapped = |cause: Thrown| Thrown {
+pub(crate) fn admin(properties: Vec<(String, String)>) -> Result<Admin, JavaException> {
+    let wrapped = |cause: JavaException| JavaException {
         cause: Some(Box::new(cause)),
-        ..Thrown::new("org.apache.kafka.common.KafkaException", "Failed to create new KafkaAdminClient")
+        ..JavaException::new("org.apache.kafka.common.KafkaException", "Failed to create new KafkaAdminClient")
     };
     match ClientConfig::from_properties(properties) {
         Ok(config) => {
             if !config.bootstrap.iter().any(resolves) {
                 let cause = "No resolvable bootstrap urls given in bootstrap.servers";
-                return Err(wrapped(Thrown::new("org.apache.kafka.common.config.ConfigException", cause)));
+                return Err(wrapped(JavaException::new("org.apache.kafka.common.config.ConfigException", cause)));
             }
             Ok(Client::new(config).admin())
         }
@@ -70,15 +70,15 @@ pub(crate) fn admin(properties: Vec<(String, String)>) -> Result<Admin, Thrown> 
 }
 
 /// The admin client that `--bootstrap-server` and `--command-config` describe.
-pub(crate) fn admin_of(given: &Given) -> Result<Admin, Thrown> {
+pub(crate) fn admin_of(given: &ParsedArgs) -> Result<Admin, JavaException> {
     let servers = given.one("bootstrap-server")?.unwrap_or_default();
     admin(with(command_config(given)?, "bootstrap.servers", servers))
 }
 
 /// `CommandLineUtils.initializeBootstrapProperties`: the addresses of brokers or of controllers, not of both.
-pub(crate) fn bootstrap(given: &Given, properties: Vec<(String, String)>) -> Result<Vec<(String, String)>, Stop> {
+pub(crate) fn bootstrap(given: &ParsedArgs, properties: Vec<(String, String)>) -> Result<Vec<(String, String)>, ToolExit> {
     let (server, controller) = (given.one("bootstrap-server")?, given.one("bootstrap-controller")?);
-    bootstrap_of(properties, server, controller).map_err(Stop::Usage)
+    bootstrap_of(properties, server, controller).map_err(ToolExit::Usage)
 }
 
 /// The same from words that were read otherwise; the complaint if there is none of both, or both.
@@ -98,9 +98,9 @@ pub(crate) fn bootstrap_of(
 
 /// `ToolsUtils.validateBootstrapServer`: whether each address looks like one (`Utils.getPort`); whether its host is one, the
 /// client says.
-pub(crate) fn valid_servers(servers: &str) -> Result<(), Stop> {
+pub(crate) fn valid_servers(servers: &str) -> Result<(), ToolExit> {
     if servers.trim().is_empty() {
-        return Err(Stop::Usage("Error while validating the bootstrap address\n".to_owned()));
+        return Err(ToolExit::Usage("Error while validating the bootstrap address\n".to_owned()));
     }
     let has_port = |entry: &str| {
         let address = entry.split_once("://").map_or(entry, |(_, address)| address);
@@ -113,7 +113,7 @@ pub(crate) fn valid_servers(servers: &str) -> Result<(), Stop> {
     if servers.trim_end_matches(',').split(',').all(has_port) {
         Ok(())
     } else {
-        Err(Stop::Usage("Please provide valid host:port like host1:9091,host2:9092\n".to_owned()))
+        Err(ToolExit::Usage("Please provide valid host:port like host1:9091,host2:9092\n".to_owned()))
     }
 }
 
@@ -131,11 +131,11 @@ mod tests {
         for good in ["a:1", "a:1,b:2", "a:1,", ":9092", "PLAINTEXT://localhost:1", "[::1]:1", "a-b.c:9092"] {
             assert_eq!(valid_servers(good), Ok(()), "{good}");
         }
-        let wrong = Err(Stop::Usage("Please provide valid host:port like host1:9091,host2:9092\n".to_owned()));
+        let wrong = Err(ToolExit::Usage("Please provide valid host:port like host1:9091,host2:9092\n".to_owned()));
         for bad in [",", "a", "a:1, b:2", "ho/st:1", "a:1x", "a:", "a:1,,b:2"] {
             assert_eq!(valid_servers(bad), wrong, "{bad}");
         }
-        let empty = Err(Stop::Usage("Error while validating the bootstrap address\n".to_owned()));
+        let empty = Err(ToolExit::Usage("Error while validating the bootstrap address\n".to_owned()));
         assert_eq!((valid_servers(""), valid_servers(" ")), (empty.clone(), empty));
     }
 }

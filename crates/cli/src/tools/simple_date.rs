@@ -1,10 +1,10 @@
 //! `java.text.SimpleDateFormat`, as far as its patterns are numbers: `yyyy-MM-dd HH:mm:ss:SSS`. Times are UTC.
 
 use super::clock::civil;
-use super::failure::Thrown;
+use super::failure::JavaException;
 
 /// A time in ms since 1970 by a pattern.
-pub(crate) fn format(pattern: &str, ms: i64) -> Result<String, Thrown> {
+pub(crate) fn format(pattern: &str, ms: i64) -> Result<String, JavaException> {
     let (year, month, day) = civil(ms.div_euclid(86_400_000));
     let of_day = ms.rem_euclid(86_400_000);
     let mut out = String::new();
@@ -41,7 +41,7 @@ pub(crate) fn format(pattern: &str, ms: i64) -> Result<String, Thrown> {
             'm' => of_day / 60_000 % 60,
             's' => of_day / 1_000 % 60,
             'S' => of_day % 1_000,
-            _ => return Err(Thrown::illegal(format!("Illegal pattern character '{letter}'"))),
+            _ => return Err(JavaException::illegal(format!("Illegal pattern character '{letter}'"))),
         };
         out.push_str(&format!("{number:0width$}"));
     }

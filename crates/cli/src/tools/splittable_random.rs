@@ -30,7 +30,7 @@ impl SplittableRandom {
         let mut drawn = first >> 1;
         loop {
             let rest = drawn % bound;
-            // Drawn anew where the last, incomplete stretch of numbers would favour small ones.
+            // Rejection sampling avoids modulo bias.
             if (drawn.wrapping_add(most).wrapping_sub(rest) as i32) >= 0 {
                 return rest;
             }

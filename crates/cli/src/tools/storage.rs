@@ -11,15 +11,15 @@ use andiron_metadata::features::METADATA_VERSION;
 use andiron_metadata::features::versions::{FEATURES, LATEST_PRODUCTION, Levels, MetadataVersion};
 use andiron_protocol::KafkaUuid as _;
 
-use super::arguments::{Arg, Arguments, Command, Parser, Takes, Unparsed, arg, switch};
-use super::failure::Thrown;
+use super::arguments::{Arg, Arguments, Command, Parser, Arity, ParseExit, arg, switch};
+use super::failure::JavaException;
 use super::print::{complain, say};
 use super::session::load_properties;
-use format::{Failed, Format, unknown_release};
+use format::{FormatError, Format, unknown_release};
 
 const CONFIG: Arg = arg(&["--config", "-c"], "The properties file of the server.").required();
 const RELEASE: Arg = arg(&["--release-version", "-r"], "The release, from 3.3-IV3 on; 4.3-IV0 if not given.");
-const FEATURE: Arg = arg(&["--feature", "-f"], "A feature and its level, as in kraft.version=1.").takes(Takes::Each);
+const FEATURE: Arg = arg(&["--feature", "-f"], "A feature and its level, as in kraft.version=1.").takes(Arity::Each);
 
 pub(super) const PARSER: Parser = Parser {
     tool: "kafka-storage",
@@ -38,7 +38,7 @@ pub(super) const PARSER: Parser = Parser {
                     &["--add-scram", "-S"],
                     "A user: SCRAM-SHA-256=[name=alice,password=secret]; also iterations, salt, saltedpassword.",
                 )
-                .takes(Takes::Each),
+                .takes(Arity::Each),
                 switch(&["--ignore-formatted", "-g"], "Leave directories alone that are formatted already."),
                 RELEASE,
                 FEATURE,
@@ -68,23 +68,23 @@ pub(super) const PARSER: Parser = Parser {
 pub(super) fn run(args: &[String]) -> u8 {
     let arguments = match PARSER.parse(args) {
         Ok(arguments) => arguments,
-        Err(Unparsed::Help) => return 0,
-        Err(Unparsed::Wrong(complaint)) => {
+        Err(ParseExit::Help) => return 0,
+        Err(ParseExit::Wrong(complaint)) => {
             PARSER.complain(&complaint);
             return 1;
         }
     };
     match act(&arguments) {
         Ok(code) => code,
-        Err(Failed::Terse(sentence)) => {
+        Err(FormatError::Terse(sentence)) => {
             complain(sentence);
             1
         }
-        Err(Failed::Thrown(thrown)) => thrown.uncaught(),
+        Err(FormatError::Exception(thrown)) => thrown.uncaught(),
     }
 }
 
-fn act(arguments: &Arguments) -> Result<u8, Failed> {
+fn act(arguments: &Arguments) -> Result<u8, FormatError> {
     match arguments.command.unwrap_or_default() {
         "info" => {
             let config = config(arguments)?;
@@ -120,14 +120,14 @@ fn asked(arguments: &Arguments) -> Format {
     }
 }
 
-fn config(arguments: &Arguments) -> Result<BrokerConfig, Thrown> {
+fn config(arguments: &Arguments) -> Result<BrokerConfig, JavaException> {
     let properties = load_properties(arguments.text("--config").unwrap_or_default())?;
     let refused = |error: andiron_metadata::config::ConfigError| {
         let class = match error {
             andiron_metadata::config::ConfigError::Conflict(_) => super::failure::ILLEGAL_ARGUMENT,
             _ => "org.apache.kafka.common.config.ConfigException",
         };
-        Thrown::new(class, error.to_string())
+        JavaException::new(class, error.to_string())
     };
     BrokerConfig::new(Some(properties), Vec::new()).map(|(config, _)| config).map_err(refused)
 }
@@ -141,10 +141,10 @@ fn directories_of(config: &BrokerConfig) -> Vec<String> {
     dirs
 }
 
-fn version_mapping(release: Option<&str>) -> Result<u8, Failed> {
+fn version_mapping(release: Option<&str>) -> Result<u8, FormatError> {
     let release = release.unwrap_or(LATEST_PRODUCTION.name);
     let version = MetadataVersion::of_release(release);
-    let version = version.ok_or_else(|| Failed::Terse(unknown_release(release, true)))?;
+    let version = version.ok_or_else(|| FormatError::Terse(unknown_release(release, true)))?;
     say(format_args!("{METADATA_VERSION}={} ({release})", version.level));
     for feature in FEATURES {
         say(format_args!("{}={}", feature.name, feature.default_at(version)));
@@ -152,23 +152,23 @@ fn version_mapping(release: Option<&str>) -> Result<u8, Failed> {
     Ok(0)
 }
 
-fn dependencies(text: &str) -> Result<(), Failed> {
+fn dependencies(text: &str) -> Result<(), FormatError> {
     let Some((name, level)) = text.split_once('=') else {
-        return Err(Failed::Terse(format!(
+        return Err(FormatError::Terse(format!(
             "Invalid feature format: {text}. Expected format: 'feature=version' (e.g. 'group.version=1')"
         )));
     };
     let (name, level_text) = (name.trim(), level.trim());
-    let invalid = |_| Failed::Terse(format!("Invalid version format: {level_text} for feature {name}"));
+    let invalid = |_| FormatError::Terse(format!("Invalid version format: {level_text} for feature {name}"));
     let level: i16 = level_text.parse().map_err(invalid)?;
     if name == METADATA_VERSION {
-        let unknown = || Failed::Terse(format!("Unknown {METADATA_VERSION} {level}"));
+        let unknown = || FormatError::Terse(format!("Unknown {METADATA_VERSION} {level}"));
         let version = MetadataVersion::of_level(level).ok_or_else(unknown)?;
         say(format_args!("{name}={level} ({}) has no dependencies.", version.name));
         return Ok(());
     }
-    let feature = Levels::of(name).ok_or_else(|| Failed::Terse(format!("Unknown feature: {name}")))?;
-    let unsupported = || Failed::Terse(format!("Feature level {level} is not supported for feature {name}"));
+    let feature = Levels::of(name).ok_or_else(|| FormatError::Terse(format!("Unknown feature: {name}")))?;
+    let unsupported = || FormatError::Terse(format!("Feature level {level} is not supported for feature {name}"));
     let needs = feature.get(level).ok_or_else(unsupported)?.needs;
     if needs.is_empty() {
         say(format_args!("{name}={level} has no dependencies."));

@@ -1,6 +1,6 @@
 //! Topics chosen by a pattern, as Kafka's tools choose them: a comma means "or", the whole name must match.
 
-use super::failure::Thrown;
+use super::failure::JavaException;
 
 /// `TopicFilter.IncludeList`.
 pub(crate) struct TopicFilter {
@@ -9,10 +9,10 @@ pub(crate) struct TopicFilter {
 
 impl TopicFilter {
     /// Reads the pattern.
-    pub(crate) fn new(text: &str) -> Result<TopicFilter, Thrown> {
+    pub(crate) fn new(text: &str) -> Result<TopicFilter, JavaException> {
         let text = text.trim().replace(',', "|").replace(' ', "");
         let text = text.trim_matches(['"', '\'']);
-        let wrong = || Thrown::new("java.lang.RuntimeException", format!("{text} is an invalid regex."));
+        let wrong = || JavaException::new("java.lang.RuntimeException", format!("{text} is an invalid regex."));
         let regex = fancy_regex::Regex::new(&format!("^(?:{text})$")).map_err(|_| wrong())?;
         Ok(TopicFilter { regex })
     }

@@ -12,9 +12,9 @@ use andiron_protocol::Uuid;
 use andiron_protocol::error::ErrorCode;
 use serde_json::json;
 
-use super::failure::{Stop, Thrown};
+use super::failure::{ToolExit, JavaException};
 use super::java_base64::{Alphabet, decode};
-use super::options::{Given, Spec, flag, value};
+use super::options::{ParsedArgs, ToolSpec, flag, value};
 use super::print::{Rows, complain, log_error, say};
 use super::session::{admin_of, block_on};
 use super::topic_filter::{TopicFilter, is_internal};
@@ -26,22 +26,22 @@ const ACTIONS: &[&str] = &["create", "list", "alter", "describe", "delete"];
 const REPORTS: &[&str] =
     &["under-replicated-partitions", "under-min-isr-partitions", "at-min-isr-partitions", "unavailable-partitions"];
 
-pub(super) const SPEC: Spec = Spec {
+pub(super) const SPEC: ToolSpec = ToolSpec {
     tool: "kafka-topics",
     about: "This tool helps to create, delete, describe, or change a topic.",
     json: true,
     flags: &[
-        value("bootstrap-server", "host:port,...", "Where the cluster is. Required."),
+        value("bootstrap-server", "host:port,...", "Brokers to connect to. Required."),
         value("command-config", "file", "Properties for the admin client."),
         flag("list", "List topics."),
         flag("create", "Create a topic."),
         flag("delete", "Delete topics."),
         flag("alter", "Give topics more partitions."),
         flag("describe", "Show topics and their partitions."),
-        value("topic", "name", "The topic; a regular expression but with --create."),
+        value("topic", "name", "Topic name. Except with --create, a regular expression."),
         value("topic-id", "id", "The id of the topic to describe."),
         value("config", "name=value", "A config of the new topic; may be repeated."),
-        value("delete-config", "name", "Has no effect any more."),
+        value("delete-config", "name", "No longer supported; ignored."),
         value("partitions", "number", "How many partitions the topic gets."),
         value("replication-factor", "number", "How many replicas each partition gets."),
         value("replica-assignment", "1:2,2:3,...", "The brokers of each partition."),
@@ -62,7 +62,7 @@ pub(super) fn run(args: &[String]) -> u8 {
     let ready = prepare(args).and_then(|given| Ok((admin_of(&given)?, given)));
     let (admin, given) = match ready {
         Ok(ready) => ready,
-        Err(stop) => return SPEC.end(Err(stop), Thrown::told),
+        Err(stop) => return SPEC.end(Err(stop), JavaException::told),
     };
     let outcome = block_on(act(&given, &admin)).unwrap_or_else(|thrown| Err(thrown.into()));
     SPEC.end(outcome, |thrown| {
@@ -81,14 +81,14 @@ fn registered_brokers(complaint: &str) -> Option<u16> {
     behind.split(' ').next()?.parse().ok().filter(|brokers| *brokers > 0)
 }
 
-fn prepare(args: &[String]) -> Result<Given, Stop> {
+fn prepare(args: &[String]) -> Result<ParsedArgs, ToolExit> {
     let given = SPEC.parse(args)?;
     if args.is_empty() {
-        return Err(Stop::Usage("Create, delete, describe, or change a topic.".to_owned()));
+        return Err(ToolExit::Usage("Create, delete, describe, or change a topic.".to_owned()));
     }
     SPEC.begin(&given)?;
     if given.count(ACTIONS) != 1 {
-        return Err(Stop::Usage(
+        return Err(ToolExit::Usage(
             "Command must include exactly one action: --list, --describe, --create, --alter or --delete".to_owned(),
         ));
     }
@@ -102,13 +102,13 @@ fn prepare(args: &[String]) -> Result<Given, Stop> {
     Ok(given)
 }
 
-fn check_required(given: &Given) -> Result<(), Stop> {
+fn check_required(given: &ParsedArgs) -> Result<(), ToolExit> {
     if !given.has("bootstrap-server") {
-        return Err(Thrown::illegal("--bootstrap-server must be specified").into());
+        return Err(JavaException::illegal("--bootstrap-server must be specified").into());
     }
     if given.has("describe") && given.has("if-exists") {
         if !given.any(&["topic", "topic-id"]) {
-            return Err(Stop::Usage("--topic or --topic-id is required to describe a topic".to_owned()));
+            return Err(ToolExit::Usage("--topic or --topic-id is required to describe a topic".to_owned()));
         }
         if given.has("topic") && given.has("topic-id") {
             say(
@@ -121,7 +121,7 @@ fn check_required(given: &Given) -> Result<(), Stop> {
     }
     if given.has("alter") {
         if given.has("config") {
-            return Err(Stop::Usage(
+            return Err(ToolExit::Usage(
                 "Option combination \"[[bootstrap-server], [config]]\" can't be used with option \"[alter]\" (To alter topic configurations, the kafka-configs tool can be used.)"
                     .to_owned(),
             ));
@@ -131,7 +131,7 @@ fn check_required(given: &Given) -> Result<(), Stop> {
     Ok(())
 }
 
-fn check_combinations(given: &Given) -> Result<(), Stop> {
+fn check_combinations(given: &ParsedArgs) -> Result<(), ToolExit> {
     let but = |allowed: &[&str]| -> Vec<&str> { ACTIONS.iter().copied().filter(|a| !allowed.contains(a)).collect() };
     given.forbid("config", &but(&["alter", "create"]))?;
     given.forbid("partitions", &but(&["alter", "create"]))?;
@@ -149,7 +149,7 @@ fn check_combinations(given: &Given) -> Result<(), Stop> {
     given.forbid("exclude-internal", &but(&["list", "describe"]))
 }
 
-async fn act(given: &Given, admin: &Admin) -> Result<(), Stop> {
+async fn act(given: &ParsedArgs, admin: &Admin) -> Result<(), ToolExit> {
     if given.has("create") {
         create(given, admin).await
     } else if given.has("alter") {
@@ -164,40 +164,40 @@ async fn act(given: &Given, admin: &Admin) -> Result<(), Stop> {
 }
 
 /// `1:2,2:3`: the brokers of partition 0, of partition 1, and so on.
-fn assignment(text: &str) -> Result<Vec<Vec<i32>>, Thrown> {
+fn assignment(text: &str) -> Result<Vec<Vec<i32>>, JavaException> {
     let mut all: Vec<Vec<i32>> = Vec::new();
     for (partition, list) in text.split(',').enumerate() {
         let number = |id: &str| {
             let id = id.trim();
             id.parse::<i32>()
-                .map_err(|_| Thrown::new("java.lang.NumberFormatException", format!("For input string: \"{id}\"")))
+                .map_err(|_| JavaException::new("java.lang.NumberFormatException", format!("For input string: \"{id}\"")))
         };
-        let brokers = list.split(':').map(number).collect::<Result<Vec<i32>, Thrown>>()?;
+        let brokers = list.split(':').map(number).collect::<Result<Vec<i32>, JavaException>>()?;
         let mut seen = BTreeSet::new();
         let twice: BTreeSet<i32> = brokers.iter().copied().filter(|broker| !seen.insert(*broker)).collect();
         if !twice.is_empty() {
             let message =
                 format!("Partition replica lists may not contain duplicate entries: {}", joined(twice.iter()));
-            return Err(Thrown::new("org.apache.kafka.tools.AdminCommandFailedException", message));
+            return Err(JavaException::new("org.apache.kafka.tools.AdminCommandFailedException", message));
         }
         if all.first().is_some_and(|first| first.len() != brokers.len()) {
             let ids: Vec<String> = brokers.iter().map(i32::to_string).collect();
             let message = format!("Partition {partition} has different replication factor: [{}]", ids.join(", "));
-            return Err(Thrown::new("org.apache.kafka.tools.AdminOperationException", message));
+            return Err(JavaException::new("org.apache.kafka.tools.AdminOperationException", message));
         }
         all.push(brokers);
     }
     Ok(all)
 }
 
-fn assignments(given: &Given) -> Result<Vec<Vec<i32>>, Thrown> {
+fn assignments(given: &ParsedArgs) -> Result<Vec<Vec<i32>>, JavaException> {
     match given.one("replica-assignment")? {
         None | Some("") => Ok(Vec::new()),
         Some(text) => assignment(text),
     }
 }
 
-fn configs(given: &Given) -> Result<Vec<(String, String)>, Thrown> {
+fn configs(given: &ParsedArgs) -> Result<Vec<(String, String)>, JavaException> {
     let mut configs = Vec::new();
     for text in given.all("config") {
         // Java's split leaves empty pieces at the end out, so a name without a value is no pair.
@@ -205,7 +205,7 @@ fn configs(given: &Given) -> Result<Vec<(String, String)>, Thrown> {
         match pieces.as_slice() {
             [name, value] if !value.is_empty() => configs.push(((*name).to_owned(), (*value).to_owned())),
             _ => {
-                return Err(Thrown::illegal(
+                return Err(JavaException::illegal(
                     "requirement failed: Invalid topic config: all configs to be added must be in the format \"key=val\".",
                 ));
             }
@@ -214,7 +214,7 @@ fn configs(given: &Given) -> Result<Vec<(String, String)>, Thrown> {
     Ok(configs)
 }
 
-async fn create(given: &Given, admin: &Admin) -> Result<(), Stop> {
+async fn create(given: &ParsedArgs, admin: &Admin) -> Result<(), ToolExit> {
     let name = given.one("topic")?.unwrap_or_default().to_owned();
     let (partitions, factor) = (given.int("partitions")?, given.int("replication-factor")?);
     let (assignments, configs) = (assignments(given)?, configs(given)?);
@@ -226,10 +226,10 @@ async fn create(given: &Given, admin: &Admin) -> Result<(), Stop> {
     let replication_factor = match factor.map(i16::try_from) {
         None => None,
         Some(Ok(factor)) if factor >= 1 => Some(factor),
-        Some(_) => return Err(Thrown::illegal("The replication factor must be between 1 and 32767 inclusive").into()),
+        Some(_) => return Err(JavaException::illegal("The replication factor must be between 1 and 32767 inclusive").into()),
     };
     if partitions.is_some_and(|partitions| partitions < 1) {
-        return Err(Thrown::illegal("The partitions must be greater than 0").into());
+        return Err(JavaException::illegal("The partitions must be greater than 0").into());
     }
     let topic = NewTopic { name: name.clone(), partitions, replication_factor, assignments, configs };
     for outcome in admin.create_topics(&[topic], false).await? {
@@ -237,7 +237,7 @@ async fn create(given: &Given, admin: &Admin) -> Result<(), Stop> {
             Err((ErrorCode::TopicAlreadyExists, _)) if given.has("if-not-exists") => return Ok(()),
             Err((ErrorCode::TopicAlreadyExists, words)) if words.is_empty() => {
                 return Err(
-                    Thrown::of(ErrorCode::TopicAlreadyExists, &format!("Topic '{name}' already exists.")).into()
+                    JavaException::of(ErrorCode::TopicAlreadyExists, &format!("Topic '{name}' already exists.")).into()
                 );
             }
             result => result?,
@@ -248,7 +248,7 @@ async fn create(given: &Given, admin: &Admin) -> Result<(), Stop> {
 }
 
 /// The topics that `--topic` means, sorted.
-async fn chosen(given: &Given, admin: &Admin) -> Result<Vec<String>, Stop> {
+async fn chosen(given: &ParsedArgs, admin: &Admin) -> Result<Vec<String>, ToolExit> {
     let all = admin.list_topics().await?.into_iter().map(|topic| topic.name);
     let hide = given.has("exclude-internal");
     let filter = given.one("topic")?.map(TopicFilter::new).transpose()?;
@@ -257,16 +257,16 @@ async fn chosen(given: &Given, admin: &Admin) -> Result<Vec<String>, Stop> {
     Ok(all.filter(wanted).collect())
 }
 
-fn must_exist(given: &Given, found: &[String]) -> Result<(), Stop> {
+fn must_exist(given: &ParsedArgs, found: &[String]) -> Result<(), ToolExit> {
     match given.one("topic")? {
         Some(wanted) if !wanted.is_empty() && !given.has("if-exists") && found.is_empty() => {
-            Err(Thrown::illegal(format!("Topic '{wanted}' does not exist as expected")).into())
+            Err(JavaException::illegal(format!("Topic '{wanted}' does not exist as expected")).into())
         }
         _ => Ok(()),
     }
 }
 
-async fn list(given: &Given, admin: &Admin) -> Result<(), Stop> {
+async fn list(given: &ParsedArgs, admin: &Admin) -> Result<(), ToolExit> {
     let topics = chosen(given, admin).await?;
     if given.json() {
         let mut rows = Rows::default();
@@ -278,7 +278,7 @@ async fn list(given: &Given, admin: &Admin) -> Result<(), Stop> {
     Ok(())
 }
 
-async fn alter(given: &Given, admin: &Admin) -> Result<(), Stop> {
+async fn alter(given: &ParsedArgs, admin: &Admin) -> Result<(), ToolExit> {
     let count = given.int("partitions")?.unwrap_or_default();
     let all = assignments(given)?;
     let topics = chosen(given, admin).await?;
@@ -291,7 +291,7 @@ async fn alter(given: &Given, admin: &Admin) -> Result<(), Stop> {
         let assignments = if all.is_empty() {
             None
         } else {
-            let there = described.map_err(Thrown::from)?.partitions.len();
+            let there = described.map_err(JavaException::from)?.partitions.len();
             Some(all.iter().skip(there).cloned().collect())
         };
         wanted.push(NewPartitions { topic, count, assignments });
@@ -302,7 +302,7 @@ async fn alter(given: &Given, admin: &Admin) -> Result<(), Stop> {
     Ok(())
 }
 
-async fn delete(given: &Given, admin: &Admin) -> Result<(), Stop> {
+async fn delete(given: &ParsedArgs, admin: &Admin) -> Result<(), ToolExit> {
     let topics = chosen(given, admin).await?;
     must_exist(given, &topics)?;
     if topics.is_empty() {
@@ -315,13 +315,13 @@ async fn delete(given: &Given, admin: &Admin) -> Result<(), Stop> {
 }
 
 /// What decides which partitions are shown.
-struct Wanted<'a> {
-    given: &'a Given,
+struct PartitionFilter<'a> {
+    given: &'a ParsedArgs,
     live: BTreeSet<i32>,
 }
 
-/// A partition with what is needed to judge it.
-struct Judged<'a> {
+/// A partition with the data that the `--describe` filters need.
+struct PartitionStatus<'a> {
     partition: &'a PartitionDescription,
     moving: Option<&'a Reassignment>,
     min_isr: usize,
@@ -338,20 +338,20 @@ fn replication_factor(partition: &PartitionDescription, moving: Option<&Reassign
     }
 }
 
-impl Wanted<'_> {
+impl PartitionFilter<'_> {
     /// Without one of the four reports, everything is shown.
     fn all(&self) -> bool {
         !self.given.any(REPORTS)
     }
 
-    fn shows(&self, judged: &Judged<'_>) -> bool {
-        let (partition, has) = (judged.partition, |report| self.given.has(report));
+    fn shows(&self, status: &PartitionStatus<'_>) -> bool {
+        let (partition, has) = (status.partition, |report| self.given.has(report));
         let in_sync = partition.isr.len();
         self.all()
-            || has("under-replicated-partitions") && replication_factor(partition, judged.moving) > in_sync
+            || has("under-replicated-partitions") && replication_factor(partition, status.moving) > in_sync
             || has("unavailable-partitions") && partition.leader.is_none_or(|leader| !self.live.contains(&leader))
-            || has("under-min-isr-partitions") && (partition.leader.is_none() || in_sync < judged.min_isr)
-            || has("at-min-isr-partitions") && in_sync == judged.min_isr
+            || has("under-min-isr-partitions") && (partition.leader.is_none() || in_sync < status.min_isr)
+            || has("at-min-isr-partitions") && in_sync == status.min_isr
     }
 }
 
@@ -359,14 +359,14 @@ fn joined<T: ToString>(items: impl IntoIterator<Item = T>) -> String {
     items.into_iter().map(|item| item.to_string()).collect::<Vec<String>>().join(",")
 }
 
-async fn described(given: &Given, admin: &Admin) -> Result<Vec<TopicDescription>, Stop> {
+async fn described(given: &ParsedArgs, admin: &Admin) -> Result<Vec<TopicDescription>, ToolExit> {
     let id = given.one("topic-id")?.map(topic_id).transpose()?.filter(|id| !id.is_nil());
     if let Some(id) = id {
         let topics = admin.list_topics().await?;
         let known = topics.iter().any(|topic| topic.id == id && !(given.has("exclude-internal") && topic.internal));
         if !known && !given.has("if-exists") {
             let id = given.one("topic-id")?.unwrap_or_default();
-            return Err(Thrown::illegal(format!("TopicId '{id}' does not exist as expected")).into());
+            return Err(JavaException::illegal(format!("TopicId '{id}' does not exist as expected")).into());
         }
         return Ok(if known { vec![admin.describe_topic_by_id(id).await??] } else { Vec::new() });
     }
@@ -382,30 +382,30 @@ async fn described(given: &Given, admin: &Admin) -> Result<Vec<TopicDescription>
 }
 
 /// `Uuid.fromString`.
-pub(super) fn topic_id(text: &str) -> Result<Uuid, Thrown> {
+pub(super) fn topic_id(text: &str) -> Result<Uuid, JavaException> {
     if text.len() > 24 {
         let shown: String = text.chars().take(24).collect();
-        return Err(Thrown::illegal(format!(
+        return Err(JavaException::illegal(format!(
             "Input string with prefix `{shown}` is too long to be decoded as a base64 UUID"
         )));
     }
     let decoded = decode(text, Alphabet::Url)?;
     let wrong = || {
         let length = decoded.len();
-        Thrown::illegal(format!(
+        JavaException::illegal(format!(
             "Input string `{text}` decoded as {length} bytes, which is not equal to the expected 16 bytes of a base64-encoded UUID"
         ))
     };
     Uuid::from_slice(&decoded).map_err(|_| wrong())
 }
 
-async fn describe(given: &Given, admin: &Admin) -> Result<(), Stop> {
+async fn describe(given: &ParsedArgs, admin: &Admin) -> Result<(), ToolExit> {
     let topics = described(given, admin).await?;
     let resource = |topic: &TopicDescription| ConfigResource { kind: ConfigKind::Topic, name: topic.name.clone() };
     let resources: Vec<ConfigResource> = topics.iter().map(resource).collect();
     let configs = admin.describe_configs(&resources, false).await?;
     let live = admin.describe_cluster(false).await?.brokers.iter().map(|(broker, _)| broker.id).collect();
-    let wanted = Wanted { given, live };
+    let wanted = PartitionFilter { given, live };
     let moving = moving(admin, &topics).await?;
     let mut rows = Rows::default();
     for (topic, configs) in topics.iter().zip(configs) {
@@ -417,11 +417,11 @@ async fn describe(given: &Given, admin: &Admin) -> Result<(), Stop> {
         let min_isr = configs.iter().find(|config| config.name == "min.insync.replicas");
         let min_isr = min_isr.and_then(|config| config.value.as_deref()?.parse().ok()).unwrap_or(1);
         let show_head = wanted.all() && (!given.has("topics-with-overrides") || !own.is_empty());
-        let judged = topic.partitions.iter().map(|partition| Judged { partition, moving: of(partition), min_isr });
-        let shown: Vec<Judged<'_>> = if given.has("topics-with-overrides") {
+        let status = topic.partitions.iter().map(|partition| PartitionStatus { partition, moving: of(partition), min_isr });
+        let shown: Vec<PartitionStatus<'_>> = if given.has("topics-with-overrides") {
             Vec::new()
         } else {
-            judged.filter(|judged| wanted.shows(judged)).collect()
+            status.filter(|status| wanted.shows(status)).collect()
         };
         if given.json() {
             json_topic(&mut rows, topic, &own, show_head, &shown);
@@ -432,7 +432,7 @@ async fn describe(given: &Given, admin: &Admin) -> Result<(), Stop> {
             let factor = first.map_or(0, |first| replication_factor(first, of(first)));
             say(head_line(topic, factor, &own));
         }
-        shown.iter().for_each(|judged| say(partition_line(&topic.name, judged)));
+        shown.iter().for_each(|status| say(partition_line(&topic.name, status)));
     }
     if given.json() {
         rows.print();
@@ -440,7 +440,7 @@ async fn describe(given: &Given, admin: &Admin) -> Result<(), Stop> {
     Ok(())
 }
 
-async fn moving(admin: &Admin, topics: &[TopicDescription]) -> Result<HashMap<TopicPartition, Reassignment>, Stop> {
+async fn moving(admin: &Admin, topics: &[TopicDescription]) -> Result<HashMap<TopicPartition, Reassignment>, ToolExit> {
     let of = |topic: &TopicDescription| {
         let name: std::sync::Arc<str> = topic.name.as_str().into();
         topic.partitions.iter().map(move |p| TopicPartition::new(name.clone(), p.partition)).collect::<Vec<_>>()
@@ -468,9 +468,9 @@ fn head_line(topic: &TopicDescription, factor: usize, own: &[&ConfigEntry]) -> S
     )
 }
 
-fn partition_line(topic: &str, judged: &Judged<'_>) -> String {
-    let partition = judged.partition;
-    let moving = judged.moving.map(|moving| {
+fn partition_line(topic: &str, status: &PartitionStatus<'_>) -> String {
+    let partition = status.partition;
+    let moving = status.moving.map(|moving| {
         format!("\tAdding Replicas: {}\tRemoving Replicas: {}", joined(&moving.adding), joined(&moving.removing))
     });
     let eligible = |nodes: &Option<Vec<i32>>| nodes.as_ref().map_or_else(|| "N/A".to_owned(), joined);
@@ -486,15 +486,15 @@ fn partition_line(topic: &str, judged: &Judged<'_>) -> String {
     )
 }
 
-fn json_topic(rows: &mut Rows, topic: &TopicDescription, own: &[&ConfigEntry], head: bool, shown: &[Judged<'_>]) {
+fn json_topic(rows: &mut Rows, topic: &TopicDescription, own: &[&ConfigEntry], head: bool, shown: &[PartitionStatus<'_>]) {
     if !head && shown.is_empty() {
         return;
     }
-    let partition = |judged: &Judged<'_>| {
-        let p = judged.partition;
+    let partition = |status: &PartitionStatus<'_>| {
+        let p = status.partition;
         json!({"partition": p.partition, "leader": p.leader, "replicas": p.replicas, "isr": p.isr, "elr": p.elr,
-            "lastKnownElr": p.last_known_elr, "addingReplicas": judged.moving.map(|m| &m.adding),
-            "removingReplicas": judged.moving.map(|m| &m.removing)})
+            "lastKnownElr": p.last_known_elr, "addingReplicas": status.moving.map(|m| &m.adding),
+            "removingReplicas": status.moving.map(|m| &m.removing)})
     };
     let configs: serde_json::Map<String, serde_json::Value> =
         own.iter().map(|config| (config.name.clone(), json!(config.value))).collect();

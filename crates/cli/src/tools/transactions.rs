@@ -7,9 +7,9 @@ use andiron_client::{Admin, TopicPartition};
 use andiron_protocol::error::ErrorCode;
 use serde_json::{Value, json};
 
-use super::arguments::{Arguments, Command, Kind, Parser, Unparsed, arg, switch};
+use super::arguments::{Arguments, Command, Kind, Parser, ParseExit, arg, switch};
 use super::clock::now_ms;
-use super::failure::{Stop, Thrown};
+use super::failure::{ToolExit, JavaException};
 use super::java::{hash_order, partition_hash};
 use super::print::{complain, say, tab_table};
 use super::session::{admin, block_on, load_properties, with};
@@ -24,7 +24,7 @@ pub(super) const PARSER: Parser = Parser {
     args: &[
         switch(&["-v", "--version"], "Print the version."),
         arg(&["--command-config"], "Properties for the admin client."),
-        arg(&["--bootstrap-server"], "Where the cluster is.").required(),
+        arg(&["--bootstrap-server"], "Brokers to connect to.").required(),
     ],
     required_groups: &[],
     commands: &[
@@ -89,17 +89,17 @@ pub(super) fn run(args: &[String]) -> u8 {
     }
     let read = match PARSER.parse(args) {
         Ok(read) => read,
-        Err(Unparsed::Help) => return 1,
-        Err(Unparsed::Wrong(complaint)) => {
+        Err(ParseExit::Help) => return 1,
+        Err(ParseExit::Wrong(complaint)) => {
             PARSER.complain(&complaint);
             return 1;
         }
     };
     match act(&read) {
         Ok(()) => 0,
-        Err(Stop::Exit(code)) => code,
-        Err(Stop::Thrown(thrown)) => thrown.uncaught(),
-        Err(Stop::Usage(complaint)) => {
+        Err(ToolExit::Exit(code)) => code,
+        Err(ToolExit::Exception(thrown)) => thrown.uncaught(),
+        Err(ToolExit::Usage(complaint)) => {
             complain(complaint);
             1
         }
@@ -107,11 +107,11 @@ pub(super) fn run(args: &[String]) -> u8 {
 }
 
 /// `printErrorAndExit`.
-fn told(message: impl std::fmt::Display, why: impl Into<Thrown>) -> Stop {
-    Stop::Usage(format!("{message}: {}. Enable debug logging for additional detail.", why.into().text()))
+fn told(message: impl std::fmt::Display, why: impl Into<JavaException>) -> ToolExit {
+    ToolExit::Usage(format!("{message}: {}. Enable debug logging for additional detail.", why.into().text()))
 }
 
-fn act(read: &Arguments) -> Result<(), Stop> {
+fn act(read: &Arguments) -> Result<(), ToolExit> {
     let properties = match read.text("--command-config") {
         Some(file) => load_properties(file).map_err(|why| told("Failed to load admin client properties", why))?,
         None => Vec::new(),
@@ -146,7 +146,7 @@ fn show(read: &Arguments, headers: &[&str], table: &[Vec<String>]) {
     super::print::print_json(&table.iter().map(row).collect());
 }
 
-async fn list(read: &Arguments, admin: &Admin) -> Result<(), Stop> {
+async fn list(read: &Arguments, admin: &Admin) -> Result<(), ToolExit> {
     let filter = TransactionFilter {
         duration_ms: read.number("--duration-filter"),
         id_pattern: read.text("--transactional-id-pattern").map(str::to_owned),
@@ -161,15 +161,15 @@ async fn list(read: &Arguments, admin: &Admin) -> Result<(), Stop> {
     Ok(())
 }
 
-async fn describe(read: &Arguments, admin: &Admin) -> Result<(), Stop> {
+async fn describe(read: &Arguments, admin: &Admin) -> Result<(), ToolExit> {
     let id = read.text("--transactional-id").unwrap_or_default();
     let failed =
-        |why: Thrown| told(format_args!("Failed to describe transaction state of transactional-id `{id}`"), why);
+        |why: JavaException| told(format_args!("Failed to describe transaction state of transactional-id `{id}`"), why);
     let found = admin.describe_transaction(id).await.map_err(|error| failed(error.into()))?;
     let found = found.map_err(|(code, words)| {
         let unknown =
             format!("DescribeTransactions request for transactionalId `{id}` failed because the ID could not be found");
-        failed(Thrown::of(code, if code == ErrorCode::TransactionalIdNotFound { &unknown } else { &words }))
+        failed(JavaException::of(code, if code == ErrorCode::TransactionalIdNotFound { &unknown } else { &words }))
     })?;
     let (started, lasted) = match found.started_ms {
         Some(at) => (at.to_string(), (now_ms() - at).to_string()),
@@ -208,11 +208,11 @@ fn partition(read: &Arguments) -> TopicPartition {
     TopicPartition::new(topic, read.number("--partition").unwrap_or_default())
 }
 
-async fn active(admin: &Admin, partition: &TopicPartition, broker: Option<i32>) -> Result<Vec<ActiveProducer>, Thrown> {
+async fn active(admin: &Admin, partition: &TopicPartition, broker: Option<i32>) -> Result<Vec<ActiveProducer>, JavaException> {
     Ok(admin.describe_producers(partition, broker).await??)
 }
 
-async fn producers(read: &Arguments, admin: &Admin) -> Result<(), Stop> {
+async fn producers(read: &Arguments, admin: &Admin) -> Result<(), ToolExit> {
     let (partition, broker) = (partition(read), read.number::<i32>("--broker-id"));
     let from = broker.map_or_else(|| "leader".to_owned(), |broker| format!("broker {broker}"));
     let found = active(admin, &partition, broker).await;
@@ -241,17 +241,17 @@ async fn producers(read: &Arguments, admin: &Admin) -> Result<(), Stop> {
     Ok(())
 }
 
-async fn abort(read: &Arguments, admin: &Admin) -> Result<(), Stop> {
+async fn abort(read: &Arguments, admin: &Admin) -> Result<(), ToolExit> {
     let partition = partition(read);
     let (producer_id, epoch, coordinator) = match (read.number::<i64>("--start-offset"), read.number("--producer-id")) {
         (None, None) => {
-            return Err(Stop::Usage(
+            return Err(ToolExit::Usage(
                 "The transaction to abort must be identified either with --start-offset (for brokers on 3.0 or above) or with --producer-id, --producer-epoch, and --coordinator-epoch (for older brokers)"
                     .to_owned(),
             ));
         }
         (None, Some(producer_id)) => {
-            let missing = |name: &str| Stop::Usage(format!("Missing required argument {name}"));
+            let missing = |name: &str| ToolExit::Usage(format!("Missing required argument {name}"));
             let epoch: i16 = read.number("--producer-epoch").ok_or_else(|| missing("--producer-epoch"))?;
             let coordinator: i32 = read.number("--coordinator-epoch").ok_or_else(|| missing("--coordinator-epoch"))?;
             (producer_id, epoch, coordinator.max(0))
@@ -262,14 +262,14 @@ async fn abort(read: &Arguments, admin: &Admin) -> Result<(), Stop> {
                 told(format_args!("Failed to validate producer state for partition {partition}"), why)
             })?;
             let Some(producer) = found.iter().find(|producer| producer.open_since == Some(start)) else {
-                return Err(Stop::Usage(format!(
+                return Err(ToolExit::Usage(format!(
                     "Could not find any open transactions starting at offset {start} on partition {partition}"
                 )));
             };
             (producer.producer_id, producer.producer_epoch as i16, producer.coordinator_epoch.max(0))
         }
     };
-    let failed = |why: Thrown| {
+    let failed = |why: JavaException| {
         told(
             format_args!(
                 "Failed to abort transaction AbortTransactionSpec(topicPartition={partition}, producerId={producer_id}, producerEpoch={epoch}, coordinatorEpoch={coordinator})"
@@ -281,7 +281,7 @@ async fn abort(read: &Arguments, admin: &Admin) -> Result<(), Stop> {
     outcome.map_err(|error| failed(error.into()))?.map_err(|refusal| failed(refusal.into()))
 }
 
-async fn searched(read: &Arguments, admin: &Admin) -> Result<Vec<TopicPartition>, Stop> {
+async fn searched(read: &Arguments, admin: &Admin) -> Result<Vec<TopicPartition>, ToolExit> {
     if read.has("--topic") && read.has("--partition") {
         return Ok(vec![partition(read)]);
     }
@@ -293,7 +293,7 @@ async fn searched(read: &Arguments, admin: &Admin) -> Result<Vec<TopicPartition>
         }
     };
     let broker = read.number::<i32>("--broker-id");
-    let failed = |why: Thrown| told(format_args!("Failed to describe {} topics", topics.len()), why);
+    let failed = |why: JavaException| told(format_args!("Failed to describe {} topics", topics.len()), why);
     let mut partitions = Vec::new();
     for (name, topic) in admin.describe_topics(&topics, PARTITIONS_PER_ANSWER).await.map_err(|e| failed(e.into()))? {
         for p in topic.map_err(|refusal| failed(refusal.into()))?.partitions {
@@ -305,15 +305,15 @@ async fn searched(read: &Arguments, admin: &Admin) -> Result<Vec<TopicPartition>
     Ok(partitions)
 }
 
-async fn hanging(read: &Arguments, admin: &Admin) -> Result<(), Stop> {
+async fn hanging(read: &Arguments, admin: &Admin) -> Result<(), ToolExit> {
     if !read.has("--topic") && !read.has("--broker-id") {
-        return Err(Stop::Usage(
+        return Err(ToolExit::Usage(
             "The `find-hanging` command requires either --topic or --broker-id to limit the scope of the search"
                 .to_owned(),
         ));
     }
     if read.has("--partition") && !read.has("--topic") {
-        return Err(Stop::Usage("The --partition argument requires --topic to be provided".to_owned()));
+        return Err(ToolExit::Usage("The --partition argument requires --topic to be provided".to_owned()));
     }
     let broker = read.number::<i32>("--broker-id");
     let most_ms = read.number("--max-transaction-timeout").unwrap_or(MAX_TIMEOUT_MINUTES) * 60_000;
@@ -336,7 +336,7 @@ async fn hanging(read: &Arguments, admin: &Admin) -> Result<(), Stop> {
             listed.map_err(|why| told(format_args!("Failed to list transactions for {} producers", ids.len()), why))?;
         let mut known: HashMap<i64, Vec<TopicPartition>> = HashMap::new();
         for transaction in listed {
-            let failed = |why: Thrown| told("Failed to describe 1 transactions", why);
+            let failed = |why: JavaException| told("Failed to describe 1 transactions", why);
             let described = admin.describe_transaction(&transaction.transactional_id).await;
             match described.map_err(|error| failed(error.into()))? {
                 Ok(described) => {
@@ -378,9 +378,9 @@ async fn hanging(read: &Arguments, admin: &Admin) -> Result<(), Stop> {
     Ok(())
 }
 
-async fn terminate(read: &Arguments, admin: &Admin) -> Result<(), Stop> {
+async fn terminate(read: &Arguments, admin: &Admin) -> Result<(), ToolExit> {
     let id = read.text("--transactionalId").unwrap_or_default();
-    let failed = |why: Thrown| told(format_args!("Failed to force terminate transactionalId `{id}`"), why);
+    let failed = |why: JavaException| told(format_args!("Failed to force terminate transactionalId `{id}`"), why);
     let outcome = admin.fence_producer(id).await;
     outcome.map_err(|error| failed(error.into()))?.map_err(|refusal| failed(refusal.into()))
 }

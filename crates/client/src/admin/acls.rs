@@ -5,12 +5,12 @@ use andiron_protocol::messages::create_acls_request::AclCreation;
 use andiron_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use andiron_protocol::messages::{CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest};
 
-use super::ask::{ask_any, refuse, text, words};
+use super::routing::{call_any_broker, refuse, text, words};
 use super::{Admin, Refusal};
 use crate::error::AdminError;
 use crate::wire::error_code;
 
-/// One entry: somebody may or may not do something to something.
+/// An ACL entry: allows or denies a principal an operation on a resource.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Acl {
     /// `ResourceType.code`.
@@ -55,7 +55,7 @@ fn some_text(value: &Option<String>) -> Option<StrBytes> {
 impl Admin {
     /// The entries that a filter means.
     pub async fn describe_acls(&self, filter: &AclFilter) -> Result<Vec<Acl>, AdminError> {
-        let answer = ask_any(&self.client, "describeAcls", false, |version| {
+        let answer = call_any_broker(&self.client, "describeAcls", false, |version| {
             let request = DescribeAclsRequest::default()
                 .with_resource_type_filter(filter.resource_type)
                 .with_resource_name_filter(some_text(&filter.resource_name))
@@ -86,7 +86,7 @@ impl Admin {
 
     /// Makes entries; the outcome of each.
     pub async fn create_acls(&self, acls: &[Acl]) -> Result<Vec<Result<(), Refusal>>, AdminError> {
-        let answer = ask_any(&self.client, "createAcls", true, |version| {
+        let answer = call_any_broker(&self.client, "createAcls", true, |version| {
             let creation = |acl: &Acl| {
                 let creation = AclCreation::default()
                     .with_resource_type(acl.resource_type)
@@ -109,7 +109,7 @@ impl Admin {
 
     /// Deletes what filters mean; how many entries each meant.
     pub async fn delete_acls(&self, filters: &[AclFilter]) -> Result<Vec<Result<usize, Refusal>>, AdminError> {
-        let answer = ask_any(&self.client, "deleteAcls", true, |version| {
+        let answer = call_any_broker(&self.client, "deleteAcls", true, |version| {
             let of = |filter: &AclFilter| {
                 let request = DeleteAclsFilter::default()
                     .with_resource_type_filter(filter.resource_type)

@@ -6,7 +6,7 @@ use andiron_protocol::messages::{
 };
 
 use super::Admin;
-use super::ask::{ask_any, ask_controller, refuse, text};
+use super::routing::{call_any_broker, call_controller, refuse, text};
 use crate::cluster::{BrokerInfo, TopicPartition};
 use crate::error::AdminError;
 use crate::metadata::broker_info;
@@ -52,7 +52,7 @@ impl Admin {
         const ENDPOINTS_VERSION: i16 = 1;
         const FENCED_VERSION: i16 = 2;
         const CONTROLLERS: i8 = 2;
-        let answer = ask_any(&self.client, "listNodes", false, |version| {
+        let answer = call_any_broker(&self.client, "listNodes", false, |version| {
             let mut request = DescribeClusterRequest::default();
             if version >= ENDPOINTS_VERSION && controllers {
                 request = request.with_endpoint_type(CONTROLLERS);
@@ -80,7 +80,7 @@ impl Admin {
     }
 
     async fn describe_by_metadata(&self) -> Result<ClusterDescription, AdminError> {
-        let answer = ask_any(&self.client, "listNodes", false, |_| no_topics()).await?;
+        let answer = call_any_broker(&self.client, "listNodes", false, |_| no_topics()).await?;
         let brokers = answer.brokers.into_iter().map(|b| (broker_info(b), false));
         let mut brokers: Vec<(BrokerInfo, bool)> = brokers.collect();
         brokers.sort_by_key(|(broker, _)| broker.id);
@@ -90,7 +90,7 @@ impl Admin {
 
     /// The brokers that may be asked, sorted by node id; `call` is what they are wanted for.
     pub(super) async fn brokers(&self, call: &'static str) -> Result<Vec<BrokerInfo>, AdminError> {
-        let answer = ask_any(&self.client, call, false, |_| no_topics()).await;
+        let answer = call_any_broker(&self.client, call, false, |_| no_topics()).await;
         let answer = match answer {
             // A controller does not tell about topics; it knows the controllers.
             Err(AdminError::Unsupported { .. }) => {
@@ -133,7 +133,7 @@ impl Admin {
                 ),
             }
         }
-        let answer = ask_controller(
+        let answer = call_controller(
             &self.client,
             "listPartitionReassignments",
             false,

@@ -5,7 +5,7 @@ use andiron_protocol::messages::describe_configs_response::{DescribeConfigsResou
 use andiron_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use andiron_protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest, ListConfigResourcesRequest};
 
-use super::ask::{ask_any, ask_node, refuse, text, words};
+use super::routing::{call_any_broker, call_node, refuse, text, words};
 use super::{Admin, Refusal};
 use crate::error::AdminError;
 use crate::wire::error_code;
@@ -64,7 +64,7 @@ pub struct ConfigEntry {
 }
 
 impl ConfigEntry {
-    /// Whether the value is nobody's wish (`DEFAULT_CONFIG`).
+    /// Whether the value is the default (`DEFAULT_CONFIG`).
     pub fn is_default(&self) -> bool {
         const DEFAULT_CONFIG: i8 = 5;
         self.source == DEFAULT_CONFIG
@@ -89,7 +89,7 @@ impl Admin {
                 Ok(node) if own => {
                     let broker = self.broker(node, "describeBrokerConfigs").await?;
                     let request = |_| asking(&[resource], synonyms);
-                    let answer = ask_node(&self.client, "describeBrokerConfigs", &broker, request).await?;
+                    let answer = call_node(&self.client, "describeBrokerConfigs", &broker, request).await?;
                     described[at] = answer.results.into_iter().next().map(configs);
                 }
                 _ => anywhere.push(at),
@@ -97,7 +97,7 @@ impl Admin {
         }
         if !anywhere.is_empty() {
             let asked: Vec<&ConfigResource> = anywhere.iter().map(|at| &resources[*at]).collect();
-            let answer = ask_any(&self.client, "describeConfigs", false, |_| asking(&asked, synonyms)).await?;
+            let answer = call_any_broker(&self.client, "describeConfigs", false, |_| asking(&asked, synonyms)).await?;
             for result in answer.results {
                 let is_it = |at: &&usize| {
                     let resource = &resources[**at];
@@ -136,9 +136,9 @@ impl Admin {
         let answer = match resource.name.parse::<i32>() {
             Ok(node) if own => {
                 let broker = self.broker(node, call).await?;
-                ask_node(&self.client, call, &broker, request).await?
+                call_node(&self.client, call, &broker, request).await?
             }
-            _ => ask_any(&self.client, call, true, request).await?,
+            _ => call_any_broker(&self.client, call, true, request).await?,
         };
         let missing = || AdminError::Protocol("an IncrementalAlterConfigs answer without the resource".to_owned());
         let outcome = answer.responses.into_iter().next().ok_or_else(missing)?;
@@ -149,7 +149,7 @@ impl Admin {
     /// The names of resources of a kind that have configs of their own.
     pub async fn list_config_resources(&self, kind: ConfigKind) -> Result<Vec<String>, AdminError> {
         const KINDS_VERSION: i16 = 1;
-        let answer = ask_any(&self.client, "listConfigResources", false, |version| {
+        let answer = call_any_broker(&self.client, "listConfigResources", false, |version| {
             let request = ListConfigResourcesRequest::default();
             if version >= KINDS_VERSION { request.with_resource_types(vec![kind as i8]) } else { request }
         })
@@ -177,7 +177,7 @@ impl Admin {
             .with_resource_name(text(&node.to_string()))
             .with_configuration_keys(Some(vec![text(name)]));
         let request = |_| DescribeConfigsRequest::default().with_resources(vec![asked.clone()]);
-        let answer = ask_node(&self.client, call, &broker, request).await?;
+        let answer = call_node(&self.client, call, &broker, request).await?;
         let entries = answer.results.into_iter().flat_map(|result| configs(result).unwrap_or_default());
         Ok(entries.filter(|entry| entry.name == name).find_map(|entry| entry.value))
     }

@@ -14,7 +14,8 @@ use andiron_protocol::messages::{
     OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest, TopicName,
 };
 
-use super::ask::{Coordinates, ask_node, ask_node_up_to, refuse, text, words};
+use crate::coordinator::CoordinatorType;
+use super::routing::{call_node, call_node_up_to, refuse, text, words};
 use super::{Admin, Refusal};
 use crate::cluster::{BrokerInfo, TopicPartition};
 use crate::error::AdminError;
@@ -99,7 +100,7 @@ impl Admin {
     pub async fn list_groups(&self, states: &[String], types: &[String]) -> Result<Vec<GroupListing>, AdminError> {
         let mut groups: Vec<GroupListing> = Vec::new();
         for broker in self.brokers("findAllBrokers").await? {
-            let asked = ask_node(&self.client, "listGroups", &broker.address, |version| {
+            let asked = call_node(&self.client, "listGroups", &broker.address, |version| {
                 let texts = |all: &[String]| all.iter().map(|each| text(each)).collect();
                 let mut request = ListGroupsRequest::default();
                 if version >= LIST_GROUPS_STATES_VERSION {
@@ -134,7 +135,7 @@ impl Admin {
         let mut described = Vec::with_capacity(groups.len());
         for group in groups {
             described
-                .push(self.at_coordinator(Coordinates::Group, group, |node| self.describe_group(group, node)).await?);
+                .push(self.at_coordinator(CoordinatorType::Group, group, |node| self.describe_group(group, node)).await?);
         }
         Ok(described)
     }
@@ -146,7 +147,7 @@ impl Admin {
     ) -> Result<Result<GroupDescription, Refusal>, AdminError> {
         let missing = || AdminError::Protocol(format!("a DescribeGroups answer without {group}"));
         let call = "describeConsumerGroups";
-        let asked = ask_node(&self.client, call, &node.address, |_| {
+        let asked = call_node(&self.client, call, &node.address, |_| {
             ConsumerGroupDescribeRequest::default().with_group_ids(vec![GroupId(text(group))])
         });
         match asked.await {
@@ -163,7 +164,7 @@ impl Admin {
             Err(error) => return Err(error),
         }
         let request = |_| DescribeGroupsRequest::default().with_groups(vec![GroupId(text(group))]);
-        let answer = ask_node(&self.client, call, &node.address, request).await?;
+        let answer = call_node(&self.client, call, &node.address, request).await?;
         let found = answer.groups.into_iter().next().ok_or_else(missing)?;
         match error_code(found.error_code) {
             ErrorCode::None => Ok(Ok(of_classic_group(found, node))),
@@ -176,9 +177,9 @@ impl Admin {
         &self,
         group: &str,
     ) -> Result<Result<HashMap<TopicPartition, CommittedOffset>, Refusal>, AdminError> {
-        self.at_coordinator(Coordinates::Group, group, |node| async move {
+        self.at_coordinator(CoordinatorType::Group, group, |node| async move {
             let answer =
-                ask_node_up_to(&self.client, "offsetFetch", OFFSETS_BY_NAME_VERSION_MAX, &node.address, |version| {
+                call_node_up_to(&self.client, "offsetFetch", OFFSETS_BY_NAME_VERSION_MAX, &node.address, |version| {
                     if version >= OFFSET_FETCH_GROUPS_VERSION {
                         let group =
                             OffsetFetchRequestGroup::default().with_group_id(GroupId(text(group))).with_topics(None);
@@ -238,11 +239,11 @@ impl Admin {
                 OffsetCommitRequestTopic::default().with_name(TopicName(text(&topic))).with_partitions(partitions)
             })
             .collect();
-        self.at_coordinator(Coordinates::Group, group, |node| {
+        self.at_coordinator(CoordinatorType::Group, group, |node| {
             let topics = topics.clone();
             async move {
                 let answer =
-                    ask_node_up_to(&self.client, "offsetCommit", OFFSETS_BY_NAME_VERSION_MAX, &node.address, |_| {
+                    call_node_up_to(&self.client, "offsetCommit", OFFSETS_BY_NAME_VERSION_MAX, &node.address, |_| {
                         OffsetCommitRequest::default()
                             .with_group_id(GroupId(text(group)))
                             .with_generation_id_or_member_epoch(-1)
@@ -267,9 +268,9 @@ impl Admin {
 
     /// Deletes a group that has no members.
     pub async fn delete_group(&self, group: &str) -> Result<Result<(), Refusal>, AdminError> {
-        self.at_coordinator(Coordinates::Group, group, |node| async move {
+        self.at_coordinator(CoordinatorType::Group, group, |node| async move {
             let request = |_| DeleteGroupsRequest::default().with_groups_names(vec![GroupId(text(group))]);
-            let answer = ask_node(&self.client, "deleteConsumerGroups", &node.address, request).await?;
+            let answer = call_node(&self.client, "deleteConsumerGroups", &node.address, request).await?;
             let code = answer.results.first().map_or(ErrorCode::UnknownServerError, |r| error_code(r.error_code));
             Ok(if code.is_none() { Ok(()) } else { Err((code, String::new())) })
         })
@@ -290,12 +291,12 @@ impl Admin {
                 OffsetDeleteRequestTopic::default().with_name(TopicName(text(&topic))).with_partitions(partitions)
             })
             .collect();
-        self.at_coordinator(Coordinates::Group, group, |node| {
+        self.at_coordinator(CoordinatorType::Group, group, |node| {
             let topics = topics.clone();
             async move {
                 let request =
                     |_| OffsetDeleteRequest::default().with_group_id(GroupId(text(group))).with_topics(topics.clone());
-                let answer = ask_node(&self.client, "offsetDelete", &node.address, request).await?;
+                let answer = call_node(&self.client, "offsetDelete", &node.address, request).await?;
                 let code = error_code(answer.error_code);
                 if !code.is_none() {
                     return Ok(Err((code, String::new())));

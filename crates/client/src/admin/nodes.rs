@@ -7,7 +7,7 @@ use andiron_protocol::messages::{
     UpdateFeaturesRequest,
 };
 
-use super::ask::{ask_any, ask_controller, ask_node, refuse, text, words};
+use super::routing::{call_any_broker, call_controller, call_node, refuse, text, words};
 use super::{Admin, Outcome, Refusal};
 use crate::cluster::{BrokerInfo, TopicPartition};
 use crate::error::AdminError;
@@ -98,7 +98,7 @@ impl Admin {
     pub async fn broker_versions(&self) -> Result<Vec<(BrokerInfo, Result<NodeVersions, AdminError>)>, AdminError> {
         let mut all = Vec::new();
         for broker in self.brokers("metadata").await? {
-            let asked = ask_node(&self.client, "apiVersions", &broker.address, |_| asking_versions()).await;
+            let asked = call_node(&self.client, "apiVersions", &broker.address, |_| asking_versions()).await;
             all.push((broker, asked.and_then(versions)));
         }
         Ok(all)
@@ -108,10 +108,10 @@ impl Admin {
     pub async fn describe_features(&self, node: Option<i32>) -> Result<NodeVersions, AdminError> {
         let call = "describeFeatures";
         match node {
-            None => versions(ask_any(&self.client, call, false, |_| asking_versions()).await?),
+            None => versions(call_any_broker(&self.client, call, false, |_| asking_versions()).await?),
             Some(node) => {
                 let address = self.broker(node, call).await?;
-                versions(ask_node(&self.client, call, &address, |_| asking_versions()).await?)
+                versions(call_node(&self.client, call, &address, |_| asking_versions()).await?)
             }
         }
     }
@@ -128,7 +128,7 @@ impl Admin {
                 .with_max_version_level(update.level)
                 .with_upgrade_type(update.upgrade_type)
         };
-        let answer = ask_controller(
+        let answer = call_controller(
             &self.client,
             "updateFeatures",
             !validate_only,
@@ -161,7 +161,7 @@ impl Admin {
         let call = "describeLogDirs";
         let address = self.broker(broker, call).await?;
         let request = |_| DescribeLogDirsRequest::default().with_topics(None);
-        let answer = ask_node(&self.client, call, &address, request).await?;
+        let answer = call_node(&self.client, call, &address, request).await?;
         refuse(answer.error_code, None)?;
         let dir = |dir: andiron_protocol::messages::describe_log_dirs_response::DescribeLogDirsResult| {
             let mut replicas = Vec::new();
@@ -185,7 +185,7 @@ impl Admin {
         let call = "describeLogDirs";
         let address = self.broker(broker, call).await?;
         let request = |_| DescribeLogDirsRequest::default().with_topics(Some(Vec::new()));
-        let answer = ask_node(&self.client, call, &address, request).await?;
+        let answer = call_node(&self.client, call, &address, request).await?;
         refuse(answer.error_code, None)?;
         let known = answer.results.into_iter().filter(|dir| dir.total_bytes >= 0 && dir.usable_bytes >= 0);
         let space = known.map(|dir| LogDirSpace {
@@ -199,7 +199,7 @@ impl Admin {
     /// Forgets a broker that will not come back.
     pub async fn unregister_broker(&self, broker: i32) -> Result<Result<(), Refusal>, AdminError> {
         let request = |_| UnregisterBrokerRequest::default().with_broker_id(BrokerId(broker));
-        let answer = ask_any(&self.client, "unregisterBroker", true, request).await?;
+        let answer = call_any_broker(&self.client, "unregisterBroker", true, request).await?;
         let code = error_code(answer.error_code);
         Ok(if code.is_none() { Ok(()) } else { Err((code, words(answer.error_message))) })
     }

@@ -8,7 +8,7 @@ use andiron_protocol::messages::{
     AlterPartitionReassignmentsRequest, AlterReplicaLogDirsRequest, BrokerId, ElectLeadersRequest, TopicName,
 };
 
-use super::ask::{ask_controller, ask_node, refuse, text, words};
+use super::routing::{call_controller, call_node, refuse, text, words};
 use super::{Admin, Outcome};
 use crate::cluster::TopicPartition;
 use crate::error::AdminError;
@@ -35,7 +35,7 @@ impl Admin {
                 .with_topic(TopicName(text(&partition.topic)))
                 .with_partitions(vec![partition.partition])
         };
-        let answer = ask_controller(
+        let answer = call_controller(
             &self.client,
             "electLeaders",
             true,
@@ -77,7 +77,7 @@ impl Admin {
                 .with_name(TopicName(text(&partition.topic)))
                 .with_partitions(vec![of_partition])
         };
-        let answer = ask_controller(
+        let answer = call_controller(
             &self.client,
             "alterPartitionReassignments",
             true,
@@ -123,7 +123,7 @@ impl Admin {
             AlterReplicaLogDir::default().with_path(text(path)).with_topics(vec![topic])
         };
         let request = |_| AlterReplicaLogDirsRequest::default().with_dirs(moves.iter().map(dir).collect());
-        let answer = ask_node(&self.client, call, &address, request).await?;
+        let answer = call_node(&self.client, call, &address, request).await?;
         let mut outcomes = Vec::new();
         for topic in answer.results {
             for result in topic.partitions {

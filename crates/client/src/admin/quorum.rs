@@ -1,11 +1,11 @@
-//! The metadata quorum: who votes, who leads, how far everybody is.
+//! Describes the metadata quorum: voters, leader and log end offsets.
 
 use andiron_protocol::messages::add_raft_voter_request::Listener;
 use andiron_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
 use andiron_protocol::messages::{AddRaftVoterRequest, DescribeQuorumRequest, RemoveRaftVoterRequest, TopicName};
 use uuid::Uuid;
 
-use super::ask::{ask_any, refuse, text, words};
+use super::routing::{call_any_broker, refuse, text, words};
 use super::{Admin, Refusal};
 use crate::error::AdminError;
 use crate::wire::error_code;
@@ -48,7 +48,7 @@ pub struct Quorum {
 impl Admin {
     /// The quorum as its leader sees it.
     pub async fn describe_quorum(&self) -> Result<Quorum, AdminError> {
-        let answer = ask_any(&self.client, "describeMetadataQuorum", false, |_| {
+        let answer = call_any_broker(&self.client, "describeMetadataQuorum", false, |_| {
             let topic = TopicData::default()
                 .with_topic_name(TopicName(text("__cluster_metadata")))
                 .with_partitions(vec![PartitionData::default().with_partition_index(0)]);
@@ -92,7 +92,7 @@ impl Admin {
         let listener = |(name, host, port): &(String, String, u16)| {
             Listener::default().with_name(text(name)).with_host(text(host)).with_port(*port)
         };
-        let answer = ask_any(&self.client, "addRaftVoter", true, |_| {
+        let answer = call_any_broker(&self.client, "addRaftVoter", true, |_| {
             AddRaftVoterRequest::default()
                 .with_timeout_ms(self.client.config().request_timeout_ms)
                 .with_voter_id(node)
@@ -107,7 +107,7 @@ impl Admin {
     /// Makes a voter an observer.
     pub async fn remove_voter(&self, node: i32, directory: Uuid) -> Result<Result<(), Refusal>, AdminError> {
         let request = |_| RemoveRaftVoterRequest::default().with_voter_id(node).with_voter_directory_id(directory);
-        let answer = ask_any(&self.client, "removeRaftVoter", true, request).await?;
+        let answer = call_any_broker(&self.client, "removeRaftVoter", true, request).await?;
         let code = error_code(answer.error_code);
         Ok(if code.is_none() { Ok(()) } else { Err((code, words(answer.error_message))) })
     }

@@ -9,7 +9,7 @@ use andiron_protocol::messages::{AlterUserScramCredentialsRequest, DescribeUserS
 use andiron_protocol::scram::Mechanism;
 use uuid::Uuid;
 
-use super::ask::{ask_any, ask_controller, codes, refuse, text, words};
+use super::routing::{call_any_broker, call_controller, codes, refuse, text, words};
 use super::{Admin, Refusal};
 use crate::error::AdminError;
 use crate::wire::error_code;
@@ -71,7 +71,7 @@ impl Admin {
                 }
             }
         }
-        let answer = ask_controller(
+        let answer = call_controller(
             &self.client,
             "alterUserScramCredentials",
             true,
@@ -92,7 +92,7 @@ impl Admin {
     /// The SCRAM credentials of users, of all of them if none are named.
     pub async fn describe_scram_credentials(&self, users: &[String]) -> Result<Vec<ScramCredentials>, AdminError> {
         let user = |name: &String| UserName::default().with_name(text(name));
-        let answer = ask_any(&self.client, "describeUserScramCredentials", false, |_| {
+        let answer = call_any_broker(&self.client, "describeUserScramCredentials", false, |_| {
             let users = (!users.is_empty()).then(|| users.iter().map(user).collect());
             DescribeUserScramCredentialsRequest::default().with_users(users)
         })

@@ -19,7 +19,7 @@ use andiron_protocol::messages::{
 };
 use uuid::Uuid;
 
-use super::ask::{ask_any, ask_controller, codes, refuse, text, words};
+use super::routing::{call_any_broker, call_controller, codes, refuse, text, words};
 use super::{Admin, Outcome, Refusal};
 use crate::error::AdminError;
 use crate::wire::{CallError, error_code};
@@ -129,7 +129,7 @@ impl Admin {
         topics: &[NewTopic],
         validate_only: bool,
     ) -> Result<Vec<Outcome<String>>, AdminError> {
-        let answer = ask_controller(
+        let answer = call_controller(
             &self.client,
             "createTopics",
             !validate_only,
@@ -148,7 +148,7 @@ impl Admin {
 
     /// Deletes topics by name.
     pub async fn delete_topics(&self, topics: &[String]) -> Result<Vec<Outcome<String>>, AdminError> {
-        let answer = ask_controller(
+        let answer = call_controller(
             &self.client,
             "deleteTopics",
             true,
@@ -179,7 +179,7 @@ impl Admin {
                 .with_count(new.count)
                 .with_assignments(new.assignments.as_ref().map(|each| each.iter().map(assigned).collect()))
         };
-        let answer = ask_controller(
+        let answer = call_controller(
             &self.client,
             "createPartitions",
             true,
@@ -236,7 +236,7 @@ impl Admin {
         let mut next: Option<(TopicName, i32)> = None;
         loop {
             let from = next.as_ref().map(|(topic, _)| topic.0.to_string()).unwrap_or_default();
-            let answer = ask_any(&self.client, "describeTopicPartitions", false, |_| {
+            let answer = call_any_broker(&self.client, "describeTopicPartitions", false, |_| {
                 let topic = |name: &&String| TopicRequest::default().with_name(TopicName(text(name)));
                 let cursor = |(topic, partition): &(TopicName, i32)| {
                     Cursor::default().with_topic_name(topic.clone()).with_partition_index(*partition)
@@ -282,7 +282,7 @@ impl Admin {
         topics: Option<Vec<MetadataRequestTopic>>,
     ) -> Result<MetadataResponse, AdminError> {
         let request = MetadataRequest::default().with_topics(topics).with_allow_auto_topic_creation(false);
-        let answer = ask_any(&self.client, call, false, |_| request.clone()).await;
+        let answer = call_any_broker(&self.client, call, false, |_| request.clone()).await;
         answer.map_err(|error| match (error, self.client.metadata().addresses().into_iter().next()) {
             (AdminError::Unsupported { .. }, Some(address)) => {
                 AdminError::Protocol(CallError::Controller(address).to_string())

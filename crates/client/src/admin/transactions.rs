@@ -7,7 +7,8 @@ use andiron_protocol::messages::{
     TopicName, TransactionalId, WriteTxnMarkersRequest,
 };
 
-use super::ask::{Coordinates, ask_node, refuse, text, words};
+use crate::coordinator::CoordinatorType;
+use super::routing::{call_node, refuse, text, words};
 use super::{Admin, Refusal};
 use crate::cluster::TopicPartition;
 use crate::error::{AdminError, Determinacy, MetadataError};
@@ -82,7 +83,7 @@ impl Admin {
         let call = "listTransactions";
         let mut all = Vec::new();
         for broker in self.brokers("findAllBrokers").await? {
-            let answer = ask_node(&self.client, call, &broker.address, |version| {
+            let answer = call_node(&self.client, call, &broker.address, |version| {
                 let ids = filter.producer_ids.iter().map(|id| ProducerId(*id)).collect();
                 let mut request = ListTransactionsRequest::default().with_producer_id_filters(ids);
                 if version >= DURATION_VERSION {
@@ -110,10 +111,10 @@ impl Admin {
         &self,
         transactional_id: &str,
     ) -> Result<Result<TransactionDescription, Refusal>, AdminError> {
-        self.at_coordinator(Coordinates::Transaction, transactional_id, |node| async move {
+        self.at_coordinator(CoordinatorType::Transaction, transactional_id, |node| async move {
             let ids = vec![TransactionalId(text(transactional_id))];
             let request = |_| DescribeTransactionsRequest::default().with_transactional_ids(ids.clone());
-            let answer = ask_node(&self.client, "describeTransactions", &node.address, request).await?;
+            let answer = call_node(&self.client, "describeTransactions", &node.address, request).await?;
             let missing = || AdminError::Protocol("a DescribeTransactions answer without the id".to_owned());
             let state = answer.transaction_states.into_iter().next().ok_or_else(missing)?;
             let code = error_code(state.error_code);
@@ -162,7 +163,7 @@ impl Admin {
             .with_name(TopicName(text(&partition.topic)))
             .with_partition_indexes(vec![partition.partition]);
         let request = |_| DescribeProducersRequest::default().with_topics(vec![topic.clone()]);
-        let answer = ask_node(&self.client, call, &address, request).await?;
+        let answer = call_node(&self.client, call, &address, request).await?;
         let missing = || AdminError::Protocol("a DescribeProducers answer without the partition".to_owned());
         let found = answer.topics.into_iter().flat_map(|topic| topic.partitions).next().ok_or_else(missing)?;
         let code = error_code(found.error_code);
@@ -204,7 +205,7 @@ impl Admin {
             .with_transaction_result(false)
             .with_topics(vec![topic]);
         let request = |_| WriteTxnMarkersRequest::default().with_markers(vec![marker.clone()]);
-        let answer = ask_node(&self.client, call, &leader.address, request).await?;
+        let answer = call_node(&self.client, call, &leader.address, request).await?;
         let partitions = answer.markers.iter().flat_map(|marker| &marker.topics).flat_map(|topic| &topic.partitions);
         let code = partitions.map(|p| error_code(p.error_code)).next().unwrap_or(ErrorCode::UnknownServerError);
         Ok(if code.is_none() { Ok(()) } else { Err((code, String::new())) })
@@ -212,8 +213,8 @@ impl Admin {
 
     /// Ends whatever transaction an id has open, by taking the id from its producer.
     pub async fn fence_producer(&self, transactional_id: &str) -> Result<Result<(), Refusal>, AdminError> {
-        self.at_coordinator(Coordinates::Transaction, transactional_id, |node| async move {
-            let answer = ask_node(&self.client, "fenceProducer", &node.address, |_| {
+        self.at_coordinator(CoordinatorType::Transaction, transactional_id, |node| async move {
+            let answer = call_node(&self.client, "fenceProducer", &node.address, |_| {
                 InitProducerIdRequest::default()
                     .with_transactional_id(Some(TransactionalId(text(transactional_id))))
                     .with_transaction_timeout_ms(self.client.config().request_timeout_ms)

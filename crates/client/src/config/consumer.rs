@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::parse::{Given, invalid};
+use super::parse::{Properties, invalid};
 use super::{ClientConfig, ConfigError};
 use crate::consumer::Assignor;
 
@@ -59,7 +59,7 @@ pub struct ConsumerConfig {
 }
 
 impl ConsumerConfig {
-    pub(super) fn parse(given: &mut Given<'_>) -> Result<ConsumerConfig, ConfigError> {
+    pub(super) fn parse(given: &mut Properties<'_>) -> Result<ConsumerConfig, ConfigError> {
         let group_id = given.text("group.id").map(str::to_owned);
         Ok(ConsumerConfig {
             group_instance_id: match given.text("group.instance.id") {
@@ -111,7 +111,7 @@ impl ClientConfig {
     }
 }
 
-fn assignors(given: &mut Given<'_>) -> Result<Vec<Assignor>, ConfigError> {
+fn assignors(given: &mut Properties<'_>) -> Result<Vec<Assignor>, ConfigError> {
     let name = "partition.assignment.strategy";
     let Some(text) = given.text(name) else { return Ok(vec![Assignor::Range, Assignor::CooperativeSticky]) };
     let assignors: Result<Vec<Assignor>, ConfigError> = text
@@ -135,7 +135,7 @@ fn assignors(given: &mut Given<'_>) -> Result<Vec<Assignor>, ConfigError> {
     }
 }
 
-fn offset_reset(given: &mut Given<'_>) -> Result<OffsetReset, ConfigError> {
+fn offset_reset(given: &mut Properties<'_>) -> Result<OffsetReset, ConfigError> {
     let name = "auto.offset.reset";
     let Some(text) = given.text(name) else { return Ok(OffsetReset::Latest) };
     let lower = text.to_ascii_lowercase();

@@ -35,7 +35,7 @@ const KNOWN_AND_UNUSED: &[&str] = &[
 ];
 
 /// The properties given, and which of them have been asked for.
-pub(super) struct Given<'a> {
+pub(super) struct Properties<'a> {
     values: &'a BTreeMap<String, String>,
     asked: BTreeSet<&'static str>,
 }
@@ -44,9 +44,9 @@ pub(super) fn invalid(name: &'static str, value: &str, reason: impl Into<String>
     ConfigError::Invalid { name, value: value.to_owned(), reason: reason.into() }
 }
 
-impl<'a> Given<'a> {
+impl<'a> Properties<'a> {
     pub(super) fn new(values: &'a BTreeMap<String, String>) -> Self {
-        Given { values, asked: BTreeSet::new() }
+        Properties { values, asked: BTreeSet::new() }
     }
 
     pub(super) fn has(&self, name: &str) -> bool {

@@ -43,7 +43,7 @@ pub(crate) struct Member {
 /// How many partitions each topic has; topics that do not exist are not in it.
 pub(crate) type Layout = BTreeMap<Arc<str>, i32>;
 /// Partitions by member id.
-pub(crate) type Assigned = BTreeMap<String, Vec<TopicPartition>>;
+pub(crate) type GroupAssignment = BTreeMap<String, Vec<TopicPartition>>;
 
 impl Assignor {
     const ALL: [Assignor; 4] = [Assignor::Range, Assignor::RoundRobin, Assignor::Sticky, Assignor::CooperativeSticky];
@@ -129,11 +129,11 @@ impl Assignor {
     }
 
     /// Deals out the partitions of `layout`. Every member is in the answer.
-    pub(crate) fn assign(self, members: &[Member], layout: &Layout) -> Assigned {
+    pub(crate) fn assign(self, members: &[Member], layout: &Layout) -> GroupAssignment {
         let mut members: Vec<&Member> = members.iter().collect();
         // Static members first, so that ids that change with every restart do not move anything.
         members.sort_by_key(|m| (m.instance_id.is_none(), m.instance_id.clone(), m.id.clone()));
-        let mut assigned: Assigned = members.iter().map(|member| (member.id.clone(), Vec::new())).collect();
+        let mut assigned: GroupAssignment = members.iter().map(|member| (member.id.clone(), Vec::new())).collect();
         match self {
             Assignor::Range => range(&members, layout, &mut assigned),
             Assignor::RoundRobin => round_robin(&members, layout, &mut assigned),
@@ -148,13 +148,13 @@ impl Assignor {
     }
 }
 
-fn give(assigned: &mut Assigned, member: &Member, topic: &Arc<str>, partition: i32) {
+fn give(assigned: &mut GroupAssignment, member: &Member, topic: &Arc<str>, partition: i32) {
     if let Some(partitions) = assigned.get_mut(&member.id) {
         partitions.push(TopicPartition::new(topic.clone(), partition));
     }
 }
 
-fn range(members: &[&Member], layout: &Layout, assigned: &mut Assigned) {
+fn range(members: &[&Member], layout: &Layout, assigned: &mut GroupAssignment) {
     for (topic, count) in layout {
         let wanting: Vec<&&Member> = members.iter().filter(|member| member.topics.contains(topic)).collect();
         let (count, among) = (*count as usize, wanting.len().max(1));
@@ -168,14 +168,14 @@ fn range(members: &[&Member], layout: &Layout, assigned: &mut Assigned) {
     }
 }
 
-fn round_robin(members: &[&Member], layout: &Layout, assigned: &mut Assigned) {
+fn round_robin(members: &[&Member], layout: &Layout, assigned: &mut GroupAssignment) {
     let mut turn = 0;
     for (topic, count) in layout {
         if !members.iter().any(|member| member.topics.contains(topic)) {
             continue;
         }
         for partition in 0..*count {
-            // Ends: somebody wants the topic.
+            // Terminates because at least one member subscribes to the topic.
             while let Some(member) = members.get(turn % members.len()) {
                 turn += 1;
                 if member.topics.contains(topic) {
@@ -189,7 +189,7 @@ fn round_robin(members: &[&Member], layout: &Layout, assigned: &mut Assigned) {
 
 /// A cooperative member keeps what it holds until it has been told to give it up: who is to have it next gets it in the
 /// rebalance after this one.
-fn without_what_must_be_given_up(members: &[&Member], assigned: &mut Assigned) {
+fn without_what_must_be_given_up(members: &[&Member], assigned: &mut GroupAssignment) {
     let mut held: BTreeMap<TopicPartition, BTreeSet<&str>> = BTreeMap::new();
     for member in members {
         for partition in &member.owned {

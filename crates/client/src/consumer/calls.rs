@@ -142,7 +142,7 @@ impl Consumer {
         let deadline = Instant::now() + self.api_timeout();
         let mut failures = 0;
         loop {
-            // Nobody in particular asks: a member that is thrown out may still know.
+            // Send no member id, so that a fenced member can still read committed offsets.
             let code = match coordinator.committed(&Identity::default(), partitions).await {
                 Ok(found) => return Ok(found),
                 Err(code) => code,

@@ -1,5 +1,5 @@
 //! Membership in a classic group as a machine: what happened goes in with the time, what is to be done next comes out.
-//! It knows no connection; whoever drives it sends what it asks for and tells it the answer.
+//! It does no I/O: the caller sends the requests and passes in the responses.
 //!
 //! ```text
 //! Out -> (give up) -> Joining -> [Leading] -> Syncing -> (hand over) -> Stable -> (give up) -> Joining ...
@@ -50,7 +50,7 @@ pub(crate) struct Sync {
 
 /// What a JoinGroup was answered.
 #[derive(Debug, Clone)]
-pub(crate) struct Joined {
+pub(crate) struct JoinResult {
     pub(crate) member_id: String,
     pub(crate) generation: i32,
     pub(crate) protocol: String,
@@ -73,7 +73,7 @@ pub(crate) enum Next {
     Learn(Vec<Arc<str>>),
     /// Send; then [`Classic::synced`].
     Sync(Sync),
-    /// Send, beside whatever is under way; then [`Classic::beaten`].
+    /// Send, beside whatever is under way; then [`Classic::on_heartbeat_response`].
     Heartbeat,
     /// Send; its answer means nothing.
     Leave { member_id: String, reason: &'static str },
@@ -81,7 +81,7 @@ pub(crate) enum Next {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum State {
-    /// In no group, or to join anew.
+    /// Not in a group, or about to rejoin.
     Out,
     /// The application gives up partitions before the join.
     GivingUp,
@@ -121,7 +121,7 @@ pub(crate) struct Classic {
     /// What the leader dealt out by.
     dealt_by: Option<Layout>,
     assignments: Vec<(String, Bytes)>,
-    beating: bool,
+    heartbeat_in_flight: bool,
     heartbeat_at: Instant,
     poll_until: Instant,
     /// The application has not polled in time; nothing happens before it does.
@@ -147,7 +147,7 @@ impl Classic {
             members: Vec::new(),
             dealt_by: None,
             assignments: Vec::new(),
-            beating: false,
+            heartbeat_in_flight: false,
             heartbeat_at: now,
             poll_until: now + settings.timeouts.max_poll_interval,
             asleep: false,
@@ -212,7 +212,7 @@ impl Classic {
         (!member_id.is_empty() && self.settings.instance_id.is_none()).then_some(Next::Leave { member_id, reason })
     }
 
-    /// How many partitions topics have by now: a leader deals out anew when that has changed.
+    /// Updates the partition counts; the leader starts a rebalance if they changed.
     pub(crate) fn layout_changed(&mut self, layout: &Layout) {
         let Some(dealt_by) = &self.dealt_by else { return };
         let differs = dealt_by.iter().any(|(topic, count)| layout.get(topic).is_some_and(|now| now != count))
@@ -272,11 +272,11 @@ impl Classic {
     }
 
     fn heartbeat_or(&mut self, now: Instant, later: Instant) -> Next {
-        if self.generation < 0 || self.beating || self.state == State::Syncing {
+        if self.generation < 0 || self.heartbeat_in_flight || self.state == State::Syncing {
             return Next::Wait(later);
         }
         if now >= self.heartbeat_at {
-            self.beating = true;
+            self.heartbeat_in_flight = true;
             return Next::Heartbeat;
         }
         Next::Wait(later.min(self.heartbeat_at).min(self.poll_until.max(now + Duration::from_millis(1))))
@@ -330,7 +330,7 @@ impl Classic {
     }
 
     /// The JoinGroup was answered, or not (`Err` of a retriable code for a lost connection).
-    pub(crate) fn joined(&mut self, answer: Result<Joined, (ErrorCode, String)>, now: Instant) {
+    pub(crate) fn joined(&mut self, answer: Result<JoinResult, (ErrorCode, String)>, now: Instant) {
         if self.state != State::Joining {
             return;
         }
@@ -425,8 +425,8 @@ impl Classic {
     }
 
     /// The Heartbeat was answered.
-    pub(crate) fn beaten(&mut self, generation: i32, code: ErrorCode, now: Instant) {
-        self.beating = false;
+    pub(crate) fn on_heartbeat_response(&mut self, generation: i32, code: ErrorCode, now: Instant) {
+        self.heartbeat_in_flight = false;
         if self.generation != generation {
             return;
         }
@@ -480,7 +480,7 @@ impl Classic {
     }
 
     fn thrown_out(&mut self, code: ErrorCode) {
-        tracing::info!("member {} of generation {} is to join anew: {code}", self.member_id, self.generation);
+        tracing::info!("member {} of generation {} must rejoin: {code}", self.member_id, self.generation);
         if code == ErrorCode::UnknownMemberId {
             self.member_id.clear();
         }

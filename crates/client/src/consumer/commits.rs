@@ -21,7 +21,7 @@ pub(crate) struct Job {
     pub(crate) done: oneshot::Sender<Result<(), CommitError>>,
 }
 
-/// Works off what is asked for until nobody can ask any more.
+/// Processes queued commits until the channel closes.
 pub(crate) async fn run(coordinator: Arc<Coordinator>, shared: Arc<Shared>, mut jobs: mpsc::Receiver<Job>) {
     while let Some(job) = jobs.recv().await {
         let outcome = commit(&coordinator, &shared, &job).await;
@@ -35,7 +35,7 @@ pub(crate) async fn run(coordinator: Arc<Coordinator>, shared: Arc<Shared>, mut 
 
 async fn commit(coordinator: &Coordinator, shared: &Shared, job: &Job) -> Result<(), CommitError> {
     if job.offsets.is_empty() {
-        // Nobody has to be a member for that.
+        // This needs no group membership.
         return Ok(());
     }
     let mut failures = 0;
@@ -50,7 +50,7 @@ async fn commit(coordinator: &Coordinator, shared: &Shared, job: &Job) -> Result
             Ok(()) => return Ok(()),
             Err(error) => error,
         };
-        let error = judge(shared, &identity, code, partition.as_ref());
+        let error = commit_error(shared, &identity, code, partition.as_ref());
         let again = match code {
             // The coordinator has moved the member on, and the member knows: its new epoch may commit.
             ErrorCode::StaleMemberEpoch => identity_changed(shared, &identity),
@@ -77,7 +77,7 @@ fn identity_changed(shared: &Shared, identity: &Identity) -> bool {
     now != identity && now.generation >= 0
 }
 
-fn judge(shared: &Shared, identity: &Identity, code: ErrorCode, partition: Option<&TopicPartition>) -> CommitError {
+fn commit_error(shared: &Shared, identity: &Identity, code: ErrorCode, partition: Option<&TopicPartition>) -> CommitError {
     match code {
         ErrorCode::RebalanceInProgress => CommitError::Rebalancing,
         ErrorCode::UnknownMemberId | ErrorCode::IllegalGeneration | ErrorCode::StaleMemberEpoch => {

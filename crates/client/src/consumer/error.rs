@@ -82,7 +82,7 @@ pub enum ConsumerError {
 /// Why offsets were not committed.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum CommitError {
-    /// The member is no longer in the group: somebody else has the partitions (`CommitFailedException`).
+    /// The member is no longer in the group and its partitions were reassigned (`CommitFailedException`).
     #[error(
         "Offset commit cannot be completed since the consumer is not part of an active group for auto partition assignment; it is likely that the consumer was kicked out of the group."
     )]

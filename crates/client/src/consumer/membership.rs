@@ -9,7 +9,7 @@ use crate::config::ClientConfig;
 /// A change of the application's partitions, to be taken notice of within `poll`: first what goes, then what comes.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Change {
-    /// They are somebody else's already: nothing can be committed for them.
+    /// True if the revoked partitions are lost (already reassigned), so their offsets can no longer be committed.
     pub(crate) lost: bool,
     pub(crate) revoked: Vec<TopicPartition>,
     /// All that is held from now on; `None` leaves it at what was not revoked.

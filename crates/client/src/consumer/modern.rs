@@ -33,7 +33,7 @@ pub(crate) struct Settings {
 
 /// What is wanted.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Wanted {
+pub(crate) enum MemberSubscription {
     Topics(BTreeSet<Arc<str>>),
     /// A pattern that the coordinator matches.
     Pattern(String),
@@ -44,19 +44,19 @@ pub(crate) type ById = BTreeMap<Uuid, BTreeSet<i32>>;
 
 /// A ConsumerGroupHeartbeat to be sent.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Beat {
+pub(crate) struct HeartbeatData {
     pub(crate) number: u64,
     pub(crate) epoch: i32,
     /// Everything is said, also what has not changed.
     pub(crate) full: bool,
     /// `None` when it has not changed.
-    pub(crate) wanted: Option<Wanted>,
+    pub(crate) wanted: Option<MemberSubscription>,
     pub(crate) held: Option<ById>,
 }
 
 /// What a heartbeat was answered.
 #[derive(Debug, Clone)]
-pub(crate) struct Beaten {
+pub(crate) struct HeartbeatResult {
     pub(crate) epoch: i32,
     pub(crate) interval: Duration,
     pub(crate) assignment: Option<ById>,
@@ -69,8 +69,8 @@ pub(crate) enum Next {
     Wait(Instant),
     /// The application's partitions change; then [`Modern::changed`].
     Change(Change),
-    /// Send; then [`Modern::beaten`].
-    Heartbeat(Beat),
+    /// Send; then [`Modern::on_heartbeat_response`].
+    Heartbeat(HeartbeatData),
     /// Learn the names of topics that are only known by their ids; then [`Modern::named`].
     Name,
     /// Send a heartbeat of this epoch; its answer means nothing.
@@ -79,7 +79,7 @@ pub(crate) enum Next {
 
 /// What the application is being told.
 #[derive(Debug, PartialEq, Eq)]
-enum Telling {
+enum PendingCallback {
     Nothing,
     Lost,
     Target(Vec<TopicPartition>, ById),
@@ -91,7 +91,7 @@ pub(crate) struct Modern {
     settings: Settings,
     member_id: String,
     epoch: i32,
-    wanted: Option<Wanted>,
+    wanted: Option<MemberSubscription>,
     wanted_said: bool,
     target: ById,
     names: HashMap<Uuid, Arc<str>>,
@@ -99,13 +99,13 @@ pub(crate) struct Modern {
     held: Vec<TopicPartition>,
     held_by_id: ById,
     held_said: bool,
-    telling: Telling,
+    callback: PendingCallback,
     /// The number of the heartbeat under way.
-    beating: Option<u64>,
+    heartbeat_in_flight: Option<u64>,
     beats: u64,
     heartbeat_at: Instant,
     interval: Duration,
-    /// The next heartbeat says everything: nobody knows what arrived of the last one.
+    /// The next heartbeat must carry all fields, because the last one may have been lost.
     full: bool,
     poll_until: Instant,
     asleep: bool,
@@ -127,8 +127,8 @@ impl Modern {
             held: Vec::new(),
             held_by_id: ById::new(),
             held_said: false,
-            telling: Telling::Nothing,
-            beating: None,
+            callback: PendingCallback::Nothing,
+            heartbeat_in_flight: None,
             beats: 0,
             heartbeat_at: now,
             interval: Duration::ZERO,
@@ -148,7 +148,7 @@ impl Modern {
 
     /// Whether partitions are on their way.
     pub(crate) fn is_rebalancing(&self) -> bool {
-        self.wanted.is_some() && (self.epoch == JOINING || self.telling != Telling::Nothing)
+        self.wanted.is_some() && (self.epoch == JOINING || self.callback != PendingCallback::Nothing)
     }
 
     /// The error that ended the membership; the next attempt begins now.
@@ -163,7 +163,7 @@ impl Modern {
     }
 
     /// What is wanted from now on.
-    pub(crate) fn subscribe(&mut self, wanted: Wanted, now: Instant) {
+    pub(crate) fn subscribe(&mut self, wanted: MemberSubscription, now: Instant) {
         if self.wanted.as_ref() != Some(&wanted) {
             self.wanted = Some(wanted);
             self.wanted_said = false;
@@ -176,23 +176,23 @@ impl Modern {
         self.wanted = None;
         self.held.clear();
         self.held_by_id.clear();
-        self.telling = Telling::Nothing;
+        self.callback = PendingCallback::Nothing;
         self.leave(if self.settings.is_static { LEAVING_FOR_A_WHILE } else { LEAVING })
     }
 
     fn leave(&mut self, epoch: i32) -> Option<Next> {
         // Also while joining: the heartbeat may have made it a member.
-        let is_member = self.epoch != JOINING || self.beating.is_some();
+        let is_member = self.epoch != JOINING || self.heartbeat_in_flight.is_some();
         self.out();
         is_member.then_some(Next::Leave(epoch))
     }
 
-    /// In the group no longer: the next heartbeat joins anew.
+    /// Resets the membership, so that the next heartbeat rejoins.
     fn out(&mut self) {
         self.epoch = JOINING;
         self.target.clear();
         self.full = true;
-        self.beating = None;
+        self.heartbeat_in_flight = None;
     }
 
     /// The next thing to do.
@@ -208,16 +208,16 @@ impl Modern {
             }
         }
         if self.epoch == JOINING {
-            if self.telling != Telling::Nothing || self.asleep && self.held.is_empty() {
+            if self.callback != PendingCallback::Nothing || self.asleep && self.held.is_empty() {
                 return Next::Wait(idle);
             }
-            if !self.held.is_empty() && self.beating.is_none() {
-                self.telling = Telling::Lost;
+            if !self.held.is_empty() && self.heartbeat_in_flight.is_none() {
+                self.callback = PendingCallback::Lost;
                 let revoked = std::mem::take(&mut self.held);
                 self.held_by_id.clear();
                 return Next::Change(Change { lost: true, revoked, ..Change::default() });
             }
-        } else if self.telling == Telling::Nothing {
+        } else if self.callback == PendingCallback::Nothing {
             if let Some(change) = self.towards_target() {
                 return Next::Change(change);
             }
@@ -226,7 +226,7 @@ impl Modern {
                 return Next::Name;
             }
         }
-        if self.beating.is_some() {
+        if self.heartbeat_in_flight.is_some() {
             return Next::Wait(self.poll_until.max(now + Duration::from_millis(1)));
         }
         if now < self.heartbeat_at {
@@ -234,9 +234,9 @@ impl Modern {
             return Next::Wait(if self.asleep { until } else { until.min(self.poll_until) });
         }
         self.beats += 1;
-        self.beating = Some(self.beats);
+        self.heartbeat_in_flight = Some(self.beats);
         let full = self.full || self.epoch == JOINING;
-        let beat = Beat {
+        let beat = HeartbeatData {
             number: self.beats,
             epoch: self.epoch,
             full,
@@ -264,13 +264,13 @@ impl Modern {
         }
         let revoked = gone(&self.held, &assigned);
         let added = gone(&assigned, &self.held);
-        self.telling = Telling::Target(assigned.clone(), by_id);
+        self.callback = PendingCallback::Target(assigned.clone(), by_id);
         Some(Change { lost: false, revoked, assigned: Some(assigned), added })
     }
 
     /// The application has taken notice of the last [`Change`].
     pub(crate) fn changed(&mut self, now: Instant) {
-        if let Telling::Target(held, by_id) = std::mem::replace(&mut self.telling, Telling::Nothing) {
+        if let PendingCallback::Target(held, by_id) = std::mem::replace(&mut self.callback, PendingCallback::Nothing) {
             self.held = held;
             self.held_by_id = by_id;
             self.held_said = false;
@@ -286,34 +286,34 @@ impl Modern {
 
     /// The heartbeat was answered, or not (`Err` of a retriable code for a lost connection).
     /// An older coordinator makes the member's id itself.
-    pub(crate) fn beaten(
+    pub(crate) fn on_heartbeat_response(
         &mut self,
         number: u64,
-        answer: Result<Beaten, ErrorCode>,
+        answer: Result<HeartbeatResult, ErrorCode>,
         member_id: Option<String>,
         now: Instant,
     ) {
-        if self.beating != Some(number) {
+        if self.heartbeat_in_flight != Some(number) {
             return;
         }
-        self.beating = None;
+        self.heartbeat_in_flight = None;
         if let Some(member_id) = member_id {
             self.member_id = member_id;
         }
         match answer {
-            Ok(beaten) => {
+            Ok(on_heartbeat_response) => {
                 self.failures = 0;
-                self.epoch = beaten.epoch.max(JOINING);
-                self.interval = beaten.interval;
+                self.epoch = on_heartbeat_response.epoch.max(JOINING);
+                self.interval = on_heartbeat_response.interval;
                 // What was said meanwhile and is not said yet goes at once.
                 self.heartbeat_at = if self.held_said && self.wanted_said { now + self.interval } else { now };
-                if let Some(assignment) = beaten.assignment {
+                if let Some(assignment) = on_heartbeat_response.assignment {
                     self.target = assignment;
                     self.target.retain(|_, partitions| !partitions.is_empty());
                 }
             }
             Err(code @ (ErrorCode::UnknownMemberId | ErrorCode::FencedMemberEpoch)) => {
-                tracing::info!("member {} of epoch {} is to join anew: {code}", self.member_id, self.epoch);
+                tracing::info!("member {} of epoch {} must rejoin: {code}", self.member_id, self.epoch);
                 self.out();
                 self.heartbeat_at = now;
             }

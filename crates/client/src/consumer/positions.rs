@@ -1,5 +1,5 @@
-//! Where a consumer stands in each of its partitions: what it has handed out, what it has fetched ahead, and what has to be
-//! learned before it can fetch at all. Pure; whoever asks the brokers tells the answers here.
+//! Where a consumer stands in each of its partitions: what it has handed out, what it has fetched ahead, and what has
+//! to be learned before it can fetch at all. Pure: the caller queries the brokers and passes in the results.
 //!
 //! Every seek and every new assignment gives a partition another number. What was asked for under an old number is not
 //! taken any more: neither offsets nor records.
@@ -36,7 +36,7 @@ pub(crate) enum Stage {
 
 /// One assigned partition.
 #[derive(Debug, Clone)]
-pub(crate) struct Held {
+pub(crate) struct PartitionState {
     pub(crate) number: u64,
     pub(crate) stage: Stage,
     pub(crate) position: Option<Position>,
@@ -61,7 +61,7 @@ pub(crate) struct Held {
 /// All that is assigned.
 #[derive(Debug, Default)]
 pub(crate) struct Positions {
-    partitions: BTreeMap<TopicPartition, Held>,
+    partitions: BTreeMap<TopicPartition, PartitionState>,
     numbers: u64,
 }
 
@@ -77,7 +77,7 @@ impl Positions {
         for partition in partitions {
             let held = match before.get(partition) {
                 Some(held) => held.clone(),
-                None => Held {
+                None => PartitionState {
                     number: self.next_number(),
                     stage: Stage::Committed,
                     position: None,
@@ -110,7 +110,7 @@ impl Positions {
         self.partitions.values_mut().for_each(|held| held.announced = true);
     }
 
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (&TopicPartition, &Held)> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&TopicPartition, &PartitionState)> {
         self.partitions.iter()
     }
 
@@ -118,16 +118,16 @@ impl Positions {
         self.partitions.keys().cloned().collect()
     }
 
-    pub(crate) fn get(&self, partition: &TopicPartition) -> Option<&Held> {
+    pub(crate) fn get(&self, partition: &TopicPartition) -> Option<&PartitionState> {
         self.partitions.get(partition)
     }
 
-    pub(crate) fn get_mut(&mut self, partition: &TopicPartition) -> Option<&mut Held> {
+    pub(crate) fn get_mut(&mut self, partition: &TopicPartition) -> Option<&mut PartitionState> {
         self.partitions.get_mut(partition)
     }
 
     /// The partition if it is still the one that something was asked for.
-    pub(crate) fn numbered(&mut self, partition: &TopicPartition, number: u64) -> Option<&mut Held> {
+    pub(crate) fn numbered(&mut self, partition: &TopicPartition, number: u64) -> Option<&mut PartitionState> {
         self.partitions.get_mut(partition).filter(|held| held.number == number)
     }
 
@@ -135,7 +135,7 @@ impl Positions {
     pub(crate) fn waiting(
         &self,
         now: Instant,
-        is_it: impl Fn(&Held) -> bool,
+        is_it: impl Fn(&PartitionState) -> bool,
     ) -> (Vec<(TopicPartition, u64)>, Option<Instant>) {
         let mut ready = Vec::new();
         let mut later: Option<Instant> = None;
@@ -171,7 +171,7 @@ impl Positions {
 
     /// Every position that can be committed.
     pub(crate) fn consumed(&self) -> BTreeMap<TopicPartition, Position> {
-        let known = |(partition, held): (&TopicPartition, &Held)| Some((partition.clone(), held.position?));
+        let known = |(partition, held): (&TopicPartition, &PartitionState)| Some((partition.clone(), held.position?));
         self.partitions.iter().filter_map(known).collect()
     }
 
@@ -196,7 +196,7 @@ impl Positions {
     }
 }
 
-impl Held {
+impl PartitionState {
     /// Stands at `position`, with nothing fetched.
     pub(crate) fn begin(&mut self, position: Position) {
         self.position = Some(position);
@@ -208,7 +208,7 @@ impl Held {
         self.route = Route::default();
     }
 
-    /// It has to begin anew, since nothing is known of where it was.
+    /// Discards the position and schedules an offset reset.
     pub(crate) fn reset_to(&mut self, to: OffsetReset) {
         self.stage = Stage::Reset(to);
         self.position = None;

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use andiron_protocol::consumer_protocol::{self, NEWEST};
-pub(crate) use andiron_protocol::consumer_protocol::{Assignment, OfTopic, Subscription, read};
+pub(crate) use andiron_protocol::consumer_protocol::{Assignment, TopicPartitions, Subscription, read};
 use andiron_protocol::message;
 use andiron_protocol::schema::{Bytes, Message, SchemaError};
 
@@ -14,7 +14,7 @@ message! {
     /// `StickyAssignor`'s user data: what its member held, since an eager member holds nothing while it joins.
     pub struct StickyUserData(versions 1..=1) {
         /// The partitions.
-        previous_assignment: Vec<OfTopic> [0..],
+        previous_assignment: Vec<TopicPartitions> [0..],
         /// The generation it held them by.
         generation: i32 [1..] = -1,
     }
@@ -24,21 +24,21 @@ message! {
 const GENERATION_BYTES: usize = 4;
 
 /// Partitions grouped by topic, each list in order.
-pub(crate) fn by_topic(partitions: &[TopicPartition]) -> Vec<OfTopic> {
+pub(crate) fn by_topic(partitions: &[TopicPartition]) -> Vec<TopicPartitions> {
     let mut sorted: Vec<&TopicPartition> = partitions.iter().collect();
     sorted.sort();
-    let mut topics: Vec<OfTopic> = Vec::new();
+    let mut topics: Vec<TopicPartitions> = Vec::new();
     for partition in sorted {
         match topics.last_mut() {
             Some(last) if last.topic == *partition.topic => last.partitions.push(partition.partition),
-            _ => topics.push(OfTopic { topic: partition.topic.to_string(), partitions: vec![partition.partition] }),
+            _ => topics.push(TopicPartitions { topic: partition.topic.to_string(), partitions: vec![partition.partition] }),
         }
     }
     topics
 }
 
 /// The opposite of [`by_topic`].
-pub(crate) fn flatten(topics: &[OfTopic]) -> Vec<TopicPartition> {
+pub(crate) fn flatten(topics: &[TopicPartitions]) -> Vec<TopicPartition> {
     let mut partitions = Vec::new();
     for of_topic in topics {
         let topic: Arc<str> = Arc::from(of_topic.topic.as_str());

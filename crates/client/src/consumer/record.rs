@@ -74,7 +74,7 @@ impl<'a> IntoIterator for &'a ConsumerRecords {
 
 /// One partition's part of an answer, on its way to the application: batches are unfolded one at a time.
 #[derive(Debug)]
-pub(crate) struct Completed {
+pub(crate) struct CompletedFetch {
     pub(crate) partition: TopicPartition,
     pub(crate) number: u64,
     records: Bytes,
@@ -88,7 +88,7 @@ pub(crate) struct Completed {
     pub(crate) size: usize,
 }
 
-impl Completed {
+impl CompletedFetch {
     pub(crate) fn new(
         partition: TopicPartition,
         number: u64,
@@ -98,7 +98,7 @@ impl Completed {
         until: Position,
     ) -> Self {
         let size = records.len();
-        Completed { partition, number, records, runs: runs.into(), ready: VecDeque::new(), from, until, size }
+        CompletedFetch { partition, number, records, runs: runs.into(), ready: VecDeque::new(), from, until, size }
     }
 
     /// Hands out at most `most` records; where the application stands then.

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use super::error::ConsumerError;
 use super::membership::Change;
 use super::positions::Positions;
-use super::record::Completed;
+use super::record::CompletedFetch;
 use crate::coordinator::Identity;
 use crate::limits::CONSUMER_ERRORS_KEPT_MAX;
 
@@ -40,10 +40,10 @@ impl Subscription {
 pub(crate) struct State {
     pub(crate) subscription: Subscription,
     /// The subscription is another than the worker knows.
-    pub(crate) subscribed_anew: bool,
+    pub(crate) subscription_changed: bool,
     pub(crate) positions: Positions,
     /// Fetched and not handed out, in the order in which it came.
-    pub(crate) buffer: VecDeque<Completed>,
+    pub(crate) buffer: VecDeque<CompletedFetch>,
     /// Changes that the application has not taken notice of; one stays here until it has.
     pub(crate) changes: VecDeque<Change>,
     /// It has, of all there were.
@@ -56,7 +56,7 @@ pub(crate) struct State {
     pub(crate) polled: Option<Instant>,
     /// A rebalance was asked for, and why.
     pub(crate) enforce: Option<String>,
-    /// Somebody waits until the group is left.
+    /// A pending request to leave the group.
     pub(crate) leave: Option<Leave>,
 }
 
@@ -68,7 +68,7 @@ pub(crate) struct Leave {
 #[derive(Default)]
 pub(crate) struct Shared {
     pub(crate) state: Mutex<State>,
-    /// Wakes `poll` and whoever waits for a position.
+    /// Wakes `poll` and calls that wait for a position.
     pub(crate) front: Notify,
     /// Wakes the worker.
     pub(crate) worker: Notify,

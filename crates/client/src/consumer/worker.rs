@@ -24,14 +24,14 @@ use crate::backoff::Backoff;
 use crate::client::Client;
 use crate::coordinator::Coordinator;
 use crate::error::MetadataError;
-use crate::fetcher::{self, Fetcher, Refresh, Refreshed};
+use crate::fetcher::{self, Fetcher, Refresh, RefreshResult};
 use crate::pool::Purpose;
 
 enum Event {
     Group(groups::Event),
     Offsets(offsets::Event),
     Fetched(fetcher::Response),
-    Refreshed(Refreshed),
+    Refreshed(RefreshResult),
 }
 
 type Events = FuturesUnordered<Pin<Box<dyn Future<Output = Event> + Send>>>;
@@ -45,7 +45,7 @@ pub(crate) struct Worker {
     events: Events,
     fetcher: Fetcher,
     refresh: Refresh,
-    asking: offsets::Asking,
+    asking: offsets::PendingLookups,
     backoff: Backoff,
 }
 
@@ -64,7 +64,7 @@ impl Worker {
             events: FuturesUnordered::new(),
             fetcher: Fetcher::new(client, client.config().isolation, true),
             refresh: Refresh::new(client),
-            asking: offsets::Asking::default(),
+            asking: offsets::PendingLookups::default(),
             backoff: client.metadata().backoff(),
         }
     }

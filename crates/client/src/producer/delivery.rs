@@ -9,7 +9,7 @@ use crate::producer::RecordMetadata;
 
 /// Where a batch came to lie.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Placed {
+pub(crate) struct BatchPosition {
     /// The first record's offset, -1 if unknown.
     pub(crate) base_offset: i64,
     /// The broker's time of append, -1 if the records keep their own.
@@ -19,7 +19,7 @@ pub(crate) struct Placed {
 /// The end of a batch, whichever.
 #[derive(Debug)]
 pub(crate) enum Outcome {
-    Done(Result<Placed, ProduceError>),
+    Done(Result<BatchPosition, ProduceError>),
     /// It was too large and went on as two: so many records in the first, the rest in the second.
     Split(u32, [Arc<Completion>; 2]),
 }
@@ -37,7 +37,7 @@ impl Completion {
         Completion { partition, outcome: OnceLock::new(), settled: Notify::new() }
     }
 
-    pub(crate) fn settle(&self, outcome: Result<Placed, ProduceError>) {
+    pub(crate) fn settle(&self, outcome: Result<BatchPosition, ProduceError>) {
         self.end(Outcome::Done(outcome));
     }
 
@@ -111,7 +111,7 @@ impl Delivery {
         }
     }
 
-    fn record(&self, outcome: &Result<Placed, ProduceError>, index: u32) -> Result<RecordMetadata, ProduceError> {
+    fn record(&self, outcome: &Result<BatchPosition, ProduceError>, index: u32) -> Result<RecordMetadata, ProduceError> {
         let placed = outcome.as_ref().map_err(Clone::clone)?;
         let known = placed.base_offset >= 0;
         Ok(RecordMetadata {
@@ -122,7 +122,7 @@ impl Delivery {
     }
 }
 
-/// The half that holds the record, which is counted anew in it.
+/// After a split: the batch that now contains the record. Rebases `index` to that batch.
 fn half([first, second]: &[Arc<Completion>; 2], records: u32, index: &mut u32) -> Arc<Completion> {
     if *index < records {
         return first.clone();

@@ -3,7 +3,7 @@
 //! Nothing here waits or sends; time comes in. The rules of idempotence:
 //! - A batch gets its sequence when it is first taken, and keeps it for every repeat.
 //! - Repeats go one at a time, oldest first; new batches wait behind them.
-//! - A batch that surely was not written leaves a gap nobody can fill: what follows it is numbered anew under a new epoch.
+//! - A batch known not to be written leaves a sequence gap, so later batches are renumbered under a new epoch.
 //! - A batch that may have been written and was given up leaves a doubt: what follows it keeps its numbers until all of
 //!   it is answered, and only then, if a gap has shown, the next epoch begins.
 
@@ -65,7 +65,7 @@ struct Open {
 
 /// What a partition's batches are made by.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Making {
+pub(crate) struct BatchSettings {
     pub(crate) batch_size: usize,
     pub(crate) compression: Compression,
     /// The batches are parts of transactions.
@@ -73,14 +73,14 @@ pub(crate) struct Making {
 }
 
 /// Memory for a batch to be opened, with its number and outcome.
-pub(crate) struct Opening {
+pub(crate) struct BatchAllocation {
     pub(crate) number: u64,
     pub(crate) completion: Arc<Completion>,
     pub(crate) memory: OwnedSemaphorePermit,
 }
 
 /// What an append did.
-pub(crate) struct Appended {
+pub(crate) struct AppendResult {
     pub(crate) delivery: Delivery,
     /// The sender has something new to look at.
     pub(crate) wake: bool,
@@ -98,7 +98,7 @@ pub(crate) enum Ready {
 
 #[derive(Debug)]
 pub(crate) struct Queue {
-    making: Making,
+    making: BatchSettings,
     builder: BatchBuilder,
     open: Option<Open>,
     sealed: VecDeque<Batch>,
@@ -116,7 +116,7 @@ pub(crate) struct Queue {
 }
 
 impl Queue {
-    pub(crate) fn new(making: Making) -> Self {
+    pub(crate) fn new(making: BatchSettings) -> Self {
         let options = BatchOptions {
             codec: making.compression.codec,
             level: making.compression.level,
@@ -159,7 +159,7 @@ impl Queue {
         if uncompressed <= paid || self.builder.is_empty() || self.making.compression.codec == Codec::None {
             return true;
         }
-        // A compressed batch holds more than its size; what it holds until it is sealed is paid for as it grows.
+        // A compressed batch buffers more than its final size, so its memory is accounted for as it grows.
         if uncompressed > self.making.batch_size * UNCOMPRESSED_BATCH_SIZES_MAX {
             return false;
         }
@@ -174,14 +174,14 @@ impl Queue {
     }
 
     /// Seals what is open, if anything, and opens a new batch.
-    pub(crate) fn open(&mut self, opening: Opening, now: Instant) {
+    pub(crate) fn open(&mut self, opening: BatchAllocation, now: Instant) {
         self.seal();
-        let Opening { number, completion, memory } = opening;
+        let BatchAllocation { number, completion, memory } = opening;
         self.open = Some(Open { number, created: now, completion, memory });
     }
 
     /// Appends to the open batch, which must have room; `None` if none is open.
-    pub(crate) fn append(&mut self, record: &ProducerRecord<'_>, timestamp: i64) -> Option<Appended> {
+    pub(crate) fn append(&mut self, record: &ProducerRecord<'_>, timestamp: i64) -> Option<AppendResult> {
         let open = self.open.as_ref()?;
         let index = self.builder.count();
         let headers = record.headers.iter().map(|header| (header.key.as_bytes(), header.value));
@@ -191,7 +191,7 @@ impl Queue {
         if full {
             self.seal();
         }
-        Some(Appended { delivery, wake: full || index == 0, full })
+        Some(AppendResult { delivery, wake: full || index == 0, full })
     }
 
     fn seal(&mut self) {
@@ -380,13 +380,13 @@ impl Queue {
         }
     }
 
-    /// Whether a refusal for a wrong sequence only says that an older batch must come first, or that what follows a gap is
-    /// about to be numbered anew.
+    /// Whether a sequence error is transient: an older batch must be written first, or renumbering after a gap is
+    /// pending.
     pub(crate) fn is_premature(&self, batch: &Batch) -> bool {
         !self.doubt && (self.gap || self.outstanding.front() != Some(&batch.number))
     }
 
-    /// The broker has forgotten this producer: what follows is numbered anew.
+    /// Schedules renumbering because the broker no longer knows this producer id.
     pub(crate) fn forgotten(&mut self) {
         self.gap = true;
     }
@@ -401,7 +401,7 @@ impl Queue {
         self.gap && self.on_wire == 0
     }
 
-    /// Begins a new epoch: what has been numbered is numbered anew from 0, in order.
+    /// Starts a new epoch and reassigns sequence numbers from 0, in order.
     pub(crate) fn renumber(&mut self, producer: ProducerId) {
         self.begin(producer);
         for batch in self.sealed.iter_mut().filter(|batch| batch.sequence.is_some()) {

@@ -18,7 +18,7 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use tokio::time::Instant;
 
-use super::delivery::Placed;
+use super::delivery::BatchPosition;
 use super::queue::{Batch, ProducerId, Ready};
 use super::request::{self, TopicBatches};
 use super::shared::{PartitionQueue, Shared};
@@ -33,7 +33,7 @@ use crate::pool::Purpose;
 use crate::wire::{BrokerConnection, CallError, error_code};
 
 /// A batch on the wire.
-pub(super) struct Sent {
+pub(super) struct InFlightBatch {
     at: Arc<PartitionQueue>,
     topic_id: uuid::Uuid,
     batch: Batch,
@@ -50,13 +50,13 @@ enum Event {
     Answered {
         node: i32,
         connection: Arc<BrokerConnection>,
-        sent: Vec<Sent>,
-        answer: Result<Answer, CallError>,
+        sent: Vec<InFlightBatch>,
+        answer: Result<ProduceReply, CallError>,
     },
     Refreshed {
         learned: bool,
     },
-    Identified(Result<ProducerId, Unidentified>),
+    Identified(Result<ProducerId, ProducerIdError>),
     /// Partitions were added to the transaction, or not.
     Added {
         partitions: Vec<TopicPartition>,
@@ -64,13 +64,13 @@ enum Event {
     },
 }
 
-pub(super) enum Answer {
+pub(super) enum ProduceReply {
     /// acks=0: it went out.
     None,
     Response(ProduceResponse),
 }
 
-enum Unidentified {
+enum ProducerIdError {
     Later,
     Never(String),
 }
@@ -321,12 +321,12 @@ impl Sender {
     }
 
     /// One batch of each partition, as far as a request holds them.
-    fn take_batches(&mut self, queues: &[(Arc<PartitionQueue>, uuid::Uuid)], now: Instant) -> Vec<Sent> {
+    fn take_batches(&mut self, queues: &[(Arc<PartitionQueue>, uuid::Uuid)], now: Instant) -> Vec<InFlightBatch> {
         let config = self.client.config();
         let most = config.max_request_size.max(0) as usize;
         let one_at_a_time = config.max_in_flight == 1;
         let mut size = 0;
-        let mut sent: Vec<Sent> = Vec::new();
+        let mut sent: Vec<InFlightBatch> = Vec::new();
         for (at, topic_id) in queues {
             let mut queue = at.queue.lock();
             if one_at_a_time && queue.on_wire > 0 {
@@ -344,12 +344,12 @@ impl Sender {
                 continue;
             }
             size += next;
-            sent.push(Sent { at: at.clone(), topic_id: *topic_id, batch });
+            sent.push(InFlightBatch { at: at.clone(), topic_id: *topic_id, batch });
         }
         sent
     }
 
-    async fn send(&mut self, node: i32, connection: &Arc<BrokerConnection>, sent: Vec<Sent>) {
+    async fn send(&mut self, node: i32, connection: &Arc<BrokerConnection>, sent: Vec<InFlightBatch>) {
         let config = self.client.config();
         let frame = connection.version::<ProduceRequest>().map(|newest| {
             let by_id = newest >= request::TOPIC_ID_VERSION && sent.iter().all(|sent| !sent.topic_id.is_nil());
@@ -384,9 +384,9 @@ impl Sender {
         let (connection, answered) = (connection.clone(), config.acks != Acks::None);
         self.events.push(Box::pin(async move {
             let answer = match handed_over {
-                Ok((pending, _)) if !answered => pending.await.map(|_| Answer::None).map_err(CallError::from),
+                Ok((pending, _)) if !answered => pending.await.map(|_| ProduceReply::None).map_err(CallError::from),
                 Ok((pending, version)) => match connection.wait(pending).await {
-                    Ok(bytes) => connection.read_response::<ProduceRequest>(bytes, version).map(Answer::Response),
+                    Ok(bytes) => connection.read_response::<ProduceRequest>(bytes, version).map(ProduceReply::Response),
                     Err(error) => Err(error),
                 },
                 Err(error) => Err(error),
@@ -437,11 +437,11 @@ impl Sender {
                         self.producer = Some(producer);
                         self.identify_failures = 0;
                     }
-                    Err(Unidentified::Later) => {
+                    Err(ProducerIdError::Later) => {
                         self.identify_failures = self.identify_failures.saturating_add(1);
                         self.identify_not_before = Some(now + self.backoff.after(self.identify_failures));
                     }
-                    Err(Unidentified::Never(reason)) => self.shared.fail(reason),
+                    Err(ProducerIdError::Never(reason)) => self.shared.fail(reason),
                 }
             }
         }
@@ -542,7 +542,7 @@ impl Sender {
     }
 }
 
-async fn identify(client: &Client) -> Result<ProducerId, Unidentified> {
+async fn identify(client: &Client) -> Result<ProducerId, ProducerIdError> {
     let request = InitProducerIdRequest::default()
         .with_transactional_id(None)
         .with_transaction_timeout_ms(i32::MAX)
@@ -559,17 +559,17 @@ async fn identify(client: &Client) -> Result<ProducerId, Unidentified> {
                     return Ok(ProducerId { id: answer.producer_id.0, epoch: answer.producer_epoch });
                 }
                 code if code.is_retriable() => tracing::debug!("no producer id yet: {code}"),
-                code => return Err(Unidentified::Never(format!("InitProducerId: {code}"))),
+                code => return Err(ProducerIdError::Never(format!("InitProducerId: {code}"))),
             },
             Err(error @ (CallError::Controller(_) | CallError::Authentication(_))) => {
-                return Err(Unidentified::Never(error.to_string()));
+                return Err(ProducerIdError::Never(error.to_string()));
             }
             Err(CallError::Unsupported(key)) => {
                 let reason = "the idempotent producer needs enable.idempotence=false with this broker";
-                return Err(Unidentified::Never(format!("{}; {reason}", CallError::Unsupported(key))));
+                return Err(ProducerIdError::Never(format!("{}; {reason}", CallError::Unsupported(key))));
             }
             Err(error) => tracing::debug!("no producer id from {address}: {error}"),
         }
     }
-    Err(Unidentified::Later)
+    Err(ProducerIdError::Later)
 }

@@ -10,9 +10,9 @@ use parking_lot::{Mutex, RwLock};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
-use super::delivery::{Completion, Delivery, Placed};
+use super::delivery::{Completion, Delivery, BatchPosition};
 use super::partitioner::{Choice, Sticky, partition_for_key};
-use super::queue::{Batch, Making, Opening, Queue, ROOM_FOR_HALVES};
+use super::queue::{Batch, BatchSettings, BatchAllocation, Queue, ROOM_FOR_HALVES};
 use super::transactional::Transactions;
 use super::{Header, ProducerRecord};
 use crate::backoff::random_u32;
@@ -51,7 +51,7 @@ pub(crate) enum Step {
 
 #[derive(Debug)]
 pub(crate) struct Shared {
-    making: Making,
+    making: BatchSettings,
     max_request_size: usize,
     buffer_memory: usize,
     max_block_ms: u64,
@@ -77,7 +77,7 @@ impl Shared {
         let size = |bytes: i32| usize::try_from(bytes).unwrap_or(0);
         let buffer_memory = usize::try_from(config.buffer_memory).unwrap_or(0).min(Semaphore::MAX_PERMITS);
         Shared {
-            making: Making {
+            making: BatchSettings {
                 batch_size: size(config.batch_size),
                 compression: config.compression,
                 transactional: transactions.is_some(),
@@ -147,7 +147,7 @@ impl Shared {
             let number = self.numbers.fetch_add(ROOM_FOR_HALVES, Ordering::Relaxed);
             let completion = Arc::new(Completion::new(at.partition.partition));
             self.incomplete.lock().insert(number, completion.clone());
-            queue.open(Opening { number, completion, memory }, Instant::now());
+            queue.open(BatchAllocation { number, completion, memory }, Instant::now());
         }
         let Some(appended) = queue.append(record, record.timestamp.unwrap_or(now_ms)) else {
             return Ok(Step::Topic { partitions_known: count });
@@ -182,7 +182,7 @@ impl Shared {
 
     /// Waits for memory of a new batch, behind all who wait already.
     pub(crate) async fn memory(&self, size: usize, deadline: Instant) -> Result<OwnedSemaphorePermit, SendError> {
-        let _waiting = Counted::new(&self.memory_waiters);
+        let _waiting = CountGuard::new(&self.memory_waiters);
         // A waiter makes every batch ready: nothing is gained by lingering while someone waits for room.
         self.wake.notify_one();
         match tokio::time::timeout_at(deadline, self.memory.clone().acquire_many_owned(size as u32)).await {
@@ -248,7 +248,7 @@ impl Shared {
     }
 
     pub(crate) async fn flush(&self) -> Result<(), ProduceError> {
-        let _flushing = Counted::new(&self.flushers);
+        let _flushing = CountGuard::new(&self.flushers);
         self.wake.notify_one();
         let waiting: Vec<Arc<Completion>> = self.incomplete.lock().values().cloned().collect();
         for completion in waiting {
@@ -261,7 +261,7 @@ impl Shared {
     }
 
     /// The end of a batch, whichever.
-    pub(crate) fn complete(&self, batch: Batch, outcome: Result<Placed, ProduceError>) {
+    pub(crate) fn complete(&self, batch: Batch, outcome: Result<BatchPosition, ProduceError>) {
         if let Err(failure) = &outcome {
             tracing::debug!("a batch of {} records failed: {failure}", batch.records);
             self.failure.lock().get_or_insert_with(|| failure.clone());
@@ -339,7 +339,7 @@ impl Shared {
         self.aborted.load(Ordering::Acquire)
     }
 
-    /// The producer can go no further, and says so to whoever sends.
+    /// Puts the producer into a fatal state; later sends fail with `reason`.
     pub(crate) fn fail(&self, reason: String) {
         self.fatal.lock().get_or_insert(reason);
         self.abort();
@@ -351,16 +351,16 @@ impl Shared {
 }
 
 /// Counts who is within.
-struct Counted<'a>(&'a AtomicUsize);
+struct CountGuard<'a>(&'a AtomicUsize);
 
-impl<'a> Counted<'a> {
+impl<'a> CountGuard<'a> {
     fn new(count: &'a AtomicUsize) -> Self {
         count.fetch_add(1, Ordering::AcqRel);
-        Counted(count)
+        CountGuard(count)
     }
 }
 
-impl Drop for Counted<'_> {
+impl Drop for CountGuard<'_> {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Ordering::AcqRel);
     }

@@ -26,7 +26,7 @@ use crate::transport::{Address, Connection, PendingResponse, RequestFrame, Trans
 
 /// What the broker does with the next Produce request.
 #[derive(Debug, Clone, Copy)]
-enum Act {
+enum Action {
     /// Writes it and says so.
     Write,
     /// Writes it and the connection breaks before the answer.
@@ -42,7 +42,7 @@ enum Act {
 #[derive(Default)]
 struct Cluster {
     leader: i32,
-    script: VecDeque<Act>,
+    script: VecDeque<Action>,
     /// The headers of what is written, in the order of the log.
     log: Vec<BatchHeader>,
     produced: Vec<(i32, i32, i16)>,
@@ -71,7 +71,7 @@ impl Cluster {
 struct Fake(Arc<Mutex<Cluster>>);
 
 impl Fake {
-    fn scripted(script: &[Act]) -> Fake {
+    fn scripted(script: &[Action]) -> Fake {
         let fake = Fake::default();
         *fake.0.lock() = Cluster { leader: 1, script: script.iter().copied().collect(), ..Cluster::default() };
         fake
@@ -158,20 +158,20 @@ impl FakeConnection {
         view.check_crc().unwrap();
         let header = view.header;
         cluster.produced.push((self.node, header.base_sequence, header.producer_epoch));
-        let act = cluster.script.pop_front().unwrap_or(Act::Write);
+        let act = cluster.script.pop_front().unwrap_or(Action::Write);
         let (code, offset) = match act {
-            Act::Break => return None,
-            Act::WriteAndBreak => {
+            Action::Break => return None,
+            Action::WriteAndBreak => {
                 cluster.append(header);
                 return None;
             }
-            Act::Move => {
+            Action::Move => {
                 cluster.leader = 3 - self.node;
                 (ErrorCode::NotLeaderOrFollower, -1)
             }
-            Act::Refuse(code) => (code, -1),
-            Act::Write if cluster.leader != self.node => (ErrorCode::NotLeaderOrFollower, -1),
-            Act::Write => cluster.append(header),
+            Action::Refuse(code) => (code, -1),
+            Action::Write if cluster.leader != self.node => (ErrorCode::NotLeaderOrFollower, -1),
+            Action::Write => cluster.append(header),
         };
         let part = PartitionProduceResponse::default()
             .with_index(0)
@@ -235,7 +235,7 @@ fn in_order(count: i32) -> Vec<(i16, i32)> {
 
 #[tokio::test(start_paused = true)]
 async fn every_record_is_written_once_and_in_order_whatever_breaks() {
-    use Act::{Break, Move, Refuse, Write, WriteAndBreak};
+    use Action::{Break, Move, Refuse, Write, WriteAndBreak};
     for script in [
         vec![],
         vec![Refuse(ErrorCode::NotLeaderOrFollower)],
@@ -264,13 +264,13 @@ async fn every_record_is_written_once_and_in_order_whatever_breaks() {
 
 #[tokio::test(start_paused = true)]
 async fn a_repeat_that_the_broker_knows_is_a_success_without_an_offset() {
-    let fake = Fake::scripted(&[Act::Write, Act::Refuse(ErrorCode::DuplicateSequenceNumber)]);
+    let fake = Fake::scripted(&[Action::Write, Action::Refuse(ErrorCode::DuplicateSequenceNumber)]);
     assert_eq!(offsets(&send(&fake.producer(&[]), 2).await), [0, -1]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_refused_batch_fails_alone_and_the_rest_goes_on_under_the_next_epoch() {
-    let fake = Fake::scripted(&[Act::Write, Act::Refuse(ErrorCode::MessageTooLarge)]);
+    let fake = Fake::scripted(&[Action::Write, Action::Refuse(ErrorCode::MessageTooLarge)]);
     let producer = fake.producer(&[]);
     let outcomes = send(&producer, 6).await;
     assert_eq!(offsets(&outcomes), [0, -2, 1, 2, 3, 4]);
@@ -283,7 +283,7 @@ async fn a_refused_batch_fails_alone_and_the_rest_goes_on_under_the_next_epoch()
 
 #[tokio::test(start_paused = true)]
 async fn a_batch_that_never_got_an_answer_expires_as_undecided() {
-    let fake = Fake::scripted(&[Act::Break; 10_000]);
+    let fake = Fake::scripted(&[Action::Break; 10_000]);
     let producer = fake.producer(&[("delivery.timeout.ms", "3000"), ("request.timeout.ms", "1000")]);
     let outcomes = send(&producer, 2).await;
     let first = outcomes[0].as_ref().unwrap_err();
@@ -294,7 +294,7 @@ async fn a_batch_that_never_got_an_answer_expires_as_undecided() {
 
 #[tokio::test(start_paused = true)]
 async fn without_retries_the_first_failure_is_the_outcome() {
-    let fake = Fake::scripted(&[Act::Refuse(ErrorCode::NotEnoughReplicas), Act::Break]);
+    let fake = Fake::scripted(&[Action::Refuse(ErrorCode::NotEnoughReplicas), Action::Break]);
     let producer = fake.producer(&[("retries", "0")]);
     let outcomes = send(&producer, 3).await;
     assert!(matches!(&outcomes[0], Err(ProduceError::Refused { code: ErrorCode::NotEnoughReplicas, .. })));
@@ -303,7 +303,7 @@ async fn without_retries_the_first_failure_is_the_outcome() {
 
 #[tokio::test(start_paused = true)]
 async fn with_one_request_in_flight_order_holds_without_idempotence() {
-    let script = [Act::Write, Act::Refuse(ErrorCode::NotLeaderOrFollower), Act::Refuse(ErrorCode::NotEnoughReplicas)];
+    let script = [Action::Write, Action::Refuse(ErrorCode::NotLeaderOrFollower), Action::Refuse(ErrorCode::NotEnoughReplicas)];
     let fake = Fake::scripted(&script);
     let one = [("enable.idempotence", "false"), ("max.in.flight.requests.per.connection", "1")];
     let _ = send(&fake.producer(&one), 4).await;
@@ -314,7 +314,7 @@ async fn with_one_request_in_flight_order_holds_without_idempotence() {
 
 #[tokio::test(start_paused = true)]
 async fn a_full_buffer_blocks_and_then_says_what_was_full() {
-    let fake = Fake::scripted(&[Act::Break; 10_000]);
+    let fake = Fake::scripted(&[Action::Break; 10_000]);
     let producer = fake.producer(&[("buffer.memory", "200"), ("max.block.ms", "500")]);
     let record = ProducerRecord { topic: "t", value: Some(b"v"), ..ProducerRecord::default() };
     producer.send(&record).await.unwrap();

@@ -27,7 +27,7 @@ enum State {
 
 /// What an error means for the transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Verdict {
+pub(crate) enum ErrorClass {
     /// The same call may succeed later.
     Again,
     Abortable,
@@ -35,22 +35,22 @@ pub(crate) enum Verdict {
 }
 
 /// What a coordinator's error means; `in_group` for the coordinator of the group whose offsets are sent.
-pub(crate) fn judge(code: ErrorCode, in_group: bool) -> Verdict {
+pub(crate) fn classify_error(code: ErrorCode, in_group: bool) -> ErrorClass {
     match code {
-        ErrorCode::ConcurrentTransactions => Verdict::Again,
-        ErrorCode::InvalidProducerEpoch | ErrorCode::ProducerFenced => Verdict::Fatal,
+        ErrorCode::ConcurrentTransactions => ErrorClass::Again,
+        ErrorCode::InvalidProducerEpoch | ErrorCode::ProducerFenced => ErrorClass::Fatal,
         ErrorCode::TransactionAbortable
         | ErrorCode::UnknownProducerId
         | ErrorCode::InvalidProducerIdMapping
         | ErrorCode::TopicAuthorizationFailed
         | ErrorCode::OperationNotAttempted
-        | ErrorCode::GroupAuthorizationFailed => Verdict::Abortable,
+        | ErrorCode::GroupAuthorizationFailed => ErrorClass::Abortable,
         ErrorCode::IllegalGeneration | ErrorCode::UnknownMemberId | ErrorCode::FencedInstanceId if in_group => {
-            Verdict::Abortable
+            ErrorClass::Abortable
         }
-        ErrorCode::StaleMemberEpoch | ErrorCode::FencedMemberEpoch if in_group => Verdict::Abortable,
-        code if code.is_retriable() => Verdict::Again,
-        _ => Verdict::Fatal,
+        ErrorCode::StaleMemberEpoch | ErrorCode::FencedMemberEpoch if in_group => ErrorClass::Abortable,
+        code if code.is_retriable() => ErrorClass::Again,
+        _ => ErrorClass::Fatal,
     }
 }
 
@@ -177,9 +177,9 @@ impl Transaction {
                     self.added.insert(partition);
                 }
             }
-            // The request may have begun the transaction although nobody heard so.
+            // The request may have started the transaction even though its response was lost.
             Err(code) => {
-                self.started |= judge(code, false) == Verdict::Again;
+                self.started |= classify_error(code, false) == ErrorClass::Again;
                 self.failed(code, false);
             }
         }
@@ -191,12 +191,12 @@ impl Transaction {
     }
 
     /// Some call met this.
-    pub(crate) fn failed(&mut self, code: ErrorCode, in_group: bool) -> Verdict {
-        let verdict = judge(code, in_group);
+    pub(crate) fn failed(&mut self, code: ErrorCode, in_group: bool) -> ErrorClass {
+        let verdict = classify_error(code, in_group);
         match verdict {
-            Verdict::Again => {}
-            Verdict::Abortable => self.abortable(TransactionError::Abortable(said(code))),
-            Verdict::Fatal => self.fatal(match code {
+            ErrorClass::Again => {}
+            ErrorClass::Abortable => self.abortable(TransactionError::Abortable(said(code))),
+            ErrorClass::Fatal => self.fatal(match code {
                 ErrorCode::InvalidProducerEpoch | ErrorCode::ProducerFenced => TransactionError::Fenced,
                 code => TransactionError::Fatal(code.to_string()),
             }),
@@ -232,7 +232,7 @@ impl Transaction {
         self.error = Some(error);
     }
 
-    /// Whether a transaction is open that nobody is ending.
+    /// Whether a transaction is open and neither committing nor aborting.
     pub(crate) fn is_open(&self) -> bool {
         matches!(self.state, State::InTransaction | State::Abortable)
     }

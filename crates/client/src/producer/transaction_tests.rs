@@ -49,7 +49,7 @@ fn under_version_1_a_partition_is_added_before_anything_goes_there() {
     transaction.finish();
     assert_eq!(transaction.producer(), Some(FIRST));
     transaction.begin().unwrap();
-    assert!(!transaction.may_send(&partition()), "each transaction anew");
+    assert!(!transaction.may_send(&partition()), "reset for each transaction");
 }
 
 #[test]
@@ -81,11 +81,11 @@ fn a_batch_that_failed_leaves_nothing_but_the_abort() {
 }
 
 #[test]
-fn who_is_fenced_stays_so() {
+fn a_fenced_producer_stays_fenced() {
     for code in [ErrorCode::ProducerFenced, ErrorCode::InvalidProducerEpoch] {
         let mut transaction = ready(true);
         transaction.begin().unwrap();
-        assert_eq!(transaction.failed(code, false), Verdict::Fatal);
+        assert_eq!(transaction.failed(code, false), ErrorClass::Fatal);
         let error = transaction.begin_abort().unwrap_err();
         assert!(matches!(error, TransactionError::Fenced), "{error:?}");
         assert!(transaction.fatal_error().is_some());
@@ -94,7 +94,7 @@ fn who_is_fenced_stays_so() {
 
 #[test]
 fn errors_mean_what_they_mean_to_java() {
-    use Verdict::{Abortable, Again, Fatal};
+    use ErrorClass::{Abortable, Again, Fatal};
     for (code, of_transaction, of_group) in [
         (ErrorCode::ConcurrentTransactions, Again, Again),
         (ErrorCode::CoordinatorLoadInProgress, Again, Again),
@@ -105,6 +105,6 @@ fn errors_mean_what_they_mean_to_java() {
         (ErrorCode::InvalidTxnState, Fatal, Fatal),
         (ErrorCode::TransactionalIdAuthorizationFailed, Fatal, Fatal),
     ] {
-        assert_eq!((judge(code, false), judge(code, true)), (of_transaction, of_group), "{code}");
+        assert_eq!((classify_error(code, false), classify_error(code, true)), (of_transaction, of_group), "{code}");
     }
 }

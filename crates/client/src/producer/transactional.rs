@@ -16,13 +16,13 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::queue::ProducerId;
-use super::transaction::{Transaction, Verdict};
+use super::transaction::{Transaction, ErrorClass};
 use super::{Producer, Shared};
 use crate::backoff::Backoff;
 use crate::client::Client;
 use crate::cluster::TopicPartition;
 use crate::consumer::{GroupMetadata, OffsetAndMetadata};
-use crate::coordinator::{Coordinator, Of, text};
+use crate::coordinator::{Coordinator, CoordinatorType, text};
 use crate::error::TransactionError;
 use crate::pool::Purpose;
 use crate::wire::error_code;
@@ -54,7 +54,7 @@ impl std::fmt::Debug for Transactions {
 }
 
 /// How long a call may still go on.
-struct Patience {
+struct RetryBudget {
     what: &'static str,
     timeout_ms: u64,
     deadline: Instant,
@@ -62,11 +62,11 @@ struct Patience {
     failures: u32,
 }
 
-impl Patience {
+impl RetryBudget {
     fn new(client: &Client, what: &'static str) -> Self {
         let timeout_ms = client.config().max_block_ms.max(0).unsigned_abs();
         let deadline = Instant::now() + Duration::from_millis(timeout_ms);
-        Patience { what, timeout_ms, deadline, backoff: client.metadata().backoff(), failures: 0 }
+        RetryBudget { what, timeout_ms, deadline, backoff: client.metadata().backoff(), failures: 0 }
     }
 
     async fn again(&mut self) -> Result<(), TransactionError> {
@@ -85,7 +85,7 @@ impl Transactions {
         Transactions {
             id: id.to_owned(),
             machine: Mutex::default(),
-            coordinator: Coordinator::new(client, Of::Transaction, id),
+            coordinator: Coordinator::new(client, CoordinatorType::Transaction, id),
         }
     }
 
@@ -120,7 +120,7 @@ impl Transactions {
         let coordinator = &self.coordinator;
         let asked = coordinator.ask_up_to::<AddPartitionsToTxnRequest>(
             ADD_PARTITIONS_VERSION_MAX,
-            Purpose::Ask,
+            Purpose::Control,
             Duration::ZERO,
             request,
         );
@@ -149,7 +149,7 @@ impl Transactions {
                 .with_producer_id(WireId(current.map_or(-1, |current| current.id)))
                 .with_producer_epoch(current.map_or(-1, |current| current.epoch))
         };
-        let asked = self.coordinator.ask::<InitProducerIdRequest>(Purpose::Ask, Duration::ZERO, request);
+        let asked = self.coordinator.ask::<InitProducerIdRequest>(Purpose::Control, Duration::ZERO, request);
         let answer = asked.await?;
         match self.coordinator.heed(error_code(answer.error_code)) {
             ErrorCode::None => {
@@ -169,7 +169,7 @@ impl Transactions {
                 .with_committed(commit)
         };
         let newest = if second { i16::MAX } else { END_FIRST_VERSION_MAX };
-        let asked = self.coordinator.ask_up_to::<EndTxnRequest>(newest, Purpose::Ask, Duration::ZERO, request);
+        let asked = self.coordinator.ask_up_to::<EndTxnRequest>(newest, Purpose::Control, Duration::ZERO, request);
         let answer = asked.await?;
         match self.coordinator.heed(error_code(answer.error_code)) {
             ErrorCode::None if second && answer.producer_id.0 >= 0 => {
@@ -188,7 +188,7 @@ impl Transactions {
                 .with_producer_epoch(producer.epoch)
                 .with_group_id(GroupId(text(group)))
         };
-        let asked = self.coordinator.ask::<AddOffsetsToTxnRequest>(Purpose::Ask, Duration::ZERO, request);
+        let asked = self.coordinator.ask::<AddOffsetsToTxnRequest>(Purpose::Control, Duration::ZERO, request);
         match self.coordinator.heed(error_code(asked.await?.error_code)) {
             ErrorCode::None => Ok(()),
             code => Err(code),
@@ -235,7 +235,7 @@ impl Transactions {
             request
         };
         let newest = if second { i16::MAX } else { OFFSETS_FIRST_VERSION_MAX };
-        let asked = groups.ask_up_to::<TxnOffsetCommitRequest>(newest, Purpose::Ask, Duration::ZERO, request);
+        let asked = groups.ask_up_to::<TxnOffsetCommitRequest>(newest, Purpose::Control, Duration::ZERO, request);
         let answer = asked.await?;
         let codes = answer.topics.iter().flat_map(|topic| &topic.partitions).map(|part| error_code(part.error_code));
         match codes.into_iter().find(|code| !code.is_none()) {
@@ -255,14 +255,14 @@ impl Producer {
     }
 
     /// What an error of a call leaves: another attempt, or the error for the application.
-    async fn heed(&self, patience: &mut Patience, code: ErrorCode, in_group: bool) -> Result<(), TransactionError> {
+    async fn heed(&self, budget: &mut RetryBudget, code: ErrorCode, in_group: bool) -> Result<(), TransactionError> {
         let (shared, transactions) = self.transactions()?;
         let verdict = transactions.machine.lock().failed(code, in_group);
-        tracing::debug!("{}: {code}: {verdict:?}", patience.what);
+        tracing::debug!("{}: {code}: {verdict:?}", budget.what);
         match verdict {
-            Verdict::Again => patience.again().await,
-            Verdict::Abortable => Err(TransactionError::Abortable(code.to_string())),
-            Verdict::Fatal => {
+            ErrorClass::Again => budget.again().await,
+            ErrorClass::Abortable => Err(TransactionError::Abortable(code.to_string())),
+            ErrorClass::Fatal => {
                 let error = transactions.machine.lock().fatal_error();
                 let error = error.unwrap_or_else(|| TransactionError::Fatal(code.to_string()));
                 shared.fail(error.to_string());
@@ -276,14 +276,14 @@ impl Producer {
     pub async fn init_transactions(&self) -> Result<(), TransactionError> {
         let (_, transactions) = self.transactions()?;
         transactions.machine.lock().begin_init()?;
-        let mut patience = Patience::new(&self.handle.client, "InitProducerId");
+        let mut budget = RetryBudget::new(&self.handle.client, "InitProducerId");
         loop {
             match transactions.init(&self.handle.client, None).await {
                 Ok((producer, second)) => {
                     transactions.machine.lock().initialized(producer, second);
                     return Ok(());
                 }
-                Err(code) => self.heed(&mut patience, code, false).await?,
+                Err(code) => self.heed(&mut budget, code, false).await?,
             }
         }
     }
@@ -309,16 +309,16 @@ impl Producer {
             return Ok(());
         }
         if !second {
-            let mut patience = Patience::new(&self.handle.client, "AddOffsetsToTxn");
+            let mut budget = RetryBudget::new(&self.handle.client, "AddOffsetsToTxn");
             while let Err(code) = transactions.add_offsets(producer, &group.group_id).await {
-                self.heed(&mut patience, code, false).await?;
+                self.heed(&mut budget, code, false).await?;
             }
         }
         transactions.machine.lock().sends_offsets();
-        let groups = Coordinator::new(&self.handle.client, Of::Group, &group.group_id);
-        let mut patience = Patience::new(&self.handle.client, "TxnOffsetCommitHandler");
+        let groups = Coordinator::new(&self.handle.client, CoordinatorType::Group, &group.group_id);
+        let mut budget = RetryBudget::new(&self.handle.client, "TxnOffsetCommitHandler");
         while let Err(code) = transactions.commit_offsets(&groups, producer, offsets, group, second).await {
-            self.heed(&mut patience, code, true).await?;
+            self.heed(&mut budget, code, true).await?;
         }
         Ok(())
     }
@@ -354,13 +354,13 @@ impl Producer {
         };
         let mut next = None;
         if started {
-            let mut patience = Patience::new(client, what);
+            let mut budget = RetryBudget::new(client, what);
             next = loop {
                 match transactions.end(producer, second, commit).await {
                     Ok(next) => break next,
                     // To abort what the coordinator does not know of any more needs nothing.
                     Err(ErrorCode::InvalidProducerIdMapping | ErrorCode::UnknownProducerId) if !commit => break None,
-                    Err(code) => self.heed(&mut patience, code, false).await?,
+                    Err(code) => self.heed(&mut budget, code, false).await?,
                 }
             };
         }
@@ -370,14 +370,14 @@ impl Producer {
             machine.wants_epoch()
         };
         if wants_epoch {
-            let mut patience = Patience::new(client, "InitProducerId");
+            let mut budget = RetryBudget::new(client, "InitProducerId");
             loop {
                 match transactions.init(client, Some(producer)).await {
                     Ok((producer, second)) => {
                         transactions.machine.lock().initialized(producer, second);
                         break;
                     }
-                    Err(code) => self.heed(&mut patience, code, false).await?,
+                    Err(code) => self.heed(&mut budget, code, false).await?,
                 }
             }
         }

@@ -28,7 +28,7 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 /// An OAuth server and what it is asked with.
 #[derive(Debug)]
 pub(super) struct Endpoint {
-    /// Path and query, which may hold something that is nobody's business.
+    /// Path and query, which may contain credentials.
     target: Secret,
     /// Host and port as they stand in the address.
     authority: String,

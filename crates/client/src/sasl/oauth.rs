@@ -161,7 +161,7 @@ fn unsecured(module: &LoginModule) -> Result<Source, String> {
     Ok(Source::Unsecured { claims, lifetime: f64::from(lifetime) })
 }
 
-/// A token that nobody signed.
+/// Builds an unsigned JWT.
 fn unsecured_token(claims: &serde_json::Map<String, Value>, lifetime: f64) -> Secret {
     let mut claims = claims.clone();
     let now = since_1970();

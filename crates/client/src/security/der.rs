@@ -2,7 +2,7 @@
 
 /// Bytes that are not what they should be.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Malformed;
+pub(super) struct DerError;
 
 pub(super) const INTEGER: u8 = 0x02;
 pub(super) const BIT_STRING: u8 = 0x03;
@@ -42,70 +42,70 @@ impl<'a> Reader<'a> {
     }
 
     /// The next value, whatever it is. The indefinite lengths of BER are refused.
-    pub(super) fn any(&mut self) -> Result<Value<'a>, Malformed> {
-        let (&tag, after) = self.rest.split_first().ok_or(Malformed)?;
-        let (&first, after) = after.split_first().ok_or(Malformed)?;
+    pub(super) fn any(&mut self) -> Result<Value<'a>, DerError> {
+        let (&tag, after) = self.rest.split_first().ok_or(DerError)?;
+        let (&first, after) = after.split_first().ok_or(DerError)?;
         let (length, after) = match first {
             0..=0x7f => (usize::from(first), after),
             0x81..=0x84 => {
-                let (length, after) = after.split_at_checked(usize::from(first & 0x7f)).ok_or(Malformed)?;
+                let (length, after) = after.split_at_checked(usize::from(first & 0x7f)).ok_or(DerError)?;
                 (length.iter().fold(0, |sum, byte| sum << 8 | usize::from(*byte)), after)
             }
-            _ => return Err(Malformed),
+            _ => return Err(DerError),
         };
-        let (content, rest) = after.split_at_checked(length).ok_or(Malformed)?;
+        let (content, rest) = after.split_at_checked(length).ok_or(DerError)?;
         let whole = &self.rest[..self.rest.len() - rest.len()];
         self.rest = rest;
         Ok(Value { tag, content, whole })
     }
 
     /// The next value, which must have this tag.
-    pub(super) fn value(&mut self, tag: u8) -> Result<Value<'a>, Malformed> {
-        self.optional(tag)?.ok_or(Malformed)
+    pub(super) fn value(&mut self, tag: u8) -> Result<Value<'a>, DerError> {
+        self.optional(tag)?.ok_or(DerError)
     }
 
     /// The next value if it has this tag.
-    pub(super) fn optional(&mut self, tag: u8) -> Result<Option<Value<'a>>, Malformed> {
+    pub(super) fn optional(&mut self, tag: u8) -> Result<Option<Value<'a>>, DerError> {
         if self.rest.first() == Some(&tag) { self.any().map(Some) } else { Ok(None) }
     }
 
     /// The inside of the next value, which must have this tag.
-    pub(super) fn enter(&mut self, tag: u8) -> Result<Reader<'a>, Malformed> {
+    pub(super) fn enter(&mut self, tag: u8) -> Result<Reader<'a>, DerError> {
         Ok(Reader::new(self.value(tag)?.content))
     }
 
-    pub(super) fn object_id(&mut self) -> Result<&'a [u8], Malformed> {
+    pub(super) fn object_id(&mut self) -> Result<&'a [u8], DerError> {
         Ok(self.value(OBJECT_ID)?.content)
     }
 
     /// A number that is not negative.
-    pub(super) fn number(&mut self) -> Result<u32, Malformed> {
+    pub(super) fn number(&mut self) -> Result<u32, DerError> {
         let bytes = self.value(INTEGER)?.content;
         let digits = bytes.strip_prefix(&[0]).unwrap_or(bytes);
         if bytes.first().is_none_or(|first| *first > 0x7f) || digits.len() > 4 {
-            return Err(Malformed);
+            return Err(DerError);
         }
         Ok(digits.iter().fold(0, |sum, byte| sum << 8 | u32::from(*byte)))
     }
 
     /// A bit string of whole bytes.
-    pub(super) fn bits(&mut self) -> Result<&'a [u8], Malformed> {
-        self.value(BIT_STRING)?.content.strip_prefix(&[0]).ok_or(Malformed)
+    pub(super) fn bits(&mut self) -> Result<&'a [u8], DerError> {
+        self.value(BIT_STRING)?.content.strip_prefix(&[0]).ok_or(DerError)
     }
 
     /// An octet string, in one part or in several.
-    pub(super) fn octets(&mut self) -> Result<Vec<u8>, Malformed> {
+    pub(super) fn octets(&mut self) -> Result<Vec<u8>, DerError> {
         let value = self.any()?;
         match value.tag {
             OCTET_STRING => Ok(value.content.to_vec()),
             CONSTRUCTED_OCTET_STRING => joined(value.content),
-            _ => Err(Malformed),
+            _ => Err(DerError),
         }
     }
 }
 
 /// The octet strings that follow one another, as one.
-pub(super) fn joined(content: &[u8]) -> Result<Vec<u8>, Malformed> {
+pub(super) fn joined(content: &[u8]) -> Result<Vec<u8>, DerError> {
     let (mut parts, mut all) = (Reader::new(content), Vec::with_capacity(content.len()));
     while !parts.is_empty() {
         all.extend_from_slice(parts.value(OCTET_STRING)?.content);

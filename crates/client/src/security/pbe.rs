@@ -7,7 +7,7 @@ use cipher::block_padding::Pkcs7;
 use cipher::{BlockCipher, BlockDecryptMut, InnerIvInit, KeyInit, KeyIvInit};
 use ring::{digest, hmac, pbkdf2};
 
-use super::der::{self, INTEGER, Malformed, Reader, SEQUENCE};
+use super::der::{self, INTEGER, DerError, Reader, SEQUENCE};
 use crate::limits::KEY_STORE_ITERATIONS_MAX;
 
 /// Why something stayed encrypted.
@@ -21,8 +21,8 @@ pub(super) enum PbeError {
     Password,
 }
 
-impl From<Malformed> for PbeError {
-    fn from(_: Malformed) -> Self {
+impl From<DerError> for PbeError {
+    fn from(_: DerError) -> Self {
         PbeError::Malformed
     }
 }
@@ -225,7 +225,7 @@ fn derive_pkcs12(
 
 /// The key inside a `PrivateKeyInfo` is checked by its outer form only: enough to tell a wrong password.
 pub(super) fn is_private_key(plain: &[u8]) -> bool {
-    let read = || -> Result<(), Malformed> {
+    let read = || -> Result<(), DerError> {
         let mut key = Reader::new(plain).enter(SEQUENCE)?;
         key.number()?;
         key.enter(SEQUENCE)?.object_id()?;

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use super::der::Malformed;
+use super::der::DerError;
 use super::pbe::PbeError;
 use super::{jks, pem, pkcs12};
 use crate::secret::Secret;
@@ -36,8 +36,8 @@ pub(super) enum StoreError {
     Cipher(PbeError),
 }
 
-impl From<Malformed> for StoreError {
-    fn from(_: Malformed) -> Self {
+impl From<DerError> for StoreError {
+    fn from(_: DerError) -> Self {
         StoreError::Malformed
     }
 }

@@ -3,7 +3,7 @@
 
 use std::net::IpAddr;
 
-use super::der::{Malformed, Reader, SEQUENCE, SET, context};
+use super::der::{DerError, Reader, SEQUENCE, SET, context};
 
 const COMMON_NAME: &[u8] = &[0x55, 4, 3];
 const ALTERNATIVE_NAMES: &[u8] = &[0x55, 0x1d, 17];
@@ -34,7 +34,7 @@ pub(super) struct Certificate<'a> {
 }
 
 impl<'a> Certificate<'a> {
-    pub(super) fn parse(der: &'a [u8]) -> Result<Self, Malformed> {
+    pub(super) fn parse(der: &'a [u8]) -> Result<Self, DerError> {
         let mut outer = Reader::new(der).enter(SEQUENCE)?;
         let signed = outer.value(SEQUENCE)?;
         let signature_algorithm = outer.value(SEQUENCE)?.content;
@@ -77,7 +77,7 @@ impl<'a> Certificate<'a> {
         Ok(certificate)
     }
 
-    fn read_extensions(&mut self, mut extensions: Reader<'a>) -> Result<(), Malformed> {
+    fn read_extensions(&mut self, mut extensions: Reader<'a>) -> Result<(), DerError> {
         while !extensions.is_empty() {
             let mut extension = extensions.enter(SEQUENCE)?;
             if extension.object_id()? != ALTERNATIVE_NAMES {
@@ -167,11 +167,11 @@ pub(super) fn common_name(name: &[u8]) -> Option<String> {
 }
 
 /// Seconds since 1970.
-fn time(reader: &mut Reader<'_>) -> Result<i64, Malformed> {
+fn time(reader: &mut Reader<'_>) -> Result<i64, DerError> {
     let value = reader.any()?;
-    let digits = value.content.strip_suffix(b"Z").ok_or(Malformed)?;
+    let digits = value.content.strip_suffix(b"Z").ok_or(DerError)?;
     if !digits.iter().all(u8::is_ascii_digit) {
-        return Err(Malformed);
+        return Err(DerError);
     }
     let number = |digits: &[u8]| digits.iter().fold(0, |sum, digit| sum * 10 + i64::from(digit - b'0'));
     let (year, rest) = match (value.tag, digits.len()) {
@@ -180,7 +180,7 @@ fn time(reader: &mut Reader<'_>) -> Result<i64, Malformed> {
             (if year < 50 { 2000 + year } else { 1900 + year }, &digits[2..])
         }
         (GENERALIZED_TIME, 14) => (number(&digits[..4]), &digits[4..]),
-        _ => return Err(Malformed),
+        _ => return Err(DerError),
     };
     let part = |at: usize| number(&rest[2 * at..2 * at + 2]);
     let (month, day) = (part(0), part(1));
@@ -238,6 +238,6 @@ mod tests {
         assert_eq!(read(UTC_TIME, "700101000000Z"), Ok(0));
         assert_eq!(read(UTC_TIME, "261218181500Z"), Ok(1_797_617_700));
         assert_eq!(read(GENERALIZED_TIME, "20000229235959Z"), Ok(951_868_799));
-        assert_eq!(read(UTC_TIME, "2612181815Z"), Err(Malformed));
+        assert_eq!(read(UTC_TIME, "2612181815Z"), Err(DerError));
     }
 }

@@ -158,13 +158,13 @@ impl Transport for TcpTransport {
     }
 }
 
-struct Outgoing {
+struct OutgoingRequest {
     frame: RequestFrame,
     answer: oneshot::Sender<Result<Bytes, TransportError>>,
     permit: OwnedSemaphorePermit,
 }
 
-struct Unanswered {
+struct InFlightRequest {
     correlation_id: i32,
     answer: oneshot::Sender<Result<Bytes, TransportError>>,
     _permit: OwnedSemaphorePermit,
@@ -172,13 +172,13 @@ struct Unanswered {
 
 #[derive(Default)]
 struct State {
-    unanswered: Mutex<VecDeque<Unanswered>>,
+    unanswered: Mutex<VecDeque<InFlightRequest>>,
     closed: AtomicBool,
     close: Notify,
 }
 
 struct TcpConnection {
-    outgoing: mpsc::UnboundedSender<Outgoing>,
+    outgoing: mpsc::UnboundedSender<OutgoingRequest>,
     unanswered_max: Arc<Semaphore>,
     state: Arc<State>,
 }
@@ -215,7 +215,7 @@ impl Connection for TcpConnection {
         let permit = permit.map_err(|_| TransportError::lost("the connection is closed"))?;
         let (answer, pending) = PendingResponse::channel();
         self.outgoing
-            .send(Outgoing { frame, answer, permit })
+            .send(OutgoingRequest { frame, answer, permit })
             .map_err(|_| TransportError::lost("the connection is closed"))?;
         Ok(pending)
     }
@@ -235,7 +235,7 @@ async fn run<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
     reader: R,
     writer: W,
     tls: Option<Tls>,
-    mut incoming: mpsc::UnboundedReceiver<Outgoing>,
+    mut incoming: mpsc::UnboundedReceiver<OutgoingRequest>,
     state: Arc<State>,
 ) {
     let lost = {
@@ -266,16 +266,16 @@ async fn run<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
 /// Writes what comes until this client closes the connection, or it breaks.
 async fn write_frames<W: AsyncWrite + Unpin>(
     mut writer: W,
-    incoming: &mut mpsc::UnboundedReceiver<Outgoing>,
+    incoming: &mut mpsc::UnboundedReceiver<OutgoingRequest>,
     state: &State,
 ) -> std::io::Result<()> {
-    while let Some(Outgoing { frame, answer, permit }) = incoming.recv().await {
+    while let Some(OutgoingRequest { frame, answer, permit }) = incoming.recv().await {
         let length = frame.len() as u32;
         let mut parts: VecDeque<Bytes> = VecDeque::with_capacity(frame.parts.len() + 1);
         parts.push_back(Bytes::copy_from_slice(&length.to_be_bytes()));
         parts.extend(frame.parts);
         let unanswered = if frame.expects_response {
-            let waiting = Unanswered { correlation_id: frame.correlation_id, answer, _permit: permit };
+            let waiting = InFlightRequest { correlation_id: frame.correlation_id, answer, _permit: permit };
             state.unanswered.lock().push_back(waiting);
             None
         } else {
@@ -327,7 +327,7 @@ async fn read_frames<R: AsyncRead + Unpin>(reader: R, tls: Option<&Tls>, state: 
             return TransportError::lost("a response without a header");
         };
         let Some(waiting) = state.unanswered.lock().pop_front() else {
-            let reason = format!("a response with correlation id {correlation_id} that nobody waits for");
+            let reason = format!("a response with unexpected correlation id {correlation_id}");
             return TransportError::lost(&reason);
         };
         if waiting.correlation_id != correlation_id {

@@ -17,7 +17,7 @@ use tokio::time::{Instant, timeout};
 use crate::support::{bootstrap, client, topic, variable};
 
 /// Nothing here waits longer for what must come.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+pub const TIMEOUT: Duration = Duration::from_secs(60);
 pub const TICK: Duration = Duration::from_millis(100);
 
 pub fn unique(what: &str) -> String {
@@ -40,7 +40,7 @@ pub fn number(record: &ConsumerRecord) -> usize {
 }
 
 pub async fn poll_some(consumer: &mut Consumer, most: usize) -> Vec<ConsumerRecord> {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     let mut records = Vec::new();
     while records.len() < most {
         assert!(Instant::now() < deadline, "{} of {most} records came", records.len());
@@ -54,7 +54,7 @@ pub async fn poll_until(
     consumers: &mut [&mut Consumer],
     is_so: impl Fn(&[&mut Consumer]) -> bool,
 ) -> Vec<ConsumerRecord> {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     let mut records = Vec::new();
     while !is_so(consumers) {
         let held: Vec<_> = consumers.iter().map(|consumer| consumer.assignment()).collect();
@@ -75,16 +75,16 @@ pub fn is_shared(consumers: &[&mut Consumer], partitions: usize) -> bool {
 }
 
 #[derive(Default)]
-pub struct Told {
+pub struct RebalanceLog {
     pub revoked: usize,
     pub assigned: usize,
     pub lost: usize,
 }
 
-pub struct Listens(pub Arc<Mutex<Told>>);
+pub struct RecordingListener(pub Arc<Mutex<RebalanceLog>>);
 
 #[async_trait::async_trait]
-impl RebalanceListener for Listens {
+impl RebalanceListener for RecordingListener {
     async fn partitions_revoked(&mut self, consumer: &mut Consumer, partitions: &[TopicPartition]) {
         self.0.lock().revoked += partitions.len();
         consumer.commit_sync().await.unwrap();
@@ -119,7 +119,7 @@ pub fn member(bootstrap: &str, group: &str, properties: &[(&str, &str)]) -> Cons
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "judged"]
+#[ignore = "needs a broker: run cargo xtask compat"]
 async fn what_one_member_has_committed_the_next_does_not_read_again() {
     crate::support::log();
     let bootstrap = bootstrap();
@@ -138,7 +138,7 @@ async fn what_one_member_has_committed_the_next_does_not_read_again() {
     }
     let committed = first.committed(&first.assignment()).await.unwrap();
     assert_eq!(committed.values().map(|offset| offset.offset).sum::<i64>(), seen.len() as i64);
-    first.close(PATIENCE).await.unwrap();
+    first.close(TIMEOUT).await.unwrap();
 
     let mut second = member(&bootstrap, &group, &[("auto.commit.interval.ms", "100")]);
     second.subscribe([topic.as_str()]).await.unwrap();
@@ -148,7 +148,7 @@ async fn what_one_member_has_committed_the_next_does_not_read_again() {
     assert!(seen.iter().copied().eq(0..3_000), "every record once");
     let partitions = second.assignment();
     assert_eq!(partitions.len(), 3);
-    second.close(PATIENCE).await.unwrap();
+    second.close(TIMEOUT).await.unwrap();
 
     let third = member(&bootstrap, &group, &[]);
     let committed = third.committed(&partitions).await.unwrap();
@@ -156,7 +156,7 @@ async fn what_one_member_has_committed_the_next_does_not_read_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "judged"]
+#[ignore = "needs a broker: run cargo xtask compat"]
 async fn members_share_under_every_assignor_and_each_record_is_read_once() {
     crate::support::log();
     let bootstrap = bootstrap();
@@ -170,10 +170,10 @@ pub async fn members_share(bootstrap: &str, name: &str, properties: &[(&str, &st
     let topic = topic(&client, name, 6).await;
     let group = unique(name);
     fill(&client, &topic, 6, 0..6_000).await;
-    let told: Vec<Arc<Mutex<Told>>> = (0..3).map(|_| Arc::default()).collect();
+    let told: Vec<Arc<Mutex<RebalanceLog>>> = (0..3).map(|_| Arc::default()).collect();
     let new = |at: usize| {
         let mut consumer = member(bootstrap, &group, properties);
-        consumer.set_rebalance_listener(Some(Box::new(Listens(told[at].clone()))));
+        consumer.set_rebalance_listener(Some(Box::new(RecordingListener(told[at].clone()))));
         consumer
     };
     let mut seen: Vec<usize> = Vec::new();
@@ -192,10 +192,10 @@ pub async fn members_share(bootstrap: &str, name: &str, properties: &[(&str, &st
     c.subscribe([topic.as_str()]).await.unwrap();
     let came = poll_until(&mut [&mut a, &mut b, &mut c], |all| is_shared(all, 6)).await;
     seen.extend(came.iter().map(number));
-    a.close(PATIENCE).await.unwrap();
+    a.close(TIMEOUT).await.unwrap();
     let came = poll_until(&mut [&mut b, &mut c], |all| is_shared(all, 6)).await;
     seen.extend(came.iter().map(number));
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while seen.len() < 6_000 && Instant::now() < deadline {
         seen.extend(b.poll(TICK).await.unwrap().iter().map(number));
         seen.extend(c.poll(TICK).await.unwrap().iter().map(number));
@@ -205,12 +205,12 @@ pub async fn members_share(bootstrap: &str, name: &str, properties: &[(&str, &st
     for told in &told {
         assert_eq!(told.lock().lost, 0, "{name}: nothing was lost in an orderly rebalance");
     }
-    b.close(PATIENCE).await.unwrap();
-    c.close(PATIENCE).await.unwrap();
+    b.close(TIMEOUT).await.unwrap();
+    c.close(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "judged"]
+#[ignore = "needs a broker: run cargo xtask compat"]
 async fn positions_seeks_and_pauses_are_those_of_java() {
     let bootstrap = bootstrap();
     let client = client(&bootstrap, &[("auto.offset.reset", "earliest")]);
@@ -249,11 +249,11 @@ async fn positions_seeks_and_pauses_are_those_of_java() {
     assert_eq!(consumer.position(&p0).await.unwrap(), 100);
     let ends = consumer.end_offsets(&[p0.clone(), p1.clone()]).await.unwrap();
     assert_eq!(ends, BTreeMap::from([(p0.clone(), 100), (p1.clone(), 100)]));
-    consumer.close(PATIENCE).await.unwrap();
+    consumer.close(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "judged"]
+#[ignore = "needs a broker: run cargo xtask compat"]
 async fn a_consumer_that_may_not_reset_says_why_it_cannot_go_on() {
     let bootstrap = bootstrap();
     let client = client(&bootstrap, &[("auto.offset.reset", "none"), ("group.id", &unique("none"))]);
@@ -278,7 +278,7 @@ async fn a_consumer_that_may_not_reset_says_why_it_cannot_go_on() {
 }
 
 async fn poll_error(consumer: &mut Consumer) -> ConsumerError {
-    timeout(PATIENCE, async {
+    timeout(TIMEOUT, async {
         loop {
             if let Err(error) = consumer.poll(TICK).await {
                 return error;
@@ -290,7 +290,7 @@ async fn poll_error(consumer: &mut Consumer) -> ConsumerError {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "judged"]
+#[ignore = "needs a broker: run cargo xtask compat"]
 async fn a_pattern_finds_topics_that_are_made_later() {
     let bootstrap = bootstrap();
     let prefix = unique("later");
@@ -308,11 +308,11 @@ async fn a_pattern_finds_topics_that_are_made_later() {
     let more = poll_some(&mut consumer, 10).await;
     assert!(more.iter().all(|record| *record.partition.topic == *format!("{prefix}-2")));
     assert_eq!(consumer.assignment().len(), 2);
-    consumer.close(PATIENCE).await.unwrap();
+    consumer.close(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "judged"]
+#[ignore = "needs a broker: run cargo xtask compat"]
 async fn a_static_member_that_comes_back_finds_its_partitions() {
     let bootstrap = bootstrap();
     let client = client(&bootstrap, &[]);
@@ -324,7 +324,7 @@ async fn a_static_member_that_comes_back_finds_its_partitions() {
     b.subscribe([topic.as_str()]).await.unwrap();
     poll_until(&mut [&mut a, &mut b], |all| is_shared(all, 4)).await;
     let (held, before) = (b.assignment(), a.group_metadata().unwrap());
-    b.close(PATIENCE).await.unwrap();
+    b.close(TIMEOUT).await.unwrap();
     let mut b = new("b");
     b.subscribe([topic.as_str()]).await.unwrap();
     poll_until(&mut [&mut a, &mut b], |all| !all[1].assignment().is_empty()).await;
@@ -333,7 +333,7 @@ async fn a_static_member_that_comes_back_finds_its_partitions() {
     // A second one of the same name fences the first.
     let mut impostor = new("b");
     impostor.subscribe([topic.as_str()]).await.unwrap();
-    let error = timeout(PATIENCE, async {
+    let error = timeout(TIMEOUT, async {
         loop {
             impostor.poll(Duration::from_millis(20)).await.unwrap();
             a.poll(Duration::from_millis(20)).await.unwrap();
@@ -346,8 +346,8 @@ async fn a_static_member_that_comes_back_finds_its_partitions() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "judged"]
-async fn who_does_not_poll_in_time_loses_its_partitions() {
+#[ignore = "needs a broker: run cargo xtask compat"]
+async fn a_consumer_that_polls_too_late_loses_its_partitions() {
     a_slow_member_loses_its_partitions(&[]).await;
 }
 
@@ -358,10 +358,10 @@ pub(crate) async fn a_slow_member_loses_its_partitions(properties: &[(&str, &str
     let topic = topic(&client, "slow", 2).await;
     fill(&client, &topic, 2, 0..10).await;
     let group = unique("slow");
-    let told: Arc<Mutex<Told>> = Arc::default();
+    let told: Arc<Mutex<RebalanceLog>> = Arc::default();
     let of_slow = [properties, &[("max.poll.interval.ms", "2000"), ("enable.auto.commit", "false")]].concat();
     let mut slow = member(&bootstrap, &group, &of_slow);
-    slow.set_rebalance_listener(Some(Box::new(Listens(told.clone()))));
+    slow.set_rebalance_listener(Some(Box::new(RecordingListener(told.clone()))));
     slow.subscribe([topic.as_str()]).await.unwrap();
     assert_eq!(poll_some(&mut slow, 10).await.len(), 10);
     let mut other = member(&bootstrap, &group, properties);
@@ -371,12 +371,12 @@ pub(crate) async fn a_slow_member_loses_its_partitions(properties: &[(&str, &str
     assert!(error.to_string().starts_with("Offset commit cannot be completed since the consumer is"), "{error}");
     poll_until(&mut [&mut slow, &mut other], |all| is_shared(all, 2)).await;
     assert_eq!(told.lock().lost, 2);
-    slow.close(PATIENCE).await.unwrap();
-    other.close(PATIENCE).await.unwrap();
+    slow.close(TIMEOUT).await.unwrap();
+    other.close(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "judged"]
+#[ignore = "needs a broker: run cargo xtask compat"]
 async fn a_consumer_without_a_group_begins_where_a_duration_says() {
     let bootstrap = bootstrap();
     let client = client(&bootstrap, &[("auto.offset.reset", "by_duration:PT1H")]);
@@ -450,22 +450,22 @@ const KAFKA_PYTHON: &str = "import sys, threading, kafka\n\
 /// Ours is there first and leads, the other joins, both hold a half; then the other leaves and ours has all again.
 /// Then the other is there first and leads. Together they read every record once.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "judged"]
+#[ignore = "needs a broker: run cargo xtask compat"]
 async fn other_clients_members_rebalance_with_ours() {
     crate::support::log();
     let bootstrap = bootstrap();
-    let stories = [
+    let scenarios = [
         ("confluent eager", CONFLUENT, "range"),
         ("confluent eager", CONFLUENT, "roundrobin"),
         ("confluent cooperative", CONFLUENT, "cooperative-sticky"),
         ("kafka-python eager", KAFKA_PYTHON, "range"),
         ("kafka-python eager", KAFKA_PYTHON, "roundrobin"),
     ];
-    // Most of a rebalance is waiting, so the stories wait together.
+    // Most of a rebalance is waiting, so the scenarios wait together.
     let both = |(what, script, strategy)| {
         [true, false].map(|first| rebalance_beside(&bootstrap, what, script, strategy, first))
     };
-    join_all(stories.into_iter().flat_map(both)).await;
+    join_all(scenarios.into_iter().flat_map(both)).await;
 }
 
 /// Ours and another client's member share a topic until the other goes: every record comes once, to one of them.
@@ -496,7 +496,7 @@ async fn rebalance_beside(bootstrap: &str, what: &str, script: &'static str, str
         *seen.entry(n).or_default() += 1;
     }
     // What the other did not come to is ours now.
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while seen.len() < 400 {
         assert!(Instant::now() < deadline, "{what} {strategy}: {} records came", seen.len());
         for record in ours.poll(TICK).await.unwrap() {
@@ -504,11 +504,11 @@ async fn rebalance_beside(bootstrap: &str, what: &str, script: &'static str, str
         }
     }
     assert!(seen.values().all(|times| *times == 1), "{what} {strategy}: {seen:?}");
-    ours.close(PATIENCE).await.unwrap();
+    ours.close(TIMEOUT).await.unwrap();
 }
 
 async fn wait_for_members(client: &Client, group: &str, members: usize) {
-    timeout(PATIENCE, async {
+    timeout(TIMEOUT, async {
         loop {
             let described = client.admin().describe_groups(&[group.to_owned()]).await.unwrap();
             if described[0].as_ref().is_ok_and(|group| group.state == "Stable" && group.members.len() == members) {

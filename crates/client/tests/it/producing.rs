@@ -15,7 +15,7 @@ fn value(n: usize) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "judged"]
+#[ignore = "needs a broker: run cargo xtask compat"]
 async fn a_hundred_thousand_records_of_each_codec_come_back_equal() {
     let bootstrap = bootstrap();
     // Of today: retention takes what is older than a week while the case runs.
@@ -67,7 +67,7 @@ async fn a_hundred_thousand_records_of_each_codec_come_back_equal() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "judged"]
+#[ignore = "needs a broker: run cargo xtask compat"]
 async fn nulls_and_headers_come_back_as_they_were() {
     let bootstrap = bootstrap();
     let client = client(&bootstrap, &[]);
@@ -97,7 +97,7 @@ async fn nulls_and_headers_come_back_as_they_were() {
 }
 
 #[tokio::test]
-#[ignore = "judged"]
+#[ignore = "needs a broker: run cargo xtask compat"]
 async fn what_cannot_be_sent_is_refused_in_javas_words() {
     let bootstrap = bootstrap();
     let client = client(
@@ -125,7 +125,7 @@ async fn what_cannot_be_sent_is_refused_in_javas_words() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "judged"]
+#[ignore = "needs a broker: run cargo xtask compat"]
 async fn acks_0_and_1_are_kept() {
     let bootstrap = bootstrap();
     for (acks, offset) in [("0", -1), ("1", 0)] {
@@ -142,7 +142,7 @@ async fn acks_0_and_1_are_kept() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "judged"]
+#[ignore = "needs a broker: run cargo xtask compat"]
 async fn records_without_a_key_fill_batches_and_reach_every_partition() {
     crate::support::log();
     let bootstrap = bootstrap();
@@ -163,7 +163,7 @@ async fn records_without_a_key_fill_batches_and_reach_every_partition() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "judged"]
+#[ignore = "needs a broker: run cargo xtask compat"]
 async fn batches_that_are_too_large_for_the_topic_are_split() {
     let bootstrap = bootstrap();
     for codec in ["none", "zstd"] {

@@ -5,7 +5,7 @@ use andiron_client::{FetchError, Isolation, ListOffsetsError, OffsetSpec, ReadRa
 use crate::support::{bootstrap, client, read_all, topic};
 
 #[tokio::test]
-#[ignore = "judged"]
+#[ignore = "needs a broker: run cargo xtask compat"]
 async fn a_topic_that_is_not_there_is_named() {
     let bootstrap = bootstrap();
     let client = client(&bootstrap, &[]);
@@ -17,7 +17,7 @@ async fn a_topic_that_is_not_there_is_named() {
 }
 
 #[tokio::test]
-#[ignore = "judged"]
+#[ignore = "needs a broker: run cargo xtask compat"]
 async fn an_empty_topic_begins_and_ends_at_zero_and_offset_one_is_out_of_range() {
     let bootstrap = bootstrap();
     let client = client(&bootstrap, &[]);
@@ -42,7 +42,7 @@ async fn an_empty_topic_begins_and_ends_at_zero_and_offset_one_is_out_of_range()
 }
 
 #[tokio::test]
-#[ignore = "judged"]
+#[ignore = "needs a broker: run cargo xtask compat"]
 async fn patterns_match_whole_names() {
     let bootstrap = bootstrap();
     let client = client(&bootstrap, &[]);

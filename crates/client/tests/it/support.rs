@@ -9,9 +9,9 @@ pub fn bootstrap() -> String {
     variable("ANDIRON_TEST_BOOTSTRAP")
 }
 
-/// What the judges hand to these tests.
+/// Reads an environment variable set by the compatibility tests.
 pub fn variable(name: &str) -> String {
-    std::env::var(name).unwrap_or_else(|_| panic!("{name} must be set, as `cargo xtask judges` does"))
+    std::env::var(name).unwrap_or_else(|_| panic!("{name} must be set, as `cargo xtask compat` does"))
 }
 
 pub fn client(bootstrap: &str, properties: &[(&str, &str)]) -> Client {
@@ -19,7 +19,7 @@ pub fn client(bootstrap: &str, properties: &[(&str, &str)]) -> Client {
     Client::new(ClientConfig::from_properties(all).unwrap())
 }
 
-/// A new topic with a name nobody has used.
+/// Creates a topic with a unique name.
 pub async fn topic(client: &Client, what: &str, partitions: i32) -> String {
     let name = format!("{what}-{}", uuid::Uuid::new_v4().simple());
     let topic = NewTopic { name: name.clone(), partitions: Some(partitions), ..NewTopic::default() };
@@ -55,7 +55,7 @@ pub async fn read_all(client: &Client, topic: &str, isolation: Isolation) -> Vec
     };
     let ranges: Vec<ReadRange> = (0..partitions.len()).map(range).collect();
     let mut all = Vec::new();
-    // One after the other on purpose: a reader that nobody awaits must not stop its neighbours.
+    // Sequential on purpose: a reader that is not polled must not block the others.
     for mut reader in client.read(ranges, isolation) {
         while let Some(run) = reader.next().await {
             let run = run.unwrap();

@@ -9,7 +9,7 @@ use andiron_client::{
 };
 use tokio::time::timeout;
 
-use crate::consuming::{PATIENCE, TICK, fill, member, number, poll_some, unique};
+use crate::consuming::{TIMEOUT, TICK, fill, member, number, poll_some, unique};
 use crate::support::{bootstrap, client, read_all, topic};
 
 fn transactional(bootstrap: &str, id: &str, properties: &[(&str, &str)]) -> Producer {
@@ -36,7 +36,7 @@ async fn settled(client: &Client, topic: &str) {
     let ends = async |isolation| -> Vec<Option<i64>> {
         client.list_offsets(&ask, isolation).await.unwrap().iter().map(|found| found.offset).collect()
     };
-    let deadline = tokio::time::Instant::now() + PATIENCE;
+    let deadline = tokio::time::Instant::now() + TIMEOUT;
     while ends(Isolation::ReadCommitted).await != ends(Isolation::ReadUncommitted).await {
         assert!(tokio::time::Instant::now() < deadline, "a transaction stays open in {topic}");
         tokio::time::sleep(std::time::Duration::from_millis(10)).await;
@@ -44,7 +44,7 @@ async fn settled(client: &Client, topic: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "judged"]
+#[ignore = "needs a broker: run cargo xtask compat"]
 async fn what_a_transaction_commits_is_seen_and_what_it_aborts_is_not() {
     crate::support::log();
     let bootstrap = bootstrap();
@@ -79,10 +79,10 @@ async fn what_a_transaction_commits_is_seen_and_what_it_aborts_is_not() {
     // Nothing in it, and all the same a transaction.
     producer.begin_transaction().unwrap();
     producer.commit_transaction().await.unwrap();
-    // One that nobody ends.
+    // A transaction that stays open.
     producer.begin_transaction().unwrap();
     send(&producer, &topic, "left open").await.unwrap();
-    let _ = producer.close(PATIENCE).await;
+    let _ = producer.close(TIMEOUT).await;
     let mut seen = committed(&client, &topic).await;
     seen.sort();
     expected.sort();
@@ -90,7 +90,7 @@ async fn what_a_transaction_commits_is_seen_and_what_it_aborts_is_not() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "judged"]
+#[ignore = "needs a broker: run cargo xtask compat"]
 async fn a_second_producer_of_the_same_id_fences_the_first() {
     let bootstrap = bootstrap();
     let client = client(&bootstrap, &[]);
@@ -114,7 +114,7 @@ async fn a_second_producer_of_the_same_id_fences_the_first() {
 
 /// Reads from one topic and writes to another, every third transaction aborted and read again: each record once.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "judged"]
+#[ignore = "needs a broker: run cargo xtask compat"]
 async fn read_process_write_is_exactly_once() {
     let bootstrap = bootstrap();
     let client = client(&bootstrap, &[]);
@@ -131,7 +131,7 @@ async fn read_process_write_is_exactly_once() {
         let mut done = 0;
         let mut rounds = 0;
         while done < 500 {
-            let records = timeout(PATIENCE, async {
+            let records = timeout(TIMEOUT, async {
                 loop {
                     let records = consumer.poll(TICK).await.unwrap();
                     if !records.is_empty() {
@@ -170,7 +170,7 @@ async fn read_process_write_is_exactly_once() {
         let error = producer.send_offsets_to_transaction(&offsets, &stale).await.unwrap_err();
         assert!(matches!(error, TransactionError::Abortable(_)), "{error:?}");
         producer.abort_transaction().await.unwrap();
-        consumer.close(PATIENCE).await.unwrap();
+        consumer.close(TIMEOUT).await.unwrap();
     }
     let mut seen = committed(&client, &to).await;
     seen.sort();
@@ -179,7 +179,7 @@ async fn read_process_write_is_exactly_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "judged"]
+#[ignore = "needs a broker: run cargo xtask compat"]
 async fn a_read_committed_consumer_waits_for_the_end_of_a_transaction() {
     let bootstrap = bootstrap();
     let client = client(&bootstrap, &[]);
@@ -197,5 +197,5 @@ async fn a_read_committed_consumer_waits_for_the_end_of_a_transaction() {
     }
     producer.commit_transaction().await.unwrap();
     assert_eq!(poll_some(&mut consumer, 1).await.iter().map(number).collect::<Vec<_>>(), [1]);
-    consumer.close(PATIENCE).await.unwrap();
+    consumer.close(TIMEOUT).await.unwrap();
 }

@@ -135,7 +135,7 @@ async fn the_time_of_a_slow_reader_does_not_count() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_follows_a_quiet_partition_survives_a_lost_connection() {
+async fn a_reader_of_an_idle_partition_survives_a_lost_connection() {
     let lose = Arc::new(AtomicBool::new(false));
     let losing = lose.clone();
     let broker = Broker::new(1, move |_, call| {
@@ -158,8 +158,8 @@ async fn records_that_never_come_end_a_bounded_read_in_its_time() {
     let broker = Broker::plain(1);
     broker.with(|cluster| cluster.append("t", 0, 3, 10, 0));
     let began = Instant::now();
-    let patience = Duration::from_secs(7);
-    let reader = broker.client(&[]).read_within(vec![range(0, 9)], Isolation::ReadUncommitted, patience).remove(0);
+    let extra_timeout = Duration::from_secs(7);
+    let reader = broker.client(&[]).read_within(vec![range(0, 9)], Isolation::ReadUncommitted, extra_timeout).remove(0);
     let error = finish(reader).await.unwrap_err();
     assert!(matches!(error, FetchError::TimedOut { offset: 3, .. }), "{error:?}");
     assert!(began.elapsed() < Duration::from_secs(9));

@@ -23,7 +23,7 @@ async fn send(producer: &Producer) -> bool {
 
 #[tokio::test(start_paused = true)]
 async fn a_transaction_is_aborted_on_kafka_2_4() {
-    // Its InitProducerId takes no identity, so another epoch is had by beginning anew.
+    // This broker's InitProducerId takes no producer id, so the client bumps the epoch by initializing again.
     let mut epoch = -1;
     let mut refuse = true;
     let broker = Broker::new(1, move |_, call| match &call.request {

@@ -6,13 +6,13 @@ use andiron_protocol::messages::join_group_response::JoinGroupResponseMember;
 use andiron_protocol::messages::{JoinGroupResponse, SyncGroupResponse};
 use bytes::Bytes;
 
-use super::{Group, Waiting};
+use super::{Group, PendingRequest};
 use crate::effects::{Reply, Response, text};
 
 /// From this version on a strategy's name may be null.
 const NULLABLE_PROTOCOL_NAME_VERSION: i16 = 7;
 
-/// From this version on a leader can be told not to share out anew.
+/// The first JoinGroup version with `skip_assignment`.
 pub(super) const SKIP_ASSIGNMENT_VERSION: i16 = 9;
 
 fn protocol_name(name: Option<StrBytes>, version: i16) -> Option<StrBytes> {
@@ -20,7 +20,7 @@ fn protocol_name(name: Option<StrBytes>, version: i16) -> Option<StrBytes> {
 }
 
 /// A refused JoinGroup.
-pub(crate) fn join_error(to: Waiting, member: &str, code: i16) -> Reply {
+pub(crate) fn join_error(to: PendingRequest, member: &str, code: i16) -> Reply {
     let response = JoinGroupResponse::default()
         .with_error_code(code)
         .with_generation_id(-1)
@@ -31,12 +31,12 @@ pub(crate) fn join_error(to: Waiting, member: &str, code: i16) -> Reply {
 }
 
 /// A SyncGroup without an assignment.
-pub(crate) fn sync_error(to: Waiting, code: i16) -> Reply {
+pub(crate) fn sync_error(to: PendingRequest, code: i16) -> Reply {
     (to.ticket, Response::SyncGroup(SyncGroupResponse::default().with_error_code(code)))
 }
 
 impl Group {
-    /// An error for everybody whose answer is outstanding.
+    /// Builds error responses for all pending JoinGroup and SyncGroup requests.
     pub fn outstanding(&self, joining: ErrorCode, syncing: ErrorCode) -> Vec<Reply> {
         let mut replies = Vec::new();
         for member in self.members.values() {
@@ -47,7 +47,7 @@ impl Group {
     }
 
     /// The group as it stands, told to one member; the leader also learns who the others are.
-    pub(super) fn joined(&self, to: Waiting, member: &str, with_members: bool) -> Reply {
+    pub(super) fn joined(&self, to: PendingRequest, member: &str, with_members: bool) -> Reply {
         let members = if with_members { self.joined_members(to.version) } else { Vec::new() };
         let response = JoinGroupResponse::default()
             .with_generation_id(self.generation)
@@ -70,7 +70,7 @@ impl Group {
         self.members.iter().map(one).collect()
     }
 
-    pub(super) fn synced(&self, to: Waiting, assignment: Bytes) -> Reply {
+    pub(super) fn synced(&self, to: PendingRequest, assignment: Bytes) -> Reply {
         let response = SyncGroupResponse::default()
             .with_protocol_type(self.protocol_type.as_deref().map(text))
             .with_protocol_name(self.protocol.as_deref().map(text))

@@ -8,7 +8,7 @@ use andiron_replication::machine::Ticket;
 use bytes::Bytes;
 
 use super::answers::SKIP_ASSIGNMENT_VERSION;
-use super::{Group, Member, State, Step, Waiting, join_error};
+use super::{Group, Member, State, ClassicContext, PendingRequest, join_error};
 use crate::effects::{RequestContext, Response};
 use crate::error::{JoinError, MemberError};
 use crate::limits::PENDING_MEMBERS_MAX;
@@ -22,7 +22,7 @@ const REBALANCE_TIMEOUT_VERSION: i16 = 1;
 
 /// A JoinGroup in our own terms, with bytes of its own: a group must not keep a request's frame alive.
 pub(crate) struct Joiner {
-    pub to: Waiting,
+    pub to: PendingRequest,
     /// Empty if it has none yet.
     pub member_id: Arc<str>,
     pub instance_id: Option<Arc<str>>,
@@ -45,7 +45,7 @@ impl Joiner {
         let mut names = BTreeSet::new();
         let protocols = request.protocols.iter().filter(|protocol| names.insert(protocol.name.as_str()));
         Self {
-            to: Waiting { ticket, version },
+            to: PendingRequest { ticket, version },
             member_id: (&*request.member_id).into(),
             instance_id: request.group_instance_id.as_deref().map(Into::into),
             session_timeout_ms: request.session_timeout_ms,
@@ -80,19 +80,19 @@ impl Joiner {
 
 impl Group {
     /// Lets the member in or refuses it. The answer may come with a later step.
-    pub fn join(&mut self, joiner: &Joiner, step: &mut Step<'_>) {
-        if !self.accepts(&joiner.member_id, step) {
-            self.remove_joining(&joiner.member_id, step);
-            step.out.replies.push(join_error(joiner.to, "", JoinError::GroupFull.code().code()));
-        } else if let Err(error) = self.try_join(joiner, step) {
-            step.out.replies.push(join_error(joiner.to, &joiner.member_id, error.code().code()));
+    pub fn join(&mut self, joiner: &Joiner, cx: &mut ClassicContext<'_>) {
+        if !self.accepts(&joiner.member_id, cx) {
+            self.remove_joining(&joiner.member_id, cx);
+            cx.out.replies.push(join_error(joiner.to, "", JoinError::GroupFull.code().code()));
+        } else if let Err(error) = self.try_join(joiner, cx) {
+            cx.out.replies.push(join_error(joiner.to, &joiner.member_id, error.code().code()));
         }
     }
 
-    /// A place is free, or it is the member's already. While joining, only those who wait count: if the limit was
-    /// lowered, whoever joins last is out.
-    fn accepts(&self, member: &str, step: &Step<'_>) -> bool {
-        let max = usize::try_from(step.config.max_size).unwrap_or(0);
+    /// A place is free, or it is the member's already. During a rebalance only members with a pending JoinGroup count,
+    /// so if the limit was lowered, the last to join are rejected.
+    fn accepts(&self, member: &str, cx: &ClassicContext<'_>) -> bool {
+        let max = usize::try_from(cx.config.max_size).unwrap_or(0);
         match self.state {
             State::Empty => true,
             State::PreparingRebalance => {
@@ -102,99 +102,100 @@ impl Group {
         }
     }
 
-    fn remove_joining(&mut self, member: &str, step: &mut Step<'_>) {
-        if let Some(Member { joining, syncing, .. }) = self.remove(member, step.timers) {
-            self.dismiss(joining, syncing, JoinError::GroupFull, step);
+    fn remove_joining(&mut self, member: &str, cx: &mut ClassicContext<'_>) {
+        if let Some(Member { joining, syncing, .. }) = self.remove(member, cx.timers) {
+            self.dismiss(joining, syncing, JoinError::GroupFull, cx);
         }
     }
 
-    fn try_join(&mut self, joiner: &Joiner, step: &mut Step<'_>) -> Result<(), JoinError> {
+    fn try_join(&mut self, joiner: &Joiner, cx: &mut ClassicContext<'_>) -> Result<(), JoinError> {
         if !self.supports(&joiner.protocol_type, &joiner.protocols) {
             return Err(JoinError::InconsistentProtocol);
         }
         if !joiner.member_id.is_empty() {
-            return self.join_again(joiner, step);
+            return self.join_again(joiner, cx);
         }
         let known = joiner.instance_id.as_ref().and_then(|instance| self.static_members.get(instance)).cloned();
         if let Some(old) = known {
-            self.replace_static_member(&old, joiner, step);
+            self.replace_static_member(&old, joiner, cx);
         } else if joiner.instance_id.is_none() && joiner.to.version >= MEMBER_ID_REQUIRED_VERSION {
             if self.pending.len() >= PENDING_MEMBERS_MAX {
                 return Err(JoinError::GroupFull);
             }
             let id = joiner.fresh_id.clone();
             self.pending.insert(id.clone());
-            let at = step.now.saturating_add(i64::from(joiner.session_timeout_ms));
-            step.timers.set(Timer::Session(self.id.clone(), id), at);
-            step.out.replies.push(join_error(joiner.to, &joiner.fresh_id, JoinError::MemberIdRequired.code().code()));
+            let at = cx.now.saturating_add(i64::from(joiner.session_timeout_ms));
+            cx.timers.set(Timer::Session(self.id.clone(), id), at);
+            cx.out.replies.push(join_error(joiner.to, &joiner.fresh_id, JoinError::MemberIdRequired.code().code()));
         } else {
-            self.add(joiner.fresh_id.clone(), joiner, step);
+            self.add(joiner.fresh_id.clone(), joiner, cx);
         }
         Ok(())
     }
 
-    fn add(&mut self, id: Arc<str>, joiner: &Joiner, step: &mut Step<'_>) {
+    fn add(&mut self, id: Arc<str>, joiner: &Joiner, cx: &mut ClassicContext<'_>) {
         if self.state == State::PreparingRebalance && self.previous == State::Empty {
             self.new_member_added = true;
         }
         self.insert(id.clone(), joiner.member(), &joiner.protocol_type);
-        let at = step.now.saturating_add(crate::limits::NEW_MEMBER_JOIN_TIMEOUT_MS);
-        step.timers.set(Timer::Session(self.id.clone(), id), at);
-        self.rebalance_or_complete(step);
+        let at = cx.now.saturating_add(crate::limits::NEW_MEMBER_JOIN_TIMEOUT_MS);
+        cx.timers.set(Timer::Session(self.id.clone(), id), at);
+        self.rebalance_or_complete(cx);
     }
 
     /// A request with an id: of a member that was just given it, or of one that has been here before.
-    fn join_again(&mut self, joiner: &Joiner, step: &mut Step<'_>) -> Result<(), JoinError> {
+    fn join_again(&mut self, joiner: &Joiner, cx: &mut ClassicContext<'_>) -> Result<(), JoinError> {
         let id = joiner.member_id.clone();
         if self.pending.contains(&id) {
-            self.add(id, joiner, step);
+            self.add(id, joiner, cx);
             return Ok(());
         }
         self.check_member(&id, joiner.instance_id.as_deref())?;
         let same = self.members.get(&id).is_some_and(|member| member.protocols == joiner.protocols);
         match self.state {
-            State::PreparingRebalance => self.update(&id, joiner, step),
+            State::PreparingRebalance => self.update(&id, joiner, cx),
             // The same words again: the member may have missed the first answer, so it gets the generation's.
             State::CompletingRebalance if same => {
                 let reply = self.joined(joiner.to, &id, self.is_leader(&id));
-                step.out.replies.push(reply);
+                cx.out.replies.push(reply);
             }
-            // A leader that joins again sees something that this room cannot see, such as new partitions.
+            // A rejoining leader always triggers a rebalance: it may have seen a metadata change, such as new
+            // partitions.
             State::Stable if same && !self.is_leader(&id) => {
                 let reply = self.joined(joiner.to, &id, false);
-                step.out.replies.push(reply);
+                cx.out.replies.push(reply);
             }
-            State::CompletingRebalance | State::Stable => self.update(&id, joiner, step),
+            State::CompletingRebalance | State::Stable => self.update(&id, joiner, cx),
             State::Empty => return Err(MemberError::UnknownMember.into()),
         }
         Ok(())
     }
 
-    fn update(&mut self, id: &Arc<str>, joiner: &Joiner, step: &mut Step<'_>) {
-        self.update_member(id, joiner, step);
-        self.rebalance_or_complete(step);
+    fn update(&mut self, id: &Arc<str>, joiner: &Joiner, cx: &mut ClassicContext<'_>) {
+        self.update_member(id, joiner, cx);
+        self.rebalance_or_complete(cx);
     }
 
-    fn update_member(&mut self, id: &Arc<str>, joiner: &Joiner, step: &mut Step<'_>) {
+    fn update_member(&mut self, id: &Arc<str>, joiner: &Joiner, cx: &mut ClassicContext<'_>) {
         let Some(member) = self.members.get_mut(id) else { return };
         member.protocols.clone_from(&joiner.protocols);
         member.session_timeout_ms = joiner.session_timeout_ms;
         member.rebalance_timeout_ms = joiner.rebalance_timeout_ms;
         if let Some(before) = member.joining.replace(joiner.to) {
-            step.out.replies.push(join_error(before, id, JoinError::Superseded.code().code()));
+            cx.out.replies.push(join_error(before, id, JoinError::Superseded.code().code()));
         }
     }
 
-    /// A static member has come back under its instance id: the new process takes the old one's place, and nobody else
-    /// notices, unless the strategy would change or the old id is already on its way to the leader.
-    fn replace_static_member(&mut self, old: &Arc<str>, joiner: &Joiner, step: &mut Step<'_>) {
+    /// Replaces a static member that rejoins under its instance id. There is no rebalance unless the protocol would
+    /// change or the leader was already sent the old member id.
+    fn replace_static_member(&mut self, old: &Arc<str>, joiner: &Joiner, cx: &mut ClassicContext<'_>) {
         let leader_before = self.leader.clone();
         let id = joiner.fresh_id.clone();
         let Some(mut member) = self.members.remove(old) else { return };
-        step.timers.cancel(&Timer::Session(self.id.clone(), old.clone()));
+        cx.timers.cancel(&Timer::Session(self.id.clone(), old.clone()));
         self.pending_sync.remove(old);
         let (joining, syncing) = (member.joining.take(), member.syncing.take());
-        self.dismiss_as(old, joining, syncing, MemberError::FencedInstance, step);
+        self.dismiss_as(old, joining, syncing, MemberError::FencedInstance, cx);
         if self.is_leader(old) {
             self.leader = Some(id.clone());
         }
@@ -203,26 +204,26 @@ impl Group {
         }
         // Apache Kafka goes on showing the client id and host of the process that came first.
         self.members.insert(id.clone(), member);
-        self.update_member(&id, joiner, step);
-        self.reset_session(&id, step);
+        self.update_member(&id, joiner, cx);
+        self.reset_session(&id, cx);
         match self.state {
             State::Stable if self.select_protocol() == self.protocol => {
                 if let Some(member) = self.members.get_mut(&id) {
                     member.joining = None;
                 }
-                self.answer_returned(&id, leader_before.as_deref(), joiner, step);
-                step.out.records.push(self.record(None));
+                self.answer_returned(&id, leader_before.as_deref(), joiner, cx);
+                cx.out.records.push(self.record(None));
             }
-            State::Stable => self.rebalance_or_complete(step),
-            State::CompletingRebalance => self.prepare_rebalance(step),
-            State::PreparingRebalance => self.complete_if_all_joined(step),
+            State::Stable => self.rebalance_or_complete(cx),
+            State::CompletingRebalance => self.prepare_rebalance(cx),
+            State::PreparingRebalance => self.complete_if_all_joined(cx),
             State::Empty => {}
         }
     }
 
-    /// A returned leader must not share out anew. From version 9 it can be told so; before, it is told that its old self
-    /// still leads, and takes itself for a follower.
-    fn answer_returned(&self, id: &str, leader_before: Option<&str>, joiner: &Joiner, step: &mut Step<'_>) {
+    /// A static leader that rejoins must not compute a new assignment. From version 9 it can be told so; before, it is
+    /// told that its old self still leads, and takes itself for a follower.
+    fn answer_returned(&self, id: &str, leader_before: Option<&str>, joiner: &Joiner, cx: &mut ClassicContext<'_>) {
         let can_skip = joiner.to.version >= SKIP_ASSIGNMENT_VERSION;
         let leads = can_skip && self.is_leader(id);
         let (ticket, response) = self.joined(joiner.to, id, leads);
@@ -232,6 +233,6 @@ impl Group {
         } else {
             response.with_leader(crate::effects::text(leader_before.unwrap_or_default()))
         };
-        step.out.parked.push((ticket, Response::JoinGroup(response)));
+        cx.out.parked.push((ticket, Response::JoinGroup(response)));
     }
 }

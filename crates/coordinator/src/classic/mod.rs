@@ -5,7 +5,7 @@
 //!             first join              all joined, or time is up        leader's sync is stored
 //!   Empty ───────────────▶ Preparing ──────────────────────────▶ Completing ────────────▶ Stable
 //!     ▲                    │      ▲                                   │                     │
-//!     └── nobody is left ──┘      └──── a member joins anew, leaves or is not heard of ─────┘
+//!     └─ last one leaves ──┘      └──── a member rejoins, leaves or times out ──────────────┘
 //! ```
 
 mod answers;
@@ -17,7 +17,7 @@ mod sync;
 
 pub(crate) use answers::{join_error, sync_error};
 pub(crate) use join::Joiner;
-pub(crate) use membership::nobody_left;
+pub(crate) use membership::all_members_unknown;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -44,7 +44,7 @@ pub(crate) enum State {
     PreparingRebalance,
     /// All have joined, the leader is sharing out.
     CompletingRebalance,
-    /// Everybody has an assignment or can ask for it.
+    /// The assignment is available to all members.
     Stable,
 }
 
@@ -62,7 +62,7 @@ impl State {
 
 /// A request that will be answered later, and the version it wants the answer in.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Waiting {
+pub(crate) struct PendingRequest {
     pub ticket: Ticket,
     pub version: i16,
 }
@@ -80,8 +80,8 @@ pub(crate) struct Member {
     pub assignment: Bytes,
     /// It waits for its first rebalance and cannot beat yet.
     pub is_new: bool,
-    pub joining: Option<Waiting>,
-    pub syncing: Option<Waiting>,
+    pub joining: Option<PendingRequest>,
+    pub syncing: Option<PendingRequest>,
 }
 
 impl Member {
@@ -104,7 +104,7 @@ pub(crate) struct InitialDelay {
 }
 
 /// What a group's rules may touch besides the group.
-pub(crate) struct Step<'a> {
+pub(crate) struct ClassicContext<'a> {
     pub now: i64,
     pub config: &'a GroupConfig,
     pub timers: &'a mut Timers,
@@ -135,7 +135,7 @@ pub(crate) struct Group {
 }
 
 impl Group {
-    /// A group that nobody has joined yet.
+    /// Creates an empty group.
     pub fn new(id: Arc<str>, now: i64) -> Self {
         Self {
             id,
@@ -241,14 +241,15 @@ impl Group {
         Some(member)
     }
 
-    fn reset_session(&self, id: &str, step: &mut Step<'_>) {
+    fn reset_session(&self, id: &str, cx: &mut ClassicContext<'_>) {
         if let Some((id, member)) = self.members.get_key_value(id) {
-            let at = step.now.saturating_add(i64::from(member.session_timeout_ms));
-            step.timers.set(Timer::Session(self.id.clone(), id.clone()), at);
+            let at = cx.now.saturating_add(i64::from(member.session_timeout_ms));
+            cx.timers.set(Timer::Session(self.id.clone(), id.clone()), at);
         }
     }
 
-    /// The strategy with the most votes of those that everybody knows; each member votes for the first it names.
+    /// Selects by vote among the protocols that all members support; each member votes for the first of them in its
+    /// list.
     fn select_protocol(&self) -> Option<Arc<str>> {
         let known_to_all = |name: &str| self.members.values().all(|member| member.knows(name));
         let mut votes: BTreeMap<(u32, Arc<str>), usize> = BTreeMap::new();
@@ -261,7 +262,7 @@ impl Group {
         votes.iter().find(|(_, count)| *count == most).map(|((_, name), _)| name.clone())
     }
 
-    /// Whether somebody with these protocols could be a member beside the others.
+    /// Whether a member with these protocols is compatible with the current members.
     fn supports(&self, protocol_type: &str, protocols: &[(Arc<str>, Bytes)]) -> bool {
         if self.state == State::Empty {
             return !protocol_type.is_empty() && !protocols.is_empty();

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use andiron_protocol::KafkaUuid;
 use uuid::Uuid;
 
-use super::{Asking, Assignor, Task};
-use crate::consumer::java_order::{self, Hashed};
+use super::{MemberSpec, Assignor, Task};
+use crate::consumer::java_order::{self, JavaHash};
 use crate::consumer::member::Assignment;
 
 fn numbers(text: &str) -> impl Iterator<Item = i32> {
@@ -40,7 +40,7 @@ fn what_is_given_is_what_apache_kafka_gives() {
             let (id, instance) = parts[0].split_once('~').unwrap();
             let reads: Vec<Uuid> = numbers(parts[1]).map(|at| ids[usize::try_from(at).unwrap()]).collect();
             expected.insert(id, partitions(parts[3], &ids));
-            members.push(Asking {
+            members.push(MemberSpec {
                 id: id.into(),
                 instance_id: (!instance.is_empty()).then(|| instance.into()),
                 asked: reads.len(),

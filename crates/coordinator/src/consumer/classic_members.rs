@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use andiron_protocol::ErrorCode;
-use andiron_protocol::consumer_protocol::{self, Assignment, OfTopic, Subscription};
+use andiron_protocol::consumer_protocol::{self, Assignment, TopicPartitions, Subscription};
 use andiron_protocol::messages::leave_group_request::MemberIdentity;
 use andiron_protocol::messages::{HeartbeatRequest, SyncGroupRequest};
 use bytes::Bytes;
@@ -14,8 +14,8 @@ use uuid::Uuid;
 use super::heartbeat::fresh_member_id;
 use super::member::{Member, MemberState};
 use super::patterns::Patterns;
-use super::reconcile::{Goal, Owned};
-use super::{Group, Scene, Topics};
+use super::reconcile::{Goal, OwnedPartitions};
+use super::{Group, ConsumerContext, Topics};
 use crate::classic::{self, Joiner};
 use crate::error::{HeartbeatError, JoinError, MemberError, SyncError};
 use crate::record::consumer::{
@@ -28,7 +28,7 @@ const MEMBER_ID_REQUIRED_VERSION: i16 = 4;
 
 /// What came of a classic member's joining.
 #[derive(Debug)]
-pub(crate) enum Joined {
+pub(crate) enum ClassicJoinResult {
     /// It is to ask again under this id.
     WithId(Arc<str>),
     /// It is in.
@@ -47,19 +47,19 @@ impl Group {
         &mut self,
         joiner: &Joiner,
         random: Uuid,
-        scene: &mut Scene<'_>,
-    ) -> Result<Joined, JoinError> {
-        if scene.config.consumer_migration.is_disabled() {
+        cx: &mut ConsumerContext<'_>,
+    ) -> Result<ClassicJoinResult, JoinError> {
+        if cx.config.consumer_migration.is_disabled() {
             return Err(JoinError::InconsistentProtocol);
         }
         let is_new = joiner.member_id.is_empty();
         let id: Arc<str> = if is_new { fresh_member_id(random).into() } else { joiner.member_id.clone() };
-        self.check_size(&id, scene.config)?;
+        self.check_size(&id, cx.config)?;
         if !self.supports(joiner) {
             return Err(JoinError::InconsistentProtocol);
         }
         if is_new && joiner.instance_id.is_none() && joiner.to.version >= MEMBER_ID_REQUIRED_VERSION {
-            return Ok(Joined::WithId(id));
+            return Ok(ClassicJoinResult::WithId(id));
         }
         let first = joiner.protocols.first().ok_or(JoinError::InconsistentProtocol)?;
         // Apache Kafka calls it its own failure too.
@@ -68,23 +68,23 @@ impl Group {
         let protocol = first.0.clone();
         let member = match joiner.instance_id.as_deref() {
             None => self.dynamic_member(&id, true)?,
-            Some(instance) => self.subscribe_static(&id, instance, is_new, true, scene)?,
+            Some(instance) => self.subscribe_static(&id, instance, is_new, true, cx)?,
         };
         let updated = updated(&member, joiner, &wanted);
-        let owned = owned(&wanted, scene.topics);
-        let (updated, downgraded) = if self.is_last_of_its_kind(joiner.instance_id.as_deref(), scene) {
-            let (updated, group) = self.downgrade_for(&member, updated, &owned, scene)?;
+        let owned = owned(&wanted, cx.topics);
+        let (updated, downgraded) = if self.is_last_of_its_kind(joiner.instance_id.as_deref(), cx) {
+            let (updated, group) = self.downgrade_for(&member, updated, &owned, cx)?;
             (updated, Some(Box::new(group)))
         } else {
-            let goal = self.advance(&member, &updated, Patterns::MoveOn, scene)?;
-            let updated = self.reconcile(updated, &goal, &owned, scene)?;
-            self.start_classic_session(&updated, scene);
-            let at = scene.now.saturating_add(updated.rebalance_timeout_ms.into());
-            scene.timers.set(Timer::MemberSync(self.id.clone(), updated.id.clone()), at);
+            let goal = self.advance(&member, &updated, Patterns::MoveOn, cx)?;
+            let updated = self.reconcile(updated, &goal, &owned, cx)?;
+            self.start_classic_session(&updated, cx);
+            let at = cx.now.saturating_add(updated.rebalance_timeout_ms.into());
+            cx.timers.set(Timer::MemberSync(self.id.clone(), updated.id.clone()), at);
             (updated, None)
         };
-        scene.timers.cancel(&Timer::MemberJoin(self.id.clone(), updated.id.clone()));
-        Ok(Joined::In { id: updated.id.clone(), generation: updated.epoch, protocol, downgraded })
+        cx.timers.cancel(&Timer::MemberJoin(self.id.clone(), updated.id.clone()));
+        Ok(ClassicJoinResult::In { id: updated.id.clone(), generation: updated.epoch, protocol, downgraded })
     }
 
     /// The member takes the place of the only one that speaks the new protocol.
@@ -92,20 +92,20 @@ impl Group {
         &mut self,
         member: &Member,
         updated: Member,
-        owned: &Owned,
-        scene: &mut Scene<'_>,
+        owned: &OwnedPartitions,
+        cx: &mut ConsumerContext<'_>,
     ) -> Result<(Member, classic::Group), JoinError> {
-        let renamed = self.note_subscription(member, &updated, scene);
-        let resubscribed = self.note_pattern(member, &updated, scene)?.changed() || renamed;
-        let (epoch, _) = self.next_epoch(resubscribed, member, &updated, scene);
+        let renamed = self.note_subscription(member, &updated, cx);
+        let resubscribed = self.note_pattern(member, &updated, cx)?.changed() || renamed;
+        let (epoch, _) = self.next_epoch(resubscribed, member, &updated, cx);
         let stale = self.target_epoch < epoch;
         let updated = if stale {
             updated
         } else {
             let goal = Goal { epoch: self.target_epoch, target: self.target_of(&updated), resubscribed };
-            self.reconcile(updated, &goal, owned, scene)?
+            self.reconcile(updated, &goal, owned, cx)?
         };
-        let group = self.downgrade(&[], Some(&updated), stale, scene);
+        let group = self.downgrade(&[], Some(&updated), stale, cx);
         Ok((updated, group))
     }
 
@@ -139,7 +139,7 @@ impl Group {
     }
 
     /// Gives a classic member what it has been assigned.
-    pub(crate) fn sync_classic(&self, request: &SyncGroupRequest, scene: &mut Scene<'_>) -> Result<Bytes, SyncError> {
+    pub(crate) fn sync_classic(&self, request: &SyncGroupRequest, cx: &mut ConsumerContext<'_>) -> Result<Bytes, SyncError> {
         let instance = request.group_instance_id.as_deref();
         let member = self.classic_member(&request.member_id, instance, request.generation_id)?;
         let differs = |asked: Option<&str>, ours: Option<&str>| asked.is_some() && asked != ours;
@@ -149,20 +149,20 @@ impl Group {
             return Err(SyncError::InconsistentProtocol);
         }
         if self.target_epoch > member.epoch && member.state != MemberState::Unrevoked {
-            self.expect_to_join(member, scene);
+            self.expect_to_join(member, cx);
             return Err(SyncError::RebalanceInProgress);
         }
-        scene.timers.cancel(&Timer::MemberSync(self.id.clone(), member.id.clone()));
-        self.start_classic_session(member, scene);
+        cx.timers.cancel(&Timer::MemberSync(self.id.clone(), member.id.clone()));
+        self.start_classic_session(member, cx);
         let partitions = member.assigned.iter().map(|(topic, held)| (*topic, held.keys().copied().collect()));
-        Ok(said(partitions, member.classic_metadata(), scene.topics))
+        Ok(said(partitions, member.classic_metadata(), cx.topics))
     }
 
     /// A classic member is alive; is it where it is to be?
-    pub(crate) fn beat_classic(&self, request: &HeartbeatRequest, scene: &mut Scene<'_>) -> Result<(), HeartbeatError> {
+    pub(crate) fn classic_heartbeat(&self, request: &HeartbeatRequest, cx: &mut ConsumerContext<'_>) -> Result<(), HeartbeatError> {
         let instance = request.group_instance_id.as_deref();
         let member = self.classic_member(&request.member_id, instance, request.generation_id)?;
-        self.start_classic_session(member, scene);
+        self.start_classic_session(member, cx);
         let behind = match member.state {
             _ if member.epoch < self.target_epoch => true,
             MemberState::Unrevoked => true,
@@ -170,7 +170,7 @@ impl Group {
             MemberState::Stable | MemberState::Unknown => false,
         };
         if behind {
-            self.expect_to_join(member, scene);
+            self.expect_to_join(member, cx);
             return Err(HeartbeatError::RebalanceInProgress);
         }
         Ok(())
@@ -187,15 +187,15 @@ impl Group {
         }
     }
 
-    fn expect_to_join(&self, member: &Member, scene: &mut Scene<'_>) {
-        let at = scene.now.saturating_add(member.rebalance_timeout_ms.into());
-        scene.timers.set_if_absent(Timer::MemberJoin(self.id.clone(), member.id.clone()), at);
+    fn expect_to_join(&self, member: &Member, cx: &mut ConsumerContext<'_>) {
+        let at = cx.now.saturating_add(member.rebalance_timeout_ms.into());
+        cx.timers.set_if_absent(Timer::MemberJoin(self.id.clone(), member.id.clone()), at);
     }
 
-    pub(super) fn start_classic_session(&self, member: &Member, scene: &mut Scene<'_>) {
+    pub(super) fn start_classic_session(&self, member: &Member, cx: &mut ConsumerContext<'_>) {
         let Some(classic) = &member.classic else { return };
-        let at = scene.now.saturating_add(classic.session_timeout_ms.into());
-        scene.timers.set(Timer::MemberSession(self.id.clone(), member.id.clone()), at);
+        let at = cx.now.saturating_add(classic.session_timeout_ms.into());
+        cx.timers.set(Timer::MemberSession(self.id.clone(), member.id.clone()), at);
     }
 }
 
@@ -231,7 +231,7 @@ pub(super) fn classic_metadata(
     ConsumerGroupMemberMetadataClassicMemberMetadata { session_timeout_ms, supported_protocols: protocols.collect() }
 }
 
-fn owned(wanted: &Subscription, topics: &Topics) -> Owned {
+fn owned(wanted: &Subscription, topics: &Topics) -> OwnedPartitions {
     let known = wanted.owned_partitions.iter().filter_map(|of| Some((topics.id(&of.topic)?, &of.partitions)));
     Some(known.map(|(topic, partitions)| (topic, partitions.iter().copied().collect())).collect())
 }
@@ -245,7 +245,7 @@ pub(super) fn said(
     let by_name = partitions.filter_map(|(topic, partitions)| Some((topics.name(topic)?, partitions)));
     let by_name: BTreeMap<Arc<str>, Vec<i32>> = by_name.collect();
     let assigned_partitions =
-        by_name.into_iter().map(|(topic, partitions)| OfTopic { topic: topic.to_string(), partitions }).collect();
+        by_name.into_iter().map(|(topic, partitions)| TopicPartitions { topic: topic.to_string(), partitions }).collect();
     let version = metadata.and_then(consumer_protocol::version).unwrap_or_default();
     // Only a name longer than any topic's could not be written.
     consumer_protocol::write(&Assignment { assigned_partitions, user_data: None }, version).unwrap_or_default()

@@ -4,15 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use andiron_protocol::KafkaUuid;
-use andiron_protocol::messages::consumer_group_heartbeat_response::{Assignment as Told, TopicPartitions};
+use andiron_protocol::messages::consumer_group_heartbeat_response::{Assignment, TopicPartitions};
 use andiron_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 use uuid::Uuid;
 
 use super::assign::Assignor;
-use super::member::{Held, JOINING, LEAVING, LEAVING_FOR_A_WHILE, Member};
+use super::member::{EpochAssignment, JOINING, LEAVING, LEAVING_FOR_A_WHILE, Member};
 use super::patterns::Patterns;
-use super::reconcile::{Goal, Owned};
-use super::{Group, Scene, UNCHANGED_TOPICS_MS};
+use super::reconcile::{Goal, OwnedPartitions};
+use super::{Group, ConsumerContext, UNCHANGED_TOPICS_MS};
 use crate::config::GroupConfig;
 use crate::effects::{RequestContext, text};
 use crate::error::ConsumerGroupError;
@@ -83,9 +83,9 @@ impl Group {
         &mut self,
         context: &RequestContext,
         request: &ConsumerGroupHeartbeatRequest,
-        scene: &mut Scene<'_>,
+        cx: &mut ConsumerContext<'_>,
     ) -> Result<ConsumerGroupHeartbeatResponse, ConsumerGroupError> {
-        self.check_size(&request.member_id, scene.config)?;
+        self.check_size(&request.member_id, cx.config)?;
         let id: Arc<str> = if request.member_id.is_empty() {
             fresh_member_id(context.random).into()
         } else {
@@ -95,15 +95,15 @@ impl Group {
         let joins = request.member_epoch == JOINING;
         let member = match request.instance_id.as_deref() {
             None => self.dynamic_member(&id, joins)?,
-            Some(instance) => self.subscribe_static(&id, instance, joins, false, scene)?,
+            Some(instance) => self.subscribe_static(&id, instance, joins, false, cx)?,
         };
         check_epoch(&member, request.member_epoch, &owned)?;
         let updated = updated(&member, context, request);
-        let goal = self.advance(&member, &updated, Patterns::MayLag, scene)?;
-        let updated = self.reconcile(updated, &goal, &owned, scene)?;
-        let session_ms = scene.config.consumer_session_timeout_ms(scene.topics.image(), &self.id);
-        let at = scene.now.saturating_add(session_ms.into());
-        scene.timers.set(Timer::MemberSession(self.id.clone(), updated.id.clone()), at);
+        let goal = self.advance(&member, &updated, Patterns::MayLag, cx)?;
+        let updated = self.reconcile(updated, &goal, &owned, cx)?;
+        let session_ms = cx.config.consumer_session_timeout_ms(cx.topics.image(), &self.id);
+        let at = cx.now.saturating_add(session_ms.into());
+        cx.timers.set(Timer::MemberSession(self.id.clone(), updated.id.clone()), at);
         let full = request.rebalance_timeout_ms != UNCHANGED
             && (request.subscribed_topic_names.is_some() || request.subscribed_topic_regex.is_some())
             && owned.is_some();
@@ -111,8 +111,8 @@ impl Group {
         Ok(ConsumerGroupHeartbeatResponse::default()
             .with_member_id(Some(text(&updated.id)))
             .with_member_epoch(updated.epoch)
-            .with_heartbeat_interval_ms(scene.config.consumer_heartbeat_interval_ms(scene.topics.image(), &self.id))
-            .with_assignment(tells.then(|| told(&updated.assigned))))
+            .with_heartbeat_interval_ms(cx.config.consumer_heartbeat_interval_ms(cx.topics.image(), &self.id))
+            .with_assignment(tells.then(|| wire_assignment(&updated.assigned))))
     }
 
     pub(super) fn check_size(&self, member: &str, config: &GroupConfig) -> Refusal {
@@ -141,7 +141,7 @@ impl Group {
         instance: &str,
         joins: bool,
         classic: bool,
-        scene: &mut Scene<'_>,
+        cx: &mut ConsumerContext<'_>,
     ) -> Result<Member, ConsumerGroupError> {
         let known = self.static_member(instance);
         if !joins {
@@ -158,12 +158,12 @@ impl Group {
             });
         }
         let member = Member { id: id.clone(), epoch: JOINING, previous_epoch: JOINING, ..(**known).clone() };
-        known.tombstones(&self.id, &mut scene.records);
-        scene.records.push(member.metadata_record(&self.id));
+        known.tombstones(&self.id, &mut cx.records);
+        cx.records.push(member.metadata_record(&self.id));
         let target = self.target.get(&known.id).cloned().unwrap_or_default();
-        scene.records.push(super::target::target_record(&self.id, &member.id, &target));
-        scene.records.push(member.current_record(&self.id));
-        self.cancel_timers_of(&known.id, scene.timers);
+        cx.records.push(super::target::target_record(&self.id, &member.id, &target));
+        cx.records.push(member.current_record(&self.id));
+        self.cancel_timers_of(&known.id, cx.timers);
         Ok(member)
     }
 
@@ -173,24 +173,24 @@ impl Group {
         member: &Member,
         updated: &Member,
         patterns: Patterns,
-        scene: &mut Scene<'_>,
+        cx: &mut ConsumerContext<'_>,
     ) -> Result<Goal, ConsumerGroupError> {
-        let renamed = self.note_subscription(member, updated, scene);
-        let pattern = self.note_pattern(member, updated, scene)?;
+        let renamed = self.note_subscription(member, updated, cx);
+        let pattern = self.note_pattern(member, updated, cx)?;
         let resubscribed = renamed || pattern.changed();
         let moves_on = match patterns {
             Patterns::MayLag => renamed || pattern.is_resolved(),
             Patterns::MoveOn => resubscribed,
         };
-        let (epoch, uniform) = self.next_epoch(moves_on, member, updated, scene);
-        let (epoch, target) = self.next_target(epoch, member, updated, uniform, scene)?;
+        let (epoch, uniform) = self.next_epoch(moves_on, member, updated, cx);
+        let (epoch, target) = self.next_target(epoch, member, updated, uniform, cx)?;
         Ok(Goal { epoch, target, resubscribed })
     }
 
     /// Writes down what the member wants, if that is new. Whether it names other topics.
-    pub(super) fn note_subscription(&self, member: &Member, updated: &Member, scene: &mut Scene<'_>) -> bool {
+    pub(super) fn note_subscription(&self, member: &Member, updated: &Member, cx: &mut ConsumerContext<'_>) -> bool {
         if updated != member {
-            scene.records.push(updated.metadata_record(&self.id));
+            cx.records.push(updated.metadata_record(&self.id));
         }
         updated.topics != member.topics
     }
@@ -201,9 +201,9 @@ impl Group {
         moves_on: bool,
         member: &Member,
         updated: &Member,
-        scene: &mut Scene<'_>,
+        cx: &mut ConsumerContext<'_>,
     ) -> (i32, Option<bool>) {
-        if !moves_on && scene.now < self.checked_until && self.epoch >= self.checked_epoch {
+        if !moves_on && cx.now < self.checked_until && self.epoch >= self.checked_epoch {
             return (self.epoch, None);
         }
         // A static member that is replaced is in the group until the records are.
@@ -211,16 +211,16 @@ impl Group {
         let mut without = vec![member];
         without.extend(replaced.as_deref());
         let found = self.subscriptions(&without, Some(updated));
-        let hash = scene.topics.hash(found.topics.keys().map(String::as_str));
+        let hash = cx.topics.hash(found.topics.keys().map(String::as_str));
         let mut epoch = self.epoch;
         if moves_on || hash != self.metadata_hash {
             epoch = epoch.saturating_add(1);
-            scene.records.push(self.epoch_record(epoch, hash));
+            cx.records.push(self.epoch_record(epoch, hash));
         }
-        self.checked_until = scene.now.saturating_add(UNCHANGED_TOPICS_MS);
+        self.checked_until = cx.now.saturating_add(UNCHANGED_TOPICS_MS);
         self.checked_epoch = epoch;
         if self.has_topics_record {
-            scene.records.push(super::member::change(&self.id, crate::record::membership::Change::Topics(None)));
+            cx.records.push(super::member::change(&self.id, crate::record::membership::Change::Topics(None)));
         }
         (epoch, Some(found.is_uniform()))
     }
@@ -239,7 +239,7 @@ pub(super) fn check_instance(known: &Member, id: &str, instance: &str) -> Refusa
 }
 
 /// The epoch that a member names: its own, or the one before if the answer with its own was lost.
-fn check_epoch(member: &Member, epoch: i32, owned: &Owned) -> Refusal {
+fn check_epoch(member: &Member, epoch: i32, owned: &OwnedPartitions) -> Refusal {
     let missed = || {
         let has = |(topic, partitions): (&Uuid, &BTreeSet<i32>)| {
             let held = member.assigned.get(topic);
@@ -258,7 +258,7 @@ fn check_epoch(member: &Member, epoch: i32, owned: &Owned) -> Refusal {
     }
 }
 
-fn owned(request: &ConsumerGroupHeartbeatRequest) -> Owned {
+fn owned(request: &ConsumerGroupHeartbeatRequest) -> OwnedPartitions {
     let listed = request.topic_partitions.as_ref()?;
     let mut owned: BTreeMap<Uuid, BTreeSet<i32>> = BTreeMap::new();
     for topic in listed {
@@ -289,9 +289,9 @@ fn updated(member: &Member, context: &RequestContext, request: &ConsumerGroupHea
     }
 }
 
-fn told(held: &Held) -> Told {
+fn wire_assignment(held: &EpochAssignment) -> Assignment {
     let topics = held.iter().map(|(topic, partitions)| {
         TopicPartitions::default().with_topic_id(*topic).with_partitions(partitions.keys().copied().collect())
     });
-    Told::default().with_topic_partitions(topics.collect())
+    Assignment::default().with_topic_partitions(topics.collect())
 }

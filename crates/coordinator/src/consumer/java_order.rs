@@ -6,17 +6,17 @@ use uuid::Uuid;
 use crate::routing::java_hash;
 
 /// Something with a `hashCode`.
-pub(crate) trait Hashed {
+pub(crate) trait JavaHash {
     fn java_hash(&self) -> i32;
 }
 
-impl Hashed for str {
+impl JavaHash for str {
     fn java_hash(&self) -> i32 {
         java_hash(self)
     }
 }
 
-impl Hashed for Uuid {
+impl JavaHash for Uuid {
     fn java_hash(&self) -> i32 {
         let (most, least) = self.as_u64_pair();
         let both = most ^ least;
@@ -24,7 +24,7 @@ impl Hashed for Uuid {
     }
 }
 
-impl Hashed for i32 {
+impl JavaHash for i32 {
     fn java_hash(&self) -> i32 {
         *self
     }

@@ -1,6 +1,6 @@
 //! The order of Java's maps, as Java itself prints it.
 
-use super::{Hashed, copied, grown, sort};
+use super::{JavaHash, copied, grown, sort};
 use uuid::Uuid;
 
 #[test]
@@ -17,6 +17,6 @@ fn items_come_as_java_hands_them_out() {
     assert_eq!(names, ["uniform", "member-a", "member-b", "range", "consumer-1"]);
     assert_eq!(Uuid::from_u128(0x0123_4567_89ab_cdef_fedc_ba98_7654_3210).java_hash(), 0);
     let mut numbers = [0, 1, 16, 17, 2];
-    sort(&mut numbers, 16, Hashed::java_hash);
+    sort(&mut numbers, 16, JavaHash::java_hash);
     assert_eq!(numbers, [0, 16, 1, 17, 2]);
 }

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use andiron_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 
 use super::heartbeat::check_instance;
-use super::member::{Held, LEAVING_FOR_A_WHILE, Member, MemberState, change};
-use super::{Group, Scene};
+use super::member::{EpochAssignment, LEAVING_FOR_A_WHILE, Member, MemberState, change};
+use super::{Group, ConsumerContext};
 use crate::effects::text;
 use crate::error::ConsumerGroupError;
 use crate::record::membership::Change;
@@ -34,29 +34,29 @@ impl Group {
     }
 
     /// A static member goes and will be back: its place is kept until its session ends.
-    pub(crate) fn leave_for_a_while(&self, member: &Member, scene: &mut Scene<'_>) {
+    pub(crate) fn leave_for_a_while(&self, member: &Member, cx: &mut ConsumerContext<'_>) {
         let reset = |(topic, partitions): (&uuid::Uuid, &BTreeMap<i32, i32>)| {
             (*topic, partitions.keys().map(|partition| (*partition, 0)).collect())
         };
-        let kept: Held = member.assigned.iter().map(reset).collect();
+        let kept: EpochAssignment = member.assigned.iter().map(reset).collect();
         let gone =
             Member { epoch: LEAVING_FOR_A_WHILE, assigned: Arc::new(kept), revoking: Arc::default(), ..member.clone() };
-        scene.records.push(gone.current_record(&self.id));
+        cx.records.push(gone.current_record(&self.id));
     }
 
     /// Takes members out; the group moves on.
-    pub(super) fn fence(&self, members: &[Arc<Member>], scene: &mut Scene<'_>) {
+    pub(super) fn fence(&self, members: &[Arc<Member>], cx: &mut ConsumerContext<'_>) {
         let gone: Vec<&Member> = members.iter().map(|member| &**member).collect();
         for member in &gone {
-            member.tombstones(&self.id, &mut scene.records);
+            member.tombstones(&self.id, &mut cx.records);
         }
         let found = self.subscriptions(&gone, None);
         let orphans = self.pattern_members.keys().filter(|pattern| !found.patterns.contains_key(*pattern));
-        scene.records.extend(orphans.map(|pattern| change(&self.id, Change::Pattern(pattern.to_string(), None))));
-        let hash = scene.topics.hash(found.topics.keys().map(String::as_str));
-        scene.records.push(self.epoch_record(self.epoch.saturating_add(1), hash));
+        cx.records.extend(orphans.map(|pattern| change(&self.id, Change::Pattern(pattern.to_string(), None))));
+        let hash = cx.topics.hash(found.topics.keys().map(String::as_str));
+        cx.records.push(self.epoch_record(self.epoch.saturating_add(1), hash));
         for member in &gone {
-            self.cancel_timers_of(&member.id, scene.timers);
+            self.cancel_timers_of(&member.id, cx.timers);
         }
     }
 

@@ -16,7 +16,7 @@ use crate::record::membership::{Change, GroupChange};
 pub(crate) type Assignment = BTreeMap<Uuid, BTreeSet<i32>>;
 
 /// Partitions by topic id, each with the epoch since which the member has it.
-pub(crate) type Held = BTreeMap<Uuid, BTreeMap<i32, i32>>;
+pub(crate) type EpochAssignment = BTreeMap<Uuid, BTreeMap<i32, i32>>;
 
 /// The epoch with which a member joins.
 pub(crate) const JOINING: i32 = 0;
@@ -77,8 +77,8 @@ pub(crate) struct Member {
     /// The pattern as it was given; an empty one is none.
     pub pattern: Option<Arc<str>>,
     pub assignor: Option<Arc<str>>,
-    pub assigned: Arc<Held>,
-    pub revoking: Arc<Held>,
+    pub assigned: Arc<EpochAssignment>,
+    pub revoking: Arc<EpochAssignment>,
     /// Set if the member speaks the classic protocol.
     pub classic: Option<Arc<ConsumerGroupMemberMetadataClassicMemberMetadata>>,
 }
@@ -128,7 +128,7 @@ impl Member {
 
     /// Since which epoch it has the partition, also if it is to give it up.
     pub fn epoch_of(&self, topic: Uuid, partition: i32) -> Option<i32> {
-        let of = |held: &Held| held.get(&topic)?.get(&partition).copied();
+        let of = |held: &EpochAssignment| held.get(&topic)?.get(&partition).copied();
         of(&self.assigned).or_else(|| of(&self.revoking))
     }
 
@@ -162,7 +162,7 @@ impl Member {
                 };
                 (of.topic_id, held)
             };
-            Arc::new(listed.iter().map(one).collect::<Held>())
+            Arc::new(listed.iter().map(one).collect::<EpochAssignment>())
         };
         Self {
             epoch: value.member_epoch,
@@ -176,7 +176,7 @@ impl Member {
 
     /// It has nothing any more and is about to be removed.
     pub fn without_current(&self) -> Self {
-        let none = Arc::<Held>::default();
+        let none = Arc::<EpochAssignment>::default();
         Self { epoch: LEAVING, previous_epoch: LEAVING, assigned: none.clone(), revoking: none, ..self.clone() }
     }
 
@@ -199,7 +199,7 @@ impl Member {
 
     /// The record of what it has.
     pub fn current_record(&self, group: &str) -> Record {
-        let listed = |held: &Held| {
+        let listed = |held: &EpochAssignment| {
             let one = |(topic_id, partitions): (&Uuid, &BTreeMap<i32, i32>)| {
                 ConsumerGroupCurrentMemberAssignmentTopicPartitions {
                     topic_id: *topic_id,

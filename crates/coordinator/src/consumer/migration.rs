@@ -9,8 +9,8 @@ use bytes::Bytes;
 use super::classic_members::{classic_metadata, said};
 use super::member::{Assignment, Member, MemberState};
 use super::target::{target_epoch_record, target_record};
-use super::{Group, Scene, Topics};
-use crate::classic::{self, Step};
+use super::{Group, ConsumerContext, Topics};
+use crate::classic::{self, ClassicContext};
 use crate::config::GroupConfig;
 use crate::effects::Effects;
 use crate::error::ConsumerGroupError;
@@ -38,7 +38,7 @@ pub(crate) fn check_upgrade(group: &classic::Group, config: &GroupConfig) -> Res
 }
 
 impl Group {
-    /// The consumer group that a classic group becomes: everybody keeps what the last leader gave.
+    /// Converts a classic group, keeping its last assignment.
     pub(crate) fn from_classic(group: &classic::Group, topics: &Topics) -> Result<Self, ConsumerGroupError> {
         let mut made = Self::new(group.id.clone());
         made.epoch = group.generation;
@@ -49,8 +49,8 @@ impl Group {
         let malformed = || because("the embedded consumer protocol is malformed");
         for (id, member) in &group.members {
             let target = given(&member.assignment, topics).map_err(|wrong| match wrong {
-                Wrong::Malformed => malformed(),
-                Wrong::UserData => because(
+                ConversionError::Malformed => malformed(),
+                ConversionError::UserData => because(
                     "an unsupported custom assignor is in use. Please refer to the documentation or switch to a \
                      default assignor before re-attempting the upgrade",
                 ),
@@ -86,17 +86,17 @@ impl Group {
     }
 
     /// The records that make the group as it stands, and the sessions of its members, who all speak the classic protocol.
-    pub(crate) fn establish(&self, scene: &mut Scene<'_>) {
+    pub(crate) fn establish(&self, cx: &mut ConsumerContext<'_>) {
         let id = &*self.id;
         let members = || self.members.values();
-        let records: &mut Vec<Record> = &mut scene.records;
+        let records: &mut Vec<Record> = &mut cx.records;
         records.extend(members().map(|member| member.metadata_record(id)));
         records.push(self.epoch_record(self.epoch, self.metadata_hash));
         records.extend(self.target.iter().map(|(member, target)| target_record(id, member, target)));
         records.push(target_epoch_record(id, self.target_epoch, self.target_made_at));
         records.extend(members().map(|member| member.current_record(id)));
         for member in members() {
-            self.start_classic_session(member, scene);
+            self.start_classic_session(member, cx);
         }
     }
 
@@ -105,24 +105,24 @@ impl Group {
     }
 
     /// Whether the static member that a classic one replaces is the only one that speaks the new protocol.
-    pub(super) fn is_last_of_its_kind(&self, instance: Option<&str>, scene: &Scene<'_>) -> bool {
+    pub(super) fn is_last_of_its_kind(&self, instance: Option<&str>, cx: &ConsumerContext<'_>) -> bool {
         let Some(replaced) = instance.and_then(|instance| self.static_member(instance)) else { return false };
         let new_kind = self.members.values().filter(|member| member.classic.is_none()).count();
-        replaced.classic.is_none() && new_kind == 1 && self.may_downgrade(self.members.len(), scene.config)
+        replaced.classic.is_none() && new_kind == 1 && self.may_downgrade(self.members.len(), cx.config)
     }
 
     /// Takes members out. If only classic ones are left, the group becomes a classic one, which is returned.
-    pub(crate) fn remove(&self, members: &[Arc<Member>], scene: &mut Scene<'_>) -> Option<classic::Group> {
+    pub(crate) fn remove(&self, members: &[Arc<Member>], cx: &mut ConsumerContext<'_>) -> Option<classic::Group> {
         if members.is_empty() {
             return None;
         }
         let gone = |member: &&Arc<Member>| members.iter().any(|gone| gone.id == member.id);
         let left: Vec<_> = self.members.values().filter(|member| !gone(member)).collect();
         let classic_only = left.iter().all(|member| member.classic.is_some());
-        if classic_only && !left.is_empty() && self.may_downgrade(left.len(), scene.config) {
-            return Some(self.downgrade(members, None, true, scene));
+        if classic_only && !left.is_empty() && self.may_downgrade(left.len(), cx.config) {
+            return Some(self.downgrade(members, None, true, cx));
         }
-        self.fence(members, scene);
+        self.fence(members, cx);
         None
     }
 
@@ -133,12 +133,12 @@ impl Group {
         gone: &[Arc<Member>],
         joining: Option<&Member>,
         rebalance: bool,
-        scene: &mut Scene<'_>,
+        cx: &mut ConsumerContext<'_>,
     ) -> classic::Group {
         let replaced = joining.and_then(|joining| self.static_members.get(joining.instance_id.as_deref()?));
         let pair = replaced.zip(joining).map(|(before, after)| (&**before, &*after.id));
-        self.tombstones(pair, &mut scene.records);
-        self.cancel_timers(scene.timers);
+        self.tombstones(pair, &mut cx.records);
+        self.cancel_timers(cx.timers);
         let leaves = |id: &Arc<str>| gone.iter().any(|gone| gone.id == *id) || replaced == Some(id);
         let stays = self.members.values().filter(|member| !leaves(&member.id)).map(|member| &**member);
         let members = stays.chain(joining).filter_map(|member| {
@@ -155,18 +155,18 @@ impl Group {
                 protocols: protocols
                     .map(|protocol| (protocol.name.as_str().into(), protocol.metadata.clone()))
                     .collect(),
-                assignment: said(listed, member.classic_metadata(), scene.topics),
+                assignment: said(listed, member.classic_metadata(), cx.topics),
                 is_new: false,
                 joining: None,
                 syncing: None,
             };
             Some((member.id.clone(), made))
         });
-        let mut group = classic::Group::from_members(self.id.clone(), self.epoch, members.collect(), scene.now);
-        scene.records.push(group.record(None));
-        // Nobody waits for anything yet: nothing is answered.
+        let mut group = classic::Group::from_members(self.id.clone(), self.epoch, members.collect(), cx.now);
+        cx.records.push(group.record(None));
+        // The new group has no pending requests, so there are no responses.
         let mut nothing = Effects::default();
-        let mut step = Step { now: scene.now, config: scene.config, timers: scene.timers, out: &mut nothing };
+        let mut step = ClassicContext { now: cx.now, config: cx.config, timers: cx.timers, out: &mut nothing };
         group.start_sessions(&mut step);
         if rebalance {
             group.prepare_rebalance(&mut step);
@@ -175,19 +175,19 @@ impl Group {
     }
 }
 
-enum Wrong {
+enum ConversionError {
     Malformed,
     UserData,
 }
 
 /// What a leader gave, by topic id; topics that are gone are left out.
-fn given(assignment: &Bytes, topics: &Topics) -> Result<Assignment, Wrong> {
+fn given(assignment: &Bytes, topics: &Topics) -> Result<Assignment, ConversionError> {
     if assignment.is_empty() {
         return Ok(Assignment::new());
     }
-    let said = consumer_protocol::read::<consumer_protocol::Assignment>(assignment).map_err(|_| Wrong::Malformed)?;
+    let said = consumer_protocol::read::<consumer_protocol::Assignment>(assignment).map_err(|_| ConversionError::Malformed)?;
     if said.user_data.is_some_and(|data| !data.is_empty()) {
-        return Err(Wrong::UserData);
+        return Err(ConversionError::UserData);
     }
     let known = said.assigned_partitions.into_iter().filter_map(|of| Some((topics.id(&of.topic)?, of.partitions)));
     Ok(known.map(|(topic, partitions)| (topic, partitions.into_iter().collect())).collect())

@@ -1,13 +1,14 @@
-//! A consumer group (KIP-848): the broker itself shares the topics out. Three epochs tell how far everybody is: the
-//! group's grows with every change of who is in it or what is read; the target assignment is made for one of them; and
-//! each member reaches it once it has given up what it must. What a member has is written down, so that nobody is given
-//! a partition that another still has. States and rules as Apache Kafka 4.3 has them:
+//! A consumer group (KIP-848): the broker itself shares the topics out. There are three epochs. The group epoch grows
+//! with every change of membership or subscriptions; the assignment epoch is the group epoch that the target assignment
+//! was computed for; a member's epoch reaches it after the member has revoked its partitions. Current assignments are
+//! persisted, so that no partition is assigned while another member owns it. States and rules as Apache Kafka 4.3 has
+//! them:
 //!
 //! ```text
 //!            a member joins           target is made           all members have reached it
 //!   Empty ──────────────────▶ Assigning ────────▶ Reconciling ─────────────────────────────▶ Stable
 //!     ▲                          ▲                                                             │
-//!     └──── nobody is left ──────┴───────── a member comes or goes, or topics change ──────────┘
+//!     └──── last one leaves ─────┴───────── a member comes or goes, or topics change ──────────┘
 //! ```
 //!
 //! Everything here but deadlines is in the log. Members may also speak the classic protocol (`classic_members`); a group
@@ -30,7 +31,7 @@ mod target;
 mod topics;
 
 pub use assign::Assignor;
-pub(crate) use classic_members::Joined;
+pub(crate) use classic_members::ClassicJoinResult;
 pub(crate) use heartbeat::check;
 pub(crate) use migration::check_upgrade;
 pub(crate) use topics::Topics;
@@ -45,7 +46,7 @@ use crate::record::Record;
 use crate::record::consumer::ConsumerGroupMetadataValue;
 use crate::record::membership::Change;
 use crate::timers::{Timer, Timers};
-use member::{Assignment, Held, Member, change};
+use member::{Assignment, EpochAssignment, Member, change};
 
 /// Where a group stands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -74,7 +75,7 @@ impl State {
 
 /// The topics that a pattern matched, and when.
 #[derive(Clone, Debug, Default, PartialEq)]
-struct Resolved {
+struct ResolvedPattern {
     topics: BTreeSet<String>,
     /// The metadata version it was matched at.
     version: i64,
@@ -83,7 +84,7 @@ struct Resolved {
 
 /// How often a topic is asked for: by name, and by patterns.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-struct Asked {
+struct SubscriptionCount {
     by_name: usize,
     by_pattern: usize,
 }
@@ -91,7 +92,7 @@ struct Asked {
 /// What a group is subscribed to.
 #[derive(Debug, Default)]
 struct Subscriptions {
-    topics: BTreeMap<String, Asked>,
+    topics: BTreeMap<String, SubscriptionCount>,
     /// How many members have each pattern.
     patterns: BTreeMap<Arc<str>, usize>,
     members: usize,
@@ -110,7 +111,7 @@ impl Subscriptions {
 }
 
 /// What a group's rules may touch besides the group.
-pub(crate) struct Scene<'a> {
+pub(crate) struct ConsumerContext<'a> {
     pub now: i64,
     pub config: &'a GroupConfig,
     pub topics: &'a Topics,
@@ -131,7 +132,7 @@ pub(crate) struct Group {
     target: BTreeMap<Arc<str>, Arc<Assignment>>,
     /// Who has which partition: the epoch of the member that has it or has yet to give it up.
     partition_epochs: HashMap<(Uuid, i32), i32>,
-    patterns: BTreeMap<Arc<str>, Resolved>,
+    patterns: BTreeMap<Arc<str>, ResolvedPattern>,
     /// How many members have each pattern.
     pattern_members: BTreeMap<Arc<str>, usize>,
     /// A record of key type 4 is in the log.
@@ -203,7 +204,7 @@ impl Group {
             || self.patterns.values().any(|resolved| resolved.topics.contains(topic))
     }
 
-    /// The topics that somebody reads.
+    /// The topics with at least one subscriber.
     fn subscribed_topics(&self) -> BTreeSet<&str> {
         let named = self.members.values().flat_map(|member| member.topics.iter());
         named.chain(self.patterns.values().flat_map(|resolved| &resolved.topics)).map(String::as_str).collect()
@@ -249,7 +250,7 @@ impl Group {
         member.topics.iter().chain(matched).map(String::as_str).collect()
     }
 
-    /// The epoch of whoever has the partition.
+    /// The epoch of the partition's current owner.
     fn partition_epoch(&self, topic: Uuid, partition: i32) -> Option<i32> {
         self.partition_epochs.get(&(topic, partition)).copied()
     }
@@ -311,18 +312,18 @@ impl Group {
             Some((before, after)) if &**id == before => after.to_owned(),
             _ => id.to_string(),
         };
-        let mut bury = |change_of: &mut dyn Iterator<Item = Change>| {
+        let mut tombstone = |change_of: &mut dyn Iterator<Item = Change>| {
             records.extend(change_of.map(|gone| change(&self.id, gone)));
         };
-        bury(&mut self.members.keys().map(|id| Change::Current(name(id), None)));
-        bury(&mut self.members.keys().map(|id| Change::Target(name(id), None)));
-        bury(&mut std::iter::once(Change::TargetEpoch(None)));
-        bury(&mut self.members.keys().map(|id| Change::Member(name(id), None)));
-        bury(&mut self.patterns.keys().map(|pattern| Change::Pattern(pattern.to_string(), None)));
-        bury(&mut [Change::Topics(None), Change::Epoch(None)].into_iter());
+        tombstone(&mut self.members.keys().map(|id| Change::Current(name(id), None)));
+        tombstone(&mut self.members.keys().map(|id| Change::Target(name(id), None)));
+        tombstone(&mut std::iter::once(Change::TargetEpoch(None)));
+        tombstone(&mut self.members.keys().map(|id| Change::Member(name(id), None)));
+        tombstone(&mut self.patterns.keys().map(|pattern| Change::Pattern(pattern.to_string(), None)));
+        tombstone(&mut [Change::Topics(None), Change::Epoch(None)].into_iter());
     }
 
-    /// Sessions of members found in the log begin when loading ends, and whoever has to give something up has all its time.
+    /// Starts the session timers after loading; members that must revoke partitions get a full rebalance timeout.
     pub fn start_sessions(&self, now: i64, config: &GroupConfig, topics: &Topics, timers: &mut Timers) {
         let session_ms = config.consumer_session_timeout_ms(topics.image(), &self.id);
         for member in self.members.values() {
@@ -354,6 +355,6 @@ impl Group {
 }
 
 /// The partitions one by one.
-fn places(held: &Held) -> impl Iterator<Item = (Uuid, i32)> {
+fn places(held: &EpochAssignment) -> impl Iterator<Item = (Uuid, i32)> {
     held.iter().flat_map(|(topic, partitions)| partitions.keys().map(move |partition| (*topic, *partition)))
 }

@@ -64,7 +64,7 @@ impl Group {
         }
     }
 
-    /// Checks who asks for offsets; whoever says nothing of itself may.
+    /// Validates the member of an OffsetFetch. Requests without member id and epoch are always allowed.
     pub fn check_fetch(&self, id: Option<&str>, epoch: i32) -> Result<(), CommitError> {
         if id.is_none() && epoch < 0 {
             return Ok(());

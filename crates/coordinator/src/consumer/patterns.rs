@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use super::member::{Member, change};
-use super::{Group, Resolved, Scene, UNCHANGED_TOPICS_MS, pattern};
+use super::{Group, ResolvedPattern, ConsumerContext, UNCHANGED_TOPICS_MS, pattern};
 use crate::error::ConsumerGroupError;
 use crate::limits::PATTERN_REST_MS;
 use crate::record::Record;
@@ -47,7 +47,7 @@ impl Group {
         &self,
         member: &Member,
         updated: &Member,
-        scene: &mut Scene<'_>,
+        cx: &mut ConsumerContext<'_>,
     ) -> Result<PatternChange, ConsumerGroupError> {
         let (before, after) = (member.pattern(), updated.pattern());
         let count = |pattern: &Arc<str>| self.pattern_members.get(pattern).copied().unwrap_or(0);
@@ -56,7 +56,7 @@ impl Group {
         if before != after {
             outcome = PatternChange::Unresolved;
             if let Some(before) = before.filter(|before| count(before) == 1) {
-                scene.records.push(change(&self.id, Change::Pattern(before.to_string(), None)));
+                cx.records.push(change(&self.id, Change::Pattern(before.to_string(), None)));
             }
             match after {
                 Some(after) if count(after) == 0 => {
@@ -77,26 +77,26 @@ impl Group {
         let timer = Timer::Patterns(self.id.clone());
         let last = self.patterns.values().next();
         let (last_at, last_version) = last.map_or((i64::MIN, 0), |last| (last.timestamp, last.version));
-        if scene.timers.has(&timer) || scene.now <= last_at.saturating_add(PATTERN_REST_MS) {
+        if cx.timers.has(&timer) || cx.now <= last_at.saturating_add(PATTERN_REST_MS) {
             return Ok(outcome);
         }
         let found = self.subscriptions(&[member], Some(updated)).patterns;
-        let interval_ms = i64::from(scene.config.consumer_regex_refresh_interval_ms);
+        let interval_ms = i64::from(cx.config.consumer_regex_refresh_interval_ms);
         look_up |= found.len() != self.patterns.len()
-            || last_version < scene.topics.grown_at
-            || scene.now > last_at.saturating_add(interval_ms);
+            || last_version < cx.topics.grown_at
+            || cx.now > last_at.saturating_add(interval_ms);
         if look_up && !found.is_empty() {
-            scene.timers.set(timer, scene.now);
+            cx.timers.set(timer, cx.now);
         }
         Ok(outcome)
     }
 
     /// Looks up the topics of all patterns. If they are others than before, the group moves on.
-    pub(crate) fn resolve_patterns(&mut self, scene: &mut Scene<'_>) {
+    pub(crate) fn resolve_patterns(&mut self, cx: &mut ConsumerContext<'_>) {
         let mut found = self.subscriptions(&[], None);
         let mut moves_on = false;
         for pattern in self.pattern_members.keys() {
-            let topics = pattern::matching(pattern, scene.topics);
+            let topics = pattern::matching(pattern, cx.topics);
             let before = self.patterns.get(pattern).map(|resolved| &resolved.topics);
             if before.map_or(!topics.is_empty(), |before| *before != topics) {
                 moves_on = true;
@@ -109,20 +109,20 @@ impl Group {
                     found.topics.entry(topic.clone()).or_default().by_pattern += 1;
                 }
             }
-            let resolved = Resolved { topics, version: scene.topics.version(), timestamp: scene.now };
-            scene.records.push(self.pattern_record(pattern, resolved));
+            let resolved = ResolvedPattern { topics, version: cx.topics.version(), timestamp: cx.now };
+            cx.records.push(self.pattern_record(pattern, resolved));
         }
         found.topics.retain(|_, asked| asked.by_name + asked.by_pattern > 0);
-        let hash = scene.topics.hash(found.topics.keys().map(String::as_str));
+        let hash = cx.topics.hash(found.topics.keys().map(String::as_str));
         if moves_on || hash != self.metadata_hash {
             let epoch = self.epoch.saturating_add(1);
-            scene.records.push(self.epoch_record(epoch, hash));
-            self.checked_until = scene.now.saturating_add(UNCHANGED_TOPICS_MS);
+            cx.records.push(self.epoch_record(epoch, hash));
+            self.checked_until = cx.now.saturating_add(UNCHANGED_TOPICS_MS);
             self.checked_epoch = epoch;
         }
     }
 
-    fn pattern_record(&self, pattern: &str, resolved: Resolved) -> Record {
+    fn pattern_record(&self, pattern: &str, resolved: ResolvedPattern) -> Record {
         let value = ConsumerGroupRegularExpressionValue {
             topics: resolved.topics.into_iter().collect(),
             version: resolved.version,

@@ -1,13 +1,13 @@
-//! One member's way from what it has to what it is to have: first it gives up what is not its own any more, and shows that
-//! it has; then it gets what nobody else has; what others have yet to give up it gets later.
+//! Reconciles a member with its target assignment: it first revokes partitions and acknowledges that, then receives the
+//! unowned ones, and the rest as other members release them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use uuid::Uuid;
 
-use super::member::{Assignment, Held, Member, MemberState};
-use super::{Group, Scene, places};
+use super::member::{Assignment, EpochAssignment, Member, MemberState};
+use super::{Group, ConsumerContext, places};
 use crate::error::ConsumerGroupError;
 use crate::timers::Timer;
 
@@ -20,7 +20,7 @@ pub(super) struct Goal {
 }
 
 /// The partitions that a request says the member has; none if it does not say.
-pub(super) type Owned = Option<BTreeMap<Uuid, BTreeSet<i32>>>;
+pub(super) type OwnedPartitions = Option<BTreeMap<Uuid, BTreeSet<i32>>>;
 
 impl Group {
     /// Brings the member a step further, if there is one to make.
@@ -28,28 +28,28 @@ impl Group {
         &self,
         member: Member,
         goal: &Goal,
-        owned: &Owned,
-        scene: &mut Scene<'_>,
+        owned: &OwnedPartitions,
+        cx: &mut ConsumerContext<'_>,
     ) -> Result<Member, ConsumerGroupError> {
         if !goal.resubscribed && member.is_reconciled_to(goal.epoch) {
             return Ok(member);
         }
-        let next = Step { group: self, member: &member, goal, owned, scene }.next()?;
+        let next = Reconciliation { group: self, member: &member, goal, owned, cx }.next()?;
         if next == member {
             return Ok(member);
         }
-        scene.records.push(next.current_record(&self.id));
+        cx.records.push(next.current_record(&self.id));
         if next.classic.is_none() {
             if next.state == MemberState::Unrevoked {
-                self.start_rebalance(&next, scene.now, scene.timers);
+                self.start_rebalance(&next, cx.now, cx.timers);
             } else {
-                scene.timers.cancel(&Timer::MemberRebalance(self.id.clone(), next.id.clone()));
+                cx.timers.cancel(&Timer::MemberRebalance(self.id.clone(), next.id.clone()));
             }
         }
         Ok(next)
     }
 
-    /// Whether the member waits for partitions that somebody else still has.
+    /// Whether the member waits for partitions that another member still owns.
     pub(super) fn waits_for_others(&self, member: &Member) -> bool {
         let target = self.target.get(&member.id);
         let wanted = target.into_iter().flat_map(|target| target.iter());
@@ -61,15 +61,15 @@ impl Group {
     }
 }
 
-struct Step<'a, 'b> {
+struct Reconciliation<'a, 'b> {
     group: &'a Group,
     member: &'a Member,
     goal: &'a Goal,
-    owned: &'a Owned,
-    scene: &'a Scene<'b>,
+    owned: &'a OwnedPartitions,
+    cx: &'a ConsumerContext<'b>,
 }
 
-impl Step<'_, '_> {
+impl Reconciliation<'_, '_> {
     fn next(&self) -> Result<Member, ConsumerGroupError> {
         let member = self.member;
         Ok(match member.state {
@@ -89,17 +89,17 @@ impl Step<'_, '_> {
     }
 
     /// Whether the member has, or does not say that it has not, any of these.
-    fn still_has(&self, held: &Held) -> bool {
+    fn still_has(&self, held: &EpochAssignment) -> bool {
         let Some(owned) = self.owned else { return true };
         places(held).any(|(topic, at)| owned.get(&topic).is_some_and(|partitions| partitions.contains(&at)))
     }
 
     fn subscribed(&self) -> BTreeSet<Uuid> {
         let topics = self.group.topics_of(self.member);
-        topics.into_iter().filter_map(|topic| self.scene.topics.id(topic)).collect()
+        topics.into_iter().filter_map(|topic| self.cx.topics.id(topic)).collect()
     }
 
-    fn moved_to(&self, epoch: i32, state: MemberState, assigned: Held, revoking: Held) -> Member {
+    fn moved_to(&self, epoch: i32, state: MemberState, assigned: EpochAssignment, revoking: EpochAssignment) -> Member {
         Member {
             state,
             previous_epoch: self.member.epoch,
@@ -136,7 +136,7 @@ impl Step<'_, '_> {
     fn towards(&self, epoch: i32) -> Member {
         let subscribed = self.subscribed();
         let none = (BTreeSet::new(), BTreeMap::new());
-        let (mut kept, mut revoking, mut gained) = (Held::new(), Held::new(), Vec::new());
+        let (mut kept, mut revoking, mut gained) = (EpochAssignment::new(), EpochAssignment::new(), Vec::new());
         let mut unreleased = false;
         let topics: BTreeSet<Uuid> = self.goal.target.keys().chain(self.member.assigned.keys()).copied().collect();
         for topic in topics {
@@ -162,6 +162,6 @@ impl Step<'_, '_> {
             kept.entry(topic).or_default().insert(at, self.goal.epoch);
         }
         let state = if unreleased { MemberState::Unreleased } else { MemberState::Stable };
-        self.moved_to(self.goal.epoch, state, kept, Held::new())
+        self.moved_to(self.goal.epoch, state, kept, EpochAssignment::new())
     }
 }

@@ -1,9 +1,9 @@
-//! What the log says of a group. A compacted log may have lost the beginning of a story: nothing is taken for granted.
+//! What the log says of a group. A compacted log may have lost the beginning of a scenario: nothing is taken for granted.
 
 use std::sync::Arc;
 
 use super::member::{Assignment, Member};
-use super::{Group, Resolved};
+use super::{Group, ResolvedPattern};
 use crate::record::membership::Change;
 
 /// The epoch and time of a target assignment that is gone.
@@ -47,7 +47,7 @@ impl Group {
             }
             Change::Pattern(pattern, Some(value)) => {
                 let topics = value.topics.iter().cloned().collect();
-                let resolved = Resolved { topics, version: value.version, timestamp: value.timestamp };
+                let resolved = ResolvedPattern { topics, version: value.version, timestamp: value.timestamp };
                 self.patterns.insert(pattern.as_str().into(), resolved);
             }
             Change::Pattern(pattern, None) => _ = self.patterns.remove(pattern.as_str()),

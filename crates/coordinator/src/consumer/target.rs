@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 
-use super::assign::{Asking, Assignor, Task};
-use super::java_order::{self, Hashed};
+use super::assign::{MemberSpec, Assignor, Task};
+use super::java_order::{self, JavaHash};
 use super::member::{Assignment, Member, change};
-use super::{Group, Scene};
+use super::{Group, ConsumerContext};
 use crate::error::ConsumerGroupError;
 use crate::record::Record;
 use crate::record::consumer::{
@@ -26,47 +26,47 @@ impl Group {
         before: &Member,
         member: &Member,
         uniform: Option<bool>,
-        scene: &mut Scene<'_>,
+        cx: &mut ConsumerContext<'_>,
     ) -> Result<(i32, Arc<Assignment>), ConsumerGroupError> {
-        let interval_ms = scene.config.consumer_assignment_interval_ms(scene.topics.image(), &self.id);
+        let interval_ms = cx.config.consumer_assignment_interval_ms(cx.topics.image(), &self.id);
         let rested = self.target_made_at == 0
             || interval_ms == 0
-            || scene.now >= self.target_made_at.saturating_add(interval_ms.into());
+            || cx.now >= self.target_made_at.saturating_add(interval_ms.into());
         if self.target_epoch >= epoch || !rested {
             return Ok((self.target_epoch, self.target_of(member)));
         }
-        let assignor = self.preferred_assignor(Some((before, member))).unwrap_or(scene.config.default_assignor());
+        let assignor = self.preferred_assignor(Some((before, member))).unwrap_or(cx.config.default_assignor());
         let uniform = uniform.unwrap_or_else(|| self.subscriptions(&[], None).is_uniform());
-        let task = self.task(member, uniform, scene);
+        let task = self.task(member, uniform, cx);
         let made = assignor.assign(&task).map_err(|error| ConsumerGroupError::Assignor { epoch, error })?;
         let mut own = Arc::default();
         for (asking, target) in task.members.iter().zip(made) {
             if self.target.get(&asking.id).is_none_or(|known| **known != target) {
-                scene.records.push(target_record(&self.id, &asking.id, &target));
+                cx.records.push(target_record(&self.id, &asking.id, &target));
             }
             if asking.id == member.id {
                 own = Arc::new(target);
             }
         }
-        scene.records.push(target_epoch_record(&self.id, epoch, scene.now));
+        cx.records.push(target_epoch_record(&self.id, epoch, cx.now));
         Ok((epoch, own))
     }
 
     /// The members as they will be, in the order in which Apache Kafka's assignors see them.
-    fn task(&self, member: &Member, uniform: bool, scene: &Scene<'_>) -> Task {
+    fn task(&self, member: &Member, uniform: bool, cx: &ConsumerContext<'_>) -> Task {
         let replaced = member.instance_id.as_ref().and_then(|instance| self.static_members.get(instance));
         let replaced = replaced.filter(|id| **id != member.id);
         let asking = |member: &Member, target: Arc<Assignment>| {
             let names = self.topics_in_java_order(member);
-            Asking {
+            MemberSpec {
                 id: member.id.clone(),
                 instance_id: member.instance_id.clone(),
                 asked: names.len(),
-                topics: names.into_iter().filter_map(|name| scene.topics.id(name)).collect(),
+                topics: names.into_iter().filter_map(|name| cx.topics.id(name)).collect(),
                 has: target,
             }
         };
-        let mut members: BTreeMap<&Arc<str>, Asking> = BTreeMap::new();
+        let mut members: BTreeMap<&Arc<str>, MemberSpec> = BTreeMap::new();
         for (id, known) in &self.members {
             members.insert(id, asking(known, self.target.get(id).cloned().unwrap_or_default()));
         }
@@ -75,10 +75,10 @@ impl Group {
             members.remove(replaced);
         }
         members.insert(&member.id, asking(member, self.target_of(member)));
-        let mut members: Vec<Asking> = members.into_values().collect();
+        let mut members: Vec<MemberSpec> = members.into_values().collect();
         java_order::sort(&mut members, table, |asking| asking.id.java_hash());
         let counts = members.iter().flat_map(|asking| &asking.topics);
-        let partitions = counts.map(|topic| (*topic, scene.topics.partition_count(*topic).unwrap_or(0))).collect();
+        let partitions = counts.map(|topic| (*topic, cx.topics.partition_count(*topic).unwrap_or(0))).collect();
         Task { members, uniform, partitions, owners: self.owners() }
     }
 

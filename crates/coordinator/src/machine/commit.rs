@@ -12,11 +12,11 @@ use andiron_protocol::messages::{
 use andiron_replication::machine::Ticket;
 
 use super::GroupCoordinator;
-use crate::classic::{State, Step};
+use crate::classic::{State, ClassicContext};
 use crate::effects::{Effects, GroupOffsets, RequestContext, Response};
 use crate::error::{CommitError, GroupError, MemberError};
 use crate::limits::EXPIRED_OFFSETS_PER_CALL_MAX;
-use crate::offsets::Committed;
+use crate::offsets::CommittedOffset;
 use crate::record::Record;
 use crate::record::classic::{OffsetCommitKey, OffsetCommitValue};
 use crate::timers::Timer;
@@ -43,7 +43,7 @@ impl GroupCoordinator {
         };
         let mut topics = Vec::with_capacity(request.topics.len());
         for topic in &request.topics {
-            // The version of the value that has an expiry has no id: nobody would know it after a restart.
+            // The record version with an expiry timestamp has no topic id, so the id would be lost at a restart.
             let topic_id = if expire_timestamp == DEFAULT_TIMESTAMP { topic.topic_id } else { Uuid::nil() };
             let mut partitions = Vec::with_capacity(topic.partitions.len());
             for partition in &topic.partitions {
@@ -120,7 +120,7 @@ impl GroupCoordinator {
         if group.state == State::CompletingRebalance {
             return Err(CommitError::RebalanceInProgress);
         }
-        group.seen_committing(member, &mut Step { now, config, timers, out });
+        group.seen_committing(member, &mut ClassicContext { now, config, timers, out });
         Ok(())
     }
 
@@ -178,7 +178,7 @@ impl GroupCoordinator {
         }
     }
 
-    /// Consumers only mind for the topics they read; of other members nobody knows what they use.
+    /// Consumers block deletion only for their subscribed topics; for other protocol types the subscription is unknown.
     fn check_offset_delete(&self, request: &OffsetDeleteRequest) -> Result<(), GroupError> {
         if request.group_id.is_empty() {
             return Err(GroupError::InvalidGroupId);
@@ -215,25 +215,25 @@ impl GroupCoordinator {
                 }
             }
             if !kept {
-                self.bury_if_empty(id, out);
+                self.tombstone_if_empty(id, out);
             }
         }
         self.timers.set(Timer::Cleanup, again_at);
     }
 
-    fn bury_if_empty(&self, id: &str, out: &mut Effects) {
-        out.records.append(&mut self.bury_empty_consumer_group(id));
+    fn tombstone_if_empty(&self, id: &str, out: &mut Effects) {
+        out.records.append(&mut self.tombstone_empty_consumer_group(id));
         if self.groups.get(id).is_some_and(|group| group.state == State::Empty && group.pending.is_empty()) {
             out.records.push(Record::group_tombstone(id));
         }
     }
 
-    fn has_expired(&self, group: &str, topic: &str, offset: &Committed, now: i64) -> bool {
+    fn has_expired(&self, group: &str, topic: &str, offset: &CommittedOffset, now: i64) -> bool {
         if self.is_subscribed_to(group, topic) {
             return false;
         }
-        // Since when nobody needs it: since the group is empty, or, of consumers that still read other topics and of
-        // groups that only keep offsets, since the commit.
+        // Retention counts from when the group became empty. For unsubscribed topics and for groups without membership
+        // it counts from the commit.
         let since = match self.groups.get(group) {
             None => offset.commit_timestamp,
             Some(group) => match group.state {

@@ -13,8 +13,8 @@ use andiron_replication::machine::Ticket;
 use bytes::Bytes;
 
 use super::{GroupCoordinator, NO_OPERATIONS};
-use crate::classic::{self, Joiner, State, Waiting};
-use crate::consumer::{self, Group, Joined, Scene};
+use crate::classic::{self, Joiner, State, PendingRequest};
+use crate::consumer::{self, Group, ClassicJoinResult, ConsumerContext};
 use crate::effects::{Effects, RequestContext, Response, text};
 use crate::error::{ConsumerGroupError, HeartbeatError, JoinError, SyncError};
 use crate::record::Record;
@@ -39,7 +39,7 @@ impl GroupCoordinator {
             if LEAVING.contains(&request.member_epoch) {
                 self.leave_consumer_group(now, request, out)
             } else {
-                self.beat_consumer_group(now, context, request, out)
+                self.try_consumer_heartbeat(now, context, request, out)
             }
         });
         let answer = answer.unwrap_or_else(|error| {
@@ -50,7 +50,7 @@ impl GroupCoordinator {
         out.parked.push((ticket, Response::ConsumerGroupHeartbeat(answer)));
     }
 
-    fn beat_consumer_group(
+    fn try_consumer_heartbeat(
         &mut self,
         now: i64,
         context: &RequestContext,
@@ -58,12 +58,12 @@ impl GroupCoordinator {
         out: &mut Effects,
     ) -> Result<ConsumerGroupHeartbeatResponse, ConsumerGroupError> {
         let Self { groups, consumer_groups, config, topics, timers, .. } = self;
-        let mut scene = Scene { now, config, topics, timers, records: Vec::new() };
+        let mut cx = ConsumerContext { now, config, topics, timers, records: Vec::new() };
         let id = request.group_id.as_str();
         let joins = request.member_epoch == JOINING;
         if let Some(group) = consumer_groups.get_mut(id) {
-            let answer = group.heartbeat(context, request, &mut scene)?;
-            out.records.append(&mut scene.records);
+            let answer = group.heartbeat(context, request, &mut cx)?;
+            out.records.append(&mut cx.records);
             return Ok(answer);
         }
         let classic = groups.get_mut(id);
@@ -73,19 +73,19 @@ impl GroupCoordinator {
             None => Group::new(id.into()),
             // Offsets stay; only the group's own record goes.
             Some(classic) if classic.state == State::Empty => {
-                scene.records.push(Record::group_tombstone(id));
+                cx.records.push(Record::group_tombstone(id));
                 Group::new(id.into())
             }
             Some(classic) => {
-                consumer::check_upgrade(classic, scene.config)?;
-                let made = Group::from_classic(classic, scene.topics)?;
-                scene.records.push(Record::group_tombstone(id));
-                made.establish(&mut scene);
+                consumer::check_upgrade(classic, cx.config)?;
+                let made = Group::from_classic(classic, cx.topics)?;
+                cx.records.push(Record::group_tombstone(id));
+                made.establish(&mut cx);
                 made
             }
         };
-        let answer = made.heartbeat(context, request, &mut scene)?;
-        out.records.append(&mut scene.records);
+        let answer = made.heartbeat(context, request, &mut cx)?;
+        out.records.append(&mut cx.records);
         if let Some(classic) = classic {
             out.replies.extend(classic.call_back());
         }
@@ -101,15 +101,15 @@ impl GroupCoordinator {
         let Self { consumer_groups, config, topics, timers, converted, groups, .. } = self;
         let id = request.group_id.as_str();
         let group = consumer_groups.get(id).ok_or_else(|| missing(id, groups.contains_key(id)))?;
-        let mut scene = Scene { now, config, topics, timers, records: Vec::new() };
+        let mut cx = ConsumerContext { now, config, topics, timers, records: Vec::new() };
         let (member, answer) = group.leaver(request)?;
         let [_, for_a_while] = LEAVING;
         if request.member_epoch == for_a_while {
-            group.leave_for_a_while(&member, &mut scene);
-        } else if let Some(classic) = group.remove(&[member], &mut scene) {
+            group.leave_for_a_while(&member, &mut cx);
+        } else if let Some(classic) = group.remove(&[member], &mut cx) {
             converted.insert(group.id.clone(), classic);
         }
-        out.records.append(&mut scene.records);
+        out.records.append(&mut cx.records);
         Ok(answer)
     }
 
@@ -124,23 +124,23 @@ impl GroupCoordinator {
     ) -> Option<Result<(), JoinError>> {
         let Self { consumer_groups, config, topics, timers, converted, .. } = self;
         let group = consumer_groups.get_mut(group).filter(|group| !group.is_empty())?;
-        let mut scene = Scene { now, config, topics, timers, records: Vec::new() };
-        let joined = match group.join_classic(joiner, context.random, &mut scene) {
+        let mut cx = ConsumerContext { now, config, topics, timers, records: Vec::new() };
+        let joined = match group.join_classic(joiner, context.random, &mut cx) {
             Ok(joined) => joined,
             Err(error) => return Some(Err(error)),
         };
         match joined {
-            Joined::WithId(id) => {
+            ClassicJoinResult::WithId(id) => {
                 let code = JoinError::MemberIdRequired.code().code();
                 out.replies.push(classic::join_error(joiner.to, &id, code));
             }
-            Joined::In { id, generation, protocol, downgraded } => {
+            ClassicJoinResult::In { id, generation, protocol, downgraded } => {
                 let answer = JoinGroupResponse::default()
                     .with_member_id(text(&id))
                     .with_generation_id(generation)
                     .with_protocol_type(Some(text(classic::CONSUMER)))
                     .with_protocol_name(Some(text(&protocol)));
-                out.records.append(&mut scene.records);
+                out.records.append(&mut cx.records);
                 out.parked.push((joiner.to.ticket, Response::JoinGroup(answer)));
                 if let Some(classic) = downgraded {
                     converted.insert(group.id.clone(), *classic);
@@ -150,8 +150,8 @@ impl GroupCoordinator {
         Some(Ok(()))
     }
 
-    /// The records that bury an empty consumer group, in whose place a classic one comes.
-    pub(super) fn bury_empty_consumer_group(&self, group: &str) -> Vec<Record> {
+    /// Returns the tombstones of an empty consumer group that a classic group replaces.
+    pub(super) fn tombstone_empty_consumer_group(&self, group: &str) -> Vec<Record> {
         let mut records = Vec::new();
         if let Some(group) = self.consumer_groups.get(group).filter(|group| group.is_empty()) {
             group.tombstones(None, &mut records);
@@ -163,12 +163,12 @@ impl GroupCoordinator {
     pub(super) fn sync_consumer_group(
         &mut self,
         now: i64,
-        to: Waiting,
+        to: PendingRequest,
         request: &SyncGroupRequest,
         out: &mut Effects,
     ) -> Option<Result<(), SyncError>> {
-        let (group, mut scene) = self.consumer_scene(now, &request.group_id)?;
-        Some(group.sync_classic(request, &mut scene).map(|assignment: Bytes| {
+        let (group, mut cx) = self.consumer_context(now, &request.group_id)?;
+        Some(group.sync_classic(request, &mut cx).map(|assignment: Bytes| {
             let answer = SyncGroupResponse::default()
                 .with_protocol_type(request.protocol_type.clone())
                 .with_protocol_name(request.protocol_name.clone())
@@ -178,13 +178,13 @@ impl GroupCoordinator {
     }
 
     /// A Heartbeat of a classic member of a consumer group. None if there is no such group.
-    pub(super) fn beat_as_classic(
+    pub(super) fn heartbeat_as_classic(
         &mut self,
         now: i64,
         request: &HeartbeatRequest,
     ) -> Option<Result<(), HeartbeatError>> {
-        let (group, mut scene) = self.consumer_scene(now, &request.group_id)?;
-        Some(group.beat_classic(request, &mut scene))
+        let (group, mut cx) = self.consumer_context(now, &request.group_id)?;
+        Some(group.classic_heartbeat(request, &mut cx))
     }
 
     /// A LeaveGroup that names members of a consumer group. None if there is no such group.
@@ -196,7 +196,7 @@ impl GroupCoordinator {
     ) -> Option<Vec<MemberResponse>> {
         let Self { consumer_groups, config, topics, timers, converted, .. } = self;
         let group = consumer_groups.get(&**request.group_id)?;
-        let mut scene = Scene { now, config, topics, timers, records: Vec::new() };
+        let mut cx = ConsumerContext { now, config, topics, timers, records: Vec::new() };
         let mut leaving: Vec<Arc<_>> = Vec::new();
         let mut answers = Vec::with_capacity(request.members.len());
         for one in &request.members {
@@ -213,17 +213,17 @@ impl GroupCoordinator {
                     .with_error_code(outcome.err().map_or(0, |error| error.code().code())),
             );
         }
-        if let Some(classic) = group.remove(&leaving, &mut scene) {
+        if let Some(classic) = group.remove(&leaving, &mut cx) {
             converted.insert(group.id.clone(), classic);
         }
-        out.records.append(&mut scene.records);
+        out.records.append(&mut cx.records);
         Some(answers)
     }
 
-    fn consumer_scene(&mut self, now: i64, group: &str) -> Option<(&Group, Scene<'_>)> {
+    fn consumer_context(&mut self, now: i64, group: &str) -> Option<(&Group, ConsumerContext<'_>)> {
         let Self { consumer_groups, config, topics, timers, .. } = self;
         let group = consumer_groups.get(group)?;
-        Some((group, Scene { now, config, topics, timers, records: Vec::new() }))
+        Some((group, ConsumerContext { now, config, topics, timers, records: Vec::new() }))
     }
 
     /// A deadline of a member of a consumer group has come.
@@ -242,20 +242,20 @@ impl GroupCoordinator {
             _ => group.member(id),
         };
         let Some(member) = member.cloned() else { return };
-        let mut scene = Scene { now, config, topics, timers, records: Vec::new() };
-        if let Some(classic) = group.remove(&[member], &mut scene) {
+        let mut cx = ConsumerContext { now, config, topics, timers, records: Vec::new() };
+        if let Some(classic) = group.remove(&[member], &mut cx) {
             converted.insert(group.id.clone(), classic);
         }
-        out.records.append(&mut scene.records);
+        out.records.append(&mut cx.records);
     }
 
     /// The topics of a group's patterns are to be looked up.
     pub(super) fn patterns_due(&mut self, group: &str, now: i64, out: &mut Effects) {
         let Self { consumer_groups, config, topics, timers, .. } = self;
         let Some(group) = consumer_groups.get_mut(group) else { return };
-        let mut scene = Scene { now, config, topics, timers, records: Vec::new() };
-        group.resolve_patterns(&mut scene);
-        out.records.append(&mut scene.records);
+        let mut cx = ConsumerContext { now, config, topics, timers, records: Vec::new() };
+        group.resolve_patterns(&mut cx);
+        out.records.append(&mut cx.records);
     }
 
     pub(super) fn describe_consumer_groups(

@@ -101,7 +101,7 @@ impl GroupCoordinator {
                 (_, Some(group)) if !group.is_empty() => Err(GroupError::NotEmpty),
                 (classic, _) => {
                     self.offsets.tombstones_of_group(id, &mut out.records);
-                    out.records.append(&mut self.bury_empty_consumer_group(id));
+                    out.records.append(&mut self.tombstone_empty_consumer_group(id));
                     out.records.extend(classic.map(|group| Record::group_tombstone(&group.id)));
                     Ok(())
                 }

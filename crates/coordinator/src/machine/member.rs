@@ -7,7 +7,7 @@ use andiron_protocol::messages::{
 use andiron_replication::machine::Ticket;
 
 use super::GroupCoordinator;
-use crate::classic::{Group, Joiner, Step, Waiting, join_error, sync_error};
+use crate::classic::{Group, Joiner, ClassicContext, PendingRequest, join_error, sync_error};
 use crate::effects::{Effects, RequestContext, Response};
 use crate::error::{GroupError, HeartbeatError, JoinError, MemberError, SyncError};
 
@@ -51,8 +51,8 @@ impl GroupCoordinator {
         if let Some(outcome) = self.join_consumer_group(now, &request.group_id, joiner, context, out) {
             return outcome;
         }
-        out.records.append(&mut self.bury_empty_consumer_group(&request.group_id));
-        let buried = out.records.len();
+        out.records.append(&mut self.tombstone_empty_consumer_group(&request.group_id));
+        let deletions = out.records.len();
         let Self { groups, config, timers, .. } = self;
         let id: std::sync::Arc<str> = (&**request.group_id).into();
         let is_new = !groups.contains_key(&id);
@@ -61,8 +61,8 @@ impl GroupCoordinator {
             return Err(MemberError::UnknownMember.into());
         }
         let group = groups.entry(id.clone()).or_insert_with(|| Group::new(id, now));
-        group.join(joiner, &mut Step { now, config, timers, out });
-        if is_new && out.records.len() == buried {
+        group.join(joiner, &mut ClassicContext { now, config, timers, out });
+        if is_new && out.records.len() == deletions {
             out.records.push(group.empty_record());
         }
         Ok(())
@@ -76,7 +76,7 @@ impl GroupCoordinator {
         request: &SyncGroupRequest,
         out: &mut Effects,
     ) {
-        let to = Waiting { ticket, version: context.api_version };
+        let to = PendingRequest { ticket, version: context.api_version };
         let nameless = to.version >= SYNC_NAMES_PROTOCOL_VERSION
             && (request.protocol_type.is_none() || request.protocol_name.is_none());
         let error = if request.group_id.is_empty() {
@@ -84,7 +84,7 @@ impl GroupCoordinator {
         } else if nameless {
             SyncError::InconsistentProtocol
         } else if let Some(group) = self.groups.get_mut(&**request.group_id) {
-            group.sync(to, request, &mut Step { now, config: &self.config, timers: &mut self.timers, out });
+            group.sync(to, request, &mut ClassicContext { now, config: &self.config, timers: &mut self.timers, out });
             return;
         } else {
             match self.sync_consumer_group(now, to, request, out) {
@@ -100,9 +100,9 @@ impl GroupCoordinator {
         let outcome = if request.group_id.is_empty() {
             Err(HeartbeatError::InvalidGroupId)
         } else if let Some(group) = self.groups.get_mut(&**request.group_id) {
-            group.heartbeat(request, &mut Step { now, config: &self.config, timers: &mut self.timers, out })
+            group.heartbeat(request, &mut ClassicContext { now, config: &self.config, timers: &mut self.timers, out })
         } else {
-            self.beat_as_classic(now, request).unwrap_or(Err(MemberError::UnknownMember.into()))
+            self.heartbeat_as_classic(now, request).unwrap_or(Err(MemberError::UnknownMember.into()))
         };
         let code = outcome.err().map_or(0, |error| error.code().code());
         out.replies.push((ticket, Response::Heartbeat(HeartbeatResponse::default().with_error_code(code))));
@@ -127,11 +127,11 @@ impl GroupCoordinator {
         } else {
             let members = match self.groups.get_mut(&**request.group_id) {
                 Some(group) => {
-                    group.leave(&request, &mut Step { now, config: &self.config, timers: &mut self.timers, out })
+                    group.leave(&request, &mut ClassicContext { now, config: &self.config, timers: &mut self.timers, out })
                 }
                 None => {
                     let left = self.leave_as_classic(now, &request, out);
-                    left.unwrap_or_else(|| crate::classic::nobody_left(&request))
+                    left.unwrap_or_else(|| crate::classic::all_members_unknown(&request))
                 }
             };
             if one_only {

@@ -1,7 +1,7 @@
 //! The records of KIP-848 groups, in the notation of `protocol::schema`.
 
 use andiron_protocol::message;
-use andiron_protocol::schema::{At, Bytes, Json, SchemaError, ToJson, Uuid, Wire, get_uvarint, put_uvarint};
+use andiron_protocol::schema::{SchemaVersion, Bytes, Json, SchemaError, ToJson, Uuid, Wire, get_uvarint, put_uvarint};
 
 message! {
     /// The key of record type 3.
@@ -189,11 +189,11 @@ impl ToJson for MaybeClassicMember {
 }
 
 impl Wire for MaybeClassicMember {
-    fn put(&self, at: At, out: &mut Vec<u8>) -> Result<(), SchemaError> {
+    fn put(&self, at: SchemaVersion, out: &mut Vec<u8>) -> Result<(), SchemaError> {
         put_uvarint(u32::from(self.0.is_some()), out);
         self.0.as_ref().map_or(Ok(()), |member| member.put(at, out))
     }
-    fn get(at: At, from: &mut &[u8]) -> Result<Self, SchemaError> {
+    fn get(at: SchemaVersion, from: &mut &[u8]) -> Result<Self, SchemaError> {
         Ok(Self(match get_uvarint(from)? {
             0 => None,
             _ => Some(ConsumerGroupMemberMetadataClassicMemberMetadata::get(at, from)?),

@@ -20,7 +20,7 @@ message! {
     pub struct ShareSnapshotValue(versions 0..=0, flexible 0..) {
         /// Raised with each snapshot.
         snapshot_epoch: i32 [0..],
-        /// Raised when the group begins anew.
+        /// Incremented when the share state is reinitialized.
         state_epoch: i32 [0..],
         /// The epoch of the share partition's leader.
         leader_epoch: i32 [0..],

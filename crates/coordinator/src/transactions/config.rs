@@ -13,7 +13,7 @@ pub struct TransactionConfig {
     pub expiry_check_interval_ms: i64,
     /// `add.partitions.to.txn.retry.backoff.max.ms`: how long a partition that a Produce adds waits for the producer's last
     /// transaction to complete.
-    pub add_partitions_patience_ms: i64,
+    pub add_partitions_timeout_ms: i64,
 }
 
 impl Default for TransactionConfig {
@@ -23,7 +23,7 @@ impl Default for TransactionConfig {
             id_expiration_ms: 604_800_000,
             abort_check_interval_ms: 10_000,
             expiry_check_interval_ms: 3_600_000,
-            add_partitions_patience_ms: 100,
+            add_partitions_timeout_ms: 100,
         }
     }
 }

@@ -10,7 +10,7 @@ use super::record::TransactionRecord;
 use super::state::{Transaction, TransactionState};
 
 /// A partition of a topic.
-pub type Partition = (Arc<str>, i32);
+pub type TopicPartition = (Arc<str>, i32);
 
 /// A producer at one of its epochs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,7 +67,7 @@ pub struct InitProducerId {
     pub timeout_ms: i32,
     /// The id and epoch that it has, if it goes on after an error (KIP-360).
     pub expected: Option<Producer>,
-    /// A producer id that nobody has: not given at first, as it is rarely needed ([`Response::NeedsProducerId`]).
+    /// An unused producer id. It is rarely needed, so it is supplied only after [`Response::NeedsProducerId`].
     pub fresh_producer_id: Option<i64>,
 }
 
@@ -79,7 +79,7 @@ pub struct AddPartitions {
     /// Who asks.
     pub producer: Producer,
     /// The partitions.
-    pub partitions: BTreeSet<Partition>,
+    pub partitions: BTreeSet<TopicPartition>,
     /// The client's version of transactions.
     pub client_version: i16,
     /// Whether to say only if they are in the transaction.
@@ -126,17 +126,17 @@ pub struct Markers {
     /// Whether it took effect.
     pub commit: bool,
     /// Where to write them.
-    pub partitions: BTreeSet<Partition>,
-    /// The version of transactions by which a leader judges the epoch.
+    pub partitions: BTreeSet<TopicPartition>,
+    /// The transaction version that determines how the marker's epoch is validated.
     pub transaction_version: i16,
 }
 
 /// A transaction as DescribeTransactions shows it.
-pub type Described = Transaction;
+pub type TransactionDescription = Transaction;
 
 /// A transaction as ListTransactions shows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Listed {
+pub struct TransactionListing {
     /// Its id.
     pub transactional_id: Arc<str>,
     /// Its producer.
@@ -153,16 +153,16 @@ pub enum Response {
     /// The request needs a producer id: it is to be asked again with one. Nothing has happened.
     NeedsProducerId,
     /// The partitions are in the transaction; or those that are not, if they were to be verified.
-    AddPartitions(Result<BTreeSet<Partition>, TransactionError>),
+    AddPartitions(Result<BTreeSet<TopicPartition>, TransactionError>),
     /// The producer as it goes on; its epoch has changed from version 2 on, and none is named before.
     EndTransaction(Result<Producer, TransactionError>),
     /// The transaction is complete.
     Completed,
     /// The transaction.
-    Describe(Result<Described, TransactionError>),
+    Describe(Result<TransactionDescription, TransactionError>),
     /// The transactions.
-    List(Result<Vec<Listed>, TransactionError>),
-    /// Nobody asked: a transaction is prepared, and its markers are to be written.
+    List(Result<Vec<TransactionListing>, TransactionError>),
+    /// Unsolicited: a transaction is prepared and its markers must be written.
     WriteMarkers(Markers),
 }
 
@@ -180,5 +180,5 @@ impl Response {
     }
 }
 
-/// What the machine wants done; the harness says in which order.
+/// The records to append and the responses to send.
 pub type Effects = Decision<TransactionRecord, Response>;

@@ -18,18 +18,18 @@ use super::error::TransactionError;
 use super::record::TransactionRecord;
 use super::state::{Transaction, TransactionState};
 use crate::error::of_failed_append;
-use add::Waiting;
+use add::PendingAdd;
 
-/// All transactional ids of one partition of `__transaction_state`. Make one when the partition's leadership is won, `replay`
-/// the partition, call `loaded`, put it into a harness, then feed it requests.
+/// All transactional ids of one partition of `__transaction_state`. Make one when the partition's leadership is won,
+/// `replay` the partition, call `loaded`, wrap it in a `ReplicatedMachine`, then feed it requests.
 #[derive(Debug)]
 pub struct TransactionCoordinator {
     config: TransactionConfig,
-    /// The level that the cluster had agreed on when somebody last asked.
+    /// The cluster's `transaction.version` as of the last request.
     transaction_version: i16,
     transactions: BTreeMap<Arc<str>, Transaction>,
     /// Who waits for a prepared transaction to complete, in the order they came.
-    waiting: BTreeMap<Arc<str>, VecDeque<Waiting>>,
+    waiting: BTreeMap<Arc<str>, VecDeque<PendingAdd>>,
     next_abort_check: i64,
     next_expiry_check: i64,
 }
@@ -48,7 +48,7 @@ impl TransactionCoordinator {
     }
 
     /// The log has been read: what was prepared and is not complete is to be finished. The effects go to
-    /// `Harness::carry_out`.
+    /// `ReplicatedMachine::carry_out`.
     pub fn loaded(&mut self, now: i64) -> Effects {
         self.next_abort_check = now.saturating_add(self.config.abort_check_interval_ms);
         self.next_expiry_check = now.saturating_add(self.config.expiry_check_interval_ms);
@@ -117,7 +117,7 @@ impl StateMachine for TransactionCoordinator {
     fn append_failed(&mut self, _now: i64, effects: Effects, error: ErrorCode) -> Vec<(Ticket, Response)> {
         let error = TransactionError::NotWritten(of_failed_append(error));
         let asked = effects.parked.into_iter().filter(|(_, response)| {
-            // Nobody is told by an answer that has no room for an error: the caller says it in its own way.
+            // These two responses cannot carry an error; the caller reports the failure.
             !matches!(response, Response::WriteMarkers(_) | Response::Completed)
         });
         asked.map(|(ticket, response)| (ticket, response.failed(error))).collect()

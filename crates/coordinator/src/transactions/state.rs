@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use super::effects::{Partition, Producer};
+use super::effects::{TopicPartition, Producer};
 use super::error::TransactionError;
 use super::limits::EPOCH_BUMP_FROM;
 
@@ -103,7 +103,7 @@ pub struct Transaction {
     /// Where the transaction stands.
     pub state: TransactionState,
     /// What it has written to.
-    pub partitions: BTreeSet<Partition>,
+    pub partitions: BTreeSet<TopicPartition>,
     /// Since when it is under way, in ms, or -1.
     pub start_ms: i64,
     /// When it last changed, in ms.
@@ -195,7 +195,7 @@ impl Transaction {
     }
 
     /// Partitions join the transaction, which begins with the first of them.
-    pub fn add(&self, partitions: &BTreeSet<Partition>, client_version: i16, now: i64) -> Self {
+    pub fn add(&self, partitions: &BTreeSet<TopicPartition>, client_version: i16, now: i64) -> Self {
         let start_ms = if self.state == TransactionState::Ongoing { self.start_ms } else { now };
         let partitions = self.partitions.union(partitions).cloned().collect();
         Self { partitions, start_ms, client_version, ..self.step(TransactionState::Ongoing, now) }

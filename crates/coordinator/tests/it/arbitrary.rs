@@ -1,4 +1,4 @@
-//! Any story: requests of clients that mostly know what they do, metadata, time, appends that fail, restarts; and what must
+//! Any scenario: requests of clients that mostly know what they do, metadata, time, appends that fail, restarts; and what must
 //! hold of all of them.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -8,21 +8,21 @@ use andiron_protocol::ErrorCode;
 use andiron_protocol::messages::{ConsumerGroupDescribeRequest, GroupId};
 use andiron_simulator::Choices;
 
-use crate::stage::{Asked, Heard, Stage, text};
+use crate::stage::{SentRequest, RequestOutcome, Stage, text};
 use crate::state::{ask, section, state_of};
 
 const LINES_MAX: usize = 400;
 const GROUPS: [&str; 2] = ["g", "h"];
 /// A session, and what a rebalance may take beside the timeout that its members name.
-const PATIENCE_MS: i64 = 2_000_000;
+const TIMEOUT_MS: i64 = 2_000_000;
 
-/// Tells the story that these bytes make, and returns it. `believes`: with a mistake in it, an append that fails counts as done.
+/// Tells the scenario that these bytes make, and returns it. `believes`: with a mistake in it, an append that fails counts as done.
 pub fn run(bytes: &[u8], believes: bool) -> String {
     let mut choices = Choices::new(bytes);
     let mut stage = Stage::new();
     stage.believes = believes;
     let mut ledger = Ledger::default();
-    let mut story = String::new();
+    let mut scenario = String::new();
     // Whether the machine may know more than its log: if that refuses the news that a classic group is empty, its members are gone.
     let mut refused = false;
     let mut longest_ms = 0;
@@ -38,16 +38,16 @@ pub fn run(bytes: &[u8], believes: bool) -> String {
         }
         refused |= line.starts_with("fail");
         let said = stage.act(&line);
-        story.push_str(&format!("{line}\n----\n{said}\n\n"));
+        scenario.push_str(&format!("{line}\n----\n{said}\n\n"));
         ledger.read(&mut stage, &line);
-        nobody_shares(stage.harness.latest_mut());
+        assert_exclusive_ownership(stage.replicated.latest_mut());
     }
     check(&mut stage, &ledger, refused);
-    // Nobody waits for ever: when all time has passed, every request has its answer.
+    // After all timeouts have passed, every request must have a response.
     stage.act("release");
-    stage.act(&format!("at {}", stage.now + PATIENCE_MS + longest_ms.clamp(0, i64::from(i32::MAX))));
-    assert_eq!((stage.waiting(), stage.harness.waiting()), (0, 0), "somebody waits for ever\n{story}");
-    story
+    stage.act(&format!("at {}", stage.now + TIMEOUT_MS + longest_ms.clamp(0, i64::from(i32::MAX))));
+    assert_eq!((stage.waiting(), stage.replicated.waiting()), (0, 0), "a request never completed\n{scenario}");
+    scenario
 }
 
 fn named(line: &str, key: &str) -> i64 {
@@ -149,7 +149,7 @@ fn timeouts(c: &mut Choices<'_>) -> String {
     format!(" session={session} rebalance={rebalance}")
 }
 
-/// The next line of a story.
+/// The next line of a scenario.
 fn line(c: &mut Choices<'_>, now: i64) -> String {
     match c.below(64) {
         0..=4 => join(c, ""),
@@ -268,11 +268,11 @@ fn setting(c: &mut Choices<'_>) -> String {
     }
 }
 
-type Place = (String, String, i32);
+type OffsetKey = (String, String, i32);
 
 /// An offset, and where in the log it was written.
 #[derive(Clone, Debug)]
-struct Written {
+struct StoredOffset {
     offset: i64,
     at: usize,
     expires: i64,
@@ -281,8 +281,8 @@ struct Written {
 /// The committed offsets by the plainest reading of the log.
 #[derive(Debug, Default)]
 struct Ledger {
-    offsets: BTreeMap<Place, Written>,
-    open: BTreeMap<i64, BTreeMap<Place, Written>>,
+    offsets: BTreeMap<OffsetKey, StoredOffset>,
+    open: BTreeMap<i64, BTreeMap<OffsetKey, StoredOffset>>,
     read: usize,
 }
 
@@ -295,7 +295,7 @@ impl Ledger {
             match record {
                 Record::OffsetCommit { key, value: Some(value) } => {
                     let place = (key.group.clone(), key.topic.clone(), key.partition);
-                    self.offsets.insert(place, Written { offset: value.offset, at, expires: value.expire_timestamp });
+                    self.offsets.insert(place, StoredOffset { offset: value.offset, at, expires: value.expire_timestamp });
                 }
                 Record::OffsetCommit { key, value: None } => {
                     let place = (key.group.clone(), key.topic.clone(), key.partition);
@@ -307,7 +307,7 @@ impl Ledger {
                 }
                 Record::OffsetInTransaction { producer_id, key, value, .. } => {
                     let place = (key.group.clone(), key.topic.clone(), key.partition);
-                    let written = Written { offset: value.offset, at, expires: value.expire_timestamp };
+                    let written = StoredOffset { offset: value.offset, at, expires: value.expire_timestamp };
                     self.open.entry(*producer_id).or_default().insert(place, written);
                 }
                 Record::EndOfTransaction(end) => {
@@ -322,13 +322,13 @@ impl Ledger {
         }
         self.read = stage.log.len();
         for (asked, heard) in std::mem::take(&mut stage.heard) {
-            if let Heard::Answered(answer) = heard {
+            if let RequestOutcome::Answered(answer) = heard {
                 was_kept(&asked, &answer, &stage.log[asked.log_end..]);
             }
         }
     }
 
-    fn must_have_expired(&self, place: &Place, line: &str, now: i64) {
+    fn must_have_expired(&self, place: &OffsetKey, line: &str, now: i64) {
         assert!(line.starts_with("at "), "{line} deletes {place:?}");
         assert!(self.open.values().all(|open| !open.contains_key(place)), "{place:?} expires in an open transaction");
         let written = &self.offsets[place];
@@ -337,7 +337,7 @@ impl Ledger {
 }
 
 /// What is acknowledged stands in the log.
-fn was_kept(asked: &Asked, answer: &Response, log: &[Record]) {
+fn was_kept(asked: &SentRequest, answer: &Response, log: &[Record]) {
     match (&asked.request, answer) {
         (Request::OffsetCommit(request), Response::OffsetCommit(answer)) => {
             for (topic, told) in request.topics.iter().zip(&answer.topics) {
@@ -381,9 +381,9 @@ fn was_kept(asked: &Asked, answer: &Response, log: &[Record]) {
 /// The machine knows what its log says.
 fn check(stage: &mut Stage, ledger: &Ledger, refused: bool) {
     for group in GROUPS.into_iter().chain([""]) {
-        offsets_agree(stage.harness.latest_mut(), group, ledger);
+        offsets_agree(stage.replicated.latest_mut(), group, ledger);
     }
-    let live = state_of(stage.harness.latest_mut());
+    let live = state_of(stage.replicated.latest_mut());
     let mut again = GroupCoordinator::new(Default::default());
     again.set_image(stage.image.clone(), &BTreeSet::new(), false);
     for (offset, record) in stage.log.iter().enumerate() {
@@ -419,12 +419,12 @@ fn offsets_agree(machine: &mut GroupCoordinator, group: &str, ledger: &Ledger) {
         }
     }
     let wanted = ledger.offsets.iter().filter(|((of, ..), _)| of == group);
-    let wanted: BTreeMap<Place, i64> = wanted.map(|(place, written)| (place.clone(), written.offset)).collect();
+    let wanted: BTreeMap<OffsetKey, i64> = wanted.map(|(place, written)| (place.clone(), written.offset)).collect();
     assert_eq!(wanted, found, "the offsets of {group:?}: those written, and those told");
 }
 
 /// No partition has two owners in a consumer group.
-fn nobody_shares(machine: &mut GroupCoordinator) {
+fn assert_exclusive_ownership(machine: &mut GroupCoordinator) {
     let names: Vec<GroupId> = GROUPS.iter().map(|name| text(name).into()).collect();
     let request = ConsumerGroupDescribeRequest::default().with_group_ids(names);
     let Response::ConsumerGroupDescribe(described) = ask(machine, Request::ConsumerGroupDescribe(request)) else {

@@ -1,4 +1,4 @@
-//! Any story of transactions: producers that mostly know their id and epoch, markers that come late, time, a log that refuses,
+//! Any scenario of transactions: producers that mostly know their id and epoch, markers that come late, time, a log that refuses,
 //! restarts; and what must hold of all of them.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,17 +15,17 @@ use crate::transaction_stage::{NEEDS_ID, Stage, partitions};
 
 const STEPS_MAX: usize = 400;
 const IDS: [&str; 2] = ["tx", "ty"];
-/// How often all markers are written in the end: a transaction that goes on makes new ones, but nobody goes on.
+/// The maximum rounds of marker writes at the end, when no new transactions start.
 const ROUNDS_MAX: usize = 3;
 
-/// Tells the story that these bytes make, and returns it. `believes`: with a mistake in it, an append that fails counts as done.
+/// Tells the scenario that these bytes make, and returns it. `believes`: with a mistake in it, an append that fails counts as done.
 pub fn run(bytes: &[u8], believes: bool) -> String {
     let mut choices = Choices::new(bytes);
     let mut stage = Stage::new(i16::from(choices.below(3)));
     stage.config = TransactionConfig { id_expiration_ms: 150_000, expiry_check_interval_ms: 20_000, ..stage.config };
     stage.restart();
     stage.believes = believes;
-    let mut told = Told::default();
+    let mut told = History::default();
     for _ in 0..STEPS_MAX {
         if choices.are_over() {
             break;
@@ -35,13 +35,13 @@ pub fn run(bytes: &[u8], believes: bool) -> String {
     }
     told.agrees(&stage);
     told.ends(&mut stage);
-    told.story
+    told.scenario
 }
 
 /// What has happened, as those outside know it.
 #[derive(Default)]
-struct Told {
-    story: String,
+struct History {
+    scenario: String,
     read: usize,
     /// The last record of each id.
     last: BTreeMap<Arc<str>, Transaction>,
@@ -49,14 +49,14 @@ struct Told {
     decisions: BTreeMap<Arc<str>, bool>,
     /// The producer ids that each transactional id has had.
     producers: BTreeMap<Arc<str>, BTreeSet<i64>>,
-    /// The last epoch of each producer id that anybody was told.
+    /// The last epoch returned for each producer id.
     epochs: BTreeMap<i64, i16>,
     /// What was answered to the end of a transaction that only one epoch could end.
     ended: BTreeMap<(i64, i16), bool>,
     waiting: BTreeSet<u64>,
 }
 
-impl Told {
+impl History {
     fn step(&mut self, s: &mut Stage, c: &mut Choices<'_>) {
         let id: Arc<str> = c.one_of(&["tx", "tx", "tx", "ty"]).into();
         match c.below(20) {
@@ -85,7 +85,7 @@ impl Told {
             13 => self.write_markers(s, usize::MAX),
             14..=15 => {
                 let ms = c.one_of(&[1, 99, 100, 5_000, 10_000, 60_000, 70_001, 160_000]);
-                self.story.push_str(&format!("{ms} ms pass\n"));
+                self.scenario.push_str(&format!("{ms} ms pass\n"));
                 s.pass(ms);
             }
             16 => {
@@ -95,11 +95,11 @@ impl Told {
             }
             17 => {
                 s.refuses = c.once_in(2);
-                self.story.push_str(&format!("the log refuses: {}\n", s.refuses));
+                self.scenario.push_str(&format!("the log refuses: {}\n", s.refuses));
             }
             18 => {
                 s.held = c.once_in(2);
-                self.story.push_str(&format!("the log is held: {}\n", s.held));
+                self.scenario.push_str(&format!("the log is held: {}\n", s.held));
                 if !s.held {
                     s.commit();
                 }
@@ -110,12 +110,12 @@ impl Told {
 
     /// Asks, and says what is answered now.
     fn ask(&mut self, s: &mut Stage, request: Request) -> String {
-        self.story.push_str(&format!("{request:?}\n"));
+        self.scenario.push_str(&format!("{request:?}\n"));
         let answer = s.ask(request);
         if answer == "waits" {
             self.waiting.insert(s.next_ticket);
         }
-        self.story.push_str(&format!("  {answer}\n"));
+        self.scenario.push_str(&format!("  {answer}\n"));
         answer
     }
 
@@ -138,7 +138,7 @@ impl Told {
         let grows = before.is_none_or(|before| before < told.epoch);
         // Who says that it goes on may be told the same once more.
         let same = expected.is_some() && before == Some(told.epoch);
-        assert!(grows || same, "{told:?} was given before, up to {before:?}\n{}", self.story);
+        assert!(grows || same, "{told:?} was given before, up to {before:?}\n{}", self.scenario);
     }
 
     fn end(&mut self, s: &mut Stage, id: &Arc<str>, from: Producer, commit: bool, client_version: i16) {
@@ -154,15 +154,15 @@ impl Told {
         });
         let Some(told) = parse(&answer) else { return };
         self.read(s);
-        assert_eq!(self.decisions.get(id), Some(&commit), "it was answered that {id} ends so\n{}", self.story);
+        assert_eq!(self.decisions.get(id), Some(&commit), "it was answered that {id} ends so\n{}", self.scenario);
         if client_version >= 2 {
             let earlier = self.ended.insert((from.id, from.epoch), commit);
-            assert!(earlier.is_none_or(|earlier| earlier == commit), "{from:?} ends both ways\n{}", self.story);
+            assert!(earlier.is_none_or(|earlier| earlier == commit), "{from:?} ends both ways\n{}", self.scenario);
             let known = self.epochs.entry(told.id).or_insert(told.epoch);
             *known = told.epoch.max(*known);
         } else {
-            // It leaves the epoch. Who asks again for the end of the transaction before is told of this one, as by Apache Kafka:
-            // nobody should who goes back to an older version.
+            // It leaves the epoch. A retried EndTxn of the previous transaction gets this one's result, as in Apache
+            // Kafka; a client that downgrades must not retry.
             self.ended.remove(&(from.id, from.epoch.wrapping_sub(1)));
         }
     }
@@ -182,7 +182,7 @@ impl Told {
     }
 
     fn restart(&mut self, s: &mut Stage) {
-        self.story.push_str(&format!("restart at version {}\n", s.version));
+        self.scenario.push_str(&format!("restart at version {}\n", s.version));
         self.waiting.clear();
         s.restart();
     }
@@ -197,7 +197,7 @@ impl Told {
                 self.ask(s, Request::List(filter));
             }
             _ => {
-                let Some(known) = s.harness.latest().get(id).filter(|known| known.state.is_idle()) else { return };
+                let Some(known) = s.replicated.latest().get(id).filter(|known| known.state.is_idle()) else { return };
                 let epoch = i16::MAX - 1 - i16::from(c.below(3));
                 if s.held || s.believes || known.producer_epoch >= epoch {
                     return;
@@ -222,20 +222,20 @@ impl Told {
             let had = self.producers.entry(id.clone()).or_default();
             let is_new = had.insert(now.producer_id);
             if let Some(before) = self.last.insert(id.clone(), now.clone()) {
-                assert!(now.state.may_follow(before.state), "{now:?} after {before:?}\n{}", self.story);
+                assert!(now.state.may_follow(before.state), "{now:?} after {before:?}\n{}", self.scenario);
                 let follows = match now.producer_id == before.producer_id {
                     true => now.producer_epoch >= before.producer_epoch,
                     false => is_new && now.producer_epoch == 0,
                 };
-                assert!(follows, "{now:?} after {before:?}\n{}", self.story);
+                assert!(follows, "{now:?} after {before:?}\n{}", self.scenario);
             } else {
-                assert!(is_new, "{now:?}: a producer id comes back\n{}", self.story);
+                assert!(is_new, "{now:?}: a producer id comes back\n{}", self.scenario);
             }
             match now.state {
                 TransactionState::PrepareCommit => _ = self.decisions.insert(id.clone(), true),
                 TransactionState::PrepareAbort => _ = self.decisions.insert(id.clone(), false),
-                TransactionState::CompleteCommit => assert!(self.decisions[id], "{}", self.story),
-                TransactionState::CompleteAbort => assert!(!self.decisions[id], "{}", self.story),
+                TransactionState::CompleteCommit => assert!(self.decisions[id], "{}", self.scenario),
+                TransactionState::CompleteAbort => assert!(!self.decisions[id], "{}", self.scenario),
                 _ => {}
             }
         }
@@ -246,7 +246,7 @@ impl Told {
             // Those that were said to be written already are no news.
             if known.state.is_prepared() {
                 let asked = (markers.producer, markers.commit, &markers.partitions);
-                assert_eq!(asked, decided, "the markers, and what was decided\n{}", self.story);
+                assert_eq!(asked, decided, "the markers, and what was decided\n{}", self.scenario);
             }
         }
     }
@@ -258,7 +258,7 @@ impl Told {
             again.replay(offset as i64, &written(record));
         }
         for id in IDS {
-            let live = s.harness.latest().get(id).map(|live| {
+            let live = s.replicated.latest().get(id).map(|live| {
                 let last =
                     s.log.iter().rfind(|record| &*record.transactional_id == id).map(|record| record.value_version);
                 let record = TransactionRecord {
@@ -271,12 +271,12 @@ impl Told {
                 live.flatten().as_ref(),
                 again.get(id),
                 "{id}: what is known, and what the log says\n{}",
-                self.story
+                self.scenario
             );
         }
     }
 
-    /// Whatever was decided is finished, and nobody waits for ever.
+    /// Checks that every prepared transaction and every request completes.
     fn ends(&mut self, s: &mut Stage) {
         (s.refuses, s.held) = (false, false);
         s.commit();
@@ -285,11 +285,11 @@ impl Told {
         }
         self.read(s);
         let stuck = self.last.values().find(|last| last.state.is_prepared());
-        assert!(stuck.is_none(), "{stuck:?} is never completed\n{}", self.story);
+        assert!(stuck.is_none(), "{stuck:?} is never completed\n{}", self.scenario);
         s.pass(1_000);
-        assert_eq!(s.harness.waiting(), 0);
+        assert_eq!(s.replicated.waiting(), 0);
         for ticket in std::mem::take(&mut self.waiting) {
-            assert_ne!(s.answer_to(ticket), "waits", "request {ticket} has no answer\n{}", self.story);
+            assert_ne!(s.answer_to(ticket), "waits", "request {ticket} has no answer\n{}", self.scenario);
         }
     }
 }
@@ -310,7 +310,7 @@ fn timeout(c: &mut Choices<'_>) -> i32 {
 
 /// A producer that is mostly the one of the id.
 fn producer(s: &Stage, id: &str, c: &mut Choices<'_>) -> Producer {
-    let known = s.harness.latest().get(id).map_or(Producer { id: 8, epoch: 0 }, Transaction::producer);
+    let known = s.replicated.latest().get(id).map_or(Producer { id: 8, epoch: 0 }, Transaction::producer);
     match c.below(10) {
         0 => Producer { id: c.number(), epoch: c.narrow() },
         1 => Producer { epoch: known.epoch.saturating_sub(1), ..known },

@@ -1,11 +1,11 @@
-//! The words of stories about consumer groups.
+//! The words of scenarios about consumer groups.
 
 use std::collections::BTreeMap;
 
 use andiron_coordinator::record::membership::{Change, GroupChange};
 use andiron_metadata::image::Image;
 use andiron_metadata::records::{PartitionRecord, RemoveTopicRecord, TopicRecord};
-use andiron_protocol::messages::consumer_group_describe_response::Assignment as Described;
+use andiron_protocol::messages::consumer_group_describe_response::Assignment as TransactionDescription;
 use andiron_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
 use andiron_protocol::messages::{
     ConsumerGroupDescribeResponse, ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse,
@@ -14,7 +14,7 @@ use uuid::Uuid;
 
 use crate::stage::{Words, code, group, text};
 
-/// The id of a topic in stories: its name is enough to know it.
+/// The id of a topic in scenarios: its name is enough to know it.
 pub fn topic_id(name: &str) -> Uuid {
     let mut bytes = [0; 16];
     bytes[0] = 0x70;
@@ -103,7 +103,7 @@ fn listed<'a>(topics: impl Iterator<Item = (Uuid, &'a [i32])>) -> String {
 }
 
 /// The answer to a heartbeat.
-pub fn beaten(a: &ConsumerGroupHeartbeatResponse) -> String {
+pub fn heartbeat_response(a: &ConsumerGroupHeartbeatResponse) -> String {
     if a.error_code != 0 {
         let message = a.error_message.as_deref().map(|message| format!(" \"{message}\"")).unwrap_or_default();
         return format!("beat {}{message}", code(a.error_code));
@@ -119,7 +119,7 @@ pub fn beaten(a: &ConsumerGroupHeartbeatResponse) -> String {
 /// The answer to ConsumerGroupDescribe.
 pub fn described(a: &ConsumerGroupDescribeResponse) -> Vec<String> {
     let mut lines = Vec::new();
-    let say = |assignment: &Described| {
+    let say = |assignment: &TransactionDescription| {
         listed(assignment.topic_partitions.iter().map(|topic| (topic.topic_id, &*topic.partitions)))
     };
     for g in &a.groups {

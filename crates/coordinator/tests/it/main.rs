@@ -1,4 +1,4 @@
-//! The group coordinator as its callers see it: stories told in directives, bytes captured from Apache Kafka, and the
+//! The group coordinator as its callers see it: scenarios told in directives, bytes captured from Apache Kafka, and the
 //! rule that a log replayed is the machine that wrote it.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
@@ -10,6 +10,6 @@ mod limits;
 mod replay;
 mod stage;
 mod state;
-mod stories;
+mod scenarios;
 mod transaction_stage;
 mod transactions;

@@ -22,23 +22,23 @@ use andiron_protocol::messages::txn_offset_commit_request::{
     TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
 };
 use andiron_protocol::messages::*;
-use andiron_replication::machine::{Harness, Outcome};
+use andiron_replication::machine::{ReplicatedMachine, Outcome};
 use bytes::Bytes;
 use uuid::Uuid;
 
 use crate::consumer_words;
 
 /// What came of a request.
-pub enum Heard {
+pub enum RequestOutcome {
     Answered(Response),
     /// Its records could not be written.
     Failed,
-    /// Nobody knows what becomes of its records.
+    /// Its records may or may not be committed.
     Lost,
 }
 
 /// A request that was asked when the log was so long.
-pub struct Asked {
+pub struct SentRequest {
     who: String,
     version: i16,
     pub request: Request,
@@ -47,14 +47,14 @@ pub struct Asked {
 
 /// A coordinator, its log, and who waits for what.
 pub struct Stage {
-    pub harness: Harness<GroupCoordinator>,
+    pub replicated: ReplicatedMachine<GroupCoordinator>,
     pub log: Vec<Record>,
     pub now: i64,
     config: GroupConfig,
     pub image: Image,
-    tickets: BTreeMap<u64, Asked>,
-    /// What was answered, in this order; for whoever wants more than words.
-    pub heard: Vec<(Asked, Heard)>,
+    tickets: BTreeMap<u64, SentRequest>,
+    /// The responses in order, for tests that need more than their text.
+    pub heard: Vec<(SentRequest, RequestOutcome)>,
     ids: u128,
     held: bool,
     next_append: Option<ErrorCode>,
@@ -152,7 +152,7 @@ impl Stage {
         let mut config = GroupConfig { initial_rebalance_delay_ms: 0, ..GroupConfig::default() };
         config.consumer_assignment_interval.default = 0;
         let mut stage = Self {
-            harness: Harness::new(GroupCoordinator::new(config.clone()), 0),
+            replicated: ReplicatedMachine::new(GroupCoordinator::new(config.clone()), 0),
             log: Vec::new(),
             now: 0,
             config,
@@ -187,21 +187,21 @@ impl Stage {
             machine.replay(offset as i64, record);
         }
         let effects = machine.loaded(self.now);
-        self.harness = Harness::new(machine, self.log.len() as i64);
+        self.replicated = ReplicatedMachine::new(machine, self.log.len() as i64);
         let now = self.now;
-        self.carry(|harness, append| Some(harness.carry_out(now, effects, append)));
+        self.carry(|replicated, append| Some(replicated.carry_out(now, effects, append)));
     }
 
     fn carry(
         &mut self,
         act: impl FnOnce(
-            &mut Harness<GroupCoordinator>,
+            &mut ReplicatedMachine<GroupCoordinator>,
             &mut dyn FnMut(&[Record]) -> Result<i64, ErrorCode>,
         ) -> Option<Outcome<Response>>,
     ) -> bool {
         let (log, failure, believes) = (&mut self.log, self.next_append.take(), self.believes);
         let base = log.len();
-        let outcome = act(&mut self.harness, &mut |records| append(log, records, failure, believes));
+        let outcome = act(&mut self.replicated, &mut |records| append(log, records, failure, believes));
         let appended: Vec<String> = self.log[base..].iter().map(record).collect();
         self.told.extend(appended.iter().map(|line| format!("log {}", shorten(line))));
         let Some(outcome) = outcome else { return false };
@@ -210,7 +210,7 @@ impl Stage {
         {
             let asked = self.tickets.remove(&ticket.0).unwrap();
             self.told.push(format!("{} failed {}", asked.who, error.name()));
-            self.heard.push((asked, Heard::Failed));
+            self.heard.push((asked, RequestOutcome::Failed));
         }
         self.tell(outcome.replies);
         if !self.held {
@@ -220,7 +220,7 @@ impl Stage {
     }
 
     fn commit_log(&mut self) {
-        let answers = self.harness.committed(self.log.len() as i64);
+        let answers = self.replicated.committed(self.log.len() as i64);
         self.tell(answers);
     }
 
@@ -229,21 +229,21 @@ impl Stage {
             let asked = self.tickets.remove(&ticket.0).expect("one answer to a request");
             assert_fits(&response, asked.version);
             self.told.extend(answer(&response).iter().map(|line| shorten(&format!("{} {line}", asked.who))));
-            self.heard.push((asked, Heard::Answered(response)));
+            self.heard.push((asked, RequestOutcome::Answered(response)));
         }
     }
 
     /// Lets time pass, deadline by deadline.
     fn pass(&mut self, until: i64) {
         let mut at_once = 0;
-        while let Some(at) = self.harness.next_deadline().filter(|at| *at <= until) {
+        while let Some(at) = self.replicated.next_deadline().filter(|at| *at <= until) {
             // What is due brings time forward, or it would be due for ever.
             at_once = if at <= self.now { at_once + 1 } else { 0 };
             assert!(at_once < 100, "what is due at {at} comes again and again");
             self.now = self.now.max(at);
             let now = self.now;
             let before = self.told.len();
-            assert!(self.carry(|harness, append| harness.deadline(now, append)));
+            assert!(self.carry(|replicated, append| replicated.deadline(now, append)));
             for line in &mut self.told[before..] {
                 *line = format!("{now}: {line}");
             }
@@ -263,12 +263,12 @@ impl Stage {
             "at" => self.pass(words.plain[1].parse().unwrap()),
             "restart" => {
                 let (mut machine, tickets) =
-                    std::mem::replace(&mut self.harness, Harness::new(GroupCoordinator::new(self.config.clone()), 0))
+                    std::mem::replace(&mut self.replicated, ReplicatedMachine::new(GroupCoordinator::new(self.config.clone()), 0))
                         .resign();
                 for ticket in tickets {
                     let asked = self.tickets.remove(&ticket.0).unwrap();
                     self.told.push(format!("{} lost", asked.who));
-                    self.heard.push((asked, Heard::Lost));
+                    self.heard.push((asked, RequestOutcome::Lost));
                 }
                 let replies = machine.unload();
                 self.tell(replies);
@@ -290,7 +290,7 @@ impl Stage {
                 let (image, changed, grown) = consumer_words::image(&self.image, &topics);
                 self.image = image.clone();
                 let changed = changed.iter().map(String::as_str).collect();
-                self.harness.latest_mut().set_image(image, &changed, grown);
+                self.replicated.latest_mut().set_image(image, &changed, grown);
             }
             "group-config" => {
                 for (name, value) in &words.named {
@@ -302,13 +302,13 @@ impl Stage {
                     };
                     self.image.apply(self.image.offset() + 1, &record.into()).unwrap();
                 }
-                self.harness.latest_mut().set_image(self.image.clone(), &BTreeSet::new(), false);
+                self.replicated.latest_mut().set_image(self.image.clone(), &BTreeSet::new(), false);
             }
             "topic-deleted" => {
                 let gone: Vec<(&str, i32)> = words.plain[1..].iter().map(|word| place(word)).collect();
-                let effects = self.harness.latest_mut().partitions_deleted(&gone);
+                let effects = self.replicated.latest_mut().partitions_deleted(&gone);
                 let now = self.now;
-                self.carry(|harness, append| Some(harness.carry_out(now, effects, append)));
+                self.carry(|replicated, append| Some(replicated.carry_out(now, effects, append)));
             }
             verb => self.ask(verb, &words),
         }
@@ -330,7 +330,7 @@ impl Stage {
         if let Some(policy) = words.named.get("group.consumer.migration.policy") {
             config.consumer_migration = Migration::from_name(policy);
         }
-        self.harness.latest_mut().set_config(self.config.clone());
+        self.replicated.latest_mut().set_config(self.config.clone());
     }
 
     fn ask(&mut self, verb: &str, words: &Words<'_>) {
@@ -376,7 +376,7 @@ impl Stage {
         }
         let ticket = Ticket(ticket.0 + self.tickets.keys().last().map_or(0, |last| last % 1_000_000 + 1));
         let asked =
-            Asked { who: who.to_owned(), version: api_version, request: request.clone(), log_end: self.log.len() };
+            SentRequest { who: who.to_owned(), version: api_version, request: request.clone(), log_end: self.log.len() };
         self.tickets.insert(ticket.0, asked);
         let context = RequestContext {
             api_version,
@@ -386,7 +386,7 @@ impl Stage {
         };
         let now = self.now;
         let call = Call { context, request };
-        self.carry(|harness, append| Some(harness.request(now, ticket, call, append)));
+        self.carry(|replicated, append| Some(replicated.request(now, ticket, call, append)));
     }
 }
 
@@ -694,7 +694,7 @@ fn answer(response: &Response) -> Vec<String> {
             let each = a.results.iter().map(|r| format!(" {}:{}", &**r.group_id, code(r.error_code)));
             vec![format!("delete{}", each.collect::<String>())]
         }
-        Response::ConsumerGroupHeartbeat(a) => vec![consumer_words::beaten(a)],
+        Response::ConsumerGroupHeartbeat(a) => vec![consumer_words::heartbeat_response(a)],
         Response::ConsumerGroupDescribe(a) => consumer_words::described(a),
     }
 }

@@ -9,7 +9,7 @@ use andiron_coordinator::transactions::{
 };
 use andiron_coordinator::{StateMachine, Ticket};
 use andiron_protocol::ErrorCode;
-use andiron_replication::machine::{Harness, Outcome};
+use andiron_replication::machine::{ReplicatedMachine, Outcome};
 
 use crate::stage::append;
 
@@ -18,7 +18,7 @@ pub const ID: &str = "tx";
 pub const NEEDS_ID: &str = "needs a producer id";
 
 pub struct Stage {
-    pub harness: Harness<TransactionCoordinator>,
+    pub replicated: ReplicatedMachine<TransactionCoordinator>,
     pub log: Vec<TransactionRecord>,
     pub now: i64,
     /// The level of `transaction.version`.
@@ -61,7 +61,7 @@ pub fn said(response: Response) -> String {
             .collect::<Vec<_>>()
             .join(" "),
         Response::Describe(Err(e)) | Response::List(Err(e)) => code(e),
-        Response::WriteMarkers(_) => unreachable!("nobody asks for it"),
+        Response::WriteMarkers(_) => unreachable!("never requested"),
     }
 }
 
@@ -73,7 +73,7 @@ pub fn words(of: &Transaction) -> String {
 impl Stage {
     pub fn new(version: i16) -> Self {
         let mut stage = Stage {
-            harness: Harness::new(TransactionCoordinator::new(TransactionConfig::default(), version), 0),
+            replicated: ReplicatedMachine::new(TransactionCoordinator::new(TransactionConfig::default(), version), 0),
             log: Vec::new(),
             now: 1_000,
             version,
@@ -99,21 +99,21 @@ impl Stage {
         }
         let effects = machine.loaded(self.now);
         self.to_write.clear();
-        self.harness = Harness::new(machine, self.log.len() as i64);
+        self.replicated = ReplicatedMachine::new(machine, self.log.len() as i64);
         let now = self.now;
-        self.carry(|harness, append| Some(harness.carry_out(now, effects, append)));
+        self.carry(|replicated, append| Some(replicated.carry_out(now, effects, append)));
     }
 
     fn carry(
         &mut self,
         act: impl FnOnce(
-            &mut Harness<TransactionCoordinator>,
+            &mut ReplicatedMachine<TransactionCoordinator>,
             &mut dyn FnMut(&[TransactionRecord]) -> Result<i64, ErrorCode>,
         ) -> Option<Outcome<Response>>,
     ) {
         let (log, believes) = (&mut self.log, self.believes);
         let refusal = self.refuses.then_some(ErrorCode::NotLeaderOrFollower);
-        let outcome = act(&mut self.harness, &mut |records| append(log, records, refusal, believes));
+        let outcome = act(&mut self.replicated, &mut |records| append(log, records, refusal, believes));
         self.tell(outcome.into_iter().flat_map(|outcome| outcome.replies).collect());
         if !self.held {
             self.commit();
@@ -121,7 +121,7 @@ impl Stage {
     }
 
     pub fn commit(&mut self) {
-        let answers = self.harness.committed(self.log.len() as i64);
+        let answers = self.replicated.committed(self.log.len() as i64);
         self.tell(answers);
     }
 
@@ -142,7 +142,7 @@ impl Stage {
         self.next_ticket += 1;
         let (now, ticket, transaction_version) = (self.now, Ticket(self.next_ticket), self.version);
         let call = Call { transaction_version, request };
-        self.carry(|harness, append| Some(harness.request(now, ticket, call, append)));
+        self.carry(|replicated, append| Some(replicated.request(now, ticket, call, append)));
         self.answer_to(ticket.0)
     }
 
@@ -154,8 +154,8 @@ impl Stage {
     pub fn pass(&mut self, ms: i64) {
         self.now += ms;
         let now = self.now;
-        while self.harness.next_deadline().is_some_and(|at| at <= now) {
-            self.carry(|harness, append| harness.deadline(now, append));
+        while self.replicated.next_deadline().is_some_and(|at| at <= now) {
+            self.carry(|replicated, append| replicated.deadline(now, append));
         }
     }
 
@@ -221,6 +221,6 @@ impl Stage {
     }
 
     pub fn state(&self) -> String {
-        self.harness.latest().get(ID).map_or_else(|| "none".to_owned(), words)
+        self.replicated.latest().get(ID).map_or_else(|| "none".to_owned(), words)
     }
 }

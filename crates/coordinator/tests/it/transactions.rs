@@ -1,4 +1,4 @@
-//! Stories of one transaction coordinator, its log, and who is told what.
+//! Scenarios of one transaction coordinator, its log, and who is told what.
 
 use andiron_coordinator::transactions::{
     AddPartitions, InitProducerId, ListFilter, Request, Transaction, TransactionRecord, TransactionState,
@@ -51,7 +51,7 @@ fn from_version_2_on_every_transaction_has_an_epoch() {
 
 type Case = (&'static str, fn(&mut Stage), [&'static str; 4]);
 
-/// The state, then what answers an abort and a commit that repeat the last one, and an abort and a commit anew.
+/// Each row: the state, then the responses to a retried abort and commit, and to a new abort and commit.
 #[test]
 fn what_may_end_a_transaction_of_version_2() {
     let cases: [Case; 5] = [
@@ -95,7 +95,7 @@ fn what_may_end_a_transaction_of_version_2() {
             }
             come_there(&mut stage);
             assert!(stage.state().starts_with(state), "{}", stage.state());
-            let now = stage.harness.latest().get(ID).unwrap().producer();
+            let now = stage.replicated.latest().get(ID).unwrap().producer();
             let from = producer(now.id, if repeats { now.epoch - 1 } else { now.epoch });
             assert_eq!(stage.end(from, commit, 2), answers[at], "{state}: repeats {repeats}, commit {commit}");
         }
@@ -103,7 +103,7 @@ fn what_may_end_a_transaction_of_version_2() {
 }
 
 #[test]
-fn a_producer_that_comes_anew_fences_the_old_one_off_and_ends_what_it_began() {
+fn a_new_producer_fences_the_old_one_and_aborts_its_transaction() {
     for (version, epochs) in [(1, [1, 2]), (2, [1, 2])] {
         let mut stage = Stage::new(version);
         stage.init(None);
@@ -136,7 +136,7 @@ fn a_producer_goes_on_after_an_error_under_the_next_epoch_and_may_ask_twice() {
 fn when_the_epochs_are_used_up_the_producer_gets_another_id() {
     let mut stage = Stage::new(2);
     stage.init(None);
-    let mut worn = stage.harness.latest().get(ID).unwrap().clone();
+    let mut worn = stage.replicated.latest().get(ID).unwrap().clone();
     worn.producer_epoch = i16::MAX - 1;
     stage.log.push(TransactionRecord::new(&ID.into(), worn, 2));
     stage.restart();
@@ -149,7 +149,7 @@ fn when_the_epochs_are_used_up_the_producer_gets_another_id() {
     assert_eq!(stage.state(), "CompleteCommit 9:0 []");
     assert_eq!(stage.end(last, true, 2), "9 0", "the answer was missed");
 
-    let mut worn = stage.harness.latest().get(ID).unwrap().clone();
+    let mut worn = stage.replicated.latest().get(ID).unwrap().clone();
     worn.producer_epoch = i16::MAX - 1;
     stage.log.push(TransactionRecord::new(&ID.into(), worn, 2));
     stage.restart();
@@ -243,7 +243,7 @@ fn a_transaction_that_is_open_for_too_long_is_aborted_and_its_producer_fenced_of
 }
 
 #[test]
-fn an_id_that_nobody_uses_is_forgotten() {
+fn an_unused_transactional_id_expires() {
     let mut stage = Stage::new(2);
     stage.init(None);
     stage.pass(604_800_000 - 3_600_000);

@@ -5,7 +5,7 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use andiron_streaming::checkpoint::{CommitMetadata, Metadata, OffsetSeq};
-use andiron_streaming::recovery::Facts;
+use andiron_streaming::recovery::CheckpointState;
 
 use crate::{Exception, SparkError};
 
@@ -129,7 +129,7 @@ impl CheckpointStore {
     }
 
     /// What recovery must know.
-    pub async fn facts(&self, sources: usize) -> Result<Facts, SparkError> {
+    pub async fn facts(&self, sources: usize) -> Result<CheckpointState, SparkError> {
         let root = self.root.clone();
         blocking(move || {
             let seq = |batch: i64| -> Result<Option<OffsetSeq>, SparkError> {
@@ -137,7 +137,7 @@ impl CheckpointStore {
                 let Some(content) = read_optional(&path)? else { return Ok(None) };
                 OffsetSeq::decode(&utf8(&path, content)?).map(Some).map_err(|e| checkpoint_unreadable(&e))
             };
-            let mut facts = Facts { sources, ..Facts::default() };
+            let mut facts = CheckpointState { sources, ..CheckpointState::default() };
             if let Some(latest) = batches(&root.join("offsets"))?.last().copied() {
                 facts.latest_offsets = seq(latest)?.map(|s| (latest, s));
                 facts.previous_offsets = seq(latest - 1)?;

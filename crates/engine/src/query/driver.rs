@@ -1,4 +1,4 @@
-//! One task per query: holds the machine, does each act it names, and tells it the outcome.
+//! One task per query: holds the machine, does each action it names, and tells it the outcome.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
@@ -8,9 +8,9 @@ use andiron_streaming::checkpoint::{CommitMetadata, OffsetSeq, OffsetSeqMetadata
 use andiron_streaming::limits::{MIN_BATCHES_TO_RETAIN, NO_DATA_EVENT_INTERVAL_MS, POLLING_DELAY_MS};
 use andiron_streaming::machine::{OffsetText, Settings};
 use andiron_streaming::progress::{Progress, SinkProgress, SourceProgress, rows_per_second};
-use andiron_streaming::recovery::{self, Facts};
+use andiron_streaming::recovery::{self, CheckpointState};
 use andiron_streaming::trigger::Trigger;
-use andiron_streaming::{Act, MicroBatch, Outcome, events};
+use andiron_streaming::{Action, MicroBatch, Outcome, events};
 use datafusion::catalog::TableProvider;
 use datafusion::datasource::empty::EmptyTable;
 use indexmap::IndexMap;
@@ -22,7 +22,7 @@ use crate::sink::{Batch, MicroBatchSink};
 use crate::source::{BoundedRows, MicroBatchSource};
 use crate::{Resolved, Session, SparkError, StreamingSource};
 
-/// What tests may do between the machine and the world: say at which act the run is to end as if the process had died.
+/// What tests may do between the machine and the world: say at which action the run is to end as if the process had died.
 pub(crate) type Fault = Box<dyn FnMut(u64, bool) -> bool + Send>;
 
 /// A source of the plan and the one that reads for it.
@@ -78,7 +78,7 @@ impl Driver {
         let mut stop = query.stop_asked();
         // A stop cuts whatever is under way: the checkpoint says what must be done again.
         let outcome = tokio::select! {
-            outcome = self.acts() => outcome,
+            outcome = self.actions() => outcome,
             _ = stop.wait_for(|stop| *stop) => Ok(End::Stopped),
         };
         self.sink.close().await;
@@ -135,7 +135,7 @@ impl Driver {
     }
 
     /// Positions in our spelling: Spark does not sort partitions of two digits.
-    fn normalized(&self, mut facts: Facts) -> Result<Facts, SparkError> {
+    fn normalized(&self, mut facts: CheckpointState) -> Result<CheckpointState, SparkError> {
         let respell = |seq: &mut OffsetSeq| -> Result<(), SparkError> {
             for (text, planned) in seq.sources.iter_mut().zip(&self.sources) {
                 if let Some(offset) = text {
@@ -157,7 +157,7 @@ impl Driver {
         self.fault.as_mut().is_some_and(|fault| fault(number, done))
     }
 
-    async fn acts(&mut self) -> Result<End, SparkError> {
+    async fn actions(&mut self) -> Result<End, SparkError> {
         let mut machine = self.machine().await?;
         let mut timing = Timing::new();
         let mut last_trigger: Option<i64> = None;
@@ -170,13 +170,13 @@ impl Driver {
             if self.dies(step.number, false) {
                 return Ok(End::Died);
             }
-            let outcome = match step.act {
-                Act::AskSources { from } => {
+            let outcome = match step.action {
+                Action::AskSources { from } => {
                     timing = Timing::new();
                     let ticket = self.query.asked();
                     let latest = self.ask(&from, &mut timing).await?;
                     let outcome = Outcome::Latest(latest);
-                    self.told(&mut machine, step.number, outcome)?;
+                    self.complete(&mut machine, step.number, outcome)?;
                     if machine.nothing_new() {
                         self.query.drained(ticket);
                         self.query.set_status(|s| {
@@ -191,7 +191,7 @@ impl Driver {
                     }
                     continue;
                 }
-                Act::WriteOffsets { batch, end, prune_below } => {
+                Action::WriteOffsets { batch, end, prune_below } => {
                     let since = Instant::now();
                     self.batch_time_ms = timing.started;
                     let metadata = OffsetSeqMetadata {
@@ -207,7 +207,7 @@ impl Driver {
                     timing.add("walCommit", since);
                     Outcome::OffsetsWritten
                 }
-                Act::RunBatch { batch, start, end, again } => {
+                Action::RunBatch { batch, start, end, again } => {
                     self.query.set_status(|s| {
                         s.message = "Processing new data".to_owned();
                         s.is_data_available = true;
@@ -217,7 +217,7 @@ impl Driver {
                     range = (start, end);
                     Outcome::BatchDone
                 }
-                Act::WriteCommit { batch } => {
+                Action::WriteCommit { batch } => {
                     let since = Instant::now();
                     self.store.write_commit(batch, &CommitMetadata::default()).await?;
                     timing.add("commitOffsets", since);
@@ -230,7 +230,7 @@ impl Driver {
                     last_event = now_ms();
                     Outcome::CommitWritten
                 }
-                Act::Sleep { until } => {
+                Action::Sleep { until } => {
                     self.query.set_status(|s| {
                         if s.is_trigger_active {
                             s.message = "Waiting for next trigger".to_owned();
@@ -241,17 +241,17 @@ impl Driver {
                     tokio::time::sleep(Duration::from_millis(left)).await;
                     Outcome::Woken
                 }
-                Act::Stop => return Ok(End::Stopped),
+                Action::Stop => return Ok(End::Stopped),
             };
             if self.dies(step.number, true) {
                 return Ok(End::Died);
             }
-            self.told(&mut machine, step.number, outcome)?;
+            self.complete(&mut machine, step.number, outcome)?;
         }
     }
 
-    fn told(&self, machine: &mut MicroBatch, number: u64, outcome: Outcome) -> Result<(), SparkError> {
-        machine.told(now_ms(), outcome).map_err(|e| SparkError::internal(format!("act {number}: {e}")))
+    fn complete(&self, machine: &mut MicroBatch, number: u64, outcome: Outcome) -> Result<(), SparkError> {
+        machine.complete(now_ms(), outcome).map_err(|e| SparkError::internal(format!("action {number}: {e}")))
     }
 
     async fn ask(&mut self, from: &[OffsetText], timing: &mut Timing) -> Result<Vec<OffsetText>, SparkError> {

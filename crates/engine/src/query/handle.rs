@@ -41,7 +41,7 @@ impl QueryFailure {
     }
 }
 
-struct Told {
+struct QueryState {
     status: QueryStatus,
     recent: VecDeque<Progress>,
     failure: Option<QueryFailure>,
@@ -53,7 +53,7 @@ pub struct StreamingQuery {
     id: String,
     run_id: String,
     name: Option<String>,
-    told: Mutex<Told>,
+    state: Mutex<QueryState>,
     stopping: watch::Sender<bool>,
     ended: watch::Sender<bool>,
     /// How many have asked to hear when all data is processed, and up to which of them that has been so.
@@ -67,7 +67,7 @@ impl StreamingQuery {
             id,
             run_id: uuid::Uuid::new_v4().to_string(),
             name,
-            told: Mutex::new(Told {
+            state: Mutex::new(QueryState {
                 status: QueryStatus::initializing(),
                 recent: VecDeque::new(),
                 failure: None,
@@ -107,27 +107,27 @@ impl StreamingQuery {
 
     /// What it does just now.
     pub fn status(&self) -> QueryStatus {
-        self.told.lock().status.clone()
+        self.state.lock().status.clone()
     }
 
     /// The last reports, oldest first, as JSON.
     pub fn recent_progress(&self) -> Vec<String> {
-        self.told.lock().recent.iter().map(Progress::to_json).collect()
+        self.state.lock().recent.iter().map(Progress::to_json).collect()
     }
 
     /// The last report as JSON.
     pub fn last_progress(&self) -> Option<String> {
-        self.told.lock().recent.back().map(Progress::to_json)
+        self.state.lock().recent.back().map(Progress::to_json)
     }
 
     /// How it failed, if it did.
     pub fn exception(&self) -> Option<QueryFailure> {
-        self.told.lock().failure.clone()
+        self.state.lock().failure.clone()
     }
 
     /// The plan of the last batch.
     pub fn explain(&self) -> String {
-        self.told.lock().explain.clone()
+        self.state.lock().explain.clone()
     }
 
     /// Tells the query to stop and waits until it has. A batch that is under way is cut; it is run again by the next run.
@@ -200,19 +200,19 @@ impl StreamingQuery {
     }
 
     pub(crate) fn set_status(&self, change: impl FnOnce(&mut QueryStatus)) {
-        change(&mut self.told.lock().status);
+        change(&mut self.state.lock().status);
     }
 
     pub(crate) fn set_explain(&self, text: String) {
-        self.told.lock().explain = text;
+        self.state.lock().explain = text;
     }
 
     pub(crate) fn report(&self, progress: Progress) {
-        let mut told = self.told.lock();
-        if told.recent.len() >= RECENT_PROGRESS_UPDATES {
-            told.recent.pop_front();
+        let mut state = self.state.lock();
+        if state.recent.len() >= RECENT_PROGRESS_UPDATES {
+            state.recent.pop_front();
         }
-        told.recent.push_back(progress);
+        state.recent.push_back(progress);
     }
 
     pub(crate) fn end(&self, failure: Option<SparkError>) -> Option<QueryFailure> {
@@ -220,13 +220,13 @@ impl StreamingQuery {
             let message = events::failure_message(&self.id, &self.run_id, &cause.to_string());
             QueryFailure { cause, message }
         });
-        let mut told = self.told.lock();
-        told.status = match &failure {
+        let mut state = self.state.lock();
+        state.status = match &failure {
             Some(failure) => QueryStatus::failed(&failure.cause.to_string()),
             None => QueryStatus::stopped(),
         };
-        told.failure.clone_from(&failure);
-        drop(told);
+        state.failure.clone_from(&failure);
+        drop(state);
         self.ended.send_replace(true);
         failure
     }

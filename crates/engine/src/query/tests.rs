@@ -1,4 +1,4 @@
-//! A query from a Kafka in memory to real sinks, and a crash at every act of it.
+//! A query from a Kafka in memory to real sinks, and a crash at every action of it.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod outages;
@@ -230,13 +230,13 @@ async fn a_death_at_any_act_leaves_every_row_once() {
             reached |= died.load(std::sync::atomic::Ordering::SeqCst);
             let query = start_resolved(&world.session(), &start, kafka(&options), None).await.unwrap().query;
             query.await_termination(None).await.unwrap();
-            assert_eq!(written(&out), all([40, 10, 1]), "died at act {at}, done: {done}");
+            assert_eq!(written(&out), all([40, 10, 1]), "died at action {at}, done: {done}");
         }
         if !reached {
             break;
         }
     }
-    assert!(at > 12, "only {at} acts");
+    assert!(at > 12, "only {at} actions");
 }
 
 #[tokio::test]

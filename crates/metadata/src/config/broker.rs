@@ -44,7 +44,8 @@ const WITHOUT_FILE: &[(&str, &str)] = &[
 ];
 
 impl BrokerConfig {
-    /// Lays `--override` over the file over what holds without one. The second result warns of keys that nobody knows.
+    /// Lays `--override` over the file over what holds without one. The second result holds warnings about unknown
+    /// keys.
     pub fn new(
         file: Option<Vec<(String, String)>>,
         overrides: Vec<(String, String)>,

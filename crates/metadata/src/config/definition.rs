@@ -1,4 +1,4 @@
-//! The tables: what each config is called, what it may be, and what it is when nobody says.
+//! The configuration tables: each key's name, valid values and default.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -7,7 +7,7 @@ use std::sync::LazyLock;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs)] // each is Kafka's type of its name
 pub enum Kind {
-    /// Of a config that nobody knows.
+    /// The type of an unknown key.
     Unknown = 0,
     Boolean = 1,
     String = 2,

@@ -28,7 +28,7 @@ pub(super) fn alter_incrementally(
     let mut records = Vec::new();
     let mut responses = Vec::new();
     let keys = request.resources.iter().map(|r| (r.resource_type, r.resource_name.as_str()));
-    let mut repeated = Repeated::of(keys);
+    let mut repeated = Duplicates::of(keys);
     for asked in &request.resources {
         let key = (asked.resource_type, asked.resource_name.as_str());
         let outcome = if let Some(answer) = repeated.answer(key) {
@@ -60,7 +60,7 @@ pub(super) fn alter(
     let mut records = Vec::new();
     let mut responses = Vec::new();
     let keys = request.resources.iter().map(|r| (r.resource_type, r.resource_name.as_str()));
-    let mut repeated = Repeated::of(keys);
+    let mut repeated = Duplicates::of(keys);
     for asked in &request.resources {
         let key = (asked.resource_type, asked.resource_name.as_str());
         let outcome = if let Some(answer) = repeated.answer(key) {
@@ -99,15 +99,15 @@ pub(super) fn alter(
 }
 
 /// The resources that a request names more than once: each is refused, and answered a single time.
-struct Repeated<'a> {
+struct Duplicates<'a> {
     twice: BTreeSet<(i8, &'a str)>,
     told: BTreeSet<(i8, &'a str)>,
 }
 
-impl<'a> Repeated<'a> {
-    fn of(keys: impl Iterator<Item = (i8, &'a str)>) -> Repeated<'a> {
+impl<'a> Duplicates<'a> {
+    fn of(keys: impl Iterator<Item = (i8, &'a str)>) -> Duplicates<'a> {
         let mut seen = BTreeSet::new();
-        Repeated { twice: keys.filter(|key| !seen.insert(*key)).collect(), told: BTreeSet::new() }
+        Duplicates { twice: keys.filter(|key| !seen.insert(*key)).collect(), told: BTreeSet::new() }
     }
 
     /// `None` for a resource that is named once; else its refusal, or nothing where it was answered before.
@@ -393,7 +393,7 @@ fn check_min_isr(resource: &Resource, wanted: &BTreeMap<String, Option<String>>)
     Err((ErrorCode::InvalidConfig, Some(complaint.to_string())))
 }
 
-/// Stores and keys, which only a listener of its own may take anew while the broker runs.
+/// Key store settings, which can be updated at run time only with a listener prefix.
 const RELOADED_BY_LISTENERS: &[&str] = &[
     "ssl.key.password",
     "ssl.keystore.certificate.chain",

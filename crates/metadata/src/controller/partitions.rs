@@ -40,7 +40,7 @@ pub(super) fn leave(image: &Image, broker: i32, records: &mut Vec<Record>) {
     }
 }
 
-/// The broker may lead again: it leads what nobody leads, if it is the one who may.
+/// Makes an unfenced broker the leader of the leaderless partitions it is eligible for.
 pub(super) fn come(image: &Image, broker: i32, records: &mut Vec<Record>) {
     for topic in image.topics() {
         for (number, partition) in (0..).zip(&topic.partitions) {
@@ -70,7 +70,7 @@ fn lead(
     if partition.elr.contains(&broker) {
         change.eligible_leader_replicas = Some(Vec::new());
     } else if partition.elr.is_empty() && partition.last_known_elr.contains(&broker) {
-        // Nobody is known to have everything; the last one who had is as good as there will be.
+        // No replica is known to be complete, so elect the last known leader (an unclean election).
         change.leader_recovery_state = 1;
     } else {
         return None;

@@ -159,7 +159,7 @@ fn check_value(known: &[(&str, bool)], key: &str, value: f64) -> Result<(), Refu
     Ok(())
 }
 
-/// An address, or a name that could stand for one. Whether it does is not asked: this room asks no network.
+/// An address, or a name that could stand for one. The name is not resolved, because this crate does no I/O.
 fn is_address(text: &str) -> bool {
     let label = |label: &str| {
         !label.is_empty() && label.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))

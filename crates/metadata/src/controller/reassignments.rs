@@ -113,7 +113,7 @@ fn change(
     let isr: Vec<i32> = partition.isr.iter().copied().filter(|id| wanted.contains(id)).collect();
     let differs = |new: &Vec<i32>, old: &Vec<i32>| (new != old).then(|| new.clone());
     if !isr.is_empty() && adding.iter().all(|id| isr.contains(id)) {
-        // Whoever is to come is there already: the move is over before it begins.
+        // All target replicas are already present, so the reassignment completes at once.
         lead_from(image, &mut record, partition, wanted, &isr);
         record.isr = differs(&isr, &partition.isr);
         record.adding_replicas = differs(&Vec::new(), &partition.adding_replicas);

@@ -1,4 +1,4 @@
-//! Stories of a controller in its harness, and tables of what it refuses. The complaints are those of Apache Kafka 4.3.1.
+//! Controller scenarios, and tables of rejected requests. The complaints are those of Apache Kafka 4.3.1.
 #![allow(clippy::unwrap_used, clippy::panic)]
 
 mod operators;
@@ -14,7 +14,7 @@ use andiron_protocol::messages::delete_topics_request::DeleteTopicState;
 use andiron_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use andiron_protocol::messages::update_features_request::FeatureUpdateKey;
 use andiron_protocol::messages::{BrokerId, TopicName};
-use andiron_replication::machine::{Harness, Ticket};
+use andiron_replication::machine::{ReplicatedMachine, Ticket};
 
 use super::*;
 use crate::config::Effective;
@@ -31,7 +31,7 @@ fn named(name: &str) -> TopicName {
 
 /// A controller whose log is a list, committed at once.
 struct Cluster {
-    harness: Harness<Controller>,
+    replicated: ReplicatedMachine<Controller>,
     log: Vec<Record>,
     topics_made: u128,
 }
@@ -39,7 +39,7 @@ struct Cluster {
 impl Cluster {
     fn new(bootstrap: Vec<Record>) -> Self {
         let controller = Controller::new(Image::new("cluster"), Arc::new(BrokerConfig::without_file()));
-        let mut cluster = Self { harness: Harness::new(controller, 0), log: Vec::new(), topics_made: 100 };
+        let mut cluster = Self { replicated: ReplicatedMachine::new(controller, 0), log: Vec::new(), topics_made: 100 };
         cluster.ask(Request::Activate { bootstrap });
         cluster
     }
@@ -54,18 +54,18 @@ impl Cluster {
 
     fn ask(&mut self, request: Request) -> Response {
         let log = &mut self.log;
-        let outcome = self.harness.request(0, Ticket(1), request, |records| {
+        let outcome = self.replicated.request(0, Ticket(1), request, |records| {
             // Through the bytes, as a real log would have it.
             log.extend(records.iter().map(|record| Record::decode(&record.encode().unwrap()).unwrap()));
             Ok((log.len() - records.len()) as i64)
         });
         assert_eq!(outcome.failed, None);
-        assert_eq!(self.harness.latest().fault(), None);
-        self.harness.committed(self.log.len() as i64).pop().unwrap().1
+        assert_eq!(self.replicated.latest().fault(), None);
+        self.replicated.committed(self.log.len() as i64).pop().unwrap().1
     }
 
     fn image(&self) -> Image {
-        self.harness.view().clone()
+        self.replicated.view().clone()
     }
 
     fn register(&mut self, id: i32, incarnation: u128) -> i64 {

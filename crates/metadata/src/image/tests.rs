@@ -144,7 +144,7 @@ fn the_records_of_a_kafka_log_add_up() {
     }
     let topics: Vec<(&str, usize)> = image.topics().map(|t| (t.name.as_ref(), t.partitions.len())).collect();
     assert_eq!(topics, [("flights", 5), ("manual", 2)]);
-    // It was shut down in good order: nobody leads, and who may again is on record.
+    // After a clean shutdown the partition has no leader, and its eligible leaders are recorded.
     let partition = image.partition("flights", 4).unwrap();
     assert_eq!((partition.leader, &partition.isr[..], &partition.elr[..]), (NO_LEADER, &[][..], &[1][..]));
     assert!(image.broker(1).unwrap().fenced && image.elr_enabled());

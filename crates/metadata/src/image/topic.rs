@@ -6,7 +6,7 @@ use andiron_protocol::Uuid;
 
 use crate::records::{PartitionChangeRecord, PartitionRecord};
 
-/// The leader of a partition that nobody leads.
+/// The leader id of a leaderless partition.
 pub const NO_LEADER: i32 = -1;
 
 /// The leader in a change that leaves it as it was.
@@ -45,7 +45,7 @@ pub struct Partition {
     pub directories: Vec<Uuid>,
     /// Who may lead though out of sync.
     pub elr: Vec<i32>,
-    /// Who was eligible last before nobody was.
+    /// The eligible leader replicas before that set became empty.
     pub last_known_elr: Vec<i32>,
     /// The leader, or `NO_LEADER`.
     pub leader: i32,

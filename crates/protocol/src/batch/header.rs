@@ -250,7 +250,7 @@ pub fn patch_producer(batch: &mut [u8], producer_id: i64, producer_epoch: i16, b
     }
 }
 
-/// Computes the checksum of one whole batch anew and writes it.
+/// Recomputes and writes the checksum of a complete batch.
 pub fn patch_crc(batch: &mut [u8]) {
     if batch.len() >= HEADER_BYTES {
         let crc = compute_crc(batch);

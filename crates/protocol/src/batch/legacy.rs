@@ -1,5 +1,5 @@
-//! Messages from before Kafka 0.11 (magic 0 and 1), written anew as batches of magic 2. Brokers return records as they lie on
-//! their disks, so a topic that is old enough still gives them (KIP-724).
+//! Converts messages from before Kafka 0.11 (magic 0 and 1) to batches of magic 2. Brokers return records as they lie
+//! on their disks, so a topic that is old enough still gives them (KIP-724).
 
 use super::{BatchBuilder, BatchError, BatchOptions, LOG_OVERHEAD_BYTES, NO_HEADERS, NO_TIMESTAMP, TimestampType};
 use crate::compression::{Codec, DECOMPRESSED_BATCH_BYTES_MAX};

@@ -6,9 +6,9 @@ use proptest::prelude::*;
 use super::*;
 use crate::compression::Codec;
 
-type Kept = (i64, Option<Vec<u8>>, Option<Vec<u8>>, Vec<(Vec<u8>, Option<Vec<u8>>)>);
+type OwnedRecord = (i64, Option<Vec<u8>>, Option<Vec<u8>>, Vec<(Vec<u8>, Option<Vec<u8>>)>);
 
-fn build(codec: Codec, records: &[Kept]) -> Vec<u8> {
+fn build(codec: Codec, records: &[OwnedRecord]) -> Vec<u8> {
     let mut builder = BatchBuilder::new(BatchOptions { codec, base_offset: 40, ..BatchOptions::default() });
     for (timestamp, key, value, headers) in records {
         builder.append_with_headers(
@@ -21,7 +21,7 @@ fn build(codec: Codec, records: &[Kept]) -> Vec<u8> {
     builder.build().unwrap().to_vec()
 }
 
-fn some_records(count: i64) -> Vec<Kept> {
+fn some_records(count: i64) -> Vec<OwnedRecord> {
     (0..count).map(|i| (1000 + i, Some(format!("key-{i}").into_bytes()), Some(vec![b'v'; 100]), vec![])).collect()
 }
 
@@ -29,7 +29,7 @@ fn bytes() -> impl Strategy<Value = Vec<u8>> {
     proptest::collection::vec(any::<u8>(), 0..40)
 }
 
-fn record() -> impl Strategy<Value = Kept> {
+fn record() -> impl Strategy<Value = OwnedRecord> {
     (
         0..i64::MAX / 4,
         proptest::option::of(bytes()),
@@ -50,7 +50,7 @@ proptest! {
         prop_assert_eq!(facts.max_timestamp, batch.header.max_timestamp);
         prop_assert_eq!(facts.first_without_key.map(|i| i as usize), records.iter().position(|r| r.1.is_none()));
         let mut scratch = Vec::new();
-        let mut back: Vec<Kept> = Vec::new();
+        let mut back: Vec<OwnedRecord> = Vec::new();
         for (i, r) in batch.records(&mut scratch).unwrap().enumerate() {
             let r = r.unwrap();
             prop_assert_eq!(r.offset, 40 + i as i64);
@@ -154,7 +154,7 @@ fn a_count_that_lies_is_seen() {
 
 #[test]
 fn large_records_stream_through_the_window() {
-    let records: Vec<Kept> = (0..20).map(|i| (i, None, Some(vec![i as u8; 5000 * i as usize]), vec![])).collect();
+    let records: Vec<OwnedRecord> = (0..20).map(|i| (i, None, Some(vec![i as u8; 5000 * i as usize]), vec![])).collect();
     for codec in Codec::ALL {
         let bytes = build(codec, &records);
         let facts = walk_records(&Batch::first(&bytes).unwrap()).unwrap();
@@ -248,7 +248,7 @@ fn a_batch_cut_off_at_the_end_is_not_an_error() {
 }
 
 #[test]
-fn old_magic_and_silly_lengths() {
+fn old_magic_and_invalid_lengths_are_refused() {
     let mut bytes = build(Codec::None, &some_records(1));
     bytes[16] = 1;
     assert!(matches!(Batch::first(&bytes), Err(BatchError::Magic(1))));
@@ -260,7 +260,7 @@ fn old_magic_and_silly_lengths() {
 }
 
 #[test]
-fn control_records() {
+fn control_records_round_trip() {
     let mut builder = BatchBuilder::new(BatchOptions {
         producer_id: 1,
         producer_epoch: 0,

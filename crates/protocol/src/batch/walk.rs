@@ -75,7 +75,7 @@ const CUT: BatchError = BatchError::Records("Found invalid record structure");
 const SIZE: BatchError = BatchError::Records("Invalid record size: key, value and headers do not fill the record");
 
 /// What stands in front of a record's key.
-struct Fixed {
+struct RecordPrefix {
     /// Where the key begins.
     at: usize,
     /// Its length; negative when there is none.
@@ -87,7 +87,7 @@ struct Fixed {
 impl RecordFacts {
     /// Looks at the record that begins at `at`. Only its fixed part is read, which has to be there.
     #[inline]
-    fn one(&mut self, base_timestamp: i64, bytes: &[u8], mut at: usize) -> Result<Fixed, BatchError> {
+    fn one(&mut self, base_timestamp: i64, bytes: &[u8], mut at: usize) -> Result<RecordPrefix, BatchError> {
         let length = read_i32(bytes, &mut at).ok_or(CUT)?;
         let body = at;
         let length = usize::try_from(length).map_err(|_| CUT)?;
@@ -110,7 +110,7 @@ impl RecordFacts {
             self.min_timestamp = self.min_timestamp.min(timestamp);
         }
         self.count = self.count.checked_add(1).ok_or(CUT)?;
-        Ok(Fixed { at, key, end: body.checked_add(length).ok_or(CUT)? })
+        Ok(RecordPrefix { at, key, end: body.checked_add(length).ok_or(CUT)? })
     }
 }
 
@@ -144,7 +144,7 @@ fn fields(record: &[u8], at: usize, key: i32) -> Option<usize> {
 fn stream(batch: &Batch<'_>, codec: Codec, facts: &mut RecordFacts) -> Result<(), BatchError> {
     let reader = codec.reader(batch.body())?;
     let mut unfolding =
-        Unfolding { reader, codec, window: [0; WINDOW_BYTES], start: 0, end: 0, total: 0, ended: false };
+        DecompressionWindow { reader, codec, window: [0; WINDOW_BYTES], start: 0, end: 0, total: 0, ended: false };
     while unfolding.have(RECORD_FIXED_BYTES_MAX)? {
         // A batch cannot hold more records than it says; one that goes on is not unfolded to its end.
         if facts.count >= batch.header.record_count {
@@ -166,7 +166,7 @@ fn stream(batch: &Batch<'_>, codec: Codec, facts: &mut RecordFacts) -> Result<()
 }
 
 /// A batch's records on their way through a small window.
-struct Unfolding<R> {
+struct DecompressionWindow<R> {
     reader: R,
     codec: Codec,
     window: [u8; WINDOW_BYTES],
@@ -178,7 +178,7 @@ struct Unfolding<R> {
     ended: bool,
 }
 
-impl<R: Read> Unfolding<R> {
+impl<R: Read> DecompressionWindow<R> {
     fn ahead(&self) -> &[u8] {
         &self.window[self.start..self.end]
     }

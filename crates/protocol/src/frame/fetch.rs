@@ -3,13 +3,13 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use uuid::Uuid;
 
-use super::Part;
+use super::FramePart;
 use crate::error::ErrorCode;
 use crate::kafka::protocol::StrBytes;
 
 /// A Fetch answer.
 #[derive(Debug, Clone)]
-pub struct FetchAnswer<F> {
+pub struct FetchResponseData<F> {
     /// For how many milliseconds the reader is to wait.
     pub throttle_time_ms: i32,
     /// An error of the whole request.
@@ -49,7 +49,7 @@ pub struct FetchPartition<F> {
     /// From where the reader's log differs from this one: (epoch, end offset).
     pub diverging: Option<(i32, i64)>,
     /// Record batches as they lie on the disk.
-    pub records: Vec<Part<F>>,
+    pub records: Vec<FramePart<F>>,
 }
 
 impl<F> FetchPartition<F> {
@@ -69,12 +69,12 @@ impl<F> FetchPartition<F> {
 
     /// How many bytes of records it carries.
     pub fn record_bytes(&self) -> usize {
-        self.records.iter().map(Part::len).sum()
+        self.records.iter().map(FramePart::len).sum()
     }
 }
 
 /// Writes a Fetch answer of versions 4 to 18 as the parts of one frame, size included.
-pub fn encode<F>(correlation_id: i32, version: i16, answer: FetchAnswer<F>) -> Vec<Part<F>> {
+pub fn encode<F>(correlation_id: i32, version: i16, answer: FetchResponseData<F>) -> Vec<FramePart<F>> {
     let mut w = Writer { flexible: version >= 12, open: BytesMut::with_capacity(256), parts: Vec::new() };
     w.open.put_i32(0);
     w.open.put_i32(correlation_id);
@@ -101,8 +101,8 @@ pub fn encode<F>(correlation_id: i32, version: i16, answer: FetchAnswer<F>) -> V
     }
     w.no_tags();
     w.close();
-    let total: usize = w.parts.iter().map(Part::len).sum::<usize>().saturating_sub(4);
-    if let Some(Part::Bytes(first)) = w.parts.first_mut() {
+    let total: usize = w.parts.iter().map(FramePart::len).sum::<usize>().saturating_sub(4);
+    if let Some(FramePart::Bytes(first)) = w.parts.first_mut() {
         let mut sized = BytesMut::from(&first[..]);
         sized[..4].copy_from_slice(&(total as i32).to_be_bytes());
         *first = sized.freeze();
@@ -113,7 +113,7 @@ pub fn encode<F>(correlation_id: i32, version: i16, answer: FetchAnswer<F>) -> V
 struct Writer<F> {
     flexible: bool,
     open: BytesMut,
-    parts: Vec<Part<F>>,
+    parts: Vec<FramePart<F>>,
 }
 
 impl<F> Writer<F> {
@@ -204,7 +204,7 @@ impl<F> Writer<F> {
     fn close(&mut self) {
         if !self.open.is_empty() {
             let bytes: Bytes = self.open.split().freeze();
-            self.parts.push(Part::Bytes(bytes));
+            self.parts.push(FramePart::Bytes(bytes));
         }
     }
 }

@@ -4,7 +4,7 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use uuid::Uuid;
 
-use super::fetch::{FetchAnswer, FetchPartition, FetchTopic};
+use super::fetch::{FetchResponseData, FetchPartition, FetchTopic};
 use super::*;
 use crate::error::ErrorCode;
 use crate::messages::{FetchResponse, MetadataRequest};
@@ -33,7 +33,7 @@ fn a_metadata_request_of_ten_bytes_cannot_ask_for_gigabytes() {
 fn fetch_answers_of_every_version_are_read_back() {
     for version in 4..=18 {
         let id = Uuid::from_u128(7);
-        let answer = FetchAnswer {
+        let answer = FetchResponseData {
             throttle_time_ms: 0,
             error: ErrorCode::None,
             session_id: 9,
@@ -50,8 +50,8 @@ fn fetch_answers_of_every_version_are_read_back() {
                         aborted: Some(vec![(5, 6)]),
                         diverging: (version >= 12).then_some((2, 4)),
                         records: vec![
-                            Part::Bytes(Bytes::from_static(b"one")),
-                            Part::File { file: b"xxtwo", position: 2, len: 3 },
+                            FramePart::Bytes(Bytes::from_static(b"one")),
+                            FramePart::File { file: b"xxtwo", position: 2, len: 3 },
                         ],
                     },
                     FetchPartition::refused(4, ErrorCode::NotLeaderOrFollower),
@@ -61,8 +61,8 @@ fn fetch_answers_of_every_version_are_read_back() {
         let mut wire = BytesMut::new();
         for part in fetch::encode(77, version, answer) {
             match part {
-                Part::Bytes(bytes) => wire.put_slice(&bytes),
-                Part::File { file, position, len } => {
+                FramePart::Bytes(bytes) => wire.put_slice(&bytes),
+                FramePart::File { file, position, len } => {
                     wire.put_slice(&file[position as usize..position as usize + len]);
                 }
             }

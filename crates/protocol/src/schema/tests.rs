@@ -6,7 +6,7 @@ use crate::message;
 
 message! {
     /// A value with a history, as `OffsetCommitValue` has one.
-    pub struct Committed(versions 0..=4, flexible 4..) {
+    pub struct OffsetValue(versions 0..=4, flexible 4..) {
         /// Always there.
         offset: i64 [0..],
         /// Came later.
@@ -35,8 +35,8 @@ message! {
     pub struct Nothing(versions 0..=0) {}
 }
 
-fn full() -> Committed {
-    Committed {
+fn full() -> OffsetValue {
+    OffsetValue {
         offset: 5,
         leader_epoch: 2,
         metadata: "m".into(),
@@ -63,25 +63,25 @@ fn every_version_writes_its_own_fields_and_reads_them_back() {
     for (version, bytes) in table {
         assert_eq!(full().to_vec(version).unwrap(), bytes, "version {version}");
         let mut rest = bytes;
-        let back = Committed::decode(version, &mut rest).unwrap();
+        let back = OffsetValue::decode(version, &mut rest).unwrap();
         assert!(rest.is_empty());
         assert_eq!(back.to_vec(version).unwrap(), bytes);
         assert_eq!(back.leader_epoch, if version >= 3 { 2 } else { -1 });
     }
     assert_eq!(
-        Committed::decode(4, &mut &full().to_vec(4).unwrap()[..]).unwrap(),
-        Committed { expire_timestamp: -1, ..full() }
+        OffsetValue::decode(4, &mut &full().to_vec(4).unwrap()[..]).unwrap(),
+        OffsetValue { expire_timestamp: -1, ..full() }
     );
     assert_eq!(Nothing {}.to_vec_with_version(0).unwrap(), [0, 0]);
 }
 
 #[test]
 fn tagged_fields_at_their_default_are_not_written_and_unknown_ones_are_skipped() {
-    let plain = Committed::default().to_vec(4).unwrap();
+    let plain = OffsetValue::default().to_vec(4).unwrap();
     assert_eq!(plain, b"\0\0\0\0\0\0\0\0\xff\xff\xff\xff\x01\x01\xff\0");
     let mut with_unknown = plain[..plain.len() - 1].to_vec();
     with_unknown.extend_from_slice(b"\x01\x63\x03abc");
-    assert_eq!(Committed::decode(4, &mut &with_unknown[..]).unwrap(), Committed::default());
+    assert_eq!(OffsetValue::decode(4, &mut &with_unknown[..]).unwrap(), OffsetValue::default());
 }
 
 #[test]
@@ -96,9 +96,9 @@ fn bytes_that_lie_are_refused() {
         (5, b"", SchemaError::Version { name: "Committed", version: 5 }),
     ];
     for (version, bytes, error) in table {
-        assert_eq!(Committed::decode(version, &mut &bytes[..]), Err(error));
+        assert_eq!(OffsetValue::decode(version, &mut &bytes[..]), Err(error));
     }
-    assert_eq!(Committed { metadata: "x".repeat(40_000), ..full() }.to_vec(0), Err(SchemaError::TooLong(40_000)));
+    assert_eq!(OffsetValue { metadata: "x".repeat(40_000), ..full() }.to_vec(0), Err(SchemaError::TooLong(40_000)));
 }
 
 #[test]
@@ -106,11 +106,11 @@ fn no_prefix_and_no_flipped_byte_makes_the_reader_panic() {
     for version in 0..=4 {
         let bytes = full().to_vec(version).unwrap();
         for end in 0..bytes.len() {
-            assert!(Committed::decode(version, &mut &bytes[..end]).is_err());
+            assert!(OffsetValue::decode(version, &mut &bytes[..end]).is_err());
             for value in [0, 1, 0x7f, 0x80, 0xff] {
                 let mut changed = bytes.clone();
                 changed[end] = value;
-                let _ = Committed::decode(version, &mut &changed[..]);
+                let _ = OffsetValue::decode(version, &mut &changed[..]);
             }
         }
     }
@@ -149,7 +149,7 @@ fn json_has_kafkas_names_and_leaves_out_what_a_version_does_not_have() {
         assert_eq!(full().to_json(version).to_string(), text);
     }
     assert_eq!(
-        Committed::default().to_json(4).to_string(),
+        OffsetValue::default().to_json(4).to_string(),
         r#"{"offset":0,"leaderEpoch":-1,"metadata":"","members":[],"one":null}"#
     );
 }

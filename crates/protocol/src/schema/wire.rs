@@ -16,7 +16,7 @@ const TAGGED_FIELDS_MAX: u32 = 10_000;
 
 /// The version that is read or written, and whether it is a flexible one.
 #[derive(Clone, Copy, Debug)]
-pub struct At {
+pub struct SchemaVersion {
     /// The version.
     pub version: i16,
     /// Whether lengths are varints and structures end in tagged fields.
@@ -26,30 +26,30 @@ pub struct At {
 /// A type that a field can have.
 pub trait Wire: Sized {
     /// Appends the value.
-    fn put(&self, at: At, out: &mut Vec<u8>) -> Result<(), SchemaError>;
+    fn put(&self, at: SchemaVersion, out: &mut Vec<u8>) -> Result<(), SchemaError>;
     /// Reads it from the front of `from`.
-    fn get(at: At, from: &mut &[u8]) -> Result<Self, SchemaError>;
+    fn get(at: SchemaVersion, from: &mut &[u8]) -> Result<Self, SchemaError>;
 }
 
 /// A type whose `Option` is a field that may be null. Structures put a byte before them that says so.
 pub trait Nullable: Wire {
     /// Appends null.
-    fn put_null(_at: At, out: &mut Vec<u8>) {
+    fn put_null(_at: SchemaVersion, out: &mut Vec<u8>) {
         out.push(0xff);
     }
     /// Appends a value that is there.
-    fn put_some(&self, at: At, out: &mut Vec<u8>) -> Result<(), SchemaError> {
+    fn put_some(&self, at: SchemaVersion, out: &mut Vec<u8>) -> Result<(), SchemaError> {
         out.push(1);
         self.put(at, out)
     }
     /// Reads either.
-    fn get_option(at: At, from: &mut &[u8]) -> Result<Option<Self>, SchemaError> {
+    fn get_option(at: SchemaVersion, from: &mut &[u8]) -> Result<Option<Self>, SchemaError> {
         if i8::from_be_bytes(take(from)?) < 0 { Ok(None) } else { Self::get(at, from).map(Some) }
     }
 }
 
 impl<T: Nullable> Wire for Option<T> {
-    fn put(&self, at: At, out: &mut Vec<u8>) -> Result<(), SchemaError> {
+    fn put(&self, at: SchemaVersion, out: &mut Vec<u8>) -> Result<(), SchemaError> {
         match self {
             None => {
                 T::put_null(at, out);
@@ -58,7 +58,7 @@ impl<T: Nullable> Wire for Option<T> {
             Some(value) => value.put_some(at, out),
         }
     }
-    fn get(at: At, from: &mut &[u8]) -> Result<Self, SchemaError> {
+    fn get(at: SchemaVersion, from: &mut &[u8]) -> Result<Self, SchemaError> {
         T::get_option(at, from)
     }
 }
@@ -83,11 +83,11 @@ fn take_slice<'a>(from: &mut &'a [u8], length: usize) -> Result<&'a [u8], Schema
 macro_rules! numbers {
     ($($type:ty)*) => {$(
         impl Wire for $type {
-            fn put(&self, _at: At, out: &mut Vec<u8>) -> Result<(), SchemaError> {
+            fn put(&self, _at: SchemaVersion, out: &mut Vec<u8>) -> Result<(), SchemaError> {
                 out.extend_from_slice(&self.to_be_bytes());
                 Ok(())
             }
-            fn get(_at: At, from: &mut &[u8]) -> Result<Self, SchemaError> {
+            fn get(_at: SchemaVersion, from: &mut &[u8]) -> Result<Self, SchemaError> {
                 Ok(<$type>::from_be_bytes(take(from)?))
             }
         }
@@ -96,21 +96,21 @@ macro_rules! numbers {
 numbers!(i8 i16 u16 i32 i64 f64);
 
 impl Wire for bool {
-    fn put(&self, _at: At, out: &mut Vec<u8>) -> Result<(), SchemaError> {
+    fn put(&self, _at: SchemaVersion, out: &mut Vec<u8>) -> Result<(), SchemaError> {
         out.push(u8::from(*self));
         Ok(())
     }
-    fn get(_at: At, from: &mut &[u8]) -> Result<Self, SchemaError> {
+    fn get(_at: SchemaVersion, from: &mut &[u8]) -> Result<Self, SchemaError> {
         Ok(take::<1>(from)? != [0])
     }
 }
 
 impl Wire for Uuid {
-    fn put(&self, _at: At, out: &mut Vec<u8>) -> Result<(), SchemaError> {
+    fn put(&self, _at: SchemaVersion, out: &mut Vec<u8>) -> Result<(), SchemaError> {
         out.extend_from_slice(self.as_bytes());
         Ok(())
     }
-    fn get(_at: At, from: &mut &[u8]) -> Result<Self, SchemaError> {
+    fn get(_at: SchemaVersion, from: &mut &[u8]) -> Result<Self, SchemaError> {
         Ok(Uuid::from_bytes(take(from)?))
     }
 }
@@ -122,7 +122,7 @@ enum Width {
     Four,
 }
 
-fn put_length(length: Option<usize>, width: Width, at: At, out: &mut Vec<u8>) -> Result<(), SchemaError> {
+fn put_length(length: Option<usize>, width: Width, at: SchemaVersion, out: &mut Vec<u8>) -> Result<(), SchemaError> {
     let whole = length.unwrap_or(0);
     if at.flexible {
         let coded = if length.is_none() {
@@ -146,7 +146,7 @@ fn put_length(length: Option<usize>, width: Width, at: At, out: &mut Vec<u8>) ->
     Ok(())
 }
 
-fn get_length(width: Width, at: At, from: &mut &[u8]) -> Result<Option<usize>, SchemaError> {
+fn get_length(width: Width, at: SchemaVersion, from: &mut &[u8]) -> Result<Option<usize>, SchemaError> {
     let length = if at.flexible {
         i64::from(get_uvarint(from)?) - 1
     } else {
@@ -161,12 +161,12 @@ fn get_length(width: Width, at: At, from: &mut &[u8]) -> Result<Option<usize>, S
     }
 }
 
-fn get_text<'a>(at: At, from: &mut &'a [u8]) -> Result<Option<&'a str>, SchemaError> {
+fn get_text<'a>(at: SchemaVersion, from: &mut &'a [u8]) -> Result<Option<&'a str>, SchemaError> {
     let Some(length) = get_length(Width::Two, at, from)? else { return Ok(None) };
     std::str::from_utf8(take_slice(from, length)?).map(Some).map_err(|_| SchemaError::NotUtf8)
 }
 
-fn put_text(text: &str, at: At, out: &mut Vec<u8>) -> Result<(), SchemaError> {
+fn put_text(text: &str, at: SchemaVersion, out: &mut Vec<u8>) -> Result<(), SchemaError> {
     put_length(Some(text.len()), Width::Two, at, out)?;
     out.extend_from_slice(text.as_bytes());
     Ok(())
@@ -175,21 +175,21 @@ fn put_text(text: &str, at: At, out: &mut Vec<u8>) -> Result<(), SchemaError> {
 macro_rules! texts {
     ($($type:ty)*) => {$(
         impl Wire for $type {
-            fn put(&self, at: At, out: &mut Vec<u8>) -> Result<(), SchemaError> {
+            fn put(&self, at: SchemaVersion, out: &mut Vec<u8>) -> Result<(), SchemaError> {
                 put_text(self, at, out)
             }
-            fn get(at: At, from: &mut &[u8]) -> Result<Self, SchemaError> {
+            fn get(at: SchemaVersion, from: &mut &[u8]) -> Result<Self, SchemaError> {
                 get_text(at, from)?.map(Into::into).ok_or(SchemaError::Null)
             }
         }
         impl Nullable for $type {
-            fn put_null(at: At, out: &mut Vec<u8>) {
+            fn put_null(at: SchemaVersion, out: &mut Vec<u8>) {
                 put_null_length(Width::Two, at, out);
             }
-            fn put_some(&self, at: At, out: &mut Vec<u8>) -> Result<(), SchemaError> {
+            fn put_some(&self, at: SchemaVersion, out: &mut Vec<u8>) -> Result<(), SchemaError> {
                 put_text(self, at, out)
             }
-            fn get_option(at: At, from: &mut &[u8]) -> Result<Option<Self>, SchemaError> {
+            fn get_option(at: SchemaVersion, from: &mut &[u8]) -> Result<Option<Self>, SchemaError> {
                 Ok(get_text(at, from)?.map(Into::into))
             }
         }
@@ -197,7 +197,7 @@ macro_rules! texts {
 }
 texts!(String Arc<str>);
 
-fn put_null_length(width: Width, at: At, out: &mut Vec<u8>) {
+fn put_null_length(width: Width, at: SchemaVersion, out: &mut Vec<u8>) {
     match (at.flexible, width) {
         (true, _) => out.push(0),
         (false, Width::Two) => out.extend_from_slice(&[0xff; 2]),
@@ -206,47 +206,47 @@ fn put_null_length(width: Width, at: At, out: &mut Vec<u8>) {
 }
 
 impl Wire for Bytes {
-    fn put(&self, at: At, out: &mut Vec<u8>) -> Result<(), SchemaError> {
+    fn put(&self, at: SchemaVersion, out: &mut Vec<u8>) -> Result<(), SchemaError> {
         put_length(Some(self.len()), Width::Four, at, out)?;
         out.extend_from_slice(self);
         Ok(())
     }
-    fn get(at: At, from: &mut &[u8]) -> Result<Self, SchemaError> {
+    fn get(at: SchemaVersion, from: &mut &[u8]) -> Result<Self, SchemaError> {
         Self::get_option(at, from)?.ok_or(SchemaError::Null)
     }
 }
 
 impl Nullable for Bytes {
-    fn put_null(at: At, out: &mut Vec<u8>) {
+    fn put_null(at: SchemaVersion, out: &mut Vec<u8>) {
         put_null_length(Width::Four, at, out);
     }
-    fn put_some(&self, at: At, out: &mut Vec<u8>) -> Result<(), SchemaError> {
+    fn put_some(&self, at: SchemaVersion, out: &mut Vec<u8>) -> Result<(), SchemaError> {
         self.put(at, out)
     }
-    fn get_option(at: At, from: &mut &[u8]) -> Result<Option<Self>, SchemaError> {
+    fn get_option(at: SchemaVersion, from: &mut &[u8]) -> Result<Option<Self>, SchemaError> {
         let Some(length) = get_length(Width::Four, at, from)? else { return Ok(None) };
         Ok(Some(Bytes::copy_from_slice(take_slice(from, length)?)))
     }
 }
 
 impl<T: Wire> Wire for Vec<T> {
-    fn put(&self, at: At, out: &mut Vec<u8>) -> Result<(), SchemaError> {
+    fn put(&self, at: SchemaVersion, out: &mut Vec<u8>) -> Result<(), SchemaError> {
         put_length(Some(self.len()), Width::Four, at, out)?;
         self.iter().try_for_each(|element| element.put(at, out))
     }
-    fn get(at: At, from: &mut &[u8]) -> Result<Self, SchemaError> {
+    fn get(at: SchemaVersion, from: &mut &[u8]) -> Result<Self, SchemaError> {
         Self::get_option(at, from)?.ok_or(SchemaError::Null)
     }
 }
 
 impl<T: Wire> Nullable for Vec<T> {
-    fn put_null(at: At, out: &mut Vec<u8>) {
+    fn put_null(at: SchemaVersion, out: &mut Vec<u8>) {
         put_null_length(Width::Four, at, out);
     }
-    fn put_some(&self, at: At, out: &mut Vec<u8>) -> Result<(), SchemaError> {
+    fn put_some(&self, at: SchemaVersion, out: &mut Vec<u8>) -> Result<(), SchemaError> {
         self.put(at, out)
     }
-    fn get_option(at: At, from: &mut &[u8]) -> Result<Option<Self>, SchemaError> {
+    fn get_option(at: SchemaVersion, from: &mut &[u8]) -> Result<Option<Self>, SchemaError> {
         let Some(count) = get_length(Width::Four, at, from)? else { return Ok(None) };
         // Every element takes a byte at least, so a count above the bytes that are left is a lie.
         if count > from.len() {

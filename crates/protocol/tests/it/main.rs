@@ -1,3 +1,3 @@
-//! What must hold across the rooms of this crate, and beside it.
+//! Integration tests of the protocol crate.
 
 mod compat;

@@ -5,7 +5,7 @@ mod deletion;
 mod registering;
 mod settings;
 
-use andiron_replication::machine::{Harness, Ticket};
+use andiron_replication::machine::{ReplicatedMachine, Ticket};
 
 use super::{HttpAnswer, HttpRequest, Next, route};
 use crate::json::Json;
@@ -14,32 +14,32 @@ use crate::record::Record;
 
 /// A registry whose log is a list.
 struct Server {
-    harness: Harness<Registry>,
+    replicated: ReplicatedMachine<Registry>,
     log: Vec<Record>,
 }
 
 impl Server {
     fn new() -> Server {
-        Server { harness: Harness::new(Registry::default(), 0), log: Vec::new() }
+        Server { replicated: ReplicatedMachine::new(Registry::default(), 0), log: Vec::new() }
     }
 
     /// Another registry that reads the same log.
     fn restarted(&self) -> Server {
         let mut machine = Registry::default();
         self.log.iter().for_each(|record| machine.apply(record).unwrap());
-        Server { harness: Harness::new(machine, self.log.len() as i64), log: self.log.clone() }
+        Server { replicated: ReplicatedMachine::new(machine, self.log.len() as i64), log: self.log.clone() }
     }
 
     fn send(&mut self, request: &HttpRequest<'_>) -> HttpAnswer {
-        match route(request, self.harness.view(), "cluster") {
+        match route(request, self.replicated.view(), "cluster") {
             Next::Answer(answer) => answer,
             Next::Change(change, media) => {
                 let log = &mut self.log;
-                let outcome = self.harness.request(1_000, Ticket(1), change, |records| {
+                let outcome = self.replicated.request(1_000, Ticket(1), change, |records| {
                     log.extend_from_slice(records);
                     Ok((log.len() - records.len()) as i64)
                 });
-                let committed = self.harness.committed(self.log.len() as i64);
+                let committed = self.replicated.committed(self.log.len() as i64);
                 let (_, answer) = outcome.replies.into_iter().chain(committed).next().unwrap();
                 media.answer(answer)
             }

@@ -1,4 +1,4 @@
-//! Stories of a counter in the harness.
+//! Scenarios of a replicated counter.
 
 use super::*;
 
@@ -48,71 +48,71 @@ const B: Ticket = Ticket(2);
 
 #[test]
 fn an_answer_waits_until_its_records_are_committed_and_the_view_with_it() {
-    let mut harness = Harness::new(Counter::default(), 10);
+    let mut replicated = ReplicatedMachine::new(Counter::default(), 10);
     let mut append = log(10);
-    let outcome = harness.request(0, A, vec![1, 2], &mut append);
+    let outcome = replicated.request(0, A, vec![1, 2], &mut append);
     assert_eq!(outcome, Outcome { replies: vec![], appended: true, failed: None });
-    harness.request(0, B, vec![4], &mut append);
-    assert_eq!((harness.latest().sum, *harness.view(), harness.waiting()), (7, 0, 2));
-    assert_eq!(harness.committed(11), []);
-    assert_eq!(harness.committed(12), [(A, 3)]);
-    assert_eq!(*harness.view(), 3);
-    assert_eq!(harness.committed(13), [(B, 7)]);
-    assert_eq!((*harness.view(), harness.waiting()), (7, 0));
-    assert_eq!(harness.latest().seen, [(10, 1), (11, 2), (12, 4)]);
+    replicated.request(0, B, vec![4], &mut append);
+    assert_eq!((replicated.latest().sum, *replicated.view(), replicated.waiting()), (7, 0, 2));
+    assert_eq!(replicated.committed(11), []);
+    assert_eq!(replicated.committed(12), [(A, 3)]);
+    assert_eq!(*replicated.view(), 3);
+    assert_eq!(replicated.committed(13), [(B, 7)]);
+    assert_eq!((*replicated.view(), replicated.waiting()), (7, 0));
+    assert_eq!(replicated.latest().seen, [(10, 1), (11, 2), (12, 4)]);
 }
 
 #[test]
 fn a_question_waits_for_the_changes_it_saw() {
-    let mut harness = Harness::new(Counter::default(), 0);
+    let mut replicated = ReplicatedMachine::new(Counter::default(), 0);
     let mut append = log(0);
-    harness.request(0, A, vec![], &mut append);
-    assert_eq!(harness.committed(0), [(A, 0)]);
-    harness.request(0, A, vec![5], &mut append);
-    harness.request(0, B, vec![], &mut append);
-    assert_eq!(harness.committed(0), []);
-    assert_eq!(harness.committed(1), [(A, 5), (B, 5)]);
+    replicated.request(0, A, vec![], &mut append);
+    assert_eq!(replicated.committed(0), [(A, 0)]);
+    replicated.request(0, A, vec![5], &mut append);
+    replicated.request(0, B, vec![], &mut append);
+    assert_eq!(replicated.committed(0), []);
+    assert_eq!(replicated.committed(1), [(A, 5), (B, 5)]);
 }
 
 #[test]
 fn a_failed_append_leaves_the_durable_state_as_it_was_and_names_who_is_to_be_told() {
-    let mut harness = Harness::new(Counter::default(), 0);
-    let outcome = harness.request(0, A, vec![5], |_| Err(ErrorCode::KafkaStorageError));
+    let mut replicated = ReplicatedMachine::new(Counter::default(), 0);
+    let outcome = replicated.request(0, A, vec![5], |_| Err(ErrorCode::KafkaStorageError));
     assert_eq!(outcome.failed, Some((ErrorCode::KafkaStorageError, vec![A])));
-    assert_eq!((harness.latest().sum, harness.end(), harness.waiting()), (0, 0, 0));
+    assert_eq!((replicated.latest().sum, replicated.end(), replicated.waiting()), (0, 0, 0));
 }
 
 #[test]
 fn deadlines_are_decisions_too_and_replies_do_not_wait() {
-    let mut harness = Harness::new(Counter::default(), 0);
+    let mut replicated = ReplicatedMachine::new(Counter::default(), 0);
     let mut append = log(0);
-    assert_eq!(harness.next_deadline(), None);
-    harness.request(0, A, vec![5], &mut append);
-    assert_eq!(harness.next_deadline(), Some(100));
-    assert_eq!(harness.deadline(99, &mut append), None);
-    let outcome = harness.deadline(100, &mut append);
+    assert_eq!(replicated.next_deadline(), None);
+    replicated.request(0, A, vec![5], &mut append);
+    assert_eq!(replicated.next_deadline(), Some(100));
+    assert_eq!(replicated.deadline(99, &mut append), None);
+    let outcome = replicated.deadline(100, &mut append);
     assert_eq!(outcome, Some(Outcome { replies: vec![(Ticket(99), 0)], appended: true, failed: None }));
-    assert_eq!((harness.latest().sum, *harness.view()), (0, 0));
-    assert_eq!(harness.committed(1), [(A, 5)]);
-    assert_eq!(*harness.view(), 5);
-    harness.committed(2);
-    assert_eq!(*harness.view(), 0);
+    assert_eq!((replicated.latest().sum, *replicated.view()), (0, 0));
+    assert_eq!(replicated.committed(1), [(A, 5)]);
+    assert_eq!(*replicated.view(), 5);
+    replicated.committed(2);
+    assert_eq!(*replicated.view(), 0);
 }
 
 #[test]
 fn what_is_replayed_from_the_log_is_seen_when_committed() {
-    let mut harness = Harness::new(Counter::default(), 0);
-    harness.replay(0, &3);
-    harness.replay(1, &4);
-    assert_eq!(*harness.view(), 0);
-    harness.committed(2);
-    assert_eq!((*harness.view(), harness.end()), (7, 2));
+    let mut replicated = ReplicatedMachine::new(Counter::default(), 0);
+    replicated.replay(0, &3);
+    replicated.replay(1, &4);
+    assert_eq!(*replicated.view(), 0);
+    replicated.committed(2);
+    assert_eq!((*replicated.view(), replicated.end()), (7, 2));
 }
 
 #[test]
-fn who_resigns_owes_an_answer_to_all_that_wait() {
-    let mut harness = Harness::new(Counter::default(), 0);
-    harness.request(0, A, vec![5], log(0));
-    harness.request(0, B, vec![], log(1));
-    assert_eq!(harness.resign().1, [A, B]);
+fn resigning_returns_all_pending_requests() {
+    let mut replicated = ReplicatedMachine::new(Counter::default(), 0);
+    replicated.request(0, A, vec![5], log(0));
+    replicated.request(0, B, vec![], log(1));
+    assert_eq!(replicated.resign().1, [A, B]);
 }

@@ -33,12 +33,12 @@ impl<'a> Directive<'a> {
     }
 }
 
-fn run(partition: &mut Option<Partition<String>>, line: &str) -> String {
+fn run(partition: &mut Option<ReplicaState<String>>, line: &str) -> String {
     let directive = Directive::read(line);
     if directive.name == "lead" && partition.is_none() {
         let relaxed = directive.values.get("durability") == Some(&"appended");
         let durability = if relaxed { Durability::Appended } else { Durability::Synced };
-        *partition = Some(Partition::new(directive.number("node") as i32, durability));
+        *partition = Some(ReplicaState::new(directive.number("node") as i32, durability));
     }
     let partition = partition.as_mut().unwrap();
     let event = match directive.name {

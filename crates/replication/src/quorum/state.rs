@@ -20,11 +20,11 @@ pub enum QuorumStateError {
 /// What is known of the quorum's last election.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QuorumState {
-    /// Who leads; -1 if nobody is known to.
+    /// The leader's id; -1 if unknown.
     pub leader_id: i32,
     /// In which epoch.
     pub leader_epoch: i32,
-    /// For whom this node voted in it; -1 for nobody.
+    /// The candidate this node voted for in the epoch; -1 if it has not voted.
     pub voted_id: i32,
     /// The directory of that one.
     pub voted_directory_id: Uuid,

@@ -14,17 +14,17 @@ use andiron_plan::{
 };
 
 use super::{
-    errors::invalid_plan, errors::schema_message, execute::lower, limits::PERSISTED_MAX, session::DoorSession,
+    errors::invalid_plan, errors::schema_message, execute::lower, limits::PERSISTED_MAX, session::ConnectSession,
 };
 
-type Answer = answer::Result;
+type AnalyzeResult = answer::Result;
 
 /// Answers one question.
-pub(super) async fn answer(session: &DoorSession, question: Analyze) -> Result<Answer, SparkError> {
+pub(super) async fn answer(session: &ConnectSession, question: Analyze) -> Result<AnalyzeResult, SparkError> {
     Ok(match question {
         Analyze::Schema(m) => {
             let schema = session.session.analyze_schema(&relation(session, m.plan)?).await?;
-            Answer::Schema(answer::Schema { schema: Some(schema_message(&schema)) })
+            AnalyzeResult::Schema(answer::Schema { schema: Some(schema_message(&schema)) })
         }
         Analyze::Explain(m) => {
             let mode = match Wire::try_from(m.explain_mode) {
@@ -35,46 +35,46 @@ pub(super) async fn answer(session: &DoorSession, question: Analyze) -> Result<A
                 _ => ExplainMode::Simple,
             };
             let explain_string = session.session.explain(&relation(session, m.plan)?, mode).await?;
-            Answer::Explain(answer::Explain { explain_string })
+            AnalyzeResult::Explain(answer::Explain { explain_string })
         }
         Analyze::TreeString(m) => {
             let schema = session.session.analyze_schema(&relation(session, m.plan)?).await?;
             let level = m.level.and_then(|level| usize::try_from(level).ok());
-            Answer::TreeString(answer::TreeString { tree_string: types::tree_string(&schema, level) })
+            AnalyzeResult::TreeString(answer::TreeString { tree_string: types::tree_string(&schema, level) })
         }
         Analyze::IsLocal(m) => {
             let node = relation(session, m.plan)?.node;
             let is_local = matches!(node, RelationNode::LocalRelation(_) | RelationNode::ShowString { .. });
-            Answer::IsLocal(answer::IsLocal { is_local })
+            AnalyzeResult::IsLocal(answer::IsLocal { is_local })
         }
         Analyze::IsStreaming(m) => {
             let is_streaming = session.session.is_streaming(&relation(session, m.plan)?).await?;
-            Answer::IsStreaming(answer::IsStreaming { is_streaming })
+            AnalyzeResult::IsStreaming(answer::IsStreaming { is_streaming })
         }
         Analyze::InputFiles(m) => {
             session.session.analyze_schema(&relation(session, m.plan)?).await?;
-            Answer::InputFiles(answer::InputFiles { files: Vec::new() })
+            AnalyzeResult::InputFiles(answer::InputFiles { files: Vec::new() })
         }
-        Analyze::SparkVersion(_) => Answer::SparkVersion(answer::SparkVersion { version: session.version() }),
+        Analyze::SparkVersion(_) => AnalyzeResult::SparkVersion(answer::SparkVersion { version: session.version() }),
         Analyze::DdlParse(m) => {
             let parsed = types::from_ddl(&m.ddl_string)?;
-            Answer::DdlParse(answer::DdlParse { parsed: Some(andiron_plan::connect::data_type_to_proto(&parsed)) })
+            AnalyzeResult::DdlParse(answer::DdlParse { parsed: Some(andiron_plan::connect::data_type_to_proto(&parsed)) })
         }
         Analyze::JsonToDdl(m) => {
             let ddl_string = match types::from_json(&m.json_string)? {
                 DataType::Struct(schema) => types::to_ddl(&schema),
                 other => types::sql_string(&other),
             };
-            Answer::JsonToDdl(answer::JsonToDdl { ddl_string })
+            AnalyzeResult::JsonToDdl(answer::JsonToDdl { ddl_string })
         }
         Analyze::SameSemantics(m) => {
             let (one, other) = (relation(session, m.target_plan)?, relation(session, m.other_plan)?);
-            Answer::SameSemantics(answer::SameSemantics { result: semantics(&one) == semantics(&other) })
+            AnalyzeResult::SameSemantics(answer::SameSemantics { result: semantics(&one) == semantics(&other) })
         }
         Analyze::SemanticHash(m) => {
             let hash = hash(&relation(session, m.plan)?);
             // The low half of the number: any 32 bits of it will do.
-            Answer::SemanticHash(answer::SemanticHash { result: hash as u32 as i32 })
+            AnalyzeResult::SemanticHash(answer::SemanticHash { result: hash as u32 as i32 })
         }
         Analyze::Persist(m) => {
             let relation = lowered(session, m.relation)?;
@@ -90,23 +90,23 @@ pub(super) async fn answer(session: &DoorSession, question: Analyze) -> Result<A
             if persisted.len() < PERSISTED_MAX {
                 persisted.insert(hash(&relation), level);
             }
-            Answer::Persist(answer::Persist {})
+            AnalyzeResult::Persist(answer::Persist {})
         }
         Analyze::Unpersist(m) => {
             let relation = lowered(session, m.relation)?;
             session.persisted.lock().remove(&hash(&relation));
-            Answer::Unpersist(answer::Unpersist {})
+            AnalyzeResult::Unpersist(answer::Unpersist {})
         }
         Analyze::GetStorageLevel(m) => {
             let relation = lowered(session, m.relation)?;
             let none = proto::StorageLevel { replication: 1, ..Default::default() };
             let storage_level = Some(session.persisted.lock().get(&hash(&relation)).cloned().unwrap_or(none));
-            Answer::GetStorageLevel(answer::GetStorageLevel { storage_level })
+            AnalyzeResult::GetStorageLevel(answer::GetStorageLevel { storage_level })
         }
     })
 }
 
-fn relation(session: &DoorSession, plan: Option<proto::Plan>) -> Result<Relation, SparkError> {
+fn relation(session: &ConnectSession, plan: Option<proto::Plan>) -> Result<Relation, SparkError> {
     match plan.and_then(|plan| plan.op_type) {
         Some(plan::OpType::Root(root)) => lower(session, &root),
         Some(plan::OpType::CompressedOperation(_)) => Err(SparkError::unsupported("compressed plans")),
@@ -114,7 +114,7 @@ fn relation(session: &DoorSession, plan: Option<proto::Plan>) -> Result<Relation
     }
 }
 
-fn lowered(session: &DoorSession, relation: Option<proto::Relation>) -> Result<Relation, SparkError> {
+fn lowered(session: &ConnectSession, relation: Option<proto::Relation>) -> Result<Relation, SparkError> {
     lower(session, &relation.ok_or_else(|| invalid_plan("a relation is missing"))?)
 }
 

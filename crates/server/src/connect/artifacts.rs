@@ -10,7 +10,7 @@ use andiron_plan::proto::{
 use bytes::{Bytes, BytesMut};
 use tonic::{Status, Streaming};
 
-use super::{limits::ARTIFACT_BYTES_MAX, session::DoorSession};
+use super::{limits::ARTIFACT_BYTES_MAX, session::ConnectSession};
 
 /// An artifact that comes in several messages.
 struct Partial {
@@ -24,9 +24,9 @@ struct Partial {
 /// Takes in the stream of one upload.
 pub(super) async fn receive(
     mut requests: Streaming<proto::AddArtifactsRequest>,
-    session_of: impl Fn(&proto::AddArtifactsRequest) -> Result<Arc<DoorSession>, Status>,
+    session_of: impl Fn(&proto::AddArtifactsRequest) -> Result<Arc<ConnectSession>, Status>,
 ) -> Result<proto::AddArtifactsResponse, Status> {
-    let mut session: Option<Arc<DoorSession>> = None;
+    let mut session: Option<Arc<ConnectSession>> = None;
     let mut summaries = Vec::new();
     let mut partial: Option<Partial> = None;
     while let Some(request) = requests.message().await? {
@@ -95,7 +95,7 @@ fn add(partial: &mut Partial, chunk: &ArtifactChunk) -> Result<(), Status> {
     Ok(())
 }
 
-fn store(session: &DoorSession, name: String, data: Bytes, is_crc_right: bool) -> Result<ArtifactSummary, Status> {
+fn store(session: &ConnectSession, name: String, data: Bytes, is_crc_right: bool) -> Result<ArtifactSummary, Status> {
     // Names are paths below the session's own folder and never leave it.
     let is_inside = !name.is_empty()
         && std::path::Path::new(&name).components().all(|part| matches!(part, std::path::Component::Normal(_)));

@@ -6,13 +6,13 @@ use andiron_plan::proto::{self as proto, config_request::operation::OpType};
 use super::{
     defaults::{self, Setting},
     limits::SETTINGS_MAX,
-    session::DoorSession,
+    session::ConnectSession,
 };
 
-type Answer = (Vec<proto::KeyValue>, Vec<String>);
+type ConfigResult = (Vec<proto::KeyValue>, Vec<String>);
 
 /// Answers one request: pairs and warnings.
-pub(super) fn answer(session: &DoorSession, operation: OpType) -> Result<Answer, SparkError> {
+pub(super) fn answer(session: &ConnectSession, operation: OpType) -> Result<ConfigResult, SparkError> {
     let mut pairs = Vec::new();
     let mut warnings = Vec::new();
     let mut pair = |key: String, value: Option<String>| pairs.push(proto::KeyValue { key, value });
@@ -71,7 +71,7 @@ pub(super) fn answer(session: &DoorSession, operation: OpType) -> Result<Answer,
 }
 
 /// A setting's value, set or by default.
-pub(super) fn value(session: &DoorSession, key: &str) -> Option<String> {
+pub(super) fn value(session: &ConnectSession, key: &str) -> Option<String> {
     let conf = session.session.conf();
     conf.get(key).or_else(|| match key {
         "spark.sql.session.timeZone" => Some(conf.time_zone_name()),
@@ -83,7 +83,7 @@ fn default(setting: &Setting, is_version_4: bool) -> Option<&'static str> {
     if is_version_4 { setting.default_4 } else { setting.default_3 }
 }
 
-fn set(session: &DoorSession, key: &str, value: Option<&str>) -> Result<(), SparkError> {
+fn set(session: &ConnectSession, key: &str, value: Option<&str>) -> Result<(), SparkError> {
     modifiable(key)?;
     let Some(value) = value else {
         return Err(SparkError::illegal_argument(format!("the value of {key} is missing")));

@@ -9,13 +9,13 @@ use tonic_types::{ErrorDetails, StatusExt};
 
 use super::{
     limits::{STATUS_CHARS_MAX, STATUS_PARAMETERS_BYTES_MAX},
-    session::DoorSession,
+    session::ConnectSession,
 };
 
 const DOMAIN: &str = "org.apache.spark";
 
 /// The status of an error, which stays with the session for FetchErrorDetails.
-pub(super) fn status(error: &SparkError, session: Option<&DoorSession>) -> Status {
+pub(super) fn status(error: &SparkError, session: Option<&ConnectSession>) -> Status {
     let classes = error.java_classes();
     let mut metadata = HashMap::from([(
         "classes".to_owned(),

@@ -15,42 +15,42 @@ use futures::StreamExt;
 
 use super::{
     errors::{canceled, invalid_plan, schema_message},
-    operation::{Ended, Operation},
-    session::DoorSession,
+    operation::{Interruption, Operation},
+    session::ConnectSession,
     streaming,
 };
 
 /// Why an execution stopped.
-pub(super) enum Stop {
+pub(super) enum ExecutionEnd {
     /// It failed.
     Failed(SparkError),
-    /// Nobody wants it any more.
+    /// The operation was interrupted or released.
     Ended,
 }
 
-impl From<SparkError> for Stop {
+impl From<SparkError> for ExecutionEnd {
     fn from(error: SparkError) -> Self {
         Self::Failed(error)
     }
 }
 
-impl From<Ended> for Stop {
-    fn from(_: Ended) -> Self {
+impl From<Interruption> for ExecutionEnd {
+    fn from(_: Interruption) -> Self {
         Self::Ended
     }
 }
 
 /// Runs one operation to its end.
-pub(super) async fn run(session: Arc<DoorSession>, operation: Arc<Operation>, plan: plan::OpType) {
+pub(super) async fn run(session: Arc<ConnectSession>, operation: Arc<Operation>, plan: plan::OpType) {
     let result = match execute(&session, &operation, plan).await {
         Ok(()) => Ok(()),
-        Err(Stop::Failed(error)) => Err(error),
-        Err(Stop::Ended) => Err(canceled(&operation.id)),
+        Err(ExecutionEnd::Failed(error)) => Err(error),
+        Err(ExecutionEnd::Ended) => Err(canceled(&operation.id)),
     };
     operation.finish(result).await;
 }
 
-async fn execute(session: &Arc<DoorSession>, operation: &Operation, plan: plan::OpType) -> Result<(), Stop> {
+async fn execute(session: &Arc<ConnectSession>, operation: &Operation, plan: plan::OpType) -> Result<(), ExecutionEnd> {
     match plan {
         plan::OpType::Root(root) => {
             let relation = lower(session, &root)?;
@@ -67,15 +67,15 @@ async fn execute(session: &Arc<DoorSession>, operation: &Operation, plan: plan::
 }
 
 /// A relation of a session, with what the session has uploaded.
-pub(super) fn lower(session: &DoorSession, message: &proto::Relation) -> Result<Relation, SparkError> {
+pub(super) fn lower(session: &ConnectSession, message: &proto::Relation) -> Result<Relation, SparkError> {
     Ok(connect::relation_with(message, &|hash| artifact(session, hash))?)
 }
 
-fn artifact(session: &DoorSession, hash: &str) -> Option<Bytes> {
+fn artifact(session: &ConnectSession, hash: &str) -> Option<Bytes> {
     session.artifacts.lock().get(&format!("cache/{hash}")).cloned()
 }
 
-async fn rows(session: &DoorSession, operation: &Operation, relation: &Relation) -> Result<(), Stop> {
+async fn rows(session: &ConnectSession, operation: &Operation, relation: &Relation) -> Result<(), ExecutionEnd> {
     let execution = session.session.execute(relation).await?;
     let schema = Some(schema_message(&execution.schema));
     operation.push(proto::ExecutePlanResponse { schema, ..Default::default() }).await?;
@@ -114,11 +114,11 @@ fn sql_input(message: proto::Command) -> Option<proto::Relation> {
 }
 
 async fn run_command(
-    session: &Arc<DoorSession>,
+    session: &Arc<ConnectSession>,
     operation: &Operation,
     command: Command,
     sql: Option<proto::Relation>,
-) -> Result<(), Stop> {
+) -> Result<(), ExecutionEnd> {
     match command {
         Command::WriteStreamStart(start) => streaming::start(session, operation, &start).await,
         Command::StreamingQuery(command) => streaming::query(session, operation, &command).await,
@@ -175,7 +175,7 @@ fn local(rows: proto::LocalRelation) -> proto::Relation {
     proto::Relation { common: None, rel_type: Some(proto::relation::RelType::LocalRelation(rows)) }
 }
 
-async fn sql_result(operation: &Operation, relation: proto::Relation) -> Result<(), Stop> {
+async fn sql_result(operation: &Operation, relation: proto::Relation) -> Result<(), ExecutionEnd> {
     let result = answer::SqlCommandResult { relation: Some(relation) };
     Ok(operation.answer(ResponseType::SqlCommandResult(result)).await?)
 }

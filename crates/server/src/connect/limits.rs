@@ -1,4 +1,4 @@
-//! Every bound of the Spark Connect door.
+//! Every bound of the Spark Connect server.
 
 use std::time::Duration;
 
@@ -42,14 +42,14 @@ pub(super) const STATUS_CHARS_MAX: usize = 2_048;
 /// The named parts of an error in gRPC's header, in bytes.
 pub(super) const STATUS_PARAMETERS_BYTES_MAX: usize = 1_024;
 
-/// A session that nobody has used for so long is closed.
+/// A session is closed after being idle for this long.
 pub(super) const SESSION_IDLE: Duration = Duration::from_secs(60 * 60);
 
 /// An operation that no client has been attached to for so long is dropped.
 pub(super) const OPERATION_DETACHED: Duration = Duration::from_secs(5 * 60);
 
 /// How often idle sessions and forgotten operations are looked for.
-pub(super) const HOUSEKEEPING: Duration = Duration::from_secs(30);
+pub(super) const EXPIRY_INTERVAL: Duration = Duration::from_secs(30);
 
 /// How long a shutdown waits for queries, and then for connections.
 pub(super) const SHUTDOWN_MAX: Duration = Duration::from_millis(300);

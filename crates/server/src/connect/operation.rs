@@ -19,7 +19,7 @@ use uuid::Uuid;
 use super::{
     errors::{canceled, invalid_cursor, status},
     limits::{RETAINED_BYTES_MAX, UNSENT_BYTES_MAX},
-    session::DoorSession,
+    session::ConnectSession,
 };
 
 /// One execution.
@@ -29,15 +29,15 @@ pub(super) struct Operation {
     is_reattachable: bool,
     session_id: String,
     server_side_session_id: String,
-    session: Weak<DoorSession>,
-    answers: Mutex<Answers>,
+    session: Weak<ConnectSession>,
+    answers: Mutex<ResponseBuffer>,
     /// Counts changes of `answers`.
     changed: watch::Sender<u64>,
     task: Mutex<Option<AbortHandle>>,
 }
 
 #[derive(Default)]
-struct Answers {
+struct ResponseBuffer {
     /// The number of the first one kept.
     first: u64,
     /// The id of the one before it: a client that has released everything up to it goes on behind it.
@@ -56,9 +56,9 @@ struct Answers {
 
 /// The operation was ended from outside.
 #[derive(Debug)]
-pub(super) struct Ended;
+pub(super) struct Interruption;
 
-impl Answers {
+impl ResponseBuffer {
     fn drop_first(&mut self) {
         if let Some((bytes, answer)) = self.kept.pop_front() {
             self.last_dropped = Some(answer.response_id);
@@ -84,7 +84,7 @@ impl Answers {
 }
 
 impl Operation {
-    pub(super) fn new(session: &Arc<DoorSession>, id: String, tags: Vec<String>, is_reattachable: bool) -> Self {
+    pub(super) fn new(session: &Arc<ConnectSession>, id: String, tags: Vec<String>, is_reattachable: bool) -> Self {
         Self {
             id,
             tags,
@@ -111,12 +111,12 @@ impl Operation {
     }
 
     /// An answer with a payload.
-    pub(super) async fn answer(&self, payload: ResponseType) -> Result<(), Ended> {
+    pub(super) async fn answer(&self, payload: ResponseType) -> Result<(), Interruption> {
         self.push(proto::ExecutePlanResponse { response_type: Some(payload), ..Default::default() }).await
     }
 
     /// An answer; waits while the client has too much before it.
-    pub(super) async fn push(&self, mut response: proto::ExecutePlanResponse) -> Result<(), Ended> {
+    pub(super) async fn push(&self, mut response: proto::ExecutePlanResponse) -> Result<(), Interruption> {
         response.session_id = self.session_id.clone();
         response.server_side_session_id = self.server_side_session_id.clone();
         response.operation_id = self.id.clone();
@@ -127,7 +127,7 @@ impl Operation {
             {
                 let mut answers = self.answers.lock();
                 if answers.end.is_some() {
-                    return Err(Ended);
+                    return Err(Interruption);
                 }
                 if answers.unsent_bytes == 0 || answers.unsent_bytes + bytes <= UNSENT_BYTES_MAX {
                     let is_last = matches!(response.response_type, Some(ResponseType::ResultComplete(_)));
@@ -142,7 +142,7 @@ impl Operation {
                 changed.mark_unchanged();
             }
             if changed.changed().await.is_err() {
-                return Err(Ended);
+                return Err(Interruption);
             }
         }
         self.notify();

@@ -16,7 +16,7 @@ use tonic::{
 };
 
 use super::{
-    door::Door,
+    service_state::ServiceState,
     service::{Handler, grpc, unary},
 };
 use crate::queries::{SERVICE, v1};
@@ -24,12 +24,12 @@ use crate::queries::{SERVICE, v1};
 /// The service on the wire.
 #[derive(Clone)]
 pub(super) struct QueriesService {
-    door: Arc<Door>,
+    service_state: Arc<ServiceState>,
 }
 
 impl QueriesService {
-    pub(super) fn new(door: Arc<Door>) -> Self {
-        Self { door }
+    pub(super) fn new(service_state: Arc<ServiceState>) -> Self {
+        Self { service_state }
     }
 }
 
@@ -47,10 +47,10 @@ impl Service<http::Request<Body>> for QueriesService {
     }
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
-        let door = Arc::clone(&self.door);
+        let service_state = Arc::clone(&self.service_state);
         match request.uri().path().rsplit('/').next().unwrap_or("") {
-            "List" => unary!(door, request, v1::ListRequest => v1::ListResponse, list_queries),
-            "Stop" => unary!(door, request, v1::StopRequest => v1::StopResponse, stop_query),
+            "List" => unary!(service_state, request, v1::ListRequest => v1::ListResponse, list_queries),
+            "Stop" => unary!(service_state, request, v1::StopRequest => v1::StopResponse, stop_query),
             method => {
                 let text = format!("Method not found: {SERVICE}/{method}");
                 Box::pin(async move { Ok(Status::unimplemented(text).into_http()) })
@@ -75,7 +75,7 @@ pub(super) fn described(session: &Session) -> Vec<v1::Query> {
     session.queries().all().iter().map(query).collect()
 }
 
-impl Door {
+impl ServiceState {
     async fn list_queries(&self, _: v1::ListRequest) -> Result<v1::ListResponse, Status> {
         let mut queries: Vec<v1::Query> =
             self.sessions.all().iter().flat_map(|session| described(&session.session)).collect();

@@ -14,17 +14,17 @@ use tonic::{
     server::{Grpc, NamedService},
 };
 
-use super::{codec::ConnectCodec, door::Door, limits::MESSAGE_BYTES_MAX};
+use super::{codec::ConnectCodec, service_state::ServiceState, limits::MESSAGE_BYTES_MAX};
 
 /// The service on the wire.
 #[derive(Clone)]
 pub(super) struct ConnectService {
-    door: Arc<Door>,
+    service_state: Arc<ServiceState>,
 }
 
 impl ConnectService {
-    pub(super) fn new(door: Arc<Door>) -> Self {
-        Self { door }
+    pub(super) fn new(service_state: Arc<ServiceState>) -> Self {
+        Self { service_state }
     }
 }
 
@@ -65,11 +65,11 @@ where
 
 /// One request, one answer.
 macro_rules! unary {
-    ($door:expr, $request:expr, $input:ty => $output:ty, $method:ident) => {
+    ($service_state:expr, $request:expr, $input:ty => $output:ty, $method:ident) => {
         Box::pin(async move {
             let handler = Handler(move |request: Request<$input>| {
-                let door = Arc::clone(&$door);
-                async move { door.$method(request.into_inner()).await.map(Response::new) }
+                let service_state = Arc::clone(&$service_state);
+                async move { service_state.$method(request.into_inner()).await.map(Response::new) }
             });
             Ok(grpc::<$output, $input>().unary(handler, $request).await)
         })
@@ -80,11 +80,11 @@ pub(super) use unary;
 
 /// One request, a stream of answers.
 macro_rules! streaming {
-    ($door:expr, $request:expr, $input:ty => $output:ty, $method:ident) => {
+    ($service_state:expr, $request:expr, $input:ty => $output:ty, $method:ident) => {
         Box::pin(async move {
             let handler = Handler(move |request: Request<$input>| {
-                let door = Arc::clone(&$door);
-                async move { door.$method(request.into_inner()).await.map(Response::new) }
+                let service_state = Arc::clone(&$service_state);
+                async move { service_state.$method(request.into_inner()).await.map(Response::new) }
             });
             Ok(grpc::<$output, $input>().server_streaming(handler, $request).await)
         })
@@ -102,36 +102,36 @@ impl Service<http::Request<Body>> for ConnectService {
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
         use proto as p;
-        let door = Arc::clone(&self.door);
+        let service_state = Arc::clone(&self.service_state);
         let method = request.uri().path().rsplit('/').next().unwrap_or("").to_owned();
         match method.as_str() {
-            "Config" => unary!(door, request, p::ConfigRequest => p::ConfigResponse, config),
-            "AnalyzePlan" => unary!(door, request, p::AnalyzePlanRequest => p::AnalyzePlanResponse, analyze_plan),
+            "Config" => unary!(service_state, request, p::ConfigRequest => p::ConfigResponse, config),
+            "AnalyzePlan" => unary!(service_state, request, p::AnalyzePlanRequest => p::AnalyzePlanResponse, analyze_plan),
             "ExecutePlan" => {
-                streaming!(door, request, p::ExecutePlanRequest => p::ExecutePlanResponse, execute_plan)
+                streaming!(service_state, request, p::ExecutePlanRequest => p::ExecutePlanResponse, execute_plan)
             }
             "ReattachExecute" => {
-                streaming!(door, request, p::ReattachExecuteRequest => p::ExecutePlanResponse, reattach_execute)
+                streaming!(service_state, request, p::ReattachExecuteRequest => p::ExecutePlanResponse, reattach_execute)
             }
             "ReleaseExecute" => {
-                unary!(door, request, p::ReleaseExecuteRequest => p::ReleaseExecuteResponse, release_execute)
+                unary!(service_state, request, p::ReleaseExecuteRequest => p::ReleaseExecuteResponse, release_execute)
             }
             "ReleaseSession" => {
-                unary!(door, request, p::ReleaseSessionRequest => p::ReleaseSessionResponse, release_session)
+                unary!(service_state, request, p::ReleaseSessionRequest => p::ReleaseSessionResponse, release_session)
             }
-            "Interrupt" => unary!(door, request, p::InterruptRequest => p::InterruptResponse, interrupt),
+            "Interrupt" => unary!(service_state, request, p::InterruptRequest => p::InterruptResponse, interrupt),
             "ArtifactStatus" => {
-                unary!(door, request, p::ArtifactStatusesRequest => p::ArtifactStatusesResponse, artifact_status)
+                unary!(service_state, request, p::ArtifactStatusesRequest => p::ArtifactStatusesResponse, artifact_status)
             }
             "FetchErrorDetails" => unary!(
-                door, request, p::FetchErrorDetailsRequest => p::FetchErrorDetailsResponse, fetch_error_details
+                service_state, request, p::FetchErrorDetailsRequest => p::FetchErrorDetailsResponse, fetch_error_details
             ),
-            "CloneSession" => unary!(door, request, p::CloneSessionRequest => p::CloneSessionResponse, clone_session),
-            "GetStatus" => unary!(door, request, p::GetStatusRequest => p::GetStatusResponse, get_status),
+            "CloneSession" => unary!(service_state, request, p::CloneSessionRequest => p::CloneSessionResponse, clone_session),
+            "GetStatus" => unary!(service_state, request, p::GetStatusRequest => p::GetStatusResponse, get_status),
             "AddArtifacts" => Box::pin(async move {
                 let handler = Handler(move |request: Request<Streaming<p::AddArtifactsRequest>>| {
-                    let door = Arc::clone(&door);
-                    async move { door.add_artifacts(request.into_inner()).await.map(Response::new) }
+                    let service_state = Arc::clone(&service_state);
+                    async move { service_state.add_artifacts(request.into_inner()).await.map(Response::new) }
                 });
                 let mut grpc = grpc::<p::AddArtifactsResponse, p::AddArtifactsRequest>();
                 Ok(grpc.client_streaming(handler, request).await)

@@ -14,10 +14,10 @@ use tokio::sync::watch;
 use uuid::Uuid;
 
 use super::{
-    door::Door,
+    service_state::ServiceState,
     errors::invalid_handle,
     limits::{
-        CLOSED_SESSIONS_MAX, ERRORS_MAX, FAILED_QUERIES_MAX, HOUSEKEEPING, OPERATION_DETACHED, OPERATIONS_MAX,
+        CLOSED_SESSIONS_MAX, ERRORS_MAX, FAILED_QUERIES_MAX, EXPIRY_INTERVAL, OPERATION_DETACHED, OPERATIONS_MAX,
         SESSION_IDLE, SESSIONS_MAX,
     },
     operation::Operation,
@@ -25,8 +25,8 @@ use super::{
 };
 use crate::queries::v1::Query;
 
-/// A client's session at the door.
-pub(super) struct DoorSession {
+/// A client's Spark Connect session.
+pub(super) struct ConnectSession {
     pub(super) session: Arc<Session>,
     /// Constant for the session's life, so that a client notices when the server was another in between.
     pub(super) server_side_id: String,
@@ -38,7 +38,7 @@ pub(super) struct DoorSession {
     last_used: Mutex<Instant>,
 }
 
-impl DoorSession {
+impl ConnectSession {
     fn new(session: Arc<Session>) -> Self {
         Self {
             session,
@@ -151,7 +151,7 @@ type Key = (String, String);
 /// The sessions of a server.
 #[derive(Default)]
 pub(super) struct Sessions {
-    open: Mutex<HashMap<Key, Arc<DoorSession>>>,
+    open: Mutex<HashMap<Key, Arc<ConnectSession>>>,
     closed: Mutex<(HashSet<Key>, VecDeque<Key>)>,
     /// Failed queries of sessions that are closed: a script that ends with its query's error closes its session.
     failed_queries: Mutex<VecDeque<Query>>,
@@ -159,7 +159,7 @@ pub(super) struct Sessions {
 
 impl Sessions {
     /// The caller's session, made if it is new.
-    pub(super) fn of(&self, door: &Door, caller: &Caller<'_>) -> Result<Arc<DoorSession>, SparkError> {
+    pub(super) fn of(&self, service_state: &ServiceState, caller: &Caller<'_>) -> Result<Arc<ConnectSession>, SparkError> {
         let key = key(caller)?;
         let mut open = self.open.lock();
         let session = match open.get(&key) {
@@ -174,7 +174,7 @@ impl Sessions {
                 if open.len() >= SESSIONS_MAX {
                     return Err(SparkError::unsupported(format!("more than {SESSIONS_MAX} sessions")));
                 }
-                let session = Arc::new(DoorSession::new(door.engine.session(&key.0, &key.1)));
+                let session = Arc::new(ConnectSession::new(service_state.engine.session(&key.0, &key.1)));
                 open.insert(key, Arc::clone(&session));
                 session
             }
@@ -185,7 +185,7 @@ impl Sessions {
     }
 
     /// The caller's session, which must be there.
-    pub(super) fn existing(&self, caller: &Caller<'_>) -> Result<Arc<DoorSession>, SparkError> {
+    pub(super) fn existing(&self, caller: &Caller<'_>) -> Result<Arc<ConnectSession>, SparkError> {
         let key = key(caller)?;
         let found = self.open.lock().get(&key).cloned();
         match found {
@@ -201,7 +201,7 @@ impl Sessions {
     }
 
     /// Takes a session out; its client is told if it comes again, unless it may.
-    pub(super) fn close(&self, caller: &Caller<'_>, may_return: bool) -> Result<Option<Arc<DoorSession>>, SparkError> {
+    pub(super) fn close(&self, caller: &Caller<'_>, may_return: bool) -> Result<Option<Arc<ConnectSession>>, SparkError> {
         let key = key(caller)?;
         let session = self.open.lock().remove(&key);
         if let Some(session) = &session {
@@ -225,7 +225,7 @@ impl Sessions {
         }
     }
 
-    fn remember_failed_queries(&self, session: &DoorSession) {
+    fn remember_failed_queries(&self, session: &ConnectSession) {
         let mut failed = self.failed_queries.lock();
         failed.extend(described(&session.session).into_iter().filter(|query| query.error.is_some()));
         let excess = failed.len().saturating_sub(FAILED_QUERIES_MAX);
@@ -238,7 +238,7 @@ impl Sessions {
     }
 
     /// Puts a copy of a session beside it.
-    pub(super) fn copy(&self, door: &Door, of: &DoorSession, id: &str) -> Result<Arc<DoorSession>, SparkError> {
+    pub(super) fn copy(&self, service_state: &ServiceState, of: &ConnectSession, id: &str) -> Result<Arc<ConnectSession>, SparkError> {
         let key = (of.session.user().to_owned(), id.to_owned());
         let mut open = self.open.lock();
         if open.contains_key(&key) || self.closed.lock().0.contains(&key) {
@@ -251,7 +251,7 @@ impl Sessions {
                 ),
             ));
         }
-        let copy = DoorSession::new(door.engine.clone_session(&of.session, id));
+        let copy = ConnectSession::new(service_state.engine.clone_session(&of.session, id));
         *copy.version.lock() = of.version();
         copy.artifacts.lock().clone_from(&of.artifacts.lock());
         let copy = Arc::new(copy);
@@ -259,11 +259,11 @@ impl Sessions {
         Ok(copy)
     }
 
-    pub(super) fn all(&self) -> Vec<Arc<DoorSession>> {
+    pub(super) fn all(&self) -> Vec<Arc<ConnectSession>> {
         self.open.lock().values().cloned().collect()
     }
 
-    fn take_idle(&self) -> Vec<(Key, Arc<DoorSession>)> {
+    fn take_idle(&self) -> Vec<(Key, Arc<ConnectSession>)> {
         let now = Instant::now();
         let idle: Vec<_> = self.open.lock().extract_if(|_, session| session.is_idle(now)).collect();
         for (key, session) in &idle {
@@ -286,7 +286,7 @@ fn key(caller: &Caller<'_>) -> Result<Key, SparkError> {
     Ok((user.to_owned(), caller.session_id.to_owned()))
 }
 
-fn check(session: &DoorSession, caller: &Caller<'_>) -> Result<(), SparkError> {
+fn check(session: &ConnectSession, caller: &Caller<'_>) -> Result<(), SparkError> {
     if let Some(observed) = caller.observed
         && !observed.is_empty()
         && observed != session.server_side_id
@@ -301,19 +301,19 @@ fn changed(id: &str) -> SparkError {
     invalid_handle("SESSION_CHANGED", id, "The existing Spark server driver instance has restarted. Please reconnect.")
 }
 
-/// Closes idle sessions and drops operations whose client is gone, until the door closes.
-pub(super) async fn keep_house(door: Arc<Door>, mut closing: watch::Receiver<bool>) {
+/// Closes idle sessions and drops operations whose client is gone, until the server stops.
+pub(super) async fn expire_sessions(service_state: Arc<ServiceState>, mut closing: watch::Receiver<bool>) {
     loop {
         tokio::select! {
-            () = tokio::time::sleep(HOUSEKEEPING) => {}
+            () = tokio::time::sleep(EXPIRY_INTERVAL) => {}
             _ = closing.changed() => return,
         }
-        for (key, session) in door.sessions.take_idle() {
+        for (key, session) in service_state.sessions.take_idle() {
             tracing::info!(user = key.0, session = key.1, "an idle Spark Connect session is closed");
             session.stop().await;
-            door.engine.release_session(&key.0, &key.1);
+            service_state.engine.release_session(&key.0, &key.1);
         }
-        for session in door.sessions.all() {
+        for session in service_state.sessions.all() {
             for operation in session.operations() {
                 if operation.is_detached_for(OPERATION_DETACHED) {
                     session.forget(&operation.id);

@@ -9,14 +9,14 @@ use andiron_plan::proto::{
 };
 use andiron_plan::spec::{StreamingQueryAct, StreamingQueryCommand, StreamingQueryManagerCommand, WriteStreamStart};
 
-use super::{execute::Stop, operation::Operation, session::DoorSession};
+use super::{execute::ExecutionEnd, operation::Operation, session::ConnectSession};
 
 /// `writeStream..start()`.
 pub(super) async fn start(
-    session: &Arc<DoorSession>,
+    session: &Arc<ConnectSession>,
     operation: &Operation,
     start: &WriteStreamStart,
-) -> Result<(), Stop> {
+) -> Result<(), ExecutionEnd> {
     let started = andiron_engine::query::start(&session.session, start).await?;
     let result = proto::WriteStreamOperationStartResult {
         query_id: Some(instance_id(&started.query)),
@@ -28,10 +28,10 @@ pub(super) async fn start(
 
 /// One query asked or told something.
 pub(super) async fn query(
-    session: &Arc<DoorSession>,
+    session: &Arc<ConnectSession>,
     operation: &Operation,
     command: &StreamingQueryCommand,
-) -> Result<(), Stop> {
+) -> Result<(), ExecutionEnd> {
     use result::ResultType;
     let id = &command.query;
     let queries = session.session.queries();
@@ -96,10 +96,10 @@ fn progress(recent_progress_json: Vec<String>) -> result::ResultType {
 
 /// The session's queries.
 pub(super) async fn manager(
-    session: &Arc<DoorSession>,
+    session: &Arc<ConnectSession>,
     operation: &Operation,
     command: &StreamingQueryManagerCommand,
-) -> Result<(), Stop> {
+) -> Result<(), ExecutionEnd> {
     use manager_result::ResultType;
     let queries = session.session.queries();
     let instance = |query: &StreamingQuery| manager_result::StreamingQueryInstance {
@@ -135,7 +135,7 @@ pub(super) async fn manager(
 }
 
 /// The session's events, until the client wants no more of them.
-pub(super) async fn listener_bus(session: &Arc<DoorSession>, operation: &Operation, add: bool) -> Result<(), Stop> {
+pub(super) async fn listener_bus(session: &Arc<ConnectSession>, operation: &Operation, add: bool) -> Result<(), ExecutionEnd> {
     let bus = session.session.queries().listeners();
     if !add {
         bus.remove();

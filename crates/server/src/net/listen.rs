@@ -11,13 +11,13 @@ use crate::limits::PORT_TRIES_MAX;
 
 /// The sockets of one listener, all on one port.
 #[derive(Debug)]
-pub(crate) struct Listening {
+pub(crate) struct ListenerSockets {
     pub(crate) port: u16,
     pub(crate) sockets: Vec<TcpListener>,
 }
 
 /// Binds a listener.
-pub(crate) fn bind(listener: &Listener) -> Result<Listening, StartError> {
+pub(crate) fn bind(listener: &Listener) -> Result<ListenerSockets, StartError> {
     let refused = |error: io::Error| refusal(listener, &error);
     let hosts = hosts(listener).map_err(refused)?;
     let mut tries = 0;
@@ -26,7 +26,7 @@ pub(crate) fn bind(listener: &Listener) -> Result<Listening, StartError> {
         match bind_all(&hosts, listener.port) {
             Ok(sockets) => {
                 let port = sockets.first().map_or(Ok(0), |s| s.local_addr().map(|a| a.port())).map_err(refused)?;
-                return Ok(Listening { port, sockets });
+                return Ok(ListenerSockets { port, sockets });
             }
             // The port that the system chose for one address was taken on the other.
             Err(error) if listener.port == 0 && tries < PORT_TRIES_MAX && error.kind() == io::ErrorKind::AddrInUse => {}

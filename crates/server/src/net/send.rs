@@ -6,7 +6,7 @@ use rustix::net::SendFlags;
 use tokio::io::Interest;
 use tokio::net::TcpStream;
 
-use andiron_broker::Part;
+use andiron_broker::FramePart;
 
 use crate::limits::COPY_STEP_BYTES;
 
@@ -18,13 +18,13 @@ const FLAGS: (SendFlags, SendFlags) = (SendFlags::NOSIGNAL, SendFlags::NOSIGNAL.
 const FLAGS: (SendFlags, SendFlags) = (SendFlags::empty(), SendFlags::empty());
 
 /// Sends all parts, waiting for the socket as often as it takes.
-pub(super) async fn parts(stream: &TcpStream, parts: Vec<Part>) -> io::Result<()> {
+pub(super) async fn parts(stream: &TcpStream, parts: Vec<FramePart>) -> io::Result<()> {
     let last = parts.len().saturating_sub(1);
     for (index, part) in parts.into_iter().enumerate() {
         let more = index < last;
         match part {
-            Part::Bytes(data) => bytes(stream, &data, more).await?,
-            Part::File { file, position, len } => match file.lend()? {
+            FramePart::Bytes(data) => bytes(stream, &data, more).await?,
+            FramePart::File { file, position, len } => match file.lend()? {
                 #[cfg(target_os = "linux")]
                 Some(descriptor) => super::sendfile::range(stream, &descriptor, position, len).await?,
                 _ => copied(stream, &*file, position, len, more).await?,

@@ -1,12 +1,12 @@
-//! The Spark Connect door from outside: streams that are cut and taken up again, releases, sessions that are not what the
-//! client believes, settings.
+//! The Spark Connect server from outside: streams that are cut and taken up again, releases, sessions that are not what
+//! the client believes, settings.
 
 use std::collections::HashSet;
 use std::time::Duration;
 
 use andiron_engine::{Engine, EngineOptions};
 use andiron_plan::proto::{self as proto, execute_plan_response::ResponseType, relation::RelType};
-use andiron_server::connect::{ConnectDoor, serve};
+use andiron_server::connect::{ConnectServer, serve};
 use tonic::Status;
 use tonic_types::StatusExt as _;
 use uuid::Uuid;
@@ -16,11 +16,11 @@ use crate::connect_client::Client;
 const PYTHON_3_5: &str = "_SPARK_CONNECT_PYTHON spark/3.5.9 os/linux python/3.11";
 const PYTHON_4: &str = "_SPARK_CONNECT_PYTHON spark/4.2.0 os/linux python/3.11";
 
-async fn open() -> (ConnectDoor, Client) {
+async fn open() -> (ConnectServer, Client) {
     let listener = std::net::TcpListener::bind(("127.0.0.1", 0)).unwrap();
-    let door = serve(vec![listener], Engine::new(EngineOptions::default())).unwrap();
-    let client = Client::connect(format!("http://{}", door.address())).await.unwrap();
-    (door, client)
+    let server = serve(vec![listener], Engine::new(EngineOptions::default())).unwrap();
+    let client = Client::connect(format!("http://{}", server.address())).await.unwrap();
+    (server, client)
 }
 
 fn id() -> String {
@@ -82,7 +82,7 @@ fn get(key: &str) -> proto::config_request::operation::OpType {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stream_cut_after_every_message_gives_every_answer_once() {
-    let (door, mut client) = open().await;
+    let (server, mut client) = open().await;
     let (session, operation) = (id(), id());
     let mut stream = client.execute_plan(execute(&session, &operation, range(5))).await.unwrap().into_inner();
     let mut seen = Vec::new();
@@ -112,7 +112,7 @@ async fn a_stream_cut_after_every_message_gives_every_answer_once() {
         again.push(answer.response_id);
     }
     assert_eq!(again, seen);
-    door.shutdown().await;
+    server.shutdown().await;
 }
 
 fn release(
@@ -136,7 +136,7 @@ fn until(response_id: &str) -> proto::release_execute_request::Release {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_goes_on_behind_what_it_has_released() {
     const ROWS: i64 = 3_000_000;
-    let (door, mut client) = open().await;
+    let (server, mut client) = open().await;
     let (session, operation) = (id(), id());
     let mut stream = client.execute_plan(execute(&session, &operation, range(ROWS))).await.unwrap().into_inner();
     let (mut rows, mut cuts) = (0, 0);
@@ -158,13 +158,13 @@ async fn a_client_goes_on_behind_what_it_has_released() {
     }
     assert_eq!(rows, ROWS);
     assert!(cuts > 5, "{cuts}");
-    door.shutdown().await;
+    server.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_was_released_is_gone() {
     use proto::release_execute_request::{Release, ReleaseAll};
-    let (door, mut client) = open().await;
+    let (server, mut client) = open().await;
     let (session, operation) = (id(), id());
     let mut stream = client.execute_plan(execute(&session, &operation, range(3))).await.unwrap().into_inner();
     let first = stream.message().await.unwrap().unwrap().response_id;
@@ -184,12 +184,12 @@ async fn what_was_released_is_gone() {
     assert!(gone.message().contains("INVALID_HANDLE.OPERATION_NOT_FOUND"), "{gone}");
     let none = client.release_execute(all()).await.unwrap().into_inner();
     assert_eq!(none.operation_id, None);
-    door.shutdown().await;
+    server.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_is_told_when_its_session_is_not_what_it_believes() {
-    let (door, mut client) = open().await;
+    let (server, mut client) = open().await;
     let session = id();
     let missing = client.reattach_execute(reattach(&session, &id(), None)).await.unwrap_err();
     assert!(missing.message().contains("INVALID_HANDLE.SESSION_NOT_FOUND"), "{missing}");
@@ -208,12 +208,12 @@ async fn a_client_is_told_when_its_session_is_not_what_it_believes() {
     assert!(closed.message().contains("INVALID_HANDLE.SESSION_CLOSED"), "{closed}");
     let wrong = config(&mut client, "no-uuid", PYTHON_4, get("spark.sql.ansi.enabled")).await.unwrap_err();
     assert_eq!(class(&wrong), "INVALID_HANDLE.FORMAT");
-    door.shutdown().await;
+    server.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn settings_have_the_defaults_of_the_clients_own_release() {
-    let (door, mut client) = open().await;
+    let (server, mut client) = open().await;
     for (client_type, ansi, release) in [(PYTHON_3_5, "false", "3.5.9"), (PYTHON_4, "true", "4.2.0")] {
         let session = id();
         let pairs = config(&mut client, &session, client_type, get("spark.sql.ansi.enabled")).await.unwrap();
@@ -239,13 +239,13 @@ async fn settings_have_the_defaults_of_the_clients_own_release() {
         let pairs = config(&mut client, &session, client_type, get("spark.nothing")).await.unwrap();
         assert_eq!(pairs[0].1.as_deref(), Some("1"));
     }
-    door.shutdown().await;
+    server.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_operation_that_waits_is_interrupted_and_delays_nobody() {
+async fn a_waiting_operation_is_interrupted_and_delays_no_other() {
     use proto::streaming_query_manager_command::{AwaitAnyTerminationCommand, Command as Act};
-    let (door, mut client) = open().await;
+    let (server, mut client) = open().await;
     let (session, operation) = (id(), id());
     let wait = proto::StreamingQueryManagerCommand {
         command: Some(Act::AwaitAnyTermination(AwaitAnyTerminationCommand { timeout_ms: None })),
@@ -264,12 +264,12 @@ async fn an_operation_that_waits_is_interrupted_and_delays_nobody() {
     let interrupted = client.interrupt(interrupt).await.unwrap().into_inner().interrupted_ids;
     assert_eq!(interrupted, [operation]);
     assert_eq!(class(&waiting.message().await.unwrap_err()), "OPERATION_CANCELED");
-    door.shutdown().await;
+    server.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_error_is_told_in_full_when_asked() {
-    let (door, mut client) = open().await;
+    let (server, mut client) = open().await;
     let session = id();
     let sql = proto::Sql { query: "selec 1".to_owned(), ..Default::default() };
     let root = proto::Relation { common: None, rel_type: Some(RelType::Sql(sql)) };
@@ -287,13 +287,13 @@ async fn an_error_is_told_in_full_when_asked() {
     let details = client.fetch_error_details(request).await.unwrap().into_inner();
     assert_eq!(details.root_error_idx, Some(0));
     assert_eq!(details.errors[0].spark_throwable.as_ref().unwrap().sql_state.as_deref(), Some("42601"));
-    door.shutdown().await;
+    server.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn uploads_are_checked_and_found_again() {
     use proto::add_artifacts_request::{ArtifactChunk, Batch, Payload, SingleChunkArtifact};
-    let (door, mut client) = open().await;
+    let (server, mut client) = open().await;
     let session = id();
     let artifact = |name: &str, crc| SingleChunkArtifact {
         name: name.to_owned(),
@@ -322,5 +322,5 @@ async fn uploads_are_checked_and_found_again() {
         ..Default::default()
     };
     assert!(client.add_artifacts(futures::stream::iter([escape])).await.is_err());
-    door.shutdown().await;
+    server.shutdown().await;
 }

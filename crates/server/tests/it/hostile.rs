@@ -44,7 +44,7 @@ async fn a_broken_frame_closes_its_connection_and_no_other() {
         ] {
             let mut stranger = Client::connect(port);
             stranger.stream.write_all(&bytes).unwrap();
-            assert!(stranger.is_closed(), "{what} is borne");
+            assert!(stranger.is_closed(), "connection was not closed after {what}");
             let answer = neighbour.topic("quiet");
             assert_eq!(answer.topics[0].error_code, 0, "{what} harms the neighbour");
         }
@@ -60,7 +60,7 @@ async fn api_versions_of_the_future_is_answered_in_version_0() {
     let port = server.running.port();
     tokio::task::spawn_blocking(move || {
         let mut client = Client::connect(port);
-        // Header version 2: tagged fields behind the client id; a body that nobody here can know.
+        // Header version 2, with tagged fields after the client id, and a body of an unknown version.
         client.stream.write_all(&raw(None, 18, 9, &[0, 1, 2, 3, 4])).unwrap();
         let mut answer = client.frame().unwrap();
         let _ = answer.split_to(4);

@@ -43,7 +43,7 @@ async fn a_port_in_use_is_said_in_a_sentence() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_comes_when_all_places_are_taken_waits_until_somebody_leaves() {
+async fn a_connection_over_the_limit_waits_until_another_closes() {
     let server = server(&[("max.connections", "1")]);
     let port = server.running.port();
     tokio::task::spawn_blocking(move || {
@@ -186,7 +186,7 @@ fn end_of(client: &mut Client, topic: &str) -> i64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_connection_that_nobody_uses_is_closed_after_connections_max_idle_ms() {
+async fn an_idle_connection_is_closed_after_connections_max_idle_ms() {
     let server = server(&[("connections.max.idle.ms", "300")]);
     let port = server.running.port();
     tokio::task::spawn_blocking(move || {

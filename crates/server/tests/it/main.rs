@@ -1,4 +1,4 @@
-//! The doors, from outside: real sockets, hostile strangers, ports in use, a stop with clients connected.
+//! Tests over real sockets: malformed requests, ports in use, shutdown with clients connected.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 #[cfg(feature = "spark")]

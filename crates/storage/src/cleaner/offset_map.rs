@@ -1,5 +1,6 @@
 //! Key -> offset of its last record, in bounded memory: of a key only a keyed 128-bit hash is kept, as in Kafka's
-//! SkimpyOffsetMap. The hash is SipHash-2-4 under a secret, so that nobody can choose keys that collide and lose one of them.
+//! SkimpyOffsetMap. The hash is SipHash-2-4 with a secret key, so that a producer cannot cause data loss by choosing
+//! colliding keys.
 
 /// What an empty slot holds.
 const EMPTY: u64 = 0;

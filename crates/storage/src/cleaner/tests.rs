@@ -1,4 +1,4 @@
-//! Compaction in stories: what a reader sees of a log before and after, across producers, transactions, tombstones and crashes.
+//! Compaction in scenarios: what a reader sees of a log before and after, across producers, transactions, tombstones and crashes.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use std::collections::BTreeMap;
@@ -12,10 +12,10 @@ use uuid::Uuid;
 use super::*;
 use crate::disk::RealDisk;
 use crate::log::{Log, OpenLog};
-use crate::types::{AppendOrigin, Recovered};
+use crate::types::{AppendOrigin, RecoveryInfo};
 
 mod crash_states;
-mod stories;
+mod scenarios;
 
 const START: i64 = 1_700_000_000_000;
 const DAY: i64 = 86_400_000;
@@ -41,7 +41,7 @@ fn settings() -> CleanerSettings {
 
 /// A record as a reader of committed records sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Seen {
+struct VisibleRecord {
     key: String,
     value: Option<String>,
     timestamp: i64,
@@ -175,7 +175,7 @@ impl Topic {
     }
 
     /// Stops without a word and opens again.
-    fn crash(&mut self) -> Recovered {
+    fn crash(&mut self) -> RecoveryInfo {
         let (log, recovered) = open(&self.disk, self.path(), self.config.clone(), false, 0, self.now);
         self.log = log;
         self.sync();
@@ -183,7 +183,7 @@ impl Topic {
     }
 
     /// Closes and opens again.
-    fn restart(&mut self) -> Recovered {
+    fn restart(&mut self) -> RecoveryInfo {
         self.log.close_clean().unwrap();
         let end = self.log.log_end_offset();
         let (log, recovered) = open(&self.disk, self.path(), self.config.clone(), true, end, self.now);
@@ -192,7 +192,7 @@ impl Topic {
     }
 
     /// What a reader of committed records sees, as the Java consumer filters: by offset.
-    fn seen(&self) -> BTreeMap<i64, Seen> {
+    fn seen(&self) -> BTreeMap<i64, VisibleRecord> {
         let stable = self.last_stable();
         let start = self.log.log_start_offset();
         let mut aborted = self.log.aborted_transactions(start, stable).unwrap();
@@ -216,7 +216,7 @@ impl Topic {
             for (offset, key, value, timestamp) in records {
                 let key = String::from_utf8(key).unwrap();
                 let value = value.map(|v| String::from_utf8(v).unwrap());
-                assert!(seen.insert(offset, Seen { key, value, timestamp }).is_none());
+                assert!(seen.insert(offset, VisibleRecord { key, value, timestamp }).is_none());
             }
         }
         seen
@@ -279,7 +279,7 @@ fn open(
     clean_shutdown: bool,
     recovery_point: i64,
     now: i64,
-) -> (Log, Recovered) {
+) -> (Log, RecoveryInfo) {
     let topic_id = Some(Uuid::from_u128(7));
     let open =
         OpenLog { dir, config, topic_id, log_start_offset: 0, recovery_point, clean_shutdown, journal: None, now };

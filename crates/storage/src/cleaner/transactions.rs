@@ -8,7 +8,7 @@ use andiron_protocol::batch::{Batch, BatchHeader, ControlType, Records};
 use crate::txn_index::AbortedTransaction;
 
 /// An aborted transaction that the walk is in.
-struct Aborting {
+struct OngoingAbort {
     transaction: AbortedTransaction,
     /// A batch of it was seen: its marker, and its place in the index, are still needed.
     seen: bool,
@@ -19,7 +19,7 @@ struct Aborting {
 pub(super) struct Transactions {
     /// Those not reached yet, by first offset.
     ahead: VecDeque<AbortedTransaction>,
-    aborting: HashMap<i64, Aborting>,
+    aborting: HashMap<i64, OngoingAbort>,
     /// Producers of transactions that will be committed and of which a batch was seen.
     committing: HashSet<i64>,
     /// Aborted transactions that records are left of: what the index of the segment under way has to hold.
@@ -36,7 +36,7 @@ impl Transactions {
 
     fn reach(&mut self, offset: i64) {
         while let Some(transaction) = self.ahead.pop_front_if(|t| t.first_offset <= offset) {
-            self.aborting.entry(transaction.producer_id).or_insert(Aborting { transaction, seen: false });
+            self.aborting.entry(transaction.producer_id).or_insert(OngoingAbort { transaction, seen: false });
         }
     }
 
@@ -71,7 +71,7 @@ impl Transactions {
         };
         match kind {
             Some(ControlType::Abort) => match self.aborting.remove(&header.producer_id) {
-                Some(Aborting { transaction, seen: true }) => {
+                Some(OngoingAbort { transaction, seen: true }) => {
                     self.kept.push(transaction);
                     false
                 }

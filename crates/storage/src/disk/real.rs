@@ -64,7 +64,7 @@ impl OpenFilePool {
             open.retain(|f| f.upgrade().is_some_and(|f| f.state.lock().file.is_some()));
         }
         if open.len() >= self.max {
-            // A sixteenth at a time, so that the search is paid rarely.
+            // Close a sixteenth at a time to amortize the search.
             let mut by_age: Vec<(u64, Arc<PooledFile>)> =
                 open.iter().filter_map(|f| f.upgrade().map(|f| (f.used.load(Ordering::Relaxed), f))).collect();
             by_age.sort_unstable_by_key(|(used, _)| *used);

@@ -10,16 +10,16 @@ use andiron_protocol::batch::{
 use super::Log;
 use crate::disk::{DiskFile, is_no_space};
 use crate::limits::REFUSED_RETRY_MS;
-use crate::producer_state::Judgement;
+use crate::producer_state::SequenceCheck;
 use crate::segment::Segment;
 use crate::txn_index::{self, AbortedTransaction};
-use crate::types::{AppendError, AppendOrigin, Appended, LogError, TransactionProof, VerificationGuard};
-use crate::validate::{self, Checked};
+use crate::types::{AppendError, AppendOrigin, AppendInfo, LogError, TransactionProof, VerificationGuard};
+use crate::validate::{self, ValidatedBatch};
 
 impl Log {
-    /// Begins to verify that the partition belongs to a producer's transaction, before its first batch with this sequence number
-    /// is appended. None if nobody needs to be asked, as the transaction is under way here. `epoch_bump`: whether the producer's
-    /// epoch is bumped with every transaction.
+    /// Begins to verify that the partition belongs to a producer's transaction, before its first batch with this
+    /// sequence number is appended. Returns `None` if the transaction is already ongoing here and needs no
+    /// verification. `epoch_bump`: whether the producer's epoch is bumped with every transaction.
     pub fn start_verification(
         &mut self,
         producer_id: i64,
@@ -38,7 +38,7 @@ impl Log {
         leader_epoch: i32,
         origin: AppendOrigin,
         now: i64,
-    ) -> Result<Appended, AppendError> {
+    ) -> Result<AppendInfo, AppendError> {
         self.append_in_transaction(batches, leader_epoch, origin, TransactionProof::None, now)
     }
 
@@ -51,7 +51,7 @@ impl Log {
         origin: AppendOrigin,
         proof: TransactionProof,
         now: i64,
-    ) -> Result<Appended, AppendError> {
+    ) -> Result<AppendInfo, AppendError> {
         let appended = self.append_whole(batches, leader_epoch, origin, proof, now);
         match &appended {
             Ok(appended) if origin == AppendOrigin::Client && !appended.duplicate => {
@@ -72,7 +72,7 @@ impl Log {
         origin: AppendOrigin,
         proof: TransactionProof,
         now: i64,
-    ) -> Result<Appended, AppendError> {
+    ) -> Result<AppendInfo, AppendError> {
         self.online()?;
         let mut checked = validate::check(batches, &self.partition, &self.config, origin, self.end, now)?;
         let bytes: usize = checked.iter().map(|c| HEADER_BYTES + c.body().len()).sum();
@@ -90,12 +90,12 @@ impl Log {
                 if let Some((_, ended)) = marker {
                     let version = if let TransactionProof::Marker(version) = proof { version } else { 0 };
                     let coordinator = ended.coordinator_epoch;
-                    self.producers.judge_marker(&self.partition, &one.header, coordinator, self.end, version)?;
+                    self.producers.validate_marker(&self.partition, &one.header, coordinator, self.end, version)?;
                 }
-            } else if let Judgement::Duplicate(seen) =
-                self.producers.judge(&self.partition, &one.header, self.end, origin, proof, verify)?
+            } else if let SequenceCheck::Duplicate(seen) =
+                self.producers.validate_batch(&self.partition, &one.header, self.end, origin, proof, verify)?
             {
-                return Ok(Appended {
+                return Ok(AppendInfo {
                     base_offset: seen.first_offset(),
                     last_offset: seen.last_offset,
                     log_append_time: self.append_time(seen.timestamp),
@@ -126,7 +126,7 @@ impl Log {
         // Any other error than a full file system means that the append may have happened.
         self.roll_for(bytes, max_timestamp, next - 1, now)?;
         self.write(&checked, marker)?;
-        Ok(Appended {
+        Ok(AppendInfo {
             base_offset,
             last_offset: next - 1,
             log_append_time: self.append_time(now),
@@ -146,7 +146,7 @@ impl Log {
     }
 
     /// Appends batches fetched from the leader: offsets, epochs and timestamps stay. They must go on where the log ends.
-    pub fn append_as_follower(&mut self, batches: &[u8], now: i64) -> Result<Appended, AppendError> {
+    pub fn append_as_follower(&mut self, batches: &[u8], now: i64) -> Result<AppendInfo, AppendError> {
         self.online()?;
         let base_offset = self.end;
         let mut walk = Batches::new(batches);
@@ -192,7 +192,7 @@ impl Log {
                 }
             }
         }
-        Ok(Appended {
+        Ok(AppendInfo {
             base_offset,
             last_offset: next - 1,
             log_append_time: -1,
@@ -227,7 +227,7 @@ impl Log {
 
     /// Writes batches behind the log's end and takes them into account. What else has to be written comes first, so that a full file
     /// system refuses them whole.
-    fn write(&mut self, checked: &[Checked<'_>], marker: Option<(ControlType, EndTxnMarker)>) -> Result<(), LogError> {
+    fn write(&mut self, checked: &[ValidatedBatch<'_>], marker: Option<(ControlType, EndTxnMarker)>) -> Result<(), LogError> {
         for one in checked {
             self.begin_epoch(one.header.partition_leader_epoch, one.header.base_offset)?;
         }

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use super::Log;
-use crate::cleaner::{CleanError, CleanJob, Cleanable, CleanedGroup, LastRecord, Source, Work};
+use crate::cleaner::{CleanError, CleanJob, Cleanable, CleanedGroup, LastRecord, Source, CleanState};
 use crate::producer_state::snapshot;
 use crate::segment::{DELETED, SWAP, Segment, file_name};
 use crate::types::{DeletedFiles, LogError};
@@ -99,7 +99,7 @@ impl Log {
             sources,
             transaction_indexes: self.segments.iter().map(|s| s.path("txnindex")).collect(),
             producers: producers.collect(),
-            work: Work::default(),
+            work: CleanState::default(),
         })
     }
 

@@ -8,14 +8,14 @@ use std::sync::Arc;
 use base64::Engine;
 use uuid::Uuid;
 
-use super::{Journaled, Log, Pending};
+use super::{JournalPosition, Log, PendingSync};
 use crate::config::LogConfig;
 use crate::disk::{Disk, OpenMode, read_small};
-use crate::journal::Leftover;
+use crate::journal::JournalRecovery;
 use crate::leader_epoch::LeaderEpochs;
 use crate::producer_state::ProducerState;
 use crate::segment::{CLEANED, DELETED, SWAP, Segment, parse_file_name, remove_files};
-use crate::types::{LogError, Recovered, TopicPartition};
+use crate::types::{LogError, RecoveryInfo, TopicPartition};
 
 const PARTITION_METADATA: &str = "partition.metadata";
 
@@ -35,27 +35,27 @@ pub struct OpenLog {
     /// The last shutdown was clean ([`crate::LogDir::was_clean`]).
     pub clean_shutdown: bool,
     /// What the run before has left in the journal of the log directory.
-    pub journal: Option<Arc<Leftover>>,
+    pub journal: Option<Arc<JournalRecovery>>,
     /// The time, in milliseconds.
     pub now: i64,
 }
 
 /// The files of a log's directory that count.
 #[derive(Default)]
-struct Found {
+struct SegmentFiles {
     logs: BTreeMap<i64, u64>,
     snapshots: BTreeSet<i64>,
 }
 
 impl Log {
     /// Opens the log, recovering it when the last shutdown was not clean.
-    pub fn open(disk: Arc<dyn Disk>, partition: TopicPartition, open: OpenLog) -> Result<(Log, Recovered), LogError> {
+    pub fn open(disk: Arc<dyn Disk>, partition: TopicPartition, open: OpenLog) -> Result<(Log, RecoveryInfo), LogError> {
         let dir = open.dir;
         let at = |what: &'static str, path: &PathBuf| {
             let path = path.clone();
             move |source: io::Error| LogError::Io { what, path, source }
         };
-        let mut pending = Pending::default();
+        let mut pending = PendingSync::default();
         if !disk.exists(&dir) {
             disk.create_dir_all(&dir).map_err(at("creating", &dir))?;
             if let Some(parent) = dir.parent() {
@@ -74,7 +74,7 @@ impl Log {
             start: 0,
             end: 0,
             synced: 0,
-            journaled: Journaled::default(),
+            journaled: JournalPosition::default(),
             producers: ProducerState::default(),
             snapshots: found.snapshots,
             epochs,
@@ -96,7 +96,7 @@ impl Log {
             })?;
             log.segments.push(Segment::existing(log.disk.clone(), &log.dir, base, size, open.now));
         }
-        let mut recovered = Recovered::default();
+        let mut recovered = RecoveryInfo::default();
         if log.segments.is_empty() {
             log.begin_at(open.log_start_offset.max(0), open.now)?;
             log.epochs.truncate_from_end(log.end);
@@ -182,8 +182,8 @@ fn parse_partition_metadata(text: &str) -> Option<Uuid> {
 }
 
 /// Lists the directory, removes what earlier runs left behind, finishes a compaction that was cut off.
-fn take_stock(disk: &dyn Disk, dir: &Path) -> io::Result<Found> {
-    let mut found = Found::default();
+fn take_stock(disk: &dyn Disk, dir: &Path) -> io::Result<SegmentFiles> {
+    let mut found = SegmentFiles::default();
     let mut others = Vec::new();
     let (mut swaps, mut cleaned) = (Vec::new(), Vec::new());
     for entry in disk.list(dir)?.into_iter().filter(|e| !e.is_dir) {
@@ -226,7 +226,7 @@ fn finish_swap(
     disk: &dyn Disk,
     dir: &Path,
     swaps: &[(i64, String)],
-    found: &mut Found,
+    found: &mut SegmentFiles,
     others: &mut Vec<(i64, String)>,
 ) -> io::Result<()> {
     let mut logs = Vec::new();

@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::Log;
 use crate::disk::FileRange;
-use crate::scan::{Scan, Stopped};
+use crate::scan::{Scan, ScanError};
 use crate::txn_index::{self, AbortedTransaction};
 use crate::types::{LogError, ReadError, ReadOutcome, TimestampAndOffset};
 
@@ -151,8 +151,8 @@ impl Log {
         loop {
             let batch = match scan.next() {
                 Ok(Some((_, batch))) => batch,
-                Ok(None) | Err(Stopped::Torn) => return Ok(None),
-                Err(Stopped::Io(source)) => return self.io("reading", Err(source)),
+                Ok(None) | Err(ScanError::Torn) => return Ok(None),
+                Err(ScanError::Io(source)) => return self.io("reading", Err(source)),
             };
             // Greatest timestamps of batches do not ascend; but one whose greatest does not fit (or pass) has no record that does.
             if batch.header.last_offset() < start || !(fits(batch.header.max_timestamp)) {

@@ -7,12 +7,12 @@ use andiron_protocol::batch::Batches;
 
 use super::Log;
 use super::append::{control_of, end_transaction};
-use crate::journal::Leftover;
+use crate::journal::JournalRecovery;
 use crate::limits::{PRODUCER_RECALL_MS, PRODUCER_RECALL_OFFSETS};
 use crate::producer_state::snapshot;
-use crate::scan::{Scan, Stopped, find_header};
+use crate::scan::{Scan, ScanError, find_header};
 use crate::txn_index;
-use crate::types::{LogError, Recovered};
+use crate::types::{LogError, RecoveryInfo};
 
 impl Log {
     /// Puts the segments found in order and learns where the log ends. `epochs`: whether those of the leaders are to be gathered
@@ -22,8 +22,8 @@ impl Log {
         clean: bool,
         recovery_point: i64,
         epochs: bool,
-        journal: Option<&Leftover>,
-        recovered: &mut Recovered,
+        journal: Option<&JournalRecovery>,
+        recovered: &mut RecoveryInfo,
     ) -> Result<(), LogError> {
         let last = self.segments.len() - 1;
         let mut first_scanned = if clean { self.segments.len() } else { self.floor_segment(recovery_point) };
@@ -56,7 +56,8 @@ impl Log {
         let transactions = self.segments[at..].iter().any(|s| self.disk.exists(&s.path("txnindex")));
         while at < self.segments.len() {
             let (next, torn) = self.scan_segment(at, true, journal, recovered)?;
-            // A hole: what is behind it was written later, and nobody was told of it. Compaction leaves holes that are none.
+            // A gap in offsets: everything after it was written later and never acknowledged, so truncate here. Gaps in
+            // compacted logs are expected.
             let hole = self.segments.get(at + 1).is_some_and(|s| s.base > next) && next >= recovery_point;
             if torn || (hole && !self.config.compact) {
                 recovered.dropped_segments.extend(self.segments[at + 1..].iter().map(|s| s.base));
@@ -112,8 +113,8 @@ impl Log {
         &mut self,
         at: usize,
         transactions: bool,
-        journal: Option<&Leftover>,
-        recovered: &mut Recovered,
+        journal: Option<&JournalRecovery>,
+        recovered: &mut RecoveryInfo,
     ) -> Result<(i64, bool), LogError> {
         let restarted = self.segments[at].restart(&self.config, transactions);
         let (file, len) = self.fail("recovering", restarted)?;
@@ -123,8 +124,8 @@ impl Log {
         loop {
             let batch = match scan.next() {
                 Ok(Some((_, batch))) => batch,
-                Ok(None) | Err(Stopped::Torn) => break,
-                Err(Stopped::Io(source)) => return self.fail("recovering", Err(source)),
+                Ok(None) | Err(ScanError::Torn) => break,
+                Err(ScanError::Io(source)) => return self.fail("recovering", Err(source)),
             };
             let header = batch.header;
             if header.base_offset < next || header.last_offset_delta < 0 || batch.check_crc().is_err() {
@@ -160,7 +161,7 @@ impl Log {
 
     /// Appends to a segment what the journal has from `next` on, as long as it follows without a gap and is of no earlier leader
     /// than what stands there: anything else is of a log that was, before another program had it. Gives the offset behind it.
-    fn restore(&mut self, at: usize, journal: &Leftover, mut next: i64, mut epoch: i32) -> io::Result<i64> {
+    fn restore(&mut self, at: usize, journal: &JournalRecovery, mut next: i64, mut epoch: i32) -> io::Result<i64> {
         let Some(topic_id) = self.topic_id else { return Ok(next) };
         let below = self.segments.get(at + 1).map_or(i64::MAX, |following| following.base);
         if next >= below {
@@ -198,8 +199,8 @@ impl Log {
     pub(super) fn reload_producers(&mut self, now: i64, txn_from: Option<i64>) -> Result<(), LogError> {
         self.producers.clear();
         let (start, end) = (self.start, self.end);
-        // Of what is read again no snapshot stays: one that is older than what is made of it now would say something else the
-        // next time (ProducerStateManager.truncateAndReload).
+        // Delete producer snapshots inside the replayed range; a stale one would contradict the rebuilt state at the
+        // next start (as `ProducerStateManager.truncateAndReload` does).
         let usable = txn_from.map_or(end, |from| from.max(start).min(end));
         self.remove_snapshots(|offset| offset > usable || offset <= start)?;
         self.producers.map_end_offset = start;
@@ -268,8 +269,8 @@ impl Log {
         loop {
             let batch = match scan.next() {
                 Ok(Some((_, batch))) => batch,
-                Ok(None) | Err(Stopped::Torn) => break,
-                Err(Stopped::Io(source)) => return self.fail("reading", Err(source)),
+                Ok(None) | Err(ScanError::Torn) => break,
+                Err(ScanError::Io(source)) => return self.fail("reading", Err(source)),
             };
             // The batch that holds the log's start begins before it, and the transaction it is in is as open or aborted as any.
             if !batch.header.has_producer_id() {

@@ -12,7 +12,7 @@ use super::*;
 use crate::AbortedTransaction;
 use crate::config::CompressionType;
 use crate::disk::{OpenMode, RealDisk};
-use crate::types::{AppendError, AppendOrigin, ReadError, Recovered};
+use crate::types::{AppendError, AppendOrigin, ReadError, RecoveryInfo};
 
 const NOW: i64 = 1_700_000_000_000;
 
@@ -26,17 +26,17 @@ fn small() -> LogConfig {
     }
 }
 
-struct Place {
+struct Fixture {
     dir: tempfile::TempDir,
     disk: Arc<dyn Disk>,
 }
 
-impl Place {
-    fn new() -> Place {
-        Place { dir: tempfile::tempdir().unwrap(), disk: Arc::new(RealDisk::with_open_files_max(8)) }
+impl Fixture {
+    fn new() -> Fixture {
+        Fixture { dir: tempfile::tempdir().unwrap(), disk: Arc::new(RealDisk::with_open_files_max(8)) }
     }
 
-    fn open(&self, config: LogConfig, clean: bool, recovery_point: i64) -> (Log, Recovered) {
+    fn open(&self, config: LogConfig, clean: bool, recovery_point: i64) -> (Log, RecoveryInfo) {
         let open = OpenLog {
             dir: self.dir.path().join("t-0"),
             config,
@@ -80,14 +80,14 @@ fn fill(log: &mut Log, batches: i64) {
 
 /// A folder that claims a clean end and was damaged: found by fuzzing.
 #[test]
-fn an_index_that_points_past_the_end_sends_nobody_there() {
-    let place = Place::new();
+fn an_index_entry_past_the_end_is_not_followed() {
+    let place = Fixture::new();
     let (mut log, _) = place.open(small(), true, 0);
     fill(&mut log, 9);
     log.close_clean().unwrap();
     let index = place.file("00000000000000000000.index");
     let mut bytes = std::fs::read(&index).unwrap();
-    // A last entry that cannot be has the index made anew.
+    // An invalid last entry causes the index to be rebuilt.
     let last = bytes.len() - 8;
     assert!(last >= 16, "several entries");
     bytes[..last].chunks_mut(8).for_each(|entry| entry[4..].copy_from_slice(&i32::MAX.to_be_bytes()));
@@ -102,7 +102,7 @@ fn an_index_that_points_past_the_end_sends_nobody_there() {
 #[test]
 fn offsets_at_the_end_of_what_there_can_be_do_not_overflow() {
     // Names that no log gets by itself, and a time index that points beyond the last offset: found by fuzzing.
-    let place = Place::new();
+    let place = Fixture::new();
     std::fs::create_dir(place.dir.path().join("t-0")).unwrap();
     let last = |suffix: &str| place.file(&format!("{:020}.{suffix}", i64::MAX));
     std::fs::write(last("log.swap"), b"").unwrap();
@@ -152,7 +152,7 @@ fn sync(log: &mut Log) {
 
 #[test]
 fn what_is_appended_is_read_across_segments_and_after_a_clean_close() {
-    let place = Place::new();
+    let place = Fixture::new();
     let (mut log, _) = place.open(small(), true, 0);
     fill(&mut log, 60);
     assert!(log.segment_count() > 3);
@@ -164,7 +164,7 @@ fn what_is_appended_is_read_across_segments_and_after_a_clean_close() {
     log.close_clean().unwrap();
     assert!(log.append_as_leader(&batch(0, 1), 3, AppendOrigin::Client, NOW).is_err());
     let (mut log, recovered) = place.open(small(), true, 600);
-    assert_eq!(recovered, Recovered::default());
+    assert_eq!(recovered, RecoveryInfo::default());
     assert_eq!((log.log_end_offset(), log.synced_offset(), log.latest_epoch()), (600, 600, Some(3)));
     expect_records(&log, 0, 600);
     fill(&mut log, 5);
@@ -174,7 +174,7 @@ fn what_is_appended_is_read_across_segments_and_after_a_clean_close() {
 #[test]
 fn a_torn_tail_is_cut_off_and_nothing_else() {
     for cut in [1, 30, 61, 100, 400] {
-        let place = Place::new();
+        let place = Fixture::new();
         let (mut log, _) = place.open(small(), true, 0);
         fill(&mut log, 25);
         sync(&mut log);
@@ -196,7 +196,7 @@ fn a_torn_tail_is_cut_off_and_nothing_else() {
 
 #[test]
 fn missing_and_corrupt_indexes_are_built_again() {
-    let place = Place::new();
+    let place = Fixture::new();
     let (mut log, _) = place.open(small(), true, 0);
     fill(&mut log, 60);
     log.close_clean().unwrap();
@@ -214,7 +214,7 @@ fn missing_and_corrupt_indexes_are_built_again() {
 
 #[test]
 fn a_compaction_cut_off_is_finished() {
-    let place = Place::new();
+    let place = Fixture::new();
     let (mut log, _) = place.open(small(), true, 0);
     fill(&mut log, 60);
     let second = log.segments[1].base;
@@ -235,7 +235,7 @@ fn a_compaction_cut_off_is_finished() {
 
 #[test]
 fn duplicates_are_answered_and_gaps_refused_also_after_a_restart() {
-    let place = Place::new();
+    let place = Fixture::new();
     let idempotent = |sequence: i32, first: i64| {
         batch_of(
             BatchOptions { producer_id: 9, producer_epoch: 0, base_sequence: sequence, ..BatchOptions::default() },
@@ -281,7 +281,7 @@ fn five_batches_under_way_are_duplicates_across_rolls_and_stops() {
         ("a clean stop", &[], true),
         ("all", &[2, 4, 6], true),
     ] {
-        let place = Place::new();
+        let place = Fixture::new();
         let (mut log, _) = place.open(small(), true, 0);
         for number in 0..7 {
             if rolls_before.contains(&number) {
@@ -310,7 +310,7 @@ fn five_batches_under_way_are_duplicates_across_rolls_and_stops() {
 /// As kafkajs writes what is not idempotent: no producer, and yet epoch 0 and sequence 0.
 #[test]
 fn a_sequence_number_without_a_producer_means_nothing() {
-    let place = Place::new();
+    let place = Fixture::new();
     let (mut log, _) = place.open(small(), true, 0);
     let options = BatchOptions { producer_epoch: 0, base_sequence: 0, ..BatchOptions::default() };
     for first in [0, 10] {
@@ -322,7 +322,7 @@ fn a_sequence_number_without_a_producer_means_nothing() {
 
 #[test]
 fn a_followers_batches_too_far_apart_for_a_segment_leave_nothing() {
-    let place = Place::new();
+    let place = Fixture::new();
     let (mut log, _) = place.open(small(), true, 0);
     let far = i64::from(i32::MAX) + 10;
     let bytes =
@@ -338,7 +338,7 @@ fn a_followers_batches_too_far_apart_for_a_segment_leave_nothing() {
 
 #[test]
 fn refusals_say_what_is_wrong_and_append_nothing() {
-    let place = Place::new();
+    let place = Fixture::new();
     let config = LogConfig { max_message_bytes: 900, compact: true, ..small() };
     let (mut log, _) = place.open(config, true, 0);
     let mut bad_crc = batch(0, 3).to_vec();
@@ -380,7 +380,7 @@ fn refusals_say_what_is_wrong_and_append_nothing() {
 
 #[test]
 fn log_append_time_and_compression_as_the_topic_asks() {
-    let place = Place::new();
+    let place = Fixture::new();
     let config = LogConfig {
         message_timestamp_type: TimestampType::LogAppendTime,
         compression_type: CompressionType::Codec(Codec::Zstd, None),
@@ -414,7 +414,7 @@ fn log_append_time_and_compression_as_the_topic_asks() {
 
 #[test]
 fn timestamps_are_found() {
-    let place = Place::new();
+    let place = Fixture::new();
     let (mut log, _) = place.open(small(), true, 0);
     assert_eq!(log.max_timestamp().unwrap(), None);
     fill(&mut log, 60);
@@ -432,7 +432,7 @@ fn timestamps_are_found() {
 #[test]
 fn truncation_leaves_a_whole_prefix() {
     for to in [599, 505, 500, 301, 77, 10, 3, 0] {
-        let place = Place::new();
+        let place = Fixture::new();
         let (mut log, _) = place.open(small(), true, 0);
         fill(&mut log, 60);
         log.truncate_to(to, NOW).unwrap();
@@ -450,7 +450,7 @@ fn truncation_leaves_a_whole_prefix() {
 
 #[test]
 fn beginning_again_somewhere_else() {
-    let place = Place::new();
+    let place = Fixture::new();
     let (mut log, _) = place.open(small(), true, 0);
     fill(&mut log, 30);
     log.truncate_fully_and_start_at(1_000, NOW).unwrap();
@@ -464,7 +464,7 @@ fn beginning_again_somewhere_else() {
 
 #[test]
 fn retention_by_size_time_and_log_start() {
-    let place = Place::new();
+    let place = Fixture::new();
     let (mut log, _) = place.open(LogConfig { retention_bytes: 8_000, retention_ms: -1, ..small() }, true, 0);
     fill(&mut log, 60);
     assert_eq!(log.delete_old_segments(5, NOW).unwrap(), None, "nothing is wholly below the high watermark");
@@ -494,7 +494,7 @@ fn retention_by_size_time_and_log_start() {
 
 #[test]
 fn a_reader_goes_on_when_its_segment_is_deleted() {
-    let place = Place::new();
+    let place = Fixture::new();
     let (mut log, _) = place.open(LogConfig { retention_bytes: 0, ..small() }, true, 0);
     fill(&mut log, 40);
     let outcome = log.read(0, 3_000, 400, true).unwrap();
@@ -506,7 +506,7 @@ fn a_reader_goes_on_when_its_segment_is_deleted() {
 
 #[test]
 fn a_ticket_says_how_far_the_log_is_durable() {
-    let place = Place::new();
+    let place = Fixture::new();
     let (mut log, _) = place.open(small(), true, 0);
     sync(&mut log);
     assert!(log.sync_ticket().is_none());
@@ -535,7 +535,7 @@ fn a_ticket_says_how_far_the_log_is_durable() {
 
 #[test]
 fn transactions_hold_the_stable_offset_and_aborted_ones_are_indexed() {
-    let place = Place::new();
+    let place = Fixture::new();
     let (mut log, _) = place.open(small(), true, 0);
     let data = |id: i64, sequence: i32| {
         let o = BatchOptions {
@@ -591,7 +591,7 @@ fn transactions_hold_the_stable_offset_and_aborted_ones_are_indexed() {
 
 #[test]
 fn a_transaction_deleted_with_its_records_does_not_come_back() {
-    let place = Place::new();
+    let place = Fixture::new();
     let transactional =
         BatchOptions { producer_id: 9, producer_epoch: 0, base_sequence: 0, transactional: true, ..Default::default() };
     let (mut log, _) = place.open(small(), true, 0);
@@ -616,7 +616,7 @@ fn a_transaction_deleted_with_its_records_does_not_come_back() {
 
 #[test]
 fn epochs_say_where_a_leader_ended() {
-    let place = Place::new();
+    let place = Fixture::new();
     let (mut log, _) = place.open(small(), true, 0);
     for epoch in [0, 2, 5] {
         log.assign_epoch(epoch, log.log_end_offset()).unwrap();
@@ -635,7 +635,7 @@ fn epochs_say_where_a_leader_ended() {
 
 #[test]
 fn torn_epochs_are_gathered_without_touching_what_was_durable() {
-    let place = Place::new();
+    let place = Fixture::new();
     let (mut log, _) = place.open(small(), true, 0);
     for epoch in [1, 4] {
         fill(&mut log, 3);
@@ -649,7 +649,7 @@ fn torn_epochs_are_gathered_without_touching_what_was_durable() {
     drop(log);
     for clean in [true, false] {
         std::fs::write(place.file("leader-epoch-checkpoint"), b"").unwrap();
-        // A crash during this start may take the new index and leave the epochs: nobody would look for it again.
+        // A crash during this start could lose the new index but keep the epochs, and the index would never be rebuilt.
         std::fs::write(place.file("00000000000000000000.txnindex"), b"as it was").unwrap();
         let (log, recovered) = place.open(small(), clean, end);
         assert_eq!([1, 3, 4].map(|epoch| log.end_offset_for_epoch(epoch)), ends);
@@ -660,7 +660,7 @@ fn torn_epochs_are_gathered_without_touching_what_was_durable() {
 
 #[test]
 fn another_topics_directory_is_refused() {
-    let place = Place::new();
+    let place = Fixture::new();
     drop(place.open(small(), true, 0));
     let open = OpenLog {
         dir: place.file(""),
@@ -678,9 +678,9 @@ fn another_topics_directory_is_refused() {
 
 #[test]
 fn descriptors_stay_within_the_pool() {
-    let place = Place { dir: tempfile::tempdir().unwrap(), disk: Arc::new(RealDisk::with_open_files_max(8)) };
+    let place = Fixture { dir: tempfile::tempdir().unwrap(), disk: Arc::new(RealDisk::with_open_files_max(8)) };
     let real = RealDisk::with_open_files_max(8);
-    let place = Place { disk: Arc::new(real.clone()), ..place };
+    let place = Fixture { disk: Arc::new(real.clone()), ..place };
     let (mut log, _) = place.open(small(), true, 0);
     fill(&mut log, 200);
     expect_records(&log, 0, 2_000);
@@ -691,7 +691,7 @@ fn descriptors_stay_within_the_pool() {
 
 #[test]
 fn a_deleted_topic_leaves_under_another_name() {
-    let place = Place::new();
+    let place = Fixture::new();
     let (mut log, _) = place.open(small(), true, 0);
     fill(&mut log, 5);
     let outcome = log.read(0, 3_000, 50, true).unwrap();
@@ -711,7 +711,7 @@ proptest! {
         reads in proptest::collection::vec((0i64..1000, 1usize..5000, 0i64..1000), 20),
         segment in 1_000u32..20_000,
     ) {
-        let place = Place::new();
+        let place = Fixture::new();
         let config = LogConfig { segment_bytes: segment.max(2_500), index_interval_bytes: 200, ..small() };
         let (mut log, _) = place.open(config.clone(), true, 0);
         let mut bounds = vec![0];
@@ -743,7 +743,7 @@ proptest! {
 
     #[test]
     fn damaged_files_are_no_panic_and_no_wrong_record(damage in proptest::collection::vec((any::<u32>(), any::<u32>(), any::<u8>()), 1..6), cut in 0u32..400) {
-        let place = Place::new();
+        let place = Fixture::new();
         let (mut log, _) = place.open(small(), true, 0);
         fill(&mut log, 40);
         log.close_clean().unwrap();

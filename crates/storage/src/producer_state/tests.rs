@@ -22,9 +22,9 @@ fn header(epoch: i16, base_sequence: i32, count: i32, offset: i64) -> BatchHeade
     }
 }
 
-fn judge(state: &ProducerState, epoch: i16, sequence: i32, count: i32) -> String {
+fn validate_batch(state: &ProducerState, epoch: i16, sequence: i32, count: i32) -> String {
     let partition = TopicPartition::new("t", 0);
-    match state.judge(
+    match state.validate_batch(
         &partition,
         &header(epoch, sequence, count, 1000),
         1000,
@@ -32,8 +32,8 @@ fn judge(state: &ProducerState, epoch: i16, sequence: i32, count: i32) -> String
         TransactionProof::None,
         true,
     ) {
-        Ok(Judgement::New) => "new".into(),
-        Ok(Judgement::Duplicate(b)) => format!("duplicate of {}", b.first_offset()),
+        Ok(SequenceCheck::New) => "new".into(),
+        Ok(SequenceCheck::Duplicate(b)) => format!("duplicate of {}", b.first_offset()),
         Err(AppendError::OutOfOrderSequence(_)) => "gap".into(),
         Err(AppendError::InvalidProducerEpoch(_)) => "fenced".into(),
         Err(other) => other.to_string(),
@@ -43,31 +43,31 @@ fn judge(state: &ProducerState, epoch: i16, sequence: i32, count: i32) -> String
 #[test]
 fn a_duplicate_is_known_for_five_batches_and_a_gap_is_refused() {
     let mut state = ProducerState::default();
-    assert_eq!(judge(&state, 0, 500, 10), "new", "an unknown producer may begin anywhere");
+    assert_eq!(validate_batch(&state, 0, 500, 10), "new", "an unknown producer may begin anywhere");
     for i in 0..6 {
-        assert_eq!(judge(&state, 0, i * 10, 10), "new");
+        assert_eq!(validate_batch(&state, 0, i * 10, 10), "new");
         state.update(&header(0, i * 10, 10, i64::from(i) * 10));
     }
-    assert_eq!(judge(&state, 0, 50, 10), "duplicate of 50");
-    assert_eq!(judge(&state, 0, 10, 10), "duplicate of 10");
-    assert_eq!(judge(&state, 0, 0, 10), "gap", "the sixth last is forgotten");
-    assert_eq!(judge(&state, 0, 10, 9), "gap", "other bounds are no duplicate");
-    assert_eq!(judge(&state, 0, 61, 1), "gap");
-    assert_eq!(judge(&state, 1, 5, 1), "gap", "a new epoch begins at 0");
-    assert_eq!(judge(&state, 1, 0, 1), "new");
+    assert_eq!(validate_batch(&state, 0, 50, 10), "duplicate of 50");
+    assert_eq!(validate_batch(&state, 0, 10, 10), "duplicate of 10");
+    assert_eq!(validate_batch(&state, 0, 0, 10), "gap", "the sixth last is forgotten");
+    assert_eq!(validate_batch(&state, 0, 10, 9), "gap", "other bounds are no duplicate");
+    assert_eq!(validate_batch(&state, 0, 61, 1), "gap");
+    assert_eq!(validate_batch(&state, 1, 5, 1), "gap", "a new epoch begins at 0");
+    assert_eq!(validate_batch(&state, 1, 0, 1), "new");
     state.update(&header(1, 0, 1, 60));
-    assert_eq!(judge(&state, 0, 60, 1), "fenced");
+    assert_eq!(validate_batch(&state, 0, 60, 1), "fenced");
 }
 
 #[test]
 fn sequence_numbers_wrap_to_zero() {
     let mut state = ProducerState::default();
     state.update(&header(0, i32::MAX - 4, 5, 0));
-    assert_eq!(judge(&state, 0, 0, 3), "new");
+    assert_eq!(validate_batch(&state, 0, 0, 3), "new");
     state.update(&header(0, i32::MAX, 4, 5));
     assert_eq!(state.producers()[&7].last_sequence(), 2);
-    assert_eq!(judge(&state, 0, i32::MAX, 4), "duplicate of 5");
-    assert_eq!(judge(&state, 0, 3, 1), "new");
+    assert_eq!(validate_batch(&state, 0, i32::MAX, 4), "duplicate of 5");
+    assert_eq!(validate_batch(&state, 0, 3, 1), "new");
 }
 
 #[test]
@@ -124,11 +124,11 @@ fn transactional(epoch: i16, sequence: i32) -> BatchHeader {
     header
 }
 
-fn judge_transactional(state: &ProducerState, epoch: i16, sequence: i32, proof: TransactionProof) -> &'static str {
+fn validate_transactional(state: &ProducerState, epoch: i16, sequence: i32, proof: TransactionProof) -> &'static str {
     let partition = TopicPartition::new("t", 0);
-    match state.judge(&partition, &transactional(epoch, sequence), 1000, AppendOrigin::Client, proof, true) {
-        Ok(Judgement::New) => "new",
-        Ok(Judgement::Duplicate(_)) => "duplicate",
+    match state.validate_batch(&partition, &transactional(epoch, sequence), 1000, AppendOrigin::Client, proof, true) {
+        Ok(SequenceCheck::New) => "new",
+        Ok(SequenceCheck::Duplicate(_)) => "duplicate",
         Err(AppendError::InvalidTxnState(_)) => "not in the transaction",
         Err(AppendError::OutOfOrderSequence(_)) => "gap",
         Err(other) => panic!("{other}"),
@@ -136,18 +136,18 @@ fn judge_transactional(state: &ProducerState, epoch: i16, sequence: i32, proof: 
 }
 
 #[test]
-fn a_transaction_begins_in_a_partition_only_when_the_coordinator_vouched_for_it() {
+fn a_transaction_begins_in_a_partition_only_after_verification() {
     let mut state = ProducerState::default();
-    assert_eq!(judge_transactional(&state, 0, 0, TransactionProof::None), "not in the transaction");
+    assert_eq!(validate_transactional(&state, 0, 0, TransactionProof::None), "not in the transaction");
     let guard = state.start_verification(7, 0, 0, false, 0).unwrap();
     assert_eq!(state.start_verification(7, 0, 0, false, 0), Some(guard), "who asks again asks the same");
     let proof = TransactionProof::Verified(guard);
-    assert_eq!(judge_transactional(&state, 0, 0, proof), "new");
+    assert_eq!(validate_transactional(&state, 0, 0, proof), "new");
     state.update(&transactional(0, 0));
     assert_eq!(state.start_verification(7, 0, 1, false, 0), None, "the transaction is under way");
-    assert_eq!(judge_transactional(&state, 0, 1, TransactionProof::None), "new");
-    assert_eq!(judge_transactional(&state, 0, 0, TransactionProof::None), "duplicate");
-    let plain = state.judge(&TopicPartition::new("t", 0), &header(0, 1, 1, 1), 1, AppendOrigin::Client, proof, true);
+    assert_eq!(validate_transactional(&state, 0, 1, TransactionProof::None), "new");
+    assert_eq!(validate_transactional(&state, 0, 0, TransactionProof::None), "duplicate");
+    let plain = state.validate_batch(&TopicPartition::new("t", 0), &header(0, 1, 1, 1), 1, AppendOrigin::Client, proof, true);
     assert!(matches!(plain, Err(AppendError::InvalidTxnState(_))), "nothing else is written while it is open");
 }
 
@@ -156,7 +156,7 @@ fn what_was_verified_before_a_transaction_ended_is_void_after_it() {
     let mut state = ProducerState::default();
     let guard = state.start_verification(7, 0, 0, false, 0).unwrap();
     state.end_transaction(&header(0, -1, 1, 5), 0, true);
-    assert_eq!(judge_transactional(&state, 0, 0, TransactionProof::Verified(guard)), "not in the transaction");
+    assert_eq!(validate_transactional(&state, 0, 0, TransactionProof::Verified(guard)), "not in the transaction");
     assert_ne!(state.start_verification(7, 0, 0, false, 0), Some(guard));
 }
 
@@ -165,12 +165,12 @@ fn a_batch_that_overtook_an_earlier_one_waits_for_it() {
     let mut state = ProducerState::default();
     let guard = state.start_verification(7, 0, 5, false, 0).unwrap();
     assert_eq!(state.start_verification(7, 0, 0, false, 0), Some(guard));
-    assert_eq!(judge_transactional(&state, 0, 5, TransactionProof::Verified(guard)), "gap");
-    assert_eq!(judge_transactional(&state, 0, 0, TransactionProof::Verified(guard)), "new");
+    assert_eq!(validate_transactional(&state, 0, 5, TransactionProof::Verified(guard)), "gap");
+    assert_eq!(validate_transactional(&state, 0, 0, TransactionProof::Verified(guard)), "new");
     let guard = state.start_verification(8, 0, 5, true, 0).unwrap();
     let mut late = transactional(0, 5);
     late.producer_id = 8;
-    let judged = state.judge(
+    let validated = state.validate_batch(
         &TopicPartition::new("t", 0),
         &late,
         0,
@@ -179,7 +179,7 @@ fn a_batch_that_overtook_an_earlier_one_waits_for_it() {
         true,
     );
     assert!(
-        matches!(judged, Err(AppendError::OutOfOrderSequence(_))),
+        matches!(validated, Err(AppendError::OutOfOrderSequence(_))),
         "an epoch of transaction.version 2 begins with 0"
     );
 }
@@ -189,11 +189,11 @@ fn a_marker_of_transaction_version_2_is_taken_above_the_epoch_of_its_records_or_
     let partition = TopicPartition::new("t", 0);
     let mut state = ProducerState::default();
     state.update(&transactional(3, 0));
-    let judged = |state: &ProducerState, epoch, version| {
-        state.judge_marker(&partition, &header(epoch, -1, 1, 1), 0, 1, version).is_ok()
+    let validated = |state: &ProducerState, epoch, version| {
+        state.validate_marker(&partition, &header(epoch, -1, 1, 1), 0, 1, version).is_ok()
     };
-    assert_eq!([judged(&state, 2, 0), judged(&state, 3, 0), judged(&state, 4, 0)], [false, true, true]);
-    assert_eq!([judged(&state, 3, 2), judged(&state, 4, 2)], [false, true]);
+    assert_eq!([validated(&state, 2, 0), validated(&state, 3, 0), validated(&state, 4, 0)], [false, true, true]);
+    assert_eq!([validated(&state, 3, 2), validated(&state, 4, 2)], [false, true]);
     state.end_transaction(&header(4, -1, 1, 1), 0, false);
-    assert!(judged(&state, 4, 2), "the repetition of a coordinator that was restarted");
+    assert!(validated(&state, 4, 2), "the repetition of a coordinator that was restarted");
 }

@@ -227,9 +227,9 @@ pub enum OptionError {
     Json(#[from] OffsetJsonError),
 }
 
-struct Given(BTreeMap<String, String>);
+struct RawOptions(BTreeMap<String, String>);
 
-impl Given {
+impl RawOptions {
     fn get(&self, name: &str) -> Option<&str> {
         self.0.get(name).map(String::as_str)
     }
@@ -261,7 +261,7 @@ impl KafkaSourceOptions {
     /// # Errors
     /// On options that contradict each other, are missing, or do not parse.
     pub fn read<'a>(options: impl IntoIterator<Item = (&'a str, &'a str)>, mode: Mode) -> Result<Self, OptionError> {
-        let given = Given(options.into_iter().map(|(k, v)| (k.to_ascii_lowercase(), v.to_owned())).collect());
+        let given = RawOptions(options.into_iter().map(|(k, v)| (k.to_ascii_lowercase(), v.to_owned())).collect());
         let subscription = subscription(&given)?;
         let positive = |name, error: OptionError| match given.long(name)? {
             Some(n) if n <= 0 => Err(error),
@@ -331,7 +331,7 @@ impl KafkaSourceOptions {
     }
 }
 
-fn subscription(given: &Given) -> Result<Subscription, OptionError> {
+fn subscription(given: &RawOptions) -> Result<Subscription, OptionError> {
     let (topics, pattern, assign) = (given.get("subscribe"), given.get("subscribepattern"), given.get("assign"));
     match (topics, pattern, assign) {
         (None, None, None) => Err(OptionError::NoSubscription),
@@ -360,7 +360,7 @@ fn subscription(given: &Given) -> Result<Subscription, OptionError> {
     }
 }
 
-fn client_options(given: &Given) -> Result<ClientSettings, OptionError> {
+fn client_options(given: &RawOptions) -> Result<ClientSettings, OptionError> {
     let has = |name: &str| given.0.contains_key(&format!("kafka.{name}"));
     if has("auto.offset.reset") {
         return Err(OptionError::AutoOffsetReset);
@@ -380,7 +380,7 @@ fn client_options(given: &Given) -> Result<ClientSettings, OptionError> {
     Ok(ClientSettings(without_prefix(given)))
 }
 
-fn without_prefix(given: &Given) -> IndexMap<String, String> {
+fn without_prefix(given: &RawOptions) -> IndexMap<String, String> {
     given.0.iter().filter_map(|(k, v)| Some((k.strip_prefix("kafka.")?.to_owned(), v.clone()))).collect()
 }
 
@@ -391,7 +391,7 @@ fn without_prefix(given: &Given) -> IndexMap<String, String> {
 pub fn sink_client_options<'a>(
     options: impl IntoIterator<Item = (&'a str, &'a str)>,
 ) -> Result<IndexMap<String, String>, OptionError> {
-    let given = Given(options.into_iter().map(|(k, v)| (k.to_ascii_lowercase(), v.to_owned())).collect());
+    let given = RawOptions(options.into_iter().map(|(k, v)| (k.to_ascii_lowercase(), v.to_owned())).collect());
     let has = |name: &str| given.0.contains_key(&format!("kafka.{name}"));
     if has("key.serializer") {
         return Err(OptionError::KeySerializer);
@@ -405,7 +405,7 @@ pub fn sink_client_options<'a>(
     Ok(without_prefix(&given))
 }
 
-fn rule(given: &Given, names: [&'static str; 3], default: OffsetRule) -> Result<OffsetRule, OptionError> {
+fn rule(given: &RawOptions, names: [&'static str; 3], default: OffsetRule) -> Result<OffsetRule, OptionError> {
     let [time, times, offsets] = names;
     if let Some(text) = given.get(time) {
         return Ok(OffsetRule::Timestamp(text.trim().parse().map_err(|_| OptionError::NotALong(text.to_owned()))?));

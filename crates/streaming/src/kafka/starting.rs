@@ -12,7 +12,7 @@ pub const EARLIEST: i64 = -2;
 
 /// What to ask Kafka for one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Ask {
+pub enum OffsetLookup {
     /// The first offset.
     Earliest,
     /// The end.
@@ -63,12 +63,12 @@ pub enum StartError {
 pub fn asks(
     rule: &OffsetRule,
     assigned: &BTreeSet<TopicPartition>,
-) -> Result<BTreeMap<TopicPartition, Ask>, StartError> {
-    let each = |ask: Ask| assigned.iter().map(|at| (at.clone(), ask)).collect();
+) -> Result<BTreeMap<TopicPartition, OffsetLookup>, StartError> {
+    let each = |ask: OffsetLookup| assigned.iter().map(|at| (at.clone(), ask)).collect();
     match rule {
-        OffsetRule::Earliest => Ok(each(Ask::Earliest)),
-        OffsetRule::Latest => Ok(each(Ask::Latest)),
-        OffsetRule::Timestamp(time) => Ok(each(Ask::At(*time))),
+        OffsetRule::Earliest => Ok(each(OffsetLookup::Earliest)),
+        OffsetRule::Latest => Ok(each(OffsetLookup::Latest)),
+        OffsetRule::Timestamp(time) => Ok(each(OffsetLookup::At(*time))),
         OffsetRule::Specific(offsets) => {
             let specified: BTreeSet<TopicPartition> = offsets.keys().cloned().collect();
             if specified != *assigned {
@@ -78,9 +78,9 @@ pub fn asks(
                 .iter()
                 .map(|(at, offset)| {
                     let ask = match *offset {
-                        EARLIEST => Ask::Earliest,
-                        LATEST => Ask::Latest,
-                        known => Ask::Known(known),
+                        EARLIEST => OffsetLookup::Earliest,
+                        LATEST => OffsetLookup::Latest,
+                        known => OffsetLookup::Known(known),
                     };
                     (at.clone(), ask)
                 })
@@ -91,7 +91,7 @@ pub fn asks(
             if specified != *assigned {
                 return Err(StartError::TimesDoNotMatchAssigned { specified, assigned: assigned.clone() });
             }
-            Ok(times.iter().map(|(at, time)| (at.clone(), Ask::At(*time))).collect())
+            Ok(times.iter().map(|(at, time)| (at.clone(), OffsetLookup::At(*time))).collect())
         }
     }
 }
@@ -102,7 +102,7 @@ pub fn asks(
 /// # Errors
 /// On a time without a record, unless it means the end.
 pub fn settle(
-    asked: &BTreeMap<TopicPartition, Ask>,
+    asked: &BTreeMap<TopicPartition, OffsetLookup>,
     answers: &BTreeMap<TopicPartition, Option<i64>>,
     on_no_match: OnNoMatch,
     latest: &Offsets,
@@ -110,15 +110,15 @@ pub fn settle(
     let mut out = Offsets::new();
     for (at, ask) in asked {
         let offset = match (*ask, answers.get(at).copied().flatten()) {
-            (Ask::Known(offset), _) | (_, Some(offset)) => Some(offset),
-            (Ask::At(time), None) => match (on_no_match, latest.get(at)) {
+            (OffsetLookup::Known(offset), _) | (_, Some(offset)) => Some(offset),
+            (OffsetLookup::At(time), None) => match (on_no_match, latest.get(at)) {
                 (OnNoMatch::Latest, Some(end)) => Some(*end),
                 _ => {
                     return Err(StartError::NoMatch { at: at.clone(), time });
                 }
             },
             // A partition that Kafka does not know any more has no offset; the plan of the batch reports it.
-            (Ask::Earliest | Ask::Latest, None) => None,
+            (OffsetLookup::Earliest | OffsetLookup::Latest, None) => None,
         };
         if let Some(offset) = offset {
             out.insert(at.clone(), offset);

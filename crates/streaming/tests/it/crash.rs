@@ -1,12 +1,12 @@
-//! Die before, in the middle of and after every numbered act, recover, and require the same output.
+//! Die before, in the middle of and after every numbered action, recover, and require the same output.
 
 use std::collections::BTreeMap;
 
 use andiron_streaming::checkpoint::{CommitMetadata, OffsetSeq};
 use andiron_streaming::machine::{OffsetText, Settings};
-use andiron_streaming::recovery::{self, Facts};
+use andiron_streaming::recovery::{self, CheckpointState};
 use andiron_streaming::trigger::Trigger;
-use andiron_streaming::{Act, MicroBatch, Outcome};
+use andiron_streaming::{Action, MicroBatch, Outcome};
 
 /// What survives a crash: the checkpoint's two logs and a sink that remembers which batches it has.
 #[derive(Default, Clone)]
@@ -19,10 +19,10 @@ struct Durable {
 }
 
 impl Durable {
-    fn facts(&self) -> Facts {
+    fn facts(&self) -> CheckpointState {
         let decode = |text: &String| OffsetSeq::decode(text).unwrap();
         let latest = self.offsets.iter().next_back().map(|(n, t)| (*n, decode(t)));
-        Facts {
+        CheckpointState {
             previous_offsets: latest.as_ref().and_then(|(n, _)| self.offsets.get(&(n - 1))).map(decode),
             latest_offsets: latest,
             latest_commit: self.commits.iter().next_back().map(|(n, t)| (*n, CommitMetadata::decode(t).unwrap())),
@@ -33,9 +33,9 @@ impl Durable {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Death {
-    /// The process dies before the act has any effect.
+    /// The process dies before the action has any effect.
     Before,
-    /// The act is done, but nobody heard of it.
+    /// The action took effect, but its outcome was not reported.
     After,
 }
 
@@ -43,7 +43,7 @@ fn number(text: &OffsetText) -> i64 {
     text.as_ref().map_or(0, |t| t.parse().unwrap())
 }
 
-/// One run until it stops or dies at act `at`; returns the number of acts.
+/// One run until it stops or dies at action `at`; returns the number of actions.
 fn run(durable: &mut Durable, trigger: Trigger, retain: i64, death: Option<(u64, Death)>) -> u64 {
     const STEP: i64 = 10;
     const ALL: i64 = 95;
@@ -58,9 +58,9 @@ fn run(durable: &mut Durable, trigger: Trigger, retain: i64, death: Option<(u64,
         if death == Some((step.number, Death::Before)) {
             return step.number;
         }
-        let outcome = match step.act {
-            Act::AskSources { from } => Outcome::Latest(vec![Some((number(&from[0]) + STEP).min(ALL).to_string())]),
-            Act::WriteOffsets { batch, end, prune_below } => {
+        let outcome = match step.action {
+            Action::AskSources { from } => Outcome::Latest(vec![Some((number(&from[0]) + STEP).min(ALL).to_string())]),
+            Action::WriteOffsets { batch, end, prune_below } => {
                 let sources = OffsetSeq { metadata: None, sources: end };
                 let old = durable.offsets.insert(batch, sources.encode());
                 assert!(old.is_none(), "the offsets of a batch are written once");
@@ -70,7 +70,7 @@ fn run(durable: &mut Durable, trigger: Trigger, retain: i64, death: Option<(u64,
                 }
                 Outcome::OffsetsWritten
             }
-            Act::RunBatch { batch, start, end, again } => {
+            Action::RunBatch { batch, start, end, again } => {
                 let range = (number(&start[0]), number(&end[0]));
                 if let Some(had) = durable.sink.insert(batch, range) {
                     assert_eq!(had, range, "a batch has the same rows every time");
@@ -79,20 +79,20 @@ fn run(durable: &mut Durable, trigger: Trigger, retain: i64, death: Option<(u64,
                 }
                 Outcome::BatchDone
             }
-            Act::WriteCommit { batch } => {
+            Action::WriteCommit { batch } => {
                 durable.commits.insert(batch, CommitMetadata::default().encode());
                 Outcome::CommitWritten
             }
-            Act::Sleep { until } => {
+            Action::Sleep { until } => {
                 now = until;
                 Outcome::Woken
             }
-            Act::Stop => return step.number,
+            Action::Stop => return step.number,
         };
         if death == Some((step.number, Death::After)) {
             return step.number;
         }
-        machine.told(now, outcome).unwrap();
+        machine.complete(now, outcome).unwrap();
     }
 }
 
@@ -100,18 +100,18 @@ fn run(durable: &mut Durable, trigger: Trigger, retain: i64, death: Option<(u64,
 fn a_crash_at_any_act_changes_nothing() {
     for retain in [1, 100] {
         let mut golden = Durable::default();
-        let acts = run(&mut golden, Trigger::AvailableNow, retain, None);
-        assert!(acts > 30, "{acts} acts are too few to say anything");
+        let actions = run(&mut golden, Trigger::AvailableNow, retain, None);
+        assert!(actions > 30, "{actions} actions are too few to say anything");
         assert_eq!(golden.sink.values().last(), Some(&(90, 95)));
         let mut repeats = 0;
-        for at in 1..=acts {
+        for at in 1..=actions {
             for death in [Death::Before, Death::After] {
                 let mut durable = Durable::default();
                 run(&mut durable, Trigger::AvailableNow, retain, Some((at, death)));
                 run(&mut durable, Trigger::AvailableNow, retain, None);
-                assert_eq!(durable.sink, golden.sink, "died {death:?} act {at}");
-                assert_eq!(durable.offsets, golden.offsets, "died {death:?} act {at}");
-                assert_eq!(durable.commits, golden.commits, "died {death:?} act {at}");
+                assert_eq!(durable.sink, golden.sink, "died {death:?} action {at}");
+                assert_eq!(durable.offsets, golden.offsets, "died {death:?} action {at}");
+                assert_eq!(durable.commits, golden.commits, "died {death:?} action {at}");
                 assert!(durable.repeats <= 1, "at most the batch that was cut is repeated");
                 repeats += durable.repeats;
             }

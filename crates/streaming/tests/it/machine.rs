@@ -1,10 +1,10 @@
-//! `testdata/machine`: a query's run told act by act.
+//! `testdata/machine`: a query's run told action by action.
 
 use andiron_streaming::checkpoint::{CommitMetadata, OffsetSeq};
 use andiron_streaming::machine::{OffsetText, Settings};
-use andiron_streaming::recovery::{self, Facts};
+use andiron_streaming::recovery::{self, CheckpointState};
 use andiron_streaming::trigger::Trigger;
-use andiron_streaming::{Act, MicroBatch, Outcome};
+use andiron_streaming::{Action, MicroBatch, Outcome};
 
 use crate::directives::{Directive, run};
 
@@ -19,21 +19,21 @@ fn show(offsets: &[OffsetText]) -> String {
 
 fn next(machine: &mut MicroBatch, now: i64) -> String {
     let step = machine.next(now);
-    let act = match step.act {
-        Act::AskSources { from } => format!("ask-sources from={}", show(&from)),
-        Act::WriteOffsets { batch, end, prune_below } => {
+    let action = match step.action {
+        Action::AskSources { from } => format!("ask-sources from={}", show(&from)),
+        Action::WriteOffsets { batch, end, prune_below } => {
             let prune = prune_below.map(|p| format!(" prune-below={p}")).unwrap_or_default();
             format!("write-offsets batch={batch} end={}{prune}", show(&end))
         }
-        Act::RunBatch { batch, start, end, again } => {
+        Action::RunBatch { batch, start, end, again } => {
             let again = if again { " again" } else { "" };
             format!("run-batch batch={batch} start={} end={}{again}", show(&start), show(&end))
         }
-        Act::WriteCommit { batch } => format!("write-commit batch={batch}"),
-        Act::Sleep { until } => format!("sleep until={until}"),
-        Act::Stop => "stop".to_owned(),
+        Action::WriteCommit { batch } => format!("write-commit batch={batch}"),
+        Action::Sleep { until } => format!("sleep until={until}"),
+        Action::Stop => "stop".to_owned(),
     };
-    format!("{}: {act}", step.number)
+    format!("{}: {action}", step.number)
 }
 
 fn trigger(d: &Directive) -> Trigger {
@@ -45,8 +45,8 @@ fn trigger(d: &Directive) -> Trigger {
     }
 }
 
-fn facts(d: &Directive, sources: usize) -> Facts {
-    let mut facts = Facts { sources, ..Facts::default() };
+fn facts(d: &Directive, sources: usize) -> CheckpointState {
+    let mut facts = CheckpointState { sources, ..CheckpointState::default() };
     for line in &d.input {
         let words: Vec<String> = line.split_whitespace().map(str::to_owned).collect();
         let batch: i64 = words[0].split_once('/').unwrap().1.parse().unwrap();
@@ -62,7 +62,7 @@ fn facts(d: &Directive, sources: usize) -> Facts {
 }
 
 #[test]
-fn stories() {
+fn every_scenario_gives_its_expected_actions() {
     run(
         "machine",
         || None::<MicroBatch>,
@@ -95,7 +95,7 @@ fn stories() {
                 }
                 other => panic!("no directive {other}"),
             };
-            match machine.told(now, outcome) {
+            match machine.complete(now, outcome) {
                 Ok(()) => next(machine, now),
                 Err(error) => error.to_string(),
             }

@@ -1,4 +1,4 @@
-//! Stories of the micro-batch machine and tables of the Kafka planning, from `testdata/`, and the crash loop.
+//! Scenarios of the micro-batch machine and tables of the Kafka planning, from `testdata/`, and the crash loop.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod crash;

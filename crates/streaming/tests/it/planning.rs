@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use andiron_streaming::kafka::planning::{self, Admission};
-use andiron_streaming::kafka::starting::{self, Ask};
+use andiron_streaming::kafka::starting::{self, OffsetLookup};
 use andiron_streaming::kafka::{KafkaSourceOptions, Mode, Offsets, TopicPartition, offsets_from_json, offsets_to_json};
 
 use crate::directives::{Directive, run};
@@ -47,10 +47,10 @@ fn resolve(d: &Directive) -> String {
         .iter()
         .map(|(at, ask)| {
             let answer = match ask {
-                Ask::Earliest => earliest.get(at),
-                Ask::Latest => latest.get(at),
-                Ask::At(_) => timed.get(at),
-                Ask::Known(_) => None,
+                OffsetLookup::Earliest => earliest.get(at),
+                OffsetLookup::Latest => latest.get(at),
+                OffsetLookup::At(_) => timed.get(at),
+                OffsetLookup::Known(_) => None,
             };
             (at.clone(), answer.copied())
         })

@@ -3,8 +3,8 @@
 
 use std::fmt;
 
-use crate::tools::failure::{Stop, Thrown};
-use crate::tools::options::Given;
+use crate::tools::failure::{ToolExit, JavaException};
+use crate::tools::options::ParsedArgs;
 
 pub(super) const ANY: i8 = 1;
 
@@ -110,10 +110,10 @@ impl fmt::Display for Entry {
 }
 
 /// Resources with the entries that are meant; of each resource one, of each entry too.
-pub(super) type Wanted = Vec<(Resource, Vec<Entry>)>;
+pub(super) type AclsByResource = Vec<(Resource, Vec<Entry>)>;
 
 /// Puts entries to those of their resource.
-pub(super) fn put(wanted: &mut Wanted, resource: Resource, entries: impl IntoIterator<Item = Entry>) {
+pub(super) fn put(wanted: &mut AclsByResource, resource: Resource, entries: impl IntoIterator<Item = Entry>) {
     let at = wanted.iter().position(|(known, _)| *known == resource).unwrap_or_else(|| {
         wanted.push((resource, Vec::new()));
         wanted.len() - 1
@@ -125,26 +125,26 @@ pub(super) fn put(wanted: &mut Wanted, resource: Resource, entries: impl IntoIte
     }
 }
 
-/// What `--add` adds: with patterns that a resource can have, and with somebody whom it concerns.
-pub(super) fn to_add(given: &Given) -> Result<Wanted, Stop> {
+/// Returns the entries for `--add`, which needs a concrete pattern type and at least one principal.
+pub(super) fn to_add(given: &ParsedArgs) -> Result<AclsByResource, ToolExit> {
     let pattern = pattern(given)?;
     if pattern != LITERAL && pattern != PREFIXED {
         let name = pattern_name(pattern);
         let complaint = format!("A '--resource-pattern-type' value of '{name}' is not valid when adding acls.");
-        return Err(Stop::Usage(complaint));
+        return Err(ToolExit::Usage(complaint));
     }
     let wanted = wanted(given)?;
     if wanted.iter().any(|(_, entries)| entries.is_empty()) {
         let complaint = "You must specify one of: --allow-principal, --deny-principal when trying to add ACLs.";
-        return Err(Stop::Usage(complaint.to_owned()));
+        return Err(ToolExit::Usage(complaint.to_owned()));
     }
     Ok(wanted)
 }
 
 /// What is meant by the resources, principals, hosts, operations and roles of a command line.
-pub(super) fn wanted(given: &Given) -> Result<Wanted, Stop> {
-    let mut wanted = Wanted::new();
-    let mut role = |parts: &[(i8, &[i8])]| -> Result<(), Stop> {
+pub(super) fn wanted(given: &ParsedArgs) -> Result<AclsByResource, ToolExit> {
+    let mut wanted = AclsByResource::new();
+    let mut role = |parts: &[(i8, &[i8])]| -> Result<(), ToolExit> {
         let resources = resources(given, true)?;
         for (kind, operations) in parts {
             let entries = entries(given, operations)?;
@@ -175,8 +175,8 @@ pub(super) fn wanted(given: &Given) -> Result<Wanted, Stop> {
     Ok(wanted)
 }
 
-fn consumer(given: &Given) -> Result<Wanted, Stop> {
-    let mut wanted = Wanted::new();
+fn consumer(given: &ParsedArgs) -> Result<AclsByResource, ToolExit> {
+    let mut wanted = AclsByResource::new();
     for resource in resources(given, true)? {
         match resource.kind {
             TOPIC => put(&mut wanted, resource, entries(given, &[READ, DESCRIBE])?),
@@ -188,13 +188,13 @@ fn consumer(given: &Given) -> Result<Wanted, Stop> {
 }
 
 /// Whether what can be done to the resources is what is meant.
-fn check(wanted: &Wanted) -> Result<(), Stop> {
+fn check(wanted: &AclsByResource) -> Result<(), ToolExit> {
     for (resource, entries) in wanted {
         let supported = supported(resource.kind);
         if entries.iter().any(|entry| !supported.contains(&entry.operation)) {
             let supported: Vec<&str> = supported.iter().map(|operation| operation_name(*operation)).collect();
             let (kind, supported) = (kind_name(resource.kind), supported.join(", "));
-            return Err(Stop::Usage(format!("ResourceType {kind} only supports operations [{supported}]")));
+            return Err(ToolExit::Usage(format!("ResourceType {kind} only supports operations [{supported}]")));
         }
     }
     Ok(())
@@ -213,7 +213,7 @@ fn supported(kind: i8) -> &'static [i8] {
 }
 
 /// The operations by the names in which Kafka writes them, in any case: `DescribeConfigs`, not `DESCRIBE_CONFIGS`.
-fn operations(given: &Given) -> Vec<i8> {
+fn operations(given: &ParsedArgs) -> Vec<i8> {
     let number = |text: &String| {
         let text = text.trim().to_uppercase();
         let found = OPERATIONS.iter().position(|name| name.replace('_', "") == text);
@@ -223,11 +223,11 @@ fn operations(given: &Given) -> Vec<i8> {
     if operations.is_empty() { vec![ALL] } else { operations }
 }
 
-fn entries(given: &Given, operations: &[i8]) -> Result<Vec<Entry>, Thrown> {
+fn entries(given: &ParsedArgs, operations: &[i8]) -> Result<Vec<Entry>, JavaException> {
     let sides = [("allow-principal", "allow-host", ALLOW), ("deny-principal", "deny-host", DENY)];
     let mut entries = Vec::new();
     let named: Vec<Vec<String>> =
-        sides.iter().map(|(who, _, _)| principals(given, who)).collect::<Result<_, Thrown>>()?;
+        sides.iter().map(|(who, _, _)| principals(given, who)).collect::<Result<_, JavaException>>()?;
     for ((_, from, permission), principals) in sides.into_iter().zip(named) {
         let hosts: Vec<String> = match given.all(from) {
             [] => vec!["*".to_owned()],
@@ -237,7 +237,7 @@ fn entries(given: &Given, operations: &[i8]) -> Result<Vec<Entry>, Thrown> {
             for host in &hosts {
                 for operation in operations.iter().copied() {
                     if operation == ANY {
-                        return Err(Thrown::illegal("operation must not be ANY"));
+                        return Err(JavaException::illegal("operation must not be ANY"));
                     }
                     entries.push(Entry { principal: principal.clone(), host: host.clone(), operation, permission });
                 }
@@ -248,13 +248,13 @@ fn entries(given: &Given, operations: &[i8]) -> Result<Vec<Entry>, Thrown> {
 }
 
 /// The principals that an option names, each `type:name`.
-pub(super) fn principals(given: &Given, option: &str) -> Result<Vec<String>, Thrown> {
+pub(super) fn principals(given: &ParsedArgs, option: &str) -> Result<Vec<String>, JavaException> {
     let mut principals = Vec::new();
     for text in given.all(option) {
         let text = text.trim();
         if !text.contains(':') {
             let complaint = format!("expected a string in format principalType:principalName but got {text}");
-            return Err(Thrown::illegal(complaint));
+            return Err(JavaException::illegal(complaint));
         }
         if !principals.iter().any(|known| known == text) {
             principals.push(text.to_owned());
@@ -263,7 +263,7 @@ pub(super) fn principals(given: &Given, option: &str) -> Result<Vec<String>, Thr
     Ok(principals)
 }
 
-fn pattern(given: &Given) -> Result<i8, Thrown> {
+fn pattern(given: &ParsedArgs) -> Result<i8, JavaException> {
     let Some(text) = given.one("resource-pattern-type")? else { return Ok(LITERAL) };
     let number = PATTERNS.iter().position(|name| name.eq_ignore_ascii_case(text));
     match number.and_then(|number| i8::try_from(number).ok()) {
@@ -274,9 +274,9 @@ fn pattern(given: &Given) -> Result<i8, Thrown> {
             } else {
                 format!("Value [{text}] is not one of [{}]", PATTERNS[1..].join("|"))
             };
-            Err(Thrown {
-                cause: Some(Box::new(Thrown::new("joptsimple.ValueConversionException", why))),
-                ..Thrown::new(
+            Err(JavaException {
+                cause: Some(Box::new(JavaException::new("joptsimple.ValueConversionException", why))),
+                ..JavaException::new(
                     "joptsimple.OptionArgumentConversionException",
                     format!("Cannot parse argument '{text}' of option resource-pattern-type"),
                 )
@@ -290,7 +290,7 @@ fn cluster() -> Resource {
 }
 
 /// The resources that are named; if there must be one, at least one.
-pub(super) fn resources(given: &Given, needed: bool) -> Result<Vec<Resource>, Stop> {
+pub(super) fn resources(given: &ParsedArgs, needed: bool) -> Result<Vec<Resource>, ToolExit> {
     let pattern = pattern(given)?;
     let mut resources = Vec::new();
     let mut named = |option: &str, kind: i8| {
@@ -313,7 +313,7 @@ pub(super) fn resources(given: &Given, needed: bool) -> Result<Vec<Resource>, St
         resources.push(cluster());
     }
     if resources.is_empty() && needed {
-        return Err(Stop::Usage(
+        return Err(ToolExit::Usage(
             "You must provide at least one resource: --topic <topic> or --cluster or --group <group> or --delegation-token <Delegation Token ID>".to_owned(),
         ));
     }
@@ -339,9 +339,9 @@ mod tests {
         };
         match to_add(&given) {
             Ok(wanted) => Ok(wanted.into_iter().flat_map(told).collect()),
-            Err(Stop::Usage(sentence)) => Err(sentence),
-            Err(Stop::Thrown(thrown)) => Err(thrown.text().to_owned()),
-            Err(Stop::Exit(code)) => Err(code.to_string()),
+            Err(ToolExit::Usage(sentence)) => Err(sentence),
+            Err(ToolExit::Exception(thrown)) => Err(thrown.text().to_owned()),
+            Err(ToolExit::Exit(code)) => Err(code.to_string()),
         }
     }
 

@@ -9,12 +9,12 @@ use andiron_protocol::scram::Mechanism;
 use serde_json::json;
 
 use super::{Entities, components, kind, singular};
-use crate::tools::failure::{Stop, Thrown};
+use crate::tools::failure::{ToolExit, JavaException};
 use crate::tools::java::{double, hash_order_in, in_hash_order, string_hash};
-use crate::tools::options::Given;
+use crate::tools::options::ParsedArgs;
 use crate::tools::print::{Rows, say};
 
-pub(super) async fn describe(given: &Given, entities: &Entities, admin: &Admin) -> Result<(), Stop> {
+pub(super) async fn describe(given: &ParsedArgs, entities: &Entities, admin: &Admin) -> Result<(), ToolExit> {
     let mut rows = Rows::default();
     let head = entities.types.first().map(String::as_str).unwrap_or_default();
     if let Some(kind) = kind(head) {
@@ -31,18 +31,18 @@ pub(super) async fn describe(given: &Given, entities: &Entities, admin: &Admin) 
     Ok(())
 }
 
-fn future(error: AdminError) -> Thrown {
-    Thrown::from(error).in_execution()
+fn future(error: AdminError) -> JavaException {
+    JavaException::from(error).in_execution()
 }
 
 async fn resources(
-    given: &Given,
+    given: &ParsedArgs,
     of_type: &str,
     kind: ConfigKind,
     name: Option<&String>,
     admin: &Admin,
     rows: &mut Rows,
-) -> Result<(), Stop> {
+) -> Result<(), ToolExit> {
     let all = given.has("all");
     if let Some(name) = name.filter(|_| !all)
         && !exists(given, kind, name, admin).await?
@@ -82,24 +82,24 @@ async fn resources(
     Ok(())
 }
 
-async fn topics(admin: &Admin) -> Result<Vec<String>, Thrown> {
+async fn topics(admin: &Admin) -> Result<Vec<String>, JavaException> {
     let topics = admin.list_topics().await.map_err(future)?;
     Ok(in_hash_order(topics.into_iter().map(|topic| topic.name).collect()))
 }
 
 /// The nodes that are asked: brokers, or controllers with `--bootstrap-controller`.
-async fn nodes(given: &Given, admin: &Admin) -> Result<Vec<String>, Thrown> {
+async fn nodes(given: &ParsedArgs, admin: &Admin) -> Result<Vec<String>, JavaException> {
     let cluster = admin.describe_nodes(given.has("bootstrap-controller"), false).await.map_err(future)?;
     Ok(cluster.brokers.iter().map(|(broker, _)| broker.id.to_string()).collect())
 }
 
-async fn groups(admin: &Admin) -> Result<Vec<String>, Thrown> {
+async fn groups(admin: &Admin) -> Result<Vec<String>, JavaException> {
     let groups = admin.list_groups(&[], &[]).await.map_err(future)?;
     Ok(groups.into_iter().map(|group| group.group).collect())
 }
 
 /// Groups with configs of their own; `None` from a broker that cannot tell.
-async fn group_configs(admin: &Admin) -> Result<Option<Vec<String>>, Thrown> {
+async fn group_configs(admin: &Admin) -> Result<Option<Vec<String>>, JavaException> {
     match admin.list_config_resources(ConfigKind::Group).await {
         Ok(names) => Ok(Some(names)),
         Err(AdminError::Unsupported { .. }) => Ok(None),
@@ -111,7 +111,7 @@ async fn group_configs(admin: &Admin) -> Result<Option<Vec<String>>, Thrown> {
     }
 }
 
-async fn exists(given: &Given, kind: ConfigKind, name: &String, admin: &Admin) -> Result<bool, Thrown> {
+async fn exists(given: &ParsedArgs, kind: ConfigKind, name: &String, admin: &Admin) -> Result<bool, JavaException> {
     Ok(match kind {
         ConfigKind::Topic => {
             valid_topic(name)?;
@@ -128,7 +128,7 @@ async fn exists(given: &Given, kind: ConfigKind, name: &String, admin: &Admin) -
     })
 }
 
-async fn names(given: &Given, kind: ConfigKind, admin: &Admin) -> Result<Vec<String>, Thrown> {
+async fn names(given: &ParsedArgs, kind: ConfigKind, admin: &Admin) -> Result<Vec<String>, JavaException> {
     Ok(match kind {
         ConfigKind::Topic => topics(admin).await?,
         ConfigKind::Broker | ConfigKind::BrokerLogger => {
@@ -146,7 +146,7 @@ async fn names(given: &Given, kind: ConfigKind, admin: &Admin) -> Result<Vec<Str
 }
 
 /// `Topic.validate`.
-fn valid_topic(name: &str) -> Result<(), Thrown> {
+fn valid_topic(name: &str) -> Result<(), JavaException> {
     const NAME_LENGTH_MAX: usize = 249;
     let legal = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
     let what = if name.is_empty() {
@@ -160,7 +160,7 @@ fn valid_topic(name: &str) -> Result<(), Thrown> {
     } else {
         return Ok(());
     };
-    Err(Thrown::of(ErrorCode::InvalidTopicException, &format!("Topic name is invalid: {what}")))
+    Err(JavaException::of(ErrorCode::InvalidTopicException, &format!("Topic name is invalid: {what}")))
 }
 
 /// The entries of a resource, sorted by name; without `all` those that were set for it.
@@ -169,7 +169,7 @@ pub(super) async fn entries(
     name: &str,
     all: bool,
     admin: &Admin,
-) -> Result<Vec<ConfigEntry>, Thrown> {
+) -> Result<Vec<ConfigEntry>, JavaException> {
     if kind == ConfigKind::Topic && !name.is_empty() {
         valid_topic(name)?;
     }
@@ -185,7 +185,7 @@ pub(super) async fn entries(
     let described = admin.describe_configs(std::slice::from_ref(&resource), true).await.map_err(future)?;
     let mut entries = Vec::new();
     for configs in described {
-        entries.extend(configs.map_err(|refusal| Thrown::from(refusal).in_execution())?);
+        entries.extend(configs.map_err(|refusal| JavaException::from(refusal).in_execution())?);
     }
     entries.retain(|entry| all || wanted.is_none_or(|source| source == entry.source));
     entries.sort_by(|a, b| a.name.cmp(&b.name));
@@ -222,7 +222,7 @@ fn entity_hash(entity: &QuotaEntity) -> i32 {
     31i32.wrapping_add(entity.iter().map(part).fold(0i32, i32::wrapping_add))
 }
 
-async fn quotas(given: &Given, entities: &Entities, admin: &Admin, rows: &mut Rows) -> Result<(), Stop> {
+async fn quotas(given: &ParsedArgs, entities: &Entities, admin: &Admin, rows: &mut Rows) -> Result<(), ToolExit> {
     let found = admin.describe_client_quotas(&components(entities)?).await.map_err(future)?;
     // Both maps are made for as many entries as the answer has.
     for (entity, values) in hash_order_in(found.len(), found, |(entity, _)| entity_hash(entity)) {
@@ -247,7 +247,7 @@ async fn quotas(given: &Given, entities: &Entities, admin: &Admin, rows: &mut Ro
     Ok(())
 }
 
-async fn scram(given: &Given, entities: &Entities, admin: &Admin, rows: &mut Rows) -> Result<(), Stop> {
+async fn scram(given: &ParsedArgs, entities: &Entities, admin: &Admin, rows: &mut Rows) -> Result<(), ToolExit> {
     if entities.types.iter().any(|of_type| of_type == "clients") || entities.names.iter().any(String::is_empty) {
         return Ok(());
     }
@@ -257,7 +257,7 @@ async fn scram(given: &Given, entities: &Entities, admin: &Admin, rows: &mut Row
             // A user without credentials is not among those who have them.
             Err((ErrorCode::ResourceNotFound, _)) => {}
             Err(refusal) => {
-                let thrown = Thrown::from(refusal).in_execution();
+                let thrown = JavaException::from(refusal).in_execution();
                 say(format_args!(
                     "Error retrieving SCRAM credential configs for user-principal '{user}': ExecutionException: {}",
                     thrown.text()

@@ -3,7 +3,7 @@
 use andiron_protocol::Uuid;
 use andiron_protocol::schema::Json;
 
-use crate::tools::failure::Thrown;
+use crate::tools::failure::JavaException;
 
 const SERIALIZATION: &str = "org.apache.kafka.common.errors.SerializationException";
 
@@ -41,13 +41,13 @@ impl Deserializer {
     }
 
     /// What is printed of these bytes.
-    pub(super) fn show(self, bytes: &[u8]) -> Result<String, Thrown> {
+    pub(super) fn show(self, bytes: &[u8]) -> Result<String, JavaException> {
         let sized = |name: &str, size: usize| {
             let text = match self {
                 Deserializer::Boolean => "Size of data received by BooleanDeserializer is not 1".to_owned(),
                 _ => format!("Size of data received by {name}Deserializer is not {size}"),
             };
-            Thrown::new(SERIALIZATION, text)
+            JavaException::new(SERIALIZATION, text)
         };
         Ok(match self {
             Deserializer::Text => String::from_utf8_lossy(bytes).into_owned(),
@@ -64,7 +64,7 @@ impl Deserializer {
                 [0] => "false".to_owned(),
                 [1] => "true".to_owned(),
                 [other] => {
-                    return Err(Thrown::new(
+                    return Err(JavaException::new(
                         SERIALIZATION,
                         format!("Unexpected byte received by BooleanDeserializer: {}", *other as i8),
                     ));
@@ -73,12 +73,12 @@ impl Deserializer {
             },
             Deserializer::Uuid => match std::str::from_utf8(bytes).ok().and_then(|text| Uuid::parse_str(text).ok()) {
                 Some(id) => id.to_string(),
-                None => return Err(Thrown::new(SERIALIZATION, "Error parsing data into UUID")),
+                None => return Err(JavaException::new(SERIALIZATION, "Error parsing data into UUID")),
             },
             Deserializer::Bytes => printable(bytes),
             Deserializer::Void => {
                 let text = "Data should be null for a VoidDeserializer.";
-                return Err(Thrown::illegal(text));
+                return Err(JavaException::illegal(text));
             }
         })
     }

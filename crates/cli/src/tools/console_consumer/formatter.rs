@@ -11,7 +11,7 @@ use andiron_protocol::schema::Json;
 use bytes::Bytes;
 
 use super::deserializer::Deserializer;
-use crate::tools::failure::Thrown;
+use crate::tools::failure::JavaException;
 use crate::tools::print::log_error;
 
 const LOGGER: &str = "org.apache.kafka.tools.consumer.DefaultMessageFormatter";
@@ -47,7 +47,7 @@ impl Formatter {
     }
 
     /// Prints a record.
-    pub(super) fn write(&self, row: &ConsumerRecord, out: &mut dyn Write) -> Result<(), Thrown> {
+    pub(super) fn write(&self, row: &ConsumerRecord, out: &mut dyn Write) -> Result<(), JavaException> {
         match self {
             Formatter::Nothing => Ok(()),
             Formatter::Columns(columns) => columns.write(row, out),
@@ -58,7 +58,7 @@ impl Formatter {
                     Err(PrintError::UnknownType(_)) => return Ok(()),
                     Err(error) => {
                         let text = format!("Could not read record at offset {} due to: {error}", row.offset);
-                        return Err(Thrown::new("java.lang.RuntimeException", text));
+                        return Err(JavaException::new("java.lang.RuntimeException", text));
                     }
                 };
                 if !types.is_empty() && !types.contains(&printed.key_type) {
@@ -80,7 +80,7 @@ impl Formatter {
 fn ignored(_: io::Result<()>) {}
 
 /// Writes one column.
-type Column<'a> = &'a dyn Fn(&mut dyn Write) -> Result<(), Thrown>;
+type Column<'a> = &'a dyn Fn(&mut dyn Write) -> Result<(), JavaException>;
 
 /// The default formatter.
 #[derive(Debug)]
@@ -135,7 +135,7 @@ impl Columns {
         }
     }
 
-    fn write(&self, row: &ConsumerRecord, out: &mut dyn Write) -> Result<(), Thrown> {
+    fn write(&self, row: &ConsumerRecord, out: &mut dyn Write) -> Result<(), JavaException> {
         let columns: [(bool, Column<'_>); 8] = [
             (self.timestamp, &|out| {
                 let kind = if row.log_append_time { "LogAppendTime" } else { "CreateTime" };
@@ -158,7 +158,7 @@ impl Columns {
         Ok(())
     }
 
-    fn write_headers(&self, row: &ConsumerRecord, out: &mut dyn Write) -> Result<(), Thrown> {
+    fn write_headers(&self, row: &ConsumerRecord, out: &mut dyn Write) -> Result<(), JavaException> {
         if row.headers.is_empty() {
             return put(out, b"NO_HEADERS");
         }
@@ -178,7 +178,7 @@ impl Columns {
         bytes: Option<&Bytes>,
         deserializer: Option<Deserializer>,
         out: &mut dyn Write,
-    ) -> Result<(), Thrown> {
+    ) -> Result<(), JavaException> {
         let bytes = bytes.map_or(self.null_literal.as_bytes(), |bytes| bytes);
         match deserializer {
             Some(deserializer) => put(out, deserializer.show(bytes)?.as_bytes()),
@@ -187,7 +187,7 @@ impl Columns {
     }
 }
 
-fn put(out: &mut dyn Write, bytes: &[u8]) -> Result<(), Thrown> {
+fn put(out: &mut dyn Write, bytes: &[u8]) -> Result<(), JavaException> {
     ignored(out.write_all(bytes));
     Ok(())
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use fancy_regex::Regex;
 
-use crate::tools::failure::Thrown;
+use crate::tools::failure::JavaException;
 
 const KAFKA: &str = "org.apache.kafka.common.KafkaException";
 
@@ -32,7 +32,7 @@ pub(super) struct LineReader {
 
 impl LineReader {
     /// `configure`
-    pub(super) fn new(properties: &BTreeMap<String, String>) -> Result<LineReader, Thrown> {
+    pub(super) fn new(properties: &BTreeMap<String, String>) -> Result<LineReader, JavaException> {
         let is = |name: &str| properties.get(name).is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));
         let text = |name: &str, default: &str| properties.get(name).map_or(default, String::as_str).to_owned();
         let key_separator = text("key.separator", "\t");
@@ -41,7 +41,7 @@ impl LineReader {
         let headers_key_separator = text("headers.key.separator", ":");
         let null_marker = properties.get("null.marker").cloned();
         let pattern = Regex::new(&headers_separator).map_err(|error| {
-            Thrown::new("java.util.regex.PatternSyntaxException", format!("{error} near {headers_separator}"))
+            JavaException::new("java.util.regex.PatternSyntaxException", format!("{error} near {headers_separator}"))
         })?;
         let marker = null_marker.as_deref();
         let clashes = [
@@ -60,7 +60,7 @@ impl LineReader {
             (marker == Some(headers_key_separator.as_str()), "null.marker and headers.key.separator may not be equal"),
         ];
         if let Some((_, sentence)) = clashes.iter().find(|(clash, _)| *clash) {
-            return Err(Thrown::new(KAFKA, *sentence));
+            return Err(JavaException::new(KAFKA, *sentence));
         }
         Ok(LineReader {
             parse_key: is("parse.key"),
@@ -76,7 +76,7 @@ impl LineReader {
     }
 
     /// The record of the next line.
-    pub(super) fn read(&mut self, line: &str) -> Result<Line, Thrown> {
+    pub(super) fn read(&mut self, line: &str) -> Result<Line, JavaException> {
         self.number += 1;
         let (headers, rest) = self.cut(self.parse_headers, line, line, &self.headers_delimiter, "headers delimiter")?;
         let (key, value) = self.cut(self.parse_key, line, rest, &self.key_separator, "key separator")?;
@@ -100,19 +100,19 @@ impl LineReader {
         rest: &'l str,
         separator: &str,
         name: &str,
-    ) -> Result<(Option<&'l str>, &'l str), Thrown> {
+    ) -> Result<(Option<&'l str>, &'l str), JavaException> {
         if !enabled {
             return Ok((None, rest));
         }
         match rest.split_once(separator) {
             Some((front, behind)) => Ok((Some(front), behind)),
             None if self.ignore_error => Ok((None, rest)),
-            None => Err(Thrown::new(KAFKA, format!("No {name} found on line number {}: '{line}'", self.number))),
+            None => Err(JavaException::new(KAFKA, format!("No {name} found on line number {}: '{line}'", self.number))),
         }
     }
 
-    fn headers(&self, text: &str) -> Result<Vec<(String, Option<String>)>, Thrown> {
-        let unreadable = |error: fancy_regex::Error| Thrown::new(KAFKA, error.to_string());
+    fn headers(&self, text: &str) -> Result<Vec<(String, Option<String>)>, JavaException> {
+        let unreadable = |error: fancy_regex::Error| JavaException::new(KAFKA, error.to_string());
         let mut pairs = Vec::new();
         for pair in self.headers_separator.split(text) {
             pairs.push(pair.map_err(unreadable)?);
@@ -124,20 +124,20 @@ impl LineReader {
         pairs.into_iter().map(|pair| self.header(pair)).collect()
     }
 
-    fn header(&self, pair: &str) -> Result<(String, Option<String>), Thrown> {
+    fn header(&self, pair: &str) -> Result<(String, Option<String>), JavaException> {
         let Some((key, value)) = pair.split_once(self.headers_key_separator.as_str()) else {
             if self.ignore_error {
                 return Ok((pair.to_owned(), None));
             }
             let number = self.number;
-            return Err(Thrown::new(
+            return Err(JavaException::new(
                 KAFKA,
                 format!("No header key separator found in pair '{pair}' on line number {number}"),
             ));
         };
         if self.is_null(key) {
             let marker = self.null_marker.as_deref().unwrap_or_default();
-            return Err(Thrown::new(
+            return Err(JavaException::new(
                 KAFKA,
                 format!("Header keys should not be equal to the null marker '{marker}' as they can't be null"),
             ));

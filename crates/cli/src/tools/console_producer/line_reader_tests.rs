@@ -2,7 +2,7 @@
 
 use super::*;
 
-fn reader(properties: &[(&str, &str)]) -> Result<LineReader, Thrown> {
+fn reader(properties: &[(&str, &str)]) -> Result<LineReader, JavaException> {
     LineReader::new(&properties.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect())
 }
 

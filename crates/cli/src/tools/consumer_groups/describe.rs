@@ -7,18 +7,18 @@ use andiron_client::{Admin, OffsetSpec, TopicPartition};
 use serde_json::{Value, json};
 
 use super::{MISSING, chosen, error, partitions};
-use crate::tools::failure::{Stop, Thrown};
-use crate::tools::options::Given;
+use crate::tools::failure::{ToolExit, JavaException};
+use crate::tools::options::ParsedArgs;
 use crate::tools::print::{Rows, complain, pad, say, write};
 
-pub(super) async fn describe(given: &Given, admin: &Admin) -> Result<(), Stop> {
+pub(super) async fn describe(given: &ParsedArgs, admin: &Admin) -> Result<(), ToolExit> {
     let groups = chosen(given, admin).await?;
     let mut described: BTreeMap<String, GroupDescription> = BTreeMap::new();
     for (group, found) in groups.iter().zip(admin.describe_groups(&groups).await?) {
-        let found = found.map_err(|refusal| Thrown::from(refusal).in_execution())?;
+        let found = found.map_err(|refusal| JavaException::from(refusal).in_execution())?;
         if !(found.protocol_type.is_empty() || found.protocol_type == "consumer") {
             let message = format!("GroupId {group} is not a consumer group ({}).", found.protocol_type);
-            return Err(Thrown::illegal(message).in_execution().into());
+            return Err(JavaException::illegal(message).in_execution().into());
         }
         described.insert(group.clone(), found);
     }
@@ -41,7 +41,7 @@ pub(super) async fn describe(given: &Given, admin: &Admin) -> Result<(), Stop> {
 }
 
 /// Says what is to be said of a group's state; whether its `count` rows are shown.
-fn show(group: &GroupDescription, count: usize) -> Result<bool, Thrown> {
+fn show(group: &GroupDescription, count: usize) -> Result<bool, JavaException> {
     let id = &group.group;
     match group.state.as_str() {
         "Dead" => error(format_args!("Consumer group '{id}' does not exist.")),
@@ -52,7 +52,7 @@ fn show(group: &GroupDescription, count: usize) -> Result<bool, Thrown> {
         "Stable" => {}
         other => {
             let message = format!("Expected a valid consumer group state, but found '{other}'.");
-            return Err(Thrown::new("org.apache.kafka.common.KafkaException", message));
+            return Err(JavaException::new("org.apache.kafka.common.KafkaException", message));
         }
     }
     Ok(group.state != "Dead" && count > 0)
@@ -74,9 +74,9 @@ impl Line<'_> {
     }
 }
 
-async fn offset_lines<'a>(admin: &Admin, group: &'a GroupDescription) -> Result<Vec<Line<'a>>, Stop> {
-    let committed = admin.group_offsets(&group.group).await.map_err(|error| Thrown::from(error).in_runtime())?;
-    let committed = committed.map_err(|refusal| Thrown::from(refusal).in_runtime())?;
+async fn offset_lines<'a>(admin: &Admin, group: &'a GroupDescription) -> Result<Vec<Line<'a>>, ToolExit> {
+    let committed = admin.group_offsets(&group.group).await.map_err(|error| JavaException::from(error).in_runtime())?;
+    let committed = committed.map_err(|refusal| JavaException::from(refusal).in_runtime())?;
     let mut members: Vec<&GroupMember> = group.members.iter().filter(|member| !member.assignment.is_empty()).collect();
     members.sort_by_key(|member| std::cmp::Reverse(member.assignment.len()));
     let assigned = |partition: &TopicPartition| members.iter().any(|member| member.assignment.contains(partition));
@@ -107,7 +107,7 @@ fn widest<'a>(least: usize, texts: impl Iterator<Item = &'a str>) -> usize {
     texts.map(|text| text.encode_utf16().count()).max().unwrap_or(0).max(least)
 }
 
-fn offsets(group: &GroupDescription, lines: &[Line<'_>], verbose: bool) -> Result<(), Thrown> {
+fn offsets(group: &GroupDescription, lines: &[Line<'_>], verbose: bool) -> Result<(), JavaException> {
     if !show(group, lines.len())? {
         return Ok(());
     }
@@ -169,7 +169,7 @@ fn assignment(partitions: &[TopicPartition]) -> String {
     of_topic.into_iter().map(text).collect::<Vec<String>>().join(";")
 }
 
-fn members(group: &GroupDescription, verbose: bool) -> Result<(), Thrown> {
+fn members(group: &GroupDescription, verbose: bool) -> Result<(), JavaException> {
     let all = &group.members;
     // Java widens the columns, and looks for static members, only in a group that it shows.
     let seen: &[GroupMember] = if show(group, all.len())? { all } else { &[] };
@@ -242,7 +242,7 @@ fn members(group: &GroupDescription, verbose: bool) -> Result<(), Thrown> {
     Ok(())
 }
 
-fn state(group: &GroupDescription, verbose: bool) -> Result<(), Thrown> {
+fn state(group: &GroupDescription, verbose: bool) -> Result<(), JavaException> {
     if !show(group, 1)? {
         return Ok(());
     }

@@ -3,16 +3,16 @@
 
 use andiron_client::TopicPartition;
 
-use crate::tools::failure::{Stop, Thrown};
+use crate::tools::failure::{ToolExit, JavaException};
 
 const RUNTIME: &str = "java.lang.RuntimeException";
 const RECORDS: &str = "org.apache.kafka.tools.consumer.group.CsvUtils$CsvRecord";
 
 /// (group, partition, new offset); of several lines about one partition the last counts.
-pub(super) type Planned = Vec<(String, TopicPartition, i64)>;
+pub(super) type PlannedOffsets = Vec<(String, TopicPartition, i64)>;
 
 /// Reads the file. With a group the lines may leave the group out, which the first line decides.
-pub(super) fn read(text: &str, only_group: Option<&str>) -> Result<Planned, Stop> {
+pub(super) fn read(text: &str, only_group: Option<&str>) -> Result<PlannedOffsets, ToolExit> {
     let mut lines: Vec<&str> = text.split('\n').collect();
     // Java's split leaves out what is empty at the end, but something of nothing.
     while !text.is_empty() && lines.last().is_some_and(|line| line.is_empty()) {
@@ -23,7 +23,7 @@ pub(super) fn read(text: &str, only_group: Option<&str>) -> Result<Planned, Stop
         refused.print_trace();
     }
     let only_group = only_group.filter(|_| refused.is_none());
-    let mut planned = Planned::new();
+    let mut planned = PlannedOffsets::new();
     for line in lines {
         let line = match only_group {
             Some(group) => Line::without_group(line).map(|found| Line { group: group.to_owned(), ..found }),
@@ -31,7 +31,7 @@ pub(super) fn read(text: &str, only_group: Option<&str>) -> Result<Planned, Stop
         };
         let line = line.map_err(|thrown| thrown.within(RUNTIME))?;
         if line.offset < 0 {
-            return Err(Thrown::illegal("Invalid negative offset").into());
+            return Err(JavaException::illegal("Invalid negative offset").into());
         }
         planned.retain(|(group, partition, _)| *group != line.group || *partition != line.partition);
         planned.push((line.group, line.partition, line.offset));
@@ -50,17 +50,17 @@ struct Line {
 }
 
 impl Line {
-    fn with_group(line: &str) -> Result<Line, Thrown> {
+    fn with_group(line: &str) -> Result<Line, JavaException> {
         let cells = Cells::of(line)?;
         let group = cells.text(0).to_owned();
         Line::rest(&cells, group, 1, "WithGroup")
     }
 
-    fn without_group(line: &str) -> Result<Line, Thrown> {
+    fn without_group(line: &str) -> Result<Line, JavaException> {
         Line::rest(&Cells::of(line)?, String::new(), 0, "NoGroup")
     }
 
-    fn rest(cells: &Cells, group: String, at: usize, record: &str) -> Result<Line, Thrown> {
+    fn rest(cells: &Cells, group: String, at: usize, record: &str) -> Result<Line, JavaException> {
         let partition = cells.number(at + 1, ("int", i64::from(i32::MIN), i64::from(i32::MAX)), record, "partition")?;
         let offset = cells.number(at + 2, ("long", i64::MIN, i64::MAX), record, "offset")?;
         cells.no_more_than(at + 3)?;
@@ -76,11 +76,11 @@ struct Cells {
 }
 
 impl Cells {
-    fn of(line: &str) -> Result<Cells, Thrown> {
+    fn of(line: &str) -> Result<Cells, JavaException> {
         let line = line.trim_end_matches('\r');
         let length = line.chars().count();
         if length == 0 {
-            return Err(Thrown::new(
+            return Err(JavaException::new(
                 "com.fasterxml.jackson.databind.exc.MismatchedInputException",
                 "No content to map due to end-of-input\n at [Source: (StringReader); line: UNKNOWN, column: UNKNOWN]",
             ));
@@ -100,7 +100,7 @@ impl Cells {
         }
         if quoted {
             let message = format!("Missing closing quote for value{}", at(length + 1));
-            return Err(Thrown::new("com.fasterxml.jackson.core.JsonParseException", message));
+            return Err(JavaException::new("com.fasterxml.jackson.core.JsonParseException", message));
         }
         Ok(Cells { cells, length })
     }
@@ -115,7 +115,7 @@ impl Cells {
         (kind, least, most): (&str, i64, i64),
         record: &str,
         field: &str,
-    ) -> Result<i64, Thrown> {
+    ) -> Result<i64, JavaException> {
         let Some((column, cell)) = self.cells.get(index) else { return Ok(0) };
         let text = cell.trim();
         let chain = format!(" (through reference chain: {RECORDS}{record}[\"{field}\"])");
@@ -128,7 +128,7 @@ impl Cells {
                 "Cannot deserialize value of type `{kind}` from String \"{cell}\": not a valid `{kind}` value{}{chain}",
                 at(*column)
             );
-            return Err(Thrown::new("com.fasterxml.jackson.databind.exc.InvalidFormatException", message));
+            return Err(JavaException::new("com.fasterxml.jackson.databind.exc.InvalidFormatException", message));
         }
         let number = text.parse::<i64>().ok();
         if let Some(number) = number.filter(|number| (least..=most).contains(number)) {
@@ -139,12 +139,12 @@ impl Cells {
         let last = index + 1 == self.cells.len();
         let place = if last { self.length * 2 + 1 } else { column + cell.chars().count() + 1 };
         let message = format!("Numeric value ({text}) out of range of {kind}{range}{}", at(place));
-        let cause = Thrown::new("com.fasterxml.jackson.core.JsonParseException", message.as_str());
-        let outer = Thrown::new("com.fasterxml.jackson.databind.JsonMappingException", format!("{message}{chain}"));
-        Err(Thrown { cause: Some(Box::new(cause)), ..outer })
+        let cause = JavaException::new("com.fasterxml.jackson.core.JsonParseException", message.as_str());
+        let outer = JavaException::new("com.fasterxml.jackson.databind.JsonMappingException", format!("{message}{chain}"));
+        Err(JavaException { cause: Some(Box::new(cause)), ..outer })
     }
 
-    fn no_more_than(&self, most: usize) -> Result<(), Thrown> {
+    fn no_more_than(&self, most: usize) -> Result<(), JavaException> {
         let Some((column, cell)) = self.cells.get(most) else { return Ok(()) };
         if cell.is_empty() && self.cells.len() == most + 1 {
             return Ok(());
@@ -154,7 +154,7 @@ impl Cells {
             "Too many entries: expected at most {most} (value #{most} ({length} chars) \"{cell}\"){}",
             at(*column)
         );
-        Err(Thrown::new("com.fasterxml.jackson.dataformat.csv.CsvReadException", message))
+        Err(JavaException::new("com.fasterxml.jackson.dataformat.csv.CsvReadException", message))
     }
 }
 
@@ -171,7 +171,7 @@ mod tests {
             Ok(planned) => {
                 planned.iter().map(|(group, partition, offset)| format!("{group} {partition} {offset};")).collect()
             }
-            Err(Stop::Thrown(thrown)) => thrown.text().lines().next().unwrap_or_default().to_owned(),
+            Err(ToolExit::Exception(thrown)) => thrown.text().lines().next().unwrap_or_default().to_owned(),
             Err(other) => format!("{other:?}"),
         }
     }

@@ -5,9 +5,9 @@ use andiron_protocol::error::ErrorCode;
 use serde_json::json;
 
 use super::{chosen, error, partitions, plan_file, when};
-use crate::tools::failure::{Stop, Thrown};
+use crate::tools::failure::{ToolExit, JavaException};
 use crate::tools::java::{hash_order, partition_hash, string_hash};
-use crate::tools::options::{Given, unreadable};
+use crate::tools::options::{ParsedArgs, unreadable};
 use crate::tools::print::{Rows, log_warn, pad, say, write};
 use crate::tools::session::read_file;
 
@@ -15,14 +15,14 @@ const LOGGER: &str = "org.apache.kafka.tools.OffsetsUtils";
 
 type Plan = Vec<(TopicPartition, i64)>;
 
-pub(super) async fn reset(given: &Given, admin: &Admin) -> Result<(), Stop> {
+pub(super) async fn reset(given: &ParsedArgs, admin: &Admin) -> Result<(), ToolExit> {
     let groups = chosen(given, admin).await?;
     let mut plans: Vec<(String, Plan)> = Vec::new();
     for (group, described) in groups.iter().zip(admin.describe_groups(&groups).await?) {
         let state = match described {
             Ok(described) => described.state,
             Err((ErrorCode::GroupIdNotFound, _)) => "Dead".to_owned(),
-            Err(refusal) => return Err(Thrown::from(refusal).in_runtime().into()),
+            Err(refusal) => return Err(JavaException::from(refusal).in_runtime().into()),
         };
         let plan = if matches!(state.as_str(), "Empty" | "Dead") {
             of_group(given, admin, group).await?
@@ -82,7 +82,7 @@ fn cell(text: &str) -> String {
     if plain { text.to_owned() } else { format!("\"{}\"", text.replace('"', "\"\"")) }
 }
 
-fn export(given: &Given, plans: &[(String, Plan)]) {
+fn export(given: &ParsedArgs, plans: &[(String, Plan)]) {
     let single = given.all("group").len() == 1;
     let mut text = String::new();
     for (group, plan) in plans {
@@ -96,23 +96,23 @@ fn export(given: &Given, plans: &[(String, Plan)]) {
     say(text);
 }
 
-async fn of_group(given: &Given, admin: &Admin, group: &str) -> Result<Plan, Stop> {
+async fn of_group(given: &ParsedArgs, admin: &Admin, group: &str) -> Result<Plan, ToolExit> {
     let scope = scope(given, admin, group).await?;
     let plan = plan(given, admin, group, scope).await?;
     if given.has("execute") && !given.has("dry-run") {
-        let outcomes = admin.alter_group_offsets(group, &plan).await?.map_err(Thrown::from)?;
+        let outcomes = admin.alter_group_offsets(group, &plan).await?.map_err(JavaException::from)?;
         let failed: Vec<&(TopicPartition, ErrorCode)> = outcomes.iter().filter(|(_, code)| !code.is_none()).collect();
         if let Some((_, code)) = failed.first() {
             let names: Vec<String> = failed.iter().map(|(partition, _)| partition.to_string()).collect();
             let message = format!("Failed altering group offsets for the following partitions: [{}]", names.join(", "));
-            return Err(Thrown::of(*code, &message).into());
+            return Err(JavaException::of(*code, &message).into());
         }
     }
     Ok(plan)
 }
 
 /// The partitions that are meant; none where the file is to name them.
-async fn scope(given: &Given, admin: &Admin, group: &str) -> Result<Vec<TopicPartition>, Stop> {
+async fn scope(given: &ParsedArgs, admin: &Admin, group: &str) -> Result<Vec<TopicPartition>, ToolExit> {
     if given.has("all-topics") {
         return Ok(committed(admin, group).await?.into_iter().map(|(partition, _)| partition).collect());
     }
@@ -120,19 +120,19 @@ async fn scope(given: &Given, admin: &Admin, group: &str) -> Result<Vec<TopicPar
         return Ok(partitions::of_topics(admin, given.all("topic")).await?);
     }
     if !given.has("from-file") {
-        return Err(Stop::Usage("One of the reset scopes should be defined: --all-topics, --topic.".to_owned()));
+        return Err(ToolExit::Usage("One of the reset scopes should be defined: --all-topics, --topic.".to_owned()));
     }
     Ok(Vec::new())
 }
 
-async fn committed(admin: &Admin, group: &str) -> Result<Plan, Thrown> {
-    let offsets = admin.group_offsets(group).await.map_err(|error| Thrown::from(error).in_runtime())?;
-    let offsets = offsets.map_err(|refusal| Thrown::from(refusal).in_runtime())?;
+async fn committed(admin: &Admin, group: &str) -> Result<Plan, JavaException> {
+    let offsets = admin.group_offsets(group).await.map_err(|error| JavaException::from(error).in_runtime())?;
+    let offsets = offsets.map_err(|refusal| JavaException::from(refusal).in_runtime())?;
     let offsets: Plan = offsets.into_iter().map(|(partition, committed)| (partition, committed.offset)).collect();
     Ok(hash_order(offsets, |(p, _)| partition_hash(&p.topic, p.partition)))
 }
 
-async fn plan(given: &Given, admin: &Admin, group: &str, scope: Vec<TopicPartition>) -> Result<Plan, Stop> {
+async fn plan(given: &ParsedArgs, admin: &Admin, group: &str, scope: Vec<TopicPartition>) -> Result<Plan, ToolExit> {
     partitions::check(admin, &scope).await?;
     if given.has("to-offset") {
         let offset = first(given, "to-offset")?.unwrap_or_default();
@@ -149,7 +149,7 @@ async fn plan(given: &Given, admin: &Admin, group: &str, scope: Vec<TopicPartiti
         let mut wanted = Plan::new();
         for partition in scope {
             let Some((_, offset)) = current.iter().find(|(known, _)| *known == partition) else {
-                return Err(Thrown::illegal(format!(
+                return Err(JavaException::illegal(format!(
                     "Cannot shift offset for partition {partition} since there is no current committed offset"
                 ))
                 .into());
@@ -180,30 +180,30 @@ async fn plan(given: &Given, admin: &Admin, group: &str, scope: Vec<TopicPartiti
     let scenarios =
         ["from-file", "to-earliest", "to-offset", "to-latest", "by-duration", "to-current", "shift-by", "to-datetime"];
     let scenarios: Vec<String> = scenarios.iter().map(|scenario| format!("[{scenario}]")).collect();
-    Err(Stop::Usage(format!(
+    Err(ToolExit::Usage(format!(
         "Option '[reset-offsets]' requires one of the following scenarios: [{}]",
         scenarios.join(", ")
     )))
 }
 
 /// The first of an option's values, all of which must be numbers.
-fn first(given: &Given, name: &str) -> Result<Option<i64>, Thrown> {
+fn first(given: &ParsedArgs, name: &str) -> Result<Option<i64>, JavaException> {
     let number = |text: &String| text.parse().map_err(|_| unreadable(name, text));
     let numbers: Vec<i64> = given.all(name).iter().map(number).collect::<Result<_, _>>()?;
     Ok(numbers.first().copied())
 }
 
-async fn at(admin: &Admin, scope: &[TopicPartition], spec: OffsetSpec, what: &str) -> Result<Plan, Stop> {
+async fn at(admin: &Admin, scope: &[TopicPartition], spec: OffsetSpec, what: &str) -> Result<Plan, ToolExit> {
     let mut plan = Plan::new();
     for (partition, offset) in partitions::offsets(admin, scope, spec).await? {
-        let missing = || Stop::Usage(format!("Error getting {what} of topic partition: {partition}"));
+        let missing = || ToolExit::Usage(format!("Error getting {what} of topic partition: {partition}"));
         let offset = offset.ok_or_else(missing)?;
         plan.push((partition, offset));
     }
     Ok(plan)
 }
 
-async fn at_time(admin: &Admin, scope: &[TopicPartition], time: i64) -> Result<Plan, Stop> {
+async fn at_time(admin: &Admin, scope: &[TopicPartition], time: i64) -> Result<Plan, ToolExit> {
     let (mut plan, mut later) = (Plan::new(), Vec::new());
     for (partition, offset) in partitions::offsets(admin, scope, OffsetSpec::Timestamp(time)).await? {
         match offset {
@@ -223,7 +223,7 @@ async fn at_time(admin: &Admin, scope: &[TopicPartition], time: i64) -> Result<P
 }
 
 /// Offsets below the first or above the last record become these.
-async fn within_range(admin: &Admin, wanted: Plan) -> Result<Plan, Thrown> {
+async fn within_range(admin: &Admin, wanted: Plan) -> Result<Plan, JavaException> {
     let wanted = hash_order(wanted, |(p, _)| partition_hash(&p.topic, p.partition));
     let all: Vec<TopicPartition> = wanted.iter().map(|(partition, _)| partition.clone()).collect();
     let starts = partitions::offsets(admin, &all, OffsetSpec::Earliest).await?;
@@ -256,7 +256,7 @@ async fn within_range(admin: &Admin, wanted: Plan) -> Result<Plan, Thrown> {
     Ok(plan)
 }
 
-async fn from_file(given: &Given, admin: &Admin, group: &str, file: &str) -> Result<Plan, Stop> {
+async fn from_file(given: &ParsedArgs, admin: &Admin, group: &str, file: &str) -> Result<Plan, ToolExit> {
     let text = read_file(file).map_err(|thrown| thrown.within("java.lang.RuntimeException"))?;
     let plan = plan_file::read(&text, (given.all("group").len() == 1).then_some(group))?;
     let of_group: Plan =

@@ -1,11 +1,11 @@
 //! The times of `--to-datetime` and `--by-duration`, as Java's `SimpleDateFormat` and `Duration` read them.
 
 use crate::tools::clock::days;
-use crate::tools::failure::Thrown;
+use crate::tools::failure::JavaException;
 
 /// `Utils.getDateTime`: `YYYY-MM-DDThh:mm:ss.sss` with or without `Z`, `+hh`, `+hhmm` or `+hh:mm`; milliseconds since 1970.
-pub(super) fn datetime(text: &str) -> Result<i64, Thrown> {
-    let wrong = |message: String| Thrown::new("java.text.ParseException", message).within("java.lang.RuntimeException");
+pub(super) fn datetime(text: &str) -> Result<i64, JavaException> {
+    let wrong = |message: String| JavaException::new("java.text.ParseException", message).within("java.lang.RuntimeException");
     let Some((_, time)) = text.split_once('T').filter(|(_, time)| !time.is_empty()) else {
         return Err(wrong("Error parsing timestamp. It does not contain a 'T' according to ISO8601 format".to_owned()));
     };
@@ -47,8 +47,8 @@ fn zone_ms(zone: &str) -> Option<i64> {
 }
 
 /// `Duration.parse`: `PnDTnHnMn.nS`; milliseconds.
-pub(super) fn duration(text: &str) -> Result<i64, Thrown> {
-    let wrong = || Thrown::new("java.time.format.DateTimeParseException", "Text cannot be parsed to a Duration");
+pub(super) fn duration(text: &str) -> Result<i64, JavaException> {
+    let wrong = || JavaException::new("java.time.format.DateTimeParseException", "Text cannot be parsed to a Duration");
     parse_duration(&text.to_ascii_uppercase()).ok_or_else(wrong)
 }
 

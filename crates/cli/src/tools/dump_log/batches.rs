@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use andiron_protocol::batch::{Batch, BatchError};
 
-use super::{Thrown, unreadable};
+use super::{JavaException, unreadable};
 
 /// Bytes from a batch's begin to its magic.
 const TO_MAGIC: u64 = 17;
@@ -31,14 +31,14 @@ pub(crate) struct Batches {
 
 /// A batch and where it begins in its file.
 #[derive(Debug)]
-pub(crate) struct At<'a> {
+pub(crate) struct PositionedBatch<'a> {
     pub(crate) position: u64,
     pub(crate) batch: Batch<'a>,
 }
 
 impl Batches {
     /// The first `limit` bytes of a file.
-    pub(crate) fn open(path: &Path, limit: u64) -> Result<Batches, Thrown> {
+    pub(crate) fn open(path: &Path, limit: u64) -> Result<Batches, JavaException> {
         let opened = File::open(path).and_then(|file| file.metadata().map(|about| (file, about.len())));
         let (file, size) = opened.map_err(|error| unreadable(path, &error))?;
         let end = size.min(limit);
@@ -46,11 +46,11 @@ impl Batches {
     }
 
     /// Goes to a place in the file, and ends `limit` bytes behind it.
-    pub(crate) fn seek(&mut self, position: u64, limit: u64) -> Result<(), Thrown> {
+    pub(crate) fn seek(&mut self, position: u64, limit: u64) -> Result<(), JavaException> {
         let size = self.file.metadata().map_err(|error| unreadable(&self.path, &error))?.len();
         if position > size {
             let (file, whole) = (self.path.display(), i32::MAX);
-            return Err(Thrown::illegal(format!(
+            return Err(JavaException::illegal(format!(
                 "Slice from position {position} exceeds end position of FileRecords(size={size}, file={file}, start=0, end={whole})"
             )));
         }
@@ -65,7 +65,7 @@ impl Batches {
     }
 
     /// The next batch, whole.
-    pub(crate) fn next(&mut self) -> Result<Option<At<'_>>, Thrown> {
+    pub(crate) fn next(&mut self) -> Result<Option<PositionedBatch<'_>>, JavaException> {
         let position = self.position;
         if position + TO_MAGIC >= self.end {
             return Ok(None);
@@ -76,7 +76,7 @@ impl Batches {
             _ => 0,
         };
         if length < LENGTH_MIN {
-            return Err(Thrown::new(
+            return Err(JavaException::new(
                 "org.apache.kafka.common.errors.CorruptRecordException",
                 format!(
                     "Found record size {length} smaller than minimum record overhead ({LENGTH_MIN}) in file {}.",
@@ -91,13 +91,13 @@ impl Batches {
         self.position = position + size;
         let bytes = self.bytes(position, size as usize)?;
         match Batch::first(bytes) {
-            Ok(batch) => Ok(Some(At { position, batch })),
+            Ok(batch) => Ok(Some(PositionedBatch { position, batch })),
             Err(error) => Err(refused(&error)),
         }
     }
 
     /// Bytes that are known to be in the file.
-    fn bytes(&mut self, at: u64, len: usize) -> Result<&[u8], Thrown> {
+    fn bytes(&mut self, at: u64, len: usize) -> Result<&[u8], JavaException> {
         let inside = at >= self.window_at && at + len as u64 <= self.window_at + self.window.len() as u64;
         if !inside {
             let left = usize::try_from(self.end - at).unwrap_or(usize::MAX);
@@ -112,6 +112,6 @@ impl Batches {
 }
 
 /// What cannot be read of a batch. Batches of magic 0 and 1 are of brokers before 0.11.
-pub(crate) fn refused(error: &BatchError) -> Thrown {
-    Thrown::new("org.apache.kafka.common.InvalidRecordException", error.to_string())
+pub(crate) fn refused(error: &BatchError) -> JavaException {
+    JavaException::new("org.apache.kafka.common.InvalidRecordException", error.to_string())
 }

@@ -7,7 +7,7 @@ use andiron_protocol::batch::Record;
 use andiron_protocol::consumer_protocol::{Assignment, Subscription};
 use andiron_protocol::schema::{Json, Message};
 
-use super::Thrown;
+use super::JavaException;
 
 /// How plain bytes are shown, by the class that does it in Apache Kafka.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,21 +22,21 @@ pub(crate) enum Plain {
 
 impl Plain {
     /// The class of this name, which must be one of Apache Kafka's own: there is no Java here to load others.
-    pub(crate) fn of_class(name: &str) -> Result<Plain, Thrown> {
+    pub(crate) fn of_class(name: &str) -> Result<Plain, JavaException> {
         match name {
             "org.apache.kafka.tools.api.StringDecoder" => Ok(Plain::Text),
             "org.apache.kafka.tools.api.IntegerDecoder" => Ok(Plain::Integer),
             "org.apache.kafka.tools.api.LongDecoder" => Ok(Plain::Long),
             _ => {
-                let cause = Thrown::new("java.lang.ClassNotFoundException", name);
-                let failed = Thrown::new("java.lang.RuntimeException", "Failed to load decoder class");
-                Err(Thrown { cause: Some(Box::new(cause)), ..failed })
+                let cause = JavaException::new("java.lang.ClassNotFoundException", name);
+                let failed = JavaException::new("java.lang.RuntimeException", "Failed to load decoder class");
+                Err(JavaException { cause: Some(Box::new(cause)), ..failed })
             }
         }
     }
 
-    fn show(self, bytes: &[u8]) -> Result<String, Thrown> {
-        let short = || Thrown::bare("java.nio.BufferUnderflowException");
+    fn show(self, bytes: &[u8]) -> Result<String, JavaException> {
+        let short = || JavaException::bare("java.nio.BufferUnderflowException");
         Ok(match self {
             Plain::Text => String::from_utf8_lossy(bytes).into_owned(),
             Plain::Integer => i32::from_be_bytes(*bytes.first_chunk().ok_or_else(short)?).to_string(),
@@ -66,11 +66,11 @@ pub(crate) enum Decoder {
 }
 
 /// What is shown of a record: its key and its value.
-pub(crate) type Shown = (Option<String>, Option<String>);
+pub(crate) type DecodedRecord = (Option<String>, Option<String>);
 
 impl Decoder {
     /// Key and value as they are shown.
-    pub(crate) fn show(self, record: &Record<'_>) -> Result<Shown, Thrown> {
+    pub(crate) fn show(self, record: &Record<'_>) -> Result<DecodedRecord, JavaException> {
         match self {
             Decoder::Plain { key, value } => Ok((
                 record.key.map(|bytes| key.show(bytes)).transpose()?,
@@ -144,10 +144,10 @@ fn unfold<M: Message>(field: Option<&mut Json>) {
 /// Reads a coordinator's record: its key and its value.
 type Read = fn(&[u8], Option<&[u8]>) -> Result<PrintedRecord, PrintError>;
 
-fn coordinator(record: &Record<'_>, read: Read) -> Result<Shown, Thrown> {
+fn coordinator(record: &Record<'_>, read: Read) -> Result<DecodedRecord, JavaException> {
     let offset = record.offset;
     let Some(key) = record.key else {
-        return Err(Thrown::new(
+        return Err(JavaException::new(
             "java.lang.RuntimeException",
             format!(
                 "Failed to decode message at offset {offset} using the specified decoder (message had a missing key)"

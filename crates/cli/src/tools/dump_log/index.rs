@@ -7,7 +7,7 @@ use andiron_protocol::batch::NO_TIMESTAMP;
 use andiron_storage::inspect::{IndexedOffset, OFFSET_ENTRY_BYTES, TIME_ENTRY_BYTES, offset_entries, time_entries};
 
 use super::batches::{Batches, refused};
-use super::{Findings, Options, Thrown, absolute, base_offset, read, written};
+use super::{Findings, Options, JavaException, absolute, base_offset, read, written};
 
 /// So many entries at the end of an index are searched first: two pages of memory.
 const WARM_ENTRIES: usize = 8_192 / OFFSET_ENTRY_BYTES;
@@ -31,7 +31,7 @@ pub(super) fn dump_offsets(
     options: &Options<'_>,
     out: &mut dyn Write,
     findings: &mut Findings,
-) -> Result<(), Thrown> {
+) -> Result<(), JavaException> {
     let base = base_offset(path)?;
     let mut log = Batches::open(&segment_file(path, ".log"), u64::MAX)?;
     let bytes = read(path)?;
@@ -49,7 +49,7 @@ pub(super) fn dump_offsets(
             return Ok(());
         }
         log.seek(u64::from(entry.position), u64::from(options.max_message_size()?.unsigned_abs()))?;
-        let first = log.next()?.ok_or_else(|| Thrown::bare("java.util.NoSuchElementException"))?;
+        let first = log.next()?.ok_or_else(|| JavaException::bare("java.util.NoSuchElementException"))?;
         let last_offset = first.batch.header.last_offset();
         if last_offset != entry.offset {
             findings.index_mismatch(path, entry.offset, last_offset);
@@ -61,20 +61,20 @@ pub(super) fn dump_offsets(
     Ok(())
 }
 
-fn check_offsets(path: &Path, base: i64, last: i64, size: usize) -> Result<(), Thrown> {
+fn check_offsets(path: &Path, base: i64, last: i64, size: usize) -> Result<(), JavaException> {
     let file = absolute(path);
     let file = file.display();
     if last < base {
         let text = format!(
             "Corrupt index found, index file {file} has non-zero size but the last offset is {last} which is less than the base offset {base}"
         );
-        return Err(Thrown::new(CORRUPT, text));
+        return Err(JavaException::new(CORRUPT, text));
     }
     if !size.is_multiple_of(OFFSET_ENTRY_BYTES) {
         let text = format!(
             "Index file {file} is corrupt, found {size} bytes which is neither positive nor a multiple of {OFFSET_ENTRY_BYTES}"
         );
-        return Err(Thrown::new(CORRUPT, text));
+        return Err(JavaException::new(CORRUPT, text));
     }
     Ok(())
 }
@@ -86,7 +86,7 @@ pub(super) fn dump_times(
     options: &Options<'_>,
     out: &mut dyn Write,
     findings: &mut Findings,
-) -> Result<(), Thrown> {
+) -> Result<(), JavaException> {
     let base = base_offset(path)?;
     let mut log = Batches::open(&segment_file(path, ".log"), u64::MAX)?;
     let offsets = offset_entries(&read(&segment_file(path, ".index"))?, base);
@@ -104,9 +104,9 @@ pub(super) fn dump_times(
         let position = lookup(&offsets, entry.offset);
         log.seek(u64::from(position), u64::from(i32::MAX.unsigned_abs()))?;
         match max_timestamp(&mut log, entry.offset)? {
-            Found::Nothing => findings.offset_not_found(path, entry.offset, -1),
-            Found::Other(last_offset) => findings.offset_not_found(path, entry.offset, last_offset),
-            Found::Timestamp(in_log) => {
+            IndexTarget::Nothing => findings.offset_not_found(path, entry.offset, -1),
+            IndexTarget::Other(last_offset) => findings.offset_not_found(path, entry.offset, last_offset),
+            IndexTarget::Timestamp(in_log) => {
                 if in_log != entry.timestamp {
                     findings.timestamp_mismatch(path, entry.timestamp, in_log);
                 }
@@ -124,7 +124,7 @@ pub(super) fn dump_times(
 }
 
 /// What the log holds where an entry of the time index points.
-enum Found {
+enum IndexTarget {
     /// No batch reaches so far.
     Nothing,
     /// A batch that ends at another offset.
@@ -133,7 +133,7 @@ enum Found {
     Timestamp(i64),
 }
 
-fn max_timestamp(log: &mut Batches, offset: i64) -> Result<Found, Thrown> {
+fn max_timestamp(log: &mut Batches, offset: i64) -> Result<IndexTarget, JavaException> {
     let mut scratch = Vec::new();
     while let Some(at) = log.next()? {
         let last_offset = at.batch.header.last_offset();
@@ -141,7 +141,7 @@ fn max_timestamp(log: &mut Batches, offset: i64) -> Result<Found, Thrown> {
             continue;
         }
         if last_offset != offset {
-            return Ok(Found::Other(last_offset));
+            return Ok(IndexTarget::Other(last_offset));
         }
         let mut greatest = NO_TIMESTAMP;
         if at.batch.header.record_count != 0 {
@@ -149,9 +149,9 @@ fn max_timestamp(log: &mut Batches, offset: i64) -> Result<Found, Thrown> {
                 greatest = greatest.max(record.map_err(|e| refused(&e))?.timestamp);
             }
         }
-        return Ok(Found::Timestamp(greatest));
+        return Ok(IndexTarget::Timestamp(greatest));
     }
-    Ok(Found::Nothing)
+    Ok(IndexTarget::Nothing)
 }
 
 fn check_times(
@@ -159,12 +159,12 @@ fn check_times(
     base: i64,
     entries: &[andiron_storage::inspect::IndexedTimestamp],
     size: usize,
-) -> Result<(), Thrown> {
+) -> Result<(), JavaException> {
     let file = absolute(path);
     let file = file.display();
     if let (Some(first), Some(last)) = (entries.first(), entries.last()) {
         let wrong = |what: String| {
-            Err(Thrown::new(
+            Err(JavaException::new(
                 CORRUPT,
                 format!("Corrupt time index found, time index file ({file}) has non-zero size but the last {what}"),
             ))
@@ -181,7 +181,7 @@ fn check_times(
         let text = format!(
             "Time index file {file} is corrupt, found {size} bytes which is neither positive nor a multiple of {TIME_ENTRY_BYTES}"
         );
-        return Err(Thrown::new(CORRUPT, text));
+        return Err(JavaException::new(CORRUPT, text));
     }
     Ok(())
 }

@@ -10,7 +10,7 @@ use andiron_replication::quorum::ControlRecord;
 
 use super::batches::{Batches, refused};
 use super::decoder::Decoder;
-use super::{Findings, Options, Thrown, base_offset, not_a_number, written};
+use super::{Findings, Options, JavaException, base_offset, not_a_number, written};
 
 /// `.log` and `.checkpoint`
 pub(super) fn dump(
@@ -18,7 +18,7 @@ pub(super) fn dump(
     options: &Options<'_>,
     out: &mut dyn Write,
     findings: &mut Findings,
-) -> Result<(), Thrown> {
+) -> Result<(), JavaException> {
     let decoder = options.decoder()?;
     let max_bytes = options.max_bytes()?;
     let print = options.print_data_log();
@@ -44,7 +44,7 @@ pub(super) fn dump(
     Ok(())
 }
 
-fn heading(path: &Path, out: &mut dyn Write) -> Result<(), Thrown> {
+fn heading(path: &Path, out: &mut dyn Write) -> Result<(), JavaException> {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     if name.ends_with(".log") {
         return written(writeln!(out, "Log starting offset: {}", base_offset(path)?));
@@ -58,7 +58,7 @@ fn heading(path: &Path, out: &mut dyn Write) -> Result<(), Thrown> {
             written(writeln!(out, "Snapshot end offset: {offset}, epoch: {epoch}"))
         }
         (Some((text, Err(_))), _) | (Some(_), Some((text, _))) => Err(not_a_number(&text)),
-        _ => Err(Thrown::new(
+        _ => Err(JavaException::new(
             "java.lang.StringIndexOutOfBoundsException",
             format!("Range [0, 20) out of bounds for length {}", name.len()),
         )),
@@ -72,7 +72,7 @@ fn timestamp_type(batch: &Batch<'_>) -> &'static str {
     }
 }
 
-fn batch_line(batch: &Batch<'_>, position: u64, out: &mut dyn Write) -> Result<(), Thrown> {
+fn batch_line(batch: &Batch<'_>, position: u64, out: &mut dyn Write) -> Result<(), JavaException> {
     let h = &batch.header;
     let horizon = match h.attributes.has_delete_horizon() {
         true => format!("OptionalLong[{}]", h.base_timestamp),
@@ -95,7 +95,7 @@ fn batch_line(batch: &Batch<'_>, position: u64, out: &mut dyn Write) -> Result<(
     ))?;
     let unknown = |_| {
         let text = format!("Unknown compression type id: {}", h.attributes.0 & 7);
-        Thrown::illegal(text)
+        JavaException::illegal(text)
     };
     let codec = h.attributes.codec().map_err(unknown)?;
     written(writeln!(
@@ -125,7 +125,7 @@ impl Records<'_> {
         scratch: &mut Vec<u8>,
         out: &mut dyn Write,
         findings: &mut Findings,
-    ) -> Result<(), Thrown> {
+    ) -> Result<(), JavaException> {
         if batch.header.record_count == 0 {
             return Ok(());
         }
@@ -150,7 +150,7 @@ impl Records<'_> {
         Ok(())
     }
 
-    fn contents(&self, record: &Record<'_>, out: &mut dyn Write) -> Result<(), Thrown> {
+    fn contents(&self, record: &Record<'_>, out: &mut dyn Write) -> Result<(), JavaException> {
         let (key, value) = self.decoder.show(record)?;
         let mut prefix = if self.skip_metadata { "| " } else { " " };
         if let Some(key) = key {
@@ -164,7 +164,7 @@ impl Records<'_> {
     }
 }
 
-fn metadata(batch: &Batch<'_>, record: &Record<'_>, out: &mut dyn Write) -> Result<(), Thrown> {
+fn metadata(batch: &Batch<'_>, record: &Record<'_>, out: &mut dyn Write) -> Result<(), JavaException> {
     let size = |bytes: Option<&[u8]>| bytes.map_or(-1, |bytes| bytes.len() as i64);
     let h = &batch.header;
     let sequence = match h.base_sequence {
@@ -188,8 +188,8 @@ fn metadata(batch: &Batch<'_>, record: &Record<'_>, out: &mut dyn Write) -> Resu
     ))
 }
 
-fn control_record(record: &Record<'_>, out: &mut dyn Write) -> Result<(), Thrown> {
-    let invalid = |text: String| Thrown::new("org.apache.kafka.common.InvalidRecordException", text);
+fn control_record(record: &Record<'_>, out: &mut dyn Write) -> Result<(), JavaException> {
+    let invalid = |text: String| JavaException::new("org.apache.kafka.common.InvalidRecordException", text);
     let key = record.key.unwrap_or_default();
     let kind = ControlType::from_key(key).ok_or_else(|| {
         let found = key.len();
@@ -197,12 +197,12 @@ fn control_record(record: &Record<'_>, out: &mut dyn Write) -> Result<(), Thrown
             "Invalid value size found for control record key. Must have at least 4 bytes, but found only {found}"
         ))
     })?;
-    let marker = |word: &str| -> Result<String, Thrown> {
+    let marker = |word: &str| -> Result<String, JavaException> {
         let read = EndTxnMarker::read(record.value.unwrap_or_default());
         let read = read.ok_or_else(|| invalid("Invalid end transaction marker".to_owned()))?;
         Ok(format!(" endTxnMarker: {word} coordinatorEpoch: {}", read.coordinator_epoch))
     };
-    let quorum = |name: &str| -> Result<String, Thrown> {
+    let quorum = |name: &str| -> Result<String, JavaException> {
         let read = ControlRecord::decode(record.key, record.value).map_err(|e| invalid(e.to_string()))?;
         Ok(format!(" {name} {}", read.to_json()))
     };

@@ -8,7 +8,7 @@ use andiron_protocol::error::ErrorCode;
 
 use super::plan::Replica;
 use super::{failed, in_call, joined, plural, terse};
-use crate::tools::failure::Thrown;
+use crate::tools::failure::JavaException;
 use crate::tools::java::hash_order;
 use crate::tools::print::say;
 
@@ -26,7 +26,7 @@ pub(super) struct Dirs {
 pub(super) async fn dirs(
     admin: &Admin,
     replicas: impl Iterator<Item = &Replica>,
-) -> Result<BTreeMap<Replica, Dirs>, Thrown> {
+) -> Result<BTreeMap<Replica, Dirs>, JavaException> {
     let mut found: BTreeMap<Replica, Dirs> = replicas.map(|replica| (replica.clone(), Dirs::default())).collect();
     let brokers: BTreeSet<i32> = found.keys().map(|replica| replica.broker).collect();
     for broker in brokers {
@@ -51,7 +51,7 @@ pub(super) async fn dirs(
 /// How far replicas are that are to be in directories: with the directory that each is to be in.
 pub(super) type States = Vec<(Replica, String, Dirs)>;
 
-pub(super) async fn states(admin: &Admin, targets: &BTreeMap<Replica, String>) -> Result<States, Thrown> {
+pub(super) async fn states(admin: &Admin, targets: &BTreeMap<Replica, String>) -> Result<States, JavaException> {
     let mut found = dirs(admin, targets.keys()).await?;
     let state = |(replica, target): (&Replica, &String)| {
         (replica.clone(), target.clone(), found.remove(replica).unwrap_or_default())
@@ -101,7 +101,7 @@ pub(super) async fn execute(
     admin: &Admin,
     mut pending: BTreeMap<Replica, String>,
     timeout_ms: i64,
-) -> Result<(), Thrown> {
+) -> Result<(), JavaException> {
     let start = Instant::now();
     let timeout = Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0));
     loop {
@@ -124,20 +124,20 @@ pub(super) async fn execute(
 }
 
 /// Those that could be begun.
-async fn begin(admin: &Admin, pending: &BTreeMap<Replica, String>) -> Result<BTreeSet<Replica>, Thrown> {
+async fn begin(admin: &Admin, pending: &BTreeMap<Replica, String>) -> Result<BTreeSet<Replica>, JavaException> {
     let brokers: BTreeSet<i32> = pending.keys().map(|replica| replica.broker).collect();
-    let mut outcomes: Vec<(Replica, Option<Thrown>)> = Vec::new();
+    let mut outcomes: Vec<(Replica, Option<JavaException>)> = Vec::new();
     for broker in brokers {
         let own = pending.iter().filter(|(replica, _)| replica.broker == broker);
         let own: Vec<(TopicPartition, String)> =
             own.map(|(replica, dir)| (replica.partition.clone(), dir.clone())).collect();
         match admin.alter_replica_log_dirs(broker, &own).await {
             Ok(answers) => outcomes.extend(answers.into_iter().filter_map(|(partition, code)| {
-                let wrong = (!code.is_none()).then(|| Thrown::of(code, ""));
+                let wrong = (!code.is_none()).then(|| JavaException::of(code, ""));
                 (code != ErrorCode::ReplicaNotAvailable).then(|| (Replica::new(&partition, broker), wrong))
             })),
             Err(error) => {
-                let thrown = Thrown::from(error);
+                let thrown = JavaException::from(error);
                 outcomes.extend(own.iter().map(|(p, _)| (Replica::new(p, broker), Some(thrown.clone()))));
             }
         }
@@ -148,7 +148,7 @@ async fn begin(admin: &Admin, pending: &BTreeMap<Replica, String>) -> Result<BTr
             None => begun.insert(replica),
             Some(wrong) => {
                 let cause = Some(Box::new(wrong.in_execution()));
-                return Err(Thrown { cause, ..failed(format!("Failed to alter dir for {replica}")) });
+                return Err(JavaException { cause, ..failed(format!("Failed to alter dir for {replica}")) });
             }
         };
     }

@@ -3,12 +3,12 @@
 
 use std::collections::BTreeMap;
 
-use crate::tools::failure::Thrown;
+use crate::tools::failure::JavaException;
 use crate::tools::java_random::JavaRandom;
 
 /// A broker that may get replicas.
 #[derive(Debug, Clone)]
-pub(super) struct Usable {
+pub(super) struct UsableBroker {
     pub(super) id: i32,
     pub(super) rack: Option<String>,
 }
@@ -58,7 +58,7 @@ fn shuffle<T>(random: &mut JavaRandom, things: &mut [T]) {
 }
 
 impl Racks {
-    fn new(brokers: &[Usable], random: &mut JavaRandom) -> Racks {
+    fn new(brokers: &[UsableBroker], random: &mut JavaRandom) -> Racks {
         // Sorted by name, those of no rack first.
         let mut by_name: BTreeMap<Option<&str>, Vec<i32>> = BTreeMap::new();
         for broker in brokers {
@@ -114,11 +114,11 @@ impl Racks {
 pub(super) fn place(
     partitions: usize,
     replicas: usize,
-    brokers: &[Usable],
+    brokers: &[UsableBroker],
     random: &mut JavaRandom,
-) -> Result<Vec<Vec<i32>>, Thrown> {
+) -> Result<Vec<Vec<i32>>, JavaException> {
     let wrong =
-        |message: String| Err(Thrown::new("org.apache.kafka.common.errors.InvalidReplicationFactorException", message));
+        |message: String| Err(JavaException::new("org.apache.kafka.common.errors.InvalidReplicationFactorException", message));
     if replicas == 0 {
         return wrong("Invalid replication factor 0: the replication factor must be positive.".to_owned());
     }
@@ -143,8 +143,8 @@ mod tests {
 
     use super::*;
 
-    fn usable(racks: &[Option<&str>]) -> Vec<Usable> {
-        let broker = |(at, rack): (usize, &Option<&str>)| Usable { id: at as i32 + 1, rack: rack.map(str::to_owned) };
+    fn usable(racks: &[Option<&str>]) -> Vec<UsableBroker> {
+        let broker = |(at, rack): (usize, &Option<&str>)| UsableBroker { id: at as i32 + 1, rack: rack.map(str::to_owned) };
         racks.iter().enumerate().map(broker).collect()
     }
 

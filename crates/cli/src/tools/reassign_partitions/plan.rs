@@ -7,7 +7,7 @@ use andiron_client::TopicPartition;
 use serde_json::{Value, json};
 
 use super::{ADMIN_OPERATION, failed, joined};
-use crate::tools::failure::Thrown;
+use crate::tools::failure::JavaException;
 use crate::tools::java::{hash_order, in_hash_order, partition_hash, string_hash};
 use crate::tools::json::{array, as_int, expected, field, int, maybe, text};
 
@@ -55,7 +55,7 @@ pub(super) struct Plan {
 
 impl Plan {
     /// Reads a file for `--verify` and `--cancel`, which take what `--execute` does not.
-    pub(super) fn read(file: &str) -> Result<Plan, Thrown> {
+    pub(super) fn read(file: &str) -> Result<Plan, JavaException> {
         let root = first_value(file)?;
         version(&root)?;
         let mut plan = Plan::default();
@@ -64,9 +64,9 @@ impl Plan {
             let topic = text(entry, "topic")?;
             let partition = TopicPartition::new(topic, int(entry, "partition")?);
             let replicas =
-                array(field(entry, "replicas")?)?.iter().map(as_int).collect::<Result<Vec<i32>, Thrown>>()?;
+                array(field(entry, "replicas")?)?.iter().map(as_int).collect::<Result<Vec<i32>, JavaException>>()?;
             let dirs = match maybe(entry, "log_dirs")? {
-                Some(dirs) => array(dirs)?.iter().map(as_text).collect::<Result<Vec<&str>, Thrown>>()?,
+                Some(dirs) => array(dirs)?.iter().map(as_text).collect::<Result<Vec<&str>, JavaException>>()?,
                 None => vec![ANY_DIR; replicas.len()],
             };
             if dirs.len() != replicas.len() {
@@ -87,7 +87,7 @@ impl Plan {
     }
 
     /// Reads a file for `--execute`.
-    pub(super) fn read_to_execute(file: &str) -> Result<Plan, Thrown> {
+    pub(super) fn read_to_execute(file: &str) -> Result<Plan, JavaException> {
         let plan = Plan::read(file)?;
         if plan.partitions.is_empty() {
             return Err(failed("Partition reassignment list cannot be empty"));
@@ -118,15 +118,15 @@ impl Plan {
 }
 
 /// What is to be generated: the brokers of `--broker-list` and the topics of `--topics-to-move-json-file`.
-pub(super) fn generation(brokers: &str, file: &str) -> Result<(Vec<i32>, Vec<String>), Thrown> {
+pub(super) fn generation(brokers: &str, file: &str) -> Result<(Vec<i32>, Vec<String>), JavaException> {
     let number = |text: &str| {
-        let wrong = || Thrown::new("java.lang.NumberFormatException", format!("For input string: \"{text}\""));
+        let wrong = || JavaException::new("java.lang.NumberFormatException", format!("For input string: \"{text}\""));
         text.parse::<i32>().map_err(|_| wrong())
     };
     // Java's split leaves empty words out at the end, unless there is nothing else.
     let words = brokers.trim_end_matches(',');
     let words = if words.is_empty() && !brokers.is_empty() { Vec::new() } else { words.split(',').collect() };
-    let brokers = words.into_iter().map(number).collect::<Result<Vec<i32>, Thrown>>()?;
+    let brokers = words.into_iter().map(number).collect::<Result<Vec<i32>, JavaException>>()?;
     let twice = duplicates(brokers.clone());
     if !twice.is_empty() {
         let twice = joined(hash_order(twice, |id| *id), ", ");
@@ -141,8 +141,8 @@ pub(super) fn generation(brokers: &str, file: &str) -> Result<(Vec<i32>, Vec<Str
     Ok((brokers, topics))
 }
 
-fn topics(file: &str) -> Result<Vec<String>, Thrown> {
-    let wrong = || Thrown::new(ADMIN_OPERATION, "The input string is not a valid JSON");
+fn topics(file: &str) -> Result<Vec<String>, JavaException> {
+    let wrong = || JavaException::new(ADMIN_OPERATION, "The input string is not a valid JSON");
     let root = first_value(file).map_err(|_| wrong())?;
     version(&root)?;
     let Some(topics) = maybe(&root, "topics")? else { return Ok(Vec::new()) };
@@ -162,14 +162,14 @@ pub(super) fn write(partitions: &[(TopicPartition, Vec<i32>)], dirs: &BTreeMap<R
     json!({"version": 1, "partitions": partitions}).to_string()
 }
 
-fn as_text(value: &Value) -> Result<&str, Thrown> {
+fn as_text(value: &Value) -> Result<&str, JavaException> {
     value.as_str().ok_or_else(|| expected("String", value))
 }
 
-fn version(root: &Value) -> Result<(), Thrown> {
+fn version(root: &Value) -> Result<(), JavaException> {
     match maybe(root, "version")?.map(as_int).transpose()? {
         None | Some(1) => Ok(()),
-        Some(other) => Err(Thrown::new(ADMIN_OPERATION, format!("Not supported version field value {other}"))),
+        Some(other) => Err(JavaException::new(ADMIN_OPERATION, format!("Not supported version field value {other}"))),
     }
 }
 
@@ -188,10 +188,10 @@ fn duplicates<T: PartialEq>(things: Vec<T>) -> Vec<T> {
 
 /// The JSON value at the beginning of a text; what stands behind it is not looked at. Jackson's words for the commonest of
 /// what can be wrong.
-fn first_value(file: &str) -> Result<Value, Thrown> {
+fn first_value(file: &str) -> Result<Value, JavaException> {
     let wrong = |class: &str, message: String| {
-        let cause = Some(Box::new(Thrown::new(class, message.clone())));
-        Thrown { cause, ..Thrown::new(ADMIN_OPERATION, message) }
+        let cause = Some(Box::new(JavaException::new(class, message.clone())));
+        JavaException { cause, ..JavaException::new(ADMIN_OPERATION, message) }
     };
     if file.is_empty() {
         let message = "The input string shouldn't be empty\n at [Source: UNKNOWN; byte offset: #UNKNOWN]";

@@ -6,7 +6,7 @@ use andiron_client::admin::{ConfigKind, ConfigResource, Reassignment};
 use andiron_client::{Admin, TopicPartition};
 
 use super::joined;
-use crate::tools::failure::Thrown;
+use crate::tools::failure::JavaException;
 use crate::tools::print::say;
 
 const LEADER_RATE: &str = "leader.replication.throttled.rate";
@@ -76,7 +76,7 @@ impl Moves {
 }
 
 /// Slows down what goes from broker to broker.
-pub(super) async fn between_brokers(admin: &Admin, moves: &Moves, rate: i64) -> Result<(), Thrown> {
+pub(super) async fn between_brokers(admin: &Admin, moves: &Moves, rate: i64) -> Result<(), JavaException> {
     for (topic, leaders, followers) in moves.replicas() {
         let changes = [(LEADER_REPLICAS.to_owned(), Some(leaders)), (FOLLOWER_REPLICAS.to_owned(), Some(followers))];
         alter(admin, ConfigKind::Topic, topic, &changes).await?;
@@ -91,7 +91,7 @@ pub(super) async fn between_brokers(admin: &Admin, moves: &Moves, rate: i64) -> 
 }
 
 /// Slows down what goes from directory to directory of a broker.
-pub(super) async fn between_dirs(admin: &Admin, brokers: &BTreeSet<i32>, rate: i64) -> Result<(), Thrown> {
+pub(super) async fn between_dirs(admin: &Admin, brokers: &BTreeSet<i32>, rate: i64) -> Result<(), JavaException> {
     for broker in brokers {
         let changes = [(DIRS_RATE.to_owned(), Some(rate.to_string()))];
         alter(admin, ConfigKind::Broker, broker.to_string(), &changes).await?;
@@ -101,7 +101,7 @@ pub(super) async fn between_dirs(admin: &Admin, brokers: &BTreeSet<i32>, rate: i
 }
 
 /// Takes all of it back from brokers.
-pub(super) async fn clear_brokers(admin: &Admin, brokers: &[i32]) -> Result<(), Thrown> {
+pub(super) async fn clear_brokers(admin: &Admin, brokers: &[i32]) -> Result<(), JavaException> {
     let changes = [LEADER_RATE, FOLLOWER_RATE, DIRS_RATE].map(|name| (name.to_owned(), None));
     for broker in brokers {
         alter(admin, ConfigKind::Broker, broker.to_string(), &changes).await?;
@@ -110,7 +110,7 @@ pub(super) async fn clear_brokers(admin: &Admin, brokers: &[i32]) -> Result<(), 
 }
 
 /// Takes all of it back from topics.
-pub(super) async fn clear_topics(admin: &Admin, topics: &[&str]) -> Result<(), Thrown> {
+pub(super) async fn clear_topics(admin: &Admin, topics: &[&str]) -> Result<(), JavaException> {
     let changes = [LEADER_REPLICAS, FOLLOWER_REPLICAS].map(|name| (name.to_owned(), None));
     for topic in topics {
         alter(admin, ConfigKind::Topic, (*topic).to_owned(), &changes).await?;
@@ -123,10 +123,10 @@ async fn alter(
     kind: ConfigKind,
     name: String,
     changes: &[(String, Option<String>)],
-) -> Result<(), Thrown> {
+) -> Result<(), JavaException> {
     let altered = admin.alter_configs(&ConfigResource { kind, name }, changes).await;
-    let refused = altered.map_err(|error| Thrown::from(error).in_execution())?;
-    refused.map_err(|refusal| Thrown::from(refusal).in_execution())
+    let refused = altered.map_err(|error| JavaException::from(error).in_execution())?;
+    refused.map_err(|refusal| JavaException::from(refusal).in_execution())
 }
 
 #[cfg(test)]

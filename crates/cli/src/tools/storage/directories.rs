@@ -5,7 +5,7 @@ use std::path::Path;
 
 use andiron_protocol::{KafkaUuid as _, Uuid};
 
-use crate::tools::failure::Thrown;
+use crate::tools::failure::JavaException;
 use crate::tools::java;
 use crate::tools::print::{log_error, say};
 use crate::tools::properties;
@@ -28,9 +28,9 @@ pub(super) fn file(dir: &str) -> String {
 
 impl Meta {
     /// Reads the text of a file.
-    pub(super) fn parse(bytes: &[u8]) -> Result<Meta, Thrown> {
+    pub(super) fn parse(bytes: &[u8]) -> Result<Meta, JavaException> {
         let given: BTreeMap<String, String> = properties::parse(bytes)?.into_iter().collect();
-        let wrong = |text: &str| Thrown::new(RUNTIME, text);
+        let wrong = |text: &str| JavaException::new(RUNTIME, text);
         let version = match given.get("version").map_or("0", String::as_str).trim() {
             "0" => 0,
             "1" => 1,
@@ -58,7 +58,7 @@ impl Meta {
                         "Unable to read directory.id as a Uuid: Input string `{text}` decoded as {} bytes, which is not equal to the expected 16 bytes of a base64-encoded UUID",
                         text.len() * 3 / 4
                     );
-                    Thrown::new(RUNTIME, text)
+                    JavaException::new(RUNTIME, text)
                 };
                 Some(Uuid::from_kafka(text).ok_or_else(unreadable)?)
             }
@@ -104,7 +104,7 @@ impl Ensemble {
                     found.empty.push(dir.clone());
                     continue;
                 }
-                Err(error) => Err(Thrown::new("java.io.IOException", error.to_string())),
+                Err(error) => Err(JavaException::new("java.io.IOException", error.to_string())),
             };
             match read {
                 Ok(meta) => drop(found.formatted.insert(dir.clone(), meta)),
@@ -119,8 +119,8 @@ impl Ensemble {
     }
 
     /// Whether they all belong to this node of this cluster.
-    pub(super) fn verify(&self, cluster_id: &str, node_id: i32) -> Result<(), Thrown> {
-        let wrong = |text: String| Err(Thrown::new(RUNTIME, text));
+    pub(super) fn verify(&self, cluster_id: &str, node_id: i32) -> Result<(), JavaException> {
+        let wrong = |text: String| Err(JavaException::new(RUNTIME, text));
         let mut seen: Vec<(Uuid, &String)> = Vec::new();
         for (dir, meta) in &self.formatted {
             let path = file(dir);

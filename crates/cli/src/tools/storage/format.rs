@@ -18,7 +18,7 @@ use super::directories::{Ensemble, file, new_id};
 use super::scram;
 use super::voters::{self, DynamicVoter};
 use crate::tools::clock::{civil, now_ms};
-use crate::tools::failure::Thrown;
+use crate::tools::failure::JavaException;
 use crate::tools::java;
 use crate::tools::print::say;
 
@@ -37,21 +37,21 @@ pub(super) struct Format {
 
 /// Why it is not done.
 #[derive(Debug)]
-pub(super) enum Failed {
+pub(super) enum FormatError {
     /// One sentence (`TerseFailure`, `FormatterException`).
     Terse(String),
     /// An exception that nothing catches.
-    Thrown(Thrown),
+    Exception(JavaException),
 }
 
-impl From<Thrown> for Failed {
-    fn from(thrown: Thrown) -> Failed {
-        Failed::Thrown(thrown)
+impl From<JavaException> for FormatError {
+    fn from(thrown: JavaException) -> FormatError {
+        FormatError::Exception(thrown)
     }
 }
 
-pub(super) fn terse<T>(text: impl Into<String>) -> Result<T, Failed> {
-    Err(Failed::Terse(text.into()))
+pub(super) fn terse<T>(text: impl Into<String>) -> Result<T, FormatError> {
+    Err(FormatError::Terse(text.into()))
 }
 
 /// From this version on there are records of SCRAM credentials.
@@ -60,7 +60,7 @@ const QUORUM: &str = "controller.quorum.voters";
 
 impl Format {
     /// Formats the directories that are not formatted yet.
-    pub(super) fn run(&self, config: &BrokerConfig, dirs: &[String]) -> Result<(), Failed> {
+    pub(super) fn run(&self, config: &BrokerConfig, dirs: &[String]) -> Result<(), FormatError> {
         let unstable = config.bool("unstable.feature.versions.enable");
         let release = self.release(unstable)?;
         let asked = asked_levels(&self.features)?;
@@ -88,7 +88,7 @@ impl Format {
         self.write(&plan, dirs)
     }
 
-    fn release(&self, unstable: bool) -> Result<Option<MetadataVersion>, Failed> {
+    fn release(&self, unstable: bool) -> Result<Option<MetadataVersion>, FormatError> {
         let Some(text) = &self.release_version else { return Ok(None) };
         match MetadataVersion::of_release(text) {
             Some(version) if unstable || version.is_production() => Ok(Some(version)),
@@ -96,7 +96,7 @@ impl Format {
         }
     }
 
-    fn voters(&self, config: &BrokerConfig, is_static: bool) -> Result<Option<BTreeMap<i32, DynamicVoter>>, Failed> {
+    fn voters(&self, config: &BrokerConfig, is_static: bool) -> Result<Option<BTreeMap<i32, DynamicVoter>>, FormatError> {
         if is_static && (self.initial_controllers.is_some() || self.standalone) {
             return terse(format!(
                 "You cannot specify {QUORUM} and format the node with --initial-controllers or --standalone. If you want to use dynamic quorum, please remove {QUORUM} and specify controller.quorum.bootstrap.servers instead."
@@ -116,7 +116,7 @@ impl Format {
         Ok(voters)
     }
 
-    fn write(&self, plan: &Plan, dirs: &[String]) -> Result<(), Failed> {
+    fn write(&self, plan: &Plan, dirs: &[String]) -> Result<(), FormatError> {
         let found = Ensemble::load(dirs);
         found.verify(&plan.cluster_id, plan.node_id)?;
         if let Some(first) = found.first_formatted().filter(|_| !self.ignore_formatted) {
@@ -153,9 +153,9 @@ pub(super) fn unknown_release(text: &str, unstable: bool) -> String {
 }
 
 /// `--feature name=level`, each.
-fn asked_levels(features: &[String]) -> Result<BTreeMap<String, i16>, Thrown> {
+fn asked_levels(features: &[String]) -> Result<BTreeMap<String, i16>, JavaException> {
     let wrong = |text: &str, why: String| {
-        Thrown::new("java.lang.RuntimeException", format!("Can't parse feature=level string {text}: {why}"))
+        JavaException::new("java.lang.RuntimeException", format!("Can't parse feature=level string {text}: {why}"))
     };
     let mut levels = BTreeMap::new();
     for text in features {
@@ -167,7 +167,7 @@ fn asked_levels(features: &[String]) -> Result<BTreeMap<String, i16>, Thrown> {
     Ok(levels)
 }
 
-fn standalone(config: &BrokerConfig, is_controller: bool) -> Result<BTreeMap<i32, DynamicVoter>, Failed> {
+fn standalone(config: &BrokerConfig, is_controller: bool) -> Result<BTreeMap<i32, DynamicVoter>, FormatError> {
     if !is_controller {
         return terse("You can only use --standalone on a controller.");
     }
@@ -180,7 +180,7 @@ fn standalone(config: &BrokerConfig, is_controller: bool) -> Result<BTreeMap<i32
         name.eq_ignore_ascii_case(&listener).then(|| Some((host, port.parse().ok()?)))?
     };
     let Some((host, port)) = urls.into_iter().find_map(address) else {
-        return Err(Thrown::new("java.lang.RuntimeException", "No controller listeners found.").into());
+        return Err(JavaException::new("java.lang.RuntimeException", "No controller listeners found.").into());
     };
     let host = if host.is_empty() || host == "0.0.0.0" { "localhost".to_owned() } else { host };
     Ok(BTreeMap::from([(config.node_id(), DynamicVoter { host, port, directory: new_id(&[]) })]))
@@ -190,7 +190,7 @@ fn effective_release(
     release: Option<MetadataVersion>,
     asked: &BTreeMap<String, i16>,
     unstable: bool,
-) -> Result<MetadataVersion, Failed> {
+) -> Result<MetadataVersion, FormatError> {
     let version = match asked.get(METADATA_VERSION) {
         Some(_) if release.is_some() => {
             return terse(format!(
@@ -200,7 +200,7 @@ fn effective_release(
         Some(level) => MetadataVersion::of_level(*level).ok_or_else(|| {
             let (first, last) = (METADATA_VERSIONS.first(), METADATA_VERSIONS.last());
             let level_of = |version: Option<&MetadataVersion>| version.map_or(0, |version| version.level);
-            Thrown::illegal(format!(
+            JavaException::illegal(format!(
                 "No MetadataVersion with feature level {level}. Valid feature levels are from {} to {}.",
                 level_of(first),
                 level_of(last)
@@ -221,7 +221,7 @@ fn effective_levels(
     asked: BTreeMap<String, i16>,
     release: MetadataVersion,
     is_static: bool,
-) -> Result<BTreeMap<String, i16>, Failed> {
+) -> Result<BTreeMap<String, i16>, FormatError> {
     let mut levels = asked;
     let mut names: Vec<&str> = FEATURES.iter().map(|feature| feature.name).collect();
     names.sort_unstable();
@@ -243,7 +243,7 @@ fn effective_levels(
     Ok(levels)
 }
 
-fn kraft_level(asked: Option<i16>, is_static: bool) -> Result<i16, Failed> {
+fn kraft_level(asked: Option<i16>, is_static: bool) -> Result<i16, FormatError> {
     match asked {
         Some(0) if !is_static => terse(
             "Cannot set kraft.version to 0 if controller.quorum.voters is empty and one of the flags --standalone, --initial-controllers, or --no-initial-controllers is used. For dynamic controllers support, try removing the --feature flag for kraft.version.",
@@ -256,12 +256,12 @@ fn kraft_level(asked: Option<i16>, is_static: bool) -> Result<i16, Failed> {
     }
 }
 
-fn check_level(name: &str, level: i16, levels: &BTreeMap<String, i16>) -> Result<(), Thrown> {
-    let none = || Thrown::illegal(format!("No feature:{name} with feature level {level}"));
+fn check_level(name: &str, level: i16, levels: &BTreeMap<String, i16>) -> Result<(), JavaException> {
+    let none = || JavaException::illegal(format!("No feature:{name} with feature level {level}"));
     let found = Levels::of(name).and_then(|feature| feature.get(level)).ok_or_else(none)?;
     for (needed, least) in found.needs {
         if levels.get(*needed).is_none_or(|level| level < least) {
-            return Err(Thrown::illegal(format!(
+            return Err(JavaException::illegal(format!(
                 "{name} could not be set to {level} because it depends on {needed} level {least}"
             )));
         }
@@ -332,7 +332,7 @@ impl Plan {
         self.voters.as_ref().filter(|_| dir == self.metadata_dir)?.get(&self.node_id)
     }
 
-    fn format(&self, dir: &str, id: Uuid) -> Result<(), Failed> {
+    fn format(&self, dir: &str, id: Uuid) -> Result<(), FormatError> {
         let dynamic = self.voters.as_ref().filter(|_| dir == self.metadata_dir);
         let kind = match dynamic {
             _ if dir != self.metadata_dir => "data directory",
@@ -342,7 +342,7 @@ impl Plan {
         };
         say(format_args!("Formatting {kind} {dir} with {METADATA_VERSION} {}.", self.release.name));
         self.fill(dir, dynamic, id).map_err(|error| {
-            Failed::Terse(format!("Error while writing meta.properties file {dir}: java.io.IOException: {error}"))
+            FormatError::Terse(format!("Error while writing meta.properties file {dir}: java.io.IOException: {error}"))
         })
     }
 

@@ -23,8 +23,8 @@ const STATIC: &str = "controller.quorum.voters=1@localhost:9093";
 fn refused(format: Format, lines: &str) -> String {
     match format.run(&config(lines), &[]) {
         Ok(()) => "done".to_owned(),
-        Err(Failed::Terse(sentence)) => sentence,
-        Err(Failed::Thrown(thrown)) => thrown.to_string(),
+        Err(FormatError::Terse(sentence)) => sentence,
+        Err(FormatError::Exception(thrown)) => thrown.to_string(),
     }
 }
 

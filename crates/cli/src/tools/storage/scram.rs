@@ -6,13 +6,13 @@ use andiron_metadata::records::UserScramCredentialRecord;
 use andiron_protocol::Uuid;
 use andiron_protocol::scram::{ITERATIONS_DEFAULT, ITERATIONS_MAX, ITERATIONS_MIN, Mechanism};
 
-use super::format::{Failed, terse};
-use crate::tools::failure::Thrown;
+use super::format::{FormatError, terse};
+use crate::tools::failure::JavaException;
 use crate::tools::java_base64::{Alphabet, decode};
 
 /// Reads `SCRAM-SHA-256=[name=alice,password=secret]`, where `iterations`, `salt` and, in place of the password,
 /// `saltedpassword` may stand too, the last two in Base64.
-pub(super) fn credential(text: &str) -> Result<UserScramCredentialRecord, Failed> {
+pub(super) fn credential(text: &str) -> Result<UserScramCredentialRecord, FormatError> {
     let text = text.trim();
     let Some((name, config)) = text.split_once('=') else {
         return terse(format!("Failed to find equals sign in SCRAM argument '{text}'"));
@@ -38,7 +38,7 @@ pub(super) fn credential(text: &str) -> Result<UserScramCredentialRecord, Failed
         Some(Err(text)) => return terse(format!("Failed to parse iterations count: {text}")),
     };
     let secret = match (parts.remove("password"), parts.remove("saltedpassword")) {
-        (Some(password), _) if password.is_empty() => return Err(Thrown::illegal("Empty key").into()),
+        (Some(password), _) if password.is_empty() => return Err(JavaException::illegal("Empty key").into()),
         (Some(password), _) => Secret::Password(password),
         (None, None) => return terse("You must supply one of 'password' or 'saltedpassword' to add-scram"),
         (None, Some(_)) if salt.is_none() => {
@@ -63,7 +63,7 @@ pub(super) fn credential(text: &str) -> Result<UserScramCredentialRecord, Failed
         Secret::Password(password) => mechanism.salted_password(password.as_bytes(), &salt, iterations),
     };
     if salted.is_empty() {
-        return Err(Thrown::illegal("Empty key").into());
+        return Err(JavaException::illegal("Empty key").into());
     }
     let keys = mechanism.keys(&salted);
     Ok(UserScramCredentialRecord {
@@ -81,7 +81,7 @@ enum Secret {
     Salted(Vec<u8>),
 }
 
-fn components(config: &str) -> Result<BTreeMap<String, String>, Failed> {
+fn components(config: &str) -> Result<BTreeMap<String, String>, FormatError> {
     let mut parts: Vec<&str> = config.split(',').collect();
     // Java's split leaves out what is empty at the end, but something of nothing.
     while !config.is_empty() && parts.last().is_some_and(|part| part.is_empty()) {
@@ -98,7 +98,7 @@ fn components(config: &str) -> Result<BTreeMap<String, String>, Failed> {
     Ok(components)
 }
 
-fn decoded(text: &str, what: &str) -> Result<Vec<u8>, Failed> {
+fn decoded(text: &str, what: &str) -> Result<Vec<u8>, FormatError> {
     decode(text, Alphabet::Basic).or_else(|_| terse(format!("Failed to decode given {what}: {text}")))
 }
 
@@ -109,8 +109,8 @@ mod tests {
     fn refused(text: &str) -> String {
         match credential(text) {
             Ok(record) => format!("{record:?}"),
-            Err(Failed::Terse(sentence)) => sentence,
-            Err(Failed::Thrown(thrown)) => thrown.to_string(),
+            Err(FormatError::Terse(sentence)) => sentence,
+            Err(FormatError::Exception(thrown)) => thrown.to_string(),
         }
     }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use andiron_protocol::{KafkaUuid as _, Uuid};
 
-use crate::tools::failure::Thrown;
+use crate::tools::failure::JavaException;
 
 /// One of them.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -15,16 +15,16 @@ pub(super) struct DynamicVoter {
 }
 
 /// All of them by their ids.
-pub(super) fn parse(text: &str) -> Result<BTreeMap<i32, DynamicVoter>, Thrown> {
+pub(super) fn parse(text: &str) -> Result<BTreeMap<i32, DynamicVoter>, JavaException> {
     let mut voters = BTreeMap::new();
     for one in text.trim().split(',').filter(|one| !one.is_empty()) {
-        let (id, voter) = parse_one(one.trim()).map_err(Thrown::illegal)?;
+        let (id, voter) = parse_one(one.trim()).map_err(JavaException::illegal)?;
         if voters.insert(id, voter).is_some() {
-            return Err(Thrown::illegal(format!("Node id {id} was specified more than once.")));
+            return Err(JavaException::illegal(format!("Node id {id} was specified more than once.")));
         }
     }
     if voters.is_empty() {
-        return Err(Thrown::illegal("No voters given."));
+        return Err(JavaException::illegal("No voters given."));
     }
     Ok(voters)
 }

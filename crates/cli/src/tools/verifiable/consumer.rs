@@ -7,9 +7,9 @@ use andiron_client::{Consumer, ConsumerRecord, ConsumerRecords, OffsetAndMetadat
 use andiron_protocol::schema::Json;
 
 use super::{event, object, text};
-use crate::tools::arguments::{Arguments, Kind, Parser, Unparsed, arg, switch};
+use crate::tools::arguments::{Arguments, Kind, Parser, ParseExit, arg, switch};
 use crate::tools::consuming::{close, consumer};
-use crate::tools::failure::Thrown;
+use crate::tools::failure::JavaException;
 use crate::tools::java;
 use crate::tools::print::{complain, log_error, say};
 use crate::tools::session::{block_on, load_properties, with};
@@ -24,7 +24,7 @@ pub(in crate::tools) const PARSER: Parser = Parser {
     prog: "verifiable-consumer",
     about: "Reads a topic in a group, and tells of what it does.",
     args: &[
-        arg(&["--bootstrap-server"], "Where the cluster is.").required().group("connection"),
+        arg(&["--bootstrap-server"], "Brokers to connect to.").required().group("connection"),
         arg(&["--topic"], "The topic to read.").required(),
         arg(&["--group-protocol"], "classic or consumer (classic)."),
         arg(&["--group-remote-assignor"], "The coordinator's assignor."),
@@ -32,7 +32,7 @@ pub(in crate::tools) const PARSER: Parser = Parser {
         arg(&["--group-instance-id"], "The id of a static member."),
         arg(&["--max-messages"], "So many records; -1 for ever (-1).").kind(Kind::Int),
         arg(&["--session-timeout"], "session.timeout.ms.").kind(Kind::Int),
-        switch(&["--verbose"], "Tell of every record."),
+        switch(&["--verbose"], "Print every record."),
         switch(&["--enable-autocommit"], "Commit now and then instead of after each poll."),
         arg(&["--reset-policy"], "earliest, latest or none (earliest)."),
         arg(&["--assignment-strategy"], "The class of the assignor (RangeAssignor)."),
@@ -60,8 +60,8 @@ pub(in crate::tools) fn run(args: &[String]) -> u8 {
     }
     let settings = match PARSER.parse(args) {
         Ok(arguments) => settings(&arguments),
-        Err(Unparsed::Help) => return 0,
-        Err(Unparsed::Wrong(complaint)) => Err(complaint),
+        Err(ParseExit::Help) => return 0,
+        Err(ParseExit::Wrong(complaint)) => Err(complaint),
     };
     let settings = match settings {
         Ok(settings) => settings,
@@ -143,7 +143,7 @@ fn place(partition: &TopicPartition) -> Vec<(&'static str, Json)> {
     vec![("topic", Json::text(&*partition.topic)), ("partition", Json::Whole(i64::from(partition.partition)))]
 }
 
-async fn consume(settings: &Settings) -> Result<u8, Thrown> {
+async fn consume(settings: &Settings) -> Result<u8, JavaException> {
     let mut consumer = consumer(settings.properties.clone())?;
     event("startup_complete", Vec::new());
     consumer.set_rebalance_listener(Some(Box::new(Listener)));
@@ -169,7 +169,7 @@ async fn consume(settings: &Settings) -> Result<u8, Thrown> {
     Ok(code)
 }
 
-async fn read_all(settings: &Settings, consumer: &mut Consumer) -> Result<(), Thrown> {
+async fn read_all(settings: &Settings, consumer: &mut Consumer) -> Result<(), JavaException> {
     consumer.subscribe([settings.topic.as_str()]).await?;
     let mut read = 0;
     while settings.most.is_none_or(|most| read < most) {
@@ -177,7 +177,7 @@ async fn read_all(settings: &Settings, consumer: &mut Consumer) -> Result<(), Th
         let offsets = received(settings, records, &mut read);
         if !settings.auto_commit {
             let committed = consumer.commit_sync_offsets(offsets.clone()).await;
-            told_committed(&offsets, committed.err().map(Thrown::from));
+            told_committed(&offsets, committed.err().map(JavaException::from));
         }
     }
     Ok(())
@@ -224,7 +224,7 @@ fn tell(record: &ConsumerRecord) {
     event("record_data", more);
 }
 
-fn told_committed(offsets: &BTreeMap<TopicPartition, OffsetAndMetadata>, failed: Option<Thrown>) {
+fn told_committed(offsets: &BTreeMap<TopicPartition, OffsetAndMetadata>, failed: Option<JavaException>) {
     let hash = |(partition, _): &(&TopicPartition, &OffsetAndMetadata)| {
         java::partition_hash(&partition.topic, partition.partition)
     };

@@ -4,11 +4,11 @@ use andiron_client::{ProduceError, ProducerRecord, RecordMetadata};
 use andiron_protocol::schema::Json;
 
 use super::{event, text};
-use crate::tools::arguments::{Arguments, Kind, Parser, Unparsed, arg};
+use crate::tools::arguments::{Arguments, Kind, Parser, ParseExit, arg};
 use crate::tools::clock::now_ms;
-use crate::tools::failure::Thrown;
+use crate::tools::failure::JavaException;
 use crate::tools::print::say;
-use crate::tools::sending::{OnTheirWay, block_on_threads, producer};
+use crate::tools::sending::{InFlight, block_on_threads, producer};
 use crate::tools::session::{load_properties, with};
 use crate::tools::signals::stopped;
 use crate::tools::throttle::Throttle;
@@ -19,7 +19,7 @@ pub(in crate::tools) const PARSER: Parser = Parser {
     about: "Writes numbers that count up, and tells of each whether it was written.",
     args: &[
         arg(&["--topic"], "The topic to write to.").required(),
-        arg(&["--bootstrap-server"], "Where the cluster is.").group("connection"),
+        arg(&["--bootstrap-server"], "Brokers to connect to.").group("connection"),
         arg(&["--max-messages"], "So many records; -1 for ever (-1).").kind(Kind::Int),
         arg(&["--throughput"], "Records a second, about; -1 for all that is possible (-1).").kind(Kind::Int),
         arg(&["--acks"], "acks (-1).").kind(Kind::Int).choices(&["0", "1", "-1"]),
@@ -52,8 +52,8 @@ pub(in crate::tools) fn run(args: &[String]) -> u8 {
     }
     let settings = match PARSER.parse(args) {
         Ok(arguments) => settings(&arguments),
-        Err(Unparsed::Help) => return 0,
-        Err(Unparsed::Wrong(complaint)) => Err(complaint),
+        Err(ParseExit::Help) => return 0,
+        Err(ParseExit::Wrong(complaint)) => Err(complaint),
     };
     let settings = match settings {
         Ok(settings) => settings,
@@ -104,20 +104,20 @@ fn settings(arguments: &Arguments) -> Result<Settings, String> {
     })
 }
 
-type Sent = (Option<String>, String);
+type SentRecord = (Option<String>, String);
 
 /// What was sent, and of how much it is known that it arrived.
-struct Producing<'a> {
+struct ProducerRun<'a> {
     settings: &'a Settings,
     sent: i64,
     acked: i64,
-    on_their_way: OnTheirWay<Sent>,
+    in_flight: InFlight<SentRecord>,
 }
 
-async fn produce(settings: &Settings) -> Result<u8, Thrown> {
+async fn produce(settings: &Settings) -> Result<u8, JavaException> {
     let producer = producer(settings.properties.clone())?;
     let started = now_ms();
-    let mut producing = Producing { settings, sent: 0, acked: 0, on_their_way: OnTheirWay::default() };
+    let mut producing = ProducerRun { settings, sent: 0, acked: 0, in_flight: InFlight::default() };
     event("startup_complete", Vec::new());
     let code = tokio::select! {
         () = producing.send_all(&producer, started) => 0,
@@ -125,7 +125,7 @@ async fn produce(settings: &Settings) -> Result<u8, Thrown> {
     };
     let _ = producer.flush().await;
     let (topic, mut acked) = (&settings.topic, producing.acked);
-    producing.on_their_way.all(|outcome, sent| tell(topic, outcome, &sent, &mut acked)).await;
+    producing.in_flight.all(|outcome, sent| tell(topic, outcome, &sent, &mut acked)).await;
     event("shutdown_complete", Vec::new());
     let average = 1_000.0 * (acked as f64 / (now_ms() - started) as f64);
     event(
@@ -140,7 +140,7 @@ async fn produce(settings: &Settings) -> Result<u8, Thrown> {
     Ok(code)
 }
 
-impl Producing<'_> {
+impl ProducerRun<'_> {
     async fn send_all(&mut self, producer: &andiron_client::Producer, started: i64) {
         let settings = self.settings;
         let mut throttle = Throttle::new(f64::from(settings.throughput));
@@ -161,20 +161,20 @@ impl Producing<'_> {
             };
             self.sent += 1;
             match producer.send(&record).await {
-                Ok(delivery) => self.on_their_way.add(delivery, (repeated, value)),
+                Ok(delivery) => self.in_flight.add(delivery, (repeated, value)),
                 Err(error) => failed(&settings.topic, &(repeated, value), &error.into()),
             }
             if let Some(time) = &mut timestamp {
                 *time += now_ms() - started;
             }
             let acked = &mut self.acked;
-            self.on_their_way.arrived(|outcome, sent| tell(&settings.topic, outcome, &sent, acked));
+            self.in_flight.arrived(|outcome, sent| tell(&settings.topic, outcome, &sent, acked));
             throttle.pace(number).await;
         }
     }
 }
 
-fn tell(topic: &str, outcome: Result<RecordMetadata, ProduceError>, sent: &Sent, acked: &mut i64) {
+fn tell(topic: &str, outcome: Result<RecordMetadata, ProduceError>, sent: &SentRecord, acked: &mut i64) {
     match outcome {
         Ok(written) => {
             *acked += 1;
@@ -193,7 +193,7 @@ fn tell(topic: &str, outcome: Result<RecordMetadata, ProduceError>, sent: &Sent,
     }
 }
 
-fn failed(topic: &str, sent: &Sent, thrown: &Thrown) {
+fn failed(topic: &str, sent: &SentRecord, thrown: &JavaException) {
     event(
         "producer_send_error",
         vec![

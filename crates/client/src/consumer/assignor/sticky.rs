@@ -1,15 +1,15 @@
 //! Balanced, and as little moved as can be.
 //!
-//! Each member keeps what it held by the newest generation, the rest goes to whoever has least, and then partitions move
-//! from who has most to who has least until no move makes the loads more alike.
+//! Each member keeps the partitions it owned in the newest generation. The rest go to the least loaded members; then
+//! partitions move from the most to the least loaded until the balance stops improving.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::{Assigned, Layout, Member};
+use super::{GroupAssignment, Layout, Member};
 use crate::cluster::TopicPartition;
 
-pub(super) fn assign(members: &[&Member], layout: &Layout) -> Assigned {
+pub(super) fn assign(members: &[&Member], layout: &Layout) -> GroupAssignment {
     let mut held = kept(members, layout);
     let taken: BTreeSet<TopicPartition> = held.iter().flatten().cloned().collect();
     let wanting: BTreeMap<&Arc<str>, Vec<usize>> = layout
@@ -49,8 +49,8 @@ pub(super) fn assign(members: &[&Member], layout: &Layout) -> Assigned {
     members.iter().zip(held).map(|(member, partitions)| (member.id.clone(), partitions)).collect()
 }
 
-/// What each member may keep. Of two that say they hold the same partition the one with the newer generation is believed;
-/// of two of the same generation neither, for then somebody holds what is not his.
+/// What each member may keep. If two members claim a partition, the newer generation wins; if their generations are
+/// equal, neither keeps it.
 fn kept(members: &[&Member], layout: &Layout) -> Vec<Vec<TopicPartition>> {
     let mut claims: BTreeMap<&TopicPartition, (i32, Option<usize>)> = BTreeMap::new();
     for (at, member) in members.iter().enumerate() {
@@ -76,7 +76,7 @@ fn kept(members: &[&Member], layout: &Layout) -> Vec<Vec<TopicPartition>> {
     kept
 }
 
-/// Everybody may have everything.
+/// Balances members that all have the same subscription.
 fn even_out_alike(held: &mut [Vec<TopicPartition>], mut by_load: BTreeSet<(usize, usize)>) {
     while let (Some(least), Some(most)) = (by_load.first().copied(), by_load.last().copied()) {
         if most.0 < least.0 + 2 {

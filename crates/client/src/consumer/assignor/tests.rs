@@ -25,7 +25,7 @@ fn partitions(of: &[(&str, i32)]) -> Vec<TopicPartition> {
 }
 
 /// `a: t0 t1; b: t2` for short.
-fn told(assigned: &Assigned) -> String {
+fn told(assigned: &GroupAssignment) -> String {
     let of = |(id, partitions): (&String, &Vec<TopicPartition>)| {
         let names: Vec<String> = partitions.iter().map(|p| format!("{}{}", p.topic, p.partition)).collect();
         format!("{id}: {}", names.join(" "))
@@ -77,7 +77,7 @@ fn a_cooperative_member_gets_what_is_free_now_and_the_rest_when_it_is_given_up()
 }
 
 #[test]
-fn who_claims_by_an_older_generation_has_lost_it() {
+fn a_claim_of_an_older_generation_loses() {
     let members = [holding("a", &["t"], &[("t", 0), ("t", 1)], 4), holding("b", &["t"], &[("t", 0), ("t", 1)], 5)];
     assert_eq!(told(&Assignor::Sticky.assign(&members, &layout(&[("t", 2)]))), "a: t1; b: t0");
     let same = [holding("a", &["t"], &[("t", 0)], 5), holding("b", &["t"], &[("t", 0)], 5)];

@@ -9,8 +9,8 @@ use crate::cluster::TopicPartition;
 use crate::config::{ClientConfig, OffsetReset};
 use crate::consume::Fetched;
 use crate::consumer::error::ConsumerError;
-use crate::consumer::positions::{Held, Position, Stage};
-use crate::consumer::record::Completed;
+use crate::consumer::positions::{PartitionState, Position, Stage};
+use crate::consumer::record::CompletedFetch;
 use crate::consumer::shared::State;
 use crate::error::FetchError;
 use crate::fetcher::{Entry, Outcome, Part, Plan, Response, refused};
@@ -64,7 +64,7 @@ impl Worker {
         if held.stage != Stage::Fetching || held.fetch_from.offset != want.offset {
             return;
         }
-        let error = match self.fetcher.judge(want, part, &mut held.route, now) {
+        let error = match self.fetcher.handle_partition(want, part, &mut held.route, now) {
             Outcome::Data(fetched) => match keep(self.client.config(), held, partition, &fetched) {
                 Ok(Some(completed)) => {
                     state.buffer.push_back(completed);
@@ -89,7 +89,7 @@ impl Worker {
         }
     }
 
-    fn out_of_range(&self, held: &mut Held, partition: &TopicPartition) -> Option<ConsumerError> {
+    fn out_of_range(&self, held: &mut PartitionState, partition: &TopicPartition) -> Option<ConsumerError> {
         // What was read ahead is handed out first.
         if held.ahead > 0 {
             return None;
@@ -109,10 +109,10 @@ impl Worker {
 /// What came, for the application; `None` if nothing did.
 fn keep(
     config: &ClientConfig,
-    held: &mut Held,
+    held: &mut PartitionState,
     partition: &TopicPartition,
     fetched: &Fetched,
-) -> Result<Option<Completed>, FetchError> {
+) -> Result<Option<CompletedFetch>, FetchError> {
     held.high_watermark = Some(fetched.high_watermark);
     held.last_stable_offset = Some(fetched.last_stable_offset);
     held.log_start_offset = Some(fetched.log_start_offset);
@@ -128,7 +128,7 @@ fn keep(
     };
     let epochs = Batches::new(records).filter_map(|batch| Some(batch.ok()?.header.partition_leader_epoch));
     let until = Position { offset: until, offset_epoch: epochs.last().filter(|epoch| *epoch >= 0) };
-    let completed = Completed::new(partition.clone(), held.number, records.clone(), runs, from, until);
+    let completed = CompletedFetch::new(partition.clone(), held.number, records.clone(), runs, from, until);
     held.fetch_from = until;
     held.ahead += completed.size;
     Ok(Some(completed))

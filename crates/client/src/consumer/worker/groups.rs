@@ -20,10 +20,10 @@ use crate::client::{Client, whole_match};
 use crate::cluster::TopicInfo;
 use crate::config::{ClientConfig, GroupProtocol};
 use crate::consumer::assignor::Layout;
-use crate::consumer::classic::{self, Classic, Joined};
+use crate::consumer::classic::{self, Classic, JoinResult};
 use crate::consumer::error::ConsumerError;
 use crate::consumer::membership::Timeouts;
-use crate::consumer::modern::{self, Beaten, Modern, Wanted};
+use crate::consumer::modern::{self, HeartbeatResult, Modern, MemberSubscription};
 use crate::consumer::shared::Subscription;
 use crate::coordinator::{Coordinator, Identity, text};
 use crate::error::MetadataError;
@@ -49,16 +49,16 @@ pub(super) const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 const JOIN_GRACE: Duration = Duration::from_secs(5);
 
 pub(super) enum Event {
-    Joined(Result<Joined, (ErrorCode, String)>),
+    Joined(Result<JoinResult, (ErrorCode, String)>),
     Learned(Option<Layout>),
     Synced(Result<Bytes, ErrorCode>),
-    Beaten {
+    HeartbeatResponse {
         generation: i32,
         code: ErrorCode,
     },
-    BeatenModern {
+    ModernHeartbeatResponse {
         number: u64,
-        answer: Result<Beaten, ErrorCode>,
+        answer: Result<HeartbeatResult, ErrorCode>,
         /// The id that an older coordinator made.
         member_id: Option<String>,
     },
@@ -79,7 +79,7 @@ enum Member {
 }
 
 /// How a member goes: what is to be sent.
-enum Leaving {
+enum LeaveRequest {
     Classic { member_id: String, reason: &'static str },
     Modern { member_id: String, epoch: i32 },
 }
@@ -132,20 +132,20 @@ impl Member {
     fn subscribe(&mut self, topics: BTreeSet<Arc<str>>, now: Instant) {
         match self {
             Member::Classic(classic) => classic.subscribe(topics),
-            Member::Modern(modern) => modern.subscribe(Wanted::Topics(topics), now),
+            Member::Modern(modern) => modern.subscribe(MemberSubscription::Topics(topics), now),
         }
     }
 
-    fn unsubscribe(&mut self, reason: &'static str) -> Option<Leaving> {
+    fn unsubscribe(&mut self, reason: &'static str) -> Option<LeaveRequest> {
         match self {
             Member::Classic(classic) => match classic.unsubscribe(reason)? {
-                classic::Next::Leave { member_id, reason } => Some(Leaving::Classic { member_id, reason }),
+                classic::Next::Leave { member_id, reason } => Some(LeaveRequest::Classic { member_id, reason }),
                 _ => None,
             },
             Member::Modern(modern) => {
                 let member_id = modern.identity().0.to_owned();
                 match modern.unsubscribe()? {
-                    modern::Next::Leave(epoch) => Some(Leaving::Modern { member_id, epoch }),
+                    modern::Next::Leave(epoch) => Some(LeaveRequest::Modern { member_id, epoch }),
                     _ => None,
                 }
             }
@@ -281,13 +281,13 @@ impl Worker {
             if let Some(reason) = state.enforce.take() {
                 self.group.member.enforce(reason);
             }
-            if std::mem::take(&mut state.subscribed_anew) {
+            if std::mem::take(&mut state.subscription_changed) {
                 self.group.subscription = state.subscription.clone();
                 self.group.ask_at = now;
                 match (&state.subscription, &mut self.group.member) {
                     (Subscription::Names(names), member) => member.subscribe(names.clone(), now),
                     (Subscription::CoordinatorPattern(pattern), Member::Modern(modern)) => {
-                        modern.subscribe(Wanted::Pattern(pattern.clone()), now);
+                        modern.subscribe(MemberSubscription::Pattern(pattern.clone()), now);
                     }
                     _ => {}
                 }
@@ -297,10 +297,10 @@ impl Worker {
         let Some(leave) = leave else { return };
         self.group.subscription = Subscription::None;
         match self.group.member.unsubscribe(leave.reason) {
-            Some(Leaving::Classic { member_id, reason }) => self.leave(member_id, reason, Some(leave.left)),
-            Some(Leaving::Modern { member_id, epoch }) => self.leave_by_heartbeat(member_id, epoch, Some(leave.left)),
+            Some(LeaveRequest::Classic { member_id, reason }) => self.leave(member_id, reason, Some(leave.left)),
+            Some(LeaveRequest::Modern { member_id, epoch }) => self.leave_by_heartbeat(member_id, epoch, Some(leave.left)),
             None => {
-                // Whoever waited may be gone.
+                // The receiver may have been dropped.
                 let _ = leave.left.send(());
             }
         }
@@ -355,9 +355,9 @@ impl Worker {
                     self.tell(change);
                 }
             }
-            (Event::Beaten { generation, code }, Member::Classic(classic)) => classic.beaten(generation, code, now),
-            (Event::BeatenModern { number, answer, member_id }, Member::Modern(modern)) => {
-                modern.beaten(number, answer, member_id, now);
+            (Event::HeartbeatResponse { generation, code }, Member::Classic(classic)) => classic.on_heartbeat_response(generation, code, now),
+            (Event::ModernHeartbeatResponse { number, answer, member_id }, Member::Modern(modern)) => {
+                modern.on_heartbeat_response(number, answer, member_id, now);
             }
             (Event::Named(names), Member::Modern(modern)) => modern.named(names),
             (Event::Topics { subscription, found, all_known }, _) => {
@@ -405,7 +405,7 @@ impl Worker {
         let config = self.client.config();
         let (session, rebalance) = (config.consumer.session_timeout_ms, config.consumer.max_poll_interval_ms);
         let instance = config.consumer.group_instance_id.clone();
-        let patience = Duration::from_millis(u64::from(rebalance.unsigned_abs())) + JOIN_GRACE;
+        let extra_timeout = Duration::from_millis(u64::from(rebalance.unsigned_abs())) + JOIN_GRACE;
         let purpose = Purpose::Group(self.number);
         self.events.push(Box::pin(async move {
             let request = |version| {
@@ -422,10 +422,10 @@ impl Worker {
                     .with_protocols(join.protocols.iter().map(protocol).collect())
                     .with_reason((version >= JOIN_REASON_VERSION).then(|| text(&join.reason)))
             };
-            let answer = match coordinator.ask::<JoinGroupRequest>(purpose, patience, request).await {
+            let answer = match coordinator.ask::<JoinGroupRequest>(purpose, extra_timeout, request).await {
                 Err(code) => Err((code, String::new())),
                 Ok(answer) => match coordinator.heed(error_code(answer.error_code)) {
-                    ErrorCode::None => Ok(Joined {
+                    ErrorCode::None => Ok(JoinResult {
                         member_id: answer.member_id.to_string(),
                         generation: answer.generation_id,
                         protocol: answer.protocol_name.map(|name| name.to_string()).unwrap_or_default(),
@@ -463,7 +463,7 @@ impl Worker {
         let config = self.client.config();
         let instance = config.consumer.group_instance_id.clone();
         // A follower's answer comes when the leader's request has come.
-        let patience = Duration::from_millis(u64::from(config.consumer.max_poll_interval_ms.unsigned_abs()));
+        let extra_timeout = Duration::from_millis(u64::from(config.consumer.max_poll_interval_ms.unsigned_abs()));
         let purpose = Purpose::Group(self.number);
         self.events.push(Box::pin(async move {
             let request = |version| {
@@ -480,7 +480,7 @@ impl Worker {
                     .with_protocol_name(named.then(|| text(sync.protocol)))
                     .with_assignments(sync.assignments.iter().map(assignment).collect())
             };
-            let answer = match coordinator.ask::<SyncGroupRequest>(purpose, patience, request).await {
+            let answer = match coordinator.ask::<SyncGroupRequest>(purpose, extra_timeout, request).await {
                 Err(code) => Err(code),
                 Ok(answer) => match coordinator.heed(error_code(answer.error_code)) {
                     ErrorCode::None => Ok(answer.assignment),
@@ -509,7 +509,7 @@ impl Worker {
                 Err(code) => code,
                 Ok(answer) => coordinator.heed(error_code(answer.error_code)),
             };
-            super::Event::Group(Event::Beaten { generation, code })
+            super::Event::Group(Event::HeartbeatResponse { generation, code })
         }));
     }
 
@@ -526,12 +526,12 @@ impl Worker {
                 request.with_members(vec![member])
             };
             // Over the connection for short questions: not behind a JoinGroup that waits for others.
-            let asked = coordinator.ask::<LeaveGroupRequest>(Purpose::Ask, Duration::ZERO, request);
+            let asked = coordinator.ask::<LeaveGroupRequest>(Purpose::Control, Duration::ZERO, request);
             if !matches!(tokio::time::timeout(LEAVE_TIMEOUT, asked).await, Ok(Ok(_))) {
                 tracing::debug!("member {member_id} has left without an answer");
             }
             if let Some(left) = left {
-                // Whoever waited may be gone.
+                // The receiver may have been dropped.
                 let _ = left.send(());
             }
             super::Event::Group(Event::Left)

@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 
 use super::Worker;
 use super::groups::{Event, LEAVE_TIMEOUT};
-use crate::consumer::modern::{Beat, Beaten, ById, Wanted};
+use crate::consumer::modern::{HeartbeatData, HeartbeatResult, ById, MemberSubscription};
 use crate::coordinator::{Coordinator, text};
 use crate::pool::Purpose;
 use crate::wire::error_code;
@@ -19,7 +19,7 @@ use crate::wire::error_code;
 const OWN_ID_VERSION: i16 = 1;
 
 impl Worker {
-    pub(super) fn beat(&mut self, coordinator: Arc<Coordinator>, member_id: String, beat: Beat) {
+    pub(super) fn beat(&mut self, coordinator: Arc<Coordinator>, member_id: String, beat: HeartbeatData) {
         let config = self.client.config();
         let instance = config.consumer.group_instance_id.clone();
         let rack = Some(config.client_rack.clone()).filter(|rack| !rack.is_empty());
@@ -45,14 +45,14 @@ impl Worker {
                     request.server_assignor = assignor.as_deref().map(text);
                 }
                 match &beat.wanted {
-                    Some(Wanted::Topics(topics)) => {
+                    Some(MemberSubscription::Topics(topics)) => {
                         let names = topics.iter().map(|topic| TopicName(text(topic)));
                         request.subscribed_topic_names = Some(names.collect());
                     }
-                    Some(Wanted::Pattern(pattern)) if version >= OWN_ID_VERSION => {
+                    Some(MemberSubscription::Pattern(pattern)) if version >= OWN_ID_VERSION => {
                         request.subscribed_topic_regex = Some(text(pattern));
                     }
-                    Some(Wanted::Pattern(_)) => too_old_for_patterns = true,
+                    Some(MemberSubscription::Pattern(_)) => too_old_for_patterns = true,
                     None => {}
                 }
                 request
@@ -70,8 +70,8 @@ impl Worker {
                             assignment.topic_partitions.iter().map(of_topic).collect()
                         });
                         let interval = Duration::from_millis(u64::from(answer.heartbeat_interval_ms.max(1).unsigned_abs()));
-                        let beaten = Beaten { epoch: answer.member_epoch, interval, assignment };
-                        (Ok(beaten), answer.member_id.map(|id| id.to_string()))
+                        let on_heartbeat_response = HeartbeatResult { epoch: answer.member_epoch, interval, assignment };
+                        (Ok(on_heartbeat_response), answer.member_id.map(|id| id.to_string()))
                     }
                     code => {
                         if let Some(message) = answer.error_message {
@@ -81,7 +81,7 @@ impl Worker {
                     }
                 },
             };
-            super::Event::Group(Event::BeatenModern { number, answer, member_id })
+            super::Event::Group(Event::ModernHeartbeatResponse { number, answer, member_id })
         }));
     }
 
@@ -105,7 +105,7 @@ impl Worker {
                 tracing::debug!("member {member_id} has left without an answer");
             }
             if let Some(left) = left {
-                // Whoever waited may be gone.
+                // The receiver may have been dropped.
                 let _ = left.send(());
             }
             super::Event::Group(Event::Left)

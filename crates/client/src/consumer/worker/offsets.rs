@@ -23,14 +23,14 @@ use crate::pool::Purpose;
 use crate::wire::{CallError, error_code};
 
 /// A partition with the number under which it was asked about.
-type Numbered = (TopicPartition, u64);
+type NumberedPartition = (TopicPartition, u64);
 /// A partition with the epoch asked about and its leader's.
-type ByEpoch = (Numbered, i32, i32);
+type ByEpoch = (NumberedPartition, i32, i32);
 
 pub(super) enum Event {
-    Committed { asked: Vec<Numbered>, answer: Result<BTreeMap<TopicPartition, OffsetAndMetadata>, ErrorCode> },
-    Reset { asked: Vec<Numbered>, answer: Result<Vec<Position>, ListOffsetsError> },
-    Validated { asked: Vec<Numbered>, answer: HashMap<TopicPartition, Result<End, ErrorCode>> },
+    Committed { asked: Vec<NumberedPartition>, answer: Result<BTreeMap<TopicPartition, OffsetAndMetadata>, ErrorCode> },
+    Reset { asked: Vec<NumberedPartition>, answer: Result<Vec<Position>, ListOffsetsError> },
+    Validated { asked: Vec<NumberedPartition>, answer: HashMap<TopicPartition, Result<End, ErrorCode>> },
 }
 
 /// The end of an epoch in a leader's log.
@@ -42,7 +42,7 @@ pub(super) struct End {
 
 /// What is being asked for.
 #[derive(Debug, Default)]
-pub(super) struct Asking {
+pub(super) struct PendingLookups {
     committed: bool,
     reset: bool,
     validation: bool,
@@ -61,7 +61,7 @@ impl Worker {
         }
         let reset = self.client.config().consumer.auto_offset_reset;
         let mut state = self.shared.state.lock();
-        let waits = |held: &crate::consumer::positions::Held| held.announced && held.stage == Stage::Committed;
+        let waits = |held: &crate::consumer::positions::PartitionState| held.announced && held.stage == Stage::Committed;
         let (asked, later) = state.positions.waiting(now, waits);
         if let Some(later) = later {
             earliest(wake_at, later);
@@ -93,7 +93,7 @@ impl Worker {
         }
         let state = self.shared.state.lock();
         let waits =
-            |held: &crate::consumer::positions::Held| matches!(held.stage, Stage::Reset(to) if to != OffsetReset::None);
+            |held: &crate::consumer::positions::PartitionState| matches!(held.stage, Stage::Reset(to) if to != OffsetReset::None);
         let (ready, later) = state.positions.waiting(now, waits);
         if let Some(later) = later {
             earliest(wake_at, later);
@@ -102,7 +102,7 @@ impl Worker {
             Some(Stage::Reset(to)) => to,
             _ => OffsetReset::None,
         };
-        let resets: Vec<(Numbered, OffsetReset)> = ready
+        let resets: Vec<(NumberedPartition, OffsetReset)> = ready
             .into_iter()
             .map(|(partition, number)| {
                 let to = to(&partition);
@@ -129,11 +129,11 @@ impl Worker {
         let (waiting, later) = {
             let state = self.shared.state.lock();
             let (ready, later) = state.positions.waiting(now, |held| held.stage == Stage::Validation);
-            let with_epoch = |(partition, number): Numbered| {
+            let with_epoch = |(partition, number): NumberedPartition| {
                 let epoch = state.positions.get(&partition)?.position?.offset_epoch?;
                 Some(((partition, number), epoch))
             };
-            (ready.into_iter().filter_map(with_epoch).collect::<Vec<(Numbered, i32)>>(), later)
+            (ready.into_iter().filter_map(with_epoch).collect::<Vec<(NumberedPartition, i32)>>(), later)
         };
         if let Some(later) = later {
             earliest(wake_at, later);
@@ -184,7 +184,7 @@ impl Worker {
 
     fn committed(
         &mut self,
-        asked: &[Numbered],
+        asked: &[NumberedPartition],
         answer: Result<BTreeMap<TopicPartition, OffsetAndMetadata>, ErrorCode>,
         now: Instant,
     ) {
@@ -211,7 +211,7 @@ impl Worker {
         }
     }
 
-    fn resets(&mut self, asked: &[Numbered], answer: Result<Vec<Position>, ListOffsetsError>, now: Instant) {
+    fn resets(&mut self, asked: &[NumberedPartition], answer: Result<Vec<Position>, ListOffsetsError>, now: Instant) {
         let backoff = self.backoff;
         let mut state = self.shared.state.lock();
         if let Err(error) = &answer {
@@ -239,7 +239,7 @@ impl Worker {
 
     fn validated(
         &mut self,
-        asked: &[Numbered],
+        asked: &[NumberedPartition],
         answer: &HashMap<TopicPartition, Result<End, ErrorCode>>,
         now: Instant,
     ) {
@@ -253,12 +253,12 @@ impl Worker {
             match answer.get(partition) {
                 // A broker too old to know epochs cannot be asked.
                 Some(Err(ErrorCode::UnsupportedVersion)) => held.stage = Stage::Fetching,
-                Some(Ok(end)) => match judge(position, *end, reset) {
-                    Valid::Yes => {
+                Some(Ok(end)) => match validate_position(position, *end, reset) {
+                    Validation::Yes => {
                         held.stage = Stage::Fetching;
                         held.failures = 0;
                     }
-                    Valid::From(divergence) => {
+                    Validation::From(divergence) => {
                         tracing::info!(
                             "Truncation detected for partition {partition} at offset {}, resetting offset to the first offset known to diverge {}",
                             position.offset,
@@ -266,8 +266,8 @@ impl Worker {
                         );
                         held.begin(divergence);
                     }
-                    Valid::Reset => held.reset_to(reset),
-                    Valid::No(divergent_offset) => {
+                    Validation::Reset => held.reset_to(reset),
+                    Validation::No(divergent_offset) => {
                         let (partition, offset) = (partition.clone(), position.offset);
                         truncated = Some(ConsumerError::LogTruncation { partition, offset, divergent_offset });
                         held.later(now, |failures| backoff.after(failures));
@@ -288,7 +288,7 @@ impl Worker {
 }
 
 #[derive(Debug, PartialEq, Eq)]
-enum Valid {
+enum Validation {
     Yes,
     /// The log was cut: what follows from here is other than what was read.
     From(Position),
@@ -297,22 +297,22 @@ enum Valid {
 }
 
 /// Whether a position is one of the leader's log, by where the epoch of what was read last ends there.
-fn judge(position: Position, end: End, reset: OffsetReset) -> Valid {
+fn validate_position(position: Position, end: End, reset: OffsetReset) -> Validation {
     if end.offset < 0 || end.epoch < 0 {
         // The leader knows nothing of the epoch.
-        return if reset == OffsetReset::None { Valid::No(None) } else { Valid::Reset };
+        return if reset == OffsetReset::None { Validation::No(None) } else { Validation::Reset };
     }
     if end.offset >= position.offset {
-        return Valid::Yes;
+        return Validation::Yes;
     }
     match reset {
-        OffsetReset::None => Valid::No(Some(end.offset)),
-        _ => Valid::From(Position { offset: end.offset, offset_epoch: Some(end.epoch) }),
+        OffsetReset::None => Validation::No(Some(end.offset)),
+        _ => Validation::From(Position { offset: end.offset, offset_epoch: Some(end.epoch) }),
     }
 }
 
 /// The offsets of resets, in the order asked.
-async fn find_resets(client: &Client, resets: &[(Numbered, OffsetReset)]) -> Result<Vec<Position>, ListOffsetsError> {
+async fn find_resets(client: &Client, resets: &[(NumberedPartition, OffsetReset)]) -> Result<Vec<Position>, ListOffsetsError> {
     let now_ms = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64);
     let spec = |to: OffsetReset| match to {
         OffsetReset::Earliest => OffsetSpec::Earliest,
@@ -369,7 +369,7 @@ async fn epoch_ends(
     // A replica says who it is; a consumer is none.
     let consumer = |version| BrokerId(if version >= 3 { -1 } else { -2 });
     let asked = async {
-        let connection = client.pool().shared(&leader.address, Purpose::Ask).await?;
+        let connection = client.pool().shared(&leader.address, Purpose::Control).await?;
         let request =
             |version| OffsetForLeaderEpochRequest::default().with_replica_id(consumer(version)).with_topics(topics);
         connection.call_with::<OffsetForLeaderEpochRequest>(request).await

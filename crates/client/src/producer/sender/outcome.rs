@@ -6,8 +6,8 @@ use super::*;
 use crate::transport::TransportError;
 
 /// What becomes of one batch.
-enum Verdict {
-    Written(Placed),
+enum BatchOutcome {
+    Written(BatchPosition),
     /// Not now; `invalid` when the metadata were shown to be wrong.
     Again {
         code: Option<ErrorCode>,
@@ -24,20 +24,20 @@ enum Verdict {
 impl Sender {
     pub(super) fn settle(
         &mut self,
-        sent: Vec<Sent>,
-        answer: Result<Answer, CallError>,
+        sent: Vec<InFlightBatch>,
+        answer: Result<ProduceReply, CallError>,
         connection: &BrokerConnection,
         now: Instant,
     ) {
         match answer {
-            Ok(Answer::None) => {
-                let placed = Placed { base_offset: -1, append_time: -1 };
+            Ok(ProduceReply::None) => {
+                let placed = BatchPosition { base_offset: -1, append_time: -1 };
                 sent.into_iter().for_each(|sent| self.written(sent, placed));
             }
-            Ok(Answer::Response(response)) => {
+            Ok(ProduceReply::Response(response)) => {
                 for sent in sent {
                     match find(&response, &sent) {
-                        Some(part) => self.judge(sent, part, now),
+                        Some(part) => self.handle_partition(sent, part, now),
                         None => self.lost(sent, TransportError::lost("an answer without the partition"), now),
                     }
                 }
@@ -47,7 +47,7 @@ impl Sender {
             }
             Err(error @ (CallError::Unsupported(_) | CallError::Controller(_) | CallError::Authentication(_))) => {
                 let reason = error.to_string();
-                for Sent { at, batch, .. } in sent {
+                for InFlightBatch { at, batch, .. } in sent {
                     at.queue.lock().given_up(&batch, true, batch.uncertain);
                     let determinacy = determinacy(batch.uncertain);
                     self.shared.complete(batch, Err(ProduceError::Fatal { reason: reason.clone(), determinacy }));
@@ -60,7 +60,7 @@ impl Sender {
         }
     }
 
-    fn judge(&mut self, mut sent: Sent, part: &PartitionProduceResponse, now: Instant) {
+    fn handle_partition(&mut self, mut sent: InFlightBatch, part: &PartitionProduceResponse, now: Instant) {
         let code = error_code(part.error_code);
         // The records are in the leader's log although it says no.
         sent.batch.uncertain |= matches!(code, ErrorCode::NotEnoughReplicasAfterAppend | ErrorCode::RequestTimedOut);
@@ -74,38 +74,38 @@ impl Sender {
             );
         }
         match self.verdict(&sent, code, part) {
-            Verdict::Written(placed) => self.written(sent, placed),
-            Verdict::Again { code, invalid } => {
+            BatchOutcome::Written(placed) => self.written(sent, placed),
+            BatchOutcome::Again { code, invalid } => {
                 if invalid {
                     self.client.metadata().invalidate(&sent.at.partition.topic);
                 }
                 self.again(sent, code, None, now);
             }
-            Verdict::Refused { code, detail } => self.refused(sent, code, detail),
-            Verdict::TooLarge => {
-                let Sent { at, topic_id, batch } = sent;
+            BatchOutcome::Refused { code, detail } => self.refused(sent, code, detail),
+            BatchOutcome::TooLarge => {
+                let InFlightBatch { at, topic_id, batch } = sent;
                 let (records, bytes) = (batch.records, batch.bytes.len());
                 match self.shared.split(&at, batch) {
                     Ok(()) => tracing::warn!(
                         "{}: a batch of {records} records ({bytes} bytes) is too large for the broker and goes on as two",
                         at.partition
                     ),
-                    Err(batch) => self.refused(Sent { at, topic_id, batch: *batch }, code, String::new()),
+                    Err(batch) => self.refused(InFlightBatch { at, topic_id, batch: *batch }, code, String::new()),
                 }
             }
         }
     }
 
-    fn verdict(&self, sent: &Sent, code: ErrorCode, part: &PartitionProduceResponse) -> Verdict {
-        let again = Verdict::Again { code: Some(code), invalid: false };
+    fn verdict(&self, sent: &InFlightBatch, code: ErrorCode, part: &PartitionProduceResponse) -> BatchOutcome {
+        let again = BatchOutcome::Again { code: Some(code), invalid: false };
         let idempotent = sent.batch.sequence.is_some();
         match code {
             ErrorCode::None => {
-                Verdict::Written(Placed { base_offset: part.base_offset, append_time: part.log_append_time_ms })
+                BatchOutcome::Written(BatchPosition { base_offset: part.base_offset, append_time: part.log_append_time_ms })
             }
             // An earlier attempt had been written.
             ErrorCode::DuplicateSequenceNumber => {
-                Verdict::Written(Placed { base_offset: -1, append_time: part.log_append_time_ms })
+                BatchOutcome::Written(BatchPosition { base_offset: -1, append_time: part.log_append_time_ms })
             }
             ErrorCode::OutOfOrderSequenceNumber if idempotent && sent.at.queue.lock().is_premature(&sent.batch) => {
                 again
@@ -115,7 +115,7 @@ impl Sender {
                 sent.at.queue.lock().forgotten();
                 again
             }
-            ErrorCode::MessageTooLarge if sent.batch.records > 1 => Verdict::TooLarge,
+            ErrorCode::MessageTooLarge if sent.batch.records > 1 => BatchOutcome::TooLarge,
             ErrorCode::NotEnoughReplicas
             | ErrorCode::NotEnoughReplicasAfterAppend
             | ErrorCode::RequestTimedOut
@@ -123,25 +123,25 @@ impl Sender {
             | ErrorCode::ConcurrentTransactions
             | ErrorCode::CorruptMessage => again,
             code if code.is_retriable() || matches!(code, ErrorCode::FencedLeaderEpoch | ErrorCode::UnknownTopicId) => {
-                Verdict::Again { code: Some(code), invalid: true }
+                BatchOutcome::Again { code: Some(code), invalid: true }
             }
             code => {
                 let detail = match &part.error_message {
                     Some(message) => format!(" {}", message.as_str()),
                     None => String::new(),
                 };
-                Verdict::Refused { code, detail }
+                BatchOutcome::Refused { code, detail }
             }
         }
     }
 
-    fn written(&self, sent: Sent, placed: Placed) {
+    fn written(&self, sent: InFlightBatch, placed: BatchPosition) {
         sent.at.queue.lock().acknowledged(&sent.batch);
         self.shared.complete(sent.batch, Ok(placed));
     }
 
-    fn refused(&self, sent: Sent, code: ErrorCode, detail: String) {
-        let Sent { at, batch, .. } = sent;
+    fn refused(&self, sent: InFlightBatch, code: ErrorCode, detail: String) {
+        let InFlightBatch { at, batch, .. } = sent;
         {
             let mut queue = at.queue.lock();
             queue.given_up(&batch, true, batch.uncertain);
@@ -156,16 +156,16 @@ impl Sender {
     }
 
     /// No answer: the batch may have been written.
-    fn lost(&mut self, mut sent: Sent, error: TransportError, now: Instant) {
+    fn lost(&mut self, mut sent: InFlightBatch, error: TransportError, now: Instant) {
         sent.batch.uncertain |= error.may_have_been_sent();
         self.client.metadata().invalidate(&sent.at.partition.topic);
         self.again(sent, None, Some(error), now);
     }
 
     /// Back into the queue, unless its time or its attempts are over.
-    fn again(&mut self, sent: Sent, code: Option<ErrorCode>, error: Option<TransportError>, now: Instant) {
+    fn again(&mut self, sent: InFlightBatch, code: Option<ErrorCode>, error: Option<TransportError>, now: Instant) {
         let config = self.client.config();
-        let Sent { at, batch, .. } = sent;
+        let InFlightBatch { at, batch, .. } = sent;
         let timeout = Duration::from_millis(u64::from(config.delivery_timeout_ms.unsigned_abs()));
         let expired = batch.created + timeout <= now;
         if self.shared.gives_up() {
@@ -211,7 +211,7 @@ fn expiry(at: &PartitionQueue, batch: &Batch, now: Instant) -> ProduceError {
     }
 }
 
-fn find<'a>(response: &'a ProduceResponse, sent: &Sent) -> Option<&'a PartitionProduceResponse> {
+fn find<'a>(response: &'a ProduceResponse, sent: &InFlightBatch) -> Option<&'a PartitionProduceResponse> {
     let is_it = |topic: &&andiron_protocol::messages::produce_response::TopicProduceResponse| {
         if topic.name.is_empty() {
             topic.topic_id == sent.topic_id

@@ -98,7 +98,7 @@ async fn an_address_that_says_nothing_does_not_keep_the_next_one_from_being_trie
     full.bind("127.0.0.1:0".parse().unwrap()).unwrap();
     let full = full.listen(1).unwrap();
     let silent = full.local_addr().unwrap();
-    // Nobody accepts these, and the system answers no more than it may keep.
+    // These connections are never accepted, so they fill the listen backlog.
     let mut kept = Vec::new();
     while let Ok(stream) = tokio::time::timeout(Duration::from_millis(100), TcpStream::connect(silent)).await {
         kept.push(stream.unwrap());
@@ -127,7 +127,7 @@ async fn a_port_that_speaks_tls_is_named() {
 }
 
 #[tokio::test]
-async fn nobody_listening_is_a_connect_error_and_nothing_was_sent() {
+async fn a_closed_port_is_a_connect_error_and_nothing_was_sent() {
     let options =
         TcpOptions { connect_timeout: Duration::from_secs(5), send_buffer_bytes: None, receive_buffer_bytes: None };
     let transport = TcpTransport::new(options);

@@ -1,12 +1,12 @@
-//! The uniform assignor where all members read the same topics: everybody keeps what fits into an equal share, and what
-//! is left over goes to those who have less.
+//! The uniform assignor for equal subscriptions: each member keeps its partitions up to an equal share, and the rest go
+//! to members below their share.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use uuid::Uuid;
 
 use super::Task;
-use crate::consumer::java_order::{self, Hashed};
+use crate::consumer::java_order::{self, JavaHash};
 use crate::consumer::member::Assignment;
 
 /// Shares out.
@@ -14,7 +14,7 @@ pub(super) fn assign(task: &Task) -> Result<Vec<Assignment>, String> {
     let (asked, mut order) =
         task.members.first().map_or((0, Vec::new()), |member| (member.asked, member.topics.clone()));
     let topics: BTreeMap<Uuid, usize> = order.iter().copied().zip(0..).collect();
-    java_order::sort(&mut order, java_order::copied(asked), Hashed::java_hash);
+    java_order::sort(&mut order, java_order::copied(asked), JavaHash::java_hash);
     if order.is_empty() {
         return Ok(vec![Assignment::new(); task.members.len()]);
     }
@@ -37,7 +37,7 @@ pub(super) fn assign(task: &Task) -> Result<Vec<Assignment>, String> {
             let mut numbers: Vec<i32> = partitions.iter().copied().collect();
             if numbers.len() > quota {
                 let table = java_order::copied(numbers.len());
-                java_order::sort(&mut numbers, table, Hashed::java_hash);
+                java_order::sort(&mut numbers, table, JavaHash::java_hash);
                 free.extend(numbers.split_off(quota).into_iter().map(|number| (topic, number)));
             }
             quota -= numbers.len();

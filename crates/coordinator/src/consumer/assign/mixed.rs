@@ -1,5 +1,6 @@
-//! The uniform assignor where members read different topics: everybody keeps what it still reads, what is free goes to the
-//! least loaded reader, and then partitions move from the most to the least loaded until nothing is gained by it.
+//! The uniform assignor for differing subscriptions: members keep the partitions of topics they still subscribe to,
+//! unassigned ones go to the least loaded subscriber, and then partitions move from the most to the least loaded until
+//! the balance stops improving.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,7 +15,7 @@ const ROUNDS_MAX: usize = 16;
 
 /// Shares out.
 pub(super) fn assign(task: &Task) -> Vec<Assignment> {
-    let mut work = Work::new(task);
+    let mut work = AssignmentBuilder::new(task);
     work.keep();
     work.hand_out();
     work.balance();
@@ -29,7 +30,7 @@ struct Topic {
     owners: Vec<Option<usize>>,
 }
 
-struct Work<'a> {
+struct AssignmentBuilder<'a> {
     task: &'a Task,
     /// The fullest first.
     topics: Vec<Topic>,
@@ -50,7 +51,7 @@ fn order(a: &Topic, b: &Topic) -> Ordering {
     b_share.cmp(&a_share).then_with(by_readers).then_with(|| signed(a.id).cmp(&signed(b.id)))
 }
 
-impl<'a> Work<'a> {
+impl<'a> AssignmentBuilder<'a> {
     fn new(task: &'a Task) -> Self {
         let mut readers: BTreeMap<Uuid, Vec<usize>> = BTreeMap::new();
         for (at, member) in task.members.iter().enumerate() {
@@ -68,7 +69,7 @@ impl<'a> Work<'a> {
         Self { task, topics, assigned: vec![Assignment::new(); members], loads: vec![0; members] }
     }
 
-    /// Everybody keeps what it had of the topics it reads.
+    /// Retains each member's partitions of the topics it still subscribes to.
     fn keep(&mut self) {
         for (at, member) in self.task.members.iter().enumerate() {
             let reads: BTreeSet<&Uuid> = member.topics.iter().collect();

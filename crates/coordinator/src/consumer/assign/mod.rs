@@ -48,7 +48,7 @@ impl Assignor {
 
 /// A member that is to be given partitions.
 #[derive(Debug)]
-pub(super) struct Asking {
+pub(super) struct MemberSpec {
     pub id: Arc<str>,
     pub instance_id: Option<Arc<str>>,
     /// How many topics it names, also if they do not exist.
@@ -63,12 +63,12 @@ pub(super) struct Asking {
 #[derive(Debug)]
 pub(super) struct Task {
     /// The members, in the order in which a Java map hands them out.
-    pub members: Vec<Asking>,
+    pub members: Vec<MemberSpec>,
     /// All read the same topics.
     pub uniform: bool,
     /// How many partitions each topic has.
     pub partitions: BTreeMap<Uuid, i32>,
-    /// The partitions that somebody was to have.
+    /// The partitions in the previous target assignment.
     pub owners: BTreeSet<(Uuid, i32)>,
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use uuid::Uuid;
 
-use super::{Asking, Task};
+use super::{MemberSpec, Task};
 use crate::consumer::member::Assignment;
 
 struct Shares {
@@ -19,7 +19,7 @@ struct Shares {
 pub(super) fn assign(task: &Task) -> Vec<Assignment> {
     let mut order: Vec<usize> = (0..task.members.len()).collect();
     // Static members come first, by the names that they keep.
-    let by_name = |member: &Asking| (member.instance_id.is_none(), member.instance_id.clone(), member.id.clone());
+    let by_name = |member: &MemberSpec| (member.instance_id.is_none(), member.instance_id.clone(), member.id.clone());
     order.sort_by_key(|at| task.members.get(*at).map(by_name));
     let mut readers: BTreeMap<Uuid, i32> = BTreeMap::new();
     for topic in task.members.iter().flat_map(|member| &member.topics) {

@@ -12,7 +12,7 @@ use crate::transactions::state::{Transaction, TransactionState};
 
 /// A request that waits for the transaction before to complete.
 #[derive(Debug)]
-pub(super) struct Waiting {
+pub(super) struct PendingAdd {
     ticket: Ticket,
     request: AddPartitions,
     /// How long.
@@ -37,27 +37,27 @@ impl TransactionCoordinator {
                     out.replies.push((ticket, Response::AddPartitions(Err(TransactionError::Concurrent))));
                     return;
                 }
-                let until = now.saturating_add(self.config.add_partitions_patience_ms);
-                waiting.push_back(Waiting { ticket, request, until });
+                let until = now.saturating_add(self.config.add_partitions_timeout_ms);
+                waiting.push_back(PendingAdd { ticket, request, until });
             }
             Err(error) => out.parked.push((ticket, Response::AddPartitions(Err(error)))),
-            Ok(Added::Missing(partitions)) => out.parked.push((ticket, Response::AddPartitions(Ok(partitions)))),
-            Ok(Added::To(next)) => {
+            Ok(AddOutcome::Missing(partitions)) => out.parked.push((ticket, Response::AddPartitions(Ok(partitions)))),
+            Ok(AddOutcome::To(next)) => {
                 out.parked.push((ticket, Response::AddPartitions(Ok(BTreeSet::new()))));
                 self.write(&id, *next, out);
             }
         }
     }
 
-    /// A transaction is about to be complete: whoever waited for it goes on, one after the other.
+    /// Resumes, in order, the requests that waited for a transaction to complete.
     pub(super) fn go_on_after(&mut self, now: i64, id: &str, complete: Transaction, out: &mut Effects) {
         let mut known = complete;
         let Some((id, waiting)) = self.waiting.remove_entry(id) else { return };
-        for Waiting { ticket, request, .. } in waiting {
+        for PendingAdd { ticket, request, .. } in waiting {
             let answer = match added(&known, &request, now) {
                 Err(error) => Err(error),
-                Ok(Added::Missing(partitions)) => Ok(partitions),
-                Ok(Added::To(next)) => {
+                Ok(AddOutcome::Missing(partitions)) => Ok(partitions),
+                Ok(AddOutcome::To(next)) => {
                     known = (*next).clone();
                     self.write(&id, *next, out);
                     Ok(BTreeSet::new())
@@ -67,7 +67,7 @@ impl TransactionCoordinator {
         }
     }
 
-    /// Whoever has waited long enough is told to come again.
+    /// Fails waiting requests whose deadline has passed with a retriable error.
     pub(super) fn give_up_waiting(&mut self, now: i64, out: &mut Effects) {
         for waiting in self.waiting.values_mut() {
             while let Some(first) = waiting.pop_front_if(|first| first.until <= now) {
@@ -79,14 +79,14 @@ impl TransactionCoordinator {
 }
 
 /// What comes of a request.
-enum Added {
+enum AddOutcome {
     /// The transaction has them from now on.
     To(Box<Transaction>),
     /// Nothing changes; these are not in the transaction.
     Missing(BTreeSet<(std::sync::Arc<str>, i32)>),
 }
 
-fn added(known: &Transaction, request: &AddPartitions, now: i64) -> Result<Added, TransactionError> {
+fn added(known: &Transaction, request: &AddPartitions, now: i64) -> Result<AddOutcome, TransactionError> {
     if known.producer_id != request.producer.id {
         return Err(TransactionError::UnknownMapping);
     }
@@ -100,10 +100,10 @@ fn added(known: &Transaction, request: &AddPartitions, now: i64) -> Result<Added
     let missing: BTreeSet<_> = request.partitions.difference(&known.partitions).cloned().collect();
     let ongoing = known.state == TransactionState::Ongoing;
     if request.verify_only || (ongoing && missing.is_empty()) {
-        return Ok(Added::Missing(missing));
+        return Ok(AddOutcome::Missing(missing));
     }
     if !ongoing && !known.state.is_idle() {
         return Err(TransactionError::InvalidState);
     }
-    Ok(Added::To(Box::new(known.add(&request.partitions, request.client_version, now))))
+    Ok(AddOutcome::To(Box::new(known.add(&request.partitions, request.client_version, now))))
 }

@@ -10,7 +10,7 @@ use crate::transactions::state::{NO_PRODUCER_ID, Transaction, TransactionState};
 
 /// What comes of an EndTxn that is not refused.
 #[derive(Debug, PartialEq, Eq)]
-enum Ending {
+enum EndOutcome {
     /// It has been so before, and the answer was missed.
     Repeated,
     /// The transaction ends.
@@ -31,8 +31,8 @@ impl TransactionCoordinator {
         let answer = |producer: Producer| Response::EndTransaction(Ok(if bumps { producer } else { Producer::NONE }));
         match ending {
             Err(error) => refuse(error, out),
-            Ok(Ending::Repeated) => out.parked.push((ticket, answer(known.producer()))),
-            Ok(Ending::Prepare) => {
+            Ok(EndOutcome::Repeated) => out.parked.push((ticket, answer(known.producer()))),
+            Ok(EndOutcome::Prepare) => {
                 let next_id = match request.fresh_producer_id {
                     _ if !bumps || !known.is_epoch_exhausted() => NO_PRODUCER_ID,
                     Some(id) => id,
@@ -63,7 +63,7 @@ impl TransactionCoordinator {
 }
 
 /// The rules before `transaction.version` 2: the epoch stays, so that a repeated request looks like the first.
-fn ending_without_bump(known: &Transaction, request: &EndTransaction) -> Result<Ending, TransactionError> {
+fn ending_without_bump(known: &Transaction, request: &EndTransaction) -> Result<EndOutcome, TransactionError> {
     if known.producer_id != request.producer.id {
         return Err(TransactionError::UnknownMapping);
     }
@@ -71,8 +71,8 @@ fn ending_without_bump(known: &Transaction, request: &EndTransaction) -> Result<
         return Err(TransactionError::Fenced);
     }
     match (known.state, request.commit) {
-        (TransactionState::Ongoing, _) => Ok(Ending::Prepare),
-        (TransactionState::CompleteCommit, true) | (TransactionState::CompleteAbort, false) => Ok(Ending::Repeated),
+        (TransactionState::Ongoing, _) => Ok(EndOutcome::Prepare),
+        (TransactionState::CompleteCommit, true) | (TransactionState::CompleteAbort, false) => Ok(EndOutcome::Repeated),
         (TransactionState::PrepareCommit, true) | (TransactionState::PrepareAbort, false) => {
             Err(TransactionError::Concurrent)
         }
@@ -82,7 +82,7 @@ fn ending_without_bump(known: &Transaction, request: &EndTransaction) -> Result<
 
 /// The rules of `transaction.version` 2: the epoch says whether a request is new or repeated. A client that does not know whether
 /// it has begun anything may abort, which bumps the epoch all the same.
-fn ending(known: &Transaction, request: &EndTransaction) -> Result<Ending, TransactionError> {
+fn ending(known: &Transaction, request: &EndTransaction) -> Result<EndOutcome, TransactionError> {
     let Producer { id, epoch } = request.producer;
     let same = epoch == known.producer_epoch;
     let bumped = i32::from(known.producer_epoch) == i32::from(epoch) + 1;
@@ -105,14 +105,14 @@ fn ending(known: &Transaction, request: &EndTransaction) -> Result<Ending, Trans
         return Err(TransactionError::Fenced);
     }
     match (known.state, request.commit) {
-        (TransactionState::Ongoing, _) | (TransactionState::Empty, false) => Ok(Ending::Prepare),
+        (TransactionState::Ongoing, _) | (TransactionState::Empty, false) => Ok(EndOutcome::Prepare),
         (TransactionState::PrepareCommit, true) | (TransactionState::PrepareAbort, false) => {
             Err(TransactionError::Concurrent)
         }
         (TransactionState::CompleteCommit, true) | (TransactionState::CompleteAbort, false) if repeated => {
-            Ok(Ending::Repeated)
+            Ok(EndOutcome::Repeated)
         }
-        (TransactionState::CompleteCommit | TransactionState::CompleteAbort, false) if !repeated => Ok(Ending::Prepare),
+        (TransactionState::CompleteCommit | TransactionState::CompleteAbort, false) if !repeated => Ok(EndOutcome::Prepare),
         _ => Err(TransactionError::InvalidState),
     }
 }

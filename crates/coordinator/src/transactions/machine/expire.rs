@@ -1,4 +1,4 @@
-//! What time does: a transaction open for too long is aborted, an id that nobody uses is forgotten.
+//! Aborts timed-out transactions and expires unused transactional ids.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! InitProducerId: a producer takes its transactional id over, and whoever had it before is fenced off.
+//! InitProducerId: a producer takes over a transactional id and fences the previous producer.
 
 use andiron_replication::machine::Ticket;
 
@@ -11,12 +11,12 @@ impl TransactionCoordinator {
     pub(super) fn init(&mut self, now: i64, ticket: Ticket, request: &InitProducerId, out: &mut Effects) {
         match self.begun(now, request) {
             Err(error) => out.parked.push((ticket, Response::InitProducerId(Err(error)))),
-            Ok(Begun::NeedsProducerId) => out.replies.push((ticket, Response::NeedsProducerId)),
-            Ok(Begun::As(next)) => {
+            Ok(InitOutcome::NeedsProducerId) => out.replies.push((ticket, Response::NeedsProducerId)),
+            Ok(InitOutcome::As(next)) => {
                 out.parked.push((ticket, Response::InitProducerId(Ok(next.producer()))));
                 self.write(&request.transactional_id, *next, out);
             }
-            Ok(Begun::Fences(next)) => {
+            Ok(InitOutcome::Fences(next)) => {
                 // The producer is to ask again: it gets another epoch once the transaction is aborted.
                 let answer = Response::InitProducerId(Err(TransactionError::Concurrent));
                 out.parked.push((ticket, answer));
@@ -25,7 +25,7 @@ impl TransactionCoordinator {
         }
     }
 
-    fn begun(&self, now: i64, request: &InitProducerId) -> Result<Begun, TransactionError> {
+    fn begun(&self, now: i64, request: &InitProducerId) -> Result<InitOutcome, TransactionError> {
         if request.transactional_id.is_empty() {
             return Err(TransactionError::EmptyId);
         }
@@ -35,22 +35,22 @@ impl TransactionCoordinator {
         let expected = request.expected;
         let epoch = expected.map(|expected| expected.epoch);
         let Some(known) = self.transactions.get(&request.transactional_id) else {
-            let Some(id) = request.fresh_producer_id else { return Ok(Begun::NeedsProducerId) };
+            let Some(id) = request.fresh_producer_id else { return Ok(InitOutcome::NeedsProducerId) };
             let next = Transaction::new(id, request.timeout_ms, now).begin(request.timeout_ms, epoch, now)?;
-            return Ok(Begun::As(Box::new(next)));
+            return Ok(InitOutcome::As(Box::new(next)));
         };
         if expected.is_some_and(|expected| !known.may_be(expected)) {
             return Err(TransactionError::Fenced);
         }
         match known.state {
             TransactionState::PrepareCommit | TransactionState::PrepareAbort => Err(TransactionError::Concurrent),
-            TransactionState::Ongoing => Ok(Begun::Fences(Box::new(known.fence(self.transaction_version, now)))),
+            TransactionState::Ongoing => Ok(InitOutcome::Fences(Box::new(known.fence(self.transaction_version, now)))),
             TransactionState::Empty | TransactionState::CompleteCommit | TransactionState::CompleteAbort => {
                 if known.is_epoch_exhausted() && epoch.is_none_or(|epoch| epoch == known.producer_epoch) {
-                    let Some(id) = request.fresh_producer_id else { return Ok(Begun::NeedsProducerId) };
-                    return Ok(Begun::As(Box::new(known.rotate(id, request.timeout_ms, epoch, now))));
+                    let Some(id) = request.fresh_producer_id else { return Ok(InitOutcome::NeedsProducerId) };
+                    return Ok(InitOutcome::As(Box::new(known.rotate(id, request.timeout_ms, epoch, now))));
                 }
-                known.begin(request.timeout_ms, epoch, now).map(|next| Begun::As(Box::new(next)))
+                known.begin(request.timeout_ms, epoch, now).map(|next| InitOutcome::As(Box::new(next)))
             }
             // Nothing is ever in these.
             TransactionState::Dead | TransactionState::PrepareEpochFence => Err(TransactionError::InvalidState),
@@ -59,7 +59,7 @@ impl TransactionCoordinator {
 }
 
 /// What a producer that begins meets.
-enum Begun {
+enum InitOutcome {
     /// The id is its own from now on.
     As(Box<Transaction>),
     /// A transaction is under way, which is aborted first.

@@ -4,7 +4,7 @@ use andiron_replication::machine::Ticket;
 use regex::RegexBuilder;
 
 use super::TransactionCoordinator;
-use crate::transactions::effects::{Effects, ListFilter, Listed, Response};
+use crate::transactions::effects::{Effects, ListFilter, TransactionListing, Response};
 use crate::transactions::error::TransactionError;
 use crate::transactions::limits::PATTERN_BYTES_MAX;
 
@@ -22,7 +22,7 @@ impl TransactionCoordinator {
         out.parked.push((ticket, Response::List(self.listed(now, filter))));
     }
 
-    fn listed(&self, now: i64, filter: &ListFilter) -> Result<Vec<Listed>, TransactionError> {
+    fn listed(&self, now: i64, filter: &ListFilter) -> Result<Vec<TransactionListing>, TransactionError> {
         let pattern = match filter.pattern.as_deref() {
             None | Some("") => None,
             Some(pattern) => {
@@ -36,7 +36,7 @@ impl TransactionCoordinator {
                 && (filter.duration_ms < 0 || now.saturating_sub(transaction.start_ms) > filter.duration_ms)
                 && pattern.as_ref().is_none_or(|pattern| pattern.is_match(id))
         });
-        let listed = |(id, transaction): (&std::sync::Arc<str>, &crate::transactions::Transaction)| Listed {
+        let listed = |(id, transaction): (&std::sync::Arc<str>, &crate::transactions::Transaction)| TransactionListing {
             transactional_id: id.clone(),
             producer_id: transaction.producer_id,
             state: transaction.state,

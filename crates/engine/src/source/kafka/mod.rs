@@ -11,7 +11,7 @@ use andiron_client::{
 };
 use andiron_streaming::checkpoint::{decode_initial_offset, encode_initial_offset};
 use andiron_streaming::kafka::planning::{self, Admission};
-use andiron_streaming::kafka::starting::{self, Ask};
+use andiron_streaming::kafka::starting::{self, OffsetLookup};
 use andiron_streaming::kafka::{
     DataLoss, KafkaSourceOptions, Mode, OffsetRule, Offsets, OnNoMatch, Subscription, TopicPartition,
     offsets_from_json, offsets_to_json,
@@ -318,10 +318,10 @@ impl Cluster {
         let asks = starting::asks(rule, assigned).map_err(refused)?;
         let wire = asks.iter().filter_map(|(at, ask)| {
             let spec = match ask {
-                Ask::Earliest => OffsetSpec::Earliest,
-                Ask::Latest => OffsetSpec::Latest,
-                Ask::At(time) => OffsetSpec::Timestamp(*time),
-                Ask::Known(_) => return None,
+                OffsetLookup::Earliest => OffsetSpec::Earliest,
+                OffsetLookup::Latest => OffsetSpec::Latest,
+                OffsetLookup::At(time) => OffsetSpec::Timestamp(*time),
+                OffsetLookup::Known(_) => return None,
             };
             Some((at.clone(), spec))
         });

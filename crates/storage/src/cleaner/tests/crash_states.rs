@@ -1,10 +1,10 @@
-//! Every state in which a cut-off swap can be found, whoever left it, and what a start makes of it.
+//! Recovery from every state that an interrupted segment swap of Andiron or Apache Kafka can leave.
 
 use super::*;
 use crate::segment::SUFFIXES;
 
 /// A log of two segments below the active one, and the files of a clean of both, called `.cleaned`.
-fn interrupted() -> (Topic, BTreeMap<i64, Seen>) {
+fn interrupted() -> (Topic, BTreeMap<i64, VisibleRecord>) {
     let mut topic = Topic::new(compacted());
     topic.put(&[("a", "1"), ("b", "1")]);
     topic.append(Writer::Transactional(7), Codec::None, &[("b", Some("aborted"))]);

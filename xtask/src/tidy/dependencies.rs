@@ -1,4 +1,4 @@
-//! Which crate may use which. The arrows point downwards and are transitive; the table is the one of ARCHITECTURE.md.
+//! Which crate may use which. Permissions are transitive; the table is the one in ARCHITECTURE.md.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,8 +8,8 @@ pub struct Member {
     pub uses: Vec<String>,
 }
 
-/// (room, the rooms it may use directly; what those may use follows).
-const ARROWS: [(&str, &[&str]); 16] = [
+/// (crate, the crates it may use directly).
+const ALLOWED: [(&str, &[&str]); 16] = [
     ("protocol", &[]),
     ("storage", &["protocol"]),
     ("replication", &["protocol"]),
@@ -28,12 +28,12 @@ const ARROWS: [(&str, &[&str]); 16] = [
     ("xtask", &[]),
 ];
 
-/// What only some rooms may know: (what a dependency's name is or begins with, the rooms that may, why).
-const WALLS: [(&[&str], &[&str], &str); 2] = [
+/// Restricted dependencies: (names or prefixes, the crates that may use them, the reason).
+const RESTRICTED: [(&[&str], &[&str], &str); 2] = [
     (
         &["tokio", "tonic", "axum", "hyper", "reqwest"],
         &["client", "engine", "server", "cli"],
-        "the thinking is a library; only client, engine, server and cli know a runtime",
+        "protocol logic is sans-I/O; only client, engine, server and cli may use an async runtime",
     ),
     (
         &["datafusion", "deltalake", "arrow", "parquet", "ballista"],
@@ -42,15 +42,15 @@ const WALLS: [(&[&str], &[&str], &str); 2] = [
     ),
 ];
 
-/// Every dependency that points the wrong way or through a wall, as a sentence.
+/// Returns a message for every forbidden dependency.
 pub fn check(members: &[Member]) -> Vec<String> {
-    let table: BTreeMap<&str, &[&str]> = ARROWS.into_iter().collect();
+    let table: BTreeMap<&str, &[&str]> = ALLOWED.into_iter().collect();
     let mut refusals = Vec::new();
     for member in members {
-        let room = room(&member.name);
-        let Some(direct) = table.get(room) else {
+        let short_name = short_name(&member.name);
+        let Some(direct) = table.get(short_name) else {
             refusals.push(format!(
-                "crate {room} is not in the table of arrows (xtask/src/tidy/arrows.rs); say what it may use"
+                "crate {short_name} is not in the table of dependencies (xtask/src/tidy/dependencies.rs); say what it may use"
             ));
             continue;
         };
@@ -59,11 +59,11 @@ pub fn check(members: &[Member]) -> Vec<String> {
             if let Some(other) = used.strip_prefix("andiron-")
                 && !allowed.contains(other)
             {
-                refusals.push(format!("{room} uses {other}: no arrow {other} -> {room} in the design"));
+                refusals.push(format!("{short_name} uses {other}, which the table of dependencies does not allow"));
             }
-            for (names, rooms, why) in WALLS {
-                if names.iter().any(|n| used == n || used.starts_with(&format!("{n}-"))) && !rooms.contains(&room) {
-                    refusals.push(format!("{room} depends on {used}: {why}"));
+            for (names, crates, why) in RESTRICTED {
+                if names.iter().any(|n| used == n || used.starts_with(&format!("{n}-"))) && !crates.contains(&short_name) {
+                    refusals.push(format!("{short_name} depends on {used}: {why}"));
                 }
             }
         }
@@ -71,7 +71,7 @@ pub fn check(members: &[Member]) -> Vec<String> {
     refusals
 }
 
-fn room(package: &str) -> &str {
+fn short_name(package: &str) -> &str {
     // The binary's package bears the name that `cargo install` is given.
     if package == "andiron" { "cli" } else { package.strip_prefix("andiron-").unwrap_or(package) }
 }

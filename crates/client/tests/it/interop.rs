@@ -9,7 +9,7 @@ use crate::support::{bootstrap, client, read_all, topic, variable};
 
 /// ANDIRON_TEST_RESTART is run by `sh -c` and must return once the broker has been killed and started again.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "judged"]
+#[ignore = "needs a broker: run cargo xtask compat"]
 async fn an_idempotent_producer_writes_each_record_once_across_a_restart() {
     let bootstrap = bootstrap();
     let restart = variable("ANDIRON_TEST_RESTART");
@@ -54,7 +54,7 @@ async fn an_idempotent_producer_writes_each_record_once_across_a_restart() {
 
 /// ANDIRON_TEST_PYTHON is a Python with kafka-python, whose default partitioner is Java's.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "judged"]
+#[ignore = "needs a broker: run cargo xtask compat"]
 async fn keys_go_where_another_client_sends_them() {
     let bootstrap = bootstrap();
     let python = variable("ANDIRON_TEST_PYTHON");
@@ -93,7 +93,7 @@ async fn keys_go_where_another_client_sends_them() {
 
 /// Transactions of another client, committed, aborted and plain ones between them; needs confluent-kafka.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "judged"]
+#[ignore = "needs a broker: run cargo xtask compat"]
 async fn read_committed_sees_what_was_committed_and_passes_the_rest() {
     let bootstrap = bootstrap();
     let python = variable("ANDIRON_TEST_PYTHON");

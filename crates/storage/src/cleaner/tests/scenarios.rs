@@ -28,7 +28,7 @@ fn the_last_value_of_each_key_stays_at_its_offset() {
         assert_eq!((topic.log.log_end_offset(), topic.checkpoint), (end, Some(end)));
         assert!(topic.stats.segments_written < topic.stats.segments_read, "small segments become one");
         assert_eq!(topic.log.segment_count(), topic.stats.segments_written + 1);
-        assert_eq!(topic.restart(), Recovered::default());
+        assert_eq!(topic.restart(), RecoveryInfo::default());
         assert_eq!(topic.offsets(), [58, 59, 60]);
         topic.crash();
         assert_eq!((topic.offsets(), topic.log.log_end_offset()), (vec![58, 59, 60], end));
@@ -344,7 +344,7 @@ fn segments_are_grouped_by_bytes() {
     let snapshots = topic.files().into_iter().filter(|name| name.ends_with(".snapshot")).count();
     assert_eq!(snapshots, 4, "of those that are gone none is left: {:?}", topic.files());
     assert_eq!(topic.table().len(), 12);
-    assert_eq!(topic.restart(), Recovered::default());
+    assert_eq!(topic.restart(), RecoveryInfo::default());
     assert_eq!(topic.table().len(), 12);
 }
 

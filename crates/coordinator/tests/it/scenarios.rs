@@ -1,14 +1,14 @@
-//! `testdata/stories/*.txt`: directives, dashes, what came of it. `UPDATE=1` writes down what comes of it now.
+//! `testdata/scenarios/*.txt`: directives, dashes, what came of it. `UPDATE=1` writes down what comes of it now.
 
 use std::path::PathBuf;
 
 use crate::stage::Stage;
 
-/// Runs a story and returns it with the answers that were really given.
-fn told(story: &str) -> String {
+/// Runs a scenario and returns it with the answers that were really given.
+fn told(scenario: &str) -> String {
     let mut stage = Stage::new();
     let mut out = String::new();
-    let mut lines = story.lines().peekable();
+    let mut lines = scenario.lines().peekable();
     while let Some(line) = lines.next() {
         out.push_str(line);
         out.push('\n');
@@ -28,21 +28,21 @@ fn told(story: &str) -> String {
 }
 
 #[test]
-fn every_story_comes_out_as_it_is_told() {
-    let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("testdata/stories");
+fn every_scenario_gives_its_expected_output() {
+    let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("testdata/scenarios");
     let mut files: Vec<PathBuf> = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect();
     files.sort();
     let mut wrong = Vec::new();
     for file in files {
-        let story = std::fs::read_to_string(&file).unwrap();
-        let now = told(&story);
-        if now == story {
+        let scenario = std::fs::read_to_string(&file).unwrap();
+        let now = told(&scenario);
+        if now == scenario {
             continue;
         }
         if std::env::var_os("UPDATE").is_some() {
             std::fs::write(&file, now).unwrap();
         } else {
-            let differs = story.lines().zip(now.lines()).find(|(a, b)| a != b);
+            let differs = scenario.lines().zip(now.lines()).find(|(a, b)| a != b);
             wrong.push(format!("{}: expected, then got: {differs:#?}", file.display()));
         }
     }

@@ -1,5 +1,5 @@
-//! One partition: its log and its place in replication, stepped together under one lock. What a step asks for (answers to
-//! pay, readers to wake, a machine to tell) is done after the lock is gone.
+//! One partition: its log and its place in replication, stepped together under one lock. Callbacks (responses, delayed
+//! fetches, the state machine) run after the lock is released.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
@@ -7,42 +7,42 @@ use std::sync::{Arc, Weak};
 use parking_lot::{Mutex, MutexGuard};
 
 use andiron_protocol::ErrorCode;
-use andiron_replication::partition::{Acks, Effect, Event, Leadership, Partition, Refusal};
+use andiron_replication::partition::{Acks, Effect, Event, Leadership, ReplicaState, Refusal};
 use andiron_storage::{
-    AppendError, AppendOrigin, Appended, CleanError, CleanJob, Cleanable, CleanedGroup, DeletedFiles, Log, LogConfig,
+    AppendError, AppendOrigin, AppendInfo, CleanError, CleanJob, Cleanable, CleanedGroup, DeletedFiles, Log, LogConfig,
     LogError, ProducerEntry, ReadError, Tail, TimestampAndOffset, TopicPartition, TransactionProof, Unsynced,
     VerificationGuard,
 };
 
-use crate::answer::Part;
+use crate::response::FramePart;
 use crate::handlers::DelayedFetch;
 use crate::journal::DirJournal;
 use crate::limits::{FETCH_WAITERS_MAX, RETIREMENT_HURRY};
 use crate::sync::SyncQueue;
 
-/// Somebody who waits for appends to be committed, each at a place of its own.
-pub(crate) trait AwaitsCommit: Send + Sync {
+/// Notified when appends are committed. `slot` identifies the append among those of one listener.
+pub(crate) trait CommitListener: Send + Sync {
     /// The append is committed.
-    fn committed(&self, place: usize);
+    fn committed(&self, slot: usize);
     /// The append may or may not survive.
-    fn failed(&self, place: usize, error: ErrorCode);
+    fn failed(&self, slot: usize, error: ErrorCode);
 }
 
 /// Who waits for an append to be committed.
 #[derive(Clone)]
-pub(crate) struct Token {
-    pub(crate) waiter: Arc<dyn AwaitsCommit>,
-    pub(crate) place: usize,
+pub(crate) struct PendingAppend {
+    pub(crate) waiter: Arc<dyn CommitListener>,
+    pub(crate) slot: usize,
 }
 
-impl std::fmt::Debug for Token {
+impl std::fmt::Debug for PendingAppend {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Token({})", self.place)
+        write!(f, "PendingAppend({})", self.slot)
     }
 }
 
 /// A state machine whose log this partition is.
-pub(crate) trait Hosted: Send + Sync {
+pub(crate) trait HighWatermarkListener: Send + Sync {
     /// The log is committed up to here.
     fn committed(&self);
     /// The log failed: nothing that waits for it will ever be committed.
@@ -60,7 +60,7 @@ pub(crate) enum Isolation {
 
 /// Where a partition begins and ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Bounds {
+pub(crate) struct LogOffsetSnapshot {
     pub(crate) log_start: i64,
     pub(crate) high_watermark: i64,
     pub(crate) last_stable: i64,
@@ -70,61 +70,60 @@ pub(crate) struct Bounds {
 
 /// What a read found.
 #[derive(Debug)]
-pub(crate) struct Read {
-    pub(crate) bounds: Bounds,
-    pub(crate) parts: Vec<Part>,
+pub(crate) struct LogRead {
+    pub(crate) bounds: LogOffsetSnapshot,
+    pub(crate) parts: Vec<FramePart>,
     /// (producer id, first offset) of transactions that were aborted among what was read, for readers of committed records.
     pub(crate) aborted: Option<Vec<(i64, i64)>>,
 }
 
 /// Why an append was refused.
 #[derive(Debug)]
-pub(crate) enum AppendRefused {
+pub(crate) enum PartitionAppendError {
     Partition(Refusal),
     Log(AppendError),
     Gone,
 }
 
-impl AppendRefused {
+impl PartitionAppendError {
     /// Whether the file system is full, which has its own line in the log of the node.
     pub(crate) fn is_no_space(&self) -> bool {
-        matches!(self, AppendRefused::Log(error) if error.is_no_space())
+        matches!(self, PartitionAppendError::Log(error) if error.is_no_space())
     }
 }
 
 /// Why a read was refused.
 #[derive(Debug)]
-pub(crate) enum ReadRefused {
+pub(crate) enum PartitionReadError {
     NotLeader,
     /// The reader's epoch is older, or newer, than this leader's.
     Epoch(ErrorCode),
     Log(ReadError),
 }
 
-pub(crate) struct Shard {
+pub(crate) struct Partition {
     pub(crate) topic: Arc<str>,
-    pub(crate) partition: i32,
+    pub(crate) index: i32,
     /// Whether the next round of syncs has it; [`SyncQueue`] alone changes it.
     pub(crate) sync_is_due: AtomicBool,
     /// The journal's file in which this partition is listed; [`DirJournal`] alone changes it.
     pub(crate) journal_file: AtomicU64,
     syncs: Option<Arc<SyncQueue>>,
-    /// Held by whoever removes or replaces segments, for as long as that takes: compaction and retention keep out of each
-    /// other's way.
+    /// Held while segments are removed or replaced, so that compaction and retention exclude each other.
     maintenance: Mutex<()>,
     /// The topic is gone.
     retired: AtomicBool,
     /// A compaction failed; none is tried again.
     uncleanable: AtomicBool,
-    core: Mutex<Core>,
+    core: Mutex<State>,
 }
 
-struct Core {
+struct State {
     /// None once the topic is deleted.
     log: Option<Log>,
-    replica: Partition<Token>,
+    replica: ReplicaState<PendingAppend>,
     readers: Vec<Weak<DelayedFetch>>,
-    hosted: Option<Weak<dyn Hosted>>,
+    listener: Option<Weak<dyn HighWatermarkListener>>,
     /// None too once the log lies in another directory than at the start.
     journal: Option<Arc<DirJournal>>,
     /// Whether there is anything that a clean end has to bring to the disk.
@@ -133,38 +132,38 @@ struct Core {
 
 /// What is left to do after a step, without the lock.
 #[derive(Default)]
-struct After {
-    replies: Vec<Token>,
-    abandoned: Vec<Token>,
+struct DeferredActions {
+    replies: Vec<PendingAppend>,
+    abandoned: Vec<PendingAppend>,
     readers: Vec<Weak<DelayedFetch>>,
-    committed: Option<Weak<dyn Hosted>>,
-    lost: Option<Weak<dyn Hosted>>,
+    committed: Option<Weak<dyn HighWatermarkListener>>,
+    lost: Option<Weak<dyn HighWatermarkListener>>,
 }
 
-impl After {
-    fn run(self, shard: &Shard, now: i64) {
+impl DeferredActions {
+    fn run(self, partition: &Partition, now: i64) {
         for token in self.replies {
-            token.waiter.committed(token.place);
+            token.waiter.committed(token.slot);
         }
         for token in self.abandoned {
-            token.waiter.failed(token.place, ErrorCode::NotLeaderOrFollower);
+            token.waiter.failed(token.slot, ErrorCode::NotLeaderOrFollower);
         }
-        if let Some(hosted) = self.committed.and_then(|committed| committed.upgrade()) {
-            hosted.committed();
+        if let Some(listener) = self.committed.and_then(|committed| committed.upgrade()) {
+            listener.committed();
         }
-        if let Some(hosted) = self.lost.and_then(|lost| lost.upgrade()) {
-            hosted.lost();
+        if let Some(listener) = self.lost.and_then(|lost| lost.upgrade()) {
+            listener.lost();
         }
         for reader in self.readers {
             if let Some(reader) = reader.upgrade() {
-                reader.try_complete(shard, now);
+                reader.try_complete(partition, now);
             }
         }
     }
 }
 
-impl Core {
-    fn step(&mut self, now: i64, event: Event<Token>, after: &mut After) {
+impl State {
+    fn step(&mut self, now: i64, event: Event<PendingAppend>, deferred: &mut DeferredActions) {
         let mut effects = Vec::new();
         self.replica.step(now, event, &mut effects);
         for effect in effects {
@@ -173,18 +172,18 @@ impl Core {
                     if let Some(log) = &mut self.log {
                         log.on_high_watermark(high_watermark);
                     }
-                    after.readers.append(&mut self.readers);
+                    deferred.readers.append(&mut self.readers);
                 }
-                Effect::Committed(_) => after.committed.clone_from(&self.hosted),
-                Effect::Reply { token } => after.replies.push(token),
-                Effect::Abandon { token } => after.abandoned.push(token),
-                // There is one replica: nobody follows, and the in-sync set is what it is.
+                Effect::Committed(_) => deferred.committed.clone_from(&self.listener),
+                Effect::Reply { token } => deferred.replies.push(token),
+                Effect::Abandon { token } => deferred.abandoned.push(token),
+                // With a single replica there are no followers and the ISR never changes.
                 Effect::WakeFetchers | Effect::AlterIsr { .. } => {}
             }
         }
     }
 
-    /// A log that failed serves nobody until the next start.
+    /// Fails if the log is offline, which lasts until restart.
     fn online(&self) -> Result<(), LogError> {
         match &self.log {
             Some(log) if log.is_offline() => Err(LogError::Offline(log.partition().clone())),
@@ -192,10 +191,10 @@ impl Core {
         }
     }
 
-    fn bounds(&self) -> Option<Bounds> {
+    fn bounds(&self) -> Option<LogOffsetSnapshot> {
         let log = self.log.as_ref()?;
         let high_watermark = self.replica.high_watermark();
-        Some(Bounds {
+        Some(LogOffsetSnapshot {
             log_start: log.log_start_offset(),
             high_watermark,
             last_stable: log.last_stable_offset(high_watermark),
@@ -205,51 +204,51 @@ impl Core {
     }
 }
 
-impl Shard {
+impl Partition {
     /// A partition whose log has been opened; it leads nothing yet. Without a queue nothing waits for fdatasync. A log that is
     /// not `touched` lies on the disk as a clean end left it, or is new and empty. Its `journal` is that of its directory.
     pub(crate) fn new(
         log: Log,
-        replica: Partition<Token>,
+        replica: ReplicaState<PendingAppend>,
         syncs: Option<Arc<SyncQueue>>,
         journal: Option<Arc<DirJournal>>,
         touched: bool,
-    ) -> Arc<Shard> {
+    ) -> Arc<Partition> {
         let name = log.partition().clone();
-        Arc::new(Shard {
+        Arc::new(Partition {
             topic: name.topic,
-            partition: name.partition,
+            index: name.partition,
             sync_is_due: AtomicBool::new(false),
             journal_file: AtomicU64::new(0),
             syncs,
             maintenance: Mutex::new(()),
             retired: AtomicBool::new(false),
             uncleanable: AtomicBool::new(false),
-            core: Mutex::new(Core { log: Some(log), replica, readers: Vec::new(), hosted: None, journal, touched }),
+            core: Mutex::new(State { log: Some(log), replica, readers: Vec::new(), listener: None, journal, touched }),
         })
     }
 
     /// This node leads from now on. What is in the log and not known to be on disk counts when it is. The log notes the
     /// epoch with the first record of it, so that a start with many partitions writes nothing.
     pub(crate) fn lead(self: &Arc<Self>, now: i64, leadership: Leadership, checkpointed: i64) {
-        let mut after = After::default();
+        let mut deferred = DeferredActions::default();
         {
             let mut core = self.core.lock();
             let Some(log) = core.log.as_ref() else { return };
             let log_end = log.log_end_offset();
             let durable = log.durable_offset();
             let high_watermark = checkpointed.max(log.log_start_offset());
-            self.ask_for_sync();
-            core.step(now, Event::Lead { leadership, log_end, durable, high_watermark }, &mut after);
+            self.request_sync();
+            core.step(now, Event::Lead { leadership, log_end, durable, high_watermark }, &mut deferred);
         }
-        after.run(self, now);
+        deferred.run(self, now);
     }
 
     /// Another node leads, or none.
     pub(crate) fn resign(&self, now: i64) {
-        let mut after = After::default();
-        self.core.lock().step(now, Event::Resign, &mut after);
-        after.run(self, now);
+        let mut deferred = DeferredActions::default();
+        self.core.lock().step(now, Event::Resign, &mut deferred);
+        deferred.run(self, now);
     }
 
     /// Whether this node leads already, in this epoch and with these replicas.
@@ -258,13 +257,13 @@ impl Shard {
     }
 
     /// The machine that lives on this log.
-    pub(crate) fn host(&self, hosted: Weak<dyn Hosted>) {
-        self.core.lock().hosted = Some(hosted);
+    pub(crate) fn set_listener(&self, listener: Weak<dyn HighWatermarkListener>) {
+        self.core.lock().listener = Some(listener);
     }
 
-    /// To be called under the lock, before anybody can read what is to be synced: what is written after it was read must not be
-    /// committed first.
-    fn ask_for_sync(self: &Arc<Self>) {
+    /// Queues the partition for the next sync round. Must be called under the lock, before the new records are
+    /// readable, so that records derived from them cannot be committed first.
+    fn request_sync(self: &Arc<Self>) {
         if let Some(syncs) = &self.syncs {
             syncs.push(self);
         }
@@ -276,10 +275,10 @@ impl Shard {
         now: i64,
         batches: &[u8],
         origin: AppendOrigin,
-        isr_min: usize,
-        token: Option<Token>,
-    ) -> Result<Appended, AppendRefused> {
-        self.append_in_transaction(now, batches, origin, TransactionProof::None, isr_min, token)
+        min_isr: usize,
+        token: Option<PendingAppend>,
+    ) -> Result<AppendInfo, PartitionAppendError> {
+        self.append_in_transaction(now, batches, origin, TransactionProof::None, min_isr, token)
     }
 
     /// As `append`, with what is known of the transaction that the batch belongs to.
@@ -289,28 +288,28 @@ impl Shard {
         batches: &[u8],
         origin: AppendOrigin,
         proof: TransactionProof,
-        isr_min: usize,
-        token: Option<Token>,
-    ) -> Result<Appended, AppendRefused> {
-        let mut after = After::default();
+        min_isr: usize,
+        token: Option<PendingAppend>,
+    ) -> Result<AppendInfo, PartitionAppendError> {
+        let mut deferred = DeferredActions::default();
         let appended = {
             let mut core = self.core.lock();
             let acks = if token.is_some() { Acks::All } else { Acks::Leader };
-            core.online().map_err(|error| AppendRefused::Log(AppendError::Log(error)))?;
-            let epoch = core.replica.check_append(acks, isr_min).map_err(AppendRefused::Partition)?;
+            core.online().map_err(|error| PartitionAppendError::Log(AppendError::Log(error)))?;
+            let epoch = core.replica.check_append(acks, min_isr).map_err(PartitionAppendError::Partition)?;
             core.touched = true;
-            let Some(log) = core.log.as_mut() else { return Err(AppendRefused::Gone) };
-            let appended = log.append_in_transaction(batches, epoch, origin, proof, now).map_err(AppendRefused::Log)?;
+            let Some(log) = core.log.as_mut() else { return Err(PartitionAppendError::Gone) };
+            let appended = log.append_in_transaction(batches, epoch, origin, proof, now).map_err(PartitionAppendError::Log)?;
             let end = log.log_end_offset();
-            self.ask_for_sync();
-            core.step(now, Event::Appended { end, token }, &mut after);
+            self.request_sync();
+            core.step(now, Event::Appended { end, token }, &mut deferred);
             appended
         };
         if origin != AppendOrigin::Client {
             // The machine itself appends and asks what is committed when it is done; it cannot be told in between.
-            after.committed = None;
+            deferred.committed = None;
         }
-        after.run(self, now);
+        deferred.run(self, now);
         Ok(appended)
     }
 
@@ -349,13 +348,13 @@ impl Shard {
 
     /// A round of syncs is over, in which everything before `end` became durable, and all that could be read when it was written.
     pub(crate) fn commit(&self, end: i64, now: i64) {
-        let mut after = After::default();
+        let mut deferred = DeferredActions::default();
         {
             let mut core = self.core.lock();
             let to = core.log.as_ref().map_or(0, |log| log.durable_offset().min(end));
-            core.step(now, Event::Synced { to }, &mut after);
+            core.step(now, Event::Synced { to }, &mut deferred);
         }
-        after.run(self, now);
+        deferred.run(self, now);
     }
 
     /// Syncs and commits what was appended, outside of the rounds: for the metadata log, before clients are served.
@@ -380,17 +379,17 @@ impl Shard {
                 }
             }
             Err(error) => {
-                tracing::error!(topic = %self.topic, partition = self.partition, %error, "cannot sync the log; it takes no more");
-                let mut after = After::default();
+                tracing::error!(topic = %self.topic, partition = self.index, %error, "fdatasync failed; partition taken offline until restart");
+                let mut deferred = DeferredActions::default();
                 {
                     let mut core = self.core.lock();
                     if let Some(log) = core.log.as_mut() {
                         log.set_offline();
                     }
-                    core.step(now(), Event::Resign, &mut after);
-                    after.lost.clone_from(&core.hosted);
+                    core.step(now(), Event::Resign, &mut deferred);
+                    deferred.lost.clone_from(&core.listener);
                 }
-                after.run(self, now());
+                deferred.run(self, now());
             }
         }
         (u64::try_from(ticket.end_offset() - durable).unwrap_or(0), ticket.files() as u64)
@@ -414,39 +413,39 @@ impl Shard {
         isolation: Isolation,
         at_least_one: bool,
         reader_epoch: Option<i32>,
-    ) -> Result<Read, ReadRefused> {
+    ) -> Result<LogRead, PartitionReadError> {
         let core = self.core.lock();
-        core.online().map_err(|error| ReadRefused::Log(ReadError::Log(error)))?;
-        let (Some(log), Some(bounds)) = (core.log.as_ref(), core.bounds()) else { return Err(ReadRefused::NotLeader) };
-        check_epoch(bounds.leader_epoch, reader_epoch).map_err(ReadRefused::Epoch)?;
+        core.online().map_err(|error| PartitionReadError::Log(ReadError::Log(error)))?;
+        let (Some(log), Some(bounds)) = (core.log.as_ref(), core.bounds()) else { return Err(PartitionReadError::NotLeader) };
+        check_epoch(bounds.leader_epoch, reader_epoch).map_err(PartitionReadError::Epoch)?;
         let below = match isolation {
             Isolation::Uncommitted => bounds.high_watermark,
             Isolation::Committed => bounds.last_stable,
         };
-        let outcome = log.read(offset, bytes_max, below, at_least_one).map_err(ReadRefused::Log)?;
+        let outcome = log.read(offset, bytes_max, below, at_least_one).map_err(PartitionReadError::Log)?;
         let aborted = match isolation {
             Isolation::Uncommitted => None,
             Isolation::Committed if outcome.len == 0 => Some(Vec::new()),
             Isolation::Committed => {
                 // What was read ends somewhere before the last stable offset: a few too many do no harm.
                 let found = log.aborted_transactions(offset, bounds.last_stable);
-                let found = found.map_err(|e| ReadRefused::Log(ReadError::Log(e)))?;
+                let found = found.map_err(|e| PartitionReadError::Log(ReadError::Log(e)))?;
                 Some(found.into_iter().map(|t| (t.producer_id, t.first_offset)).collect())
             }
         };
         let parts = outcome
             .ranges
             .into_iter()
-            .map(|range| Part::File { file: range.file, position: range.position, len: range.len })
+            .map(|range| FramePart::File { file: range.file, position: range.position, len: range.len })
             .collect();
-        Ok(Read { bounds, parts, aborted })
+        Ok(LogRead { bounds, parts, aborted })
     }
 
     /// Bytes of the batches from `offset` on, for a machine that reads its own log.
-    pub(crate) fn read_batches(&self, offset: i64, bytes_max: usize) -> Result<bytes::Bytes, ReadRefused> {
+    pub(crate) fn read_batches(&self, offset: i64, bytes_max: usize) -> Result<bytes::Bytes, PartitionReadError> {
         let core = self.core.lock();
-        let Some(log) = core.log.as_ref() else { return Err(ReadRefused::NotLeader) };
-        log.read_batches(offset, bytes_max).map_err(ReadRefused::Log)
+        let Some(log) = core.log.as_ref() else { return Err(PartitionReadError::NotLeader) };
+        log.read_batches(offset, bytes_max).map_err(PartitionReadError::Log)
     }
 
     /// Has `reader` woken when more can be read. False when too many wait here already.
@@ -469,12 +468,12 @@ impl Shard {
     }
 
     /// Where the partition begins and ends; none if this node does not lead it.
-    pub(crate) fn bounds(&self) -> Option<Bounds> {
+    pub(crate) fn bounds(&self) -> Option<LogOffsetSnapshot> {
         self.core.lock().bounds()
     }
 
     /// The same, or why the partition is not served.
-    pub(crate) fn served(&self) -> Result<Bounds, ErrorCode> {
+    pub(crate) fn served_bounds(&self) -> Result<LogOffsetSnapshot, ErrorCode> {
         let core = self.core.lock();
         core.online().map_err(|error| crate::errors::log(&error))?;
         core.bounds().ok_or(ErrorCode::NotLeaderOrFollower)
@@ -486,12 +485,12 @@ impl Shard {
     }
 
     /// Has `token` told when all that is in the log now is committed. False if it is.
-    pub(crate) fn await_commit(&self, now: i64, token: Token) -> bool {
+    pub(crate) fn await_commit(&self, now: i64, token: PendingAppend) -> bool {
         let mut core = self.core.lock();
         let end = core.replica.log_end();
         let waits = core.replica.committed() < end;
         if waits {
-            core.step(now, Event::Appended { end, token: Some(token) }, &mut After::default());
+            core.step(now, Event::Appended { end, token: Some(token) }, &mut DeferredActions::default());
         }
         waits
     }
@@ -507,14 +506,14 @@ impl Shard {
     }
 
     /// The first record at or after a point in time, or the one with the greatest timestamp.
-    pub(crate) fn by_time(&self, timestamp: Option<i64>) -> Result<Option<TimestampAndOffset>, ReadRefused> {
+    pub(crate) fn by_time(&self, timestamp: Option<i64>) -> Result<Option<TimestampAndOffset>, PartitionReadError> {
         let core = self.core.lock();
-        let Some(log) = core.log.as_ref() else { return Err(ReadRefused::NotLeader) };
+        let Some(log) = core.log.as_ref() else { return Err(PartitionReadError::NotLeader) };
         let found = match timestamp {
             Some(timestamp) => log.offset_for_timestamp(timestamp),
             None => log.max_timestamp(),
         };
-        found.map_err(|e| ReadRefused::Log(ReadError::Log(e)))
+        found.map_err(|e| PartitionReadError::Log(ReadError::Log(e)))
     }
 
     /// (epoch, end offset) of the greatest epoch not above `epoch`.
@@ -547,8 +546,8 @@ impl Shard {
     }
 
     /// Retention, and the forgetting of producers that are silent. A log that is being compacted is left for the next time.
-    pub(crate) fn keep_house(&self, now: i64) -> Result<Option<DeletedFiles>, LogError> {
-        let Some(_alone) = self.maintain_alone() else { return Ok(None) };
+    pub(crate) fn apply_retention(&self, now: i64) -> Result<Option<DeletedFiles>, LogError> {
+        let Some(_alone) = self.try_lock_maintenance() else { return Ok(None) };
         let mut core = self.core.lock();
         let committed = core.replica.committed();
         let Some(log) = core.log.as_mut() else { return Ok(None) };
@@ -558,8 +557,8 @@ impl Shard {
         deleted
     }
 
-    /// Keeps everybody else from removing or replacing segments; none when somebody does already.
-    pub(crate) fn maintain_alone(&self) -> Option<MutexGuard<'_, ()>> {
+    /// Takes the lock for removing or replacing segments; `None` if it is already held.
+    pub(crate) fn try_lock_maintenance(&self) -> Option<MutexGuard<'_, ()>> {
         self.maintenance.try_lock()
     }
 
@@ -583,7 +582,7 @@ impl Shard {
         Ok(Some((cleanable, cleanable.is_due(log.config()))))
     }
 
-    /// Begins to compact; to be called by whoever [`Shard::maintain_alone`] let through.
+    /// Starts a compaction. The caller must hold [`Partition::try_lock_maintenance`].
     pub(crate) fn begin_clean(&self, cleanable: &Cleanable, now: i64) -> Result<Option<CleanJob>, LogError> {
         let mut core = self.core.lock();
         core.log.as_mut().map(|log| log.begin_clean(cleanable, now)).transpose()
@@ -634,17 +633,17 @@ impl Shard {
         }
     }
 
-    /// Puts another log with the same records in the place of this one, which is handed back. `make` gets the old log and
-    /// makes the new, which is durable, and the journal, which is to be that of its directory; what else it gives is handed back
-    /// too. Nobody writes or reads meanwhile.
-    pub(crate) fn exchange<T>(
+    /// Puts another log with the same records in the place of this one, which is handed back. `make` gets the old log
+    /// and makes the new, which is durable, and the journal, which is to be that of its directory; what else it gives
+    /// is handed back too. Reads and writes are blocked meanwhile.
+    pub(crate) fn replace_log<T>(
         &self,
         make: impl FnOnce(&mut Log, &mut Option<Arc<DirJournal>>) -> Result<(Log, T), LogError>,
     ) -> Result<(Log, T), LogError> {
         let mut core = self.core.lock();
-        let Core { log, replica, journal, touched, .. } = &mut *core;
+        let State { log, replica, journal, touched, .. } = &mut *core;
         let Some(log) = log else {
-            return Err(LogError::Offline(TopicPartition::new(&self.topic, self.partition)));
+            return Err(LogError::Offline(TopicPartition::new(&self.topic, self.index)));
         };
         let (mut new, more) = make(log, journal)?;
         new.on_high_watermark(replica.high_watermark());
@@ -652,8 +651,8 @@ impl Shard {
         Ok((std::mem::replace(log, new), more))
     }
 
-    /// The topic is gone: whoever waits is told, and the log is handed out to be removed. Whoever compacts it is waited for, as
-    /// a topic of the same name will have its files in the same place; `hurry` is called while that takes.
+    /// Fails the pending requests of a deleted partition and returns its log for removal. Waits for a running
+    /// compaction, because a re-created topic uses the same directory; `hurry` is called while waiting.
     pub(crate) fn retire(&self, now: i64, hurry: impl Fn()) -> Option<Log> {
         self.retired.store(true, Ordering::Release);
         let _alone = loop {
@@ -662,14 +661,14 @@ impl Shard {
                 break alone;
             }
         };
-        let mut after = After::default();
+        let mut deferred = DeferredActions::default();
         let log = {
             let mut core = self.core.lock();
-            core.step(now, Event::Resign, &mut after);
-            after.readers.append(&mut core.readers);
+            core.step(now, Event::Resign, &mut deferred);
+            deferred.readers.append(&mut core.readers);
             core.log.take()
         };
-        after.run(self, now);
+        deferred.run(self, now);
         log
     }
 }

@@ -1,29 +1,29 @@
-//! The judges: programs we did not write, run against the real binary. Each is a folder of pytest cases under
-//! `tests/compat`, run in an environment of its own.
+//! Compatibility tests: clients and tools of other projects, run against the real binary. Each is a folder of pytest
+//! cases under `tests/compat`, run in an environment of its own.
 
 use std::process::Command;
 
 use anyhow::bail;
 
-/// (environment, what it judges, which cases).
+/// (Python environment, pytest marker expression).
 const RUNS: [(&str, &str); 2] = [("spark-3.5", "kafka or spark"), ("spark-4", "spark")];
 
 const WORKERS: &str = "4";
 
-/// Builds the binary and runs every judge; `only` is handed to pytest's `-k`. With `wide` those too that compare at length
-/// with Apache Kafka: hundreds of its tools' runs, a second and more each.
-pub fn judges(only: Option<&str>, release: bool, wide: bool) -> anyhow::Result<()> {
+/// Builds the binary and runs the tests; `only` is handed to pytest's `-k`. With `full` those too that compare at
+/// length with Apache Kafka: hundreds of its tools' runs, a second and more each.
+pub fn run(only: Option<&str>, release: bool, full: bool) -> anyhow::Result<()> {
     let binary = crate::python::andiron(release)?;
     let client_tests = crate::python::client_tests()?;
     let cases = crate::tidy::root()?.join("tests/compat");
     let mut failed = Vec::new();
     for (environment, marks) in RUNS {
         let python = crate::python::environment(environment)?;
-        let marks = if wide { marks.to_owned() } else { format!("({marks}) and not wide") };
-        println!("== judges of {environment}: {marks}");
+        let marks = if full { marks.to_owned() } else { format!("({marks}) and not wide") };
+        println!("== compatibility tests of {environment}: {marks}");
         let mut pytest = Command::new(&python);
         pytest.args(["-m", "pytest", "-q", "-rs", "--durations=5", "-p", "no:cacheprovider", "-m", &marks]).arg(&cases);
-        // Most judges mostly wait. The cases of a file share a server, so a file stays with one worker.
+        // The tests mostly wait. The cases of a file share a server, so a file stays with one worker.
         pytest.args(["-n", WORKERS, "--dist", "loadfile"]);
         if let Some(only) = only {
             pytest.args(["-k", only]);
@@ -41,7 +41,7 @@ pub fn judges(only: Option<&str>, release: bool, wide: bool) -> anyhow::Result<(
         }
     }
     if !failed.is_empty() {
-        bail!("judges failed: {}", failed.join(", "));
+        bail!("compatibility tests failed: {}", failed.join(", "));
     }
     Ok(())
 }

@@ -1,6 +1,6 @@
-//! A state machine on a partition: requests go through the harness, records into the partition's log, answers out when they
-//! are committed. The controller and every group coordinator live here, and nothing in this file knows
-//! which of them it keeps.
+//! Runs a state machine on a partition, like Kafka's `CoordinatorRuntime`: appends the records of each request and
+//! sends the response once they are committed. The controller and every group coordinator live here, and nothing in
+//! this file knows which of them it keeps.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
@@ -11,12 +11,12 @@ use parking_lot::{Mutex, MutexGuard, RwLock};
 
 use andiron_protocol::ErrorCode;
 use andiron_protocol::batch::{BatchBuilder, BatchHeader, BatchOptions, Batches, Record};
-use andiron_replication::machine::{Decision, Harness, Outcome, StateMachine, Ticket};
+use andiron_replication::machine::{Decision, ReplicatedMachine, Outcome, StateMachine, Ticket};
 use andiron_storage::{AppendOrigin, TransactionProof};
 
 use crate::errors;
 use crate::limits::REPLAY_STEP_BYTES;
-use crate::shard::{Hosted, Shard};
+use crate::partition::{HighWatermarkListener, Partition};
 
 /// How the records of one decision lie in a machine's log: as one batch, made at this time.
 pub(crate) type Encode<M> = fn(i64, &[<M as StateMachine>::Record]) -> Result<Bytes, String>;
@@ -28,24 +28,24 @@ pub(crate) type KeyAndValue = (Option<Bytes>, Option<Bytes>);
 pub(crate) type Waiter<A> = Box<dyn FnOnce(Result<A, ErrorCode>) + Send>;
 
 /// What is to happen when the committed view has changed, before the answers that waited for it go out.
-pub(crate) type Published<V> = Box<dyn Fn(&V) + Send + Sync>;
+pub(crate) type ViewListener<V> = Box<dyn Fn(&V) + Send + Sync>;
 
-/// What is to happen when a machine says something that nobody asked for ([`Ticket::UNASKED`]), once it is committed.
-pub(crate) type Unasked<A> = Box<dyn Fn(A) + Send + Sync>;
+/// Called with responses that belong to no request ([`Ticket::UNSOLICITED`]) once they are committed.
+pub(crate) type UnsolicitedHandler<A> = Box<dyn Fn(A) + Send + Sync>;
 
-/// A machine, its harness and its log.
-pub(crate) struct Host<M: StateMachine> {
-    shard: Arc<Shard>,
+/// A replicated state machine, its partition and its pending requests.
+pub(crate) struct MachineRuntime<M: StateMachine> {
+    partition: Arc<Partition>,
     origin: AppendOrigin,
     encode: Encode<M>,
-    published: Option<Published<M::View>>,
-    unasked: Option<Unasked<M::Response>>,
-    harness: Mutex<Harness<M>>,
+    published: Option<ViewListener<M::View>>,
+    unsolicited: Option<UnsolicitedHandler<M::Response>>,
+    replicated: Mutex<ReplicatedMachine<M>>,
     waiting: Mutex<HashMap<Ticket, Waiter<M::Response>>>,
     next_ticket: AtomicU64,
     next_deadline: AtomicI64,
     now: AtomicI64,
-    /// The end of the state, to be looked at without waiting for whoever has the harness.
+    /// The machine's end offset, readable without its lock.
     end: AtomicI64,
     overtaken: AtomicBool,
 }
@@ -65,20 +65,20 @@ pub(crate) fn batch<E: ToString>(
 }
 
 /// Hands every record of a machine's log to `each`, with the header of its batch; returns the log's end.
-pub(crate) fn read_log(shard: &Arc<Shard>, each: impl FnMut(&BatchHeader, &Record<'_>)) -> Result<i64, String> {
-    read_log_from(shard, 0, each)
+pub(crate) fn read_log(partition: &Arc<Partition>, each: impl FnMut(&BatchHeader, &Record<'_>)) -> Result<i64, String> {
+    read_log_from(partition, 0, each)
 }
 
 /// As `read_log`, from an offset on; the batch that holds it may begin earlier.
 pub(crate) fn read_log_from(
-    shard: &Arc<Shard>,
+    partition: &Arc<Partition>,
     from: i64,
     mut each: impl FnMut(&BatchHeader, &Record<'_>),
 ) -> Result<i64, String> {
     let mut scratch = Vec::new();
-    let (mut at, end) = shard.bounds().map_or((0, 0), |b| (b.log_start.max(from), b.log_end));
+    let (mut at, end) = partition.bounds().map_or((0, 0), |b| (b.log_start.max(from), b.log_end));
     while at < end {
-        let bytes = shard.read_batches(at, REPLAY_STEP_BYTES).map_err(|e| format!("{e:?}"))?;
+        let bytes = partition.read_batches(at, REPLAY_STEP_BYTES).map_err(|e| format!("{e:?}"))?;
         let before = at;
         for batch in Batches::new(&bytes) {
             let batch = batch.map_err(|e| e.to_string())?;
@@ -88,24 +88,24 @@ pub(crate) fn read_log_from(
             }
         }
         if at == before {
-            return Err(format!("the log of {}-{} cannot be read at {at}", shard.topic, shard.partition));
+            return Err(format!("the log of {}-{} cannot be read at {at}", partition.topic, partition.index));
         }
     }
     Ok(end)
 }
 
 /// The machines of a topic that this node keeps, by partition.
-pub(crate) struct Hosts<M: StateMachine> {
-    by_partition: RwLock<HashMap<i32, Arc<Host<M>>>>,
+pub(crate) struct MachineRuntimes<M: StateMachine> {
+    by_partition: RwLock<HashMap<i32, Arc<MachineRuntime<M>>>>,
 }
 
-impl<M: StateMachine> Default for Hosts<M> {
+impl<M: StateMachine> Default for MachineRuntimes<M> {
     fn default() -> Self {
-        Hosts { by_partition: RwLock::new(HashMap::new()) }
+        MachineRuntimes { by_partition: RwLock::new(HashMap::new()) }
     }
 }
 
-impl<M> Hosts<M>
+impl<M> MachineRuntimes<M>
 where
     M: StateMachine + Send + 'static,
     M::Response: Send,
@@ -113,17 +113,17 @@ where
     M::View: Send,
 {
     /// The machine of a partition begins.
-    pub(crate) fn insert(&self, partition: i32, host: Arc<Host<M>>) {
-        self.by_partition.write().insert(partition, host);
+    pub(crate) fn insert(&self, partition: i32, runtime: Arc<MachineRuntime<M>>) {
+        self.by_partition.write().insert(partition, runtime);
     }
 
     /// The machine of a partition, if this node keeps it.
-    pub(crate) fn get(&self, partition: i32) -> Option<Arc<Host<M>>> {
+    pub(crate) fn get(&self, partition: i32) -> Option<Arc<MachineRuntime<M>>> {
         self.by_partition.read().get(&partition).cloned()
     }
 
     /// All of them.
-    pub(crate) fn all(&self) -> Vec<Arc<Host<M>>> {
+    pub(crate) fn all(&self) -> Vec<Arc<MachineRuntime<M>>> {
         self.by_partition.read().values().cloned().collect()
     }
 
@@ -132,33 +132,33 @@ where
         self.by_partition.read().contains_key(&partition)
     }
 
-    /// This node leads the partition no more: whoever waits is told to look elsewhere.
+    /// Unloads the machine of a partition; its pending requests fail with NOT_COORDINATOR.
     pub(crate) fn end(&self, partition: i32) {
         let ended = self.by_partition.write().remove(&partition);
-        if let Some(host) = ended {
-            host.abandon(ErrorCode::NotCoordinator);
+        if let Some(runtime) = ended {
+            runtime.abandon(ErrorCode::NotCoordinator);
         }
     }
 
     /// The first deadline of all.
     pub(crate) fn next_deadline(&self) -> Option<i64> {
-        self.by_partition.read().values().map(|host| host.next_deadline()).min()
+        self.by_partition.read().values().map(|runtime| runtime.next_deadline()).min()
     }
 
     /// Lets every machine do what is due.
     pub(crate) fn deadline(&self, now: i64) {
         let due: Vec<_> =
-            self.by_partition.read().values().filter(|host| host.next_deadline() <= now).cloned().collect();
-        for host in due {
-            host.deadline(now);
+            self.by_partition.read().values().filter(|runtime| runtime.next_deadline() <= now).cloned().collect();
+        for runtime in due {
+            runtime.deadline(now);
         }
     }
 
-    /// Whoever waits is told to ask elsewhere: this node stops.
+    /// Unloads all machines at shutdown; pending requests fail with NOT_COORDINATOR.
     pub(crate) fn abandon(&self) {
-        let all: Vec<_> = self.by_partition.write().drain().map(|(_, host)| host).collect();
-        for host in all {
-            host.abandon(ErrorCode::NotCoordinator);
+        let all: Vec<_> = self.by_partition.write().drain().map(|(_, runtime)| runtime).collect();
+        for runtime in all {
+            runtime.abandon(ErrorCode::NotCoordinator);
         }
     }
 }
@@ -166,7 +166,7 @@ where
 /// No deadline.
 pub(crate) const NEVER: i64 = i64::MAX;
 
-impl<M> Host<M>
+impl<M> MachineRuntime<M>
 where
     M: StateMachine + Send + 'static,
     M::Response: Send,
@@ -175,30 +175,30 @@ where
 {
     /// Keeps a machine that has been replayed, and is told by the partition when its log is committed further.
     pub(crate) fn new(
-        shard: Arc<Shard>,
-        harness: Harness<M>,
+        partition: Arc<Partition>,
+        replicated: ReplicatedMachine<M>,
         origin: AppendOrigin,
         encode: Encode<M>,
-        published: Option<Published<M::View>>,
-        unasked: Option<Unasked<M::Response>>,
-    ) -> Arc<Host<M>> {
-        let host = Arc::new(Host {
-            shard,
+        published: Option<ViewListener<M::View>>,
+        unsolicited: Option<UnsolicitedHandler<M::Response>>,
+    ) -> Arc<MachineRuntime<M>> {
+        let runtime = Arc::new(MachineRuntime {
+            partition,
             origin,
             encode,
             published,
-            unasked,
-            next_deadline: AtomicI64::new(harness.next_deadline().unwrap_or(NEVER)),
-            end: AtomicI64::new(harness.end()),
+            unsolicited,
+            next_deadline: AtomicI64::new(replicated.next_deadline().unwrap_or(NEVER)),
+            end: AtomicI64::new(replicated.end()),
             overtaken: AtomicBool::new(false),
-            harness: Mutex::new(harness),
+            replicated: Mutex::new(replicated),
             waiting: Mutex::new(HashMap::new()),
             next_ticket: AtomicU64::new(1),
             now: AtomicI64::new(0),
         });
-        let weak: Weak<Host<M>> = Arc::downgrade(&host);
-        host.shard.host(weak);
-        host
+        let weak: Weak<MachineRuntime<M>> = Arc::downgrade(&runtime);
+        runtime.partition.set_listener(weak);
+        runtime
     }
 
     /// When `deadline` is to be called next.
@@ -218,30 +218,30 @@ where
 
     /// Takes in what clients have written to the log since, for a machine on a topic that is theirs too.
     pub(crate) fn follow(&self, decode: fn(&Record<'_>) -> M::Record) -> Result<(), String> {
-        let mut harness = self.harness.lock();
-        let from = harness.end();
-        read_log_from(&self.shard, from, |_, record| {
+        let mut replicated = self.replicated.lock();
+        let from = replicated.end();
+        read_log_from(&self.partition, from, |_, record| {
             if record.offset >= from {
-                harness.replay(record.offset, &decode(record));
+                replicated.replay(record.offset, &decode(record));
             }
         })?;
-        let committed = harness.committed(self.shard.committed());
-        self.end.store(harness.end(), Ordering::Release);
+        let committed = replicated.committed(self.partition.committed());
+        self.end.store(replicated.end(), Ordering::Release);
         if let Some(published) = &self.published {
-            published(harness.view());
+            published(replicated.view());
         }
-        drop(harness);
-        self.tell(committed.into_iter());
+        drop(replicated);
+        self.respond(committed.into_iter());
         Ok(())
     }
 
     /// Asks the machine. `waiter` is called once, perhaps before this returns, perhaps much later on another thread.
-    pub(crate) fn ask(&self, now: i64, request: M::Request, waiter: Waiter<M::Response>) {
-        self.ask_in_transaction(now, request, TransactionProof::None, waiter);
+    pub(crate) fn submit(&self, now: i64, request: M::Request, waiter: Waiter<M::Response>) {
+        self.submit_in_transaction(now, request, TransactionProof::None, waiter);
     }
 
-    /// As `ask`, with what is known of the transaction that the records belong to.
-    pub(crate) fn ask_in_transaction(
+    /// As `submit`, with what is known of the transaction that the records belong to.
+    pub(crate) fn submit_in_transaction(
         &self,
         now: i64,
         request: M::Request,
@@ -250,16 +250,16 @@ where
     ) {
         let ticket = Ticket(self.next_ticket.fetch_add(1, Ordering::Relaxed));
         self.waiting.lock().insert(ticket, waiter);
-        let mut harness = self.harness.lock();
-        let expected = harness.end();
-        let outcome = harness.request(now, ticket, request, |records| {
+        let mut replicated = self.replicated.lock();
+        let expected = replicated.end();
+        let outcome = replicated.request(now, ticket, request, |records| {
             let base = self.append(now, records, proof)?;
             if base != expected {
                 self.overtaken.store(true, Ordering::Release);
             }
             Ok(base)
         });
-        self.finish(harness, now, outcome);
+        self.finish(replicated, now, outcome);
     }
 
     /// Lets the machine do what is due.
@@ -267,35 +267,35 @@ where
         if self.next_deadline() > now {
             return;
         }
-        let mut harness = self.harness.lock();
-        match harness.deadline(now, |records| self.append(now, records, TransactionProof::None)) {
-            Some(outcome) => self.finish(harness, now, outcome),
-            None => self.note_deadline(&harness),
+        let mut replicated = self.replicated.lock();
+        match replicated.deadline(now, |records| self.append(now, records, TransactionProof::None)) {
+            Some(outcome) => self.finish(replicated, now, outcome),
+            None => self.note_deadline(&replicated),
         }
     }
 
     /// Lets the machine decide on something that is no request.
     pub(crate) fn decide(&self, now: i64, decide: impl FnOnce(&mut M) -> Decision<M::Record, M::Response>) {
-        let mut harness = self.harness.lock();
-        let decision = decide(harness.latest_mut());
-        let outcome = harness.carry_out(now, decision, |records| self.append(now, records, TransactionProof::None));
-        self.finish(harness, now, outcome);
+        let mut replicated = self.replicated.lock();
+        let decision = decide(replicated.latest_mut());
+        let outcome = replicated.carry_out(now, decision, |records| self.append(now, records, TransactionProof::None));
+        self.finish(replicated, now, outcome);
     }
 
     /// Tells the machine something that decides nothing.
-    pub(crate) fn tell_machine(&self, tell: impl FnOnce(&mut M)) {
-        tell(self.harness.lock().latest_mut());
+    pub(crate) fn update_machine(&self, respond: impl FnOnce(&mut M)) {
+        respond(self.replicated.lock().latest_mut());
     }
 
     fn append(&self, now: i64, records: &[M::Record], proof: TransactionProof) -> Result<i64, ErrorCode> {
         let batch = (self.encode)(now, records).map_err(|error| {
-            tracing::error!(topic = %self.shard.topic, %error, "a record that cannot be written");
+            tracing::error!(topic = %self.partition.topic, %error, "failed to encode a state machine record");
             ErrorCode::UnknownServerError
         })?;
-        match self.shard.append_in_transaction(now, &batch, self.origin, proof, 1, None) {
+        match self.partition.append_in_transaction(now, &batch, self.origin, proof, 1, None) {
             Ok(appended) => Ok(appended.base_offset),
             Err(refused) => {
-                let (topic, partition) = (&self.shard.topic, self.shard.partition);
+                let (topic, partition) = (&self.partition.topic, self.partition.index);
                 let (code, ..) = errors::append(&refused);
                 if refused.is_no_space() {
                     tracing::debug!(%topic, partition, "no space for an append");
@@ -309,25 +309,25 @@ where
         }
     }
 
-    fn note_deadline(&self, harness: &Harness<M>) {
-        self.next_deadline.store(harness.next_deadline().unwrap_or(NEVER), Ordering::Release);
+    fn note_deadline(&self, replicated: &ReplicatedMachine<M>) {
+        self.next_deadline.store(replicated.next_deadline().unwrap_or(NEVER), Ordering::Release);
     }
 
-    /// Takes in what is committed by now, and lets go of the harness before anybody is told anything.
-    fn finish(&self, mut harness: MutexGuard<'_, Harness<M>>, now: i64, outcome: Outcome<M::Response>) {
+    /// Advances to the committed offset, then releases the machine's lock and sends the responses.
+    fn finish(&self, mut replicated: MutexGuard<'_, ReplicatedMachine<M>>, now: i64, outcome: Outcome<M::Response>) {
         self.now.fetch_max(now, Ordering::Relaxed);
-        let before = harness.high_watermark();
-        let committed = harness.committed(self.shard.committed());
-        self.note_deadline(&harness);
-        self.end.store(harness.end(), Ordering::Release);
-        let changed = (harness.high_watermark() > before).then(|| harness.view().clone());
-        // The view is published under the harness lock, so that an older one can never overtake a newer one.
+        let before = replicated.high_watermark();
+        let committed = replicated.committed(self.partition.committed());
+        self.note_deadline(&replicated);
+        self.end.store(replicated.end(), Ordering::Release);
+        let changed = (replicated.high_watermark() > before).then(|| replicated.view().clone());
+        // The view is published under the machine's lock, so that an older one can never overtake a newer one.
         if let (Some(view), Some(published)) = (changed, &self.published) {
             published(&view);
         }
-        drop(harness);
+        drop(replicated);
         let Outcome { replies, failed, .. } = outcome;
-        self.tell(replies.into_iter().chain(committed));
+        self.respond(replies.into_iter().chain(committed));
         if let Some((error, tickets)) = failed {
             for ticket in tickets {
                 if let Some(waiter) = self.waiting.lock().remove(&ticket) {
@@ -337,11 +337,11 @@ where
         }
     }
 
-    fn tell(&self, answers: impl Iterator<Item = (Ticket, M::Response)>) {
+    fn respond(&self, answers: impl Iterator<Item = (Ticket, M::Response)>) {
         for (ticket, answer) in answers {
             if ticket == Ticket::UNASKED {
-                if let Some(unasked) = &self.unasked {
-                    unasked(answer);
+                if let Some(unsolicited) = &self.unsolicited {
+                    unsolicited(answer);
                 }
                 continue;
             }
@@ -352,7 +352,7 @@ where
         }
     }
 
-    /// Nobody will get an answer any more: everybody is told so.
+    /// Fails all pending requests with `error`.
     pub(crate) fn abandon(&self, error: ErrorCode) {
         let waiting = std::mem::take(&mut *self.waiting.lock());
         for waiter in waiting.into_values() {
@@ -361,7 +361,7 @@ where
     }
 }
 
-impl<M> Hosted for Host<M>
+impl<M> HighWatermarkListener for MachineRuntime<M>
 where
     M: StateMachine + Send + 'static,
     M::Response: Send,
@@ -373,8 +373,8 @@ where
     }
 
     fn committed(&self) {
-        let harness = self.harness.lock();
+        let replicated = self.replicated.lock();
         let nothing = Outcome { replies: Vec::new(), appended: false, failed: None };
-        self.finish(harness, self.now.load(Ordering::Relaxed), nothing);
+        self.finish(replicated, self.now.load(Ordering::Relaxed), nothing);
     }
 }

@@ -1,4 +1,4 @@
-//! The Spark Connect door alone, for trying clients against it: `connect_door [port]`.
+//! The Spark Connect server alone, for trying clients against it: `connect_server [port]`.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
@@ -7,8 +7,8 @@ fn main() {
     let port: u16 = std::env::args().nth(1).map_or(15002, |port| port.parse().expect("a port"));
     let listener = std::net::TcpListener::bind(("127.0.0.1", port)).expect("a free port");
     let engine = andiron_engine::Engine::new(andiron_engine::EngineOptions::default());
-    let door = andiron_server::connect::serve(vec![listener], engine).expect("an open door");
-    println!("Spark Connect on {}", door.address());
+    let server = andiron_server::connect::serve(vec![listener], engine).expect("the server starts");
+    println!("Spark Connect on {}", server.address());
     loop {
         std::thread::park();
     }

@@ -1,5 +1,5 @@
-//! Clients without transactions: an idempotent producer with several batches under way, somebody who commits a group's
-//! offsets, and a reader of committed records who also asks for ends. Each does one thing at a time when told to.
+//! Non-transactional clients: an idempotent producer with several batches in flight, an offset committer, and a
+//! `read_committed` consumer that also lists end offsets. Each does one thing at a time when told to.
 
 use std::cell::Cell;
 use std::collections::VecDeque;
@@ -34,7 +34,7 @@ pub(crate) trait Client {
 }
 
 thread_local! {
-    /// Whether the disk of this thread's story is full now and then.
+    /// Whether the disk of this thread's scenario is full now and then.
     pub(crate) static FILLS: Cell<bool> = const { Cell::new(false) };
 }
 
@@ -187,7 +187,7 @@ pub(crate) struct Idempotent {
     name: String,
     identity: Option<Identity>,
     asked: bool,
-    /// It sends what it has and then begins anew, as another instance with another id.
+    /// It flushes its batches and then restarts with a new producer id.
     retiring: bool,
     finishing: bool,
     lanes: [Lane; PARTITIONS],

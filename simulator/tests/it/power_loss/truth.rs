@@ -237,26 +237,27 @@ impl Truth {
 
     /// ListOffsets told where a partition ends.
     pub(crate) fn ends_at(&mut self, partition: usize, committed: bool, end: i64) {
-        let told = &mut self.ends[partition][usize::from(committed)];
-        *told = end.max(*told);
+        let history = &mut self.ends[partition][usize::from(committed)];
+        *history = end.max(*history);
     }
 
-    /// Nobody is told an end that is lower than one that was told before. A node that has just begun may have to sync first, others `must` answer at once.
+    /// Checks that end offsets never go backwards. A node that has just begun may have to sync first, others `must`
+    /// answer at once.
     pub(crate) fn check_ends(&mut self, wire: &mut Wire, must: bool) {
         for partition in 0..PARTITIONS {
             for committed in [false, true] {
                 let end = list_offsets(wire, TOPIC, partition, -1, committed);
-                assert!(end.is_some() || !must, "nobody knows where {partition} ends");
+                assert!(end.is_some() || !must, "the end offset of {partition} is unknown");
                 let Some(end) = end else { continue };
-                let told = self.ends[partition][usize::from(committed)];
-                assert!(end >= told, "{partition} ends at {end} and was told to end at {told}");
+                let history = self.ends[partition][usize::from(committed)];
+                assert!(end >= history, "{partition} ends at {end} and was told to end at {history}");
                 self.ends_at(partition, committed, end);
             }
         }
     }
 
-    /// Every acknowledged record is at the offset that was answered; nothing is there that nobody sent; the order is each
-    /// producer's own.
+    /// Checks that every acknowledged record is at its offset, that every record was sent by a producer, and that each
+    /// producer's order is kept.
     fn check_partition(&self, partition: usize, log: &BTreeMap<i64, String>) {
         for (offset, value) in &self.acknowledged[partition] {
             assert_eq!(log.get(offset), Some(value), "acknowledged at {offset} of {partition}");
@@ -284,7 +285,8 @@ impl Truth {
     }
 }
 
-/// A committed transaction is whole, nothing is seen of an aborted one, and of one of which nobody knows all or nothing.
+/// Checks that a committed transaction is fully visible, an aborted one invisible, and one with an unknown outcome
+/// either of the two.
 fn check_transaction(
     name: &str,
     transaction: &Transaction,

@@ -1,4 +1,4 @@
-//! An operator who creates a topic, has something written to it, deletes its first records, then the topic, and makes it anew.
+//! An operator that creates a topic, writes to it, deletes its first records, deletes the topic and re-creates it.
 
 use std::collections::BTreeMap;
 
@@ -33,7 +33,7 @@ enum Stage {
 pub(crate) struct Scratch {
     /// Which of the topics of this name it is.
     generation: u64,
-    /// It was created and nobody has asked for its end.
+    /// The topic was created and no deletion has been requested.
     exists: bool,
     /// Offset -> value, of acknowledged records.
     acknowledged: BTreeMap<i64, String>,
@@ -126,7 +126,7 @@ impl Client for Operator {
                     .with_configs(vec![
                         super::config_of("cleanup.policy", "compact,delete"),
                         super::config_of("retention.ms", "-1"),
-                        // Nothing is superseded for as long as the story takes.
+                        // Nothing is superseded for as long as the scenario takes.
                         super::config_of("min.compaction.lag.ms", "9000000000"),
                     ]);
                 let request = CreateTopicsRequest::default().with_topics(vec![new]).with_timeout_ms(30_000);

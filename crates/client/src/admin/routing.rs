@@ -1,4 +1,4 @@
-//! Whom an administrative request goes to, how often, and what is made of no answer.
+//! Routing, retries and timeouts of admin requests.
 
 use std::time::Duration;
 
@@ -10,6 +10,7 @@ use tokio::time::Instant;
 use super::{Admin, Refusal};
 use crate::client::Client;
 use crate::cluster::BrokerInfo;
+use crate::coordinator::CoordinatorType;
 use crate::error::{AdminError, Determinacy, MetadataError};
 use crate::pool::Purpose;
 use crate::throttle::Call;
@@ -28,19 +29,19 @@ pub(super) fn words(message: Option<StrBytes>) -> String {
 }
 
 /// Asks whichever broker answers. A call that `changes` something is repeated only while it surely was not carried out.
-pub(super) async fn ask_any<R: Call>(
+pub(super) async fn call_any_broker<R: Call>(
     client: &Client,
     call: &'static str,
     changes: bool,
     request: impl Fn(i16) -> R,
 ) -> Result<R::Response, AdminError> {
     let deadline = client.deadline();
-    let patience = Duration::from_millis(u64::from(client.config().request_timeout_ms.unsigned_abs()));
+    let extra_timeout = Duration::from_millis(u64::from(client.config().request_timeout_ms.unsigned_abs()));
     let mut failures = 0;
     loop {
         let mut last = None;
         for address in client.metadata().addresses() {
-            match ask::<R>(client, &address, patience, &request).await {
+            match ask::<R>(client, &address, extra_timeout, &request).await {
                 Ok(answer) => return Ok(answer),
                 Err(CallError::Unsupported(_)) => return Err(AdminError::Unsupported { call }),
                 Err(CallError::Authentication(error)) => return Err(MetadataError::from(error).into()),
@@ -66,14 +67,14 @@ pub(super) async fn ask_any<R: Call>(
     }
 }
 
-/// The error codes of a response's parts, for [`ask_controller`].
+/// The error codes of a response's parts, for [`call_controller`].
 pub(super) fn codes(each: impl Iterator<Item = i16>) -> Vec<i16> {
     each.collect()
 }
 
 /// Asks for something that only the controller does in a cluster with ZooKeeper (up to Kafka 3.9); with KRaft any broker passes
 /// it on. `codes` gives the error codes of a response: NOT_CONTROLLER among them sends the request to the controller.
-pub(super) async fn ask_controller<R: Call, C: IntoIterator<Item = i16>>(
+pub(super) async fn call_controller<R: Call, C: IntoIterator<Item = i16>>(
     client: &Client,
     call: &'static str,
     changes: bool,
@@ -82,7 +83,7 @@ pub(super) async fn ask_controller<R: Call, C: IntoIterator<Item = i16>>(
 ) -> Result<R::Response, AdminError> {
     let deadline = client.deadline();
     let mut failures = 0;
-    let mut answer = ask_any(client, call, changes, &request).await?;
+    let mut answer = call_any_broker(client, call, changes, &request).await?;
     while codes(&answer).into_iter().any(|code| error_code(code) == ErrorCode::NotController) {
         // The first look-up is free; after that the cluster is choosing another controller.
         let wait = client.metadata().backoff().after(failures);
@@ -92,7 +93,7 @@ pub(super) async fn ask_controller<R: Call, C: IntoIterator<Item = i16>>(
         }
         tokio::time::sleep(wait).await;
         let Some(controller) = client.metadata().controller(client.pool()).await else { continue };
-        match ask_node(client, call, &controller, &request).await {
+        match call_node(client, call, &controller, &request).await {
             Ok(next) => answer = next,
             Err(AdminError::TimedOut { determinacy, .. }) if !changes || determinacy == Determinacy::DidNotHappen => {}
             Err(error) => return Err(error),
@@ -104,12 +105,12 @@ pub(super) async fn ask_controller<R: Call, C: IntoIterator<Item = i16>>(
 pub(super) async fn ask<R: Call>(
     client: &Client,
     address: &Address,
-    patience: Duration,
+    extra_timeout: Duration,
     request: &impl Fn(i16) -> R,
 ) -> Result<R::Response, CallError> {
-    let connection = client.pool().shared(address, Purpose::Ask).await?;
+    let connection = client.pool().shared(address, Purpose::Control).await?;
     let version = connection.version::<R>()?;
-    let answer = connection.call_patiently(version, &request(version), patience).await;
+    let answer = connection.call_with_extra_timeout(version, &request(version), extra_timeout).await;
     answer.inspect_err(|error| {
         if matches!(error, CallError::Transport(_)) {
             client.pool().warn_disconnected(address, error);
@@ -118,22 +119,22 @@ pub(super) async fn ask<R: Call>(
 }
 
 /// How long a broker may think about a change before the request's own time is counted.
-pub(super) fn patience(client: &Client) -> Duration {
+pub(super) fn extra_timeout(client: &Client) -> Duration {
     Duration::from_millis(u64::from(client.config().request_timeout_ms.unsigned_abs()))
 }
 
 /// Asks one broker and no other; nothing is repeated.
-pub(super) async fn ask_node<R: Call>(
+pub(super) async fn call_node<R: Call>(
     client: &Client,
     call: &'static str,
     address: &Address,
     request: impl Fn(i16) -> R,
 ) -> Result<R::Response, AdminError> {
-    ask::<R>(client, address, patience(client), &request).await.map_err(|error| failed(call, error))
+    ask::<R>(client, address, extra_timeout(client), &request).await.map_err(|error| failed(call, error))
 }
 
 /// Asks one broker in a version no newer than `most`.
-pub(super) async fn ask_node_up_to<R: Call>(
+pub(super) async fn call_node_up_to<R: Call>(
     client: &Client,
     call: &'static str,
     most: i16,
@@ -141,9 +142,9 @@ pub(super) async fn ask_node_up_to<R: Call>(
     request: impl Fn(i16) -> R,
 ) -> Result<R::Response, AdminError> {
     let asked = async {
-        let connection = client.pool().shared(address, Purpose::Ask).await?;
+        let connection = client.pool().shared(address, Purpose::Control).await?;
         let version = connection.version::<R>()?.min(most);
-        connection.call_patiently(version, &request(version), patience(client)).await
+        connection.call_with_extra_timeout(version, &request(version), extra_timeout(client)).await
     };
     asked.await.map_err(|error| failed(call, error))
 }
@@ -173,23 +174,14 @@ pub(super) fn refuse(code: i16, message: Option<StrBytes>) -> Result<(), AdminEr
     }
 }
 
-/// What a coordinator is asked about.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Coordinates {
-    /// A consumer group.
-    Group,
-    /// A transactional id.
-    Transaction,
-}
-
 /// Who coordinates a group or a transactional id. Asked again while the coordinator's own topic is being made.
-async fn coordinator(client: &Client, what: Coordinates, key: &str) -> Result<Result<BrokerInfo, Refusal>, AdminError> {
+async fn coordinator(client: &Client, what: CoordinatorType, key: &str) -> Result<Result<BrokerInfo, Refusal>, AdminError> {
     let deadline = client.deadline();
     let mut failures = 0;
     loop {
-        let answer = ask_any(client, "findCoordinator", false, |version| {
+        let answer = call_any_broker(client, "findCoordinator", false, |version| {
             let request =
-                FindCoordinatorRequest::default().with_key_type(if what == Coordinates::Transaction { 1 } else { 0 });
+                FindCoordinatorRequest::default().with_key_type(if what == CoordinatorType::Transaction { 1 } else { 0 });
             if version >= FIND_COORDINATOR_KEYS_VERSION {
                 request.with_coordinator_keys(vec![text(key)])
             } else {
@@ -224,7 +216,7 @@ impl Admin {
     /// Does something at the coordinator of a group or a transactional id, again while it is being found or loads.
     pub(super) async fn at_coordinator<T, F>(
         &self,
-        what: Coordinates,
+        what: CoordinatorType,
         key: &str,
         act: impl Fn(BrokerInfo) -> F,
     ) -> Result<Result<T, Refusal>, AdminError>

@@ -12,11 +12,11 @@ use super::{
     errors::{all_details, invalid_handle, invalid_plan, status},
     execute,
     operation::Operation,
-    session::{Caller, DoorSession, Sessions},
+    session::{Caller, ConnectSession, Sessions},
 };
 
-/// Everything behind the door.
-pub(super) struct Door {
+/// The state shared by all calls of the service.
+pub(super) struct ServiceState {
     pub(super) engine: Arc<Engine>,
     pub(super) sessions: Sessions,
 }
@@ -33,16 +33,16 @@ macro_rules! caller {
     };
 }
 
-impl Door {
+impl ServiceState {
     pub(super) fn new(engine: Arc<Engine>) -> Self {
         Self { engine, sessions: Sessions::default() }
     }
 
-    fn session(&self, caller: &Caller<'_>) -> Result<Arc<DoorSession>, Status> {
+    fn session(&self, caller: &Caller<'_>) -> Result<Arc<ConnectSession>, Status> {
         self.sessions.of(self, caller).map_err(|error| status(&error, None))
     }
 
-    fn existing(&self, caller: &Caller<'_>) -> Result<Arc<DoorSession>, Status> {
+    fn existing(&self, caller: &Caller<'_>) -> Result<Arc<ConnectSession>, Status> {
         self.sessions.existing(caller).map_err(|error| status(&error, None))
     }
 

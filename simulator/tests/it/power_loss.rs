@@ -31,14 +31,14 @@ use truth::{Outcome, PARTITIONS, TOPIC, Truth, offset_request};
 use wire::{Draw, Wire, decode, text, topic};
 
 const START: i64 = 1_700_000_000_000;
-/// So many crashes are of one story; more of them are more stories, so that no log grows too long to be read each time.
-const CRASHES_A_STORY: u64 = 25;
+/// So many crashes are of one scenario; more of them are more scenarios, so that no log grows too long to be read each time.
+const CRASHES_PER_SCENARIO: u64 = 25;
 /// Disk operations between a start that was checked and the next crash at most.
 const OPERATIONS_MAX: u64 = 500;
 /// What a disk has space for that is not about to be full.
 const PLENTY: u64 = 2 << 20;
 /// Steps that the clients may take to come to an end.
-const PATIENCE: usize = 20_000;
+const TIMEOUT: usize = 20_000;
 
 /// What happened.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -180,7 +180,7 @@ impl World {
         }
     }
 
-    /// Something happens: somebody acts, the disk is synced, time passes.
+    /// Takes one step: a client acts, the disk is synced, or time passes.
     fn step(&mut self) {
         self.fill();
         self.wire.now = self.clock.advance(self.wire.draw.below(6) as i64);
@@ -193,7 +193,7 @@ impl World {
             70..88 => _ = self.wire.node.sync_due(now),
             88..95 => _ = self.wire.node.tick(now),
             95..99 => {
-                self.wire.node.keep_house(now);
+                self.wire.node.run_maintenance(now);
                 if !self.wire.disk.crashed() {
                     self.check_homes();
                 }
@@ -335,7 +335,7 @@ impl World {
         if is_tight(&self.wire.disk) {
             self.wire.disk.set_capacity(Some(PLENTY));
         }
-        for _ in 0..PATIENCE {
+        for _ in 0..TIMEOUT {
             self.step();
             if self.clients.iter_mut().map(|client| client.finish()).fold(true, |all, one| all & one) {
                 self.check();
@@ -364,20 +364,20 @@ impl World {
     }
 }
 
-/// Says at which crash of which seed a story failed.
-struct Failing<'a>(u64, &'a std::cell::Cell<u64>);
+/// Says at which crash of which seed a scenario failed.
+struct FailureReport<'a>(u64, &'a std::cell::Cell<u64>);
 
-impl Drop for Failing<'_> {
+impl Drop for FailureReport<'_> {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            println!("ANDIRON_SEED={} failed after {} crashes of its story", self.0, self.1.get());
+            println!("ANDIRON_SEED={} failed after {} crashes of its scenario", self.0, self.1.get());
         }
     }
 }
 
-fn story(seed: u64, crashes: u64) -> Counts {
+fn scenario(seed: u64, crashes: u64) -> Counts {
     let so_far = std::cell::Cell::new(0);
-    let _failing = Failing(seed, &so_far);
+    let _failing = FailureReport(seed, &so_far);
     let mut world = World::new(seed);
     world.crash_within(Some(OPERATIONS_MAX));
     while world.counts.crashes < crashes {
@@ -398,18 +398,18 @@ fn setting(name: &str) -> Option<u64> {
 fn power_lost_again_and_again_loses_nothing_that_was_acknowledged() {
     let mut seed = setting("ANDIRON_SEED").unwrap_or_else(|| u64::from(std::process::id()) << 20);
     let wanted = setting("ANDIRON_CRASHES").unwrap_or(100);
-    let (mut crashes, mut stories, mut moved) = (0, 0, 0);
+    let (mut crashes, mut scenarios, mut moved) = (0, 0, 0);
     while crashes < wanted {
-        let counts = story(seed, CRASHES_A_STORY.min(wanted - crashes));
+        let counts = scenario(seed, CRASHES_PER_SCENARIO.min(wanted - crashes));
         println!("ANDIRON_SEED={seed}: {counts:?}");
         crashes += counts.crashes;
         moved += counts.moved;
-        stories += 1;
+        scenarios += 1;
         seed += 1;
         assert!(counts.acknowledged > 0 && counts.committed > 0 && counts.offsets > 0 && counts.read > 0);
     }
-    println!("{crashes} crashes in {stories} stories");
-    assert!(moved > 0 || stories < 4);
+    println!("{crashes} crashes in {scenarios} scenarios");
+    assert!(moved > 0 || scenarios < 4);
 }
 
 #[test]
@@ -417,7 +417,7 @@ fn a_disk_that_is_full_now_and_then_loses_nothing_that_was_acknowledged() {
     let first = setting("ANDIRON_SEED").unwrap_or_else(|| u64::from(std::process::id()) << 20);
     for seed in first..first + setting("ANDIRON_STORIES").unwrap_or(2) {
         FILLS.set(true);
-        let counts = story(seed, CRASHES_A_STORY);
+        let counts = scenario(seed, CRASHES_PER_SCENARIO);
         println!("ANDIRON_SEED={seed}: {counts:?}");
         assert!(counts.full > 0 && counts.acknowledged > 0);
     }
@@ -425,7 +425,7 @@ fn a_disk_that_is_full_now_and_then_loses_nothing_that_was_acknowledged() {
 
 #[test]
 fn the_same_seed_is_the_same_run() {
-    assert_eq!(story(7, 10), story(7, 10));
+    assert_eq!(scenario(7, 10), scenario(7, 10));
 }
 
 impl World {
@@ -452,7 +452,7 @@ impl World {
         let to = DIRS.into_iter().find(|dir| *dir != home).unwrap();
         let answer = self.wire.ask(2, &to_move(TOPIC, 0, to)).unwrap();
         assert_eq!(answer.results[0].partitions[0].error_code, 0);
-        self.wire.node.keep_house(self.wire.now);
+        self.wire.node.run_maintenance(self.wire.now);
     }
 
     /// Everything is there after a loss of power.
@@ -526,7 +526,7 @@ fn power_lost_after_a_log_could_not_be_synced_loses_nothing_of_it() {
         // The log is to be synced for its recovery point.
         world.wire.now = world.clock.advance(600);
         world.wire.disk.fail_next_sync();
-        world.wire.node.keep_house(world.wire.now);
+        world.wire.node.run_maintenance(world.wire.now);
         let refused = decode::<ProduceRequest>(9, &world.send(0, "m:0:4"));
         let code = refused.responses[0].partition_responses[0].error_code;
         assert_eq!(ErrorCode::from_code(code), Some(ErrorCode::KafkaStorageError));
@@ -551,7 +551,7 @@ fn power_lost_at_any_operation_of_a_move_loses_nothing_and_the_partition_lies_in
             (4..8).for_each(|n| world.append(0, n));
             world.lose_power();
             // A move that was cut off goes on, unless it had not begun.
-            world.wire.node.keep_house(world.wire.now);
+            world.wire.node.run_maintenance(world.wire.now);
             (8..12).for_each(|n| world.append(0, n));
             world.lose_power();
             world.wire.node.stop();

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
-use andiron_broker::{Answer, Door, Node, Part, Reply, Session};
+use andiron_broker::{ResponseFrame, ListenerType, Node, FramePart, Reply, Session};
 use andiron_protocol::kafka::protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes};
 use andiron_protocol::messages::{RequestHeader, TopicName};
 use andiron_simulator::SimDisk;
@@ -35,14 +35,14 @@ impl Draw {
 
 /// A request that was sent and not answered.
 #[derive(Clone, Copy, Debug)]
-struct Sent {
+struct InFlightRequest {
     client: usize,
     what: u64,
     read: [i64; PARTITIONS],
 }
 
 /// An answer for a client: which of its requests it is to, and what stands behind the frame's size.
-pub(crate) struct Answered {
+pub(crate) struct ClientResponse {
     pub(crate) client: usize,
     pub(crate) what: u64,
     /// Up to where partitions had been read when the request was sent.
@@ -60,8 +60,8 @@ pub(crate) struct Wire {
     pub(crate) read: [i64; PARTITIONS],
     session: Session,
     correlation: i32,
-    sent: BTreeMap<i32, Sent>,
-    answers: Arc<Mutex<Vec<(i32, Answer)>>>,
+    sent: BTreeMap<i32, InFlightRequest>,
+    answers: Arc<Mutex<Vec<(i32, ResponseFrame)>>>,
 }
 
 pub(crate) fn text(text: &str) -> StrBytes {
@@ -74,7 +74,7 @@ pub(crate) fn topic(name: &str) -> TopicName {
 
 impl Wire {
     pub(crate) fn new(node: Arc<Node>, disk: SimDisk, now: i64, draw: Draw) -> Wire {
-        let session = Session::new(([127, 0, 0, 1], 50_000).into(), "PLAINTEXT", Door::Broker);
+        let session = Session::new(([127, 0, 0, 1], 50_000).into(), "PLAINTEXT", ListenerType::Broker);
         let (sent, answers) = (BTreeMap::new(), Arc::default());
         Wire { node, disk, now, draw, read: [0; PARTITIONS], session, correlation: 0, sent, answers }
     }
@@ -102,7 +102,7 @@ impl Wire {
     fn hand_over(&mut self, frame: Bytes) {
         let (correlation, answers, disk) = (self.correlation, Arc::clone(&self.answers), self.disk.clone());
         let reply = Reply::new(move |answer| {
-            // What is answered when the power is gone reaches nobody.
+            // Responses after the power loss are dropped.
             if !disk.crashed() {
                 answers.lock().unwrap().push((correlation, answer));
             }
@@ -113,7 +113,7 @@ impl Wire {
     /// Sends a client's request; `what` comes back with the answer.
     pub(crate) fn send<R: Request>(&mut self, client: usize, what: u64, version: i16, request: &R) {
         let frame = self.frame(version, request);
-        self.sent.insert(self.correlation, Sent { client, what, read: self.read });
+        self.sent.insert(self.correlation, InFlightRequest { client, what, read: self.read });
         self.hand_over(frame);
     }
 
@@ -128,24 +128,24 @@ impl Wire {
     }
 
     /// What was answered since it was asked last.
-    pub(crate) fn arrived(&mut self) -> Vec<Answered> {
+    pub(crate) fn arrived(&mut self) -> Vec<ClientResponse> {
         let answers = std::mem::take(&mut *self.answers.lock().unwrap());
         let known = answers.into_iter().filter_map(|(correlation, answer)| {
-            let Sent { client, what, read } = self.sent.remove(&correlation)?;
-            Some(Answered { client, what, read, frame: bytes(answer)? })
+            let InFlightRequest { client, what, read } = self.sent.remove(&correlation)?;
+            Some(ClientResponse { client, what, read, frame: bytes(answer)? })
         });
         known.collect()
     }
 }
 
 /// The whole frame; none if the power went while it was read from the disk, or if the connection was closed.
-fn bytes(answer: Answer) -> Option<Bytes> {
-    let Answer::Frame(parts) = answer else { return None };
+fn bytes(answer: ResponseFrame) -> Option<Bytes> {
+    let ResponseFrame::Frame(parts) = answer else { return None };
     let mut frame = BytesMut::new();
     for part in parts {
         match part {
-            Part::Bytes(bytes) => frame.extend_from_slice(&bytes),
-            Part::File { file, position, len } => {
+            FramePart::Bytes(bytes) => frame.extend_from_slice(&bytes),
+            FramePart::File { file, position, len } => {
                 let mut bytes = vec![0; len];
                 file.read_exact_at(&mut bytes, position).ok()?;
                 frame.extend_from_slice(&bytes);

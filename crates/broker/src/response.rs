@@ -8,37 +8,37 @@ use andiron_protocol::frame;
 use andiron_storage::DiskFile;
 
 /// One part of an answer; a file is lent by the disk below.
-pub type Part = frame::Part<Arc<dyn DiskFile>>;
+pub type FramePart = frame::FramePart<Arc<dyn DiskFile>>;
 
 /// What becomes of a request.
 #[derive(Debug)]
-pub enum Answer {
+pub enum ResponseFrame {
     /// A whole frame, size included.
-    Frame(Vec<Part>),
+    Frame(Vec<FramePart>),
     /// Nothing is sent: a Produce with acks=0 that went well.
     Silent,
     /// The connection is to be closed: a Produce with acks=0 that failed, so that its sender learns of it.
     Close,
 }
 
-impl Answer {
+impl ResponseFrame {
     /// An answer of one piece.
-    pub fn bytes(frame: Bytes) -> Answer {
-        Answer::Frame(vec![Part::Bytes(frame)])
+    pub fn bytes(frame: Bytes) -> ResponseFrame {
+        ResponseFrame::Frame(vec![FramePart::Bytes(frame)])
     }
 }
 
-/// The place an answer has to go to. Whoever holds it owes the answer; dropped unanswered it closes the connection.
-pub struct Reply(Option<Box<dyn FnOnce(Answer) + Send>>);
+/// The place an answer has to go to. Dropping it without a response closes the connection.
+pub struct Reply(Option<Box<dyn FnOnce(ResponseFrame) + Send>>);
 
 impl Reply {
     /// A place that hands what it gets to `send`.
-    pub fn new(send: impl FnOnce(Answer) + Send + 'static) -> Reply {
+    pub fn new(send: impl FnOnce(ResponseFrame) + Send + 'static) -> Reply {
         Reply(Some(Box::new(send)))
     }
 
     /// Answers.
-    pub fn send(mut self, answer: Answer) {
+    pub fn send(mut self, answer: ResponseFrame) {
         if let Some(send) = self.0.take() {
             send(answer);
         }
@@ -48,7 +48,7 @@ impl Reply {
 impl Drop for Reply {
     fn drop(&mut self) {
         if let Some(send) = self.0.take() {
-            send(Answer::Close);
+            send(ResponseFrame::Close);
         }
     }
 }

@@ -5,74 +5,74 @@ use std::collections::{HashMap, VecDeque};
 
 use parking_lot::Mutex;
 
-/// A request whose turn it is. When it is done, perhaps much later on another thread, it calls [`Turns::over`].
-type Work = Box<dyn FnOnce() + Send>;
+/// A request whose turn it is. When it is done, perhaps much later on another thread, it calls [`ProducerQueue::complete`].
+type Task = Box<dyn FnOnce() + Send>;
 
 /// The requests that wait for their turn, by producer id. A producer is in the map while one of its requests has its turn.
 #[derive(Default)]
-pub(crate) struct Turns {
+pub(crate) struct ProducerQueue {
     producers: Mutex<HashMap<i64, Queue>>,
 }
 
 #[derive(Default)]
 struct Queue {
-    waiting: VecDeque<Work>,
+    waiting: VecDeque<Task>,
     /// Whether a thread is within a request, and looks for the next one itself when it comes out.
-    within: bool,
+    running: bool,
     /// Whether that request has said that it is done.
-    over: bool,
+    completed: bool,
 }
 
-impl Turns {
-    /// Does `work` when what came before it of this producer is over, which is mostly at once.
-    pub(crate) fn take(&self, producer_id: i64, work: Work) {
+impl ProducerQueue {
+    /// Does `task` when what came before it of this producer is over, which is mostly at once.
+    pub(crate) fn enqueue(&self, producer_id: i64, task: Task) {
         {
             let mut producers = self.producers.lock();
             if let Some(queue) = producers.get_mut(&producer_id) {
-                queue.waiting.push_back(work);
+                queue.waiting.push_back(task);
                 return;
             }
-            producers.insert(producer_id, Queue { within: true, ..Queue::default() });
+            producers.insert(producer_id, Queue { running: true, ..Queue::default() });
         }
-        self.go_on(producer_id, work);
+        self.drain(producer_id, task);
     }
 
     /// The request whose turn it was is done.
-    pub(crate) fn over(&self, producer_id: i64) {
+    pub(crate) fn complete(&self, producer_id: i64) {
         let next = {
             let mut producers = self.producers.lock();
             let Some(queue) = producers.get_mut(&producer_id) else { return };
-            if queue.within {
-                queue.over = true;
+            if queue.running {
+                queue.completed = true;
                 return;
             }
             next(&mut producers, producer_id)
         };
-        if let Some(work) = next {
-            self.go_on(producer_id, work);
+        if let Some(task) = next {
+            self.drain(producer_id, task);
         }
     }
 
-    fn go_on(&self, producer_id: i64, mut work: Work) {
+    fn drain(&self, producer_id: i64, mut task: Task) {
         loop {
-            work();
+            task();
             let mut producers = self.producers.lock();
             let Some(queue) = producers.get_mut(&producer_id) else { return };
-            if !queue.over {
-                queue.within = false;
+            if !queue.completed {
+                queue.running = false;
                 return;
             }
             match next(&mut producers, producer_id) {
-                Some(following) => work = following,
+                Some(following) => task = following,
                 None => return,
             }
         }
     }
 }
 
-fn next(producers: &mut HashMap<i64, Queue>, producer_id: i64) -> Option<Work> {
+fn next(producers: &mut HashMap<i64, Queue>, producer_id: i64) -> Option<Task> {
     let queue = producers.get_mut(&producer_id)?;
-    (queue.within, queue.over) = (true, false);
+    (queue.running, queue.completed) = (true, false);
     let next = queue.waiting.pop_front();
     if next.is_none() {
         producers.remove(&producer_id);
@@ -81,5 +81,5 @@ fn next(producers: &mut HashMap<i64, Queue>, producer_id: i64) -> Option<Work> {
 }
 
 #[cfg(test)]
-#[path = "turns_tests.rs"]
+#[path = "producer_queue_tests.rs"]
 mod tests;

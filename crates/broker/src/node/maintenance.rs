@@ -12,11 +12,11 @@ use super::apply::Checkpoints;
 use super::metadata_log;
 use crate::config::BrokerConfig;
 use crate::limits::{DELETIONS_PER_ROUND_MAX, MOVE_RETRY_MS, OPEN_RETRY_MS, log_threads};
-use crate::shard::Shard;
+use crate::partition::Partition;
 
 /// What housekeeping remembers.
 #[derive(Default)]
-pub(super) struct House {
+pub(super) struct Maintenance {
     pub(super) checkpoints: Checkpoints,
     /// Which of the log directories a partition lives in.
     pub(super) homes: HashMap<TopicPartition, usize>,
@@ -35,9 +35,9 @@ pub(super) struct House {
     written_high_watermarks: Vec<BTreeMap<TopicPartition, i64>>,
 }
 
-impl House {
-    /// Nothing of it is due at once: a node that starts has better things to do.
-    pub(super) fn begin(&mut self, config: &BrokerConfig, snapshot_end: i64, now: i64) {
+impl Maintenance {
+    /// Schedules the first run of each task one interval after startup.
+    pub(super) fn schedule(&mut self, config: &BrokerConfig, snapshot_end: i64, now: i64) {
         self.snapshot_end = snapshot_end;
         self.next_snapshot = now + config.settings.long("metadata.log.max.snapshot.interval.ms").max(1);
         self.next_retention = now + config.settings.long("log.initial.task.delay.ms");
@@ -49,11 +49,11 @@ impl House {
 
 impl Node {
     /// Does what is due of the housekeeping, and says when it is to be called again.
-    pub fn keep_house(&self, now: i64) -> i64 {
+    pub fn run_maintenance(&self, now: i64) -> i64 {
         self.make_moves(now);
         self.open_refused(now);
         let (retention, high_watermarks, recovery_points, log_starts) = {
-            let mut house = self.house.lock();
+            let mut maintenance = self.maintenance.lock();
             let due = |next: &mut i64, interval: i64| {
                 let due = *next <= now;
                 if due {
@@ -62,19 +62,19 @@ impl Node {
                 due
             };
             (
-                due(&mut house.next_retention, self.config.retention_check_interval_ms),
-                due(&mut house.next_high_watermarks, self.config.high_watermark_checkpoint_interval_ms),
-                due(&mut house.next_recovery_points, self.config.flush_checkpoint_interval_ms),
-                due(&mut house.next_log_starts, self.config.log_start_checkpoint_interval_ms),
+                due(&mut maintenance.next_retention, self.config.retention_check_interval_ms),
+                due(&mut maintenance.next_high_watermarks, self.config.high_watermark_checkpoint_interval_ms),
+                due(&mut maintenance.next_recovery_points, self.config.flush_checkpoint_interval_ms),
+                due(&mut maintenance.next_log_starts, self.config.log_start_checkpoint_interval_ms),
             )
         };
         if retention {
             self.apply_retention(now);
         }
         if recovery_points {
-            // What waits for no disk, and what waited for the journal only.
-            for shard in self.snapshot().shards().filter(|shard| !self.config.fsync || shard.is_journaled()) {
-                shard.sync(&|| now);
+            // Partitions with `andiron.fsync=false`, and those whose newest records are durable only in the journal.
+            for partition in self.snapshot().partitions().filter(|partition| !self.config.fsync || partition.is_journaled()) {
+                partition.sync(&|| now);
             }
             self.write_recovery_points();
         }
@@ -86,37 +86,37 @@ impl Node {
         }
         self.snapshot_metadata(now);
         self.remove_deleted(now);
-        let house = self.house.lock();
-        let checkpoints = house.next_high_watermarks.min(house.next_recovery_points).min(house.next_log_starts);
-        let mut next = house.next_retention.min(checkpoints);
-        if !house.moves.is_empty() {
+        let maintenance = self.maintenance.lock();
+        let checkpoints = maintenance.next_high_watermarks.min(maintenance.next_recovery_points).min(maintenance.next_log_starts);
+        let mut next = maintenance.next_retention.min(checkpoints);
+        if !maintenance.moves.is_empty() {
             next = next.min(now + MOVE_RETRY_MS);
         }
         if self.unopened.lock().is_some() {
             next = next.min(now + OPEN_RETRY_MS);
         }
-        next = house.deleted_dirs.iter().map(|(at, _)| *at).min().map_or(next, |at| next.min(at));
-        house.deleted_files.iter().map(|files| files.remove_at).min().map_or(next, |at| next.min(at))
+        next = maintenance.deleted_dirs.iter().map(|(at, _)| *at).min().map_or(next, |at| next.min(at));
+        maintenance.deleted_files.iter().map(|files| files.remove_at).min().map_or(next, |at| next.min(at))
     }
 
     /// Writes a snapshot of the metadata when the log has grown enough since the last one, or enough time has passed.
     fn snapshot_metadata(&self, now: i64) {
         let image = self.snapshot().image.clone();
-        let bytes = self.metadata_shard.size();
+        let bytes = self.metadata_partition.size();
         {
-            let house = self.house.lock();
+            let maintenance = self.maintenance.lock();
             let grown = u64::try_from(self.config.settings.long("metadata.log.max.record.bytes.between.snapshots"))
-                .is_ok_and(|max| bytes.saturating_sub(house.snapshot_at_bytes) >= max);
-            if image.offset() < house.snapshot_end || !(grown || now >= house.next_snapshot) {
+                .is_ok_and(|max| bytes.saturating_sub(maintenance.snapshot_at_bytes) >= max);
+            if image.offset() < maintenance.snapshot_end || !(grown || now >= maintenance.next_snapshot) {
                 return;
             }
         }
         let written = metadata_log::write_snapshot(&self.metadata_dir, &image, self.voters.as_deref(), now);
-        let mut house = self.house.lock();
-        house.next_snapshot = now + self.config.settings.long("metadata.log.max.snapshot.interval.ms").max(1);
-        house.snapshot_at_bytes = bytes;
+        let mut maintenance = self.maintenance.lock();
+        maintenance.next_snapshot = now + self.config.settings.long("metadata.log.max.snapshot.interval.ms").max(1);
+        maintenance.snapshot_at_bytes = bytes;
         match written {
-            Ok(end) => house.snapshot_end = end,
+            Ok(end) => maintenance.snapshot_end = end,
             // Tried again when the log has grown.
             Err(_) if self.metadata_dir.free_space().is_full() => {}
             Err(error) => tracing::error!(%error, "cannot write a snapshot of the metadata"),
@@ -126,10 +126,10 @@ impl Node {
     fn apply_retention(&self, now: i64) {
         let mut moved = false;
         let cleaned_elsewhere = self.cleaner_threads() > 0;
-        for shard in self.snapshot().shards() {
+        for partition in self.snapshot().partitions() {
             // Compacted logs are the cleaner's, which never is at work on one while it does this.
-            if !(cleaned_elsewhere && shard.is_compacted()) {
-                moved |= self.apply_retention_to(shard, now);
+            if !(cleaned_elsewhere && partition.is_compacted()) {
+                moved |= self.apply_retention_to(partition, now);
             }
         }
         if moved {
@@ -139,8 +139,8 @@ impl Node {
     }
 
     /// Retention of one log; true when something went.
-    pub(crate) fn apply_retention_to(&self, shard: &Shard, now: i64) -> bool {
-        match shard.keep_house(now) {
+    pub(crate) fn apply_retention_to(&self, partition: &Partition, now: i64) -> bool {
+        match partition.apply_retention(now) {
             Ok(None) => false,
             Ok(Some(files)) => {
                 self.remove_files_later(files);
@@ -148,7 +148,7 @@ impl Node {
             }
             Err(error) if error.is_no_space() => false,
             Err(error) => {
-                tracing::error!(topic = %shard.topic, partition = shard.partition, %error, "retention failed");
+                tracing::error!(topic = %partition.topic, partition = partition.index, %error, "retention failed");
                 false
             }
         }
@@ -156,12 +156,12 @@ impl Node {
 
     /// The files are removed when their delay is over.
     pub(crate) fn remove_files_later(&self, files: DeletedFiles) {
-        self.house.lock().deleted_files.push(files);
+        self.maintenance.lock().deleted_files.push(files);
     }
 
     /// Which log directory a partition lives in.
     pub(crate) fn home_of(&self, partition: &TopicPartition) -> Option<usize> {
-        self.house.lock().homes.get(partition).copied()
+        self.maintenance.lock().homes.get(partition).copied()
     }
 
     /// Writes `cleaner-offset-checkpoint` of a log directory.
@@ -173,15 +173,15 @@ impl Node {
 
     fn remove_deleted(&self, now: i64) {
         let (dirs, files) = {
-            let mut house = self.house.lock();
+            let mut maintenance = self.maintenance.lock();
             let (mut due, mut later): (Vec<_>, Vec<_>) =
-                std::mem::take(&mut house.deleted_dirs).into_iter().partition(|(at, _)| *at <= now);
+                std::mem::take(&mut maintenance.deleted_dirs).into_iter().partition(|(at, _)| *at <= now);
             // A few at a time: between them the node may be asked to stop.
             later.extend(due.split_off(due.len().min(DELETIONS_PER_ROUND_MAX)));
-            house.deleted_dirs = later;
+            maintenance.deleted_dirs = later;
             let (files, later) =
-                std::mem::take(&mut house.deleted_files).into_iter().partition(|files| files.remove_at <= now);
-            house.deleted_files = later;
+                std::mem::take(&mut maintenance.deleted_files).into_iter().partition(|files| files.remove_at <= now);
+            maintenance.deleted_files = later;
             let files: Vec<DeletedFiles> = files;
             (due, files)
         };
@@ -201,12 +201,12 @@ impl Node {
     fn by_dir(&self, of: impl Fn((i64, i64, i64)) -> i64, with_metadata: bool) -> Vec<BTreeMap<TopicPartition, i64>> {
         let mut all = vec![BTreeMap::new(); self.dirs.len()];
         let snapshot = self.snapshot();
-        let house = self.house.lock();
-        let metadata = with_metadata.then_some(&self.metadata_shard);
-        for shard in snapshot.shards().chain(metadata) {
-            let name = TopicPartition::new(&shard.topic, shard.partition);
-            let at = house.homes.get(&name).copied().unwrap_or(0);
-            if let (Some(offsets), Some(checkpoint)) = (all.get_mut(at), shard.checkpoint()) {
+        let maintenance = self.maintenance.lock();
+        let metadata = with_metadata.then_some(&self.metadata_partition);
+        for partition in snapshot.partitions().chain(metadata) {
+            let name = TopicPartition::new(&partition.topic, partition.index);
+            let at = maintenance.homes.get(&name).copied().unwrap_or(0);
+            if let (Some(offsets), Some(checkpoint)) = (all.get_mut(at), partition.checkpoint()) {
                 offsets.insert(name, of(checkpoint));
             }
         }
@@ -216,8 +216,8 @@ impl Node {
     /// Forgets what the checkpoints say of partitions that have no directory any more: those of deleted topics, and those set
     /// aside. A topic of the same name may come.
     pub(super) fn forget_the_gone(&self) {
-        let mut house = self.house.lock();
-        let House { checkpoints, homes, .. } = &mut *house;
+        let mut maintenance = self.maintenance.lock();
+        let Maintenance { checkpoints, homes, .. } = &mut *maintenance;
         for (at, dir) in self.dirs.iter().enumerate() {
             let here = |name: &TopicPartition| homes.get(name) == Some(&at);
             let whole = forget(dir.recovery_points(), here, |left| dir.write_recovery_points(left))
@@ -240,7 +240,7 @@ impl Node {
         if self.write_recovery_points() & self.write_log_starts() & self.write_high_watermarks() {
             return;
         }
-        self.house.lock().written_high_watermarks.clear();
+        self.maintenance.lock().written_high_watermarks.clear();
         for dir in &self.dirs {
             warn(dir.remove_checkpoints(), "the checkpoints");
         }
@@ -265,7 +265,7 @@ impl Node {
 
     fn write_high_watermarks(&self) -> bool {
         let all = self.by_dir(|(_, high_watermark, _)| high_watermark, false);
-        if self.house.lock().written_high_watermarks == all {
+        if self.maintenance.lock().written_high_watermarks == all {
             return true;
         }
         let write = |(dir, offsets): (&Arc<LogDir>, _)| {
@@ -273,7 +273,7 @@ impl Node {
         };
         let written = self.dirs.iter().zip(&all).map(write).fold(true, |all, one| all & one);
         if written {
-            self.house.lock().written_high_watermarks = all;
+            self.maintenance.lock().written_high_watermarks = all;
         }
         written
     }
@@ -283,12 +283,12 @@ impl Node {
     pub fn close(&self, now: i64) {
         self.leave_cluster(now);
         let snapshot = self.snapshot();
-        let shards: Vec<&Arc<Shard>> = snapshot.shards().chain([&self.metadata_shard]).collect();
-        let threads = log_threads(shards.len());
+        let partitions: Vec<&Arc<Partition>> = snapshot.partitions().chain([&self.metadata_partition]).collect();
+        let threads = log_threads(partitions.len());
         let whole = std::thread::scope(|scope| {
-            let failed = |some: &[&Arc<Shard>]| some.iter().filter(|shard| !close(shard, now)).count();
+            let failed = |some: &[&Arc<Partition>]| some.iter().filter(|partition| !close(partition, now)).count();
             let workers: Vec<_> =
-                shards.chunks(shards.len().div_ceil(threads)).map(|some| scope.spawn(move || failed(some))).collect();
+                partitions.chunks(partitions.len().div_ceil(threads)).map(|some| scope.spawn(move || failed(some))).collect();
             workers.into_iter().map(|worker| worker.join().unwrap_or(1)).sum::<usize>() == 0
         });
         self.write_recovery_points();
@@ -307,14 +307,14 @@ impl Node {
     }
 }
 
-fn close(shard: &Arc<Shard>, now: i64) -> bool {
-    shard.sync(&|| now);
-    match shard.close() {
+fn close(partition: &Arc<Partition>, now: i64) -> bool {
+    partition.sync(&|| now);
+    match partition.close() {
         Ok(()) => true,
         // The next start reads it again.
         Err(error) if error.is_no_space() => false,
         Err(error) => {
-            tracing::error!(topic = %shard.topic, partition = shard.partition, %error, "cannot close the log");
+            tracing::error!(topic = %partition.topic, partition = partition.index, %error, "cannot close the log");
             false
         }
     }
