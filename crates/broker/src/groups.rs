@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use andiron_protocol::topic::{OFFSETS_TOPIC};
 use andiron_coordinator::routing::partition_for;
 use andiron_coordinator::{
     Call as GroupCall, EndOfTransaction, GroupConfig, GroupCoordinator, Record, Request, RequestContext, Response,
@@ -17,9 +18,6 @@ use crate::handlers::Call;
 use crate::machine_runtime::{MachineRuntime, MachineRuntimes, Waiter, batch, read_log};
 use crate::node::Node;
 use crate::partition::Partition;
-
-/// The topic of committed offsets.
-pub(crate) const OFFSETS_TOPIC: &str = "__consumer_offsets";
 
 /// What a coordinator said, or why it could not be asked.
 pub(crate) type CoordinatorResult = Result<Response, ErrorCode>;
@@ -43,7 +41,7 @@ pub(crate) fn call(call: &Call<'_>, request: Request) -> GroupCall {
 
 /// Asks one coordinator.
 pub(crate) fn submit_to(coordinator: &Coordinator, of: &Call<'_>, request: Request, waiter: Waiter<Response>) {
-    coordinator.submit(of.now, call(of, request), waiter);
+    coordinator.submit(of.now, call(of, request), TransactionProof::None, waiter);
     of.node.alarm_before(coordinator.next_deadline());
 }
 
@@ -141,7 +139,7 @@ pub(crate) fn submit_in_transaction(
     waiter: Waiter<Response>,
 ) {
     match node.coordinators().get(partition) {
-        Some(coordinator) => coordinator.submit_in_transaction(now, call, proof, waiter),
+        Some(coordinator) => coordinator.submit(now, call, proof, waiter),
         None => waiter(Err(ErrorCode::NotCoordinator)),
     }
 }

@@ -58,7 +58,6 @@ use crate::quotas::{Flow, Quotas};
 use crate::session::{ListenerType, Session};
 use crate::topics::MetadataCache;
 
-pub(crate) use fetch::DelayedFetch;
 
 /// Why a request is not even answered: its connection is closed, with a log line that says this.
 #[derive(Debug, thiserror::Error)]

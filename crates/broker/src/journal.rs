@@ -1,30 +1,42 @@
 //! The journal of a log directory and whose records are in it: what a round of syncs makes durable with one fdatasync, and
 //! whom it waits for before a file of the journal is written again.
 
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
+use andiron_protocol::Uuid;
 use andiron_storage::disk::is_no_space;
 use andiron_storage::{Journal, JournalRecovery, LogDir, LogDirError, Tail};
 use parking_lot::Mutex;
 
 use crate::config::BrokerConfig;
-use crate::partition::Partition;
-use crate::topics::MetadataCache;
 
-/// The journals of a node's log directories, by their places.
-pub(crate) struct Journals {
-    dirs: Vec<DirState>,
+/// A log whose tail can be made durable in the journal.
+pub(crate) trait JournaledLog {
+    fn journal_mark(&self) -> &JournalMark;
+    /// Records that the tail is durable in the journal.
+    fn journaled(&self, tail: &Tail);
+    /// Whether the log failed. A deleted log did not.
+    fn is_offline(&self) -> bool;
 }
 
-struct DirState {
+/// The number of the journal file that last took records of a log.
+#[derive(Default)]
+pub(crate) struct JournalMark(AtomicU64);
+
+/// The journals of a node's log directories, by their places.
+pub(crate) struct Journals<L> {
+    dirs: Vec<DirState<L>>,
+}
+
+struct DirState<L> {
     /// None where nothing waits for the disk, or no journal is wanted.
-    written: Option<Arc<DirJournal>>,
+    written: Option<Arc<DirJournal<L>>>,
     journal_recovery: Mutex<Option<Arc<JournalRecovery>>>,
 }
 
-impl Journals {
-    pub(crate) fn open(config: &BrokerConfig, dirs: &[Arc<LogDir>]) -> Result<Journals, LogDirError> {
+impl<L: JournaledLog> Journals<L> {
+    pub(crate) fn open(config: &BrokerConfig, dirs: &[Arc<LogDir>]) -> Result<Self, LogDirError> {
         let bytes = u64::try_from(config.settings.long("andiron.journal.bytes")).unwrap_or(0);
         let open = |(place, dir): (u32, &Arc<LogDir>)| {
             let opened = Journal::open(Arc::clone(dir.disk()), dir.path(), bytes, dir.was_clean());
@@ -38,18 +50,16 @@ impl Journals {
     }
 
     /// The journal for a log in a directory, and what the run before has left in one.
-    pub(crate) fn of(&self, dir: usize) -> (Option<Arc<DirJournal>>, Option<Arc<JournalRecovery>>) {
+    pub(crate) fn of(&self, dir: usize) -> (Option<Arc<DirJournal<L>>>, Option<Arc<JournalRecovery>>) {
         self.dirs.get(dir).map_or((None, None), |dir| (dir.written.clone(), dir.journal_recovery.lock().clone()))
     }
 
     /// The logs of the first image have been opened: what the run before has left is done with, unless one that may need it
     /// could not be.
-    pub(crate) fn finish_recovery(&self, snapshot: &MetadataCache) {
+    pub(crate) fn finish_recovery(&self, is_recovered: impl Fn(Uuid, i32) -> bool) {
         for dir in &self.dirs {
             let Some(journal_recovery) = dir.journal_recovery.lock().take() else { continue };
-            let is_done =
-                |(id, partition)| snapshot.by_id.get(&id).is_none_or(|topic| topic.partition(partition).is_some());
-            if !journal_recovery.logs().all(is_done) {
+            if !journal_recovery.logs().all(|(topic_id, index)| is_recovered(topic_id, index)) {
                 tracing::warn!("the journal of the run before stays: a log whose records it may have is not open");
             } else if let Err(error) = journal_recovery.remove() {
                 tracing::warn!(%error, "cannot remove the journal of the run before");
@@ -68,25 +78,25 @@ impl Journals {
 }
 
 /// The journal of a log directory.
-pub(crate) struct DirJournal {
-    state: Mutex<State>,
+pub(crate) struct DirJournal<L> {
+    state: Mutex<State<L>>,
 }
 
-struct State {
+struct State<L> {
     /// None after an error, or when the directory has been closed.
     journal: Option<Journal>,
     /// Those that have records in the file that is written.
-    current: Vec<Weak<Partition>>,
+    current: Vec<Weak<L>>,
     /// Those that had records in the one before.
-    previous: Vec<Weak<Partition>>,
+    previous: Vec<Weak<L>>,
     /// Counts the files; a partition notes in which it is listed. No two journals count the same numbers, as a partition may move from
     /// one's directory to the other's.
     file: u64,
 }
 
-impl DirJournal {
+impl<L: JournaledLog> DirJournal<L> {
     /// `place` is that of the directory among the node's.
-    pub(crate) fn new(journal: Journal, place: u32) -> Arc<DirJournal> {
+    pub(crate) fn new(journal: Journal, place: u32) -> Arc<DirJournal<L>> {
         let file = (u64::from(place) << 32) + 1;
         let state = State { journal: Some(journal), current: Vec::new(), previous: Vec::new(), file };
         Arc::new(DirJournal { state: Mutex::new(state) })
@@ -97,15 +107,15 @@ impl DirJournal {
     /// themselves.
     pub(crate) fn commit(
         &self,
-        tails: Vec<(Arc<Partition>, Tail)>,
-        settle: &dyn Fn(Vec<Arc<Partition>>),
+        tails: Vec<(Arc<L>, Tail)>,
+        settle: &dyn Fn(Vec<Arc<L>>),
         settled: &dyn Fn(),
-    ) -> Vec<Arc<Partition>> {
+    ) -> Vec<Arc<L>> {
         let mut state = self.state.lock();
         let State { journal: place, current, previous, file } = &mut *state;
         let Some(journal) = place.as_mut() else { return tails.into_iter().map(|(partition, _)| partition).collect() };
         let mut alone = Vec::new();
-        let mut taken: Vec<(Arc<Partition>, Tail)> = Vec::with_capacity(tails.len());
+        let mut taken: Vec<(Arc<L>, Tail)> = Vec::with_capacity(tails.len());
         let bytes = tails.iter().map(|(_, tail)| tail.bytes()).sum();
         let mut written = Ok(());
         if journal.is_full(tails.len(), bytes) {
@@ -143,7 +153,7 @@ impl DirJournal {
             return alone;
         }
         for (partition, tail) in taken {
-            if partition.journal_file.swap(*file, Ordering::Relaxed) != *file {
+            if partition.journal_mark().0.swap(*file, Ordering::Relaxed) != *file {
                 current.push(Arc::downgrade(&partition));
             }
             partition.journaled(&tail);

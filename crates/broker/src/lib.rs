@@ -2,7 +2,10 @@
 //! socket and reads no clock; the caller supplies requests, threads and the time.
 
 mod response;
+mod alarm;
 mod authorize;
+mod auto_topics;
+mod producer_ids;
 mod cleaner;
 pub mod config;
 mod connections;

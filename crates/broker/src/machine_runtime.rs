@@ -235,13 +235,9 @@ where
         Ok(())
     }
 
-    /// Asks the machine. `waiter` is called once, perhaps before this returns, perhaps much later on another thread.
-    pub(crate) fn submit(&self, now: i64, request: M::Request, waiter: Waiter<M::Response>) {
-        self.submit_in_transaction(now, request, TransactionProof::None, waiter);
-    }
-
-    /// As `submit`, with what is known of the transaction that the records belong to.
-    pub(crate) fn submit_in_transaction(
+    /// Submits a request; `proof` shows that its records belong to a transaction, if they do. `waiter` is called exactly
+    /// once, either before this returns or later on another thread.
+    pub(crate) fn submit(
         &self,
         now: i64,
         request: M::Request,

@@ -7,7 +7,6 @@ mod maintenance;
 mod metadata_log;
 mod open;
 
-use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{Arc, Weak};
@@ -20,19 +19,18 @@ use parking_lot::{Condvar, Mutex};
 use andiron_metadata::config::Effective;
 use andiron_metadata::controller::{self, Controller};
 use andiron_metadata::image::Image;
-use andiron_protocol::kafka::protocol::StrBytes;
-use andiron_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use andiron_protocol::messages::{AllocateProducerIdsRequest, BrokerId, CreateTopicsRequest, TopicName};
-use andiron_protocol::{ErrorCode, KafkaUuid as _, Uuid};
+use andiron_protocol::{ErrorCode, Uuid};
 use andiron_replication::quorum::Voter;
-use andiron_storage::{Disk, LogDir, LogError};
+use andiron_storage::{Disk, LogDir, LogError, TransactionProof};
 
+use crate::producer_ids::ProducerIdManager;
+use crate::alarm::Alarm;
 use crate::response::Reply;
 use crate::cleaner::Cleaners;
 use crate::config::BrokerConfig;
 use crate::connections::{Admission, Connections};
 use crate::fetch_session::FetchSessions;
-use crate::groups::{self, OFFSETS_TOPIC};
+use crate::groups;
 use crate::handlers::{self, Refusal};
 use crate::machine_runtime::{MachineRuntime, Waiter};
 use crate::journal::Journals;
@@ -45,7 +43,7 @@ use crate::partition::Partition;
 use crate::sync::SyncQueue;
 use crate::topics::MetadataCache;
 use crate::transactions::producer_queue::ProducerQueue;
-use crate::transactions::{self, STATE_TOPIC};
+use crate::transactions;
 
 pub(crate) use metadata_log::TOPIC as METADATA_TOPIC;
 pub use open::NodeError;
@@ -68,12 +66,6 @@ pub(crate) struct Quorum {
     pub(crate) voters: Vec<(i32, Uuid)>,
 }
 
-/// How many replicas the schema registry's topic has where there are as many brokers: as with Confluent's.
-const SCHEMAS_REPLICATION_FACTOR: i16 = 3;
-
-/// What happens when topics that were missing are there, or why they are not.
-pub(crate) type CreationCallback = Box<dyn FnOnce(BTreeMap<String, ErrorCode>) + Send>;
-
 /// A node.
 pub struct Node {
     /// Weak self-reference for callbacks.
@@ -83,8 +75,8 @@ pub struct Node {
     dirs: Vec<Arc<LogDir>>,
     snapshot: ArcSwap<MetadataCache>,
     applying: Mutex<()>,
-    syncs: Arc<SyncQueue>,
-    journals: Journals,
+    syncs: Arc<SyncQueue<Partition>>,
+    journals: Journals<Partition>,
     purgatory: Purgatory,
     fetch_sessions: FetchSessions,
     coordinators: groups::Coordinators,
@@ -100,7 +92,7 @@ pub struct Node {
     /// The voters of the quorum, where its log names them.
     voters: Option<Vec<Voter>>,
     controller: std::sync::OnceLock<Arc<MachineRuntime<Controller>>>,
-    producer_ids: Mutex<ProducerIds>,
+    producer_ids: ProducerIdManager,
     broker_epoch: AtomicI64,
     /// The time of the last call that brought one, for work that is started without.
     clock: AtomicI64,
@@ -113,22 +105,6 @@ pub struct Node {
     /// Why a log could not be opened, where it may be possible when there is space.
     unopened: Mutex<Option<LogError>>,
     cleaners: Cleaners,
-}
-
-/// The current block of producer ids, and the requests waiting for the next block.
-#[derive(Default)]
-struct ProducerIds {
-    next: i64,
-    end: i64,
-    asking: bool,
-    waiting: Vec<Waiter<i64>>,
-}
-
-/// Wakes the thread that waits for deadlines.
-#[derive(Default)]
-struct Alarm {
-    sleeping_until: Mutex<i64>,
-    earlier: Condvar,
 }
 
 impl Node {
@@ -145,7 +121,7 @@ impl Node {
     /// Takes one request of a connection, in the order they came. The answer goes to `reply`, now or later; an error
     /// means that there will be none and that the connection is to be closed.
     pub fn handle(self: &Arc<Self>, session: &Session, frame: Bytes, now: i64, reply: Reply) -> Result<(), Refusal> {
-        if self.draining.load(Ordering::Acquire) {
+        if self.is_draining() {
             return Err(Refusal::Stopping);
         }
         self.clock.fetch_max(now, Ordering::Relaxed);
@@ -189,30 +165,22 @@ impl Node {
         self.purgatory.expire(now);
         self.coordinators.deadline(now);
         self.transactions.deadline(now);
-        let mut sleeping_until = self.alarm.sleeping_until.lock();
-        let deadlines =
-            [self.purgatory.next_deadline(), self.coordinators.next_deadline(), self.transactions.next_deadline()];
-        let next = deadlines.into_iter().flatten().min().unwrap_or(i64::MAX);
-        *sleeping_until = next;
-        next
+        self.alarm.set(|| {
+            let deadlines = [self.purgatory.next_deadline(), self.coordinators.next_deadline(), self.transactions.next_deadline()];
+            deadlines.into_iter().flatten().min().unwrap_or(i64::MAX)
+        })
     }
 
-    /// Sleeps until something is due earlier than the last `tick` said, or `longest` has passed.
+    /// Sleeps until a deadline is added that is earlier than the last `tick` returned, or `longest` has passed.
     pub fn sleep_until_alarm(&self, longest: Duration) {
-        let mut sleeping_until = self.alarm.sleeping_until.lock();
-        if *sleeping_until == i64::MIN || !self.is_running() {
-            return;
+        if self.is_running() {
+            self.alarm.sleep(longest);
         }
-        self.alarm.earlier.wait_for(&mut sleeping_until, longest);
     }
 
-    /// Something is due at `deadline`: wakes the sleeper if that is earlier than it thinks.
+    /// Wakes the timer thread if it would sleep past `deadline`.
     pub(crate) fn alarm_before(&self, deadline: i64) {
-        let mut sleeping_until = self.alarm.sleeping_until.lock();
-        if deadline < *sleeping_until {
-            *sleeping_until = i64::MIN;
-            self.alarm.earlier.notify_all();
-        }
+        self.alarm.wake_before(deadline);
     }
 
     /// Runs fdatasync for partitions until the node stops; to be called on threads of its own.
@@ -246,7 +214,7 @@ impl Node {
     }
 
     /// No more requests; everything that waits is answered with what there is.
-    pub fn drain(&self, _now: i64) {
+    pub fn drain(&self) {
         self.draining.store(true, Ordering::Release);
         self.coordinators.abandon();
         self.transactions.abandon();
@@ -258,9 +226,21 @@ impl Node {
     pub fn stop(&self) {
         self.running.store(false, Ordering::Release);
         self.syncs.stop();
-        self.alarm.earlier.notify_all();
+        self.alarm.wake();
         *self.stopped.lock() = true;
         self.stopping.notify_all();
+    }
+
+    pub(crate) fn is_draining(&self) -> bool {
+        self.draining.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn broker_epoch(&self) -> i64 {
+        self.broker_epoch.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn producer_ids(&self) -> &ProducerIdManager {
+        &self.producer_ids
     }
 
     pub(crate) fn quotas(&self) -> &Quotas {
@@ -366,170 +346,8 @@ impl Node {
     /// Asks the controller.
     pub(crate) fn submit_to_controller(&self, now: i64, request: controller::Request, waiter: Waiter<controller::Response>) {
         match self.controller.get() {
-            Some(controller) => controller.submit(now, request, waiter),
+            Some(controller) => controller.submit(now, request, TransactionProof::None, waiter),
             None => waiter(Err(ErrorCode::NotController)),
-        }
-    }
-
-    /// Creates topics with the broker's defaults, then calls `then` with the errors by topic.
-    pub(crate) fn create_automatically(&self, names: Vec<String>, now: i64, then: CreationCallback) {
-        let ids = names.iter().map(|_| Uuid::random()).collect();
-        let topics = names.iter().map(|name| self.automatic_topic(name)).collect();
-        let request = CreateTopicsRequest::default().with_topics(topics).with_timeout_ms(30_000);
-        let waiter: Waiter<controller::Response> = Box::new(move |answered| {
-            let mut errors = BTreeMap::new();
-            match answered {
-                Ok(controller::Response::CreateTopics(answer)) => {
-                    for topic in answer.topics {
-                        let error = ErrorCode::from_code(topic.error_code).unwrap_or(ErrorCode::UnknownServerError);
-                        // A concurrent request may have created the topic.
-                        if !matches!(error, ErrorCode::None | ErrorCode::TopicAlreadyExists) {
-                            errors.insert(topic.name.to_string(), error);
-                        }
-                    }
-                }
-                Ok(_) => tracing::error!("unexpected response type from the controller"),
-                Err(error) => errors.extend(names.into_iter().map(|name| (name, error))),
-            }
-            then(errors);
-        });
-        self.submit_to_controller(now, controller::Request::CreateTopics { request, ids }, waiter);
-    }
-
-    fn automatic_topic(&self, name: &str) -> CreatableTopic {
-        let topic = CreatableTopic::default()
-            .with_name(TopicName(StrBytes::from_string(name.to_owned())))
-            .with_num_partitions(-1)
-            .with_replication_factor(-1);
-        let config = |name: &'static str, value: String| {
-            CreatableTopicConfig::default()
-                .with_name(StrBytes::from_static_str(name))
-                .with_value(Some(StrBytes::from_string(value)))
-        };
-        let factor = |key: &str| i16::try_from(self.config.settings.int(key)).unwrap_or(1);
-        match name {
-            OFFSETS_TOPIC => topic
-                .with_num_partitions(self.config.settings.int("offsets.topic.num.partitions"))
-                .with_replication_factor(factor("offsets.topic.replication.factor"))
-                .with_configs(vec![
-                    config("cleanup.policy", "compact".to_owned()),
-                    config("compression.type", "producer".to_owned()),
-                    config("segment.bytes", self.config.settings.int("offsets.topic.segment.bytes").to_string()),
-                ]),
-            STATE_TOPIC => topic
-                .with_num_partitions(self.config.settings.int("transaction.state.log.num.partitions"))
-                .with_replication_factor(factor("transaction.state.log.replication.factor"))
-                .with_configs(vec![
-                    config("cleanup.policy", "compact".to_owned()),
-                    config("compression.type", "uncompressed".to_owned()),
-                    config(
-                        "min.insync.replicas",
-                        self.config.settings.int("transaction.state.log.min.isr").to_string(),
-                    ),
-                    config(
-                        "segment.bytes",
-                        self.config.settings.int("transaction.state.log.segment.bytes").to_string(),
-                    ),
-                    config("unclean.leader.election.enable", "false".to_owned()),
-                ]),
-            andiron_registry::TOPIC => {
-                let brokers = i16::try_from(self.snapshot().image.brokers().count()).unwrap_or(i16::MAX);
-                topic
-                    .with_num_partitions(1)
-                    .with_replication_factor(brokers.clamp(1, SCHEMAS_REPLICATION_FACTOR))
-                    .with_configs(vec![config("cleanup.policy", "compact".to_owned())])
-            }
-            _ => topic,
-        }
-    }
-
-    /// Has one of the topics created in which coordinators keep their state, if it is missing, and then goes on with `then`.
-    pub(crate) fn ensure_internal_topic(
-        &self,
-        name: &'static str,
-        now: i64,
-        then: impl FnOnce(Result<(), ErrorCode>) + Send + 'static,
-    ) {
-        if self.partition_count(name).is_some() {
-            then(Ok(()));
-        } else {
-            self.create_internal_topic(name, now, Box::new(then));
-        }
-    }
-
-    /// Creates one of the topics in which coordinators keep their state.
-    fn create_internal_topic(&self, name: &'static str, now: i64, then: Box<dyn FnOnce(Result<(), ErrorCode>) + Send>) {
-        let created: CreationCallback = Box::new(move |errors| match errors.get(name) {
-            None => then(Ok(())),
-            Some(error) => {
-                // A log that cannot be written has said so itself.
-                if *error != ErrorCode::KafkaStorageError {
-                    tracing::error!(topic = name, %error, "cannot create an internal topic");
-                }
-                then(Err(ErrorCode::CoordinatorNotAvailable));
-            }
-        });
-        self.create_automatically(vec![name.to_owned()], now, created);
-    }
-
-    /// An id for a producer.
-    pub(crate) fn next_producer_id(self: &Arc<Self>, now: i64, waiter: Waiter<i64>) {
-        let mut ids = self.producer_ids.lock();
-        if ids.next < ids.end {
-            let id = ids.next;
-            ids.next += 1;
-            drop(ids);
-            waiter(Ok(id));
-            return;
-        }
-        ids.waiting.push(waiter);
-        if std::mem::replace(&mut ids.asking, true) {
-            return;
-        }
-        drop(ids);
-        let request = AllocateProducerIdsRequest::default()
-            .with_broker_id(BrokerId(self.config.node_id))
-            .with_broker_epoch(self.broker_epoch.load(Ordering::Acquire));
-        let node = Arc::clone(self);
-        let answered: Waiter<controller::Response> = Box::new(move |answered| {
-            let block = match answered {
-                Ok(controller::Response::AllocateProducerIds(answer)) => {
-                    match ErrorCode::from_code(answer.error_code).unwrap_or(ErrorCode::UnknownServerError) {
-                        ErrorCode::None => Ok((answer.producer_id_start.0, answer.producer_id_len)),
-                        error => Err(error),
-                    }
-                }
-                Ok(_) => Err(ErrorCode::UnknownServerError),
-                Err(error) => Err(error),
-            };
-            node.take_producer_ids(block);
-        });
-        self.submit_to_controller(now, controller::Request::AllocateProducerIds(request), answered);
-    }
-
-    fn take_producer_ids(&self, block: Result<(i64, i32), ErrorCode>) {
-        let mut ids = self.producer_ids.lock();
-        ids.asking = false;
-        let waiting = std::mem::take(&mut ids.waiting);
-        let mut given = Vec::with_capacity(waiting.len());
-        if let Ok((start, len)) = block {
-            ids.next = start;
-            ids.end = start + i64::from(len);
-        }
-        for waiter in waiting {
-            let id = match block {
-                Err(error) => Err(error),
-                Ok(_) if ids.next < ids.end => {
-                    ids.next += 1;
-                    Ok(ids.next - 1)
-                }
-                Ok(_) => Err(ErrorCode::CoordinatorLoadInProgress),
-            };
-            given.push((waiter, id));
-        }
-        drop(ids);
-        for (waiter, id) in given {
-            waiter(id);
         }
     }
 

@@ -1,7 +1,7 @@
 //! One partition: its log and its place in replication, stepped together under one lock. Callbacks (responses, delayed
 //! fetches, the state machine) run after the lock is released.
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 
 use parking_lot::{Mutex, MutexGuard};
@@ -15,10 +15,9 @@ use andiron_storage::{
 };
 
 use crate::response::FramePart;
-use crate::handlers::DelayedFetch;
-use crate::journal::DirJournal;
+use crate::journal::{DirJournal, JournalMark, JournaledLog};
 use crate::limits::{FETCH_WAITERS_MAX, RETIREMENT_HURRY};
-use crate::sync::SyncQueue;
+use crate::sync::{SyncMark, SyncQueue, SyncedLog};
 
 /// Notified when appends are committed. `slot` identifies the append among those of one listener.
 pub(crate) trait CommitListener: Send + Sync {
@@ -39,6 +38,12 @@ impl std::fmt::Debug for PendingAppend {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "PendingAppend({})", self.slot)
     }
+}
+
+/// A delayed read.
+pub(crate) trait ReadListener: Send + Sync {
+    /// The high watermark advanced or the partition was deleted. The listener is unregistered and may register again.
+    fn readable(self: Arc<Self>, partition: &Partition, now: i64);
 }
 
 /// A state machine whose log this partition is.
@@ -104,11 +109,9 @@ pub(crate) enum PartitionReadError {
 pub(crate) struct Partition {
     pub(crate) topic: Arc<str>,
     pub(crate) index: i32,
-    /// Whether the next round of syncs has it; [`SyncQueue`] alone changes it.
-    pub(crate) sync_is_due: AtomicBool,
-    /// The journal's file in which this partition is listed; [`DirJournal`] alone changes it.
-    pub(crate) journal_file: AtomicU64,
-    syncs: Option<Arc<SyncQueue>>,
+    sync_mark: SyncMark,
+    journal_mark: JournalMark,
+    syncs: Option<Arc<SyncQueue<Partition>>>,
     /// Held while segments are removed or replaced, so that compaction and retention exclude each other.
     maintenance: Mutex<()>,
     /// The topic is gone.
@@ -122,10 +125,10 @@ struct State {
     /// None once the topic is deleted.
     log: Option<Log>,
     replica: ReplicaState<PendingAppend>,
-    readers: Vec<Weak<DelayedFetch>>,
+    readers: Vec<Weak<dyn ReadListener>>,
     listener: Option<Weak<dyn HighWatermarkListener>>,
     /// None too once the log lies in another directory than at the start.
-    journal: Option<Arc<DirJournal>>,
+    journal: Option<Arc<DirJournal<Partition>>>,
     /// Whether there is anything that a clean end has to bring to the disk.
     touched: bool,
 }
@@ -135,7 +138,7 @@ struct State {
 struct DeferredActions {
     replies: Vec<PendingAppend>,
     abandoned: Vec<PendingAppend>,
-    readers: Vec<Weak<DelayedFetch>>,
+    readers: Vec<Weak<dyn ReadListener>>,
     committed: Option<Weak<dyn HighWatermarkListener>>,
     lost: Option<Weak<dyn HighWatermarkListener>>,
 }
@@ -156,7 +159,7 @@ impl DeferredActions {
         }
         for reader in self.readers {
             if let Some(reader) = reader.upgrade() {
-                reader.try_complete(partition, now);
+                reader.readable(partition, now);
             }
         }
     }
@@ -210,16 +213,16 @@ impl Partition {
     pub(crate) fn new(
         log: Log,
         replica: ReplicaState<PendingAppend>,
-        syncs: Option<Arc<SyncQueue>>,
-        journal: Option<Arc<DirJournal>>,
+        syncs: Option<Arc<SyncQueue<Partition>>>,
+        journal: Option<Arc<DirJournal<Partition>>>,
         touched: bool,
     ) -> Arc<Partition> {
         let name = log.partition().clone();
         Arc::new(Partition {
             topic: name.topic,
             index: name.partition,
-            sync_is_due: AtomicBool::new(false),
-            journal_file: AtomicU64::new(0),
+            sync_mark: SyncMark::default(),
+            journal_mark: JournalMark::default(),
             syncs,
             maintenance: Mutex::new(()),
             retired: AtomicBool::new(false),
@@ -333,71 +336,11 @@ impl Partition {
         core.log.as_ref().map(Log::producers)
     }
 
-    /// What of the log is not durable, with the journal that may take it.
-    pub(crate) fn unsynced(&self) -> (Unsynced, Option<Arc<DirJournal>>) {
-        let core = self.core.lock();
-        (core.log.as_ref().map_or(Unsynced::Nothing, Log::unsynced), core.journal.clone())
-    }
-
-    /// The journal has the tail.
-    pub(crate) fn journaled(&self, tail: &Tail) {
-        if let Some(log) = self.core.lock().log.as_mut() {
-            log.journaled(tail);
-        }
-    }
-
-    /// A round of syncs is over, in which everything before `end` became durable, and all that could be read when it was written.
-    pub(crate) fn commit(&self, end: i64, now: i64) {
-        let mut deferred = DeferredActions::default();
-        {
-            let mut core = self.core.lock();
-            let to = core.log.as_ref().map_or(0, |log| log.durable_offset().min(end));
-            core.step(now, Event::Synced { to }, &mut deferred);
-        }
-        deferred.run(self, now);
-    }
-
     /// Syncs and commits what was appended, outside of the rounds: for the metadata log, before clients are served.
-    pub(crate) fn sync_alone(self: &Arc<Self>, now: i64) {
+    pub(crate) fn sync_alone(&self, now: i64) {
         let end = self.log_end();
         self.sync(&|| now);
         self.commit(end, now);
-    }
-
-    /// Makes what was appended durable in the log; says how many records that were and how often it took an fdatasync. Runs on a
-    /// helper thread; the lock is free while the disk works.
-    pub(crate) fn sync(self: &Arc<Self>, now: &dyn Fn() -> i64) -> (u64, u64) {
-        let (ticket, durable) = match self.core.lock().log.as_mut() {
-            Some(log) => (log.sync_ticket(), log.durable_offset()),
-            None => return (0, 0),
-        };
-        let Some(ticket) = ticket else { return (0, 0) };
-        match ticket.run() {
-            Ok(()) => {
-                if let Some(log) = self.core.lock().log.as_mut() {
-                    log.synced(&ticket);
-                }
-            }
-            Err(error) => {
-                tracing::error!(topic = %self.topic, partition = self.index, %error, "fdatasync failed; partition taken offline until restart");
-                let mut deferred = DeferredActions::default();
-                {
-                    let mut core = self.core.lock();
-                    if let Some(log) = core.log.as_mut() {
-                        log.set_offline();
-                    }
-                    core.step(now(), Event::Resign, &mut deferred);
-                    deferred.lost.clone_from(&core.listener);
-                }
-                deferred.run(self, now());
-            }
-        }
-        (u64::try_from(ticket.end_offset() - durable).unwrap_or(0), ticket.files() as u64)
-    }
-
-    /// Whether the log failed. One that is gone did not.
-    pub(crate) fn is_offline(&self) -> bool {
-        self.core.lock().log.as_ref().is_some_and(Log::is_offline)
     }
 
     /// Whether the journal has what the log itself may not.
@@ -449,7 +392,7 @@ impl Partition {
     }
 
     /// Has `reader` woken when more can be read. False when too many wait here already.
-    pub(crate) fn wait(&self, reader: &Arc<DelayedFetch>) -> bool {
+    pub(crate) fn wait<R: ReadListener + 'static>(&self, reader: &Arc<R>) -> bool {
         let mut core = self.core.lock();
         if core.readers.len() >= FETCH_WAITERS_MAX {
             core.readers.retain(|waiting| waiting.strong_count() > 0);
@@ -457,14 +400,14 @@ impl Partition {
                 return false;
             }
         }
-        core.readers.push(Arc::downgrade(reader));
+        core.readers.push(Arc::<R>::downgrade(reader));
         true
     }
 
     /// `reader` waits no more.
-    pub(crate) fn forget(&self, reader: &DelayedFetch) {
+    pub(crate) fn forget(&self, reader: &dyn ReadListener) {
         let mut core = self.core.lock();
-        core.readers.retain(|waiting| !std::ptr::eq(waiting.as_ptr(), reader));
+        core.readers.retain(|waiting| !std::ptr::addr_eq(waiting.as_ptr(), reader));
     }
 
     /// Where the partition begins and ends; none if this node does not lead it.
@@ -638,7 +581,7 @@ impl Partition {
     /// is handed back too. Reads and writes are blocked meanwhile.
     pub(crate) fn replace_log<T>(
         &self,
-        make: impl FnOnce(&mut Log, &mut Option<Arc<DirJournal>>) -> Result<(Log, T), LogError>,
+        make: impl FnOnce(&mut Log, &mut Option<Arc<DirJournal<Partition>>>) -> Result<(Log, T), LogError>,
     ) -> Result<(Log, T), LogError> {
         let mut core = self.core.lock();
         let State { log, replica, journal, touched, .. } = &mut *core;
@@ -671,6 +614,78 @@ impl Partition {
         deferred.run(self, now);
         log
     }
+}
+
+impl JournaledLog for Partition {
+    fn journal_mark(&self) -> &JournalMark {
+&self.journal_mark
+}
+
+    fn journaled(&self, tail: &Tail) {
+        if let Some(log) = self.core.lock().log.as_mut() {
+            log.journaled(tail);
+        }
+    }
+
+    fn is_offline(&self) -> bool {
+        self.core.lock().log.as_ref().is_some_and(Log::is_offline)
+    }
+
+}
+
+impl SyncedLog for Partition {
+fn sync_mark(&self) -> &SyncMark {
+&self.sync_mark
+}
+
+fn end_offset(&self) -> i64 {
+self.log_end()
+}
+
+    fn unsynced(&self) -> (Unsynced, Option<Arc<DirJournal<Partition>>>) {
+        let core = self.core.lock();
+        (core.log.as_ref().map_or(Unsynced::Nothing, Log::unsynced), core.journal.clone())
+    }
+
+    fn commit(&self, end: i64, now: i64) {
+        let mut deferred = DeferredActions::default();
+        {
+            let mut core = self.core.lock();
+            let to = core.log.as_ref().map_or(0, |log| log.durable_offset().min(end));
+            core.step(now, Event::Synced { to }, &mut deferred);
+        }
+        deferred.run(self, now);
+    }
+
+    fn sync(&self, now: &dyn Fn() -> i64) -> (u64, u64) {
+        let (ticket, durable) = match self.core.lock().log.as_mut() {
+            Some(log) => (log.sync_ticket(), log.durable_offset()),
+            None => return (0, 0),
+        };
+        let Some(ticket) = ticket else { return (0, 0) };
+        match ticket.run() {
+            Ok(()) => {
+                if let Some(log) = self.core.lock().log.as_mut() {
+                    log.synced(&ticket);
+                }
+            }
+            Err(error) => {
+                tracing::error!(topic = %self.topic, partition = self.index, %error, "fdatasync failed; partition taken offline until restart");
+                let mut deferred = DeferredActions::default();
+                {
+                    let mut core = self.core.lock();
+                    if let Some(log) = core.log.as_mut() {
+                        log.set_offline();
+                    }
+                    core.step(now(), Event::Resign, &mut deferred);
+                    deferred.lost.clone_from(&core.listener);
+                }
+                deferred.run(self, now());
+            }
+        }
+        (u64::try_from(ticket.end_offset() - durable).unwrap_or(0), ticket.files() as u64)
+    }
+
 }
 
 /// Kafka's fencing of readers by leader epoch.

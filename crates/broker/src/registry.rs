@@ -7,10 +7,11 @@ use andiron_protocol::ErrorCode;
 use andiron_protocol::batch::{self, BatchOptions};
 use andiron_registry::{Change, Record, Registry, RegistryError, Reply, State, TOPIC};
 use andiron_replication::machine::{ReplicatedMachine, StateMachine as _};
-use andiron_storage::AppendOrigin;
+use andiron_storage::{AppendOrigin, TransactionProof};
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 
+use crate::auto_topics;
 use crate::machine_runtime::{MachineRuntime, Waiter, batch, read_log};
 use crate::node::Node;
 use crate::partition::Partition;
@@ -130,7 +131,7 @@ impl Node {
     /// refused, perhaps before this returns.
     pub fn change_schemas(self: &Arc<Self>, now: i64, change: Change, waiter: impl FnOnce(RegistryAnswer) + Send + 'static) {
         let node = Arc::clone(self);
-        self.ensure_internal_topic(TOPIC, now, move |ready| {
+        auto_topics::ensure_internal(self, TOPIC, now, move |ready| {
             let found = ready.map_err(refused).and_then(|()| node.schemas_partition());
             let missing = || RegistryError::Store(format!("{TOPIC} cannot be created"));
             let kept = found
@@ -140,7 +141,7 @@ impl Node {
                 Ok(kept) => {
                     let waiter: Waiter<RegistryAnswer> =
                         Box::new(|answer| waiter(answer.unwrap_or_else(|error| Err(refused(error)))));
-                    kept.runtime.submit(now, change, waiter);
+                    kept.runtime.submit(now, change, TransactionProof::None, waiter);
                 }
                 Err(error) => waiter(Err(error)),
             }

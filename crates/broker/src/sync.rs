@@ -9,20 +9,34 @@
 
 use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use andiron_storage::{Tail, Unsynced};
 use parking_lot::{Condvar, Mutex};
 
-use crate::journal::DirJournal;
+use crate::journal::{DirJournal, JournaledLog};
 use crate::limits::{GROUP_COMMIT_GATHER_MAX, JOURNAL_TAIL_BYTES_MAX};
-use crate::partition::Partition;
+
+/// A log that takes part in group commit.
+pub(crate) trait SyncedLog: JournaledLog + Sized {
+    fn sync_mark(&self) -> &SyncMark;
+    fn end_offset(&self) -> i64;
+    /// Returns the data that is not durable yet, and the journal that may take it.
+    fn unsynced(&self) -> (Unsynced, Option<Arc<DirJournal<Self>>>);
+    /// Syncs the log's own files without holding its lock. Returns the numbers of records and of fdatasync calls.
+    fn sync(&self, now: &dyn Fn() -> i64) -> (u64, u64);
+    /// Ends a round: the records before `end` are durable, and so is everything that was readable when they were written.
+    fn commit(&self, end: i64, now: i64);
+}
+
+/// Whether a log is queued for the next round.
+#[derive(Default)]
+pub(crate) struct SyncMark(AtomicBool);
 
 /// The partitions that have something to sync.
-#[derive(Default)]
-pub(crate) struct SyncQueue {
-    queue: Mutex<Queue>,
+pub(crate) struct SyncQueue<L> {
+    queue: Mutex<Queue<L>>,
     /// The leading sync thread waits here for work, for more appends, or for the end of a round.
     lead: Condvar,
     /// The other sync threads wait here for a share of a round.
@@ -35,16 +49,15 @@ pub(crate) struct SyncQueue {
     syncs: AtomicU64,
 }
 
-#[derive(Default)]
-struct Queue {
+struct Queue<L> {
     /// For the next round, each once.
-    dirty: Vec<Arc<Partition>>,
+    dirty: Vec<Arc<L>>,
     /// Of this round, not taken yet.
-    round: VecDeque<Arc<Partition>>,
+    round: VecDeque<Arc<L>>,
     /// Of this round, not done yet.
     unfinished: usize,
     /// To be synced so that a file of a journal can be written again; less urgent than the round.
-    settling: VecDeque<Arc<Partition>>,
+    settling: VecDeque<Arc<L>>,
     /// How many of those are not done yet, with those taken.
     unsettled: usize,
     led: bool,
@@ -52,15 +65,15 @@ struct Queue {
 }
 
 /// Partitions that are synced together.
-struct Round {
-    partitions: Vec<Arc<Partition>>,
+struct Round<L> {
+    partitions: Vec<Arc<L>>,
     /// Up to where they are committed when all of that is done.
-    ends: Vec<(Arc<Partition>, i64)>,
+    ends: Vec<(Arc<L>, i64)>,
 }
 
-impl Round {
+impl<L: SyncedLog> Round<L> {
     /// Everything has been synced.
-    fn over(self, now: &dyn Fn() -> i64) {
+    fn finish(self, now: &dyn Fn() -> i64) {
         for (partition, end) in self.ends {
             partition.commit(end, now());
         }
@@ -68,11 +81,11 @@ impl Round {
 }
 
 /// Ends of logs, for one journal.
-type JournalWrite = (Arc<DirJournal>, Vec<(Arc<Partition>, Tail)>);
+type JournalWrite<L> = (Arc<DirJournal<L>>, Vec<(Arc<L>, Tail)>);
 
 /// Splits a group-commit round: short tails grouped by journal, and partitions that need their own fdatasync.
-fn sorted(round: Vec<Arc<Partition>>) -> (Vec<JournalWrite>, Vec<Arc<Partition>>) {
-    let mut tails: Vec<JournalWrite> = Vec::new();
+fn split_round<L: SyncedLog>(round: Vec<Arc<L>>) -> (Vec<JournalWrite<L>>, Vec<Arc<L>>) {
+    let mut tails: Vec<JournalWrite<L>> = Vec::new();
     let mut alone = Vec::new();
     for partition in round {
         match partition.unsynced() {
@@ -89,12 +102,17 @@ fn sorted(round: Vec<Arc<Partition>>) -> (Vec<JournalWrite>, Vec<Arc<Partition>>
     (tails, alone)
 }
 
-impl SyncQueue {
+impl<L: SyncedLog> SyncQueue<L> {
+    pub(crate) fn new() -> Self {
+        let queue = Queue { dirty: Vec::new(), round: VecDeque::new(), unfinished: 0, settling: VecDeque::new(), unsettled: 0, led: false, stopped: false };
+        SyncQueue { queue: Mutex::new(queue), lead: Condvar::new(), help: Condvar::new(), appends: AtomicU64::new(0), awaited: AtomicU64::new(0), records_synced: AtomicU64::new(0), syncs: AtomicU64::new(0) }
+    }
+
     /// An append has left the partition with something to sync.
-    pub(crate) fn push(&self, partition: &Arc<Partition>) {
+    pub(crate) fn push(&self, partition: &Arc<L>) {
         let appends = self.appends.fetch_add(1, Ordering::SeqCst) + 1;
         let awaited = self.awaited.load(Ordering::SeqCst);
-        if !partition.sync_is_due.swap(true, Ordering::AcqRel) {
+        if !partition.sync_mark().0.swap(true, Ordering::AcqRel) {
             self.queue.lock().dirty.push(Arc::clone(partition));
             // While appends are gathered, only the last one awaited is news.
             if awaited == 0 {
@@ -145,16 +163,16 @@ impl SyncQueue {
         }
     }
 
-    fn begin_round(&self) -> Round {
+    fn begin_round(&self) -> Round<L> {
         let due = std::mem::take(&mut self.queue.lock().dirty);
         for partition in &due {
             // Whatever is appended from here on finds its place in the next round, though this one may serve it too.
-            partition.sync_is_due.store(false, Ordering::Release);
+            partition.sync_mark().0.store(false, Ordering::Release);
         }
-        let ends: Vec<(Arc<Partition>, i64)> = due.iter().map(|partition| (Arc::clone(partition), partition.log_end())).collect();
+        let ends: Vec<(Arc<L>, i64)> = due.iter().map(|partition| (Arc::clone(partition), partition.end_offset())).collect();
         let mut partitions = due;
         // Before the last of these ends, something may have been read that was appended elsewhere a moment ago.
-        let known: HashSet<*const Partition> = partitions.iter().map(Arc::as_ptr).collect();
+        let known: HashSet<*const L> = partitions.iter().map(Arc::as_ptr).collect();
         let late =
             self.queue.lock().dirty.iter().filter(|partition| !known.contains(&Arc::as_ptr(partition))).cloned().collect();
         partitions.extend::<Vec<_>>(late);
@@ -165,11 +183,11 @@ impl SyncQueue {
     pub(crate) fn run_round(&self, now: &dyn Fn() -> i64) -> bool {
         let mut round = self.begin_round();
         let any = !round.ends.is_empty();
-        let (tails, alone) = sorted(std::mem::take(&mut round.partitions));
+        let (tails, alone) = split_round(std::mem::take(&mut round.partitions));
         for partition in self.commit(tails, now).into_iter().chain(alone) {
             self.sync(&partition, now);
         }
-        round.over(now);
+        round.finish(now);
         any
     }
 
@@ -197,7 +215,7 @@ impl SyncQueue {
             drop(queue);
             let began = Instant::now();
             let mut round = self.begin_round();
-            let (tails, alone) = sorted(std::mem::take(&mut round.partitions));
+            let (tails, alone) = split_round(std::mem::take(&mut round.partitions));
             let mut queue = self.queue.lock();
             queue.unfinished = alone.len();
             let helpers = if tails.is_empty() { alone.len().saturating_sub(1) } else { alone.len() };
@@ -222,14 +240,14 @@ impl SyncQueue {
                 self.lead.wait(&mut queue);
             }
             drop(queue);
-            round.over(now);
+            round.finish(now);
             took = began.elapsed();
             answered = served + self.appends.load(Ordering::Acquire);
         }
     }
 
     /// Writes the tails to their journals; gives those that must be synced by themselves.
-    fn commit(&self, tails: Vec<JournalWrite>, now: &dyn Fn() -> i64) -> Vec<Arc<Partition>> {
+    fn commit(&self, tails: Vec<JournalWrite<L>>, now: &dyn Fn() -> i64) -> Vec<Arc<L>> {
         let mut alone = Vec::new();
         for (journal, tails) in tails {
             let records: i64 = tails.iter().map(|(_, tail)| tail.end_offset() - tail.begin_offset()).sum();
@@ -241,7 +259,7 @@ impl SyncQueue {
     }
 
     /// Has the partitions synced, some time soon.
-    fn settle(&self, partitions: Vec<Arc<Partition>>) {
+    fn settle(&self, partitions: Vec<Arc<L>>) {
         let mut queue = self.queue.lock();
         queue.unsettled += partitions.len();
         queue.settling.extend(partitions);
@@ -263,7 +281,7 @@ impl SyncQueue {
         }
     }
 
-    fn sync(&self, partition: &Arc<Partition>, now: &dyn Fn() -> i64) {
+    fn sync(&self, partition: &Arc<L>, now: &dyn Fn() -> i64) {
         let (records, syncs) = partition.sync(now);
         self.records_synced.fetch_add(records, Ordering::Relaxed);
         self.syncs.fetch_add(syncs, Ordering::Relaxed);

@@ -7,18 +7,8 @@ use std::sync::Arc;
 use andiron_metadata::image::Image;
 use andiron_protocol::{ErrorCode, Uuid};
 
-use crate::groups::OFFSETS_TOPIC;
 use crate::schema_check::SchemaCheck;
 use crate::partition::Partition;
-use crate::transactions::STATE_TOPIC;
-
-/// Share groups are not served here; a folder of Apache Kafka may have their topic.
-const SHARE_STATE_TOPIC: &str = "__share_group_state";
-
-/// Whether clients may not write to a topic of this name.
-pub(crate) fn is_internal(name: &str) -> bool {
-    [OFFSETS_TOPIC, STATE_TOPIC, SHARE_STATE_TOPIC].contains(&name)
-}
 
 /// A topic with what this node keeps of it.
 pub(crate) struct TopicEntry {

@@ -7,6 +7,7 @@ pub(crate) mod verify;
 
 use std::sync::{Arc, Weak};
 
+use andiron_protocol::topic::{TRANSACTION_STATE_TOPIC};
 use andiron_coordinator::StateMachine;
 use andiron_coordinator::routing::partition_for;
 use andiron_coordinator::transactions::{
@@ -16,14 +17,11 @@ use andiron_metadata::features::TRANSACTION_VERSION;
 use andiron_protocol::ErrorCode;
 use andiron_protocol::batch::BatchOptions;
 use andiron_replication::machine::ReplicatedMachine;
-use andiron_storage::AppendOrigin;
+use andiron_storage::{AppendOrigin, TransactionProof};
 
 use crate::machine_runtime::{MachineRuntime, MachineRuntimes, UnsolicitedHandler, Waiter, batch, read_log};
 use crate::node::Node;
 use crate::partition::Partition;
-
-/// The topic of transactional ids.
-pub(crate) const STATE_TOPIC: &str = "__transaction_state";
 
 /// One coordinator.
 pub(crate) type Coordinator = Arc<MachineRuntime<TransactionCoordinator>>;
@@ -49,7 +47,7 @@ pub(crate) fn load(
         match TransactionRecord::decode(record.key, record.value) {
             Ok(decoded) => machine.replay(record.offset, &decoded),
             Err(error) => {
-                tracing::warn!(partition = index, offset = record.offset, %error, "a record of {STATE_TOPIC} is skipped");
+                tracing::warn!(partition = index, offset = record.offset, %error, "a record of {TRANSACTION_STATE_TOPIC} is skipped");
             }
         }
     })?;
@@ -75,7 +73,7 @@ fn encode(now: i64, records: &[TransactionRecord]) -> Result<bytes::Bytes, Strin
 
 /// Asks the coordinator of a transactional id.
 pub(crate) fn submit(node: &Arc<Node>, transactional_id: &str, now: i64, request: Request, waiter: Waiter<Response>) {
-    let partition = node.partition_count(STATE_TOPIC).map(|count| partition_for(transactional_id, count));
+    let partition = node.partition_count(TRANSACTION_STATE_TOPIC).map(|count| partition_for(transactional_id, count));
     match partition.and_then(|partition| node.transactions().get(partition)) {
         Some(coordinator) => submit_to(node, &coordinator, now, request, waiter),
         None => waiter(Err(ErrorCode::NotCoordinator)),
@@ -91,7 +89,7 @@ pub(crate) fn submit_to(
     waiter: Waiter<Response>,
 ) {
     let transaction_version = node.snapshot().image.feature(TRANSACTION_VERSION);
-    coordinator.submit(now, Call { transaction_version, request }, waiter);
+    coordinator.submit(now, Call { transaction_version, request }, TransactionProof::None, waiter);
     node.alarm_before(coordinator.next_deadline());
 }
 
@@ -108,7 +106,7 @@ pub(crate) fn submit_with_producer_id(
     let answered: Waiter<Response> = Box::new(move |answer| match answer {
         Ok(Response::NeedsProducerId) => {
             let node = Arc::clone(&asked);
-            asked.next_producer_id(
+            asked.producer_ids().next(&asked,
                 now,
                 Box::new(move |id| match id {
                     Ok(id) => submit(&node, &again, now, request(Some(id)), waiter),

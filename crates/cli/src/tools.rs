@@ -3,8 +3,6 @@
 //!
 //! A tool is a file of its own with a [`ToolSpec`] or a parser of its own and a function from words to an exit code.
 
-#![allow(dead_code, reason = "the tools share one kit; some of it waits for the next of them")]
-
 mod acls;
 mod arguments;
 mod broker_api_versions;

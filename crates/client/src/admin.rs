@@ -55,3 +55,14 @@ impl Admin {
         &self.client
     }
 }
+
+impl Client {
+    /// Administrative calls.
+    pub fn admin(&self) -> Admin {
+        let id = self.config().originals.get("client.id").map_or("adminclient-1", String::as_str);
+        self.pool().set_log_context(|| format!("[AdminClient clientId={id}] "));
+        Admin { client: self.clone() }
+    }
+
+}
+

@@ -6,18 +6,13 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::admin::Admin;
 use crate::cluster::{BrokerInfo, TopicInfo, TopicPartition, Topics};
-use crate::config::{ClientConfig, ConfigError, Isolation};
-use crate::consume::{Fetched, ListedOffset, OffsetSpec, PartitionReader, ReadRange};
-use crate::consumer::Consumer;
-use crate::error::{FetchError, ListOffsetsError, MetadataError};
+use crate::config::ClientConfig;
+use crate::error::MetadataError;
 use crate::metadata::{Leader, Metadata};
 use crate::pool::Pool;
-use crate::producer::Producer;
 use crate::transport::{TcpTransport, Transport, TransportError};
 use crate::wire::CallError;
-use crate::{fetch, offsets, reader};
 
 /// A client of one cluster. Cheap to clone. Connects when first asked something.
 #[derive(Clone)]
@@ -168,59 +163,6 @@ impl Client {
         Err(MetadataError::UnknownTopic { topic: partition.to_string() })
     }
 
-    /// Offsets of many partitions at once, in the order asked; one request per leader.
-    pub async fn list_offsets(
-        &self,
-        asked: &[(TopicPartition, OffsetSpec)],
-        isolation: Isolation,
-    ) -> Result<Vec<ListedOffset>, ListOffsetsError> {
-        offsets::list(self, asked, isolation).await
-    }
-
-    /// One fetch of one partition: at most `max.partition.fetch.bytes`, waiting up to `fetch.max.wait.ms` for something to
-    /// come. Under `read_committed` nothing is filtered: use [`crate::consume::visible_runs`], or a reader.
-    pub async fn fetch(
-        &self,
-        partition: &TopicPartition,
-        offset: i64,
-        isolation: Isolation,
-    ) -> Result<Fetched, FetchError> {
-        fetch::once(self, partition, offset, isolation).await
-    }
-
-    /// One reader per range, in the order given, fed by one fetch loop per leader which asks for all its partitions at once
-    /// and reads ahead within `limits`. The readers may be awaited by different tasks. Must be called within a runtime.
-    pub fn read(&self, ranges: Vec<ReadRange>, isolation: Isolation) -> Vec<PartitionReader> {
-        let stall_timeout = Duration::from_millis(u64::from(self.config().default_api_timeout_ms.unsigned_abs()));
-        self.read_within(ranges, isolation, stall_timeout)
-    }
-
-    /// As [`Client::read`], with the time after which a partition whose records do not come fails.
-    pub fn read_within(
-        &self,
-        ranges: Vec<ReadRange>,
-        isolation: Isolation,
-        stall_timeout: Duration,
-    ) -> Vec<PartitionReader> {
-        reader::start(self, ranges, isolation, stall_timeout)
-    }
-
-    /// A producer with this client's metadata and connections of its own. Must be called within a runtime.
-    pub fn producer(&self) -> Result<Producer, ConfigError> {
-        Producer::start(self)
-    }
-
-    /// A consumer with this client's metadata and connections of its own. Must be called within a runtime.
-    pub fn consumer(&self) -> Result<Consumer, ConfigError> {
-        Consumer::start(self)
-    }
-
-    /// Administrative calls.
-    pub fn admin(&self) -> Admin {
-        let id = self.config().originals.get("client.id").map_or("adminclient-1", String::as_str);
-        self.pool().set_log_context(|| format!("[AdminClient clientId={id}] "));
-        Admin { client: self.clone() }
-    }
 }
 
 /// Java's `Pattern.matches`: the whole name must match.

@@ -462,3 +462,12 @@ fn names(partitions: &[TopicPartition]) -> Vec<String> {
 fn auto_commit_interval(client: &Client) -> Duration {
     Duration::from_millis(u64::from(client.config().consumer.auto_commit_interval_ms.unsigned_abs()))
 }
+
+impl Client {
+    /// A consumer with this client's metadata and connections of its own. Must be called within a runtime.
+    pub fn consumer(&self) -> Result<Consumer, ConfigError> {
+        Consumer::start(self)
+    }
+
+}
+

@@ -272,3 +272,18 @@ async fn attempt(
         .flatten()
         .ok_or_else(|| CallError::Protocol(format!("a Fetch answer without {partition}")))
 }
+
+impl Client {
+    /// One fetch of one partition: at most `max.partition.fetch.bytes`, waiting up to `fetch.max.wait.ms` for something to
+    /// come. Under `read_committed` nothing is filtered: use [`crate::consume::visible_runs`], or a reader.
+    pub async fn fetch(
+        &self,
+        partition: &TopicPartition,
+        offset: i64,
+        isolation: Isolation,
+    ) -> Result<Fetched, FetchError> {
+        once(self, partition, offset, isolation).await
+    }
+
+}
+

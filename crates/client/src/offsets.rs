@@ -161,3 +161,16 @@ fn take(
     }
     Ok(())
 }
+
+impl Client {
+    /// Offsets of many partitions at once, in the order asked; one request per leader.
+    pub async fn list_offsets(
+        &self,
+        asked: &[(TopicPartition, OffsetSpec)],
+        isolation: Isolation,
+    ) -> Result<Vec<ListedOffset>, ListOffsetsError> {
+        list(self, asked, isolation).await
+    }
+
+}
+

@@ -206,3 +206,12 @@ impl Producer {
 fn now_ms() -> i64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64)
 }
+
+impl Client {
+    /// A producer with this client's metadata and connections of its own. Must be called within a runtime.
+    pub fn producer(&self) -> Result<Producer, ConfigError> {
+        Producer::start(self)
+    }
+
+}
+

@@ -373,3 +373,24 @@ fn keep(client: &Client, part: &mut Part, fetched: Fetched, isolation: Isolation
     part.hand_over();
     Ok(true)
 }
+
+impl Client {
+    /// One reader per range, in the order given, fed by one fetch loop per leader which asks for all its partitions at once
+    /// and reads ahead within `limits`. The readers may be awaited by different tasks. Must be called within a runtime.
+    pub fn read(&self, ranges: Vec<ReadRange>, isolation: Isolation) -> Vec<PartitionReader> {
+        let stall_timeout = Duration::from_millis(u64::from(self.config().default_api_timeout_ms.unsigned_abs()));
+        self.read_within(ranges, isolation, stall_timeout)
+    }
+
+    /// As [`Client::read`], with the time after which a partition whose records do not come fails.
+    pub fn read_within(
+        &self,
+        ranges: Vec<ReadRange>,
+        isolation: Isolation,
+        stall_timeout: Duration,
+    ) -> Vec<PartitionReader> {
+        start(self, ranges, isolation, stall_timeout)
+    }
+
+}
+

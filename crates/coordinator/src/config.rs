@@ -2,7 +2,30 @@
 
 use andiron_metadata::image::{Image, Resource, ResourceKind};
 
-use crate::consumer::Assignor;
+/// A server-side assignor (`group.consumer.assignors`).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Assignor {
+    /// As equal as can be, with as few moves as can be.
+    Uniform,
+    /// Of each topic a range to each member, so that topics with as many partitions are shared out alike.
+    Range,
+}
+
+impl Assignor {
+    /// Kafka's name.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Uniform => "uniform",
+            Self::Range => "range",
+        }
+    }
+
+    /// The assignor of this name.
+    pub fn from_name(name: &str) -> Option<Self> {
+        [Self::Uniform, Self::Range].into_iter().find(|assignor| assignor.name() == name)
+    }
+
+}
 
 /// A setting that a group may have of its own, within the broker's bounds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

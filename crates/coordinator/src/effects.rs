@@ -17,7 +17,7 @@ use andiron_protocol::messages::{
 use andiron_replication::machine::{Decision, Ticket};
 use uuid::Uuid;
 
-use crate::record::Record;
+use crate::record::{EndOfTransaction, Record};
 
 /// Who asks, and how.
 #[derive(Clone, Debug)]
@@ -49,19 +49,6 @@ pub struct GroupOffsets {
     pub group: OffsetFetchRequestGroup,
     /// Whether offsets of an open transaction are to be answered with UNSTABLE_OFFSET_COMMIT.
     pub require_stable: bool,
-}
-
-/// A marker that ends a producer's transaction.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct EndOfTransaction {
-    /// The producer.
-    pub producer_id: i64,
-    /// Its epoch.
-    pub producer_epoch: i16,
-    /// The epoch of the transaction coordinator.
-    pub coordinator_epoch: i32,
-    /// Whether the transaction took effect.
-    pub committed: bool,
 }
 
 /// A request to the coordinator. The broker splits requests that name several groups, so each holds only groups of this

@@ -24,8 +24,7 @@ mod offsets;
 mod timers;
 
 pub use andiron_replication::machine::{Decision, StateMachine, Ticket};
-pub use config::GroupConfig;
-pub use consumer::Assignor;
-pub use effects::{Call, Effects, EndOfTransaction, GroupOffsets, Reply, Request, RequestContext, Response};
+pub use config::{Assignor, GroupConfig};
+pub use effects::{Call, Effects, GroupOffsets, Reply, Request, RequestContext, Response};
 pub use machine::GroupCoordinator;
-pub use record::Record;
+pub use record::{EndOfTransaction, Record};

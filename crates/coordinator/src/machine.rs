@@ -64,11 +64,6 @@ impl GroupCoordinator {
         self.config = config;
     }
 
-    /// Whether the partition is still being read; requests are to be answered with COORDINATOR_LOAD_IN_PROGRESS.
-    pub fn is_loading(&self) -> bool {
-        self.loading
-    }
-
     /// How many replayed records belong to kinds of groups that this machine leaves alone; worth a line in the log.
     pub fn foreign_records(&self) -> u64 {
         self.foreign_records

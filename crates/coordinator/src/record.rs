@@ -21,9 +21,21 @@ use bytes::Bytes;
 pub use transaction_log::transaction_to_json;
 pub use types::{round_trip, to_json, type_name};
 
-use crate::effects::EndOfTransaction;
 use classic::{GroupMetadataKey, GroupMetadataValue, LegacyOffsetCommitKey, OffsetCommitKey, OffsetCommitValue};
 use membership::GroupChange;
+
+/// A marker that ends a producer's transaction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct EndOfTransaction {
+    /// The producer.
+    pub producer_id: i64,
+    /// Its epoch.
+    pub producer_epoch: i16,
+    /// The epoch of the transaction coordinator.
+    pub coordinator_epoch: i32,
+    /// Whether the transaction took effect.
+    pub committed: bool,
+}
 
 /// A record of a coordinator's partition.
 #[derive(Clone, Debug, PartialEq)]

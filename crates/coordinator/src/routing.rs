@@ -1,6 +1,7 @@
 //! Which partition of `__consumer_offsets` a group belongs to, and how requests that name many groups are taken apart
 //! and their answers put together.
 
+use andiron_protocol::java::string_hash;
 use andiron_protocol::ErrorCode;
 use andiron_protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use andiron_protocol::messages::offset_fetch_response::{
@@ -80,12 +81,8 @@ pub fn offset_fetch_response(version: i16, groups: Vec<OffsetFetchResponseGroup>
 
 /// The partition that holds the group: the hash of a Java string, without its sign, modulo the number of partitions.
 pub fn partition_for(group: &str, partitions: i32) -> i32 {
-    let hash = java_hash(group);
+    let hash = string_hash(group);
     let positive = if hash == i32::MIN { 0 } else { hash.abs() };
     positive.checked_rem(partitions).unwrap_or(0)
 }
 
-/// `String.hashCode` of Java: over UTF-16 units.
-pub(crate) fn java_hash(text: &str) -> i32 {
-    text.encode_utf16().fold(0i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(i32::from(unit)))
-}

@@ -13,10 +13,12 @@ pub mod consumer_protocol;
 pub mod error;
 pub mod frame;
 pub mod guard;
+pub mod java;
 mod kafka_uuid;
 pub mod limits;
 pub mod schema;
 pub mod scram;
+pub mod topic;
 
 pub use error::ErrorCode;
 pub use kafka_uuid::KafkaUuid;

@@ -88,7 +88,7 @@ impl Running {
         for task in accepting {
             let _ = task.await;
         }
-        node.drain(now_ms());
+        node.drain();
         // Every reader holds a receiver until its connection has ended.
         let _ = tokio::time::timeout(Duration::from_millis(DRAIN_MS_MAX), draining.closed()).await;
         let closed = tokio::task::spawn_blocking(move || {

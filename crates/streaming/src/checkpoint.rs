@@ -207,11 +207,5 @@ pub fn decode_initial_offset(content: &[u8]) -> Result<String, CheckpointError> 
     Ok(rest.to_owned())
 }
 
-/// Whether a text is a JSON value (offset texts of a checkpoint are, but for [`VOID_OFFSET`]).
-#[must_use]
-pub fn is_json(text: &str) -> bool {
-    serde_json::from_str::<Value>(text).is_ok()
-}
-
 #[cfg(test)]
 mod tests;

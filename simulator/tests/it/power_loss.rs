@@ -311,7 +311,7 @@ impl World {
     /// Stops the node in good order, unless the power goes meanwhile, and starts it again.
     fn stop(&mut self) {
         let now = self.wire.now;
-        self.wire.node.drain(now);
+        self.wire.node.drain();
         self.deliver();
         self.wire.node.stop();
         while self.wire.node.sync_due(now) {}

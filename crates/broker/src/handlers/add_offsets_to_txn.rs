@@ -3,13 +3,15 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use andiron_protocol::topic::{OFFSETS_TOPIC};
 use andiron_coordinator::transactions::{AddPartitions, Producer, Request, Response};
 use andiron_protocol::ErrorCode;
 use andiron_protocol::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 
+use crate::auto_topics;
 use super::{Call, Responder};
 use crate::authorize::{Operation, Resource, authorize};
-use crate::groups::{self, OFFSETS_TOPIC};
+use crate::groups;
 use crate::transactions;
 
 /// The first version whose clients know PRODUCER_FENCED.
@@ -30,7 +32,7 @@ pub(super) fn handle(call: &Call<'_>, request: AddOffsetsToTxnRequest, responder
     }
     // The offsets topic may not exist yet: this request can precede the first FindCoordinator for a group.
     let (node, now) = (Arc::clone(call.node), call.now);
-    call.node.ensure_internal_topic(OFFSETS_TOPIC, call.now, move |ready| {
+    auto_topics::ensure_internal(call.node, OFFSETS_TOPIC, call.now, move |ready| {
         let partition = match ready {
             Ok(()) => groups::partition_of(&node, &request.group_id).ok_or(ErrorCode::CoordinatorNotAvailable),
             Err(error) => Err(error),

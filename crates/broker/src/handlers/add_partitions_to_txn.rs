@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use andiron_protocol::topic::{is_internal};
 use andiron_coordinator::transactions::effects::TopicPartition;
 use andiron_coordinator::transactions::{AddPartitions, Producer, Request, Response};
 use andiron_protocol::ErrorCode;
@@ -18,7 +19,6 @@ use andiron_protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnRe
 use super::{Call, Responder};
 use crate::authorize::{Operation, Resource, authorize};
 use crate::gather::Gather;
-use crate::topics::is_internal;
 use crate::transactions;
 
 /// The first version of brokers.

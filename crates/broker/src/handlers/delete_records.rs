@@ -1,5 +1,6 @@
 //! DeleteRecords: moves the start of partitions up.
 
+use andiron_protocol::topic::{is_internal};
 use andiron_protocol::ErrorCode;
 use andiron_protocol::messages::delete_records_response::{DeleteRecordsPartitionResult, DeleteRecordsTopicResult};
 use andiron_protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
@@ -7,7 +8,7 @@ use andiron_protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
 use super::{Call, Responder};
 use crate::authorize::{Operation, Resource, authorize};
 use crate::errors;
-use crate::topics::{TopicEntry, is_internal};
+use crate::topics::{TopicEntry};
 
 /// Stands for the high watermark.
 const HIGH_WATERMARK: i64 = -1;

@@ -19,7 +19,7 @@ use crate::fetch_session::{FetchSessionRequest, FetchContext, PartitionFetch};
 use crate::node::Node;
 use crate::purgatory::{DelayedOperation, Ticket};
 use crate::quotas::Flow;
-use crate::partition::{Isolation, Read, PartitionReadError, Partition};
+use crate::partition::{ReadListener, Isolation, LogRead, PartitionReadError, Partition};
 use crate::topics::MetadataCache;
 
 type Topic = FetchTopic<Arc<dyn DiskFile>>;
@@ -40,7 +40,7 @@ struct Item {
 }
 
 /// A Fetch, waiting or about to be answered.
-pub(crate) struct DelayedFetch {
+struct DelayedFetch {
     node: Arc<Node>,
     items: Vec<Item>,
     bytes_max: usize,
@@ -74,19 +74,6 @@ struct Pass {
 }
 
 impl DelayedFetch {
-    /// More may be readable: answers if it is enough.
-    pub(crate) fn try_complete(self: &Arc<Self>, woken_by: &Partition, now: i64) {
-        if self.pending.lock().is_none() {
-            return;
-        }
-        // Waking a fetch unregisters it. Register again before reading, so that no append is missed.
-        woken_by.wait(self);
-        let pass = self.read();
-        if pass.urgent || pass.bytes >= self.bytes_min {
-            self.complete(pass, now);
-        }
-    }
-
     fn read(&self) -> Pass {
         let mut pass = Pass { partitions: Vec::with_capacity(self.items.len()), bytes: 0, urgent: false };
         for item in &self.items {
@@ -138,7 +125,7 @@ impl DelayedFetch {
         }
     }
 
-    fn found(&self, partition: i32, read: Read) -> PartitionResponse {
+    fn found(&self, partition: i32, read: LogRead) -> PartitionResponse {
         PartitionResponse {
             partition,
             error: ErrorCode::None,
@@ -197,6 +184,21 @@ impl DelayedFetch {
     pub(crate) fn partitions(&self) -> impl Iterator<Item = &Arc<Partition>> {
         self.items.iter().filter_map(|item| item.partition.as_ref().ok())
     }
+}
+
+impl ReadListener for DelayedFetch {
+    fn readable(self: Arc<Self>, woken_by: &Partition, now: i64) {
+        if self.pending.lock().is_none() {
+            return;
+        }
+        // Waking a fetch unregisters it. Register again before reading, so that no append is missed.
+        woken_by.wait(&self);
+        let pass = self.read();
+        if pass.urgent || pass.bytes >= self.bytes_min {
+            self.complete(pass, now);
+        }
+    }
+
 }
 
 impl DelayedOperation for DelayedFetch {

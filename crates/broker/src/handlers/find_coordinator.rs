@@ -3,15 +3,15 @@
 
 use std::sync::Arc;
 
+use andiron_protocol::topic::{OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
 use andiron_protocol::ErrorCode;
 use andiron_protocol::kafka::protocol::StrBytes;
 use andiron_protocol::messages::find_coordinator_response::Coordinator;
 use andiron_protocol::messages::{BrokerId, FindCoordinatorRequest, FindCoordinatorResponse};
 
+use crate::auto_topics;
 use super::{Call, Responder};
 use crate::authorize::{Operation, Resource, authorize};
-use crate::groups::OFFSETS_TOPIC;
-use crate::transactions::STATE_TOPIC;
 
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
@@ -22,8 +22,8 @@ pub(super) fn handle(call: &Call<'_>, request: FindCoordinatorRequest, responder
     let listener = call.session.listener.clone();
     let principal = call.session.principal.clone();
     let node = Arc::clone(call.node);
-    let topic = if key_type == TRANSACTION { STATE_TOPIC } else { OFFSETS_TOPIC };
-    call.node.ensure_internal_topic(topic, call.now, move |ready| {
+    let topic = if key_type == TRANSACTION { TRANSACTION_STATE_TOPIC } else { OFFSETS_TOPIC };
+    auto_topics::ensure_internal(call.node, topic, call.now, move |ready| {
         let (host, port) = node.address_for(&listener);
         let allowed = |key: &str| match key_type {
             GROUP if authorize(&principal, Operation::Describe, Resource::Group(key)) => Ok(()),

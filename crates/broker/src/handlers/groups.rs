@@ -1,14 +1,10 @@
 //! The APIs of groups, of both protocols. Each finds the coordinator that keeps the group and hands the request to it; the
 //! answer comes when the coordinator gives it, which for a join may be when the last member has come.
 
-use andiron_coordinator::{GroupOffsets, Request, Response};
+use andiron_coordinator::{Request, Response, routing};
 use andiron_metadata::features;
 use andiron_protocol::ErrorCode;
 use andiron_protocol::kafka::protocol::StrBytes;
-use andiron_protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
-use andiron_protocol::messages::offset_fetch_response::{
-    OffsetFetchResponseGroup, OffsetFetchResponsePartition, OffsetFetchResponseTopic,
-};
 use andiron_protocol::messages::{
     ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, ConsumerGroupHeartbeatRequest,
     ConsumerGroupHeartbeatResponse, OffsetDeleteRequest, OffsetDeleteResponse, consumer_group_describe_response,
@@ -17,7 +13,7 @@ use andiron_protocol::messages::{
     DeleteGroupsRequest, DeleteGroupsResponse, DescribeGroupsRequest, DescribeGroupsResponse, GroupId,
     HeartbeatRequest, HeartbeatResponse, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, LeaveGroupResponse,
     ListGroupsRequest, ListGroupsResponse, OffsetCommitRequest, OffsetCommitResponse, OffsetFetchRequest,
-    OffsetFetchResponse, SyncGroupRequest, SyncGroupResponse,
+    SyncGroupRequest, SyncGroupResponse,
 };
 use andiron_protocol::messages::{delete_groups_response, describe_groups_response};
 
@@ -31,11 +27,9 @@ use crate::groups::{self, CoordinatorResult};
 const NULLABLE_PROTOCOL_NAME_FROM: i16 = 7;
 /// The first version of SyncGroup that must name the protocol.
 const SYNC_NAMES_PROTOCOL_FROM: i16 = 5;
-/// The first version of OffsetFetch whose answer has an error of the whole group.
-const GROUP_ERROR_FROM: i16 = 2;
 
 /// Hands a request about one group to its coordinator; `refuse` makes the answer when there is none.
-fn submit<A>(
+fn forward<A>(
     call: &Call<'_>,
     group: &GroupId,
     request: Request,
@@ -91,7 +85,7 @@ pub(super) fn join(call: &Call<'_>, request: JoinGroupRequest, responder: Respon
         responder.send(&refuse(ErrorCode::InvalidSessionTimeout));
         return;
     }
-    submit(call, &group, Request::JoinGroup(request), responder, picked!(JoinGroup), refuse);
+    forward(call, &group, Request::JoinGroup(request), responder, picked!(JoinGroup), refuse);
 }
 
 pub(super) fn sync(call: &Call<'_>, request: SyncGroupRequest, responder: Responder) {
@@ -102,19 +96,19 @@ pub(super) fn sync(call: &Call<'_>, request: SyncGroupRequest, responder: Respon
         return;
     }
     let group = request.group_id.clone();
-    submit(call, &group, Request::SyncGroup(request), responder, picked!(SyncGroup), refuse);
+    forward(call, &group, Request::SyncGroup(request), responder, picked!(SyncGroup), refuse);
 }
 
 pub(super) fn heartbeat(call: &Call<'_>, request: HeartbeatRequest, responder: Responder) {
     let group = request.group_id.clone();
-    submit(call, &group, Request::Heartbeat(request), responder, picked!(Heartbeat), |error| {
+    forward(call, &group, Request::Heartbeat(request), responder, picked!(Heartbeat), |error| {
         HeartbeatResponse::default().with_error_code(error.code())
     });
 }
 
 pub(super) fn leave(call: &Call<'_>, request: LeaveGroupRequest, responder: Responder) {
     let group = request.group_id.clone();
-    submit(call, &group, Request::LeaveGroup(request), responder, picked!(LeaveGroup), |error| {
+    forward(call, &group, Request::LeaveGroup(request), responder, picked!(LeaveGroup), |error| {
         LeaveGroupResponse::default().with_error_code(error.code())
     });
 }
@@ -146,80 +140,31 @@ pub(super) fn offset_commit(call: &Call<'_>, mut request: OffsetCommitRequest, r
 }
 
 pub(super) fn offset_fetch(call: &Call<'_>, request: OffsetFetchRequest, responder: Responder) {
-    let require_stable = request.require_stable;
-    let asked = if call.version >= 8 {
-        request.groups
-    } else {
-        let topics = request.topics.map(|topics| {
-            let topic = |t: andiron_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic| {
-                OffsetFetchRequestTopics::default().with_name(t.name).with_partition_indexes(t.partition_indexes)
-            };
-            topics.into_iter().map(topic).collect()
-        });
-        vec![OffsetFetchRequestGroup::default().with_group_id(request.group_id).with_topics(topics)]
-    };
-    let of_first = asked.first().and_then(|group| group.topics.clone()).unwrap_or_default();
-    let gather = Gather::new(asked.len(), move |groups: Vec<OffsetFetchResponseGroup>| {
-        if responder.version >= 8 {
-            responder.send(&OffsetFetchResponse::default().with_groups(groups));
-        } else {
-            let version = responder.version;
-            responder.send(&single_group(groups.into_iter().next().unwrap_or_default(), &of_first, version));
-        }
-    });
-    for (place, group) in asked.into_iter().enumerate() {
-        let (id, gather) = (group.group_id.clone(), gather.clone());
-        let name = id.clone();
-        let refused = move |error: ErrorCode| {
-            OffsetFetchResponseGroup::default().with_group_id(name).with_error_code(error.code())
-        };
+    let version = call.version;
+    let requests = routing::offset_fetch_groups(version, &request);
+    let gather =
+        Gather::new(requests.len(), move |groups| responder.send(&routing::offset_fetch_response(version, groups)));
+    for (slot, offsets) in requests.into_iter().enumerate() {
+        let (id, gather) = (offsets.group.group_id.clone(), gather.clone());
+        let request = Request::OffsetFetch(offsets.clone());
+        let refused = move |error| routing::offset_fetch_error(version, &offsets, error);
         if !authorize(&call.session.principal, Operation::Describe, Resource::Group(&id)) {
-            gather.put(place, refused(ErrorCode::GroupAuthorizationFailed));
+            gather.put(slot, refused(ErrorCode::GroupAuthorizationFailed));
             continue;
         }
-        let answer = move |asked: CoordinatorResult| match asked {
-            Ok(Response::OffsetFetch(answer)) => gather.put(place, answer),
-            Ok(_) => gather.put(place, refused(ErrorCode::UnknownServerError)),
-            Err(error) => gather.put(place, refused(error)),
+        let respond = move |result: CoordinatorResult| {
+            let response = match result {
+                Ok(Response::OffsetFetch(response)) => match ErrorCode::from_code(response.error_code) {
+                    Some(error) if !error.is_none() => refused(error),
+                    _ => response,
+                },
+                Ok(_) => refused(ErrorCode::UnknownServerError),
+                Err(error) => refused(error),
+            };
+            gather.put(slot, response);
         };
-        groups::submit(call, &id, Request::OffsetFetch(GroupOffsets { group, require_stable }), Box::new(answer));
+        groups::submit(call, &id, request, Box::new(respond));
     }
-}
-
-/// The shape of the answer before version 8, when a request named one group.
-fn single_group(
-    group: OffsetFetchResponseGroup,
-    asked: &[OffsetFetchRequestTopics],
-    version: i16,
-) -> OffsetFetchResponse {
-    if group.error_code != 0 && version < GROUP_ERROR_FROM {
-        // The error of the group is that of each partition.
-        let partition = |index: &i32| {
-            OffsetFetchResponsePartition::default()
-                .with_partition_index(*index)
-                .with_committed_offset(-1)
-                .with_error_code(group.error_code)
-        };
-        let topic = |topic: &OffsetFetchRequestTopics| {
-            OffsetFetchResponseTopic::default()
-                .with_name(topic.name.clone())
-                .with_partitions(topic.partition_indexes.iter().map(partition).collect())
-        };
-        return OffsetFetchResponse::default().with_topics(asked.iter().map(topic).collect());
-    }
-    let topics = group.topics.into_iter().map(|topic| {
-        let partitions = topic.partitions.into_iter().map(|p| {
-            OffsetFetchResponsePartition::default()
-                .with_partition_index(p.partition_index)
-                .with_committed_offset(p.committed_offset)
-                .with_committed_leader_epoch(p.committed_leader_epoch)
-                .with_metadata(p.metadata)
-                .with_error_code(p.error_code)
-        });
-        OffsetFetchResponseTopic::default().with_name(topic.name).with_partitions(partitions.collect())
-    });
-    let answer = OffsetFetchResponse::default().with_topics(topics.collect());
-    if version >= 2 { answer.with_error_code(group.error_code) } else { answer }
 }
 
 pub(super) fn describe(call: &Call<'_>, request: DescribeGroupsRequest, responder: Responder) {
@@ -298,7 +243,7 @@ pub(super) fn consumer_heartbeat(call: &Call<'_>, request: ConsumerGroupHeartbea
         return;
     }
     let group = request.group_id.clone();
-    submit(call, &group, Request::ConsumerGroupHeartbeat(request), responder, picked!(ConsumerGroupHeartbeat), refuse);
+    forward(call, &group, Request::ConsumerGroupHeartbeat(request), responder, picked!(ConsumerGroupHeartbeat), refuse);
 }
 
 pub(super) fn consumer_describe(call: &Call<'_>, request: ConsumerGroupDescribeRequest, responder: Responder) {

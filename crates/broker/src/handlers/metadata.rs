@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use andiron_protocol::topic::{is_internal};
 use andiron_metadata::controller::invalid_topic_name;
 use andiron_metadata::image::{NO_LEADER, Partition};
 use andiron_protocol::ErrorCode;
@@ -14,11 +15,12 @@ use andiron_protocol::messages::metadata_response::{
 };
 use andiron_protocol::messages::{BrokerId, MetadataRequest, MetadataResponse, TopicName};
 
+use crate::auto_topics;
 use super::{Call, Responder};
 use crate::authorize::{self, NO_OPERATIONS, Operation, Resource, authorize};
 use crate::node::{METADATA_TOPIC, Node};
 use crate::session::Principal;
-use crate::topics::{MetadataCache, is_internal};
+use crate::topics::{MetadataCache};
 
 /// What is left of a call when its answer has to wait.
 struct MetadataQuery {
@@ -68,7 +70,7 @@ pub(super) fn handle(call: &Call<'_>, mut request: MetadataRequest, responder: R
         return;
     }
     let node = Arc::clone(call.node);
-    call.node.create_automatically(
+    auto_topics::create(call.node,
         missing.into_iter().collect(),
         call.now,
         Box::new(move |errors| responder.send(&answer(&Node::snapshot(&node), &question, &errors))),

@@ -6,12 +6,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
+use andiron_protocol::topic::{is_internal};
 use andiron_coordinator::transactions::Producer;
 use andiron_protocol::ErrorCode;
-use andiron_protocol::batch::{BatchHeader, LOG_OVERHEAD_BYTES, NO_SEQUENCE};
+use andiron_protocol::batch::{BatchHeader, LOG_OVERHEAD_BYTES};
 use andiron_protocol::compression::Codec;
 use andiron_protocol::kafka::protocol::StrBytes;
-use andiron_protocol::messages::produce_request::TopicProduceData;
+use andiron_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use andiron_protocol::messages::produce_response::{
     BatchIndexAndErrorMessage, PartitionProduceResponse, TopicProduceResponse,
 };
@@ -25,7 +26,7 @@ use crate::errors;
 use crate::node::Node;
 use crate::purgatory::{DelayedOperation, Ticket};
 use crate::partition::{PartitionAppendError, CommitListener, Partition, PendingAppend};
-use crate::topics::{TopicEntry, is_internal};
+use crate::topics::{TopicEntry};
 use crate::transactions::verify::{VerificationRequest, TransactionSupportedOperation, verify_partitions};
 
 const ALL: i16 = -1;
@@ -48,6 +49,8 @@ const TOPIC_IDS_FROM: i16 = 13;
 /// A Produce that waits for its records to be committed.
 pub(crate) struct DelayedProduce {
     node: Arc<Node>,
+    version: i16,
+    acks: i16,
     state: Mutex<State>,
 }
 
@@ -78,7 +81,7 @@ impl CommitListener for DelayedProduce {
 }
 
 impl DelayedProduce {
-    /// One more partition is waited for: the number of its place.
+    /// One more partition is waited for: returns its slot.
     fn wait_for(&self, topic: usize, partition: usize) -> usize {
         let mut state = self.state.lock();
         state.slots.push(Some((topic, partition)));
@@ -98,7 +101,7 @@ impl DelayedProduce {
         let mut state = self.state.lock();
         state.fail(at.topic, at.partition, error);
         if let Some(answer) = state.answer_at(at.topic, at.partition)
-            && at.version >= 8
+            && self.version >= 8
         {
             answer.error_message = message.map(StrBytes::from_string);
             answer.log_start_offset = log_start.unwrap_or(-1);
@@ -166,18 +169,19 @@ impl DelayedOperation for DelayedProduce {
     }
 }
 
-/// An append that is to be made in its producer's turn.
-struct TransactionalAppend {
+/// One partition's batch, checked and ready to append.
+struct PartitionAppend {
     partition: Arc<Partition>,
-    at: ResponseIndex,
-    /// Its number among those that are waited for.
-    pending_slot: usize,
+    header: BatchHeader,
     records: Bytes,
+    min_isr: usize,
+    at: ResponseIndex,
+    /// Its slot in the delayed response, if that waits for verification or for the commit.
+    slot: Option<usize>,
 }
 
 /// The producer of a batch that is part of a transaction.
-fn transactional_producer(records: Option<&Bytes>) -> Option<Producer> {
-    let header = BatchHeader::read(records?).ok()?;
+fn transactional_producer(header: &BatchHeader) -> Option<Producer> {
     let producer = Producer { id: header.producer_id, epoch: header.producer_epoch };
     (header.attributes.is_transactional() && header.has_producer_id()).then_some(producer)
 }
@@ -185,7 +189,7 @@ fn transactional_producer(records: Option<&Bytes>) -> Option<Producer> {
 /// What is wrong with the whole request, and else the producer of its transaction, if it is part of one.
 fn check(call: &Call<'_>, request: &ProduceRequest) -> Result<Option<Producer>, ErrorCode> {
     let data = request.topic_data.iter().flat_map(|topic| &topic.partition_data);
-    let mut producers = data.filter_map(|partition| transactional_producer(partition.records.as_ref()));
+    let mut producers = data.filter_map(|partition| transactional_producer(&BatchHeader::read(partition.records.as_ref()?).ok()?));
     let Some(first) = producers.next() else { return Ok(None) };
     let allowed = request
         .transactional_id
@@ -204,6 +208,8 @@ pub(super) fn handle(call: &Call<'_>, request: ProduceRequest, responder: Respon
     let transactional_id = request.transactional_id.clone();
     let delayed = Arc::new(DelayedProduce {
         node: Arc::clone(call.node),
+        version: call.version,
+        acks,
         state: Mutex::new(State {
             topics: request.topic_data.iter().map(|topic| blank(topic, call.version)).collect(),
             slots: Vec::new(),
@@ -225,30 +231,18 @@ pub(super) fn handle(call: &Call<'_>, request: ProduceRequest, responder: Respon
             if allowed { Ok(entry) } else { Err(ErrorCode::TopicAuthorizationFailed) }
         });
         for (p, data) in topic.partition_data.into_iter().enumerate() {
-            let entry = match (checked, &found) {
-                (Err(error), _) => Err(error),
-                (Ok(_), Ok(entry)) => Ok(*entry),
-                (Ok(_), Err(error)) => Err(*error),
-            };
-            let found = entry.and_then(|entry| {
-                let partition = entry.served(data.index)?;
-                let records = only_batch(call.version, data.records.as_ref())?;
-                if !(ALL..=LEADER).contains(&acks) {
-                    return Err(ErrorCode::InvalidRequiredAcks);
-                }
-                may_write(call, entry)?;
-                Ok((entry, partition, records))
-            });
-            match found {
-                Ok((entry, partition, records)) => {
-                    let at = ResponseIndex { topic: t, partition: p, version: call.version, min_isr: entry.min_isr };
-                    if let Some(refused) = unknown_schema(call.node, entry, &records) {
-                        refuse(&delayed, partition, at, &refused);
-                    } else if transactional_producer(Some(&records)).is_some() {
-                        let (partition, pending_slot) = (Arc::clone(partition), delayed.wait_for(t, p));
-                        in_transaction.push(TransactionalAppend { partition, at, pending_slot, records });
+            let at = ResponseIndex { topic: t, partition: p };
+            let prepared = checked.and(found).and_then(|entry| Ok((entry, prepare(call, entry, &data, acks, at)?)));
+            match prepared {
+                Ok((entry, mut batch)) => {
+                    if let Some(refused) = unknown_schema(call.node, entry, &batch.records) {
+                        refuse(&delayed, &batch.partition, at, &refused);
+                    } else if transactional_producer(&batch.header).is_some() {
+                        batch.slot = Some(delayed.wait_for(t, p));
+                        in_transaction.push(batch);
                     } else {
-                        append(&delayed, call.now, partition, at, None, TransactionProof::None, records, acks);
+                        batch.slot = (acks == ALL).then(|| delayed.wait_for(t, p));
+                        append(&delayed, call.now, &batch, TransactionProof::None);
                     }
                 }
                 Err(error) => delayed.state.lock().fail(t, p, error),
@@ -265,29 +259,43 @@ pub(super) fn handle(call: &Call<'_>, request: ProduceRequest, responder: Respon
             now: call.now,
         };
         let waiting = Arc::clone(&delayed);
-        let work = move || append_in_transaction(waiting, verification, in_transaction, acks);
+        let work = move || append_in_transaction(waiting, verification, in_transaction);
         call.node.producer_queue().enqueue(producer.id, Box::new(work));
     }
-    conclude(call, &delayed, acks, request.timeout_ms);
+    conclude(call, &delayed, request.timeout_ms);
+}
+
+/// Checks one partition's data, in the order in which Apache Kafka reports errors.
+fn prepare(
+    call: &Call<'_>,
+    entry: &TopicEntry,
+    data: &PartitionProduceData,
+    acks: i16,
+    at: ResponseIndex,
+) -> Result<PartitionAppend, ErrorCode> {
+    let partition = Arc::clone(entry.served(data.index)?);
+    let (header, records) = only_batch(call.version, data.records.as_ref())?;
+    if !(ALL..=LEADER).contains(&acks) {
+        return Err(ErrorCode::InvalidRequiredAcks);
+    }
+    may_write(call, entry)?;
+    Ok(PartitionAppend { partition, header, records, min_isr: entry.min_isr, at, slot: None })
 }
 
 /// Verifies that the partitions belong to the transaction, then appends to them.
-fn append_in_transaction(delayed: Arc<DelayedProduce>, verification: VerificationRequest, all: Vec<TransactionalAppend>, acks: i16) {
-    let sequence = |records: &Bytes| BatchHeader::read(records).map_or(NO_SEQUENCE, |header| header.base_sequence);
-    let wanted = all.iter().map(|one| (Arc::clone(&one.partition), sequence(&one.records))).collect();
+fn append_in_transaction(delayed: Arc<DelayedProduce>, verification: VerificationRequest, all: Vec<PartitionAppend>) {
+    let wanted = all.iter().map(|one| (Arc::clone(&one.partition), one.header.base_sequence)).collect();
     let (node, producer, support, now) = (Arc::clone(&verification.node), verification.producer, verification.support, verification.now);
     verify_partitions(verification, wanted, move |proofs| {
         // The answer is not to leave before it says where the records are.
         delayed.state.lock().open += 1;
         for (one, proof) in all.into_iter().zip(proofs) {
             match proof {
-                Ok(proof) => {
-                    append(&delayed, now, &one.partition, one.at, Some(one.pending_slot), proof, one.records, acks);
-                }
+                Ok(proof) => append(&delayed, now, &one, proof),
                 Err(error) => {
                     let (error, message) = for_producer(error, support);
                     delayed.note(one.at, error, message, Vec::new(), None);
-                    delayed.settle(one.pending_slot, ErrorCode::None);
+                    if let Some(slot) = one.slot { delayed.settle(slot, ErrorCode::None); }
                 }
             }
         }
@@ -317,14 +325,11 @@ fn for_producer(error: ErrorCode, support: TransactionSupportedOperation) -> (Er
     }
 }
 
+/// The position of a partition in the response.
 #[derive(Clone, Copy)]
 struct ResponseIndex {
     topic: usize,
     partition: usize,
-    /// The version of the answer.
-    version: i16,
-    /// `min.insync.replicas`.
-    min_isr: usize,
 }
 
 fn blank(topic: &TopicProduceData, version: i16) -> TopicProduceResponse {
@@ -350,7 +355,7 @@ fn may_write(call: &Call<'_>, entry: &TopicEntry) -> Result<(), ErrorCode> {
 
 /// The batch that a partition's data must consist of, in the current format. What is cut off behind it does not count, as for
 /// Apache Kafka (ProduceRequest.validateRecords).
-fn only_batch(version: i16, records: Option<&Bytes>) -> Result<Bytes, ErrorCode> {
+fn only_batch(version: i16, records: Option<&Bytes>) -> Result<(BatchHeader, Bytes), ErrorCode> {
     let records = records.ok_or(ErrorCode::InvalidRecord)?;
     let size = batch_size(records)?.ok_or(ErrorCode::InvalidRecord)?;
     if records.get(MAGIC_AT) != Some(&MAGIC) {
@@ -362,7 +367,7 @@ fn only_batch(version: i16, records: Option<&Bytes>) -> Result<Bytes, ErrorCode>
     }
     match batch_size(records.get(size..).unwrap_or_default())? {
         Some(_) => Err(ErrorCode::InvalidRecord),
-        None => Ok(records.slice(..size)),
+        None => Ok((header, records.slice(..size))),
     }
 }
 
@@ -382,22 +387,12 @@ fn batch_size(bytes: &[u8]) -> Result<Option<usize>, ErrorCode> {
     }
 }
 
-/// Appends a batch. `pending_slot`: its number among those that are waited for, if it has one already.
-#[allow(clippy::too_many_arguments)] // each is of another layer: the answer, the partition, the batch
-fn append(
-    delayed: &Arc<DelayedProduce>,
-    now: i64,
-    partition: &Arc<Partition>,
-    at: ResponseIndex,
-    pending_slot: Option<usize>,
-    proof: TransactionProof,
-    records: Bytes,
-    acks: i16,
-) {
-    let pending_slot = pending_slot.or_else(|| (acks == ALL).then(|| delayed.wait_for(at.topic, at.partition)));
-    let token = pending_slot.filter(|_| acks == ALL);
+/// Appends a batch and records the result in the response.
+fn append(delayed: &Arc<DelayedProduce>, now: i64, batch: &PartitionAppend, proof: TransactionProof) {
+    let PartitionAppend { ref partition, ref records, min_isr, at, slot, .. } = *batch;
+    let token = slot.filter(|_| delayed.acks == ALL);
     let token = token.map(|slot| PendingAppend { waiter: Arc::<DelayedProduce>::clone(delayed), slot });
-    match partition.append_in_transaction(now, &records, AppendOrigin::Client, proof, at.min_isr, token) {
+    match partition.append_in_transaction(now, records, AppendOrigin::Client, proof, min_isr, token) {
         Ok(appended) => {
             let mut state = delayed.state.lock();
             if let Some(answer) = state.answer_at(at.topic, at.partition)
@@ -408,15 +403,15 @@ fn append(
                 answer.log_start_offset = appended.log_start_offset;
             }
             drop(state);
-            if let Some(at) = pending_slot.filter(|_| acks != ALL) {
-                delayed.settle(at, ErrorCode::None);
+            if let Some(slot) = slot.filter(|_| delayed.acks != ALL) {
+                delayed.settle(slot, ErrorCode::None);
             }
         }
         Err(refused) => {
             refuse(delayed, partition, at, &refused);
-            if let Some(at) = pending_slot {
+            if let Some(slot) = slot {
                 // The answer has its error already, with all that belongs to it.
-                delayed.settle(at, ErrorCode::None);
+                delayed.settle(slot, ErrorCode::None);
             }
         }
     }
@@ -445,10 +440,10 @@ fn unknown_schema(node: &Node, entry: &TopicEntry, records: &Bytes) -> Option<Pa
 }
 
 /// The handler has done its part: the answer goes out unless an append is still waited for.
-fn conclude(call: &Call<'_>, delayed: &Arc<DelayedProduce>, acks: i16, timeout_ms: i32) {
+fn conclude(call: &Call<'_>, delayed: &Arc<DelayedProduce>, timeout_ms: i32) {
     let mut state = delayed.state.lock();
     state.open -= 1;
-    if acks == NONE {
+    if delayed.acks == NONE {
         let refused = state.topics.iter().flat_map(|t| &t.partition_responses).find(|p| p.error_code != 0);
         let answer = match refused {
             // The only way to tell a producer that asked not to be answered.

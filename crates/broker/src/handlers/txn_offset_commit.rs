@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use andiron_protocol::topic::{OFFSETS_TOPIC};
 use andiron_coordinator::transactions::Producer;
 use andiron_coordinator::{Request, Response};
 use andiron_protocol::ErrorCode;
@@ -12,7 +13,7 @@ use andiron_protocol::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse
 use super::named::Order;
 use super::{Call, Responder};
 use crate::authorize::{Operation, Resource, authorize};
-use crate::groups::{self, CoordinatorResult, OFFSETS_TOPIC};
+use crate::groups::{self, CoordinatorResult};
 use crate::transactions::verify::{VerificationRequest, TransactionSupportedOperation, verify_partitions};
 
 pub(super) fn handle(call: &Call<'_>, mut request: TxnOffsetCommitRequest, responder: Responder) {

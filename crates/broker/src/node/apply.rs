@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use andiron_protocol::topic::{OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
 use andiron_metadata::features::TRANSACTION_VERSION;
 use andiron_metadata::image::{self, Image, Topic};
 use andiron_protocol::Uuid;
@@ -13,12 +14,12 @@ use andiron_replication::partition::{Durability, Leadership, ReplicaState};
 use andiron_storage::{Log, LogConfig, LogDir, LogError, OpenLog, TopicPartition};
 
 use super::Node;
-use crate::groups::{self, OFFSETS_TOPIC};
+use crate::groups;
 use crate::limits::log_threads;
 use crate::schema_check::SchemaCheck;
 use crate::partition::Partition;
 use crate::topics::{MetadataCache, TopicEntry};
-use crate::transactions::{self, STATE_TOPIC};
+use crate::transactions;
 
 /// Logs that were opened ahead, by topic and partition.
 type OpenedPartitions = HashMap<(Uuid, i32), Result<Arc<Partition>, LogError>>;
@@ -151,12 +152,12 @@ impl Node {
                     let leads = self.lead_or_resign(&partition, registration, now);
                     let kept = match &*topic.name {
                         OFFSETS_TOPIC if leads => self.coordinators.has(number),
-                        STATE_TOPIC if leads => self.transactions.has(number),
+                        TRANSACTION_STATE_TOPIC if leads => self.transactions.has(number),
                         OFFSETS_TOPIC => {
                             self.coordinators.end(number);
                             true
                         }
-                        STATE_TOPIC => {
+                        TRANSACTION_STATE_TOPIC => {
                             self.transactions.end(number);
                             true
                         }

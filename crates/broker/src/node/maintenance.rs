@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering;
 
 use andiron_storage::{DeletedFiles, LogDir, LogDirError, TopicPartition};
 
+use crate::sync::SyncedLog as _;
 use super::Node;
 use super::apply::Checkpoints;
 use super::metadata_log;

@@ -94,7 +94,7 @@ pub(super) fn open(
     config: &BrokerConfig,
     dir: &LogDir,
     cluster_id: &str,
-    syncs: &Arc<SyncQueue>,
+    syncs: &Arc<SyncQueue<Partition>>,
     now: i64,
 ) -> Result<MetadataLog, NodeError> {
     let disk = Arc::clone(dir.disk());
@@ -145,7 +145,7 @@ fn lead(
     log: Log,
     epoch: i32,
     replayed: &ReplayResult,
-    syncs: &Arc<SyncQueue>,
+    syncs: &Arc<SyncQueue<Partition>>,
     now: i64,
 ) -> Result<Arc<Partition>, NodeError> {
     let durability = if config.fsync { Durability::Synced } else { Durability::Appended };

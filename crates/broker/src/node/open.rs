@@ -23,7 +23,7 @@ use andiron_storage::{AppendOrigin, Disk, LogDir, LogDirError, LogError, MetaPro
 
 use super::apply::Checkpoints;
 use super::maintenance::Maintenance;
-use super::{Alarm, Node, ProducerIds};
+use super::{Node};
 use crate::cleaner::Cleaners;
 use crate::config::BrokerConfig;
 use crate::connections::Connections;
@@ -134,7 +134,7 @@ impl Node {
             }
         };
         let identity = identify(&config, &dirs)?;
-        let syncs = Arc::new(SyncQueue::default());
+        let syncs = Arc::new(SyncQueue::new());
         if identity.unformatted.iter().any(|at| dirs.get(*at).is_some_and(|d| Arc::ptr_eq(d, &metadata_dir))) {
             let at = dirs.iter().position(|d| Arc::ptr_eq(d, &metadata_dir));
             let directory_id = at.and_then(|at| identity.directories.get(at)).copied().unwrap_or_default();
@@ -178,10 +178,10 @@ impl Node {
             metadata_dir,
             voters: metadata.voters,
             controller: OnceLock::new(),
-            producer_ids: Mutex::new(ProducerIds::default()),
+            producer_ids: Default::default(),
             broker_epoch: AtomicI64::new(-1),
             clock: AtomicI64::new(now),
-            alarm: Alarm::default(),
+            alarm: Default::default(),
             running: AtomicBool::new(true),
             draining: AtomicBool::new(false),
             stopped: Mutex::new(false),
@@ -215,7 +215,8 @@ impl Node {
         if let Some(error) = node.unopened.lock().take() {
             return Err(error.into());
         }
-        node.journals.finish_recovery(&node.snapshot());
+        let cache = node.snapshot();
+node.journals.finish_recovery(|id, index| cache.topic_by_id(id).is_none_or(|topic| topic.partition(index).is_some()));
         Ok(node)
     }
 

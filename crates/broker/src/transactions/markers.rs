@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
+use andiron_protocol::topic::{OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
 use andiron_coordinator::transactions::effects::TopicPartition;
 use andiron_coordinator::transactions::{Call as TransactionCall, Markers, Request, Response};
 use andiron_coordinator::{Call as GroupCall, EndOfTransaction, Request as GroupRequest, RequestContext};
@@ -14,10 +15,9 @@ use andiron_protocol::batch::{BatchBuilder, BatchOptions, ControlType, EndTxnMar
 use andiron_protocol::{ErrorCode, Uuid};
 use andiron_storage::{AppendOrigin, TransactionProof};
 
-use super::STATE_TOPIC;
 use crate::errors;
 use crate::gather::Gather;
-use crate::groups::{self, OFFSETS_TOPIC};
+use crate::groups;
 use crate::limits::MARKER_RETRY_MS;
 use crate::node::Node;
 use crate::purgatory::DelayedOperation;
@@ -195,12 +195,12 @@ impl TransactionCompletion {
             Ok(_) | Err(ErrorCode::NotCoordinator) => {}
             Err(error) => {
                 // The log itself has said why.
-                tracing::debug!(error = %error.name(), "{STATE_TOPIC} does not take the end of a transaction");
+                tracing::debug!(error = %error.name(), "{TRANSACTION_STATE_TOPIC} does not take the end of a transaction");
                 self.again_later();
             }
         };
         let transaction_version = node.snapshot().image.feature(TRANSACTION_VERSION);
-        coordinator.submit(node.now(), TransactionCall { transaction_version, request }, Box::new(answered));
+        coordinator.submit(node.now(), TransactionCall { transaction_version, request }, TransactionProof::None, Box::new(answered));
         node.alarm_before(coordinator.next_deadline());
     }
 
@@ -214,9 +214,9 @@ impl TransactionCompletion {
 struct DelayedRetry(Mutex<Option<TransactionCompletion>>);
 
 impl DelayedOperation for DelayedRetry {
-    fn expire(&self, now: i64) {
-        // At the node's end nothing is tried any more: the next start does it.
-        let finishing = self.0.lock().take().filter(|_| now != i64::MAX);
+    fn expire(&self, _now: i64) {
+        // No retry during shutdown: the next start completes the transaction.
+        let finishing = self.0.lock().take().filter(|completion| !completion.node.is_draining());
         if let Some(finishing) = finishing {
             finishing.write();
         }

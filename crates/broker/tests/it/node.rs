@@ -52,7 +52,7 @@ impl Fixture {
 
     /// Stops the node cleanly and opens its folder again.
     pub(crate) fn restart(&mut self) {
-        self.node.drain(self.now);
+        self.node.drain();
         self.node.stop();
         self.node.close(self.now);
         // The lock on the folder goes with the last of it.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use andiron_protocol::topic::{is_internal};
 use andiron_client::{Admin, Isolation, ListOffsetsError, OffsetSpec, TopicPartition};
 use serde_json::json;
 
@@ -9,7 +10,7 @@ use super::failure::{ToolExit, JavaException};
 use super::options::{ParsedArgs, ToolSpec, flag, value};
 use super::print::{Rows, complain, say};
 use super::session::{admin, block_on, command_config, valid_servers, with};
-use super::topic_filter::{TopicFilter, is_internal};
+use super::topic_filter::{TopicFilter};
 
 /// An exception whose trace is not shown.
 const TERSE: &str = "org.apache.kafka.tools.TerseException";

@@ -1,10 +1,8 @@
 //! The orders in which Java's hash maps give their entries. The tools print many of them as they come, so a script sees
 //! them; they depend on nothing but the hash codes and the number of entries.
 
-/// `String.hashCode`.
-pub(crate) fn string_hash(text: &str) -> i32 {
-    text.encode_utf16().fold(0i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(i32::from(unit)))
-}
+pub(crate) use andiron_protocol::java::string_hash;
+use andiron_protocol::java::{sort, table_size};
 
 /// `TopicPartition.hashCode`.
 pub(crate) fn partition_hash(topic: &str, partition: i32) -> i32 {
@@ -17,17 +15,9 @@ pub(crate) fn hash_order<T>(things: Vec<T>, hash: impl Fn(&T) -> i32) -> Vec<T> 
 }
 
 /// The same for a map that was made for `capacity` entries.
-pub(crate) fn hash_order_in<T>(capacity: usize, things: Vec<T>, hash: impl Fn(&T) -> i32) -> Vec<T> {
-    let mut buckets = capacity.max(1).next_power_of_two();
-    while things.len() * 4 > buckets * 3 {
-        buckets *= 2;
-    }
-    let bucket = |thing: &T| {
-        let hash = hash(thing) as u32;
-        (hash ^ (hash >> 16)) as usize & (buckets - 1)
-    };
-    let mut things = things;
-    things.sort_by_key(bucket);
+pub(crate) fn hash_order_in<T>(capacity: usize, mut things: Vec<T>, hash: impl Fn(&T) -> i32) -> Vec<T> {
+    let buckets = table_size(capacity, things.len());
+    sort(&mut things, buckets, hash);
     things
 }
 

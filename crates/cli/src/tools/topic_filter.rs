@@ -23,7 +23,3 @@ impl TopicFilter {
     }
 }
 
-/// The topics that Kafka keeps for itself (`Topic.isInternal`).
-pub(crate) fn is_internal(topic: &str) -> bool {
-    matches!(topic, "__consumer_offsets" | "__transaction_state" | "__share_group_state")
-}

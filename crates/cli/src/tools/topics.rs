@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeSet, HashMap};
 
+use andiron_protocol::topic::{is_internal};
 use andiron_client::admin::{
     ConfigEntry, ConfigKind, ConfigResource, NewPartitions, NewTopic, PartitionDescription, Reassignment,
     TopicDescription,
@@ -17,7 +18,7 @@ use super::java_base64::{Alphabet, decode};
 use super::options::{ParsedArgs, ToolSpec, flag, value};
 use super::print::{Rows, complain, log_error, say};
 use super::session::{admin_of, block_on};
-use super::topic_filter::{TopicFilter, is_internal};
+use super::topic_filter::{TopicFilter};
 
 const LOGGER: &str = "org.apache.kafka.tools.TopicCommand";
 /// Partitions asked for at once when nothing else is said.

@@ -22,6 +22,7 @@ pub(crate) use membership::all_members_unknown;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use andiron_protocol::java::string_hash;
 use andiron_protocol::consumer_protocol::{self, Subscription};
 use andiron_replication::machine::Ticket;
 use bytes::Bytes;
@@ -29,7 +30,6 @@ use bytes::Bytes;
 use crate::config::GroupConfig;
 use crate::effects::Effects;
 use crate::error::MemberError;
-use crate::routing::java_hash;
 use crate::timers::{Timer, Timers};
 
 /// The protocol type of consumers; only their subscriptions can be read.
@@ -290,6 +290,6 @@ impl Group {
 
 /// Apache Kafka counts votes in a hash map, whose order decides ties; the same program must choose the same strategy.
 fn hash_bucket(name: &str) -> u32 {
-    let hash = java_hash(name).cast_unsigned();
+    let hash = string_hash(name).cast_unsigned();
     (hash ^ (hash >> 16)) & 15
 }

@@ -8,12 +8,11 @@ use andiron_protocol::messages::consumer_group_heartbeat_response::{Assignment, 
 use andiron_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 use uuid::Uuid;
 
-use super::assign::Assignor;
 use super::member::{EpochAssignment, JOINING, LEAVING, LEAVING_FOR_A_WHILE, Member};
 use super::patterns::Patterns;
 use super::reconcile::{Goal, OwnedPartitions};
 use super::{Group, ConsumerContext, UNCHANGED_TOPICS_MS};
-use crate::config::GroupConfig;
+use crate::config::{Assignor, GroupConfig};
 use crate::effects::{RequestContext, text};
 use crate::error::ConsumerGroupError;
 use crate::timers::Timer;

@@ -30,7 +30,6 @@ mod replay;
 mod target;
 mod topics;
 
-pub use assign::Assignor;
 pub(crate) use classic_members::ClassicJoinResult;
 pub(crate) use heartbeat::check;
 pub(crate) use migration::check_upgrade;

@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 
-use super::assign::{MemberSpec, Assignor, Task};
+use crate::config::Assignor;
+use super::assign::{MemberSpec, Task};
 use super::java_order::{self, JavaHash};
 use super::member::{Assignment, Member, change};
 use super::{Group, ConsumerContext};

@@ -9,9 +9,9 @@ use andiron_replication::machine::Ticket;
 use super::GroupCoordinator;
 use crate::classic::State;
 use crate::consumer;
-use crate::effects::{Effects, EndOfTransaction, Response};
+use crate::effects::{Effects, Response};
 use crate::error::{CommitError, MemberError};
-use crate::record::Record;
+use crate::record::{EndOfTransaction, Record};
 use crate::record::classic::{OffsetCommitKey, OffsetCommitValue};
 
 impl GroupCoordinator {

@@ -7,24 +7,8 @@ use andiron_replication::machine::Decision;
 
 use super::error::TransactionError;
 use super::record::TransactionRecord;
+pub use super::state::{Producer, TopicPartition};
 use super::state::{Transaction, TransactionState};
-
-/// A partition of a topic.
-pub type TopicPartition = (Arc<str>, i32);
-
-/// A producer at one of its epochs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Producer {
-    /// Its id.
-    pub id: i64,
-    /// Its epoch.
-    pub epoch: i16,
-}
-
-impl Producer {
-    /// What an answer says that names none.
-    pub const NONE: Producer = Producer { id: -1, epoch: -1 };
-}
 
 /// A request, and what the cluster has agreed on when it came.
 #[derive(Clone, Debug)]

@@ -2,10 +2,27 @@
 //! new value, which becomes the state when its record is replayed.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
-use super::effects::{TopicPartition, Producer};
 use super::error::TransactionError;
 use super::limits::EPOCH_BUMP_FROM;
+
+/// A partition of a topic.
+pub type TopicPartition = (Arc<str>, i32);
+
+/// A producer at one of its epochs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Producer {
+    /// Its id.
+    pub id: i64,
+    /// Its epoch.
+    pub epoch: i16,
+}
+
+impl Producer {
+    /// What an answer says that names none.
+    pub const NONE: Producer = Producer { id: -1, epoch: -1 };
+}
 
 /// No producer id.
 pub const NO_PRODUCER_ID: i64 = -1;

@@ -31,6 +31,7 @@ fn told(scenario: &str) -> String {
 fn every_scenario_gives_its_expected_output() {
     let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("testdata/scenarios");
     let mut files: Vec<PathBuf> = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect();
+    assert!(!files.is_empty(), "no scenario files were found");
     files.sort();
     let mut wrong = Vec::new();
     for file in files {

@@ -151,11 +151,6 @@ impl BrokerConfig {
         self.given.get(key).map(String::as_str)
     }
 
-    /// All that was given.
-    pub fn all_given(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.given.iter().map(|(key, value)| (key.as_str(), value.as_str()))
-    }
-
     /// What holds for this key: what was given, else the default; none for null.
     pub fn get(&self, key: &str) -> Option<String> {
         let definition = known(key);

@@ -206,11 +206,6 @@ impl BatchBuilder {
         Ok(())
     }
 
-    /// Seals the batch as bytes that may still be patched.
-    pub fn build_mut(&mut self) -> Result<BytesMut, BatchError> {
-        Ok(BytesMut::from(self.build()?))
-    }
-
     /// Forgets the records; options stay.
     pub fn clear(&mut self) {
         self.records.clear();
@@ -221,14 +216,6 @@ impl BatchBuilder {
         self.delete_horizon = None;
     }
 
-    /// Upper bound of the bytes a record would add.
-    pub fn record_size_max<'h, H>(key: Option<&[u8]>, value: Option<&[u8]>, headers: H) -> usize
-    where
-        H: IntoIterator<Item = RecordHeader<'h>>,
-        H::IntoIter: ExactSizeIterator + Clone,
-    {
-        5 + record_body_size(i64::MIN, i32::MAX, key, value, headers.into_iter())
-    }
 }
 
 fn record_body_size<'h>(

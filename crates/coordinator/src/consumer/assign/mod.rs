@@ -10,31 +10,10 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 
+use crate::config::Assignor;
 use super::member::Assignment;
 
-/// An assignor.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Assignor {
-    /// As equal as can be, with as few moves as can be.
-    Uniform,
-    /// Of each topic a range to each member, so that topics with as many partitions are shared out alike.
-    Range,
-}
-
 impl Assignor {
-    /// Kafka's name.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Uniform => "uniform",
-            Self::Range => "range",
-        }
-    }
-
-    /// The assignor of this name.
-    pub fn from_name(name: &str) -> Option<Self> {
-        [Self::Uniform, Self::Range].into_iter().find(|assignor| assignor.name() == name)
-    }
-
     /// Shares out: an assignment for each member, in the order of the members.
     pub(super) fn assign(self, task: &Task) -> Result<Vec<Assignment>, String> {
         match self {

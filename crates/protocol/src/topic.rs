@@ -1,0 +1,13 @@
+//! The names of Kafka's internal topics.
+
+/// The topic of consumer groups and committed offsets.
+pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
+/// The topic of the transaction coordinator.
+pub const TRANSACTION_STATE_TOPIC: &str = "__transaction_state";
+/// Share groups are not supported, but a data directory written by Apache Kafka may have their topic.
+const SHARE_STATE_TOPIC: &str = "__share_group_state";
+
+/// Whether the topic is internal, so that clients may not write to it (`Topic.isInternal`).
+pub fn is_internal(name: &str) -> bool {
+    [OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC, SHARE_STATE_TOPIC].contains(&name)
+}
