@@ -171,7 +171,7 @@ def test_a_folder_that_apache_kafka_compacted_opens_here_and_is_compacted_on(kaf
     push_out(andiron.bootstrap, "users")
     again = eventually("compaction", lambda: read(andiron.bootstrap, "users"), is_clean)
     assert table_of(again) == {**want, **more}
-    assert "compaction failed" not in andiron.said() and "checkpoint is no offset" not in andiron.said()
+    assert "compaction failed" not in andiron.said() and "checkpoint is out of range" not in andiron.said()
 
 
 @pytest.mark.wide

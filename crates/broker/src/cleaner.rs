@@ -119,9 +119,7 @@ impl Node {
             Ok(Some((end, stats))) => {
                 self.note_cleaned(partition, Some(end));
                 tracing::info!(
-                    topic = %partition.topic, partition = partition.index, end,
-                    read = stats.read_bytes, written = stats.written_bytes, keys = stats.keys,
-                    records = stats.records_read, kept = stats.records_kept, "a log was compacted"
+topic = &*partition.topic, partition = partition.index, end_offset = end, bytes_read = stats.read_bytes, bytes_written = stats.written_bytes, keys = stats.keys, records_read = stats.records_read, records_kept = stats.records_kept, "log compacted"
                 );
                 true
             }

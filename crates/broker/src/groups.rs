@@ -59,7 +59,7 @@ pub(crate) fn load(
         Ok(None) => {}
         Err(error) => {
             let (index, offset) = (partition.index, record.offset);
-            tracing::warn!(partition = index, offset, %error, "a record of {OFFSETS_TOPIC} is skipped");
+            tracing::warn!(partition = index, offset, %error, "skipped an unreadable record of {OFFSETS_TOPIC}");
         }
     })?;
     machine.set_image(image.clone(), &BTreeSet::new(), false);

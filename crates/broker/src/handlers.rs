@@ -106,7 +106,7 @@ impl Responder {
         match frame::encode(self.correlation_id, self.version, answer) {
             Ok(bytes) => self.reply.send(ResponseFrame::bytes(bytes)),
             Err(error) => {
-                tracing::error!(version = self.version, %error, answer = std::any::type_name::<A>(), "cannot answer");
+                tracing::error!(version = self.version, %error, answer = std::any::type_name::<A>(), "failed to encode a response");
                 self.reply.send(ResponseFrame::Close);
             }
         }

@@ -60,9 +60,9 @@ impl<L: JournaledLog> Journals<L> {
         for dir in &self.dirs {
             let Some(journal_recovery) = dir.journal_recovery.lock().take() else { continue };
             if !journal_recovery.logs().all(|(topic_id, index)| is_recovered(topic_id, index)) {
-                tracing::warn!("the journal of the run before stays: a log whose records it may have is not open");
+                tracing::warn!("keeping the previous journal: a log with records in it failed to open");
             } else if let Err(error) = journal_recovery.remove() {
-                tracing::warn!(%error, "cannot remove the journal of the run before");
+                tracing::warn!(%error, "cannot remove the previous journal");
             }
         }
     }
@@ -145,7 +145,7 @@ impl<L: JournaledLog> DirJournal<L> {
             other => other,
         });
         if let Err(error) = written {
-            tracing::error!(%error, "the journal cannot be used any more; each log is synced by itself");
+            tracing::error!(%error, "journal failed; syncing each log separately until restart");
             // What only the journal had must be durable where it belongs.
             *place = None;
             alone.extend(taken.into_iter().map(|(partition, _)| partition));

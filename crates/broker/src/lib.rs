@@ -10,6 +10,7 @@ mod cleaner;
 pub mod config;
 mod connections;
 mod errors;
+mod events;
 mod fetch_session;
 mod gather;
 mod groups;

@@ -14,6 +14,7 @@ use andiron_protocol::batch::{BatchBuilder, BatchHeader, BatchOptions, Batches, 
 use andiron_replication::machine::{Decision, ReplicatedMachine, Outcome, StateMachine, Ticket};
 use andiron_storage::{AppendOrigin, TransactionProof};
 
+use crate::events::LogEvent;
 use crate::errors;
 use crate::limits::REPLAY_STEP_BYTES;
 use crate::partition::{HighWatermarkListener, Partition};
@@ -111,6 +112,7 @@ where
     M::Response: Send,
     M::Record: Send,
     M::View: Send,
+    M::Event: LogEvent,
 {
     /// The machine of a partition begins.
     pub(crate) fn insert(&self, partition: i32, runtime: Arc<MachineRuntime<M>>) {
@@ -172,6 +174,7 @@ where
     M::Response: Send,
     M::Record: Send,
     M::View: Send,
+    M::Event: LogEvent,
 {
     /// Keeps a machine that has been replayed, and is told by the partition when its log is committed further.
     pub(crate) fn new(
@@ -271,7 +274,7 @@ where
     }
 
     /// Lets the machine decide on something that is no request.
-    pub(crate) fn decide(&self, now: i64, decide: impl FnOnce(&mut M) -> Decision<M::Record, M::Response>) {
+    pub(crate) fn decide(&self, now: i64, decide: impl FnOnce(&mut M) -> Decision<M::Record, M::Response, M::Event>) {
         let mut replicated = self.replicated.lock();
         let decision = decide(replicated.latest_mut());
         let outcome = replicated.carry_out(now, decision, |records| self.append(now, records, TransactionProof::None));
@@ -296,7 +299,7 @@ where
                 if refused.is_no_space() {
                     tracing::debug!(%topic, partition, "no space for an append");
                 } else if code == ErrorCode::KafkaStorageError {
-                    tracing::error!(%topic, partition, ?refused, "cannot append");
+                    tracing::error!(%topic, partition, ?refused, "failed to append state machine records");
                 } else {
                     tracing::warn!(%topic, partition, ?refused, "an append was refused");
                 }
@@ -310,7 +313,9 @@ where
     }
 
     /// Advances to the committed offset, then releases the machine's lock and sends the responses.
-    fn finish(&self, mut replicated: MutexGuard<'_, ReplicatedMachine<M>>, now: i64, outcome: Outcome<M::Response>) {
+    fn finish(&self, mut replicated: MutexGuard<'_, ReplicatedMachine<M>>, now: i64, outcome: Outcome<M::Response, M::Event>) {
+        // Under the lock, so that the lines of one group keep their order.
+        outcome.events.iter().for_each(LogEvent::log);
         self.now.fetch_max(now, Ordering::Relaxed);
         let before = replicated.high_watermark();
         let committed = replicated.committed(self.partition.committed());
@@ -363,6 +368,7 @@ where
     M::Response: Send,
     M::Record: Send,
     M::View: Send,
+    M::Event: LogEvent,
 {
     fn lost(&self) {
         self.abandon(ErrorCode::KafkaStorageError);
@@ -370,7 +376,7 @@ where
 
     fn committed(&self) {
         let replicated = self.replicated.lock();
-        let nothing = Outcome { replies: Vec::new(), appended: false, failed: None };
+        let nothing = Outcome { replies: Vec::new(), appended: false, failed: None, events: Vec::new() };
         self.finish(replicated, self.now.load(Ordering::Relaxed), nothing);
     }
 }

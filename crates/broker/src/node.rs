@@ -6,6 +6,7 @@ mod dirs;
 mod maintenance;
 mod metadata_log;
 mod open;
+mod recovery;
 
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};

@@ -495,7 +495,13 @@ impl Partition {
         let committed = core.replica.committed();
         let Some(log) = core.log.as_mut() else { return Ok(None) };
         log.expire_producers(now);
+        let size = log.size();
         let deleted = log.delete_old_segments(committed, now);
+        if matches!(deleted, Ok(Some(_))) {
+            let (topic, partition) = (&*self.topic, self.index);
+            let (bytes, log_start_offset) = (size.saturating_sub(log.size()), log.log_start_offset());
+            tracing::info!(topic, partition, bytes, log_start_offset, "retention deleted segments");
+        }
         core.touched |= !matches!(deleted, Ok(None));
         deleted
     }

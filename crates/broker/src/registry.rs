@@ -36,7 +36,7 @@ impl LoadedRegistry {
         let end = read_log(partition, |_, record| {
             let decoded = decode(record);
             if let Err(error) = machine.apply(&decoded) {
-                tracing::warn!(offset = record.offset, %error, "a record of {TOPIC} is skipped");
+                tracing::warn!(offset = record.offset, %error, "skipped an unreadable record of {TOPIC}");
             }
         })?;
         let committed = Arc::new(ArcSwap::from_pointee(machine.view()));

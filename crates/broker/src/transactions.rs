@@ -47,7 +47,7 @@ pub(crate) fn load(
         match TransactionRecord::decode(record.key, record.value) {
             Ok(decoded) => machine.replay(record.offset, &decoded),
             Err(error) => {
-                tracing::warn!(partition = index, offset = record.offset, %error, "a record of {TRANSACTION_STATE_TOPIC} is skipped");
+                tracing::warn!(partition = index, offset = record.offset, %error, "skipped an unreadable record of {TRANSACTION_STATE_TOPIC}");
             }
         }
     })?;

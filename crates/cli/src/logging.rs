@@ -1,4 +1,6 @@
-//! What the program says of its work on stderr, and how a running broker says more or less of it.
+//! Sets up logging to standard error, and changes the levels of a running broker.
+
+mod json;
 
 use std::collections::BTreeMap;
 use std::io::IsTerminal as _;
@@ -14,23 +16,35 @@ const DEFAULT: &str = "warn,andiron=info";
 /// The parent logger of Andiron's crates.
 const ANDIRON: &str = "andiron";
 
-/// Changes how much is logged.
+/// The format of log lines.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
+pub(crate) enum Format {
+    #[default]
+    Text,
+    Json,
+}
+
+/// Changes the log levels at run time.
 pub(crate) struct Control {
     handle: reload::Handle<EnvFilter, Registry>,
     before: BTreeMap<&'static str, Level>,
 }
 
-/// Logs to stderr from now on, as much as `ANDIRON_LOG` asks for.
-pub(crate) fn begin() -> Control {
+/// Starts logging to standard error, filtered by `ANDIRON_LOG`.
+pub(crate) fn begin(format: Format) -> Control {
     let asked = EnvFilter::try_from_env("ANDIRON_LOG").ok();
     let before = match asked.as_ref().map(EnvFilter::max_level_hint) {
         None => BTreeMap::from([(ROOT_LOGGER, Level::Warn), (ANDIRON, Level::Info)]),
-        // A filter of one's own is told by the most that it lets through.
+        // A custom filter is reported as its most verbose level.
         Some(most) => BTreeMap::from([(ROOT_LOGGER, level(most.unwrap_or(LevelFilter::INFO)))]),
     };
     let (filter, handle) = reload::Layer::new(asked.unwrap_or_else(|| EnvFilter::new(DEFAULT)));
     let layer = fmt::layer().with_writer(std::io::stderr).with_ansi(colours());
-    tracing_subscriber::registry().with(filter).with(layer).init();
+    let registry = tracing_subscriber::registry().with(filter);
+    match format {
+        Format::Text => registry.with(layer).init(),
+        Format::Json => registry.with(layer.event_format(json::JsonFormat)).init(),
+    }
     Control { handle, before }
 }
 
@@ -53,7 +67,7 @@ impl Control {
         let handle = self.handle;
         let apply = move |levels: &BTreeMap<&'static str, Level>| {
             if let Err(error) = handle.reload(EnvFilter::new(directives(levels))) {
-                tracing::error!(%error, "cannot change how much is logged");
+                tracing::error!(%error, "cannot change the log level");
             }
         };
         loggers.control(self.before, Box::new(apply));

@@ -50,8 +50,10 @@ fn main() -> std::process::ExitCode {
     {
         return std::process::ExitCode::SUCCESS;
     }
-    let log = logging::begin();
-    let done = match Andiron::parse().command {
+    let command = Andiron::parse().command;
+    let format = if let Command::Serve(serve) = &command { serve.log_format } else { logging::Format::Text };
+    let log = logging::begin(format);
+    let done = match command {
         Command::Run(run) => {
             if !run.verbose {
                 log.only_warnings();
@@ -69,7 +71,11 @@ fn main() -> std::process::ExitCode {
     match done {
         Ok(code) => code,
         Err(error) => {
-            eprintln!("andiron: {}", sentence(&error));
+            if format == logging::Format::Json && tracing::enabled!(tracing::Level::ERROR) {
+                tracing::error!(error = sentence(&error), "failed to start");
+            } else {
+                eprintln!("andiron: {}", sentence(&error));
+            }
             std::process::ExitCode::FAILURE
         }
     }

@@ -20,6 +20,9 @@ pub(crate) struct Serve {
     /// Set one property over the file, as Kafka's own start script does
     #[arg(long = "override", value_name = "KEY=VALUE")]
     pub(crate) overrides: Vec<String>,
+    /// Format of the log on standard error; json is one object per line
+    #[arg(long, value_enum, default_value_t, value_name = "FORMAT")]
+    pub(crate) log_format: crate::logging::Format,
 }
 
 impl Serve {

@@ -17,6 +17,7 @@ use andiron_protocol::messages::{
 use andiron_replication::machine::{Decision, Ticket};
 use uuid::Uuid;
 
+use crate::events::{GroupEvent};
 use crate::record::{EndOfTransaction, Record};
 
 /// Who asks, and how.
@@ -154,7 +155,7 @@ impl Response {
 pub type Reply = (Ticket, Response);
 
 /// The records to append and the responses to send.
-pub type Effects = Decision<Record, Response>;
+pub type Effects = Decision<Record, Response, GroupEvent>;
 
 /// Text of ours on its way to the wire.
 pub(crate) fn text(text: &str) -> StrBytes {

@@ -7,11 +7,12 @@
 //!
 //! The durable half of the state (committed offsets, the last stable generation of each classic group, all that is known
 //! of a consumer group) changes in [`StateMachine::replay`] only. The other half is soft, as in Apache Kafka: who is
-//! joining, who beats, whose answer is outstanding. It is lost with the node, and classic members join again.
+//! joining, session deadlines, pending requests. It is lost with the node, and classic members join again.
 
 pub mod config;
 pub mod effects;
 pub mod error;
+pub mod events;
 pub mod limits;
 pub mod record;
 pub mod routing;

@@ -14,6 +14,7 @@ use andiron_metadata::image::Image;
 use andiron_protocol::ErrorCode;
 use andiron_replication::machine::{StateMachine, Ticket};
 
+use crate::events::{GroupEvent, RebalanceReason};
 use crate::classic::{Group, ClassicContext};
 use crate::config::GroupConfig;
 use crate::consumer::{self, Topics};
@@ -199,6 +200,7 @@ impl StateMachine for GroupCoordinator {
     type Response = Response;
     type Record = Record;
     type View = ();
+    type Event = GroupEvent;
 
     fn handle(&mut self, now: i64, ticket: Ticket, call: Call) -> Effects {
         let mut out = Effects::default();
@@ -272,7 +274,7 @@ impl StateMachine for GroupCoordinator {
             if !value.members.is_empty() {
                 // An assignment that is not in the log must not be used. All join again, and write the next generation.
                 if let Some(group) = groups.get_mut(id.as_str()) {
-                    group.prepare_rebalance(&mut ClassicContext { now, config, timers, out: &mut out });
+                    group.prepare_rebalance(RebalanceReason::AppendFailed, &mut ClassicContext { now, config, timers, out: &mut out });
                 }
             } else if value.generation == 0
                 && (offsets.of_group(id).next().is_none() || consumer_groups.contains_key(id.as_str()))

@@ -135,6 +135,7 @@ impl StateMachine for Controller {
     type Response = Response;
     type Record = Record;
     type View = Image;
+    type Event = std::convert::Infallible;
 
     fn handle(&mut self, _now: i64, ticket: Ticket, request: Request) -> Decision<Record, Response> {
         let (records, answer) = match request {

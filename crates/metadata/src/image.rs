@@ -3,6 +3,7 @@
 //! request keeps the one it began with.
 
 mod apply;
+mod events;
 mod topic;
 
 #[cfg(test)]
@@ -15,6 +16,7 @@ use andiron_protocol::Uuid;
 use rpds::{HashTrieMapSync, RedBlackTreeMapSync};
 
 pub use apply::ApplyError;
+pub use events::MetadataEvent;
 pub use topic::{NO_LEADER, Partition, Topic};
 
 use crate::records::{

@@ -26,6 +26,7 @@ impl StateMachine for Registry {
     type Response = Result<Reply, RegistryError>;
     type Record = Record;
     type View = State;
+    type Event = std::convert::Infallible;
 
     fn handle(&mut self, now: i64, ticket: Ticket, change: Change) -> Decision<Record, Self::Response> {
         match self.decide(now, change) {

@@ -10,6 +10,7 @@
 //! committed up to where it ended at the time of the decision. Others read `view()`, the state as of the high
 //! watermark; it is cheap because a machine that offers one keeps its state in shared (persistent) maps.
 
+use std::convert::Infallible;
 use std::collections::VecDeque;
 
 use andiron_protocol::ErrorCode;
@@ -30,7 +31,7 @@ impl Ticket {
 
 /// What a decision asks for.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Decision<R, A> {
+pub struct Decision<R, A, E = Infallible> {
     /// The changes, in order. All are appended as one batch or none is.
     pub records: Vec<R>,
     /// Answers that depend on nothing in the log, perhaps to requests that came long ago. They go out at once, whether
@@ -38,18 +39,20 @@ pub struct Decision<R, A> {
     pub replies: Vec<(Ticket, A)>,
     /// Answers that must not be given before the records, and everything appended before them, are committed.
     pub parked: Vec<(Ticket, A)>,
+    /// Events for the operator's log. They are dropped if the append fails.
+    pub events: Vec<E>,
 }
 
-impl<R, A> Default for Decision<R, A> {
+impl<R, A, E> Default for Decision<R, A, E> {
     fn default() -> Self {
-        Self { records: Vec::new(), replies: Vec::new(), parked: Vec::new() }
+        Self { records: Vec::new(), replies: Vec::new(), parked: Vec::new(), events: Vec::new() }
     }
 }
 
-impl<R, A> Decision<R, A> {
+impl<R, A, E> Decision<R, A, E> {
     /// Changes, and the answer once they are committed.
     pub fn change(ticket: Ticket, records: Vec<R>, answer: A) -> Self {
-        Self { records, replies: Vec::new(), parked: vec![(ticket, answer)] }
+        Self { records, parked: vec![(ticket, answer)], ..Self::default() }
     }
 }
 
@@ -63,10 +66,12 @@ pub trait StateMachine {
     type Record;
     /// What others may read of the state; `()` for a machine that is only ever asked.
     type View: Clone;
+    /// An event for the operator's log; `Infallible` if the machine reports none.
+    type Event;
 
     /// Decides. Durable state is only read; soft state, which a restart may forget (who waits, when a session ends), may
     /// change. `now` is in milliseconds.
-    fn handle(&mut self, now: i64, ticket: Ticket, request: Self::Request) -> Decision<Self::Record, Self::Response>;
+    fn handle(&mut self, now: i64, ticket: Ticket, request: Self::Request) -> Decision<Self::Record, Self::Response, Self::Event>;
 
     /// Applies a record: the only way in which durable state changes. Must not fail on a record that `handle` produced.
     fn replay(&mut self, offset: i64, record: &Self::Record);
@@ -76,7 +81,7 @@ pub trait StateMachine {
     fn append_failed(
         &mut self,
         _now: i64,
-        _decision: Decision<Self::Record, Self::Response>,
+        _decision: Decision<Self::Record, Self::Response, Self::Event>,
         _error: ErrorCode,
     ) -> Vec<(Ticket, Self::Response)> {
         Vec::new()
@@ -91,20 +96,22 @@ pub trait StateMachine {
     }
 
     /// What is to happen because time has passed; none if nothing is due.
-    fn on_deadline(&mut self, _now: i64) -> Option<Decision<Self::Record, Self::Response>> {
+    fn on_deadline(&mut self, _now: i64) -> Option<Decision<Self::Record, Self::Response, Self::Event>> {
         None
     }
 }
 
 /// What came of a request or a deadline.
 #[derive(Debug, PartialEq)]
-pub struct Outcome<A> {
+pub struct Outcome<A, E = Infallible> {
     /// Answers that go out now.
     pub replies: Vec<(Ticket, A)>,
     /// Whether records were appended: `committed` may have something to say.
     pub appended: bool,
     /// The append failed, and who is to be told so.
     pub failed: Option<(ErrorCode, Vec<Ticket>)>,
+    /// The events of the decision, for the caller to log.
+    pub events: Vec<E>,
 }
 
 struct PendingCommit<A, V> {
@@ -172,10 +179,10 @@ impl<M: StateMachine> ReplicatedMachine<M> {
         ticket: Ticket,
         request: M::Request,
         append: impl FnOnce(&[M::Record]) -> Result<i64, ErrorCode>,
-    ) -> Outcome<M::Response> {
+    ) -> Outcome<M::Response, M::Event> {
         if self.waiting >= PARKED_ANSWERS_MAX {
             let failed = Some((ErrorCode::ThrottlingQuotaExceeded, vec![ticket]));
-            return Outcome { replies: Vec::new(), appended: false, failed };
+            return Outcome { replies: Vec::new(), appended: false, failed, events: Vec::new() };
         }
         let decision = self.machine.handle(now, ticket, request);
         self.carry_out(now, decision, append)
@@ -186,7 +193,7 @@ impl<M: StateMachine> ReplicatedMachine<M> {
         &mut self,
         now: i64,
         append: impl FnOnce(&[M::Record]) -> Result<i64, ErrorCode>,
-    ) -> Option<Outcome<M::Response>> {
+    ) -> Option<Outcome<M::Response, M::Event>> {
         let decision = self.machine.on_deadline(now)?;
         Some(self.carry_out(now, decision, append))
     }
@@ -200,10 +207,10 @@ impl<M: StateMachine> ReplicatedMachine<M> {
     pub fn carry_out(
         &mut self,
         now: i64,
-        decision: Decision<M::Record, M::Response>,
+        decision: Decision<M::Record, M::Response, M::Event>,
         append: impl FnOnce(&[M::Record]) -> Result<i64, ErrorCode>,
-    ) -> Outcome<M::Response> {
-        let Decision { records, mut replies, parked } = decision;
+    ) -> Outcome<M::Response, M::Event> {
+        let Decision { records, mut replies, parked, events } = decision;
         let appended = !records.is_empty();
         if appended {
             match append(&records) {
@@ -215,11 +222,11 @@ impl<M: StateMachine> ReplicatedMachine<M> {
                 }
                 Err(error) => {
                     let mut tickets: Vec<Ticket> = parked.iter().map(|(ticket, _)| *ticket).collect();
-                    let decision = Decision { records, replies: Vec::new(), parked };
+                    let decision = Decision { records, parked, ..Decision::default() };
                     let told = self.machine.append_failed(now, decision, error);
                     tickets.retain(|ticket| told.iter().all(|(told, _)| told != ticket));
                     replies.extend(told);
-                    return Outcome { replies, appended: false, failed: Some((error, tickets)) };
+                    return Outcome { replies, appended: false, failed: Some((error, tickets)), events: Vec::new() };
                 }
             }
         }
@@ -228,7 +235,7 @@ impl<M: StateMachine> ReplicatedMachine<M> {
             let view = appended.then(|| self.machine.view());
             self.parked.push_back(PendingCommit { until: self.end, answers: parked, view });
         }
-        Outcome { replies, appended, failed: None }
+        Outcome { replies, appended, failed: None, events }
     }
 
     /// Applies a record read from the log, at startup or as a follower.

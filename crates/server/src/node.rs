@@ -95,7 +95,7 @@ impl Running {
             node.stop();
             for helper in helpers {
                 if helper.join().is_err() {
-                    tracing::error!("a helper thread ended badly");
+                    tracing::error!("a background thread panicked");
                 }
             }
             node.close(now_ms());
@@ -103,6 +103,7 @@ impl Running {
         if closed.await.is_err() {
             tracing::error!("the node was not closed cleanly");
         }
+        tracing::info!("stopped");
         // Last of all: a process that waits for this may open the folder at once.
         drop(registrations);
     }
@@ -149,6 +150,7 @@ fn open(starter: Starter, mut config: BrokerConfig, spark_connect: Option<u16>) 
     let mut addresses: Vec<Address> = endpoints.iter().map(|(listener, at)| address(listener, at)).collect();
     let ports: Vec<(String, u16)> = addresses.iter().map(|a| (a.listener.clone(), a.port)).collect();
     config.resolve(&ports, &host_name());
+    log_starting(&config);
     let disk = Arc::new(RealDisk::default());
     let node = Node::open(config, disk, now_ms())?;
     let (draining, drained) = watch::channel(false);
@@ -194,6 +196,7 @@ fn open(starter: Starter, mut config: BrokerConfig, spark_connect: Option<u16>) 
             Some(server)
         }
     };
+    log_started(&node, &addresses);
     let instance = Instance { starter, pid: std::process::id(), addresses: addresses.clone() };
     let registrations = node.config().log_dirs.iter().filter_map(|dir| instance.register(dir).ok()).collect();
     Ok(Running {
@@ -206,6 +209,18 @@ fn open(starter: Starter, mut config: BrokerConfig, spark_connect: Option<u16>) 
         #[cfg(feature = "spark")]
         spark,
     })
+}
+
+fn log_starting(config: &BrokerConfig) {
+    let dirs = config.log_dirs.iter().map(|dir| std::path::absolute(dir).unwrap_or_else(|_| dir.clone()));
+    let log_dirs = dirs.map(|dir| dir.display().to_string()).collect::<Vec<_>>().join(",");
+    let (version, pid) = (env!("CARGO_PKG_VERSION"), std::process::id());
+    tracing::info!(version, node_id = config.node_id, pid, log_dirs, "starting");
+}
+
+fn log_started(node: &Node, addresses: &[Address]) {
+    let listeners: Vec<_> = addresses.iter().map(|at| format!("{}={}:{}", at.listener, at.host, at.port)).collect();
+    tracing::info!(cluster_id = node.cluster_id(), listeners = listeners.join(","), "started");
 }
 
 /// What the broker's settings say of queries.

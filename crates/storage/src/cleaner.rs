@@ -193,7 +193,7 @@ impl CleanedGroup {
     /// Removes its files: it is not wanted.
     pub fn discard(self) {
         if let Err(error) = self.segment.discard() {
-            tracing::warn!(base = self.segment.base, %error, "a cleaned segment that is not wanted cannot be removed");
+            tracing::warn!(base = self.segment.base, %error, "cannot remove a discarded cleaned segment");
         }
     }
 }

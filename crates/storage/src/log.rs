@@ -250,7 +250,7 @@ impl Log {
             }
             names |= !segment.names_synced;
             if let Err(error) = segment.dirty_files(inactive, &mut files) {
-                tracing::error!(partition = %self.partition, %error, "a segment cannot be opened to be synced");
+                tracing::error!(partition = %self.partition, %error, "cannot open a segment for fdatasync");
                 self.offline = true;
                 return None;
             }

@@ -13,6 +13,8 @@ use andiron_protocol::Uuid;
 use andiron_replication::partition::{Durability, Leadership, ReplicaState};
 use andiron_storage::{Log, LogConfig, LogDir, LogError, OpenLog, TopicPartition};
 
+use super::recovery::RecoveryProgress;
+use crate::events::LogEvent;
 use super::Node;
 use crate::groups;
 use crate::limits::log_threads;
@@ -57,7 +59,11 @@ impl Node {
         if image.offset() <= before.image.offset() && before.image.offset() >= 0 {
             return;
         }
-        self.bring_in_line(image, &before, now);
+        // The first image is the state at startup, not a change.
+        if before.image.offset() >= 0 {
+            image.events_since(&before.image).iter().for_each(LogEvent::log);
+        }
+        self.reconcile(image, &before, now);
     }
 
     /// Opens new partitions whose logs found no space.
@@ -70,10 +76,10 @@ impl Node {
         // Beside an empty image every topic counts as changed.
         let (image, topics, by_id) =
             (Image::new(before.image.cluster_id()), before.topics.clone(), before.by_id.clone());
-        self.bring_in_line(&before.image, &MetadataCache { image, topics, by_id }, now);
+        self.reconcile(&before.image, &MetadataCache { image, topics, by_id }, now);
     }
 
-    fn bring_in_line(&self, image: &Image, before: &MetadataCache, now: i64) {
+    fn reconcile(&self, image: &Image, before: &MetadataCache, now: i64) {
         let mut opened = self.open_missing(image, before, now);
         let mut topics = HashMap::with_capacity(image.topic_count());
         let mut by_id = HashMap::with_capacity(image.topic_count());
@@ -200,18 +206,22 @@ impl Node {
                 }
             }
         }
+        let at_startup = self.snapshot.load().image.offset() < 0 && !missing.is_empty();
+        let progress = at_startup.then(|| RecoveryProgress::start(missing.len(), self.maintenance.lock().checkpoints.clean));
+        let open_one = |(name, id, config): &(TopicPartition, Uuid, LogConfig)| {
+            let opened = self.open_partition(name, *id, config, now);
+            if let Some(progress) = &progress {
+                progress.advance();
+            }
+            ((*id, name.partition), opened)
+        };
+        let open = |some: &[(TopicPartition, Uuid, LogConfig)]| some.iter().map(open_one).collect::<OpenedPartitions>();
         let threads = log_threads(missing.len());
         if threads == 1 {
-            return OpenedPartitions::new();
+            return open(&missing);
         }
         let share = missing.len().div_ceil(threads);
         std::thread::scope(|scope| {
-            let open = |some: &[(TopicPartition, Uuid, LogConfig)]| {
-                let one = |(name, id, config): &(TopicPartition, Uuid, LogConfig)| {
-                    ((*id, name.partition), self.open_partition(name, *id, config, now))
-                };
-                some.iter().map(one).collect::<Vec<_>>()
-            };
             let workers: Vec<_> = missing.chunks(share).map(|some| scope.spawn(move || open(some))).collect();
             // What a thread that died has not opened is opened once more, one by one, and says what is wrong.
             workers.into_iter().filter_map(|worker| worker.join().ok()).flatten().collect()
@@ -254,9 +264,6 @@ impl Node {
         }
         let (mut log, recovered) = opened?;
         log.set_free_space(space);
-        if recovered.truncated_bytes > 0 {
-            tracing::warn!(%partition, bytes = recovered.truncated_bytes, "cut off a torn end of the log");
-        }
         if recovered.restored_bytes > 0 {
             tracing::info!(%partition, bytes = recovered.restored_bytes, "restored log tail from the journal");
         }

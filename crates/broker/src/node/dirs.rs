@@ -177,7 +177,7 @@ impl Node {
             .with_directories(vec![DirectoryData::default().with_id(id).with_topics(vec![topic])]);
         let waiter = Box::new(|answered| match answered {
             Ok(Response::AssignReplicasToDirs(answer)) if answer.error_code == 0 => {}
-            other => tracing::warn!(?other, "the controller was not told where a partition lies"),
+            other => tracing::warn!(?other, "failed to report a partition's log directory to the controller"),
         });
         self.submit_to_controller(now, Request::AssignReplicasToDirs(request), waiter);
     }

@@ -248,9 +248,9 @@ node.journals.finish_recovery(|id, index| cache.topic_by_id(id).is_none_or(|topi
             refused("register the broker", answer.error_code)?;
             self.broker_epoch.store(answer.broker_epoch, Ordering::Release);
         }
-        let alive = self.submit_and_wait("let the broker in", now, Request::Heartbeat(self.heartbeat(false)))?;
+        let alive = self.submit_and_wait("unfence the broker", now, Request::Heartbeat(self.heartbeat(false)))?;
         if let Response::Heartbeat(answer) = alive {
-            refused("let the broker in", answer.error_code)?;
+            refused("unfence the broker", answer.error_code)?;
         }
         Ok(())
     }
@@ -285,8 +285,8 @@ node.journals.finish_recovery(|id, index| cache.topic_by_id(id).is_none_or(|topi
         // First it is in controlled shutdown and leads nothing any more, then it is fenced.
         for _ in 0..2 {
             let request = Request::Heartbeat(self.heartbeat(true));
-            if let Err(error) = self.submit_and_wait("let the broker go", now, request) {
-                tracing::warn!(%error, "the controller was not told of the stop");
+            if let Err(error) = self.submit_and_wait("shut down the broker", now, request) {
+                tracing::warn!(%error, "controlled shutdown failed");
                 return;
             }
         }
@@ -326,9 +326,9 @@ node.journals.finish_recovery(|id, index| cache.topic_by_id(id).is_none_or(|topi
             let Some(dir) = self.dirs.get(at) else { continue };
             match dir.set_aside(&name, Uuid::new_v4()) {
                 Ok(aside) => {
-                    tracing::warn!(partition = %name, aside = %aside.display(), "a partition that the cluster does not know is set aside");
+                    tracing::warn!(partition = %name, aside = %aside.display(), "partition is not in the metadata; renamed as stray");
                 }
-                Err(error) => tracing::error!(partition = %name, %error, "cannot set the partition aside"),
+                Err(error) => tracing::error!(partition = %name, %error, "cannot rename a stray partition"),
             }
         }
     }
@@ -419,7 +419,7 @@ fn maintenance(dirs: &[Arc<LogDir>], metadata_topic: &str) -> Result<Maintenance
             // A move was interrupted between its two renames, so both copies are identical.
             if maintenance.homes.contains_key(&partition) {
                 let aside = dir.set_aside(&partition, Uuid::new_v4())?;
-                tracing::warn!(%partition, aside = %aside.display(), "a partition lies in two log directories; one is set aside");
+                tracing::warn!(%partition, aside = %aside.display(), "partition found in two log directories; one copy renamed as stray");
                 continue;
             }
             maintenance.homes.insert(partition, at);

@@ -175,7 +175,7 @@ impl TransactionCompletion {
                 ErrorCode::InvalidProducerEpoch | ErrorCode::TransactionCoordinatorFenced => {
                     let (topic, partition) = partition;
                     tracing::error!(transactional_id = %self.markers.transactional_id, %topic, partition, error = %code.name(),
-                        "a marker was refused for good: the transaction stays as it is");
+                        "transaction marker rejected permanently; the transaction cannot complete");
                     return;
                 }
                 _ => _ = left.insert(partition),

@@ -17,6 +17,7 @@ pub(super) const SPEC: ToolSpec = ToolSpec {
     flags: &[
         flag("daemon", "Run in the background; what the broker prints goes to logs/kafkaServer.out (or $LOG_DIR)."),
         value("override", "property=value", "Set a property over the file; may be repeated."),
+        value("log-format", "text|json", "Format of the log (default: text)."),
     ],
 };
 
@@ -57,8 +58,12 @@ pub(super) fn run(args: &[String]) -> u8 {
 }
 
 fn serve(file: &str, given: &ParsedArgs) -> anyhow::Result<u8> {
-    let serve = crate::serve::Serve { file: Some(file.into()), overrides: given.all("override").to_vec() };
-    serve.run(crate::logging::begin(), || {
+    let log_format = match given.all("log-format").last() {
+        Some(name) => clap::ValueEnum::from_str(name, false).map_err(|_| anyhow::anyhow!("--log-format {name}: expected text or json"))?,
+        None => crate::logging::Format::Text,
+    };
+    let serve = crate::serve::Serve { file: Some(file.into()), overrides: given.all("override").to_vec(), log_format };
+    serve.run(crate::logging::begin(log_format), || {
         if std::env::var_os(STARTED_BY).is_some() {
             let told = std::io::stdin().as_fd().try_clone_to_owned().and_then(|pipe| File::from(pipe).write_all(b"."));
             if let Err(error) = told {
@@ -82,6 +87,9 @@ fn start_in_background(file: &str, given: &ParsedArgs) -> anyhow::Result<u8> {
     for pair in given.all("override") {
         command.args(["--override", pair]);
     }
+    for format in given.all("log-format") {
+ command.args(["--log-format", format]);
+}
     // In a process group of its own, so that Ctrl-C at this terminal is not for it.
     command.process_group(0).env(STARTED_BY, std::process::id().to_string());
     let mut server = command.stdin(to_starter).stderr(printed.try_clone()?).stdout(printed).spawn()?;

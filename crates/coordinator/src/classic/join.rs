@@ -7,6 +7,7 @@ use andiron_protocol::messages::JoinGroupRequest;
 use andiron_replication::machine::Ticket;
 use bytes::Bytes;
 
+use crate::events::{GroupEventKind, RebalanceReason, RemovalReason};
 use super::answers::SKIP_ASSIGNMENT_VERSION;
 use super::{Group, Member, State, ClassicContext, PendingRequest, join_error};
 use crate::effects::{RequestContext, Response};
@@ -35,6 +36,8 @@ pub(crate) struct Joiner {
     pub protocols: Vec<(Arc<str>, Bytes)>,
     /// The id it gets if it needs one.
     fresh_id: Arc<str>,
+    /// The client's reason for joining, for the log.
+    reason: Option<Arc<str>>,
 }
 
 impl Joiner {
@@ -59,8 +62,13 @@ impl Joiner {
             protocol_type: (&*request.protocol_type).into(),
             protocols: protocols.map(|p| ((&*p.name).into(), Bytes::copy_from_slice(&p.metadata))).collect(),
             fresh_id: format!("{named}-{}", context.random.hyphenated()).into(),
+reason: request.reason.as_deref().filter(|reason| !reason.is_empty()).map(Into::into),
         }
     }
+
+    fn joined_event(&self, member: &Arc<str>) -> GroupEventKind {
+GroupEventKind::MemberJoined { member: member.clone(), instance_id: self.instance_id.clone(), client_id: self.client_id.clone(), client_host: self.client_host.clone() }
+}
 
     fn member(&self) -> Member {
         Member {
@@ -104,7 +112,8 @@ impl Group {
 
     fn remove_joining(&mut self, member: &str, cx: &mut ClassicContext<'_>) {
         if let Some(Member { joining, syncing, .. }) = self.remove(member, cx.timers) {
-            self.dismiss(joining, syncing, JoinError::GroupFull, cx);
+cx.out.events.push(RemovalReason::GroupFull.of(&self.id, member));
+            self.reject_pending(joining, syncing, JoinError::GroupFull, cx);
         }
     }
 
@@ -128,32 +137,33 @@ impl Group {
             cx.timers.set(Timer::Session(self.id.clone(), id), at);
             cx.out.replies.push(join_error(joiner.to, &joiner.fresh_id, JoinError::MemberIdRequired.code().code()));
         } else {
-            self.add(joiner.fresh_id.clone(), joiner, cx);
+            self.add_member(joiner.fresh_id.clone(), joiner, cx);
         }
         Ok(())
     }
 
-    fn add(&mut self, id: Arc<str>, joiner: &Joiner, cx: &mut ClassicContext<'_>) {
+    fn add_member(&mut self, id: Arc<str>, joiner: &Joiner, cx: &mut ClassicContext<'_>) {
         if self.state == State::PreparingRebalance && self.previous == State::Empty {
             self.new_member_added = true;
         }
+cx.out.events.push(joiner.joined_event(&id).of(&self.id));
         self.insert(id.clone(), joiner.member(), &joiner.protocol_type);
         let at = cx.now.saturating_add(crate::limits::NEW_MEMBER_JOIN_TIMEOUT_MS);
         cx.timers.set(Timer::Session(self.id.clone(), id), at);
-        self.rebalance_or_complete(cx);
+        self.rebalance_or_complete(RebalanceReason::MemberJoined, cx);
     }
 
     /// A request with an id: of a member that was just given it, or of one that has been here before.
     fn join_again(&mut self, joiner: &Joiner, cx: &mut ClassicContext<'_>) -> Result<(), JoinError> {
         let id = joiner.member_id.clone();
         if self.pending.contains(&id) {
-            self.add(id, joiner, cx);
+            self.add_member(id, joiner, cx);
             return Ok(());
         }
         self.check_member(&id, joiner.instance_id.as_deref())?;
         let same = self.members.get(&id).is_some_and(|member| member.protocols == joiner.protocols);
         match self.state {
-            State::PreparingRebalance => self.update(&id, joiner, cx),
+            State::PreparingRebalance => self.update_and_rebalance(&id, joiner, cx),
             // The same words again: the member may have missed the first answer, so it gets the generation's.
             State::CompletingRebalance if same => {
                 let reply = self.joined(joiner.to, &id, self.is_leader(&id));
@@ -165,15 +175,16 @@ impl Group {
                 let reply = self.joined(joiner.to, &id, false);
                 cx.out.replies.push(reply);
             }
-            State::CompletingRebalance | State::Stable => self.update(&id, joiner, cx),
+            State::CompletingRebalance | State::Stable => self.update_and_rebalance(&id, joiner, cx),
             State::Empty => return Err(MemberError::UnknownMember.into()),
         }
         Ok(())
     }
 
-    fn update(&mut self, id: &Arc<str>, joiner: &Joiner, cx: &mut ClassicContext<'_>) {
+    fn update_and_rebalance(&mut self, id: &Arc<str>, joiner: &Joiner, cx: &mut ClassicContext<'_>) {
         self.update_member(id, joiner, cx);
-        self.rebalance_or_complete(cx);
+let reason = RebalanceReason::MemberRejoined { member: id.clone(), client_reason: joiner.reason.clone() };
+        self.rebalance_or_complete(reason, cx);
     }
 
     fn update_member(&mut self, id: &Arc<str>, joiner: &Joiner, cx: &mut ClassicContext<'_>) {
@@ -194,8 +205,10 @@ impl Group {
         let Some(mut member) = self.members.remove(old) else { return };
         cx.timers.cancel(&Timer::Session(self.id.clone(), old.clone()));
         self.pending_sync.remove(old);
+cx.out.events.push(RemovalReason::Replaced.of(&self.id, old));
+cx.out.events.push(joiner.joined_event(&id).of(&self.id));
         let (joining, syncing) = (member.joining.take(), member.syncing.take());
-        self.dismiss_as(old, joining, syncing, MemberError::FencedInstance, cx);
+        self.fail_pending(old, joining, syncing, MemberError::FencedInstance, cx);
         if self.is_leader(old) {
             self.leader = Some(id.clone());
         }
@@ -214,8 +227,8 @@ impl Group {
                 self.answer_returned(&id, leader_before.as_deref(), joiner, cx);
                 cx.out.records.push(self.record(None));
             }
-            State::Stable => self.rebalance_or_complete(cx),
-            State::CompletingRebalance => self.prepare_rebalance(cx),
+            State::Stable => self.rebalance_or_complete(RebalanceReason::MemberJoined, cx),
+            State::CompletingRebalance => self.prepare_rebalance(RebalanceReason::MemberJoined, cx),
             State::PreparingRebalance => self.complete_if_all_joined(cx),
             State::Empty => {}
         }

@@ -4,6 +4,7 @@ use andiron_protocol::messages::leave_group_request::MemberIdentity;
 use andiron_protocol::messages::leave_group_response::MemberResponse;
 use andiron_protocol::messages::{HeartbeatRequest, LeaveGroupRequest};
 
+use crate::events::{RebalanceReason, RemovalReason};
 use super::{Group, Member, State, ClassicContext};
 use crate::error::{HeartbeatError, MemberError};
 use crate::timers::Timer;
@@ -48,7 +49,7 @@ impl Group {
             );
         }
         if any_left {
-            self.after_loss(cx);
+            self.rebalance_after_removal(RemovalReason::Left, cx);
         }
         answers
     }
@@ -58,25 +59,26 @@ impl Group {
         if one.member_id.is_empty() {
             let known = instance.and_then(|instance| self.static_members.get(instance)).cloned();
             let id = known.ok_or(MemberError::UnknownMember)?;
-            self.put_out(&id, cx);
+            self.evict(&id, RemovalReason::Left, cx);
         } else if self.pending.contains(&*one.member_id) {
             self.remove(&one.member_id, cx.timers);
         } else {
             self.check_member(&one.member_id, instance)?;
-            self.put_out(&one.member_id, cx);
+            self.evict(&one.member_id, RemovalReason::Left, cx);
         }
         Ok(())
     }
 
-    fn put_out(&mut self, id: &str, cx: &mut ClassicContext<'_>) {
+    fn evict(&mut self, id: &str, reason: RemovalReason, cx: &mut ClassicContext<'_>) {
         if let Some(Member { joining, syncing, .. }) = self.remove(id, cx.timers) {
-            self.dismiss_as("", joining, syncing, MemberError::UnknownMember, cx);
+cx.out.events.push(reason.of(&self.id, id));
+            self.fail_pending("", joining, syncing, MemberError::UnknownMember, cx);
         }
     }
 
-    fn after_loss(&mut self, cx: &mut ClassicContext<'_>) {
+    fn rebalance_after_removal(&mut self, reason: RemovalReason, cx: &mut ClassicContext<'_>) {
         match self.state {
-            State::Stable | State::CompletingRebalance => self.prepare_rebalance(cx),
+            State::Stable | State::CompletingRebalance => self.prepare_rebalance(RebalanceReason::MemberRemoved(reason), cx),
             State::PreparingRebalance => self.complete_if_all_joined(cx),
             State::Empty => {}
         }
@@ -94,8 +96,8 @@ impl Group {
         if !member.is_new && (member.joining.is_some() || member.syncing.is_some()) {
             return;
         }
-        self.put_out(id, cx);
-        self.after_loss(cx);
+        self.evict(id, RemovalReason::SessionTimeout, cx);
+        self.rebalance_after_removal(RemovalReason::SessionTimeout, cx);
     }
 
     /// Sessions of members found in the log begin when loading ends.
@@ -105,7 +107,7 @@ impl Group {
             self.reset_session(&id, cx);
         }
         if self.members.len() > usize::try_from(cx.config.max_size).unwrap_or(0) {
-            self.prepare_rebalance(cx);
+            self.prepare_rebalance(RebalanceReason::GroupTooLarge, cx);
         }
     }
 

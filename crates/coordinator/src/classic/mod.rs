@@ -103,7 +103,7 @@ pub(crate) struct InitialDelay {
     remaining_ms: i64,
 }
 
-/// What a group's rules may touch besides the group.
+/// The coordinator's state that a classic group needs, and the decision being built.
 pub(crate) struct ClassicContext<'a> {
     pub now: i64,
     pub config: &'a GroupConfig,

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use crate::events::{GroupEvent, GroupEventKind, RebalanceReason, RemovalReason};
 use super::{Group, InitialDelay, Member, State, ClassicContext, PendingRequest, join_error, sync_error};
 use crate::error::{JoinError, MemberError, SyncError};
 use crate::limits::REBALANCE_REST_MS;
@@ -9,11 +10,11 @@ use crate::timers::Timer;
 
 impl Group {
     /// Something has changed: begin to rebalance, or, if that is going on, see whether it can end.
-    pub(super) fn rebalance_or_complete(&mut self, cx: &mut ClassicContext<'_>) {
+    pub(super) fn rebalance_or_complete(&mut self, reason: RebalanceReason, cx: &mut ClassicContext<'_>) {
         if self.state == State::PreparingRebalance {
             self.complete_if_all_joined(cx);
         } else {
-            self.prepare_rebalance(cx);
+            self.prepare_rebalance(reason, cx);
         }
     }
 
@@ -25,7 +26,9 @@ impl Group {
     }
 
     /// Calls all members to join again.
-    pub fn prepare_rebalance(&mut self, cx: &mut ClassicContext<'_>) {
+    pub fn prepare_rebalance(&mut self, reason: RebalanceReason, cx: &mut ClassicContext<'_>) {
+let generation = self.generation.wrapping_add(1);
+cx.out.events.push(GroupEventKind::RebalanceStarted { generation, reason }.of(&self.id));
         if self.state == State::CompletingRebalance {
             self.drop_assignments(SyncError::RebalanceInProgress, cx);
         }
@@ -78,6 +81,7 @@ impl Group {
             self.members.iter().filter(|(_, member)| absent(member)).map(|(id, _)| id.clone()).collect();
         for id in gone {
             self.remove(&id, cx.timers);
+cx.out.events.push(RemovalReason::RebalanceTimeout.of(&self.id, &id));
         }
         if !self.members.is_empty() && !self.elect_leader() {
             // Static members only, and none of them here: their sessions decide.
@@ -92,11 +96,17 @@ impl Group {
         if self.members.is_empty() {
             self.enter(State::Empty, cx.now);
             cx.out.records.push(self.record(None));
+cx.out.events.push(self.completed_event());
             return;
         }
         self.enter(State::CompletingRebalance, cx.now);
         self.announce_generation(cx);
     }
+
+    pub(super) fn completed_event(&self) -> GroupEvent {
+let (generation, members) = (self.generation, self.members.len());
+GroupEventKind::RebalanceCompleted { generation, members, assignor: self.protocol.clone() }.of(&self.id)
+}
 
     fn elect_leader(&mut self) -> bool {
         let joins = |id: &Arc<str>| self.members.get(id).is_some_and(|member| member.joining.is_some());
@@ -136,8 +146,9 @@ impl Group {
         }
         for id in std::mem::take(&mut self.pending_sync) {
             self.remove(&id, cx.timers);
+cx.out.events.push(RemovalReason::RebalanceTimeout.of(&self.id, &id));
         }
-        self.prepare_rebalance(cx);
+        self.prepare_rebalance(RebalanceReason::MemberRemoved(RemovalReason::RebalanceTimeout), cx);
     }
 
     /// Forgets the assignments of a generation that will not become stable, and tells those who wait for theirs.
@@ -156,7 +167,7 @@ impl Group {
     }
 
     /// Fails the pending requests of a group that is being removed, so that its members rejoin.
-    pub fn call_back(&mut self) -> Vec<crate::effects::Reply> {
+    pub fn fail_all_pending(&mut self) -> Vec<crate::effects::Reply> {
         let replies = self.outstanding(JoinError::Superseded.code(), SyncError::RebalanceInProgress.code());
         for member in self.members.values_mut() {
             member.joining = None;
@@ -166,7 +177,7 @@ impl Group {
     }
 
     /// Answers what a member that is put out was waiting for.
-    pub(super) fn dismiss_as(
+    pub(super) fn fail_pending(
         &self,
         id: &str,
         joining: Option<PendingRequest>,
@@ -183,7 +194,7 @@ impl Group {
     }
 
     /// The same for a member that does not fit in any more.
-    pub(super) fn dismiss(
+    pub(super) fn reject_pending(
         &self,
         joining: Option<PendingRequest>,
         syncing: Option<PendingRequest>,

@@ -63,6 +63,7 @@ impl Group {
             request.assignments.iter().map(|one| (one.member_id.as_str(), &one.assignment)).collect();
         let assigned = |id: &str| given.get(id).map(|bytes| Bytes::copy_from_slice(bytes)).unwrap_or_default();
         cx.out.records.push(self.record(Some(&assigned)));
+cx.out.events.push(self.completed_event());
         let mut told = Vec::new();
         for (id, member) in &mut self.members {
             if let Some(waiting) = member.syncing.take() {

@@ -8,6 +8,7 @@ use andiron_protocol::messages::consumer_group_heartbeat_response::{Assignment, 
 use andiron_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 use uuid::Uuid;
 
+use crate::events::{GroupEventKind, RebalanceReason, RemovalReason};
 use super::member::{EpochAssignment, JOINING, LEAVING, LEAVING_FOR_A_WHILE, Member};
 use super::patterns::Patterns;
 use super::reconcile::{Goal, OwnedPartitions};
@@ -157,6 +158,7 @@ impl Group {
             });
         }
         let member = Member { id: id.clone(), epoch: JOINING, previous_epoch: JOINING, ..(**known).clone() };
+if known.epoch != LEAVING_FOR_A_WHILE { cx.events.push(RemovalReason::Replaced.of(&self.id, &known.id)); }
         known.tombstones(&self.id, &mut cx.records);
         cx.records.push(member.metadata_record(&self.id));
         let target = self.target.get(&known.id).cloned().unwrap_or_default();
@@ -188,10 +190,22 @@ impl Group {
 
     /// Writes down what the member wants, if that is new. Whether it names other topics.
     pub(super) fn note_subscription(&self, member: &Member, updated: &Member, cx: &mut ConsumerContext<'_>) -> bool {
+if !self.members.contains_key(&updated.id) {
+let joined = GroupEventKind::MemberJoined { member: updated.id.clone(), instance_id: updated.instance_id.clone(), client_id: updated.client_id.clone(), client_host: updated.client_host.clone() };
+cx.events.push(joined.of(&self.id));
+}
         if updated != member {
             cx.records.push(updated.metadata_record(&self.id));
         }
         updated.topics != member.topics
+    }
+
+    /// Starts a rebalance by recording the next group epoch, which is returned.
+    pub(super) fn bump_epoch(&self, metadata_hash: i64, reason: RebalanceReason, cx: &mut ConsumerContext<'_>) -> i32 {
+        let epoch = self.epoch.saturating_add(1);
+        cx.records.push(self.epoch_record(epoch, metadata_hash));
+        cx.events.push(GroupEventKind::RebalanceStarted { generation: epoch, reason }.of(&self.id));
+        epoch
     }
 
     /// The epoch of the group with this change, and whether all members read the same, if that was looked at.
@@ -213,8 +227,12 @@ impl Group {
         let hash = cx.topics.hash(found.topics.keys().map(String::as_str));
         let mut epoch = self.epoch;
         if moves_on || hash != self.metadata_hash {
-            epoch = epoch.saturating_add(1);
-            cx.records.push(self.epoch_record(epoch, hash));
+            let reason = match (self.members.contains_key(&member.id), moves_on) {
+(false, _) => RebalanceReason::MemberJoined,
+(true, true) => RebalanceReason::SubscriptionChanged,
+(true, false) => RebalanceReason::TopicsChanged,
+};
+epoch = self.bump_epoch(hash, reason, cx);
         }
         self.checked_until = cx.now.saturating_add(UNCHANGED_TOPICS_MS);
         self.checked_epoch = epoch;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use andiron_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 
+use crate::events::{GroupEventKind, RebalanceReason, RemovalReason};
 use super::heartbeat::check_instance;
 use super::member::{EpochAssignment, LEAVING_FOR_A_WHILE, Member, MemberState, change};
 use super::{Group, ConsumerContext};
@@ -42,10 +43,11 @@ impl Group {
         let gone =
             Member { epoch: LEAVING_FOR_A_WHILE, assigned: Arc::new(kept), revoking: Arc::default(), ..member.clone() };
         cx.records.push(gone.current_record(&self.id));
+cx.events.push(RemovalReason::LeftTemporarily.of(&self.id, &member.id));
     }
 
     /// Takes members out; the group moves on.
-    pub(super) fn fence(&self, members: &[Arc<Member>], cx: &mut ConsumerContext<'_>) {
+    pub(super) fn fence(&self, members: &[Arc<Member>], reason: RemovalReason, cx: &mut ConsumerContext<'_>) {
         let gone: Vec<&Member> = members.iter().map(|member| &**member).collect();
         for member in &gone {
             member.tombstones(&self.id, &mut cx.records);
@@ -54,7 +56,11 @@ impl Group {
         let orphans = self.pattern_members.keys().filter(|pattern| !found.patterns.contains_key(*pattern));
         cx.records.extend(orphans.map(|pattern| change(&self.id, Change::Pattern(pattern.to_string(), None))));
         let hash = cx.topics.hash(found.topics.keys().map(String::as_str));
-        cx.records.push(self.epoch_record(self.epoch.saturating_add(1), hash));
+        self.bump_epoch(hash, RebalanceReason::MemberRemoved(reason), cx);
+if members.len() == self.members.len() {
+let generation = self.epoch.saturating_add(1);
+cx.events.push(GroupEventKind::RebalanceCompleted { generation, members: 0, assignor: None }.of(&self.id));
+}
         for member in &gone {
             self.cancel_timers_of(&member.id, cx.timers);
         }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use andiron_protocol::consumer_protocol::{self, Subscription};
 use bytes::Bytes;
 
+use crate::events::{GroupEventKind, RebalanceReason, RemovalReason};
 use super::classic_members::{classic_metadata, said};
 use super::member::{Assignment, Member, MemberState};
 use super::target::{target_epoch_record, target_record};
@@ -88,6 +89,7 @@ impl Group {
     /// The records that make the group as it stands, and the sessions of its members, who all speak the classic protocol.
     pub(crate) fn establish(&self, cx: &mut ConsumerContext<'_>) {
         let id = &*self.id;
+cx.events.push(GroupEventKind::Migrated { protocol: "consumer" }.of(id));
         let members = || self.members.values();
         let records: &mut Vec<Record> = &mut cx.records;
         records.extend(members().map(|member| member.metadata_record(id)));
@@ -112,17 +114,18 @@ impl Group {
     }
 
     /// Takes members out. If only classic ones are left, the group becomes a classic one, which is returned.
-    pub(crate) fn remove(&self, members: &[Arc<Member>], cx: &mut ConsumerContext<'_>) -> Option<classic::Group> {
+    pub(crate) fn remove(&self, members: &[Arc<Member>], reason: RemovalReason, cx: &mut ConsumerContext<'_>) -> Option<classic::Group> {
         if members.is_empty() {
             return None;
         }
+cx.events.extend(members.iter().map(|member| reason.of(&self.id, &member.id)));
         let gone = |member: &&Arc<Member>| members.iter().any(|gone| gone.id == member.id);
         let left: Vec<_> = self.members.values().filter(|member| !gone(member)).collect();
         let classic_only = left.iter().all(|member| member.classic.is_some());
         if classic_only && !left.is_empty() && self.may_downgrade(left.len(), cx.config) {
             return Some(self.downgrade(members, None, true, cx));
         }
-        self.fence(members, cx);
+        self.fence(members, reason, cx);
         None
     }
 
@@ -165,12 +168,14 @@ impl Group {
         let mut group = classic::Group::from_members(self.id.clone(), self.epoch, members.collect(), cx.now);
         cx.records.push(group.record(None));
         // The new group has no pending requests, so there are no responses.
-        let mut nothing = Effects::default();
-        let mut step = ClassicContext { now: cx.now, config: cx.config, timers: cx.timers, out: &mut nothing };
-        group.start_sessions(&mut step);
+        let mut out = Effects::default();
+        let mut classic_cx = ClassicContext { now: cx.now, config: cx.config, timers: cx.timers, out: &mut out };
+        group.start_sessions(&mut classic_cx);
         if rebalance {
-            group.prepare_rebalance(&mut step);
+            group.prepare_rebalance(RebalanceReason::Migration, &mut classic_cx);
         }
+cx.events.push(GroupEventKind::Migrated { protocol: "classic" }.of(&self.id));
+cx.events.append(&mut out.events);
         group
     }
 }

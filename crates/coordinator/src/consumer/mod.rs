@@ -40,6 +40,8 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 
+use crate::events::{GroupEvent};
+use crate::effects::Effects;
 use crate::config::GroupConfig;
 use crate::record::Record;
 use crate::record::consumer::ConsumerGroupMetadataValue;
@@ -109,13 +111,26 @@ impl Subscriptions {
     }
 }
 
-/// What a group's rules may touch besides the group.
+/// The coordinator's state that a consumer group needs, and the group's tentative changes.
 pub(crate) struct ConsumerContext<'a> {
     pub now: i64,
     pub config: &'a GroupConfig,
     pub topics: &'a Topics,
     pub timers: &'a mut Timers,
     pub records: Vec<Record>,
+    pub events: Vec<GroupEvent>,
+}
+
+impl<'a> ConsumerContext<'a> {
+    pub fn new(now: i64, config: &'a GroupConfig, topics: &'a Topics, timers: &'a mut Timers) -> Self {
+        Self { now, config, topics, timers, records: Vec::new(), events: Vec::new() }
+    }
+
+    /// Adds the records and events to the decision. A refused request drops the context instead.
+    pub fn finish(self, out: &mut Effects) {
+        out.records.extend(self.records);
+        out.events.extend(self.events);
+    }
 }
 
 /// One group.

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use crate::events::{RebalanceReason};
 use super::member::{Member, change};
 use super::{Group, ResolvedPattern, ConsumerContext, UNCHANGED_TOPICS_MS, pattern};
 use crate::error::ConsumerGroupError;
@@ -115,8 +116,7 @@ impl Group {
         found.topics.retain(|_, asked| asked.by_name + asked.by_pattern > 0);
         let hash = cx.topics.hash(found.topics.keys().map(String::as_str));
         if moves_on || hash != self.metadata_hash {
-            let epoch = self.epoch.saturating_add(1);
-            cx.records.push(self.epoch_record(epoch, hash));
+            let epoch = self.bump_epoch(hash, RebalanceReason::TopicsChanged, cx);
             self.checked_until = cx.now.saturating_add(UNCHANGED_TOPICS_MS);
             self.checked_epoch = epoch;
         }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 
+use crate::events::{GroupEventKind};
 use crate::config::Assignor;
 use super::assign::{MemberSpec, Task};
 use super::java_order::{self, JavaHash};
@@ -50,6 +51,8 @@ impl Group {
             }
         }
         cx.records.push(target_epoch_record(&self.id, epoch, cx.now));
+let (members, assignor) = (task.members.len(), Some(assignor.name().into()));
+cx.events.push(GroupEventKind::RebalanceCompleted { generation: epoch, members, assignor }.of(&self.id));
         Ok((epoch, own))
     }
 

@@ -12,6 +12,7 @@ use andiron_protocol::messages::{JoinGroupResponse, SyncGroupResponse};
 use andiron_replication::machine::Ticket;
 use bytes::Bytes;
 
+use crate::events::{RemovalReason};
 use super::{GroupCoordinator, NO_OPERATIONS};
 use crate::classic::{self, Joiner, State, PendingRequest};
 use crate::consumer::{self, Group, ClassicJoinResult, ConsumerContext};
@@ -58,12 +59,12 @@ impl GroupCoordinator {
         out: &mut Effects,
     ) -> Result<ConsumerGroupHeartbeatResponse, ConsumerGroupError> {
         let Self { groups, consumer_groups, config, topics, timers, .. } = self;
-        let mut cx = ConsumerContext { now, config, topics, timers, records: Vec::new() };
+        let mut cx = ConsumerContext::new(now, config, topics, timers);
         let id = request.group_id.as_str();
         let joins = request.member_epoch == JOINING;
         if let Some(group) = consumer_groups.get_mut(id) {
             let answer = group.heartbeat(context, request, &mut cx)?;
-            out.records.append(&mut cx.records);
+            cx.finish(out);
             return Ok(answer);
         }
         let classic = groups.get_mut(id);
@@ -85,9 +86,9 @@ impl GroupCoordinator {
             }
         };
         let answer = made.heartbeat(context, request, &mut cx)?;
-        out.records.append(&mut cx.records);
+        cx.finish(out);
         if let Some(classic) = classic {
-            out.replies.extend(classic.call_back());
+            out.replies.extend(classic.fail_all_pending());
         }
         Ok(answer)
     }
@@ -101,15 +102,15 @@ impl GroupCoordinator {
         let Self { consumer_groups, config, topics, timers, converted, groups, .. } = self;
         let id = request.group_id.as_str();
         let group = consumer_groups.get(id).ok_or_else(|| missing(id, groups.contains_key(id)))?;
-        let mut cx = ConsumerContext { now, config, topics, timers, records: Vec::new() };
+        let mut cx = ConsumerContext::new(now, config, topics, timers);
         let (member, answer) = group.leaver(request)?;
         let [_, for_a_while] = LEAVING;
         if request.member_epoch == for_a_while {
             group.leave_for_a_while(&member, &mut cx);
-        } else if let Some(classic) = group.remove(&[member], &mut cx) {
+        } else if let Some(classic) = group.remove(&[member], RemovalReason::Left, &mut cx) {
             converted.insert(group.id.clone(), classic);
         }
-        out.records.append(&mut cx.records);
+        cx.finish(out);
         Ok(answer)
     }
 
@@ -124,7 +125,7 @@ impl GroupCoordinator {
     ) -> Option<Result<(), JoinError>> {
         let Self { consumer_groups, config, topics, timers, converted, .. } = self;
         let group = consumer_groups.get_mut(group).filter(|group| !group.is_empty())?;
-        let mut cx = ConsumerContext { now, config, topics, timers, records: Vec::new() };
+        let mut cx = ConsumerContext::new(now, config, topics, timers);
         let joined = match group.join_classic(joiner, context.random, &mut cx) {
             Ok(joined) => joined,
             Err(error) => return Some(Err(error)),
@@ -140,7 +141,7 @@ impl GroupCoordinator {
                     .with_generation_id(generation)
                     .with_protocol_type(Some(text(classic::CONSUMER)))
                     .with_protocol_name(Some(text(&protocol)));
-                out.records.append(&mut cx.records);
+                cx.finish(out);
                 out.parked.push((joiner.to.ticket, Response::JoinGroup(answer)));
                 if let Some(classic) = downgraded {
                     converted.insert(group.id.clone(), *classic);
@@ -196,7 +197,7 @@ impl GroupCoordinator {
     ) -> Option<Vec<MemberResponse>> {
         let Self { consumer_groups, config, topics, timers, converted, .. } = self;
         let group = consumer_groups.get(&**request.group_id)?;
-        let mut cx = ConsumerContext { now, config, topics, timers, records: Vec::new() };
+        let mut cx = ConsumerContext::new(now, config, topics, timers);
         let mut leaving: Vec<Arc<_>> = Vec::new();
         let mut answers = Vec::with_capacity(request.members.len());
         for one in &request.members {
@@ -213,17 +214,17 @@ impl GroupCoordinator {
                     .with_error_code(outcome.err().map_or(0, |error| error.code().code())),
             );
         }
-        if let Some(classic) = group.remove(&leaving, &mut cx) {
+        if let Some(classic) = group.remove(&leaving, RemovalReason::Left, &mut cx) {
             converted.insert(group.id.clone(), classic);
         }
-        out.records.append(&mut cx.records);
+        cx.finish(out);
         Some(answers)
     }
 
     fn consumer_context(&mut self, now: i64, group: &str) -> Option<(&Group, ConsumerContext<'_>)> {
         let Self { consumer_groups, config, topics, timers, .. } = self;
         let group = consumer_groups.get(group)?;
-        Some((group, ConsumerContext { now, config, topics, timers, records: Vec::new() }))
+        Some((group, ConsumerContext::new(now, config, topics, timers)))
     }
 
     /// A deadline of a member of a consumer group has come.
@@ -237,25 +238,26 @@ impl GroupCoordinator {
             return;
         };
         let Some(group) = consumer_groups.get(group) else { return };
-        let member = match timer {
-            Timer::MemberRebalance(..) => group.overdue(id),
-            _ => group.member(id),
+        let (member, reason) = match timer {
+Timer::MemberSession(..) => (group.member(id), RemovalReason::SessionTimeout),
+ Timer::MemberRebalance(..) => (group.overdue(id), RemovalReason::RebalanceTimeout),
+ _ => (group.member(id), RemovalReason::RebalanceTimeout),
         };
         let Some(member) = member.cloned() else { return };
-        let mut cx = ConsumerContext { now, config, topics, timers, records: Vec::new() };
-        if let Some(classic) = group.remove(&[member], &mut cx) {
+        let mut cx = ConsumerContext::new(now, config, topics, timers);
+        if let Some(classic) = group.remove(&[member], reason, &mut cx) {
             converted.insert(group.id.clone(), classic);
         }
-        out.records.append(&mut cx.records);
+        cx.finish(out);
     }
 
     /// The topics of a group's patterns are to be looked up.
     pub(super) fn patterns_due(&mut self, group: &str, now: i64, out: &mut Effects) {
         let Self { consumer_groups, config, topics, timers, .. } = self;
         let Some(group) = consumer_groups.get_mut(group) else { return };
-        let mut cx = ConsumerContext { now, config, topics, timers, records: Vec::new() };
+        let mut cx = ConsumerContext::new(now, config, topics, timers);
         group.resolve_patterns(&mut cx);
-        out.records.append(&mut cx.records);
+        cx.finish(out);
     }
 
     pub(super) fn describe_consumer_groups(

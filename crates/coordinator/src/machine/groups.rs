@@ -9,6 +9,7 @@ use andiron_protocol::messages::{
 };
 use andiron_replication::machine::Ticket;
 
+use crate::events::{GroupEventKind};
 use super::{GroupCoordinator, NO_OPERATIONS};
 use crate::classic::{Group, State};
 use crate::effects::{Effects, RequestContext, Response, text};
@@ -103,6 +104,7 @@ impl GroupCoordinator {
                     self.offsets.tombstones_of_group(id, &mut out.records);
                     out.records.append(&mut self.tombstone_empty_consumer_group(id));
                     out.records.extend(classic.map(|group| Record::group_tombstone(&group.id)));
+out.events.push(GroupEventKind::Deleted.of(id));
                     Ok(())
                 }
             };

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use andiron_replication::machine::Decision;
 
+use crate::events::{TransactionEvent};
 use super::error::TransactionError;
 use super::record::TransactionRecord;
 pub use super::state::{Producer, TopicPartition};
@@ -165,4 +166,4 @@ impl Response {
 }
 
 /// The records to append and the responses to send.
-pub type Effects = Decision<TransactionRecord, Response>;
+pub type Effects = Decision<TransactionRecord, Response, TransactionEvent>;

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use andiron_protocol::ErrorCode;
 use andiron_replication::machine::{StateMachine, Ticket};
 
+use crate::events::{TransactionEvent};
 use super::config::TransactionConfig;
 use super::effects::{Call, Effects, Markers, Request, Response};
 use super::error::TransactionError;
@@ -90,6 +91,7 @@ impl StateMachine for TransactionCoordinator {
     type Response = Response;
     type Record = TransactionRecord;
     type View = ();
+    type Event = TransactionEvent;
 
     fn handle(&mut self, now: i64, ticket: Ticket, call: Call) -> Effects {
         let mut out = Effects::default();

@@ -2,10 +2,16 @@
 
 use std::path::PathBuf;
 
-use crate::stage::Stage;
+use crate::stage::{Stage, shorten};
+
+/// The directive `events`: the log events since the last such directive, one per line.
+fn events(stage: &mut Stage) -> String {
+    let lines = stage.events.drain(..).map(|event| shorten(&format!("{}: {:?}", event.group, event.kind)));
+    lines.collect::<Vec<_>>().join("\n")
+}
 
 /// Runs a scenario and returns it with the answers that were really given.
-fn told(scenario: &str) -> String {
+fn run(scenario: &str) -> String {
     let mut stage = Stage::new();
     let mut out = String::new();
     let mut lines = scenario.lines().peekable();
@@ -15,7 +21,7 @@ fn told(scenario: &str) -> String {
         if line.is_empty() || line.starts_with('#') {
             continue;
         }
-        let said = stage.act(line);
+        let said = if line == "events" { events(&mut stage) } else { stage.act(line) };
         if lines.peek() == Some(&"----") {
             while lines.next_if(|next| !next.is_empty()).is_some() {}
         }
@@ -36,7 +42,7 @@ fn every_scenario_gives_its_expected_output() {
     let mut wrong = Vec::new();
     for file in files {
         let scenario = std::fs::read_to_string(&file).unwrap();
-        let now = told(&scenario);
+        let now = run(&scenario);
         if now == scenario {
             continue;
         }

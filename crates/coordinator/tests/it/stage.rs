@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use andiron_coordinator::events::GroupEvent;
 use andiron_coordinator::config::Migration;
 use andiron_coordinator::routing::offset_fetch_response;
 use andiron_coordinator::{
@@ -55,6 +56,8 @@ pub struct Stage {
     tickets: BTreeMap<u64, SentRequest>,
     /// The responses in order, for tests that need more than their text.
     pub heard: Vec<(SentRequest, RequestOutcome)>,
+    /// The events since the last `events` directive.
+    pub events: Vec<GroupEvent>,
     ids: u128,
     held: bool,
     next_append: Option<ErrorCode>,
@@ -104,7 +107,7 @@ fn full(short: &str) -> String {
 }
 
 /// The opposite, wherever such ids stand in a line.
-fn shorten(line: &str) -> String {
+pub fn shorten(line: &str) -> String {
     const BEFORE: &str = "-00000000-0000-0000-0000-";
     let mut parts = line.split(BEFORE);
     let mut out = parts.next().unwrap_or_default().to_owned();
@@ -159,6 +162,7 @@ impl Stage {
             image: Image::new(""),
             tickets: BTreeMap::new(),
             heard: Vec::new(),
+events: Vec::new(),
             ids: 0,
             held: false,
             next_append: None,
@@ -197,7 +201,7 @@ impl Stage {
         act: impl FnOnce(
             &mut ReplicatedMachine<GroupCoordinator>,
             &mut dyn FnMut(&[Record]) -> Result<i64, ErrorCode>,
-        ) -> Option<Outcome<Response>>,
+        ) -> Option<Outcome<Response, GroupEvent>>,
     ) -> bool {
         let (log, failure, believes) = (&mut self.log, self.next_append.take(), self.believes);
         let base = log.len();
@@ -212,6 +216,7 @@ impl Stage {
             self.told.push(format!("{} failed {}", asked.who, error.name()));
             self.heard.push((asked, RequestOutcome::Failed));
         }
+self.events.extend(outcome.events);
         self.tell(outcome.replies);
         if !self.held {
             self.commit_log();

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use andiron_coordinator::events::TransactionEvent;
 use andiron_coordinator::transactions::{
     AddPartitions, Call, EndTransaction, InitProducerId, Markers, Producer, Request, Response, Transaction,
     TransactionConfig, TransactionCoordinator, TransactionRecord,
@@ -109,7 +110,7 @@ impl Stage {
         act: impl FnOnce(
             &mut ReplicatedMachine<TransactionCoordinator>,
             &mut dyn FnMut(&[TransactionRecord]) -> Result<i64, ErrorCode>,
-        ) -> Option<Outcome<Response>>,
+        ) -> Option<Outcome<Response, TransactionEvent>>,
     ) {
         let (log, believes) = (&mut self.log, self.believes);
         let refusal = self.refuses.then_some(ErrorCode::NotLeaderOrFollower);

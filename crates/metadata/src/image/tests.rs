@@ -152,3 +152,28 @@ fn the_records_of_a_kafka_log_add_up() {
     assert_eq!(image.config(&Resource::new(ResourceKind::TOPIC, "flights"), "retention.ms"), None);
     assert_eq!((image.next_producer_id(), image.feature("transaction.version")), (1000, 1));
 }
+
+#[test]
+fn equal_leader_changes_are_one_event() {
+    let (before, mut image) = (with_topic(), with_topic());
+    assert_eq!(image.events_since(&before), []);
+    let change = |index| PartitionChangeRecord { leader: 2, ..Partition::no_change(Uuid::from_u128(1), index) }.into();
+    apply(&mut image, vec![change(0), change(1)]);
+    let partitions = vec![("t".into(), 0), ("t".into(), 1)];
+    let expected = MetadataEvent::LeaderOrIsrChanged { previous_leader: 1, leader: 2, isr: vec![1, 2], partitions };
+    assert_eq!(image.events_since(&before), [expected]);
+}
+
+#[test]
+fn config_events_hide_passwords() {
+    for (key, shown) in [("log.retention.ms", "123"), ("ssl.key.password", "[hidden]"), ("listener.name.a.ssl.key.password", "[hidden]")] {
+        let (before, mut image) = (with_topic(), with_topic());
+        let resource = Resource::new(ResourceKind::BROKER, "1");
+        let record = ConfigRecord { resource_type: resource.kind.0, resource_name: "1".into(), name: key.into(), value: Some("123".into()) };
+        apply(&mut image, vec![record.into()]);
+        let event = |value| MetadataEvent::ConfigChanged { resource: resource.clone(), key: key.into(), value };
+        assert_eq!(image.events_since(&before), [event(Some(shown.into()))]);
+        assert_eq!(before.events_since(&image), [event(None)]);
+    }
+}
+

@@ -15,6 +15,7 @@ impl StateMachine for Counter {
     type Response = i64;
     type Record = i64;
     type View = i64;
+    type Event = std::convert::Infallible;
     fn handle(&mut self, _now: i64, ticket: Ticket, numbers: Vec<i64>) -> Decision<i64, i64> {
         self.asked += 1;
         let answer = self.sum + numbers.iter().sum::<i64>();
@@ -31,7 +32,7 @@ impl StateMachine for Counter {
         (self.sum > 0).then_some(100)
     }
     fn on_deadline(&mut self, now: i64) -> Option<Decision<i64, i64>> {
-        (now >= 100).then(|| Decision { records: vec![-self.sum], replies: vec![(Ticket(99), 0)], parked: vec![] })
+        (now >= 100).then(|| Decision { records: vec![-self.sum], replies: vec![(Ticket(99), 0)], ..Decision::default() })
     }
 }
 
@@ -51,7 +52,7 @@ fn an_answer_waits_until_its_records_are_committed_and_the_view_with_it() {
     let mut replicated = ReplicatedMachine::new(Counter::default(), 10);
     let mut append = log(10);
     let outcome = replicated.request(0, A, vec![1, 2], &mut append);
-    assert_eq!(outcome, Outcome { replies: vec![], appended: true, failed: None });
+    assert_eq!(outcome, Outcome { replies: vec![], appended: true, failed: None, events: vec![] });
     replicated.request(0, B, vec![4], &mut append);
     assert_eq!((replicated.latest().sum, *replicated.view(), replicated.waiting()), (7, 0, 2));
     assert_eq!(replicated.committed(11), []);
@@ -91,7 +92,7 @@ fn deadlines_are_decisions_too_and_replies_do_not_wait() {
     assert_eq!(replicated.next_deadline(), Some(100));
     assert_eq!(replicated.deadline(99, &mut append), None);
     let outcome = replicated.deadline(100, &mut append);
-    assert_eq!(outcome, Some(Outcome { replies: vec![(Ticket(99), 0)], appended: true, failed: None }));
+    assert_eq!(outcome, Some(Outcome { replies: vec![(Ticket(99), 0)], appended: true, failed: None, events: vec![] }));
     assert_eq!((replicated.latest().sum, *replicated.view()), (0, 0));
     assert_eq!(replicated.committed(1), [(A, 5)]);
     assert_eq!(*replicated.view(), 5);

@@ -309,7 +309,7 @@ pub(super) async fn expire_sessions(service_state: Arc<ServiceState>, mut closin
             _ = closing.changed() => return,
         }
         for (key, session) in service_state.sessions.take_idle() {
-            tracing::info!(user = key.0, session = key.1, "an idle Spark Connect session is closed");
+            tracing::info!(user = key.0, session = key.1, "idle Spark Connect session closed");
             session.stop().await;
             service_state.engine.release_session(&key.0, &key.1);
         }

@@ -18,7 +18,7 @@ impl Log {
             Some(offset) if offset < self.start || offset > self.end => {
                 // With both policies retention overtakes the cleaner as a matter of course.
                 if offset > self.end || !self.config.delete {
-                    tracing::warn!(partition = %self.partition, offset, start = self.start, end = self.end, "the cleaner's checkpoint is no offset of the log: it is cleaned from its start");
+                    tracing::warn!(partition = %self.partition, offset, start = self.start, end = self.end, "cleaner checkpoint is out of range; compacting from the log start");
                 }
                 (self.start, true)
             }

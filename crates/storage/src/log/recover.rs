@@ -74,7 +74,7 @@ impl Log {
                 partition = %self.partition,
                 bytes = recovered.truncated_bytes,
                 segments = ?recovered.dropped_segments,
-                "recovery cut off a torn tail"
+                "recovery truncated an incomplete log tail"
             );
         }
         let last = self.segments.len() - 1;
@@ -212,7 +212,7 @@ impl Log {
                 self.producers.map_end_offset = offset;
                 break;
             }
-            tracing::warn!(partition = %self.partition, offset, "a torn producer snapshot is removed");
+            tracing::warn!(partition = %self.partition, offset, "removed a corrupt producer snapshot");
             self.remove_snapshots(|o| o == offset)?;
         }
         let from = self.producers.map_end_offset;
