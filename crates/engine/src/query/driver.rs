@@ -1,38 +1,36 @@
-//! One task per query: holds the machine, does each action it names, and tells it the outcome.
+//! One task per query: carries out each action of the micro-batch machine and passes it the outcome.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
-use std::time::{Duration, Instant};
+use std::time::Duration;
+use std::ops::ControlFlow;
 
 use andiron_streaming::checkpoint::{CommitMetadata, OffsetSeq, OffsetSeqMetadata, pinned_confs};
-use andiron_streaming::limits::{MIN_BATCHES_TO_RETAIN, NO_DATA_EVENT_INTERVAL_MS, POLLING_DELAY_MS};
-use andiron_streaming::machine::{OffsetText, Settings};
-use andiron_streaming::progress::{Progress, SinkProgress, SourceProgress, rows_per_second};
-use andiron_streaming::recovery::{self, CheckpointState};
+use andiron_streaming::limits::{MIN_BATCHES_TO_RETAIN, POLLING_DELAY_MS};
+use andiron_streaming::machine::{OffsetText, Settings, Step};
+use andiron_streaming::progress::SinkProgress;
+use andiron_streaming::recovery::{self, CheckpointState, Start};
 use andiron_streaming::trigger::Trigger;
 use andiron_streaming::{Action, MicroBatch, Outcome, events};
 use datafusion::catalog::TableProvider;
 use datafusion::datasource::empty::EmptyTable;
-use indexmap::IndexMap;
 
 use super::checkpoint::CheckpointStore;
 use super::handle::StreamingQuery;
 use super::now_ms;
+use super::progress::{BatchStats, ProgressReporter};
 use crate::sink::{Batch, MicroBatchSink};
 use crate::source::{BoundedRows, MicroBatchSource};
 use crate::{Resolved, Session, SparkError, StreamingSource};
 
-/// What tests may do between the machine and the world: say at which action the run is to end as if the process had died.
-pub(crate) type Fault = Box<dyn FnMut(u64, bool) -> bool + Send>;
-
 /// A source of the plan and the one that reads for it.
-pub(crate) struct PlannedSource {
+pub(super) struct PlannedSource {
     pub leaf: Arc<StreamingSource>,
     pub source: Box<dyn MicroBatchSource>,
 }
 
 /// Everything that one run of a query needs.
-pub(crate) struct Driver {
+pub(super) struct Driver {
     pub query: Arc<StreamingQuery>,
     pub session: Weak<Session>,
     pub rows: Resolved,
@@ -44,53 +42,33 @@ pub(crate) struct Driver {
     pub batch_time_ms: i64,
     /// A checkpoint folder that goes when the query has been stopped.
     pub temporary: Option<std::path::PathBuf>,
-    pub fault: Option<Fault>,
-}
-
-/// The figures of a trigger while it runs.
-struct Timing {
-    started: i64,
-    clock: Instant,
-    durations: IndexMap<&'static str, i64>,
-}
-
-impl Timing {
-    fn new() -> Self {
-        Self { started: now_ms(), clock: Instant::now(), durations: IndexMap::new() }
-    }
-
-    fn add(&mut self, name: &'static str, since: Instant) {
-        *self.durations.entry(name).or_insert(0) += since.elapsed().as_millis() as i64;
-    }
-}
-
-/// How a run ended.
-pub(crate) enum End {
-    Stopped,
-    /// A test let it die: nothing is told to anybody.
-    Died,
+    pub progress: ProgressReporter,
+    /// The batch that is running or was run last.
+    pub batch: Option<i64>,
 }
 
 impl Driver {
-    /// Runs the query to its end and says so to everybody who waits.
-    pub(crate) async fn run(mut self) {
+    /// Runs the query to its end and notifies its waiters and listeners.
+    pub(super) async fn run(mut self) {
         let query = Arc::clone(&self.query);
         let mut stop = query.stop_asked();
-        // A stop cuts whatever is under way: the checkpoint says what must be done again.
+        // A stop cancels the current action; the next run repeats it from the checkpoint.
         let outcome = tokio::select! {
-            outcome = self.actions() => outcome,
-            _ = stop.wait_for(|stop| *stop) => Ok(End::Stopped),
+            outcome = self.run_to_end() => outcome,
+            _ = stop.wait_for(|stop| *stop) => Ok(()),
         };
         self.sink.close().await;
+        let (name, id, run_id, batch) = (query.name(), query.id(), query.run_id(), self.batch);
         let failure = match outcome {
-            Ok(_) => {
+            Ok(()) => {
+tracing::info!(name, id, run_id, batch, "streaming query stopped");
                 if let Some(folder) = self.temporary.take() {
                     let _ = tokio::task::spawn_blocking(move || std::fs::remove_dir_all(folder)).await;
                 }
                 None
             }
             Err(error) => {
-                tracing::error!(query = query.id(), run = query.run_id(), "streaming query failed: {error}");
+                tracing::error!(name, id, run_id, batch, error = error.to_string(), "streaming query failed");
                 Some(error)
             }
         };
@@ -111,7 +89,8 @@ impl Driver {
         self.session().ok().and_then(|s| s.conf().get(name)).and_then(|v| v.trim().parse().ok()).unwrap_or(default)
     }
 
-    async fn machine(&mut self) -> Result<MicroBatch, SparkError> {
+    /// Initializes the sources and builds the machine from the checkpoint.
+    pub(super) async fn recover(&mut self) -> Result<MicroBatch, SparkError> {
         for (place, planned) in self.sources.iter_mut().enumerate() {
             let folder = self.store.root().join("sources").join(place.to_string());
             planned.source.initialize(&self.store, &folder).await?;
@@ -127,6 +106,8 @@ impl Driver {
         }
         let start = recovery::decide(self.normalized(facts)?)
             .map_err(|e| SparkError::plain(crate::Exception::Spark, format!("java.lang.IllegalStateException: {e}")))?;
+        self.log_start(&start);
+        self.progress.start_trigger();
         let mut settings = Settings::new(self.trigger);
         settings.polling_delay_ms = self.long_conf("spark.sql.streaming.pollingDelay", POLLING_DELAY_MS);
         settings.min_batches_to_retain =
@@ -134,7 +115,7 @@ impl Driver {
         Ok(MicroBatch::new(settings, start, self.sources.len()))
     }
 
-    /// Positions in our spelling: Spark does not sort partitions of two digits.
+    /// Normalizes the offsets' JSON, because Spark orders partitions of two digits differently.
     fn normalized(&self, mut facts: CheckpointState) -> Result<CheckpointState, SparkError> {
         let respell = |seq: &mut OffsetSeq| -> Result<(), SparkError> {
             for (text, planned) in seq.sources.iter_mut().zip(&self.sources) {
@@ -153,137 +134,94 @@ impl Driver {
         Ok(facts)
     }
 
-    fn dies(&mut self, number: u64, done: bool) -> bool {
-        self.fault.as_mut().is_some_and(|fault| fault(number, done))
+    fn log_start(&self, start: &Start) {
+        let (name, id, run_id) = (self.query.name(), self.query.id(), self.query.run_id());
+        let (message, batch, rerun) = match start {
+            Start::NewQuery => ("streaming query started", 0, None),
+            Start::RunAgain { batch, .. } => ("streaming query restarted", *batch, Some(true)),
+            Start::StartAfter { batch, .. } => ("streaming query restarted", batch.saturating_add(1), Some(false)),
+        };
+        let sources = self.sources.iter().map(|planned| planned.source.description()).collect::<Vec<_>>().join(",");
+        let (sink, checkpoint) = (self.sink.description(), self.store.root().display().to_string());
+        tracing::info!(name, id, run_id, batch, rerun, sources, sink, checkpoint, "{message}");
     }
 
-    async fn actions(&mut self) -> Result<End, SparkError> {
-        let mut machine = self.machine().await?;
-        let mut timing = Timing::new();
-        let mut last_trigger: Option<i64> = None;
-        let mut last_event = now_ms();
-        let mut sink_progress = SinkProgress::default();
-        let mut counted: Vec<i64> = vec![0; self.sources.len()];
-        let mut range: (Vec<OffsetText>, Vec<OffsetText>) = (Vec::new(), Vec::new());
-        loop {
-            let step = machine.next(now_ms());
-            if self.dies(step.number, false) {
-                return Ok(End::Died);
+    async fn run_to_end(&mut self) -> Result<(), SparkError> {
+        let mut machine = self.recover().await?;
+        while self.step(&mut machine).await?.is_continue() {}
+        Ok(())
+    }
+
+    /// Carries out the machine's next action and passes it the outcome.
+    pub(super) async fn step(&mut self, machine: &mut MicroBatch) -> Result<ControlFlow<()>, SparkError> {
+        let Step { number, action } = machine.next(now_ms());
+        let mut poll = None;
+        let outcome = match action {
+            Action::AskSources { from } => {
+                poll = Some(self.query.asked());
+                Outcome::Latest(self.latest_offsets(&from).await?)
             }
-            let outcome = match step.action {
-                Action::AskSources { from } => {
-                    timing = Timing::new();
-                    let ticket = self.query.asked();
-                    let latest = self.ask(&from, &mut timing).await?;
-                    let outcome = Outcome::Latest(latest);
-                    self.complete(&mut machine, step.number, outcome)?;
-                    if machine.nothing_new() {
-                        self.query.drained(ticket);
-                        self.query.set_status(|s| {
-                            s.message = "Waiting for data to arrive".to_owned();
-                            s.is_data_available = false;
-                            s.is_trigger_active = false;
-                        });
-                        last_event = self.idle_since(last_event)?;
-                    }
-                    if self.dies(step.number, true) {
-                        return Ok(End::Died);
-                    }
-                    continue;
-                }
-                Action::WriteOffsets { batch, end, prune_below } => {
-                    let since = Instant::now();
-                    self.batch_time_ms = timing.started;
-                    let metadata = OffsetSeqMetadata {
-                        batch_watermark_ms: 0,
-                        batch_timestamp_ms: self.batch_time_ms,
-                        conf: {
-                            let session = self.session()?;
-                            pinned_confs(|name| session.conf().get(name))
-                        },
-                    };
-                    let seq = OffsetSeq { metadata: Some(metadata), sources: end };
-                    self.store.write_offsets(batch, &seq, prune_below).await?;
-                    timing.add("walCommit", since);
-                    Outcome::OffsetsWritten
-                }
-                Action::RunBatch { batch, start, end, again } => {
-                    self.query.set_status(|s| {
-                        s.message = "Processing new data".to_owned();
-                        s.is_data_available = true;
-                        s.is_trigger_active = true;
-                    });
-                    (sink_progress, counted) = self.batch(batch, &start, &end, again, &mut timing).await?;
-                    range = (start, end);
-                    Outcome::BatchDone
-                }
-                Action::WriteCommit { batch } => {
-                    let since = Instant::now();
-                    self.store.write_commit(batch, &CommitMetadata::default()).await?;
-                    timing.add("commitOffsets", since);
-                    let elapsed = timing.clock.elapsed().as_millis() as i64;
-                    timing.durations.insert("triggerExecution", elapsed);
-                    let since_last = last_trigger.map(|last| timing.started - last);
-                    last_trigger = Some(timing.started);
-                    let progress = self.progress(batch, &timing, since_last, &range, &counted, sink_progress.clone());
-                    self.tell(progress)?;
-                    last_event = now_ms();
-                    Outcome::CommitWritten
-                }
-                Action::Sleep { until } => {
-                    self.query.set_status(|s| {
-                        if s.is_trigger_active {
-                            s.message = "Waiting for next trigger".to_owned();
-                            s.is_trigger_active = false;
-                        }
-                    });
-                    let left = until.saturating_sub(now_ms()).max(0) as u64;
-                    tokio::time::sleep(Duration::from_millis(left)).await;
-                    Outcome::Woken
-                }
-                Action::Stop => return Ok(End::Stopped),
-            };
-            if self.dies(step.number, true) {
-                return Ok(End::Died);
+            Action::WriteOffsets { batch, end, prune_below } => {
+                self.batch_time_ms = self.progress.trigger_start_ms();
+                let seq = OffsetSeq { metadata: Some(self.offset_metadata()?), sources: end };
+                self.progress.time("walCommit", self.store.write_offsets(batch, &seq, prune_below)).await?;
+                Outcome::OffsetsWritten
             }
-            self.complete(&mut machine, step.number, outcome)?;
+            Action::RunBatch { batch, start, end, again } => {
+                self.run_batch(batch, start, end, again).await?;
+                Outcome::BatchDone
+            }
+            Action::WriteCommit { batch } => {
+                self.progress.time("commitOffsets", self.store.write_commit(batch, &CommitMetadata::default())).await?;
+                let session = self.session()?;
+                let sources = self.sources.iter().map(|planned| &*planned.source as &dyn MicroBatchSource);
+                self.progress.finish_trigger(batch, sources, session.queries().listeners());
+                Outcome::CommitWritten
+            }
+            Action::Sleep { until } => {
+                self.progress.sleeping();
+                let left = until.saturating_sub(now_ms()).max(0) as u64;
+                tokio::time::sleep(Duration::from_millis(left)).await;
+                Outcome::Woken
+            }
+            Action::Stop => return Ok(ControlFlow::Break(())),
+        };
+        machine.complete(now_ms(), outcome).map_err(|e| SparkError::internal(format!("action {number}: {e}")))?;
+        if let Some(poll) = poll.filter(|_| machine.nothing_new()) {
+            let session = self.session()?;
+            self.progress.no_data(session.queries().listeners());
+            self.query.drained(poll);
         }
+        Ok(ControlFlow::Continue(()))
     }
 
-    fn complete(&self, machine: &mut MicroBatch, number: u64, outcome: Outcome) -> Result<(), SparkError> {
-        machine.complete(now_ms(), outcome).map_err(|e| SparkError::internal(format!("action {number}: {e}")))
+    fn offset_metadata(&self) -> Result<OffsetSeqMetadata, SparkError> {
+        let session = self.session()?;
+        let conf = pinned_confs(|name| session.conf().get(name));
+        Ok(OffsetSeqMetadata { batch_watermark_ms: 0, batch_timestamp_ms: self.batch_time_ms, conf })
     }
 
-    async fn ask(&mut self, from: &[OffsetText], timing: &mut Timing) -> Result<Vec<OffsetText>, SparkError> {
-        let since = Instant::now();
-        let query = Arc::clone(&self.query);
+    async fn latest_offsets(&mut self, from: &[OffsetText]) -> Result<Vec<OffsetText>, SparkError> {
+        self.progress.start_trigger();
+        let started = self.progress.trigger_start_ms();
         let mut latest = Vec::with_capacity(self.sources.len());
         for (planned, from) in self.sources.iter_mut().zip(from) {
-            query.set_status(|s| {
-                s.message = format!("Getting offsets from {}", planned.source.description());
-                s.is_trigger_active = true;
-            });
-            latest.push(planned.source.latest(from.as_deref(), timing.started).await?);
+            self.progress.getting_offsets(&planned.source.description());
+            latest.push(self.progress.time("latestOffset", planned.source.latest(from.as_deref(), started)).await?);
         }
-        timing.add("latestOffset", since);
         Ok(latest)
     }
 
-    async fn batch(
-        &mut self,
-        batch: i64,
-        start: &[OffsetText],
-        end: &[OffsetText],
-        again: bool,
-        timing: &mut Timing,
-    ) -> Result<(SinkProgress, Vec<i64>), SparkError> {
-        let since = Instant::now();
+    async fn run_batch(&mut self, batch: i64, start: Vec<OffsetText>, end: Vec<OffsetText>, again: bool) -> Result<(), SparkError> {
+        self.batch = Some(batch);
+        self.progress.processing();
         let mut bounded: HashMap<u64, Arc<dyn TableProvider>> = HashMap::new();
         let mut counters = Vec::with_capacity(self.sources.len());
-        for ((planned, start), end) in self.sources.iter_mut().zip(start).zip(end) {
+        for ((planned, start), end) in self.sources.iter_mut().zip(&start).zip(&end) {
             let counted = match end {
                 Some(end) => {
-                    let BoundedRows { table, counted } = planned.source.rows(start.as_deref(), end).await?;
+                    let rows = planned.source.rows(start.as_deref(), end);
+                    let BoundedRows { table, counted } = self.progress.time("getBatch", rows).await?;
                     bounded.insert(planned.leaf.id, table);
                     Some(counted)
                 }
@@ -291,77 +229,20 @@ impl Driver {
             };
             counters.push(counted);
         }
-        timing.add("getBatch", since);
-        let since = Instant::now();
-        let rows = self.rows.with_bounded_sources(self.batch_time_ms, |leaf| {
-            let table = bounded.get(&leaf.id).cloned();
-            Ok(table.unwrap_or_else(|| Arc::new(EmptyTable::new(Arc::clone(&leaf.schema)))))
-        })?;
-        timing.add("queryPlanning", since);
-        let since = Instant::now();
+        let plan = async {
+            self.rows.with_bounded_sources(self.batch_time_ms, |leaf| {
+                let table = bounded.get(&leaf.id).cloned();
+                Ok(table.unwrap_or_else(|| Arc::new(EmptyTable::new(Arc::clone(&leaf.schema)))))
+            })
+        };
+        let rows = self.progress.time("queryPlanning", plan).await?;
         let session = self.session()?;
         self.query.set_explain(rows.plan.display_indent().to_string());
         let request = Batch { id: batch, again, rows: &rows, session: &session, query_id: self.query.id() };
-        let written = self.sink.add_batch(&request).await?;
-        timing.add("addBatch", since);
-        let counted = counters.iter().map(|counted| counted.as_ref().map_or(0, |counted| counted())).collect();
-        Ok((SinkProgress { description: self.sink.description(), num_output_rows: written.unwrap_or(-1) }, counted))
-    }
-
-    fn progress(
-        &self,
-        batch: i64,
-        timing: &Timing,
-        since_last: Option<i64>,
-        range: &(Vec<OffsetText>, Vec<OffsetText>),
-        counted: &[i64],
-        sink: SinkProgress,
-    ) -> Progress {
-        let took = timing.clock.elapsed().as_millis() as i64;
-        let sources = self.sources.iter().enumerate().map(|(i, planned)| {
-            let rows = counted.get(i).copied().unwrap_or(0);
-            let end = range.1.get(i).cloned().flatten();
-            SourceProgress {
-                description: planned.source.description(),
-                start_offset: range.0.get(i).cloned().flatten(),
-                latest_offset: planned.source.reported_latest().or_else(|| end.clone()),
-                metrics: planned.source.metrics(end.as_deref()),
-                end_offset: end,
-                num_input_rows: rows,
-                input_rows_per_second: rows_per_second(rows, since_last),
-                processed_rows_per_second: rows_per_second(rows, Some(took)),
-            }
-        });
-        Progress {
-            id: self.query.id().to_owned(),
-            run_id: self.query.run_id().to_owned(),
-            name: self.query.name().map(str::to_owned),
-            timestamp_ms: timing.started,
-            batch_id: batch,
-            durations_ms: timing.durations.clone(),
-            event_time: IndexMap::new(),
-            sources: sources.collect(),
-            sink,
-        }
-    }
-
-    fn tell(&self, progress: Progress) -> Result<(), SparkError> {
-        let session = self.session()?;
-        let listeners = session.queries().listeners();
-        if listeners.is_open() {
-            listeners.post(events::progress(&progress));
-        }
-        self.query.report(progress);
+        let written = self.progress.time("addBatch", self.sink.add_batch(&request)).await?;
+        let input_rows = counters.iter().map(|counted| counted.as_ref().map_or(0, |counted| counted())).collect();
+        let sink = SinkProgress { description: self.sink.description(), num_output_rows: written.unwrap_or(-1) };
+        self.progress.record_batch(BatchStats { start, end, input_rows, sink });
         Ok(())
-    }
-
-    fn idle_since(&self, last_event: i64) -> Result<i64, SparkError> {
-        let now = now_ms();
-        if now - last_event < NO_DATA_EVENT_INTERVAL_MS {
-            return Ok(last_event);
-        }
-        let session = self.session()?;
-        session.queries().listeners().post(events::idle(self.query.id(), self.query.run_id(), now));
-        Ok(now)
     }
 }

@@ -8,6 +8,7 @@ mod driver;
 mod handle;
 mod listeners;
 mod manager;
+mod progress;
 mod start;
 
 pub use checkpoint::CheckpointStore;

@@ -10,9 +10,10 @@ use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::logical_expr::LogicalPlan;
 
 use super::checkpoint::{CheckpointStore, local_path};
-use super::driver::{Driver, Fault, PlannedSource};
+use super::driver::{Driver, PlannedSource};
 use super::handle::StreamingQuery;
 use super::now_ms;
+use super::progress::ProgressReporter;
 use crate::sink::{self, SinkKind};
 use crate::{Resolved, Session, SparkError};
 
@@ -30,15 +31,33 @@ pub struct Started {
 /// When the relation, an option or the checkpoint is not what a streaming query needs.
 pub async fn start(session: &Arc<Session>, start: &WriteStreamStart) -> Result<Started, SparkError> {
     let rows = session.resolve(&start.input).await?;
-    start_resolved(session, start, rows, None).await
+    start_resolved(session, start, rows).await
 }
 
 pub(crate) async fn start_resolved(
     session: &Arc<Session>,
     start: &WriteStreamStart,
     rows: Resolved,
-    fault: Option<Fault>,
 ) -> Result<Started, SparkError> {
+let driver = prepare(session, start, rows).await?;
+let query = Arc::clone(&driver.query);
+    let event_json = session
+        .queries()
+        .listeners()
+        .is_open()
+        .then(|| events::started(query.id(), query.run_id(), query.name(), now_ms()));
+    let watched = Arc::clone(&query);
+    tokio::spawn(async move {
+        // Waiters must see the query end even if its task panicked.
+        if let Err(broken) = tokio::spawn(driver.run()).await {
+            watched.end(Some(SparkError::internal(format!("the task of the query ended: {broken}"))));
+        }
+    });
+    Ok(Started { query, event_json })
+}
+
+/// Validates and registers the query, and returns its driver without running it.
+pub(super) async fn prepare(session: &Arc<Session>, start: &WriteStreamStart, rows: Resolved) -> Result<Driver, SparkError> {
     if !rows.is_streaming() {
         return Err(SparkError::analysis(
             "WRITE_STREAM_NOT_ALLOWED",
@@ -52,8 +71,8 @@ pub(crate) async fn start_resolved(
     let name = (!start.query_name.is_empty()).then(|| start.query_name.clone());
     let place = checkpoint_place(session, start, kind, name.as_deref())?;
     let (root, temporary) = match place {
-        Place::Given(root) => (root, None),
-        Place::Temporary(root) => (root.clone(), Some(root)),
+        CheckpointLocation::Configured(root) => (root, None),
+        CheckpointLocation::Temporary(root) => (root.clone(), Some(root)),
     };
     let store = CheckpointStore::new(root);
     if kind == SinkKind::Memory && !is_complete(&start.output_mode) && store.root().join("offsets").exists() {
@@ -79,13 +98,9 @@ pub(crate) async fn start_resolved(
     let query = StreamingQuery::new(metadata.id, name.clone());
     let sink = sink::make(session, start, kind, &rows, query.id()).await?;
     session.queries().admit(&query)?;
-    let event_json = session
-        .queries()
-        .listeners()
-        .is_open()
-        .then(|| events::started(query.id(), query.run_id(), query.name(), now_ms()));
-    let driver = Driver {
-        query: Arc::clone(&query),
+    Ok(Driver {
+progress: ProgressReporter::new(Arc::clone(&query)),
+query,
         session: Arc::downgrade(session),
         rows,
         sources,
@@ -94,16 +109,8 @@ pub(crate) async fn start_resolved(
         trigger,
         batch_time_ms: now_ms(),
         temporary,
-        fault,
-    };
-    let watched = Arc::clone(&query);
-    tokio::spawn(async move {
-        // Whoever waits for the query must hear of its end even if its task broke.
-        if let Err(broken) = tokio::spawn(driver.run()).await {
-            watched.end(Some(SparkError::internal(format!("the task of the query ended: {broken}"))));
-        }
-    });
-    Ok(Started { query, event_json })
+        batch: None,
+    })
 }
 
 fn is_complete(output_mode: &str) -> bool {
@@ -123,8 +130,8 @@ fn trigger(trigger: &spec::Trigger) -> Result<Trigger, SparkError> {
     }
 }
 
-enum Place {
-    Given(PathBuf),
+enum CheckpointLocation {
+    Configured(PathBuf),
     Temporary(PathBuf),
 }
 
@@ -134,16 +141,16 @@ fn checkpoint_place(
     start: &WriteStreamStart,
     kind: SinkKind,
     name: Option<&str>,
-) -> Result<Place, SparkError> {
+) -> Result<CheckpointLocation, SparkError> {
     if let Some(given) = start.option("checkpointLocation").filter(|l| !l.is_empty()) {
-        return Ok(Place::Given(local_path(given)?));
+        return Ok(CheckpointLocation::Configured(local_path(given)?));
     }
     if let Some(root) = session.conf().get("spark.sql.streaming.checkpointLocation") {
         let folder = name.map_or_else(|| uuid::Uuid::new_v4().to_string(), str::to_owned);
-        return Ok(Place::Given(local_path(&root)?.join(folder)));
+        return Ok(CheckpointLocation::Configured(local_path(&root)?.join(folder)));
     }
     if kind.may_be_temporary() {
-        return Ok(Place::Temporary(std::env::temp_dir().join(format!("temporary-{}", uuid::Uuid::new_v4()))));
+        return Ok(CheckpointLocation::Temporary(std::env::temp_dir().join(format!("temporary-{}", uuid::Uuid::new_v4()))));
     }
     Err(SparkError::analysis(
         "_LEGACY_ERROR_TEMP_1309",

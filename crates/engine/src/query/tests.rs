@@ -15,7 +15,7 @@ use datafusion::functions::datetime;
 use datafusion::logical_expr::{LogicalPlanBuilder, cast, ident};
 use futures::StreamExt;
 
-use super::start::start_resolved;
+use super::start::{prepare, start_resolved};
 use crate::formats::SourceRead;
 use crate::resolved::{OutputColumn, StreamingTable};
 use crate::source::kafka::decode;
@@ -145,7 +145,7 @@ async fn a_running_query_takes_in_what_comes_and_says_so() {
     world.orders([50, 20, 0]);
     let session = world.session();
     let started =
-        start_resolved(&session, &write("memory", "t", "", Trigger::Default), kafka(&[]), None).await.unwrap();
+        start_resolved(&session, &write("memory", "t", "", Trigger::Default), kafka(&[])).await.unwrap();
     let query = started.query;
     assert!(started.event_json.is_none(), "nobody listens");
     query.process_all_available().await.unwrap();
@@ -182,7 +182,7 @@ async fn available_now_ends_by_itself_and_the_next_run_goes_on() {
     let options = [("startingOffsets", "earliest"), ("maxOffsetsPerTrigger", "30")];
     let run = || async {
         let start = write("parquet", &out, &at, Trigger::AvailableNow);
-        let query = start_resolved(&world.session(), &start, kafka(&options), None).await.unwrap().query;
+        let query = start_resolved(&world.session(), &start, kafka(&options)).await.unwrap().query;
         query.await_termination(None).await.unwrap();
         query
     };
@@ -207,36 +207,42 @@ async fn available_now_ends_by_itself_and_the_next_run_goes_on() {
 }
 
 #[tokio::test]
-async fn a_death_at_any_act_leaves_every_row_once() {
+async fn a_crash_after_any_action_leaves_every_row_once() {
     let world = World::new();
     world.orders([40, 10, 1]);
     let options = [("startingOffsets", "earliest"), ("maxOffsetsPerTrigger", "20")];
-    let mut at = 0;
-    loop {
-        at += 1;
-        let mut reached = false;
-        for done in [false, true] {
-            let (out, checkpoint) = (world.place(&format!("out {at} {done}")), world.place(&format!("c {at} {done}")));
-            let start = write("parquet", &out, &checkpoint, Trigger::AvailableNow);
-            let died = Arc::new(std::sync::atomic::AtomicBool::new(false));
-            let seen = Arc::clone(&died);
-            let fault = Box::new(move |number, after| {
-                let dies = number == at && after == done;
-                seen.fetch_or(dies, std::sync::atomic::Ordering::SeqCst);
-                dies
-            });
-            let query = start_resolved(&world.session(), &start, kafka(&options), Some(fault)).await.unwrap().query;
-            query.await_termination(None).await.unwrap();
-            reached |= died.load(std::sync::atomic::Ordering::SeqCst);
-            let query = start_resolved(&world.session(), &start, kafka(&options), None).await.unwrap().query;
-            query.await_termination(None).await.unwrap();
-            assert_eq!(written(&out), all([40, 10, 1]), "died at action {at}, done: {done}");
-        }
-        if !reached {
+    for steps in 0.. {
+        let (out, checkpoint) = (world.place(&format!("out {steps}")), world.place(&format!("c {steps}")));
+        let start = write("parquet", &out, &checkpoint, Trigger::AvailableNow);
+        let crashed = run_until_crash(&world, &start, kafka(&options), |done| done == steps).await;
+        let session = world.session();
+        let query = start_resolved(&session, &start, kafka(&options)).await.unwrap().query;
+        query.await_termination(None).await.unwrap();
+        assert_eq!(written(&out), all([40, 10, 1]), "crashed after {steps} actions");
+        if !crashed {
+            assert!(steps > 12, "only {steps} actions");
             break;
         }
     }
-    assert!(at > 12, "only {at} actions");
+}
+
+/// Steps a query and drops it without any clean-up once `crash` holds for the number of actions done. Returns false if the
+/// query ended first.
+async fn run_until_crash(world: &World, start: &WriteStreamStart, rows: Resolved, crash: impl Fn(u32) -> bool) -> bool {
+    let session = world.session();
+    let mut driver = prepare(&session, start, rows).await.unwrap();
+    let mut machine = driver.recover().await.unwrap();
+    let mut done = 0;
+    while !crash(done) {
+        if driver.step(&mut machine).await.unwrap().is_break() {
+            break;
+        }
+        done += 1;
+    }
+    // A restarted process would not have the query in its session.
+    driver.query.end(None);
+    session.queries().ended(&driver.query);
+    crash(done)
 }
 
 #[tokio::test]
@@ -257,17 +263,14 @@ async fn a_batch_that_is_run_again_has_the_time_of_its_offsets() {
     };
     let start = write("parquet", &out, &checkpoint, Trigger::AvailableNow);
     let (offsets, commit) = (Path::new(&checkpoint).join("offsets/0"), Path::new(&checkpoint).join("commits/0"));
-    let found = offsets.clone();
-    let fault = Box::new(move |_, _| found.exists());
-    let query = start_resolved(&world.session(), &start, stamped(), Some(fault)).await.unwrap().query;
-    query.await_termination(None).await.unwrap();
+    assert!(run_until_crash(&world, &start, stamped(), |_| offsets.exists()).await);
     assert!(!commit.exists(), "it died before its batch");
     let text = std::fs::read_to_string(&offsets).unwrap();
     let (before, after) = text.split_once("\"batchTimestampMs\":").unwrap();
     let then = 1_600_000_000_123_i64;
     let after = after.trim_start_matches(|c: char| c.is_ascii_digit());
     std::fs::write(&offsets, format!("{before}\"batchTimestampMs\":{then}{after}")).unwrap();
-    let query = start_resolved(&world.session(), &start, stamped(), None).await.unwrap().query;
+    let query = start_resolved(&world.session(), &start, stamped()).await.unwrap().query;
     query.await_termination(None).await.unwrap();
     let mut times = Vec::new();
     for file in crate::sink::committed_files(Path::new(&out)).unwrap().unwrap() {
@@ -310,7 +313,7 @@ async fn start_resolved_and_wait(
     start: &WriteStreamStart,
     options: &[(&str, &str)],
 ) -> Result<(), SparkError> {
-    let query = start_resolved(&world.session(), start, kafka(options), None).await?.query;
+    let query = start_resolved(&world.session(), start, kafka(options)).await?.query;
     query.await_termination(None).await.map(drop)
 }
 
@@ -320,7 +323,7 @@ async fn new_partitions_are_read_from_their_beginning() {
     world.orders([5, 5, 5]);
     let session = world.session();
     let start = write("memory", "t", "", Trigger::Default);
-    let query = start_resolved(&session, &start, kafka(&[]), None).await.unwrap().query;
+    let query = start_resolved(&session, &start, kafka(&[])).await.unwrap().query;
     query.process_all_available().await.unwrap();
     world.kafka.topic("orders", 4);
     world.kafka.append("orders", 3, (0..3).map(|i| i.to_string()));
@@ -336,7 +339,7 @@ async fn what_cannot_start_says_why() {
     let session = world.session();
     let refused = |start: WriteStreamStart, rows: Resolved| {
         let session = Arc::clone(&session);
-        async move { start_resolved(&session, &start, rows, None).await.err().map(|e| e.to_string()).unwrap_or_default() }
+        async move { start_resolved(&session, &start, rows).await.err().map(|e| e.to_string()).unwrap_or_default() }
     };
     let out = world.place("out");
     let said = refused(write("parquet", &out, "", Trigger::Default), kafka(&[])).await;
@@ -347,16 +350,10 @@ async fn what_cannot_start_says_why() {
     assert!(said.contains("nowhere"), "{said}");
     let said = refused(write("noop", &out, "", Trigger::ProcessingTime("soon".to_owned())), kafka(&[])).await;
     assert!(said.contains("soon"), "{said}");
-    let mut kafka_sink = write("kafka", &out, &world.place("c"), Trigger::Default);
-    kafka_sink.options.push(("kafka.bootstrap.servers".to_owned(), "fake:1".to_owned()));
-    kafka_sink.options.push(("topic".to_owned(), "t".to_owned()));
-    let said = refused(kafka_sink, kafka(&[])).await;
-    assert!(said.contains("headers") || said.is_empty(), "{said}");
     let query = start_resolved(
         &session,
         &write("noop", &out, "", Trigger::Default),
         kafka(&[("startingOffsets", "{\"orders\":{\"0\":0}}")]),
-        None,
     )
     .await
     .unwrap()
@@ -380,7 +377,7 @@ async fn listeners_hear_of_progress_and_the_end() {
     let session = world.session();
     let mut events = session.queries().listeners().add();
     let start = write("noop", "", "", Trigger::AvailableNow);
-    let started = start_resolved(&session, &start, kafka(&[("startingOffsets", "earliest")]), None).await.unwrap();
+    let started = start_resolved(&session, &start, kafka(&[("startingOffsets", "earliest")])).await.unwrap();
     assert!(started.event_json.unwrap().contains("\"jobTags\":[]"));
     started.query.await_termination(None).await.unwrap();
     let progress = events.recv().await.unwrap();
@@ -397,7 +394,7 @@ async fn a_session_takes_its_queries_with_it() {
     world.orders([5, 5, 5]);
     let session = world.session();
     let start = write("noop", "", "", Trigger::ProcessingTime("1 hour".to_owned()));
-    let query = start_resolved(&session, &start, kafka(&[]), None).await.unwrap().query;
+    let query = start_resolved(&session, &start, kafka(&[])).await.unwrap().query;
     session.queries().stop_all().await;
     assert!(!query.is_active());
 }

@@ -1,0 +1,138 @@
+//! Reports a query's status, progress and idleness to its handle and the session's listeners, like Spark's
+//! `ProgressReporter`.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use andiron_streaming::events;
+use andiron_streaming::limits::NO_DATA_EVENT_INTERVAL_MS;
+use andiron_streaming::machine::OffsetText;
+use andiron_streaming::progress::{Progress, SinkProgress, SourceProgress, rows_per_second};
+use indexmap::IndexMap;
+
+use super::handle::StreamingQuery;
+use super::listeners::ListenerBus;
+use super::now_ms;
+use crate::source::MicroBatchSource;
+
+/// The offsets and row counts of a batch; the vectors have one entry per source.
+#[derive(Default)]
+pub(super) struct BatchStats {
+    pub start: Vec<OffsetText>,
+    pub end: Vec<OffsetText>,
+    pub input_rows: Vec<i64>,
+    pub sink: SinkProgress,
+}
+
+/// Collects the measurements of the current trigger.
+pub(super) struct ProgressReporter {
+    query: Arc<StreamingQuery>,
+    trigger_start_ms: i64,
+    trigger_clock: Instant,
+    durations_ms: IndexMap<&'static str, i64>,
+    stats: BatchStats,
+    /// The start of the last trigger that ran a batch.
+    last_trigger_ms: Option<i64>,
+    last_event_ms: i64,
+}
+
+impl ProgressReporter {
+    pub fn new(query: Arc<StreamingQuery>) -> Self {
+        let now = now_ms();
+        Self { query, trigger_start_ms: now, trigger_clock: Instant::now(), durations_ms: IndexMap::new(), stats: BatchStats::default(), last_trigger_ms: None, last_event_ms: now }
+    }
+
+    pub fn start_trigger(&mut self) {
+        self.trigger_start_ms = now_ms();
+        self.trigger_clock = Instant::now();
+        self.durations_ms.clear();
+    }
+
+    pub fn trigger_start_ms(&self) -> i64 {
+        self.trigger_start_ms
+    }
+
+    /// Runs one phase of the trigger and records its duration under Spark's `name` for it.
+    pub async fn time<T>(&mut self, name: &'static str, phase: impl Future<Output = T>) -> T {
+        let since = Instant::now();
+        let result = phase.await;
+        *self.durations_ms.entry(name).or_insert(0) += since.elapsed().as_millis() as i64;
+        result
+    }
+
+    pub fn getting_offsets(&self, source: &str) {
+        self.query.set_status(|status| {
+            status.message = format!("Getting offsets from {source}");
+            status.is_trigger_active = true;
+        });
+    }
+
+    pub fn processing(&self) {
+        self.query.set_status(|status| {
+            status.message = "Processing new data".to_owned();
+            status.is_data_available = true;
+            status.is_trigger_active = true;
+        });
+    }
+
+    pub fn sleeping(&self) {
+        self.query.set_status(|status| {
+            if status.is_trigger_active {
+                status.message = "Waiting for next trigger".to_owned();
+                status.is_trigger_active = false;
+            }
+        });
+    }
+
+    /// Ends a trigger that found no data. Idle events are posted at most every `NO_DATA_EVENT_INTERVAL_MS`.
+    pub fn no_data(&mut self, listeners: &ListenerBus) {
+        self.query.set_status(|status| {
+            status.message = "Waiting for data to arrive".to_owned();
+            status.is_data_available = false;
+            status.is_trigger_active = false;
+        });
+        let now = now_ms();
+        if now - self.last_event_ms >= NO_DATA_EVENT_INTERVAL_MS {
+            listeners.post(events::idle(self.query.id(), self.query.run_id(), now));
+            self.last_event_ms = now;
+        }
+    }
+
+    pub fn record_batch(&mut self, stats: BatchStats) {
+        self.stats = stats;
+    }
+
+    /// Ends a trigger whose batch is committed, and publishes its progress.
+    pub fn finish_trigger<'a>(&mut self, batch_id: i64, sources: impl Iterator<Item = &'a dyn MicroBatchSource>, listeners: &ListenerBus) {
+        let took = self.trigger_clock.elapsed().as_millis() as i64;
+        self.durations_ms.insert("triggerExecution", took);
+        let since_last = self.last_trigger_ms.replace(self.trigger_start_ms).map(|last| self.trigger_start_ms - last);
+        let BatchStats { start, end, input_rows, sink } = std::mem::take(&mut self.stats);
+        let sources = sources.zip(start).zip(end).zip(input_rows).map(|(((source, start), end), rows)| SourceProgress {
+            description: source.description(),
+            start_offset: start,
+            latest_offset: source.reported_latest().or_else(|| end.clone()),
+            metrics: source.metrics(end.as_deref()),
+            end_offset: end,
+            num_input_rows: rows,
+            input_rows_per_second: rows_per_second(rows, since_last),
+            processed_rows_per_second: rows_per_second(rows, Some(took)),
+        });
+        let progress = Progress {
+            id: self.query.id().to_owned(),
+            run_id: self.query.run_id().to_owned(),
+            name: self.query.name().map(str::to_owned),
+            timestamp_ms: self.trigger_start_ms,
+            batch_id,
+            durations_ms: self.durations_ms.clone(),
+            event_time: IndexMap::new(),
+            sources: sources.collect(),
+            sink,
+        };
+        if listeners.is_open() {
+            listeners.post(events::progress(&progress));
+        }
+        self.query.report(progress);
+        self.last_event_ms = now_ms();
+    }
+}
