@@ -330,5 +330,4 @@ fn compression(effective: &Effective<'_>, topic: &str) -> CompressionType {
 }
 
 #[cfg(test)]
-#[path = "config_tests.rs"]
 mod tests;

@@ -158,5 +158,4 @@ fn rate_of(image: &Image, ip: IpAddr) -> Option<f64> {
 }
 
 #[cfg(test)]
-#[path = "connections_tests.rs"]
 mod tests;

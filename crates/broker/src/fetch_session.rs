@@ -276,5 +276,4 @@ impl FetchContext {
 }
 
 #[cfg(test)]
-#[path = "fetch_session_tests.rs"]
 mod tests;

@@ -114,5 +114,4 @@ impl Loggers {
 }
 
 #[cfg(test)]
-#[path = "loggers_tests.rs"]
 mod tests;

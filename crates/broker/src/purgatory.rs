@@ -77,5 +77,4 @@ impl Purgatory {
 }
 
 #[cfg(test)]
-#[path = "purgatory_tests.rs"]
 mod tests;

@@ -201,5 +201,4 @@ impl Bucket {
 }
 
 #[cfg(test)]
-#[path = "quotas_tests.rs"]
 mod tests;

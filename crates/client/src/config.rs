@@ -17,7 +17,7 @@ use crate::limits::IDEMPOTENT_IN_FLIGHT_MAX;
 use crate::secret::{HIDDEN, is_secret};
 use crate::security::Security;
 use crate::transport::{Address, TcpOptions};
-pub use consumer::{ConsumerConfig, GroupProtocol, OffsetReset};
+pub use consumer::{Assignor, ConsumerConfig, GroupProtocol, OffsetReset};
 use parse::Properties;
 
 /// Why properties do not make a client; the text is that of Java's `ConfigException`.

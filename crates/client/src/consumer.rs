@@ -30,7 +30,7 @@ use crate::config::{ConfigError, GroupProtocol, Isolation, OffsetReset};
 use crate::coordinator::{Coordinator, CoordinatorType};
 use crate::error::FetchError;
 use crate::limits::COMMITS_PENDING_MAX;
-pub use assignor::Assignor;
+pub use crate::config::Assignor;
 pub use calls::{Committing, GroupMetadata};
 pub use error::{CommitError, ConsumerError};
 use membership::Change;

@@ -110,5 +110,4 @@ impl FetchSession {
 }
 
 #[cfg(test)]
-#[path = "session_tests.rs"]
 mod tests;

@@ -142,5 +142,4 @@ pub fn find(table: &'static [SupportedApi], key: i16) -> Option<&'static Support
 }
 
 #[cfg(test)]
-#[path = "api_tests.rs"]
 mod tests;

@@ -60,5 +60,4 @@ pub fn read<M: Message>(bytes: &[u8]) -> Result<M, SchemaError> {
 }
 
 #[cfg(test)]
-#[path = "consumer_protocol_tests.rs"]
 mod tests;

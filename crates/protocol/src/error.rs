@@ -209,5 +209,4 @@ impl From<ErrorCode> for i16 {
 }
 
 #[cfg(test)]
-#[path = "error_tests.rs"]
 mod tests;

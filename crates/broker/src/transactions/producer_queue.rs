@@ -81,5 +81,4 @@ fn next(producers: &mut HashMap<i64, Queue>, producer_id: i64) -> Option<Task> {
 }
 
 #[cfg(test)]
-#[path = "producer_queue_tests.rs"]
 mod tests;

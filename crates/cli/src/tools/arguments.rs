@@ -426,5 +426,4 @@ fn find(args: &[Arg], name: &str, attached: Option<String>, word: &str) -> Resul
 }
 
 #[cfg(test)]
-#[path = "arguments_tests.rs"]
 mod tests;

@@ -266,5 +266,4 @@ fn written(done: io::Result<()>) -> Result<(), JavaException> {
 }
 
 #[cfg(test)]
-#[path = "dump_log_tests.rs"]
 mod tests;

@@ -384,5 +384,4 @@ impl ParsedArgs {
 }
 
 #[cfg(test)]
-#[path = "options_tests.rs"]
 mod tests;

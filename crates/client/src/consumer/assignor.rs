@@ -12,21 +12,9 @@ use std::sync::Arc;
 
 use andiron_protocol::schema::{Bytes, SchemaError};
 
+pub(super) use crate::config::Assignor;
 use super::protocol::{self, Subscription};
 use crate::cluster::TopicPartition;
-
-/// An assignor of `partition.assignment.strategy`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Assignor {
-    /// Of each topic a range of partitions per member.
-    Range,
-    /// All partitions dealt out in turn.
-    RoundRobin,
-    /// Balanced, and as little moved as can be; members give up everything while they rebalance.
-    Sticky,
-    /// As `Sticky`, but members keep what is not moved while they rebalance.
-    CooperativeSticky,
-}
 
 /// One member as the leader sees it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -46,40 +34,6 @@ pub(crate) type Layout = BTreeMap<Arc<str>, i32>;
 pub(crate) type GroupAssignment = BTreeMap<String, Vec<TopicPartition>>;
 
 impl Assignor {
-    const ALL: [Assignor; 4] = [Assignor::Range, Assignor::RoundRobin, Assignor::Sticky, Assignor::CooperativeSticky];
-
-    /// The name in the group protocol.
-    pub fn name(self) -> &'static str {
-        match self {
-            Assignor::Range => "range",
-            Assignor::RoundRobin => "roundrobin",
-            Assignor::Sticky => "sticky",
-            Assignor::CooperativeSticky => "cooperative-sticky",
-        }
-    }
-
-    /// The assignor of a Java class; its name in the group protocol, as librdkafka takes it, means the same.
-    pub fn from_class(class: &str) -> Option<Assignor> {
-        let simple = class.strip_prefix("org.apache.kafka.clients.consumer.").unwrap_or(class);
-        match simple {
-            "RangeAssignor" => Some(Assignor::Range),
-            "RoundRobinAssignor" => Some(Assignor::RoundRobin),
-            "StickyAssignor" => Some(Assignor::Sticky),
-            "CooperativeStickyAssignor" => Some(Assignor::CooperativeSticky),
-            name => Assignor::from_name(name),
-        }
-    }
-
-    /// The assignor of a name in the group protocol.
-    pub fn from_name(name: &str) -> Option<Assignor> {
-        Assignor::ALL.into_iter().find(|assignor| assignor.name() == name)
-    }
-
-    /// Whether it can serve members that keep their partitions while they rebalance.
-    pub fn is_cooperative(self) -> bool {
-        self == Assignor::CooperativeSticky
-    }
-
     /// What a member says of itself under this assignor.
     pub(crate) fn subscription(
         self,

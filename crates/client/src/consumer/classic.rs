@@ -511,5 +511,4 @@ impl Classic {
 }
 
 #[cfg(test)]
-#[path = "classic_tests.rs"]
 mod tests;

@@ -332,5 +332,4 @@ impl Modern {
 }
 
 #[cfg(test)]
-#[path = "modern_tests.rs"]
 mod tests;

@@ -230,5 +230,4 @@ impl PartitionState {
 }
 
 #[cfg(test)]
-#[path = "positions_tests.rs"]
 mod tests;

@@ -86,5 +86,4 @@ pub(crate) fn read_generation(user_data: &[u8]) -> Option<i32> {
 }
 
 #[cfg(test)]
-#[path = "protocol_tests.rs"]
 mod tests;

@@ -125,5 +125,4 @@ impl Writer {
 }
 
 #[cfg(test)]
-#[path = "request_tests.rs"]
 mod tests;

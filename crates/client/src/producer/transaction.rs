@@ -316,5 +316,4 @@ fn name(state: State) -> &'static str {
 }
 
 #[cfg(test)]
-#[path = "transaction_tests.rs"]
 mod tests;

@@ -41,5 +41,4 @@ pub(crate) fn copied(count: usize) -> usize {
 }
 
 #[cfg(test)]
-#[path = "java_order_tests.rs"]
 mod tests;

@@ -59,5 +59,4 @@ pub(crate) fn matching(pattern: &str, topics: &Topics) -> BTreeSet<String> {
 }
 
 #[cfg(test)]
-#[path = "pattern_tests.rs"]
 mod tests;

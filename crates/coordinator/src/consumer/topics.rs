@@ -105,5 +105,4 @@ impl Topics {
 }
 
 #[cfg(test)]
-#[path = "topics_tests.rs"]
 mod tests;

@@ -210,5 +210,4 @@ fn xxh32_short(bytes: &[u8]) -> u32 {
 }
 
 #[cfg(test)]
-#[path = "legacy_tests.rs"]
 mod tests;

@@ -193,5 +193,4 @@ fn put(out: &mut dyn Write, bytes: &[u8]) -> Result<(), JavaException> {
 }
 
 #[cfg(test)]
-#[path = "formatter_tests.rs"]
 mod tests;

@@ -147,5 +147,4 @@ impl LineReader {
 }
 
 #[cfg(test)]
-#[path = "line_reader_tests.rs"]
 mod tests;

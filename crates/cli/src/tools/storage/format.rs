@@ -391,5 +391,4 @@ fn date(now: i64) -> String {
 }
 
 #[cfg(test)]
-#[path = "format_tests.rs"]
 mod tests;

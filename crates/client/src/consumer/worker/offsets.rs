@@ -397,5 +397,4 @@ async fn epoch_ends(
 }
 
 #[cfg(test)]
-#[path = "offsets_tests.rs"]
 mod tests;

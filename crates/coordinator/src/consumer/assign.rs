@@ -58,5 +58,4 @@ impl Task {
 }
 
 #[cfg(test)]
-#[path = "../assign_tests.rs"]
 mod tests;

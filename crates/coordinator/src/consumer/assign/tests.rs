@@ -25,7 +25,7 @@ fn partitions(text: &str, ids: &[Uuid]) -> Assignment {
 
 #[test]
 fn what_is_given_is_what_apache_kafka_gives() {
-    let lines = include_str!("../../testdata/captured/assignments-4.3.1.txt").lines();
+    let lines = include_str!("../../../testdata/captured/assignments-4.3.1.txt").lines();
     let mut rounds = 0;
     for line in lines.filter(|line| !line.starts_with('#')) {
         let words: Vec<&str> = line.split(' ').collect();
