@@ -1,4 +1,5 @@
-//! What goes wrong below, in Kafka's codes: one exhaustive match for each kind, so that a new variant asks for its code.
+//! Maps storage and replication errors to Kafka's error codes. The matches are exhaustive, so that a new variant needs
+//! a code.
 
 use andiron_protocol::ErrorCode;
 use andiron_replication::partition::Refusal;

@@ -1,5 +1,5 @@
-//! Incremental fetch sessions (KIP-227): the broker remembers what a reader wants, the reader sends only what changes, and
-//! the answer holds only partitions of which there is something to say.
+//! Incremental fetch sessions (KIP-227): the broker caches a consumer's partitions, so that requests and responses
+//! carry only changes.
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -19,16 +19,16 @@ use crate::machine_runtime::{MachineRuntime, MachineRuntimes, Waiter, batch, rea
 use crate::node::Node;
 use crate::partition::Partition;
 
-/// What a coordinator said, or why it could not be asked.
+/// A coordinator's response, or the error that prevented one.
 pub(crate) type CoordinatorResult = Result<Response, ErrorCode>;
 
-/// One coordinator.
+/// The coordinator of one partition.
 pub(crate) type Coordinator = Arc<MachineRuntime<GroupCoordinator>>;
 
-/// All of them.
+/// The coordinators by partition.
 pub(crate) type Coordinators = MachineRuntimes<GroupCoordinator>;
 
-/// What a coordinator is given of a client's request.
+/// Adds the request context that the coordinator needs.
 pub(crate) fn call(call: &Call<'_>, request: Request) -> GroupCall {
     let context = RequestContext {
         api_version: call.version,
@@ -39,13 +39,13 @@ pub(crate) fn call(call: &Call<'_>, request: Request) -> GroupCall {
     GroupCall { context, request }
 }
 
-/// Asks one coordinator.
+/// Submits a request to a given coordinator.
 pub(crate) fn submit_to(coordinator: &Coordinator, of: &Call<'_>, request: Request, waiter: Waiter<Response>) {
     coordinator.submit(of.now, call(of, request), TransactionProof::None, waiter);
     of.node.alarm_before(coordinator.next_deadline());
 }
 
-/// The coordinator of a partition begins, with what its log says.
+/// Loads the coordinator of a partition from its log.
 pub(crate) fn load(
     runtimes: &Coordinators,
     partition: &Arc<Partition>,
@@ -85,7 +85,7 @@ pub(crate) fn partitions_deleted(runtimes: &Coordinators, partitions: &[(&str, i
     }
 }
 
-/// What a producer's transaction wrote is a batch of that producer, and so is the marker that ends it.
+/// Encodes records as one batch. Transactional offsets and markers carry their producer's id and epoch.
 fn encode(now: i64, records: &[Record]) -> Result<bytes::Bytes, String> {
     let of = |producer_id, producer_epoch, control| BatchOptions {
         producer_id,
@@ -129,7 +129,7 @@ pub(crate) fn coordinators(node: &Arc<Node>) -> Vec<Coordinator> {
     node.coordinators().all()
 }
 
-/// Asks the coordinator of a partition about a transaction that has it.
+/// Submits a transactional request to the coordinator of a partition.
 pub(crate) fn submit_in_transaction(
     node: &Arc<Node>,
     partition: i32,

@@ -1,5 +1,4 @@
-//! The journal of a log directory and whose records are in it: what a round of syncs makes durable with one fdatasync, and
-//! whom it waits for before a file of the journal is written again.
+//! Tracks which logs have records in a directory's journal. Those logs must be synced before a journal file is reused.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
@@ -85,9 +84,9 @@ pub(crate) struct DirJournal<L> {
 struct State<L> {
     /// None after an error, or when the directory has been closed.
     journal: Option<Journal>,
-    /// Those that have records in the file that is written.
+    /// The logs with records in the current file.
     current: Vec<Weak<L>>,
-    /// Those that had records in the one before.
+    /// The logs with records in the previous file.
     previous: Vec<Weak<L>>,
     /// Counts the files; a partition notes in which it is listed. No two journals count the same numbers, as a partition may move from
     /// one's directory to the other's.

@@ -1,5 +1,4 @@
-//! The levels at which the parts of this program log, told and set as Kafka's broker loggers are. What they are set to is
-//! forgotten with the end of the process, as it is there.
+//! Log levels as Kafka's `broker-loggers` resource. As in Kafka, changes last until the process ends.
 
 use std::collections::BTreeMap;
 

@@ -19,16 +19,16 @@ use crate::errors;
 use crate::limits::REPLAY_STEP_BYTES;
 use crate::partition::{HighWatermarkListener, Partition};
 
-/// How the records of one decision lie in a machine's log: as one batch, made at this time.
+/// Encodes the records of one decision as a batch with the given timestamp.
 pub(crate) type Encode<M> = fn(i64, &[<M as StateMachine>::Record]) -> Result<Bytes, String>;
 
 /// Key and value of a record.
 pub(crate) type KeyAndValue = (Option<Bytes>, Option<Bytes>);
 
-/// Whom an answer is for.
+/// The callback that receives a response.
 pub(crate) type Waiter<A> = Box<dyn FnOnce(Result<A, ErrorCode>) + Send>;
 
-/// What is to happen when the committed view has changed, before the answers that waited for it go out.
+/// Called when the committed view changes, before the waiting responses are sent.
 pub(crate) type ViewListener<V> = Box<dyn Fn(&V) + Send + Sync>;
 
 /// Called with responses that belong to no request ([`Ticket::UNSOLICITED`]) once they are committed.
@@ -114,17 +114,17 @@ where
     M::View: Send,
     M::Event: LogEvent,
 {
-    /// The machine of a partition begins.
+    /// Adds the loaded machine of a partition.
     pub(crate) fn insert(&self, partition: i32, runtime: Arc<MachineRuntime<M>>) {
         self.by_partition.write().insert(partition, runtime);
     }
 
-    /// The machine of a partition, if this node keeps it.
+    /// Returns the machine of a partition if it is loaded.
     pub(crate) fn get(&self, partition: i32) -> Option<Arc<MachineRuntime<M>>> {
         self.by_partition.read().get(&partition).cloned()
     }
 
-    /// All of them.
+    /// Returns all loaded machines.
     pub(crate) fn all(&self) -> Vec<Arc<MachineRuntime<M>>> {
         self.by_partition.read().values().cloned().collect()
     }
@@ -147,7 +147,7 @@ where
         self.by_partition.read().values().map(|runtime| runtime.next_deadline()).min()
     }
 
-    /// Lets every machine do what is due.
+    /// Fires the due timers of all machines.
     pub(crate) fn deadline(&self, now: i64) {
         let due: Vec<_> =
             self.by_partition.read().values().filter(|runtime| runtime.next_deadline() <= now).cloned().collect();
@@ -219,7 +219,7 @@ where
         self.overtaken.load(Ordering::Acquire)
     }
 
-    /// Takes in what clients have written to the log since, for a machine on a topic that is theirs too.
+    /// Replays records that clients appended, for a machine whose topic is writable by clients.
     pub(crate) fn follow(&self, decode: fn(&Record<'_>) -> M::Record) -> Result<(), String> {
         let mut replicated = self.replicated.lock();
         let from = replicated.end();
@@ -261,7 +261,7 @@ where
         self.finish(replicated, now, outcome);
     }
 
-    /// Lets the machine do what is due.
+    /// Fires the machine's due timers.
     pub(crate) fn deadline(&self, now: i64) {
         if self.next_deadline() > now {
             return;
@@ -273,7 +273,7 @@ where
         }
     }
 
-    /// Lets the machine decide on something that is no request.
+    /// Carries out a decision that is not caused by a request.
     pub(crate) fn decide(&self, now: i64, decide: impl FnOnce(&mut M) -> Decision<M::Record, M::Response, M::Event>) {
         let mut replicated = self.replicated.lock();
         let decision = decide(replicated.latest_mut());
@@ -281,9 +281,9 @@ where
         self.finish(replicated, now, outcome);
     }
 
-    /// Tells the machine something that decides nothing.
-    pub(crate) fn update_machine(&self, respond: impl FnOnce(&mut M)) {
-        respond(self.replicated.lock().latest_mut());
+    /// Updates the machine's non-durable state.
+    pub(crate) fn update_machine(&self, update: impl FnOnce(&mut M)) {
+        update(self.replicated.lock().latest_mut());
     }
 
     fn append(&self, now: i64, records: &[M::Record], proof: TransactionProof) -> Result<i64, ErrorCode> {

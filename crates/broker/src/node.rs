@@ -57,7 +57,7 @@ pub(crate) struct Feature {
     pub(crate) level: i16,
 }
 
-/// Who votes on the metadata log and how far it is.
+/// The voters and offsets of the metadata log.
 pub(crate) struct Quorum {
     pub(crate) leader: i32,
     pub(crate) epoch: i32,
@@ -119,8 +119,8 @@ impl Node {
         &self.loggers
     }
 
-    /// Takes one request of a connection, in the order they came. The answer goes to `reply`, now or later; an error
-    /// means that there will be none and that the connection is to be closed.
+    /// Handles the next request of a connection. The response goes to `reply`, now or later. On an error there is no
+    /// response and the caller must close the connection.
     pub fn handle(self: &Arc<Self>, session: &Session, frame: Bytes, now: i64, reply: Reply) -> Result<(), Refusal> {
         if self.is_draining() {
             return Err(Refusal::Stopping);
@@ -160,7 +160,7 @@ impl Node {
         self.snapshot.load().image.cluster_id().to_owned()
     }
 
-    /// Does what is due and says when it is to be called again at the latest.
+    /// Fires due timers and returns the time by which it must be called again.
     pub fn tick(&self, now: i64) -> i64 {
         self.clock.fetch_max(now, Ordering::Relaxed);
         self.purgatory.expire(now);
@@ -214,7 +214,7 @@ impl Node {
         self.stopping.notify_all();
     }
 
-    /// No more requests; everything that waits is answered with what there is.
+    /// Refuses new requests and completes all delayed ones.
     pub fn drain(&self) {
         self.draining.store(true, Ordering::Release);
         self.coordinators.abandon();
@@ -295,12 +295,12 @@ impl Node {
         ticket
     }
 
-    /// Where clients of a listener find this node.
+    /// Returns the advertised address of a listener.
     pub(crate) fn address_for(&self, listener: &str) -> (String, u16) {
         self.config.advertised(listener)
     }
 
-    /// How many partitions a topic has, if it exists.
+    /// Returns the partition count of a topic if it exists.
     pub(crate) fn partition_count(&self, topic: &str) -> Option<i32> {
         let snapshot = self.snapshot.load();
         snapshot.image.topic(topic).map(|topic| i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX))
@@ -311,7 +311,7 @@ impl Node {
         self.snapshot.load().image.offset().max(0)
     }
 
-    /// What the cluster can do and what is in force.
+    /// Returns the supported and finalized feature levels.
     pub(crate) fn features(&self, image: &Image) -> Vec<Feature> {
         andiron_metadata::features::SUPPORTED
             .iter()
@@ -344,7 +344,7 @@ impl Node {
         }
     }
 
-    /// Asks the controller.
+    /// Submits a request to the controller.
     pub(crate) fn submit_to_controller(&self, now: i64, request: controller::Request, waiter: Waiter<controller::Response>) {
         match self.controller.get() {
             Some(controller) => controller.submit(now, request, TransactionProof::None, waiter),

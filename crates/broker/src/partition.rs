@@ -27,7 +27,7 @@ pub(crate) trait CommitListener: Send + Sync {
     fn failed(&self, slot: usize, error: ErrorCode);
 }
 
-/// Who waits for an append to be committed.
+/// An append that waits to be committed, and its listener.
 #[derive(Clone)]
 pub(crate) struct PendingAppend {
     pub(crate) waiter: Arc<dyn CommitListener>,
@@ -54,7 +54,7 @@ pub(crate) trait HighWatermarkListener: Send + Sync {
     fn lost(&self);
 }
 
-/// How far a reader may see.
+/// The isolation level of a read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Isolation {
     /// Up to the high watermark.
@@ -63,7 +63,7 @@ pub(crate) enum Isolation {
     Committed,
 }
 
-/// Where a partition begins and ends.
+/// A consistent set of a partition's offsets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct LogOffsetSnapshot {
     pub(crate) log_start: i64,
@@ -73,7 +73,7 @@ pub(crate) struct LogOffsetSnapshot {
     pub(crate) leader_epoch: i32,
 }
 
-/// What a read found.
+/// The result of a read.
 #[derive(Debug)]
 pub(crate) struct LogRead {
     pub(crate) bounds: LogOffsetSnapshot,
@@ -133,7 +133,7 @@ struct State {
     touched: bool,
 }
 
-/// What is left to do after a step, without the lock.
+/// Callbacks collected under the lock, to run after it is released.
 #[derive(Default)]
 struct DeferredActions {
     replies: Vec<PendingAppend>,
@@ -231,8 +231,8 @@ impl Partition {
         })
     }
 
-    /// This node leads from now on. What is in the log and not known to be on disk counts when it is. The log notes the
-    /// epoch with the first record of it, so that a start with many partitions writes nothing.
+    /// Becomes leader. Records not known to be durable are committed after the next sync. The epoch is stored with its
+    /// first record, so that starting many partitions writes nothing.
     pub(crate) fn lead(self: &Arc<Self>, now: i64, leadership: Leadership, checkpointed: i64) {
         let mut deferred = DeferredActions::default();
         {
@@ -247,7 +247,7 @@ impl Partition {
         deferred.run(self, now);
     }
 
-    /// Another node leads, or none.
+    /// Gives up leadership.
     pub(crate) fn resign(&self, now: i64) {
         let mut deferred = DeferredActions::default();
         self.core.lock().step(now, Event::Resign, &mut deferred);
@@ -391,7 +391,7 @@ impl Partition {
         log.read_batches(offset, bytes_max).map_err(PartitionReadError::Log)
     }
 
-    /// Has `reader` woken when more can be read. False when too many wait here already.
+    /// Registers a delayed read. Returns false if too many are registered.
     pub(crate) fn wait<R: ReadListener + 'static>(&self, reader: &Arc<R>) -> bool {
         let mut core = self.core.lock();
         if core.readers.len() >= FETCH_WAITERS_MAX {
@@ -410,12 +410,12 @@ impl Partition {
         core.readers.retain(|waiting| !std::ptr::addr_eq(waiting.as_ptr(), reader));
     }
 
-    /// Where the partition begins and ends; none if this node does not lead it.
+    /// Returns the partition's offsets; `None` if this node is not its leader.
     pub(crate) fn bounds(&self) -> Option<LogOffsetSnapshot> {
         self.core.lock().bounds()
     }
 
-    /// The same, or why the partition is not served.
+    /// Returns the partition's offsets, or the error code for a client.
     pub(crate) fn served_bounds(&self) -> Result<LogOffsetSnapshot, ErrorCode> {
         let core = self.core.lock();
         core.online().map_err(|error| crate::errors::log(&error))?;
@@ -427,7 +427,7 @@ impl Partition {
         self.core.lock().replica.committed()
     }
 
-    /// Has `token` told when all that is in the log now is committed. False if it is.
+    /// Notifies `token` when the current log end is committed. Returns false, without notifying, if it already is.
     pub(crate) fn await_commit(&self, now: i64, token: PendingAppend) -> bool {
         let mut core = self.core.lock();
         let end = core.replica.log_end();
@@ -438,7 +438,7 @@ impl Partition {
         waits
     }
 
-    /// How many bytes the log has.
+    /// The log's size in bytes.
     pub(crate) fn size(&self) -> u64 {
         self.core.lock().log.as_ref().map_or(0, Log::size)
     }
@@ -521,8 +521,8 @@ impl Partition {
         self.core.lock().log.as_ref().is_some_and(|log| log.config().compact && !log.config().delete)
     }
 
-    /// What is dirty in a log that was compacted up to `checkpoint`, and whether it is to be compacted now. None when there is no
-    /// log, or one that takes nothing more.
+    /// Returns the dirty range after `checkpoint` and whether compaction is due; `None` if the log is deleted or
+    /// offline.
     pub(crate) fn cleanable(&self, checkpoint: Option<i64>, now: i64) -> Result<Option<(Cleanable, bool)>, LogError> {
         let mut core = self.core.lock();
         let committed = core.replica.committed();

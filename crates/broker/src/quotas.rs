@@ -1,7 +1,6 @@
-//! Client quotas (KIP-13, KIP-55, KIP-124, KIP-599): how many bytes a second a user, a client or both may write or read, how
-//! much of the broker's time they may take, and how many partitions a second they may make or delete. What goes over the rate
-//! is not refused but waited for: the client is told for how long, and its connection is not read from meanwhile. Only changes of
-//! partitions are refused, to clients that know how to try again.
+//! Client quotas (KIP-13, KIP-55, KIP-124, KIP-599) on byte rates, request time and partition mutations. A client over
+//! its quota gets a throttle time and its connection is muted meanwhile. Only partition mutations are rejected, and
+//! only for clients that can retry.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 

@@ -1,5 +1,5 @@
-//! The schema registry of this node: a machine on the partition of `_schemas`, which begins when it is first asked. Clients may
-//! write to that topic too, as Confluent's registry does: what they write is taken in before the next answer.
+//! Runs the schema registry on the partition of `_schemas`, loading it on first use. Clients such as Confluent's
+//! registry may write to that topic too; their records are replayed before the next response.
 
 use std::sync::Arc;
 

@@ -10,7 +10,7 @@ use andiron_storage::DiskFile;
 /// One part of an answer; a file is lent by the disk below.
 pub type FramePart = frame::FramePart<Arc<dyn DiskFile>>;
 
-/// What becomes of a request.
+/// The result of a request, as the network layer needs it.
 #[derive(Debug)]
 pub enum ResponseFrame {
     /// A whole frame, size included.

@@ -40,7 +40,7 @@ pub struct Session {
     pub peer: String,
     /// The address of the other end as group descriptions show it: `/127.0.0.1`.
     pub client_host: String,
-    /// The same address.
+    /// The peer's IP address.
     pub ip: std::net::IpAddr,
     /// The name of the listener that it came in by.
     pub listener: String,

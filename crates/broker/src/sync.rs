@@ -1,8 +1,7 @@
-//! Group commit, in rounds. What was appended since the last round began is made durable by the next one: what is new at the
-//! ends of logs goes into the journal of their directory, with one fdatasync for all; logs with more than that (a new segment,
-//! a long batch) have one each, all at the same time, so that the file system commits once for all of them. Before a round begins it
-//! waits a moment for the producers that the last one answered: they are about to send again, and together they cost one
-//! sync where they would cost one for the first and one for the rest. A lone producer never waits here.
+//! Group commit. Each round makes durable what was appended since the previous one began. Short log tails go into their
+//! directory's journal and share one fdatasync. Other logs (new segment, large batch) are synced concurrently, so that
+//! the file system commits once. A round first waits briefly for the producers that the previous round acknowledged, so
+//! that their next batches share a sync. A single producer never waits.
 //!
 //! Records can be read before they are durable. Records derived from them must not survive a power loss without them,
 //! so appends are committed only when a whole round has finished in every log directory.
@@ -52,13 +51,13 @@ pub(crate) struct SyncQueue<L> {
 struct Queue<L> {
     /// For the next round, each once.
     dirty: Vec<Arc<L>>,
-    /// Of this round, not taken yet.
+    /// Logs of this round that no thread has taken yet.
     round: VecDeque<Arc<L>>,
-    /// Of this round, not done yet.
+    /// The number of logs of this round that are not synced yet.
     unfinished: usize,
     /// To be synced so that a file of a journal can be written again; less urgent than the round.
     settling: VecDeque<Arc<L>>,
-    /// How many of those are not done yet, with those taken.
+    /// The number of settling logs that are queued or being synced.
     unsettled: usize,
     led: bool,
     stopped: bool,

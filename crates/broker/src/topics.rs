@@ -28,7 +28,7 @@ impl TopicEntry {
         self.partitions.get(usize::try_from(index).ok()?)?.as_ref()
     }
 
-    /// The same, or why it is not.
+    /// Returns the partition, or the error code for a client.
     pub(crate) fn served(&self, partition: i32) -> Result<&Arc<Partition>, ErrorCode> {
         self.partition(partition).ok_or(if self.unopened.contains(&partition) {
             ErrorCode::KafkaStorageError

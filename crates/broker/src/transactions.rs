@@ -1,5 +1,4 @@
-//! The transaction coordinators of this node: one machine for each partition of `__transaction_state`, found by the
-//! transactional id; and what they have done elsewhere.
+//! The transaction coordinators of this node: one per partition of `__transaction_state`, selected by transactional id.
 
 pub(crate) mod markers;
 pub(crate) mod producer_queue;
@@ -23,13 +22,13 @@ use crate::machine_runtime::{MachineRuntime, MachineRuntimes, UnsolicitedHandler
 use crate::node::Node;
 use crate::partition::Partition;
 
-/// One coordinator.
+/// The coordinator of one partition.
 pub(crate) type Coordinator = Arc<MachineRuntime<TransactionCoordinator>>;
 
-/// All of them.
+/// The coordinators by partition.
 pub(crate) type Coordinators = MachineRuntimes<TransactionCoordinator>;
 
-/// The coordinator of a partition begins, with what its log says; it finishes what the last one had prepared.
+/// Loads the coordinator of a partition from its log and resumes prepared transactions.
 pub(crate) fn load(
     runtimes: &Coordinators,
     node: &Weak<Node>,
@@ -71,7 +70,7 @@ fn encode(now: i64, records: &[TransactionRecord]) -> Result<bytes::Bytes, Strin
     batch(now, BatchOptions::default(), records)
 }
 
-/// Asks the coordinator of a transactional id.
+/// Submits a request to the coordinator of a transactional id.
 pub(crate) fn submit(node: &Arc<Node>, transactional_id: &str, now: i64, request: Request, waiter: Waiter<Response>) {
     let partition = node.partition_count(TRANSACTION_STATE_TOPIC).map(|count| partition_for(transactional_id, count));
     match partition.and_then(|partition| node.transactions().get(partition)) {
@@ -80,7 +79,7 @@ pub(crate) fn submit(node: &Arc<Node>, transactional_id: &str, now: i64, request
     }
 }
 
-/// Asks one coordinator.
+/// Submits a request to a given coordinator.
 pub(crate) fn submit_to(
     node: &Arc<Node>,
     coordinator: &Coordinator,

@@ -1,5 +1,5 @@
-//! The admin: typed calls, a file for each kind of thing. Errors of single resources are in the answer; what a call as a
-//! whole met is its error.
+//! The admin client, one file per resource type. Errors of single resources are part of the result; `Err` means that
+//! the whole call failed.
 
 mod acls;
 mod routing;

@@ -1,4 +1,4 @@
-//! The cluster as the client knows it: brokers, topics, who leads what. Values only; [`crate::client`] keeps them fresh.
+//! Cluster metadata as values: brokers, topics, partition leaders. [`crate::client`] refreshes them.
 
 use std::collections::HashMap;
 use std::fmt;

@@ -1,4 +1,4 @@
-//! The consumer: what Java's `KafkaConsumer` is, with its names, its rules and its defaults.
+//! The consumer, with the names, semantics and defaults of Java's `KafkaConsumer`.
 //!
 //! A task behind it keeps the membership and reads ahead; nothing reaches the application but through `poll`, and a
 //! rebalance takes no partition away from it before `poll` has let it say good-bye. See `worker` for the task.

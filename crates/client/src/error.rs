@@ -1,4 +1,4 @@
-//! What can go wrong, one enum per operation, and whether it may have happened all the same.
+//! Errors, one enum per operation, and whether a failed operation may have taken effect.
 
 use andiron_protocol::error::ErrorCode;
 

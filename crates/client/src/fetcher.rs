@@ -1,6 +1,6 @@
-//! Fetches partitions from their leaders, one request at a time to each broker. The group consumer and the readers of offset
-//! ranges share it: they say which partitions have room for more and keep what comes. Leaders, nearer replicas, sessions,
-//! fairness and the meaning of errors are decided here, so that what one of them survives the other survives as well.
+//! Fetches partitions from their leaders, with one request in flight per broker. The group consumer and the range
+//! readers share it, so that leader changes, preferred replicas, sessions, fairness and errors are handled in one
+//! place.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! The metadata cache: who leads what, as young as `metadata.max.age.ms` says, younger when an answer shows it stale.
+//! The metadata cache, refreshed after `metadata.max.age.ms` or when a response shows that it is stale.
 
 use std::collections::HashMap;
 use std::sync::Arc;

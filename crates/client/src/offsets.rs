@@ -1,4 +1,4 @@
-//! ListOffsets: where partitions begin and end, and what lies at a time.
+//! ListOffsets: earliest and latest offsets, and offsets by timestamp.
 
 use std::collections::{HashMap, HashSet};
 

@@ -1,4 +1,4 @@
-//! The connections of one client: who is connected to whom, and when a lost broker may be tried again.
+//! The connection pool of a client, with reconnect backoff.
 //!
 //! A broker answers a connection in order, so a fetch that waits for data must not stand before a produce: fetches lease
 //! connections of their own, which go back to the pool when the reader ends.

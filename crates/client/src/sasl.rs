@@ -1,4 +1,4 @@
-//! `sasl.*`: how a client says who it is. The exchange itself goes over a connection's ordinary requests (`wire`).
+//! `sasl.*`: client authentication. The exchange uses a connection's ordinary requests (`wire`).
 
 mod endpoint;
 mod jaas;

@@ -1,5 +1,4 @@
-//! A fetch session with one broker (KIP-227): the broker remembers what is read, and a request names only what has changed.
-//! Pure: it says what a request holds and is told how the broker took it.
+//! The client side of a fetch session (KIP-227): requests name only the partitions that changed. Pure.
 
 use std::collections::{HashMap, HashSet};
 

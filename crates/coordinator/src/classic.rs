@@ -186,7 +186,7 @@ impl Group {
         if self.members.contains_key(member) { Ok(()) } else { Err(MemberError::UnknownMember) }
     }
 
-    /// The same, of this generation.
+    /// Validates the member and its generation.
     pub fn check_generation(&self, member: &str, instance: Option<&str>, generation: i32) -> Result<(), MemberError> {
         self.check_member(member, instance)?;
         if generation == self.generation { Ok(()) } else { Err(MemberError::IllegalGeneration) }

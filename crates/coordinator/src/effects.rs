@@ -1,4 +1,4 @@
-//! What goes into the machine and what comes out of it.
+//! The requests, responses and effects of the state machine.
 
 use std::sync::Arc;
 
@@ -98,7 +98,7 @@ pub enum Response {
 }
 
 impl Response {
-    /// The same answer if nothing of it came to pass.
+    /// Converts the response to an error response.
     pub(crate) fn failed(self, error: ErrorCode) -> Self {
         let code = error.code();
         match self {

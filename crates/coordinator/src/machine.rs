@@ -1,5 +1,4 @@
-//! The machine of one partition of `__consumer_offsets`: which group a request, a record or a deadline is for, and what
-//! of it is the log's.
+//! The state machine of one partition of `__consumer_offsets`: dispatches requests, records and timers to groups.
 
 mod commit;
 mod consumer_groups;

@@ -1,4 +1,4 @@
-//! Committed offsets: what is kept, what is answered, when it expires. Group rules are asked of `classic`, not known here.
+//! Stores committed offsets, including those of open transactions. Membership is validated elsewhere.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -79,7 +79,7 @@ impl Offsets {
         }
     }
 
-    /// The same in a transaction: seen when it commits.
+    /// Replays a transactional offset, which becomes visible when the transaction commits.
     pub fn replay_open(&mut self, record_offset: i64, producer: i64, key: &OffsetCommitKey, value: &OffsetCommitValue) {
         let place = (key.group.as_str().into(), key.topic.as_str().into(), key.partition);
         self.open.entry(producer).or_default().insert(place, CommittedOffset::from_value(record_offset, value));

@@ -1,5 +1,5 @@
-//! What a record of `__consumer_offsets` says: the type is the first two bytes of its key, the version the first two
-//! of its value, and no value means that what the key names is gone.
+//! The records of `__consumer_offsets`. The key starts with the type and the value with the version, two bytes each; a
+//! null value is a tombstone.
 //!
 //! Groups of both protocols and committed offsets are understood. The records of other kinds of groups (share, streams)
 //! are told apart and otherwise left alone: they stay in the log for the program that wrote them.
@@ -47,7 +47,7 @@ pub enum Record {
         /// The offset, or none if it is deleted or expired.
         value: Option<OffsetCommitValue>,
     },
-    /// The same in a batch of a producer's transaction: it counts when the transaction commits.
+    /// An offset committed in a transaction; it takes effect when the transaction commits.
     OffsetInTransaction {
         /// The producer.
         producer_id: i64,

@@ -12,7 +12,7 @@ pub(crate) enum Timer {
     Sync(Arc<str>),
     /// The member should have been heard of.
     Session(Arc<str>, Arc<str>),
-    /// The same of a member of a consumer group.
+    /// The session timeout of a member of a consumer group.
     MemberSession(Arc<str>, Arc<str>),
     /// It should have given up its partitions.
     MemberRebalance(Arc<str>, Arc<str>),

@@ -1,6 +1,5 @@
-//! Configs of brokers, topics and groups: Kafka's names, types, defaults and complaints in tables, the file that a broker
-//! is started with, and what holds when all layers are laid over each other: dynamic over `--override` over file over
-//! default.
+//! Configuration of brokers, topics and groups, with Kafka's names, types, defaults and error messages. Precedence:
+//! dynamic, `--override`, file, default.
 
 mod broker;
 mod definition;

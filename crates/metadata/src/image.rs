@@ -1,6 +1,5 @@
-//! The cluster as of one offset of the metadata log: what every request is checked against. Cloning one costs a few
-//! reference counts, since its maps share what did not change; so each decision leaves an image of its own behind, and a
-//! request keeps the one it began with.
+//! The cluster's metadata at one offset of the metadata log. Its maps are persistent, so cloning is cheap and each
+//! request keeps the image it started with.
 
 mod apply;
 mod events;

@@ -86,7 +86,7 @@ macro_rules! records {
                 self.encode_at(self.version())
             }
 
-            /// The same, at a version of the caller's choice.
+            /// Encodes the record in a given version.
             pub fn encode_at(&self, version: i16) -> Result<Vec<u8>, SchemaError> {
                 let mut out = Vec::new();
                 put_uvarint(FRAME_VERSION, &mut out);

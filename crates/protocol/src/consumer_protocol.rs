@@ -1,5 +1,5 @@
-//! What the members of a classic consumer group say to one another through the broker (Kafka: ConsumerProtocolSubscription,
-//! ConsumerProtocolAssignment): the topics that they want, and what they are given. A version stands in front of each.
+//! Kafka's ConsumerProtocolSubscription and ConsumerProtocolAssignment, which members of classic groups exchange. Each
+//! is prefixed with its version.
 //!
 //! It comes from other members, so every length is held against the bytes that follow it. A newer version is read as the newest
 //! that is known here: fields are only ever added at the end.

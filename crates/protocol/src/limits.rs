@@ -1,4 +1,4 @@
-//! The named limits of what is read from a socket.
+//! Limits on data read from a socket.
 
 /// Array elements of all arrays of one request together.
 pub const REQUEST_ELEMENTS_MAX: usize = 1_000_000;

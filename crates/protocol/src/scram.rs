@@ -1,5 +1,4 @@
-//! What SCRAM makes of a password (RFC 5802, RFC 7677): the salted password, which a client works out, and the two keys of it
-//! that a broker keeps.
+//! SCRAM key derivation (RFC 5802, RFC 7677): the client's salted password and the two keys that the broker stores.
 
 use sha2::digest::Digest;
 use sha2::{Sha256, Sha512};

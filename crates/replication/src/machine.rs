@@ -1,5 +1,5 @@
-//! The one shape of every replicated state machine: the controller, the group coordinator, the transaction coordinator
-//! and the schema registry decide, append, replay, and answer once what they appended is committed.
+//! The replicated state machine behind the controller, both coordinators and the schema registry: decide, append,
+//! replay, and respond once the records are committed.
 //!
 //! How an append that fails is undone: there is nothing to undo. A machine has one writer, the holder of its lock, so
 //! no other decision can come between a decision and the append of its records. [`ReplicatedMachine`] therefore replays
@@ -29,7 +29,7 @@ impl Ticket {
     pub const UNSOLICITED: Ticket = Ticket(0);
 }
 
-/// What a decision asks for.
+/// The records, responses and events that result from a request or timer.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Decision<R, A, E = Infallible> {
     /// The changes, in order. All are appended as one batch or none is.
@@ -58,13 +58,13 @@ impl<R, A, E> Decision<R, A, E> {
 
 /// A state that is the result of a log.
 pub trait StateMachine {
-    /// What can be asked.
+    /// The machine's input.
     type Request;
-    /// What is answered.
+    /// The response to a request.
     type Response;
-    /// What is written to the log.
+    /// A record of the machine's log.
     type Record;
-    /// What others may read of the state; `()` for a machine that is only ever asked.
+    /// A readable snapshot of the state; `()` if all reads are requests.
     type View: Clone;
     /// An event for the operator's log; `Infallible` if the machine reports none.
     type Event;
@@ -95,13 +95,13 @@ pub trait StateMachine {
         None
     }
 
-    /// What is to happen because time has passed; none if nothing is due.
+    /// Handles due timers; `None` if none is due.
     fn on_deadline(&mut self, _now: i64) -> Option<Decision<Self::Record, Self::Response, Self::Event>> {
         None
     }
 }
 
-/// What came of a request or a deadline.
+/// The result of carrying out a decision.
 #[derive(Debug, PartialEq)]
 pub struct Outcome<A, E = Infallible> {
     /// Answers that go out now.
@@ -146,7 +146,7 @@ impl<M: StateMachine> ReplicatedMachine<M> {
         &self.machine
     }
 
-    /// The same, to tell the machine what is no request (settings, loading done); durable state changes by `replay` only.
+    /// The latest state, for non-durable updates such as settings. Durable state changes only by `replay`.
     pub fn latest_mut(&mut self) -> &mut M {
         &mut self.machine
     }
@@ -166,7 +166,7 @@ impl<M: StateMachine> ReplicatedMachine<M> {
         self.high_watermark
     }
 
-    /// How many answers wait.
+    /// The number of responses that wait for a commit.
     pub fn waiting(&self) -> usize {
         self.waiting
     }

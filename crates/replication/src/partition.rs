@@ -1,5 +1,5 @@
-//! One partition as its leader sees it: who is in sync, how far the log goes, how much of it is durable, and from that the
-//! high watermark. Events go in, effects come out; the log itself is storage's matter, the clock the caller's.
+//! The leader's state of a partition: ISR, log end, durable offset and high watermark. It turns events into effects and
+//! has neither a log nor a clock.
 //!
 //! The leader counts for the high watermark with the end of its log, as in Kafka. What is below it can be read. It is committed,
 //! which is what acks=all waits for, when the leader has it on disk too; when durability is relaxed (`andiron.fsync=false`), at once.

@@ -1,4 +1,4 @@
-//! Why a node does not start, each in one sentence that says what to do about it.
+//! Startup errors, each with its remedy.
 
 use std::path::{Path, PathBuf};
 

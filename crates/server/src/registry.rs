@@ -24,7 +24,7 @@ use crate::limits::{
     ACCEPT_RETRY_MS, REGISTRY_ANSWER_MS_MAX, REGISTRY_BODY_DRAINED_MAX, REGISTRY_BODY_MS_MAX, REGISTRY_CONNECTIONS_MAX,
     REGISTRY_WORKERS_MAX,
 };
-use crate::net::{self, Listening};
+use crate::net::{self, ListenerSockets};
 use crate::{StartError, now_ms};
 
 /// The name of the registry's listener among those of Kafka.
@@ -34,7 +34,7 @@ pub const SCHEMA_REGISTRY: &str = "Schema Registry";
 pub const SCHEMA_REGISTRY_LISTENERS: &str = "schema.registry.listeners";
 
 /// Binds what the setting names. The port that is the default may be taken, which is told and no error.
-pub(crate) fn bind(config: &BrokerConfig) -> Result<Vec<(Listener, Listening)>, StartError> {
+pub(crate) fn bind(config: &BrokerConfig) -> Result<Vec<(Listener, ListenerSockets)>, StartError> {
     let is_given = config.settings.given(SCHEMA_REGISTRY_LISTENERS).is_some();
     let value = config.settings.get(SCHEMA_REGISTRY_LISTENERS).unwrap_or_default();
     let mut bound = Vec::new();

@@ -1,6 +1,5 @@
-//! Free space of a log directory. Clients' records are refused while little is left, so that what else has to be written (metadata,
-//! committed offsets, checkpoints, the recovery of a log) still finds space, and accepted again when there is more. Where the file
-//! system does not say how much is left, or it is taken between two looks, the write itself finds out.
+//! Free space of a log directory. Producers are refused while it is low, which reserves space for metadata, committed
+//! offsets, checkpoints and recovery. If it is unknown or runs out between two checks, the write itself fails.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

@@ -1,5 +1,4 @@
-//! What stands in the files beside a log, for tools that show or check them without opening the log: every function takes a
-//! file's bytes and changes nothing.
+//! Read-only parsers of index and snapshot files, for tools that do not open the log.
 
 use crate::index::{Entry, OffsetEntry, TimeEntry};
 use crate::producer_state::ProducerEntry;
@@ -40,7 +39,7 @@ pub fn offset_entries(bytes: &[u8], base_offset: i64) -> Vec<IndexedOffset> {
     bytes.chunks_exact(OffsetEntry::BYTES).map(|b| at(OffsetEntry::read(b))).collect()
 }
 
-/// The same of a `.timeindex`.
+/// Parses the entries of a `.timeindex`.
 pub fn time_entries(bytes: &[u8], base_offset: i64) -> Vec<IndexedTimestamp> {
     let at = |entry: TimeEntry| IndexedTimestamp {
         timestamp: entry.timestamp,

@@ -1,6 +1,5 @@
-//! The journal of a log directory: what was appended to its logs last, once more, one after the other in one file. One
-//! fdatasync of it makes the newest batches of many logs durable, where their own files would need one each; and as its blocks
-//! are written over again and again, that fdatasync has no sizes and no places of blocks to write.
+//! The journal of a log directory: a sequential copy of the newest appends to all its logs, so that one fdatasync makes
+//! them durable. Its blocks are overwritten in place, so that the sync writes no file metadata.
 //!
 //! The logs stay whole in themselves: a journal is read only after a crash, by [`crate::Log::open`], which puts behind a log's
 //! last whole batch what the journal has of its next ones. Nothing that stands in a log is ever written over.

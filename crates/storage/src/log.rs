@@ -1,5 +1,5 @@
-//! One partition's log: segments one after the other, what is known of its producers and leaders, and how far it is durable.
-//! It has one owner, who guards it; only [`SyncTicket`]s and file ranges leave it.
+//! One partition's log: its segments, producer state, leader epochs and durable offset. The owner provides locking;
+//! only [`SyncTicket`]s and file ranges are used outside the lock.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::io;

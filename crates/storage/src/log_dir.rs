@@ -1,4 +1,4 @@
-//! One of `log.dirs`: who it belongs to, whether it was left clean, and the checkpoints over all its partitions.
+//! One of `log.dirs`: its identity, clean-shutdown marker and checkpoint files.
 
 use std::collections::BTreeMap;
 use std::io;

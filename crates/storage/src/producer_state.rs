@@ -1,5 +1,5 @@
-//! What a partition knows of its idempotent and transactional producers: the last batches of each, so that a duplicate is
-//! answered and a gap refused; the transactions under way, which bound what committed readers may see.
+//! A partition's producer state: each producer's last batches, to detect duplicates and gaps, and the ongoing
+//! transactions, which determine the last stable offset.
 
 use std::collections::{BTreeMap, HashMap};
 

@@ -1,4 +1,4 @@
-//! What goes into a log and comes out of it, and what can go wrong: one enum per operation.
+//! Arguments, results and errors of log operations.
 
 use std::io;
 use std::path::PathBuf;

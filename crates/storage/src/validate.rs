@@ -1,5 +1,5 @@
-//! What is checked of batches before they are appended, and what of them is changed: offsets in the header always, timestamps and
-//! compression when the topic asks. A batch that is not changed beyond its header is never copied.
+//! Validates batches before an append and assigns offsets; timestamps and compression change only if the topic requires
+//! it. Records are not copied unless they change.
 
 use andiron_protocol::batch::{
     Attributes, Batch, BatchBuilder, BatchError, BatchHeader, BatchOptions, Batches, HEADER_BYTES, NO_TIMESTAMP,
@@ -261,7 +261,7 @@ fn crc_of(header: &BatchHeader, body: &[u8]) -> u32 {
     digest.finish()
 }
 
-/// The same records with another codec.
+/// Re-encodes a batch with another codec.
 fn rebuild(batch: &Batch<'_>, header: &BatchHeader, codec: Codec, level: Option<i32>) -> Result<Bytes, BatchError> {
     let mut scratch = Vec::new();
     let mut builder = BatchBuilder::new(BatchOptions {

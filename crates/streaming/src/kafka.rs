@@ -1,4 +1,4 @@
-//! What Spark's Kafka source decides: options, starting offsets, how much a batch reads, and what lost data means.
+//! The logic of Spark's Kafka source: options, starting offsets, rate limits and data loss.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

@@ -1,4 +1,4 @@
-//! What a query tells of itself: progress (the JSON that every PySpark parses), status, and the texts of its states.
+//! A query's progress and status, in the JSON that PySpark parses.
 
 use indexmap::IndexMap;
 use serde::Serialize;

@@ -1,4 +1,4 @@
-//! Where a query goes on: a pure function of what its checkpoint holds.
+//! Decides from a checkpoint's contents at which batch a query resumes.
 
 use crate::checkpoint::{CommitMetadata, OffsetSeq};
 use crate::machine::OffsetText;

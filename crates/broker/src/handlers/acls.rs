@@ -1,4 +1,4 @@
-//! DescribeAcls, CreateAcls, DeleteAcls: there is no authorizer yet, and they say so as Apache Kafka does without one.
+//! DescribeAcls, CreateAcls, DeleteAcls: fail as in Apache Kafka without an authorizer.
 
 use andiron_protocol::ErrorCode;
 use andiron_protocol::kafka::protocol::StrBytes;

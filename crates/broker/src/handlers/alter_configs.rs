@@ -1,5 +1,5 @@
-//! AlterConfigs and IncrementalAlterConfigs: the controller's matter, but for what only this node can do (the levels of its
-//! loggers) or know (that it is not the broker that is meant).
+//! AlterConfigs and IncrementalAlterConfigs: forwarded to the controller, except for logger levels and the check of the
+//! broker id.
 
 use andiron_metadata::controller::{Request, Response};
 use andiron_metadata::image::ResourceKind;

@@ -1,4 +1,4 @@
-//! ApiVersions: what can be asked here, and at which levels the cluster's features stand.
+//! ApiVersions: the supported API versions and the cluster's feature levels.
 
 use andiron_protocol::ErrorCode;
 use andiron_protocol::api::SupportedApi;

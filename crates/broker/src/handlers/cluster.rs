@@ -1,4 +1,4 @@
-//! DescribeCluster: who belongs to it, as brokers or as controllers.
+//! DescribeCluster: the brokers or controllers of the cluster.
 
 use andiron_protocol::ErrorCode;
 use andiron_protocol::kafka::protocol::StrBytes;

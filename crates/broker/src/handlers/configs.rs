@@ -1,4 +1,4 @@
-//! DescribeConfigs: what holds for a topic, a broker or a group, and where it is set.
+//! DescribeConfigs: the effective configuration of a topic, broker or group, with the source of each value.
 
 use andiron_metadata::config::{Effective, Entry, Kind, Source};
 use andiron_metadata::image::{Resource, ResourceKind};

@@ -1,4 +1,4 @@
-//! CreateTopics: the controller's matter; what a client may not ask for is refused here.
+//! CreateTopics: authorizes the request and forwards it to the controller.
 
 use andiron_metadata::controller::{Request, Response};
 use andiron_protocol::kafka::protocol::StrBytes;

@@ -1,4 +1,4 @@
-//! ListConfigResources: what there is that has configs.
+//! ListConfigResources: lists the resources that have a configuration.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! OffsetForLeaderEpoch: where an epoch ended, so that a reader finds out whether what it has was cut off.
+//! OffsetForLeaderEpoch: the end offset of a leader epoch, with which consumers detect truncation.
 
 use andiron_protocol::ErrorCode;
 use andiron_protocol::messages::offset_for_leader_epoch_request::OffsetForLeaderPartition;

@@ -1,5 +1,5 @@
-//! Produce: batches to their partitions at once, the answer when what it promises is true: at once for acks=0 and 1, at the
-//! high watermark for acks=all.
+//! Produce: appends each batch to its partition. Responds at once for acks=1, and when the records are committed for
+//! acks=all.
 
 use std::sync::Arc;
 

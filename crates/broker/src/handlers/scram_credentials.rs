@@ -1,4 +1,4 @@
-//! DescribeUserScramCredentials and AlterUserScramCredentials: which users have a password, never what it is.
+//! DescribeUserScramCredentials and AlterUserScramCredentials. The credentials themselves are never returned.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! The log directories: what lies in each, and moving a partition from one to another.
+//! Describes the log directories and moves partitions between them.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! What a node does besides answering: retention, checkpoints, the files of deleted topics, and the clean end.
+//! Periodic tasks (retention, checkpoints, removal of deleted files) and the clean shutdown.
 
 use std::collections::{BTreeMap, HashMap};
 use std::path::PathBuf;

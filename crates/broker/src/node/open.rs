@@ -1,5 +1,5 @@
-//! From folders to a node: locks and reads the log directories, formats what is new, replays the metadata log, leads its
-//! quorum of one, registers the broker and opens every partition. Ends with a node that can answer.
+//! Node startup: locks the log directories, formats new ones, replays the metadata log, becomes quorum leader,
+//! registers the broker and opens every partition.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};

@@ -13,19 +13,19 @@ use super::submit;
 use crate::node::Node;
 use crate::partition::Partition;
 
-/// What a client of a request's version knows of.
+/// The transaction features that a client supports, by request version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum TransactionSupportedOperation {
-    /// It adds partitions itself, and knows INVALID_TXN_STATE.
+    /// The client adds partitions itself and understands INVALID_TXN_STATE.
     DefaultError,
-    /// It also knows TRANSACTION_ABORTABLE.
+    /// The client also understands TRANSACTION_ABORTABLE.
     GenericError,
-    /// It leaves adding partitions to the broker.
+    /// The broker adds the partitions.
     AddPartition,
 }
 
 impl TransactionSupportedOperation {
-    /// Of a Produce.
+    /// For a Produce request.
     pub(crate) fn of_produce(version: i16) -> TransactionSupportedOperation {
         match version {
             ..=10 => TransactionSupportedOperation::DefaultError,
@@ -34,7 +34,7 @@ impl TransactionSupportedOperation {
         }
     }
 
-    /// Of a TxnOffsetCommit.
+    /// For a TxnOffsetCommit request.
     pub(crate) fn of_offset_commit(version: i16) -> TransactionSupportedOperation {
         match version {
             ..=3 => TransactionSupportedOperation::DefaultError,
@@ -62,7 +62,7 @@ pub(crate) struct VerificationRequest {
 /// A partition, and the sequence number of the batch that it is to take.
 pub(crate) type PartitionSequence = (Arc<Partition>, i32);
 
-/// What came of it for each partition: what to append with, or why not to.
+/// For each partition, the proof to append with or the error.
 pub(crate) type VerificationResults = Vec<Result<TransactionProof, ErrorCode>>;
 
 /// Verifies the partitions in which the transaction is not yet ongoing. Calls `then` at once, or when the coordinator
@@ -149,7 +149,7 @@ impl TransactionSupportedOperation {
     }
 }
 
-/// Asks the coordinator whether partitions are in a producer's transaction, or has them added.
+/// Verifies the partitions with the coordinator, or adds them to the transaction.
 fn verify_with_coordinator(
     verification: &VerificationRequest,
     partitions: BTreeSet<TopicPartition>,

@@ -9,14 +9,14 @@ use super::print::{Rows, pad, print_json, say};
 use super::session::{admin, block_on, bootstrap_of, load_properties};
 
 const SERVER: Arg = arg(&["--bootstrap-server", "-b"], "Brokers to connect to.").group("where");
-const CONTROLLER: Arg = arg(&["--bootstrap-controller", "-C"], "Where its controllers are.").group("where");
-const CONFIG: Arg = arg(&["--config"], "The old name of --command-config.");
+const CONTROLLER: Arg = arg(&["--bootstrap-controller", "-C"], "Controllers to connect to.").group("where");
+const CONFIG: Arg = arg(&["--config"], "Deprecated: --command-config.");
 const COMMAND_CONFIG: Arg = arg(&["--command-config", "-c"], "Properties for the admin client.");
 
 pub(super) const PARSER: Parser = Parser {
     tool: "kafka-cluster",
     prog: "kafka-cluster",
-    about: "The cluster: its id, its endpoints, and brokers that are gone for good.",
+    about: "Show the cluster id and endpoints, or unregister a broker.",
     args: &[],
     required_groups: &["where"],
     commands: &[
@@ -27,7 +27,7 @@ pub(super) const PARSER: Parser = Parser {
         },
         Command {
             name: "unregister",
-            about: "Forget a broker.",
+            about: "Unregister a broker.",
             args: &[
                 SERVER,
                 CONTROLLER,
@@ -38,7 +38,7 @@ pub(super) const PARSER: Parser = Parser {
         },
         Command {
             name: "list-endpoints",
-            about: "List where the nodes listen.",
+            about: "List the endpoints of the nodes.",
             args: &[
                 SERVER,
                 CONTROLLER,

@@ -41,7 +41,7 @@ pub(super) const SPEC: ToolSpec = ToolSpec {
     json: true,
     flags: &[
         value("bootstrap-server", "host:port,...", "Brokers to connect to."),
-        value("bootstrap-controller", "host:port,...", "Where its controllers are."),
+        value("bootstrap-controller", "host:port,...", "Controllers to connect to."),
         value("command-config", "file", "Properties for the admin client."),
         flag("alter", "Set and delete configs."),
         flag("describe", "Show configs that were set."),

@@ -26,7 +26,7 @@ pub(super) const SPEC: ToolSpec = ToolSpec {
     json: false,
     flags: &[
         value("topic", "topic", "REQUIRED: the topic to write to."),
-        value("bootstrap-server", "host:port,...", "REQUIRED: where the cluster is."),
+        value("bootstrap-server", "host:port,...", "REQUIRED: brokers to connect to."),
         flag("sync", "Wait for each record before the next is sent."),
         maybe_value("compression-codec", "codec", "none, gzip, snappy, lz4 or zstd; gzip if it is not named."),
         value("batch-size", "bytes", "batch.size (16384)."),
@@ -39,7 +39,7 @@ pub(super) const SPEC: ToolSpec = ToolSpec {
         value("max-block-ms", "ms", "max.block.ms (60000)."),
         value("max-memory-bytes", "bytes", "buffer.memory (33554432)."),
         value("max-partition-memory-bytes", "bytes", "Deprecated: --batch-size."),
-        value("line-reader", "class", "What makes records of lines; only LineMessageReader is there."),
+        value("line-reader", "class", "Class that turns lines into records; only LineMessageReader is supported."),
         value("socket-buffer-size", "bytes", "send.buffer.bytes (102400)."),
         value("property", "name=value", "Deprecated: --reader-property."),
         value(
@@ -47,7 +47,7 @@ pub(super) const SPEC: ToolSpec = ToolSpec {
             "name=value",
             "parse.key, key.separator, parse.headers, headers.delimiter, headers.separator, headers.key.separator, ignore.error, null.marker.",
         ),
-        value("reader-config", "file", "A file with such properties."),
+        value("reader-config", "file", "A file with properties of the formatter."),
         value("producer-property", "name=value", "Deprecated: --command-property."),
         value("command-property", "name=value", "A property of the producer."),
         value("producer.config", "file", "Deprecated: --command-config."),

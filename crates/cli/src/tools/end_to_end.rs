@@ -27,9 +27,9 @@ pub(super) const SPEC: ToolSpec = ToolSpec {
     about: "This tool measures end-to-end latency in Kafka by sending messages and timing their reception.",
     json: false,
     flags: &[
-        value("bootstrap-server", "host:port,...", "REQUIRED: where the cluster is."),
-        value("topic", "topic", "REQUIRED: the topic to write to and read from; made if it is not there."),
-        value("num-records", "number", "REQUIRED: how many records."),
+        value("bootstrap-server", "host:port,...", "REQUIRED: brokers to connect to."),
+        value("topic", "topic", "REQUIRED: the topic to write to and read from; created if missing."),
+        value("num-records", "number", "REQUIRED: number of records."),
         value("producer-acks", "acks", "REQUIRED: 1 or all."),
         value("record-size", "bytes", "REQUIRED: bytes of each value."),
         maybe_value("record-key-size", "bytes", "Bytes of each key (0)."),

@@ -38,9 +38,9 @@ const UNSAFE_DOWNGRADE: i8 = 3;
 
 const FEATURE: Arg =
     arg(&["--feature"], "A feature with its level: metadata.version=5. May be repeated.").takes(Arity::Each);
-const METADATA_FLAG: Arg = arg(&["--metadata"], "The metadata version; the old way to say it.");
-const RELEASE: Arg = arg(&["--release-version"], "The release whose levels all features get.");
-const DRY_RUN: Arg = switch(&["--dry-run"], "Only say whether it could be done.");
+const METADATA_FLAG: Arg = arg(&["--metadata"], "The metadata version. Deprecated: --release-version.");
+const RELEASE: Arg = arg(&["--release-version"], "Set all features to the levels of this release.");
+const DRY_RUN: Arg = switch(&["--dry-run"], "Validate the change without applying it.");
 const UNSAFE: Arg = switch(&["--unsafe"], "Allow downgrades that lose metadata.");
 
 pub(super) const PARSER: Parser = Parser {
@@ -49,7 +49,7 @@ pub(super) const PARSER: Parser = Parser {
     about: "The features of a cluster and their levels.",
     args: &[
         arg(&["--bootstrap-server"], "Brokers to connect to.").group("where"),
-        arg(&["--bootstrap-controller"], "Where its controllers are.").group("where"),
+        arg(&["--bootstrap-controller"], "Controllers to connect to.").group("where"),
         arg(&["--command-config"], "Properties for the admin client."),
     ],
     required_groups: &[],
@@ -57,17 +57,17 @@ pub(super) const PARSER: Parser = Parser {
         Command {
             name: "describe",
             about: "Show the features.",
-            args: &[arg(&["--node-id"], "The node that is asked.").kind(Kind::Int)],
+            args: &[arg(&["--node-id"], "The node to query.").kind(Kind::Int)],
         },
-        Command { name: "upgrade", about: "Raise levels.", args: &[METADATA_FLAG, RELEASE, FEATURE, DRY_RUN] },
+        Command { name: "upgrade", about: "Upgrade features.", args: &[METADATA_FLAG, RELEASE, FEATURE, DRY_RUN] },
         Command {
             name: "downgrade",
-            about: "Lower levels.",
+            about: "Downgrade features.",
             args: &[METADATA_FLAG, RELEASE, FEATURE, UNSAFE, DRY_RUN],
         },
-        Command { name: "disable", about: "Lower levels to 0.", args: &[FEATURE, UNSAFE, DRY_RUN] },
+        Command { name: "disable", about: "Disable features (level 0).", args: &[FEATURE, UNSAFE, DRY_RUN] },
         Command { name: "version-mapping", about: "Show the levels that belong to a release.", args: &[RELEASE] },
-        Command { name: "feature-dependencies", about: "Show what a level needs.", args: &[FEATURE.required()] },
+        Command { name: "feature-dependencies", about: "Show the dependencies of a feature level.", args: &[FEATURE.required()] },
     ],
     json: true,
 };

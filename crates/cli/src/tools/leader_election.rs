@@ -21,12 +21,12 @@ pub(super) const SPEC: ToolSpec = ToolSpec {
     json: true,
     flags: &[
         value("bootstrap-server", "host:port,...", "Brokers to connect to. Required."),
-        value("admin.config", "file", "The old name of --command-config."),
+        value("admin.config", "file", "Deprecated: --command-config."),
         value("command-config", "file", "Properties for the admin client."),
         value("path-to-json-file", "file", "{\"partitions\": [{\"topic\": \"t\", \"partition\": 0}]}"),
         value("topic", "topic", "A topic, with --partition."),
         value("partition", "number", "The partition of --topic."),
-        flag("all-topic-partitions", "All partitions that need it."),
+        flag("all-topic-partitions", "Run the election for all eligible partitions."),
         value("election-type", "type", "preferred or unclean. Required."),
     ],
 };

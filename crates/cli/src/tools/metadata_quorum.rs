@@ -20,7 +20,7 @@ pub(super) const PARSER: Parser = Parser {
     about: "Describe the metadata quorum: voters, leader and replication lag.",
     args: &[
         arg(&["--bootstrap-server"], "Brokers to connect to.").group("where"),
-        arg(&["--bootstrap-controller"], "Where its controllers are.").group("where"),
+        arg(&["--bootstrap-controller"], "Controllers to connect to.").group("where"),
         arg(&["--command-config"], "Properties for the admin client; with add-controller those of the controller too."),
     ],
     required_groups: &["where"],
@@ -29,15 +29,15 @@ pub(super) const PARSER: Parser = Parser {
             name: "describe",
             about: "Show the quorum.",
             args: &[
-                switch(&["--status"], "In short."),
-                switch(&["--replication"], "Replica by replica."),
-                switch(&["--human-readable"], "With times as time passed."),
+                switch(&["--status"], "Show a summary."),
+                switch(&["--replication"], "Show the state of each replica."),
+                switch(&["--human-readable"], "Print timestamps as elapsed time."),
             ],
         },
         Command {
             name: "add-controller",
             about: "Make a controller a voter.",
-            args: &[switch(&["--dry-run"], "Only say what would be done.")],
+            args: &[switch(&["--dry-run"], "Print the change without applying it.")],
         },
         Command {
             name: "remove-controller",
@@ -45,7 +45,7 @@ pub(super) const PARSER: Parser = Parser {
             args: &[
                 arg(&["--controller-id", "-i"], "The controller's id.").kind(Kind::Int).required(),
                 arg(&["--controller-directory-id", "-d"], "The id of its metadata directory.").required(),
-                switch(&["--dry-run"], "Only say what would be done."),
+                switch(&["--dry-run"], "Print the change without applying it."),
             ],
         },
     ],

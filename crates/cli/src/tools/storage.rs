@@ -24,11 +24,11 @@ const FEATURE: Arg = arg(&["--feature", "-f"], "A feature and its level, as in k
 pub(super) const PARSER: Parser = Parser {
     tool: "kafka-storage",
     prog: "kafka-storage",
-    about: "Formats log directories and tells what is in them.",
+    about: "Format and inspect log directories.",
     args: &[],
     required_groups: &[],
     commands: &[
-        Command { name: "info", args: &[CONFIG], about: "Tell what the log directories are formatted for." },
+        Command { name: "info", args: &[CONFIG], about: "Show the log directories and their metadata." },
         Command {
             name: "format",
             args: &[
@@ -39,11 +39,11 @@ pub(super) const PARSER: Parser = Parser {
                     "A user: SCRAM-SHA-256=[name=alice,password=secret]; also iterations, salt, saltedpassword.",
                 )
                 .takes(Arity::Each),
-                switch(&["--ignore-formatted", "-g"], "Leave directories alone that are formatted already."),
+                switch(&["--ignore-formatted", "-g"], "Skip directories that are already formatted."),
                 RELEASE,
                 FEATURE,
-                switch(&["--standalone", "-s"], "Begin a quorum of this controller alone.").group("quorum"),
-                switch(&["--no-initial-controllers", "-N"], "Name no voters: the quorum will be joined.")
+                switch(&["--standalone", "-s"], "Initialize a quorum with this controller as its only voter.").group("quorum"),
+                switch(&["--no-initial-controllers", "-N"], "Format without voters, to join an existing quorum.")
                     .group("quorum"),
                 arg(&["--initial-controllers", "-I"], "The voters: id@host:port:directory,...").group("quorum"),
             ],
@@ -52,14 +52,14 @@ pub(super) const PARSER: Parser = Parser {
         Command {
             name: "version-mapping",
             args: &[RELEASE],
-            about: "Tell with which levels of its features a release begins.",
+            about: "Show the default feature levels of a release.",
         },
         Command {
             name: "feature-dependencies",
             args: &[FEATURE.required()],
-            about: "Tell what levels of features need.",
+            about: "Show the dependencies of feature levels.",
         },
-        Command { name: "random-uuid", args: &[], about: "Print an id." },
+        Command { name: "random-uuid", args: &[], about: "Print a random UUID." },
     ],
     json: false,
 };

@@ -20,7 +20,7 @@ const MAX_TIMEOUT_MINUTES: i64 = 15;
 pub(super) const PARSER: Parser = Parser {
     tool: "kafka-transactions",
     prog: "kafka-transactions.sh",
-    about: "Transactions and their producers; finds hanging ones and ends them.",
+    about: "Inspect transactions and producers; find and abort hanging transactions.",
     args: &[
         switch(&["-v", "--version"], "Print the version."),
         arg(&["--command-config"], "Properties for the admin client."),
@@ -39,27 +39,27 @@ pub(super) const PARSER: Parser = Parser {
         Command {
             name: "describe",
             about: "Show a transactional id.",
-            args: &[arg(&["--transactional-id"], "The id.").required()],
+            args: &[arg(&["--transactional-id"], "The transactional id.").required()],
         },
         Command {
             name: "describe-producers",
             about: "Show the producers of a partition.",
             args: &[
-                arg(&["--broker-id"], "The replica that is asked; the leader if not given.").kind(Kind::Int),
+                arg(&["--broker-id"], "The replica to query (default: the leader).").kind(Kind::Int),
                 arg(&["--topic"], "The topic.").required(),
                 arg(&["--partition"], "The partition.").kind(Kind::Int).required(),
             ],
         },
         Command {
             name: "abort",
-            about: "End a hanging transaction of a partition.",
+            about: "Abort a hanging transaction of a partition.",
             args: &[
                 arg(&["--topic"], "The topic.").required(),
                 arg(&["--partition"], "The partition.").kind(Kind::Int).required(),
-                arg(&["--start-offset"], "Where the transaction begins.").kind(Kind::Long),
-                arg(&["--producer-id"], "Its producer, for brokers older than 3.0.").kind(Kind::Long),
-                arg(&["--producer-epoch"], "Its producer's epoch, likewise.").kind(Kind::Short),
-                arg(&["--coordinator-epoch"], "Its coordinator's epoch, likewise.").kind(Kind::Int),
+                arg(&["--start-offset"], "First offset of the transaction.").kind(Kind::Long),
+                arg(&["--producer-id"], "Producer id, for brokers older than 3.0.").kind(Kind::Long),
+                arg(&["--producer-epoch"], "Producer epoch, for brokers older than 3.0.").kind(Kind::Short),
+                arg(&["--coordinator-epoch"], "Coordinator epoch, for brokers older than 3.0.").kind(Kind::Int),
             ],
         },
         Command {
@@ -67,7 +67,7 @@ pub(super) const PARSER: Parser = Parser {
             about: "Find hanging transactions.",
             args: &[
                 arg(&["--broker-id"], "Only partitions of this broker.").kind(Kind::Int),
-                arg(&["--max-transaction-timeout"], "Minutes that a transaction may take; 15 if not given.")
+                arg(&["--max-transaction-timeout"], "Maximum transaction timeout in minutes (default: 15).")
                     .kind(Kind::Int),
                 arg(&["--topic"], "Only this topic."),
                 arg(&["--partition"], "Only this partition of it.").kind(Kind::Int),
@@ -75,8 +75,8 @@ pub(super) const PARSER: Parser = Parser {
         },
         Command {
             name: "forceTerminateTransaction",
-            about: "End whatever transaction an id has open.",
-            args: &[arg(&["--transactionalId"], "The id.").required()],
+            about: "Abort the open transaction of a transactional id.",
+            args: &[arg(&["--transactionalId"], "The transactional id.").required()],
         },
     ],
     json: true,

@@ -1,4 +1,4 @@
-//! The cluster as a whole: its nodes, and what is being moved between them.
+//! Describes the cluster's nodes and partition reassignments.
 
 use andiron_protocol::messages::list_partition_reassignments_request::ListPartitionReassignmentsTopics;
 use andiron_protocol::messages::{
@@ -47,7 +47,7 @@ impl Admin {
         self.describe_nodes(false, fenced).await
     }
 
-    /// The same of controllers instead of brokers, which only a controller's listener can tell.
+    /// Describes the brokers or the controllers; the latter needs a controller listener.
     pub async fn describe_nodes(&self, controllers: bool, fenced: bool) -> Result<ClusterDescription, AdminError> {
         const ENDPOINTS_VERSION: i16 = 1;
         const FENCED_VERSION: i16 = 2;

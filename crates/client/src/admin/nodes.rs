@@ -1,4 +1,4 @@
-//! Single nodes: what they understand, which features they support, where they keep what; and what is no longer one.
+//! Calls about single nodes: API versions, features, log directories, unregistration.
 
 use andiron_protocol::kafka::protocol::StrBytes;
 use andiron_protocol::messages::update_features_request::FeatureUpdateKey;

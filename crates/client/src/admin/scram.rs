@@ -1,4 +1,4 @@
-//! SCRAM credentials of users. A password does not leave this client: what is sent is the salted password.
+//! SCRAM credentials of users. Only the salted password is sent.
 
 use andiron_protocol::error::ErrorCode;
 use andiron_protocol::messages::alter_user_scram_credentials_request::{

@@ -1,4 +1,4 @@
-//! One property at a time: types, ranges and Java's words for what breaks them.
+//! Parses single properties: types, ranges and the Java client's error messages.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! What can go wrong for a consumer, in the words of Java's.
+//! Consumer errors, with the Java client's messages.
 
 use andiron_protocol::error::ErrorCode;
 

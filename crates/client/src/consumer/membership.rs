@@ -1,4 +1,4 @@
-//! What the two kinds of membership have in common.
+//! Types shared by the classic and the KIP-848 membership.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

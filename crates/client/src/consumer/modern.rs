@@ -1,5 +1,5 @@
-//! Membership under `group.protocol=consumer` (KIP-848) as a machine: the coordinator assigns, one heartbeat says and tells
-//! everything, and the member moves to what it is given at its own pace.
+//! The membership state machine for `group.protocol=consumer` (KIP-848): the coordinator assigns partitions through
+//! heartbeats, and each member reconciles independently.
 //!
 //! The coordinator gives a partition away only after its holder has said, in a heartbeat, that it no longer has it. So a
 //! change is one step here: what is not in the target goes, what is new comes, and the next heartbeat says what is held.

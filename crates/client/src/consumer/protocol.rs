@@ -1,5 +1,4 @@
-//! What members of a classic group say to one another: partitions in the structures of [`consumer_protocol`], and the sticky
-//! assignors' user data.
+//! Encodes subscriptions and assignments of classic groups ([`consumer_protocol`]) and the sticky assignors' user data.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! What a consumer's calls and its worker share.
+//! State shared by the consumer's API and its background task.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;

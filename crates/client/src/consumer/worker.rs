@@ -1,5 +1,5 @@
-//! The task behind a consumer: keeps it a member of its group, learns where its partitions are to be read from, and reads
-//! ahead. The application's calls and this task meet in [`Shared`]; what is decided is decided by the machines beside it.
+//! The consumer's background task: maintains group membership, looks up positions and prefetches. It communicates with
+//! the application through [`Shared`] and leaves decisions to the state machines.
 //!
 //! Everything that takes time is a future in one set, so that nothing waits for anything else.
 

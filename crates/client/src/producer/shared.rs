@@ -1,4 +1,4 @@
-//! What the callers of `send` and the sending task share: queues by topic and partition, memory, and who waits for what.
+//! State shared by `send` and the sender task: batch queues, buffer memory and waiters.
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! A producer's transaction as a machine: what may be called, what may be sent, and what an error leaves possible. Pure.
+//! The producer's transaction state machine: allowed calls, pending requests and error states. Pure.
 //!
 //! Under transaction version 1 a partition must be added to the transaction before anything is sent to it; under version 2
 //! (KIP-890) the broker adds it by itself, and every transaction's end gives the producer another epoch.

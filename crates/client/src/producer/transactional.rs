@@ -1,4 +1,4 @@
-//! The calls of a transactional producer: what its machine wants, asked of the coordinators.
+//! The calls of a transactional producer and their requests to the coordinators.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

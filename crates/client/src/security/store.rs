@@ -1,4 +1,4 @@
-//! Key stores and trust stores: which file or text the properties name, and what is in it.
+//! Loads the key stores and trust stores that the properties name.
 
 use std::path::Path;
 

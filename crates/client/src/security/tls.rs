@@ -1,4 +1,5 @@
-//! `ssl.*`: from the properties to connections by TLS, and from what fails to Java's words with the setting that is to blame.
+//! `ssl.*`: builds TLS connections from the properties, and reports failures with Java's message and the responsible
+//! setting.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Whom a client believes: the checks of Java's trust manager on the verifier of rustls.
+//! Server certificate verification: the checks of Java's trust manager, as a rustls verifier.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! What a certificate says of itself, read as leniently as Java does: certificates of version 1 and those without alternative
-//! names, which older scripts for Kafka make, are refused by the verifier of rustls.
+//! Parses certificates as leniently as Java. The rustls verifier rejects version 1 certificates and those without
+//! alternative names, which older Kafka scripts produce.
 
 use std::net::IpAddr;
 

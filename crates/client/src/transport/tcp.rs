@@ -64,7 +64,7 @@ impl TcpTransport {
         TcpTransport { options, tls: None }
     }
 
-    /// The same, by TLS if there is any.
+    /// Creates a transport that uses TLS if `tls` is set.
     pub(crate) fn secured(options: TcpOptions, tls: Option<Tls>) -> Self {
         TcpTransport { options, tls }
     }

@@ -1,4 +1,4 @@
-//! Joining: who is let in, under which id, and whether that disturbs the others.
+//! JoinGroup: admits members, assigns their ids and decides whether to rebalance.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! A rebalance from its beginning to the moment when all who joined know the new generation.
+//! The join phase of a rebalance, up to the announcement of the new generation.
 
 use std::sync::Arc;
 
@@ -193,7 +193,7 @@ cx.out.events.push(RemovalReason::RebalanceTimeout.of(&self.id, &id));
         }
     }
 
-    /// The same for a member that does not fit in any more.
+    /// Fails the pending requests of a member that exceeds the group's maximum size.
     pub(super) fn reject_pending(
         &self,
         joining: Option<PendingRequest>,

@@ -1,4 +1,4 @@
-//! What operators are shown of a consumer group.
+//! Describes a consumer group for admin requests.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,5 @@
-//! The assignors of the broker: from who reads what, and who was to have what, to who is to have what. They give what
-//! Apache Kafka's own give for the same members.
+//! The server-side assignors: compute a target assignment from the subscriptions and the previous target, with the same
+//! result as Apache Kafka's.
 
 mod balanced;
 mod mixed;

@@ -1,5 +1,5 @@
-//! Members of a consumer group that speak the classic protocol: they join, sync and beat as ever, and the group tells them
-//! to join again whenever it has something else for them. The generation they hear of is their epoch.
+//! Classic-protocol members of a consumer group. They are asked to rejoin whenever their assignment changes; their
+//! generation is their member epoch.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

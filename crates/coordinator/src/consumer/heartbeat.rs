@@ -1,4 +1,4 @@
-//! ConsumerGroupHeartbeat of a member that joins or stays: what it wants now, what it has, and what it is to have.
+//! ConsumerGroupHeartbeat of a joining or active member: updates its subscription and reconciles its assignment.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,5 +1,4 @@
-//! The order in which Java's hash maps hand out what they hold. Apache Kafka's assignors go through such maps: who gets
-//! which partition follows from it, and the same group must be shared out here as it is there.
+//! The iteration order of Java's hash maps, on which the results of Apache Kafka's assignors depend.
 
 pub(crate) use andiron_protocol::java::sort;
 use andiron_protocol::java::{string_hash, table_size};

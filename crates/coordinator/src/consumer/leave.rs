@@ -1,4 +1,4 @@
-//! Leaving: members that say so, and members that are not heard of or do not give up what they must.
+//! Removes members that leave, time out or fail to revoke partitions.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Who may commit and ask for offsets of a consumer group.
+//! Validates the member of an OffsetCommit or OffsetFetch for a consumer group.
 
 use std::sync::Arc;
 

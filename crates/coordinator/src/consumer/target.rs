@@ -1,4 +1,4 @@
-//! Making a target assignment: who is to have what, as of one epoch of the group.
+//! Computes the target assignment for a group epoch.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

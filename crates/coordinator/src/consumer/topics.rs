@@ -1,5 +1,4 @@
-//! What a consumer group must know of topics: ids, names, partitions, and a hash over them by which it sees that they
-//! changed.
+//! Topic metadata for consumer groups, and the hash by which they detect changes.
 
 use std::hash::Hasher;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! What operators ask: describe, list and delete groups.
+//! DescribeGroups, ListGroups and DeleteGroups.
 
 use andiron_protocol::messages::delete_groups_response::DeletableGroupResult;
 use andiron_protocol::messages::describe_groups_response::{DescribedGroup, DescribedGroupMember};

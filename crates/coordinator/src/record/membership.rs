@@ -1,5 +1,4 @@
-//! The records of a consumer group (KIP-848), key types 3 to 8 and 16: the group, who belongs to it, who is to have what,
-//! and who has it.
+//! The records of a consumer group (KIP-848), key types 3 to 8 and 16: group, members, target and current assignments.
 
 use andiron_protocol::schema::{Message, SchemaError};
 use bytes::Bytes;

@@ -1,5 +1,5 @@
-//! What a record of `__transaction_state` says: the transactional id in the key, all that is known of it in the value, and no
-//! value once it is forgotten. The schemas are those of `record::transaction_log`.
+//! The records of `__transaction_state`: the transactional id as key, its state as value, a tombstone when it expires.
+//! The schemas are in `record::transaction_log`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

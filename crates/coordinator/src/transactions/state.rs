@@ -1,5 +1,5 @@
-//! What is known of one transactional id, and how it goes from state to state: Kafka's TransactionMetadata. Every step makes a
-//! new value, which becomes the state when its record is replayed.
+//! The state of one transactional id and its transitions (Kafka's `TransactionMetadata`). A transition returns a new
+//! value, which takes effect when its record is replayed.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

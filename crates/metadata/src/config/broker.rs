@@ -1,4 +1,4 @@
-//! What a broker is started with: the file and what stands over it on the command line.
+//! A broker's static configuration: the properties file and command-line overrides.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,4 @@
-//! What holds when the dynamic configs of the image lie over those with which the broker started, and how
-//! DescribeConfigs tells it: the value, where it comes from, and what would hold were it not set there.
+//! Effective configuration: dynamic values over static ones, with source and synonyms as DescribeConfigs reports them.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;

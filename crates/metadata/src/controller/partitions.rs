@@ -1,4 +1,4 @@
-//! Who leads a partition as brokers come and go, and new partitions of topics that exist.
+//! Leader election when brokers are fenced or unfenced, and CreatePartitions.
 
 use std::collections::BTreeSet;
 

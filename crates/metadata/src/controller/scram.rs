@@ -1,4 +1,4 @@
-//! AlterUserScramCredentials: what is kept of a user's password, so that the user can prove to know it.
+//! AlterUserScramCredentials: stores and deletes users' SCRAM keys.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,5 +1,5 @@
-//! Which levels each feature has, since which metadata.version a cluster begins with them, and what they need: the tables
-//! behind `kafka-storage` and `kafka-features` (KIP-1022; Kafka's enums `Feature` and `MetadataVersion`).
+//! The levels of each feature, their default metadata.version and their dependencies, for `kafka-storage` and
+//! `kafka-features` (KIP-1022; Kafka's enums `Feature` and `MetadataVersion`).
 
 use super::{ELR_VERSION, GROUP_VERSION, KRAFT_VERSION, METADATA_VERSION, TRANSACTION_VERSION};
 

@@ -1,5 +1,4 @@
-//! Builds a batch: what a producer, a coordinator or a quorum leader does. Records are laid down uncompressed in one buffer and
-//! compressed, counted and sealed at the end.
+//! Builds record batches. Records are buffered uncompressed; compression and the header come at the end.
 
 use bytes::{Bytes, BytesMut};
 

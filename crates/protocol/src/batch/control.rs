@@ -1,5 +1,5 @@
-//! Control records: what brokers write into a log for one another. Their key says their kind; values of the quorum's kinds are
-//! messages of their own, the transaction marker is small enough to stand here.
+//! Control records. The key holds the type; transaction markers are decoded here, the quorum's records in
+//! `replication`.
 
 /// The kind of a control record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

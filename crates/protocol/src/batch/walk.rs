@@ -1,5 +1,5 @@
-//! One pass over a batch's records without keeping or allocating any: whether there are as many as the header says, with the
-//! offsets it says, and the few facts an append needs of them. A compressed batch streams through a small window.
+//! Validates a batch's record count and offsets in one pass, without allocating records, and collects what an append
+//! needs. A compressed batch streams through a small window.
 
 use std::io::Read;
 

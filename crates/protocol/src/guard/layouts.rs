@@ -1,5 +1,5 @@
-//! What each offered request looks like on the wire, as far as lengths go: the guard walks a request by these before
-//! anything is allocated for it. One line a field, in the order of Kafka's message definitions.
+//! The wire layout of each supported request, with which the guard checks lengths before anything is allocated. Fields
+//! are in the order of Kafka's message definitions.
 
 mod admin;
 

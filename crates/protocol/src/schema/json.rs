@@ -46,7 +46,7 @@ impl Json {
         }
     }
 
-    /// The same, to be changed in place.
+    /// Returns a field for modification.
     pub fn get_mut(&mut self, name: &str) -> Option<&mut Json> {
         match self {
             Json::Object(members) => members.iter_mut().find(|(key, _)| key == name).map(|(_, value)| value),

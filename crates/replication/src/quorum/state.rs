@@ -1,4 +1,4 @@
-//! The file `quorum-state`: what a voter must not forget, as JSON in Kafka's own form.
+//! The file `quorum-state`: a voter's persistent state, in Kafka's JSON format.
 
 use andiron_protocol::{KafkaUuid, Uuid};
 use serde_json::Value;

@@ -1,4 +1,4 @@
-//! What a client asks of a plan without running it.
+//! AnalyzePlan: inspects a plan without running it.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 

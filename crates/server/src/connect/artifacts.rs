@@ -1,4 +1,4 @@
-//! What clients upload: Python files, archives, rows too large for a plan (`cache/<hash>`).
+//! Uploaded artifacts: Python files, archives, and rows too large for a plan (`cache/<hash>`).
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! `spark.conf` as clients ask for it: what was set, else Spark's own default for the release the client belongs to.
+//! `spark.conf`: the session's settings, with the defaults of the client's Spark version.
 
 use andiron_engine::{Exception, SparkError, conf::check_setting};
 use andiron_plan::proto::{self as proto, config_request::operation::OpType};

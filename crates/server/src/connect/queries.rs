@@ -1,5 +1,5 @@
-//! The service that tells of the queries of all sessions and stops them: a script that is gone leaves its queries running, and
-//! Spark Connect shows a client only those of its own session.
+//! A service that lists and stops the queries of all sessions. Queries outlive their script, and Spark Connect shows a
+//! client only those of its own session.
 
 use std::{
     convert::Infallible,

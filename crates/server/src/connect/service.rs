@@ -1,4 +1,4 @@
-//! What tonic would generate for a server of Spark Connect: the crate of Spark's messages carries only a client.
+//! Routes Spark Connect's gRPC methods. The crate of Spark's messages has only a generated client.
 
 use std::{
     convert::Infallible,

@@ -1,4 +1,4 @@
-//! Sessions as clients see them: who they are, what they run, what they uploaded; and their end.
+//! Client sessions: their identity, operations, artifacts and expiry.
 
 use std::{
     collections::{BTreeMap, HashMap, HashSet, VecDeque},

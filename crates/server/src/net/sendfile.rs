@@ -1,6 +1,5 @@
-//! Ranges of files to a socket by sendfile, which Linux has for sockets. What lies in the page cache is sent on the spot; what does
-//! not is brought there by a helper thread first, so that one reader of old records does not keep a thread of the runtime
-//! waiting for the disk.
+//! Sends file ranges with Linux's sendfile. Data that is not in the page cache is first read by a blocking thread, so
+//! that a lagging consumer does not stall the runtime.
 
 use std::fs::File;
 use std::io::{self, IoSliceMut};

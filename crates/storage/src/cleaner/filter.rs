@@ -1,5 +1,5 @@
-//! What compaction leaves of one batch: the batch as it is, a batch of fewer records, an empty one that keeps its producer's
-//! sequence or the log's last offset, or nothing (MemoryRecords.filterTo with Cleaner's filter).
+//! Compacts one batch: keeps it, removes records, drops it, or leaves it empty to preserve a producer's sequence or the
+//! last offset (Kafka's `MemoryRecords.filterTo`).
 
 use std::collections::HashMap;
 

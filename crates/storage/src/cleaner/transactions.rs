@@ -1,5 +1,4 @@
-//! What a walk over a log knows of the transactions in it while it compacts: whose records were aborted, and whether a marker
-//! still marks anything.
+//! Tracks transactions during compaction: aborted records, and markers whose records are all gone.
 
 use std::collections::{HashMap, HashSet, VecDeque};
 

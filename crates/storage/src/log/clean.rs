@@ -1,4 +1,4 @@
-//! Compaction as the log sees it: what is dirty, a job over it, and the moment in which cleaned segments take the place of others.
+//! The log's side of compaction: finds the dirty range, creates the job and swaps in cleaned segments.
 
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! What keeps a log in bounds: roll, truncate, retention, closing and deletion.
+//! Rolling, truncation, retention, closing and deletion of a log.
 
 use std::path::PathBuf;
 

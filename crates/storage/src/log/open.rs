@@ -1,4 +1,4 @@
-//! Opening a log: what lies in its directory is taken stock of, and what a crash left is put in order.
+//! Opens a log: lists its files and completes or undoes operations that a crash interrupted.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io::{self, IoSlice};

@@ -1,5 +1,5 @@
-//! Recovery: after a crash everything from the recovery point on is read and checked, a torn tail is cut off, and indexes and
-//! producers' state are built again from what is left.
+//! Crash recovery: validates everything after the recovery point, truncates a torn tail, and rebuilds indexes and
+//! producer state.
 
 use std::io::{self, IoSlice};
 

@@ -1,5 +1,4 @@
-//! Records that a query should have read and that Kafka no longer has: by Spark's error classes, and what
-//! `failOnDataLoss` makes of them.
+//! Data loss: Spark's error classes for records that Kafka no longer has, and `failOnDataLoss`.
 
 use std::collections::BTreeSet;
 

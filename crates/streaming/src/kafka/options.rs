@@ -60,7 +60,7 @@ pub enum OffsetRule {
     Specific(Offsets),
     /// The first record at or after this time, in every partition.
     Timestamp(i64),
-    /// The same with a time for each partition.
+    /// The first offset at or after a timestamp given per partition.
     ByTimestamp(BTreeMap<TopicPartition, i64>),
 }
 
@@ -200,13 +200,13 @@ pub enum OptionError {
     /// A batch that starts at its end.
     #[error("starting offset can't be latest for batch queries on Kafka")]
     BatchStartsLatest,
-    /// The same for one partition.
+    /// A batch query starts a partition at `latest`.
     #[error("startingOffsets for {0} can't be latest for batch queries on Kafka")]
     BatchPartitionStartsLatest(TopicPartition),
     /// A batch that ends at its start.
     #[error("ending offset can't be earliest for batch queries on Kafka")]
     BatchEndsEarliest,
-    /// The same for one partition.
+    /// A batch query ends a partition at `earliest`.
     #[error("ending offset for {0} can't be earliest for batch queries on Kafka")]
     BatchPartitionEndsEarliest(TopicPartition),
     /// A time that is no number.

@@ -1,4 +1,4 @@
-//! From a rule (`startingOffsets` and its kin) to offsets: what to ask Kafka, and what the answers make.
+//! Resolves `startingOffsets` and related options to offsets.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -36,7 +36,7 @@ pub enum StartError {
         /// The partitions there are.
         assigned: BTreeSet<TopicPartition>,
     },
-    /// The same for times.
+    /// The timestamps do not name exactly the assigned partitions.
     #[error(
         "If starting/endingOffsetsByTimestamp contains specific offsets, you must specify all topics. Specified: {} Assigned: {}", set_text(.specified), set_text(.assigned)
     )]

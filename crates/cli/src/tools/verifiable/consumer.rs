@@ -22,7 +22,7 @@ const FOREVER: Duration = Duration::from_secs(10 * 365 * 86_400);
 pub(in crate::tools) const PARSER: Parser = Parser {
     tool: "kafka-verifiable-consumer",
     prog: "verifiable-consumer",
-    about: "Reads a topic in a group, and tells of what it does.",
+    about: "Consume a topic in a group and print each consumer event as JSON.",
     args: &[
         arg(&["--bootstrap-server"], "Brokers to connect to.").required().group("connection"),
         arg(&["--topic"], "The topic to read.").required(),
@@ -30,10 +30,10 @@ pub(in crate::tools) const PARSER: Parser = Parser {
         arg(&["--group-remote-assignor"], "The coordinator's assignor."),
         arg(&["--group-id"], "The group.").required(),
         arg(&["--group-instance-id"], "The id of a static member."),
-        arg(&["--max-messages"], "So many records; -1 for ever (-1).").kind(Kind::Int),
+        arg(&["--max-messages"], "Exit after this many records (default: -1, no limit).").kind(Kind::Int),
         arg(&["--session-timeout"], "session.timeout.ms.").kind(Kind::Int),
         switch(&["--verbose"], "Print every record."),
-        switch(&["--enable-autocommit"], "Commit now and then instead of after each poll."),
+        switch(&["--enable-autocommit"], "Use auto-commit instead of committing after each poll."),
         arg(&["--reset-policy"], "earliest, latest or none (earliest)."),
         arg(&["--assignment-strategy"], "The class of the assignor (RangeAssignor)."),
         arg(&["--consumer.config"], "Deprecated: --command-config."),

@@ -1,4 +1,4 @@
-//! Reads ahead: says which partitions have room, and keeps what comes for the application.
+//! Prefetching: selects partitions with buffer space and stores the fetched records.
 
 use andiron_protocol::batch::Batches;
 use futures::FutureExt;

@@ -1,4 +1,4 @@
-//! Drives the membership: sends what its machine asks for and tells it the answers.
+//! Sends the membership state machine's requests and passes it the responses.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Where to begin: committed offsets, resets, and whether what was read is still in the log.
+//! Initial positions: committed offsets, offset resets and truncation detection.
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::{SystemTime, UNIX_EPOCH};

@@ -1,4 +1,4 @@
-//! What an answer, or the want of one, means for each batch of a request.
+//! Applies a Produce response, or its absence, to each batch of the request.
 
 use andiron_protocol::messages::produce_response::PartitionProduceResponse;
 
