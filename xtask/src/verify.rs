@@ -40,7 +40,10 @@ pub fn verify(broker: bool) -> anyhow::Result<()> {
     cargo("clippy and tests of xtask", &["test", "-p", "xtask"])?;
     if broker {
         cargo("clippy and tests, broker half", &[&["test", "--profile", "bench"], &half[..]].concat())?;
-        cargo("clippy and tests, server and cli without Spark", &[&["test", "--profile", "bench"], &without_spark[..]].concat())?;
+        cargo(
+            "clippy and tests, server and cli without Spark",
+            &[&["test", "--profile", "bench"], &without_spark[..]].concat(),
+        )?;
     } else {
         cargo("clippy and tests", &[&["test"], &TESTED[..]].concat())?;
         cargo("the binary without Spark", &[&["check"], &without_spark[..]].concat())?;

@@ -15,6 +15,7 @@ use andiron_storage::{CleanError, CleanStats, CleanerSettings, TopicPartition};
 use crate::limits::{CLEANER_MAP_BYTES_MAX, CLEANER_MAP_BYTES_MIN, THROTTLE_CHECK_MS};
 use crate::node::Node;
 use crate::partition::Partition;
+use crate::sync::SyncedLog as _;
 
 /// What the cleaner threads share.
 pub(crate) struct Cleaners {
@@ -119,7 +120,15 @@ impl Node {
             Ok(Some((end, stats))) => {
                 self.note_cleaned(partition, Some(end));
                 tracing::info!(
-topic = &*partition.topic, partition = partition.index, end_offset = end, bytes_read = stats.read_bytes, bytes_written = stats.written_bytes, keys = stats.keys, records_read = stats.records_read, records_kept = stats.records_kept, "log compacted"
+                    topic = &*partition.topic,
+                    partition = partition.index,
+                    end_offset = end,
+                    bytes_read = stats.read_bytes,
+                    bytes_written = stats.written_bytes,
+                    keys = stats.keys,
+                    records_read = stats.records_read,
+                    records_kept = stats.records_kept,
+                    "log compacted"
                 );
                 true
             }

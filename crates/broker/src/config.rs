@@ -5,7 +5,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use andiron_coordinator::config::{Migration, BoundedSetting};
+use andiron_coordinator::config::{BoundedSetting, Migration};
 use andiron_coordinator::transactions::TransactionConfig;
 use andiron_coordinator::{Assignor, GroupConfig};
 use andiron_metadata::config::{self, Effective, properties};

@@ -37,7 +37,9 @@ impl LogEvent for GroupEvent {
             }
             GroupEventKind::RebalanceStarted { generation, reason } => {
                 let (member, client_reason) = match reason {
-                    RebalanceReason::MemberRejoined { member, client_reason } => (Some(&**member), client_reason.as_deref()),
+                    RebalanceReason::MemberRejoined { member, client_reason } => {
+                        (Some(&**member), client_reason.as_deref())
+                    }
                     _ => (None, None),
                 };
                 info!(group, generation, reason = trigger(reason), member, client_reason, "rebalance started");
@@ -97,7 +99,8 @@ impl LogEvent for MetadataEvent {
     fn log(&self) {
         match self {
             Self::TopicCreated { topic, configs } => {
-                let configs = configs.as_ref().map(|configs| join(configs.iter().map(|(key, value)| format!("{key}={value}"))));
+                let configs =
+                    configs.as_ref().map(|configs| join(configs.iter().map(|(key, value)| format!("{key}={value}"))));
                 let (id, partitions) = (topic.id.to_kafka(), topic.partitions.len());
                 info!(topic = &*topic.name, id, partitions, configs, "topic created");
             }

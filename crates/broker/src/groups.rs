@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use andiron_protocol::topic::{OFFSETS_TOPIC};
 use andiron_coordinator::routing::partition_for;
 use andiron_coordinator::{
     Call as GroupCall, EndOfTransaction, GroupConfig, GroupCoordinator, Record, Request, RequestContext, Response,
 };
 use andiron_metadata::image::Image;
 use andiron_protocol::batch::{BatchHeader, BatchOptions, ControlType, EndTxnMarker};
+use andiron_protocol::topic::OFFSETS_TOPIC;
 use andiron_protocol::{ErrorCode, Uuid};
 use andiron_replication::machine::{ReplicatedMachine, StateMachine};
 use andiron_storage::{AppendOrigin, TransactionProof};
@@ -64,7 +64,14 @@ pub(crate) fn load(
     })?;
     machine.set_image(image.clone(), &BTreeSet::new(), false);
     let loaded = machine.loaded(now);
-    let runtime = MachineRuntime::new(Arc::clone(partition), ReplicatedMachine::new(machine, end), AppendOrigin::Coordinator, encode, None, None);
+    let runtime = MachineRuntime::new(
+        Arc::clone(partition),
+        ReplicatedMachine::new(machine, end),
+        AppendOrigin::Coordinator,
+        encode,
+        None,
+        None,
+    );
     runtime.decide(now, |_| loaded);
     runtimes.insert(partition.index, runtime);
     Ok(())

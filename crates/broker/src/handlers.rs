@@ -52,12 +52,11 @@ use andiron_protocol::frame::{self, FrameError, Header};
 use andiron_protocol::kafka::protocol::{Encodable, HeaderVersion, Request, StrBytes};
 use andiron_protocol::messages::{ApiKey, SaslAuthenticateRequest, SaslHandshakeRequest};
 
-use crate::response::{ResponseFrame, Reply};
 use crate::node::Node;
 use crate::quotas::{Flow, Quotas};
+use crate::response::{Reply, ResponseFrame};
 use crate::session::{ListenerType, Session};
 use crate::topics::MetadataCache;
-
 
 /// Why a request is not even answered: its connection is closed, with a log line that says this.
 #[derive(Debug, thiserror::Error)]
@@ -198,7 +197,13 @@ fn decoded<R: Request>(call: &Call<'_>, body: Bytes) -> Result<R, FrameError> {
     frame::decode::<R>(call.version, body)
 }
 
-fn dispatch(key: ApiKey, call: &Call<'_>, body: Bytes, responder: Responder, table: &'static [SupportedApi]) -> Result<(), Refusal> {
+fn dispatch(
+    key: ApiKey,
+    call: &Call<'_>,
+    body: Bytes,
+    responder: Responder,
+    table: &'static [SupportedApi],
+) -> Result<(), Refusal> {
     match key {
         ApiKey::Produce => produce::handle(call, decoded(call, body)?, responder),
         ApiKey::Fetch => fetch::handle(call, decoded(call, body)?, responder),

@@ -119,7 +119,8 @@ impl<L: JournaledLog> DirJournal<L> {
         let mut written = Ok(());
         if journal.is_full(tails.len(), bytes) {
             settled();
-            let safe = previous.drain(..).filter_map(|partition| partition.upgrade()).all(|partition| !partition.is_offline());
+            let safe =
+                previous.drain(..).filter_map(|partition| partition.upgrade()).all(|partition| !partition.is_offline());
             if safe {
                 written = journal.rotate();
             } else {

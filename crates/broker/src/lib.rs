@@ -1,11 +1,9 @@
 //! One node without a runtime: sessions, handlers, partitions, coordinators and everything that waits. It opens no
 //! socket and reads no clock; the caller supplies requests, threads and the time.
 
-mod response;
 mod alarm;
 mod authorize;
 mod auto_topics;
-mod producer_ids;
 mod cleaner;
 pub mod config;
 mod connections;
@@ -15,27 +13,29 @@ mod fetch_session;
 mod gather;
 mod groups;
 mod handlers;
-mod machine_runtime;
 mod journal;
 mod limits;
 mod loggers;
+mod machine_runtime;
 mod node;
+mod partition;
+mod producer_ids;
 mod purgatory;
 mod quotas;
 mod registry;
+mod response;
 mod schema_check;
 mod session;
-mod partition;
 mod sync;
 mod topics;
 mod transactions;
 
 pub use andiron_storage::{Disk, DiskFile, RealDisk};
-pub use response::{ResponseFrame, FramePart, Reply};
 pub use authorize::{Operation, Resource, authorize};
 pub use connections::Admission;
 pub use handlers::Refusal;
 pub use loggers::{Level, Loggers, ROOT as ROOT_LOGGER};
 pub use node::{Node, NodeError};
 pub use registry::RegistryAnswer;
+pub use response::{FramePart, Reply, ResponseFrame};
 pub use session::{ListenerType, Principal, Session};

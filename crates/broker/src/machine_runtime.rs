@@ -11,11 +11,11 @@ use parking_lot::{Mutex, MutexGuard, RwLock};
 
 use andiron_protocol::ErrorCode;
 use andiron_protocol::batch::{BatchBuilder, BatchHeader, BatchOptions, Batches, Record};
-use andiron_replication::machine::{Decision, ReplicatedMachine, Outcome, StateMachine, Ticket};
+use andiron_replication::machine::{Decision, Outcome, ReplicatedMachine, StateMachine, Ticket};
 use andiron_storage::{AppendOrigin, TransactionProof};
 
-use crate::events::LogEvent;
 use crate::errors;
+use crate::events::LogEvent;
 use crate::limits::REPLAY_STEP_BYTES;
 use crate::partition::{HighWatermarkListener, Partition};
 
@@ -240,13 +240,7 @@ where
 
     /// Submits a request; `proof` shows that its records belong to a transaction, if they do. `waiter` is called exactly
     /// once, either before this returns or later on another thread.
-    pub(crate) fn submit(
-        &self,
-        now: i64,
-        request: M::Request,
-        proof: TransactionProof,
-        waiter: Waiter<M::Response>,
-    ) {
+    pub(crate) fn submit(&self, now: i64, request: M::Request, proof: TransactionProof, waiter: Waiter<M::Response>) {
         let ticket = Ticket(self.next_ticket.fetch_add(1, Ordering::Relaxed));
         self.waiting.lock().insert(ticket, waiter);
         let mut replicated = self.replicated.lock();
@@ -313,7 +307,12 @@ where
     }
 
     /// Advances to the committed offset, then releases the machine's lock and sends the responses.
-    fn finish(&self, mut replicated: MutexGuard<'_, ReplicatedMachine<M>>, now: i64, outcome: Outcome<M::Response, M::Event>) {
+    fn finish(
+        &self,
+        mut replicated: MutexGuard<'_, ReplicatedMachine<M>>,
+        now: i64,
+        outcome: Outcome<M::Response, M::Event>,
+    ) {
         // Under the lock, so that the lines of one group keep their order.
         outcome.events.iter().for_each(LogEvent::log);
         self.now.fetch_max(now, Ordering::Relaxed);
@@ -340,7 +339,7 @@ where
 
     fn respond(&self, answers: impl Iterator<Item = (Ticket, M::Response)>) {
         for (ticket, answer) in answers {
-            if ticket == Ticket::UNASKED {
+            if ticket == Ticket::UNSOLICITED {
                 if let Some(unsolicited) = &self.unsolicited {
                     unsolicited(answer);
                 }

@@ -24,27 +24,27 @@ use andiron_protocol::{ErrorCode, Uuid};
 use andiron_replication::quorum::Voter;
 use andiron_storage::{Disk, LogDir, LogError, TransactionProof};
 
-use crate::producer_ids::ProducerIdManager;
 use crate::alarm::Alarm;
-use crate::response::Reply;
 use crate::cleaner::Cleaners;
 use crate::config::BrokerConfig;
 use crate::connections::{Admission, Connections};
 use crate::fetch_session::FetchSessions;
 use crate::groups;
 use crate::handlers::{self, Refusal};
-use crate::machine_runtime::{MachineRuntime, Waiter};
 use crate::journal::Journals;
 use crate::loggers::Loggers;
+use crate::machine_runtime::{MachineRuntime, Waiter};
+use crate::partition::Partition;
+use crate::producer_ids::ProducerIdManager;
 use crate::purgatory::{DelayedOperation, Purgatory, Ticket};
 use crate::quotas::Quotas;
 use crate::registry::Schemas;
+use crate::response::Reply;
 use crate::session::{ListenerType, Session};
-use crate::partition::Partition;
 use crate::sync::SyncQueue;
 use crate::topics::MetadataCache;
-use crate::transactions::producer_queue::ProducerQueue;
 use crate::transactions;
+use crate::transactions::producer_queue::ProducerQueue;
 
 pub(crate) use metadata_log::TOPIC as METADATA_TOPIC;
 pub use open::NodeError;
@@ -167,7 +167,8 @@ impl Node {
         self.coordinators.deadline(now);
         self.transactions.deadline(now);
         self.alarm.set(|| {
-            let deadlines = [self.purgatory.next_deadline(), self.coordinators.next_deadline(), self.transactions.next_deadline()];
+            let deadlines =
+                [self.purgatory.next_deadline(), self.coordinators.next_deadline(), self.transactions.next_deadline()];
             deadlines.into_iter().flatten().min().unwrap_or(i64::MAX)
         })
     }
@@ -345,7 +346,12 @@ impl Node {
     }
 
     /// Submits a request to the controller.
-    pub(crate) fn submit_to_controller(&self, now: i64, request: controller::Request, waiter: Waiter<controller::Response>) {
+    pub(crate) fn submit_to_controller(
+        &self,
+        now: i64,
+        request: controller::Request,
+        waiter: Waiter<controller::Response>,
+    ) {
         match self.controller.get() {
             Some(controller) => controller.submit(now, request, TransactionProof::None, waiter),
             None => waiter(Err(ErrorCode::NotController)),

@@ -7,16 +7,16 @@ use std::sync::{Arc, Weak};
 use parking_lot::{Mutex, MutexGuard};
 
 use andiron_protocol::ErrorCode;
-use andiron_replication::partition::{Acks, Effect, Event, Leadership, ReplicaState, Refusal};
+use andiron_replication::partition::{Acks, Effect, Event, Leadership, Refusal, ReplicaState};
 use andiron_storage::{
-    AppendError, AppendOrigin, AppendInfo, CleanError, CleanJob, Cleanable, CleanedGroup, DeletedFiles, Log, LogConfig,
+    AppendError, AppendInfo, AppendOrigin, CleanError, CleanJob, Cleanable, CleanedGroup, DeletedFiles, Log, LogConfig,
     LogError, ProducerEntry, ReadError, Tail, TimestampAndOffset, TopicPartition, TransactionProof, Unsynced,
     VerificationGuard,
 };
 
-use crate::response::FramePart;
 use crate::journal::{DirJournal, JournalMark, JournaledLog};
 use crate::limits::{FETCH_WAITERS_MAX, RETIREMENT_HURRY};
+use crate::response::FramePart;
 use crate::sync::{SyncMark, SyncQueue, SyncedLog};
 
 /// Notified when appends are committed. `slot` identifies the append among those of one listener.
@@ -302,7 +302,8 @@ impl Partition {
             let epoch = core.replica.check_append(acks, min_isr).map_err(PartitionAppendError::Partition)?;
             core.touched = true;
             let Some(log) = core.log.as_mut() else { return Err(PartitionAppendError::Gone) };
-            let appended = log.append_in_transaction(batches, epoch, origin, proof, now).map_err(PartitionAppendError::Log)?;
+            let appended =
+                log.append_in_transaction(batches, epoch, origin, proof, now).map_err(PartitionAppendError::Log)?;
             let end = log.log_end_offset();
             self.request_sync();
             core.step(now, Event::Appended { end, token }, &mut deferred);
@@ -359,7 +360,9 @@ impl Partition {
     ) -> Result<LogRead, PartitionReadError> {
         let core = self.core.lock();
         core.online().map_err(|error| PartitionReadError::Log(ReadError::Log(error)))?;
-        let (Some(log), Some(bounds)) = (core.log.as_ref(), core.bounds()) else { return Err(PartitionReadError::NotLeader) };
+        let (Some(log), Some(bounds)) = (core.log.as_ref(), core.bounds()) else {
+            return Err(PartitionReadError::NotLeader);
+        };
         check_epoch(bounds.leader_epoch, reader_epoch).map_err(PartitionReadError::Epoch)?;
         let below = match isolation {
             Isolation::Uncommitted => bounds.high_watermark,
@@ -624,8 +627,8 @@ impl Partition {
 
 impl JournaledLog for Partition {
     fn journal_mark(&self) -> &JournalMark {
-&self.journal_mark
-}
+        &self.journal_mark
+    }
 
     fn journaled(&self, tail: &Tail) {
         if let Some(log) = self.core.lock().log.as_mut() {
@@ -636,17 +639,16 @@ impl JournaledLog for Partition {
     fn is_offline(&self) -> bool {
         self.core.lock().log.as_ref().is_some_and(Log::is_offline)
     }
-
 }
 
 impl SyncedLog for Partition {
-fn sync_mark(&self) -> &SyncMark {
-&self.sync_mark
-}
+    fn sync_mark(&self) -> &SyncMark {
+        &self.sync_mark
+    }
 
-fn end_offset(&self) -> i64 {
-self.log_end()
-}
+    fn end_offset(&self) -> i64 {
+        self.log_end()
+    }
 
     fn unsynced(&self) -> (Unsynced, Option<Arc<DirJournal<Partition>>>) {
         let core = self.core.lock();
@@ -691,7 +693,6 @@ self.log_end()
         }
         (u64::try_from(ticket.end_offset() - durable).unwrap_or(0), ticket.files() as u64)
     }
-
 }
 
 /// Kafka's fencing of readers by leader epoch.

@@ -85,5 +85,4 @@ impl ProducerIdManager {
             waiter(id);
         }
     }
-
 }

@@ -43,7 +43,14 @@ impl LoadedRegistry {
         let published = Arc::clone(&committed);
         let published = Box::new(move |state: &State| published.store(Arc::new(state.clone())));
         let replicated = ReplicatedMachine::new(machine, end);
-        let runtime = MachineRuntime::new(Arc::clone(partition), replicated, AppendOrigin::Coordinator, encode, Some(published), None);
+        let runtime = MachineRuntime::new(
+            Arc::clone(partition),
+            replicated,
+            AppendOrigin::Coordinator,
+            encode,
+            Some(published),
+            None,
+        );
         let leader_epoch = partition.bounds().map_or(-1, |bounds| bounds.leader_epoch);
         Ok(Arc::new(LoadedRegistry { partition: Arc::clone(partition), leader_epoch, runtime, committed }))
     }
@@ -129,7 +136,12 @@ impl Node {
 
     /// Changes what is registered; creates `_schemas` if it is missing. `waiter` is called once, when the change is committed or
     /// refused, perhaps before this returns.
-    pub fn change_schemas(self: &Arc<Self>, now: i64, change: Change, waiter: impl FnOnce(RegistryAnswer) + Send + 'static) {
+    pub fn change_schemas(
+        self: &Arc<Self>,
+        now: i64,
+        change: Change,
+        waiter: impl FnOnce(RegistryAnswer) + Send + 'static,
+    ) {
         let node = Arc::clone(self);
         auto_topics::ensure_internal(self, TOPIC, now, move |ready| {
             let found = ready.map_err(refused).and_then(|()| node.schemas_partition());

@@ -103,8 +103,24 @@ fn split_round<L: SyncedLog>(round: Vec<Arc<L>>) -> (Vec<JournalWrite<L>>, Vec<A
 
 impl<L: SyncedLog> SyncQueue<L> {
     pub(crate) fn new() -> Self {
-        let queue = Queue { dirty: Vec::new(), round: VecDeque::new(), unfinished: 0, settling: VecDeque::new(), unsettled: 0, led: false, stopped: false };
-        SyncQueue { queue: Mutex::new(queue), lead: Condvar::new(), help: Condvar::new(), appends: AtomicU64::new(0), awaited: AtomicU64::new(0), records_synced: AtomicU64::new(0), syncs: AtomicU64::new(0) }
+        let queue = Queue {
+            dirty: Vec::new(),
+            round: VecDeque::new(),
+            unfinished: 0,
+            settling: VecDeque::new(),
+            unsettled: 0,
+            led: false,
+            stopped: false,
+        };
+        SyncQueue {
+            queue: Mutex::new(queue),
+            lead: Condvar::new(),
+            help: Condvar::new(),
+            appends: AtomicU64::new(0),
+            awaited: AtomicU64::new(0),
+            records_synced: AtomicU64::new(0),
+            syncs: AtomicU64::new(0),
+        }
     }
 
     /// An append has left the partition with something to sync.
@@ -168,12 +184,19 @@ impl<L: SyncedLog> SyncQueue<L> {
             // Whatever is appended from here on finds its place in the next round, though this one may serve it too.
             partition.sync_mark().0.store(false, Ordering::Release);
         }
-        let ends: Vec<(Arc<L>, i64)> = due.iter().map(|partition| (Arc::clone(partition), partition.end_offset())).collect();
+        let ends: Vec<(Arc<L>, i64)> =
+            due.iter().map(|partition| (Arc::clone(partition), partition.end_offset())).collect();
         let mut partitions = due;
         // Before the last of these ends, something may have been read that was appended elsewhere a moment ago.
         let known: HashSet<*const L> = partitions.iter().map(Arc::as_ptr).collect();
-        let late =
-            self.queue.lock().dirty.iter().filter(|partition| !known.contains(&Arc::as_ptr(partition))).cloned().collect();
+        let late = self
+            .queue
+            .lock()
+            .dirty
+            .iter()
+            .filter(|partition| !known.contains(&Arc::as_ptr(partition)))
+            .cloned()
+            .collect();
         partitions.extend::<Vec<_>>(late);
         Round { partitions, ends }
     }
@@ -252,7 +275,8 @@ impl<L: SyncedLog> SyncQueue<L> {
             let records: i64 = tails.iter().map(|(_, tail)| tail.end_offset() - tail.begin_offset()).sum();
             self.records_synced.fetch_add(records.unsigned_abs(), Ordering::Relaxed);
             self.syncs.fetch_add(1, Ordering::Relaxed);
-            alone.extend(journal.commit(tails, &|partitions| self.settle(partitions), &|| self.wait_until_settled(now)));
+            alone
+                .extend(journal.commit(tails, &|partitions| self.settle(partitions), &|| self.wait_until_settled(now)));
         }
         alone
     }

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use andiron_metadata::image::Image;
 use andiron_protocol::{ErrorCode, Uuid};
 
-use crate::schema_check::SchemaCheck;
 use crate::partition::Partition;
+use crate::schema_check::SchemaCheck;
 
 /// A topic with what this node keeps of it.
 pub(crate) struct TopicEntry {

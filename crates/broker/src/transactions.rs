@@ -6,7 +6,6 @@ pub(crate) mod verify;
 
 use std::sync::{Arc, Weak};
 
-use andiron_protocol::topic::{TRANSACTION_STATE_TOPIC};
 use andiron_coordinator::StateMachine;
 use andiron_coordinator::routing::partition_for;
 use andiron_coordinator::transactions::{
@@ -15,6 +14,7 @@ use andiron_coordinator::transactions::{
 use andiron_metadata::features::TRANSACTION_VERSION;
 use andiron_protocol::ErrorCode;
 use andiron_protocol::batch::BatchOptions;
+use andiron_protocol::topic::TRANSACTION_STATE_TOPIC;
 use andiron_replication::machine::ReplicatedMachine;
 use andiron_storage::{AppendOrigin, TransactionProof};
 
@@ -58,7 +58,14 @@ pub(crate) fn load(
         }
     });
     let replicated = ReplicatedMachine::new(machine, end);
-    let runtime = MachineRuntime::new(Arc::clone(partition), replicated, AppendOrigin::Coordinator, encode, None, Some(unsolicited));
+    let runtime = MachineRuntime::new(
+        Arc::clone(partition),
+        replicated,
+        AppendOrigin::Coordinator,
+        encode,
+        None,
+        Some(unsolicited),
+    );
     // It can be found before it says what is to be finished.
     runtimes.insert(index, Arc::clone(&runtime));
     runtime.decide(now, |_| loaded);
@@ -105,7 +112,8 @@ pub(crate) fn submit_with_producer_id(
     let answered: Waiter<Response> = Box::new(move |answer| match answer {
         Ok(Response::NeedsProducerId) => {
             let node = Arc::clone(&asked);
-            asked.producer_ids().next(&asked,
+            asked.producer_ids().next(
+                &asked,
                 now,
                 Box::new(move |id| match id {
                     Ok(id) => submit(&node, &again, now, request(Some(id)), waiter),

@@ -2,7 +2,6 @@
 //! the whole call failed.
 
 mod acls;
-mod routing;
 mod cluster;
 mod configs;
 mod groups;
@@ -11,6 +10,7 @@ mod partitions;
 mod quorum;
 mod quotas;
 mod records;
+mod routing;
 mod scram;
 mod topics;
 mod transactions;
@@ -63,6 +63,4 @@ impl Client {
         self.pool().set_log_context(|| format!("[AdminClient clientId={id}] "));
         Admin { client: self.clone() }
     }
-
 }
-

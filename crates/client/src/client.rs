@@ -162,7 +162,6 @@ impl Client {
         }
         Err(MetadataError::UnknownTopic { topic: partition.to_string() })
     }
-
 }
 
 /// Java's `Pattern.matches`: the whole name must match.

@@ -26,11 +26,11 @@ use tokio::time::Instant;
 
 use crate::client::Client;
 use crate::cluster::TopicPartition;
+pub use crate::config::Assignor;
 use crate::config::{ConfigError, GroupProtocol, Isolation, OffsetReset};
 use crate::coordinator::{Coordinator, CoordinatorType};
 use crate::error::FetchError;
 use crate::limits::COMMITS_PENDING_MAX;
-pub use crate::config::Assignor;
 pub use calls::{Committing, GroupMetadata};
 pub use error::{CommitError, ConsumerError};
 use membership::Change;
@@ -468,6 +468,4 @@ impl Client {
     pub fn consumer(&self) -> Result<Consumer, ConfigError> {
         Consumer::start(self)
     }
-
 }
-

@@ -151,7 +151,12 @@ fn upgraded(records: Bytes, check_crcs: bool) -> Bytes {
     }
 }
 
-fn sort(answer: FetchResponse, by_id: bool, wanted: &[PartitionFetch], check_crcs: bool) -> Vec<Option<PartitionResult>> {
+fn sort(
+    answer: FetchResponse,
+    by_id: bool,
+    wanted: &[PartitionFetch],
+    check_crcs: bool,
+) -> Vec<Option<PartitionResult>> {
     let mut sorted: Vec<Option<PartitionResult>> = wanted.iter().map(|_| None).collect();
     // A session's answer names a few of many partitions.
     let key = |want: &PartitionFetch| {
@@ -235,7 +240,9 @@ pub(crate) async fn once(
                 Ok(PartitionResult::Error(code)) if is_passing(code) => code.to_string(),
                 // Only who says where he is is sent elsewhere.
                 Ok(PartitionResult::Elsewhere(node)) => format!("sent to node {node}"),
-                Ok(PartitionResult::Error(code)) => return Err(FetchError::Refused { partition: partition.clone(), code }),
+                Ok(PartitionResult::Error(code)) => {
+                    return Err(FetchError::Refused { partition: partition.clone(), code });
+                }
                 Err(CallError::Unsupported(key)) => {
                     return Err(FetchError::Protocol(CallError::Unsupported(key).to_string()));
                 }
@@ -284,6 +291,4 @@ impl Client {
     ) -> Result<Fetched, FetchError> {
         once(self, partition, offset, isolation).await
     }
-
 }
-

@@ -16,7 +16,7 @@ use crate::cluster::{ClusterView, TopicPartition};
 use crate::config::Isolation;
 use crate::consume::Fetched;
 use crate::error::FetchError;
-use crate::fetch::{self, SessionResponse, PartitionResult, PartitionFetch};
+use crate::fetch::{self, PartitionFetch, PartitionResult, SessionResponse};
 use crate::metadata::{self, Metadata};
 use crate::session::{FetchSession, SessionRequest};
 use crate::transport::Address;
@@ -139,7 +139,8 @@ impl Fetcher {
             let wanted: Vec<PartitionFetch> = entries.iter().map(|entry| entry.want.clone()).collect();
             let at = self.nodes.entry(node).or_default();
             at.in_flight = true;
-            let turn = if self.sessions { at.session.next(&wanted) } else { SessionRequest::without_session(wanted.len()) };
+            let turn =
+                if self.sessions { at.session.next(&wanted) } else { SessionRequest::without_session(wanted.len()) };
             let kept = at.connection.take().filter(|(of, _)| *of == address);
             let (client, isolation) = (self.client.clone(), self.isolation);
             requests.push(Box::pin(async move {

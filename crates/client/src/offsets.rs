@@ -171,6 +171,4 @@ impl Client {
     ) -> Result<Vec<ListedOffset>, ListOffsetsError> {
         list(self, asked, isolation).await
     }
-
 }
-

@@ -212,6 +212,4 @@ impl Client {
     pub fn producer(&self) -> Result<Producer, ConfigError> {
         Producer::start(self)
     }
-
 }
-

@@ -18,7 +18,7 @@ use tokio::time::Instant;
 use crate::backoff::Backoff;
 use crate::client::Client;
 use crate::config::Isolation;
-use crate::consume::{ReadAhead, BatchRun, Fetched, PartitionReader, ReadRange};
+use crate::consume::{BatchRun, Fetched, PartitionReader, ReadAhead, ReadRange};
 use crate::error::{FetchError, MetadataError};
 use crate::fetch;
 use crate::fetcher::{Fetcher, Outcome, Plan, Refresh, RefreshResult, Response, Route, refused};
@@ -391,6 +391,4 @@ impl Client {
     ) -> Vec<PartitionReader> {
         start(self, ranges, isolation, stall_timeout)
     }
-
 }
-

@@ -63,7 +63,12 @@ impl FetchSession {
         }
         if self.epoch == FIRST {
             self.partitions = wanted.iter().map(|want| (want.partition.clone(), asked(want))).collect();
-            return SessionRequest { id: self.id, epoch: FIRST, named: (0..wanted.len()).collect(), forgotten: Vec::new() };
+            return SessionRequest {
+                id: self.id,
+                epoch: FIRST,
+                named: (0..wanted.len()).collect(),
+                forgotten: Vec::new(),
+            };
         }
         let mut named = Vec::new();
         for (at, want) in wanted.iter().enumerate() {

@@ -24,7 +24,6 @@ impl Assignor {
     pub fn from_name(name: &str) -> Option<Self> {
         [Self::Uniform, Self::Range].into_iter().find(|assignor| assignor.name() == name)
     }
-
 }
 
 /// A setting that a group may have of its own, within the broker's bounds.

@@ -40,9 +40,9 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 
-use crate::events::{GroupEvent};
-use crate::effects::Effects;
 use crate::config::GroupConfig;
+use crate::effects::Effects;
+use crate::events::GroupEvent;
 use crate::record::Record;
 use crate::record::consumer::ConsumerGroupMetadataValue;
 use crate::record::membership::Change;

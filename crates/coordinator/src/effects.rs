@@ -17,7 +17,7 @@ use andiron_protocol::messages::{
 use andiron_replication::machine::{Decision, Ticket};
 use uuid::Uuid;
 
-use crate::events::{GroupEvent};
+use crate::events::GroupEvent;
 use crate::record::{EndOfTransaction, Record};
 
 /// Who asks, and how.

@@ -12,15 +12,34 @@ pub struct GroupEvent {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum GroupEventKind {
-    MemberJoined { member: Arc<str>, instance_id: Option<Arc<str>>, client_id: Arc<str>, client_host: Arc<str> },
-    MemberRemoved { member: Arc<str>, reason: RemovalReason },
+    MemberJoined {
+        member: Arc<str>,
+        instance_id: Option<Arc<str>>,
+        client_id: Arc<str>,
+        client_host: Arc<str>,
+    },
+    MemberRemoved {
+        member: Arc<str>,
+        reason: RemovalReason,
+    },
     /// `generation` is the one that the rebalance leads to; in a consumer group (KIP-848) it is the group epoch.
-    RebalanceStarted { generation: i32, reason: RebalanceReason },
+    RebalanceStarted {
+        generation: i32,
+        reason: RebalanceReason,
+    },
     /// The assignment of a generation is stored, or the group became empty.
-    RebalanceCompleted { generation: i32, members: usize, assignor: Option<Arc<str>> },
+    RebalanceCompleted {
+        generation: i32,
+        members: usize,
+        assignor: Option<Arc<str>>,
+    },
     /// The group changed to the protocol `classic` or `consumer`.
-    Migrated { protocol: &'static str },
-    OffsetsExpired { partitions: usize },
+    Migrated {
+        protocol: &'static str,
+    },
+    OffsetsExpired {
+        partitions: usize,
+    },
     /// An empty group without offsets was removed.
     Expired,
     Deleted,
@@ -57,7 +76,10 @@ impl RemovalReason {
 pub enum RebalanceReason {
     MemberJoined,
     /// A known member sent JoinGroup again, with the client's own reason (KIP-800) if it gave one.
-    MemberRejoined { member: Arc<str>, client_reason: Option<Arc<str>> },
+    MemberRejoined {
+        member: Arc<str>,
+        client_reason: Option<Arc<str>>,
+    },
     MemberRemoved(RemovalReason),
     SubscriptionChanged,
     TopicsChanged,
@@ -69,7 +91,15 @@ pub enum RebalanceReason {
 /// A transaction that the coordinator aborts on its own.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TransactionEvent {
-    TimedOut { transactional_id: Arc<str>, producer_id: i64, timeout_ms: i32, partitions: usize },
+    TimedOut {
+        transactional_id: Arc<str>,
+        producer_id: i64,
+        timeout_ms: i32,
+        partitions: usize,
+    },
     /// Another producer initialized the same transactional id while the transaction was open.
-    ProducerFenced { transactional_id: Arc<str>, producer_id: i64 },
+    ProducerFenced {
+        transactional_id: Arc<str>,
+        producer_id: i64,
+    },
 }

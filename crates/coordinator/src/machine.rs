@@ -13,12 +13,12 @@ use andiron_metadata::image::Image;
 use andiron_protocol::ErrorCode;
 use andiron_replication::machine::{StateMachine, Ticket};
 
-use crate::events::{GroupEvent, RebalanceReason};
-use crate::classic::{Group, ClassicContext};
+use crate::classic::{ClassicContext, Group};
 use crate::config::GroupConfig;
 use crate::consumer::{self, Topics};
 use crate::effects::{Call, Effects, Reply, Request, Response};
 use crate::error::{JoinError, SyncError, of_failed_append};
+use crate::events::{GroupEvent, RebalanceReason};
 use crate::limits::DEADLINES_PER_CALL_MAX;
 use crate::offsets::Offsets;
 use crate::record::Record;
@@ -172,7 +172,13 @@ impl GroupCoordinator {
         }
     }
 
-    fn classic_due(&mut self, id: &str, now: i64, out: &mut Effects, act: impl FnOnce(&mut Group, &mut ClassicContext<'_>)) {
+    fn classic_due(
+        &mut self,
+        id: &str,
+        now: i64,
+        out: &mut Effects,
+        act: impl FnOnce(&mut Group, &mut ClassicContext<'_>),
+    ) {
         let Self { groups, config, timers, .. } = self;
         if let Some(group) = groups.get_mut(id) {
             act(group, &mut ClassicContext { now, config, timers, out });
@@ -273,7 +279,10 @@ impl StateMachine for GroupCoordinator {
             if !value.members.is_empty() {
                 // An assignment that is not in the log must not be used. All join again, and write the next generation.
                 if let Some(group) = groups.get_mut(id.as_str()) {
-                    group.prepare_rebalance(RebalanceReason::AppendFailed, &mut ClassicContext { now, config, timers, out: &mut out });
+                    group.prepare_rebalance(
+                        RebalanceReason::AppendFailed,
+                        &mut ClassicContext { now, config, timers, out: &mut out },
+                    );
                 }
             } else if value.generation == 0
                 && (offsets.of_group(id).next().is_none() || consumer_groups.contains_key(id.as_str()))

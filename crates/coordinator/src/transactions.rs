@@ -9,7 +9,7 @@
 //! until what they rest on is committed. So `PrepareEpochFence`, which Kafka knows as a pending state only, and `Dead` are names
 //! that clients may ask for, and nothing is ever in them.
 //!
-//! [`Ticket::UNSOLICITED`]: andiron_replication::machine::Ticket::UNASKED
+//! [`Ticket::UNSOLICITED`]: andiron_replication::machine::Ticket::UNSOLICITED
 
 pub mod config;
 pub mod effects;
@@ -21,8 +21,8 @@ pub mod state;
 
 pub use config::TransactionConfig;
 pub use effects::{
-    AddPartitions, Call, TransactionDescription, Effects, EndTransaction, InitProducerId, ListFilter, TransactionListing, Markers, TopicPartition,
-    Producer, Request, Response,
+    AddPartitions, Call, Effects, EndTransaction, InitProducerId, ListFilter, Markers, Producer, Request, Response,
+    TopicPartition, TransactionDescription, TransactionListing,
 };
 pub use error::TransactionError;
 pub use machine::TransactionCoordinator;

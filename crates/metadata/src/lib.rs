@@ -11,4 +11,3 @@ pub mod snapshot;
 
 pub use controller::Controller;
 pub use image::Image;
-

@@ -42,7 +42,8 @@ pub use bytes::Bytes;
 pub use json::{Json, ToJson};
 pub use uuid::Uuid;
 pub use wire::{
-    SchemaVersion, Nullable, Wire, get_tags, get_uvarint, get_varint, put_tags, put_uvarint, put_varint, take, uvarint_len,
+    Nullable, SchemaVersion, Wire, get_tags, get_uvarint, get_varint, put_tags, put_uvarint, put_varint, take,
+    uvarint_len,
 };
 
 /// Why a structure could not be read or written.

@@ -10,8 +10,8 @@
 //! committed up to where it ended at the time of the decision. Others read `view()`, the state as of the high
 //! watermark; it is cheap because a machine that offers one keeps its state in shared (persistent) maps.
 
-use std::convert::Infallible;
 use std::collections::VecDeque;
+use std::convert::Infallible;
 
 use andiron_protocol::ErrorCode;
 
@@ -71,7 +71,12 @@ pub trait StateMachine {
 
     /// Decides. Durable state is only read; soft state, which a restart may forget (who waits, when a session ends), may
     /// change. `now` is in milliseconds.
-    fn handle(&mut self, now: i64, ticket: Ticket, request: Self::Request) -> Decision<Self::Record, Self::Response, Self::Event>;
+    fn handle(
+        &mut self,
+        now: i64,
+        ticket: Ticket,
+        request: Self::Request,
+    ) -> Decision<Self::Record, Self::Response, Self::Event>;
 
     /// Applies a record: the only way in which durable state changes. Must not fail on a record that `handle` produced.
     fn replay(&mut self, offset: i64, record: &Self::Record);

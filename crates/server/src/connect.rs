@@ -6,13 +6,13 @@ mod artifacts;
 mod codec;
 mod config;
 mod defaults;
-mod service_state;
 mod errors;
 mod execute;
 mod limits;
 mod operation;
 mod queries;
 mod service;
+mod service_state;
 mod session;
 mod streaming;
 

@@ -19,7 +19,7 @@ use tokio::io::Interest;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 
-use andiron_broker::{Admission, ResponseFrame, ListenerType, Node, Reply, Session};
+use andiron_broker::{Admission, ListenerType, Node, Reply, ResponseFrame, Session};
 use andiron_protocol::frame;
 
 use crate::limits::{ACCEPT_RETRY_MS, READ_STEP_BYTES, REQUESTS_IN_FLIGHT_MAX, ROOM_CHECK_MS};

@@ -158,7 +158,11 @@ fn open(starter: Starter, mut config: BrokerConfig, spark_connect: Option<u16>) 
     let mut accepting = Vec::new();
     let connection_closed = [Arc::new(Notify::new()), Arc::new(Notify::new())];
     for (listener, at) in endpoints {
-        let listener_type = if node.config().is_controller_listener(&listener.name) { ListenerType::Controller } else { ListenerType::Broker };
+        let listener_type = if node.config().is_controller_listener(&listener.name) {
+            ListenerType::Controller
+        } else {
+            ListenerType::Broker
+        };
         for socket in at.sockets {
             let socket = tokio::net::TcpListener::from_std(socket).map_err(StartError::Socket)?;
             let context = Context {
@@ -169,7 +173,9 @@ fn open(starter: Starter, mut config: BrokerConfig, spark_connect: Option<u16>) 
                 send_buffer_bytes: node.config().send_buffer_bytes(),
                 receive_buffer_bytes: node.config().receive_buffer_bytes(),
                 idle_max: idle_max(node.config()),
-                connection_closed: Arc::clone(&connection_closed[usize::from(listener_type == ListenerType::Controller)]),
+                connection_closed: Arc::clone(
+                    &connection_closed[usize::from(listener_type == ListenerType::Controller)],
+                ),
                 draining: drained.clone(),
             };
             accepting.push(tokio::spawn(net::accept(socket, context)));

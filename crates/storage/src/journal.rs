@@ -94,7 +94,12 @@ pub struct Journal {
 impl Journal {
     /// The journal of a directory, in files of so many bytes, and what the run before has left in its own. After a clean end
     /// the logs need nothing of it, and it is removed.
-    pub fn open(disk: Arc<dyn Disk>, dir: &Path, file_bytes: u64, clean: bool) -> io::Result<(Journal, JournalRecovery)> {
+    pub fn open(
+        disk: Arc<dyn Disk>,
+        dir: &Path,
+        file_bytes: u64,
+        clean: bool,
+    ) -> io::Result<(Journal, JournalRecovery)> {
         let mut files = Vec::new();
         for entry in disk.list(dir)?.into_iter().filter(|entry| !entry.is_dir) {
             if let Some(number) = entry.name.strip_prefix(NAME).and_then(|number| number.parse::<u64>().ok()) {

@@ -30,6 +30,6 @@ pub use log_dir::{LogDir, LogDirError, MetaProperties};
 pub use producer_state::{ProducerBatch, ProducerEntry};
 pub use txn_index::AbortedTransaction;
 pub use types::{
-    AppendError, AppendOrigin, AppendInfo, DeletedFiles, LogError, ReadError, ReadOutcome, RecordError, RecordErrors,
+    AppendError, AppendInfo, AppendOrigin, DeletedFiles, LogError, ReadError, ReadOutcome, RecordError, RecordErrors,
     RecoveryInfo, SyncTicket, TimestampAndOffset, TopicPartition, TransactionProof, VerificationGuard,
 };

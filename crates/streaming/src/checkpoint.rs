@@ -3,7 +3,6 @@
 
 use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use crate::limits::LOG_VERSION;
 use crate::machine::OffsetText;

@@ -9,7 +9,9 @@ use andiron_protocol::compression::Codec;
 use andiron_simulator::{Choices, Loss, SimClock, SimDisk};
 use andiron_storage::{CleanerSettings, CompressionType, Disk, Log, LogConfig};
 
-use crate::cleaning::{Policy, RETENTION, Scenario, History, compare, compare_producers, config, open_with, partition, seen};
+use crate::cleaning::{
+    History, Policy, RETENTION, Scenario, compare, compare_producers, config, open_with, partition, seen,
+};
 
 const STEPS_MAX: usize = 150;
 /// What one key takes in the map, in bytes, of which nine tenths may be taken. A batch has up to seven keys: none of the maps

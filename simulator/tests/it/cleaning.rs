@@ -147,7 +147,12 @@ pub(crate) struct Scenario {
     pub(crate) log: Log,
 }
 
-pub(crate) fn open(disk: &Arc<dyn Disk>, clock: &SimClock, policy: Policy, from_scratch: bool) -> Result<Scenario, Stop> {
+pub(crate) fn open(
+    disk: &Arc<dyn Disk>,
+    clock: &SimClock,
+    policy: Policy,
+    from_scratch: bool,
+) -> Result<Scenario, Stop> {
     open_with(disk, clock, config(policy), from_scratch)
 }
 
@@ -212,7 +217,13 @@ impl Scenario {
         self.write(history, &builder.build().unwrap(), AppendOrigin::Client)
     }
 
-    pub(crate) fn end(&mut self, history: &mut History, producer: i64, number: usize, commit: bool) -> Result<(), Stop> {
+    pub(crate) fn end(
+        &mut self,
+        history: &mut History,
+        producer: i64,
+        number: usize,
+        commit: bool,
+    ) -> Result<(), Stop> {
         let mut builder = BatchBuilder::new(BatchOptions {
             producer_id: producer,
             producer_epoch: 0,

@@ -9,7 +9,7 @@ use andiron_protocol::compression::Codec;
 use andiron_simulator::{Loss, Operation, SimClock, SimDisk};
 use andiron_storage::Disk;
 
-use crate::cleaning::{MAP_BYTES, Policy, RETENTION, ROOT, History, compare, compare_producers, open, partition};
+use crate::cleaning::{History, MAP_BYTES, Policy, RETENTION, ROOT, compare, compare_producers, open, partition};
 use crate::stop::{Stop, summary, tell};
 
 /// The scenario that is cut off at every operation.

@@ -124,7 +124,10 @@ fn check(left: &SimDisk, history: &History, at_crash: &str) {
         let log = open(&disk, &dir, OLD, START).unwrap_or_else(|e| panic!("{at_crash}: {e:?}"));
         assert!(log.log_end_offset() >= history.old_end, "{at_crash}: {} of {}", log.log_end_offset(), history.old_end);
     } else {
-        assert!(history.deleting || history.old_end == 0, "{at_crash}: the topic is missing although it was not deleted");
+        assert!(
+            history.deleting || history.old_end == 0,
+            "{at_crash}: the topic is missing although it was not deleted"
+        );
         let marked = dir.deleted_dirs().unwrap().len();
         assert_eq!(marked, usize::from(history.deleting), "{at_crash}: what is to be deleted can be found");
     }

@@ -3,8 +3,8 @@
 
 mod arbitrary_cleaning;
 mod cleaning;
-mod cleaning_seeds;
 mod cleaning_crash;
+mod cleaning_seeds;
 mod deletion_crash;
 mod full_disk;
 mod journal_crash;

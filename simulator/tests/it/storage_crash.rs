@@ -9,8 +9,8 @@ use andiron_protocol::batch::{BatchBuilder, BatchOptions, Batches, ControlType, 
 use andiron_protocol::compression::Codec;
 use andiron_simulator::{Loss, Operation, SimClock, SimDisk};
 use andiron_storage::{
-    AppendError, AppendOrigin, DeletedFiles, Disk, Log, LogConfig, LogDir, LogDirError, OpenLog, OpenMode, RecoveryInfo,
-    TopicPartition, remove_deleted,
+    AppendError, AppendOrigin, DeletedFiles, Disk, Log, LogConfig, LogDir, LogDirError, OpenLog, OpenMode,
+    RecoveryInfo, TopicPartition, remove_deleted,
 };
 use uuid::Uuid;
 
@@ -59,7 +59,11 @@ pub(crate) struct Scenario {
     pub(crate) log: Log,
 }
 
-pub(crate) fn open(disk: &Arc<dyn Disk>, clock: &SimClock, from_scratch: bool) -> Result<(Scenario, RecoveryInfo), Stop> {
+pub(crate) fn open(
+    disk: &Arc<dyn Disk>,
+    clock: &SimClock,
+    from_scratch: bool,
+) -> Result<(Scenario, RecoveryInfo), Stop> {
     let dir = LogDir::open(disk.clone(), Path::new(ROOT))?;
     let point = |offsets: BTreeMap<TopicPartition, i64>| offsets.get(&partition()).copied().unwrap_or(0);
     let (recovery_point, log_start_offset) = (point(dir.recovery_points()?), point(dir.log_start_offsets()?));
@@ -109,7 +113,13 @@ impl Scenario {
         self.write(history, &builder.build().unwrap(), vec![key], AppendOrigin::Coordinator)
     }
 
-    fn write(&mut self, history: &mut History, batch: &[u8], keys: Vec<String>, origin: AppendOrigin) -> Result<(), Stop> {
+    fn write(
+        &mut self,
+        history: &mut History,
+        batch: &[u8],
+        keys: Vec<String>,
+        origin: AppendOrigin,
+    ) -> Result<(), Stop> {
         self.clock.advance(10);
         let at = self.log.log_end_offset();
         for (i, key) in keys.into_iter().enumerate() {
@@ -284,7 +294,12 @@ pub(crate) fn check(left: &SimDisk, clock: &SimClock, history: &History, at_cras
     if history.closed {
         assert!(!recovered.scanned, "{at_crash}: closed clean, yet {recovered:?}");
     }
-    assert!(log.log_end_offset() >= history.durable, "{at_crash}: {} of {} are lost", log.log_end_offset(), history.durable);
+    assert!(
+        log.log_end_offset() >= history.durable,
+        "{at_crash}: {} of {} are lost",
+        log.log_end_offset(),
+        history.durable
+    );
     assert!(log.log_start_offset() <= history.start, "{at_crash}: begins at {}", log.log_start_offset());
     let found = records(log, at_crash);
     for (offset, key) in &found {

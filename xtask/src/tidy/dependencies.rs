@@ -62,7 +62,9 @@ pub fn check(members: &[Member]) -> Vec<String> {
                 refusals.push(format!("{short_name} uses {other}, which the table of dependencies does not allow"));
             }
             for (names, crates, why) in RESTRICTED {
-                if names.iter().any(|n| used == n || used.starts_with(&format!("{n}-"))) && !crates.contains(&short_name) {
+                if names.iter().any(|n| used == n || used.starts_with(&format!("{n}-")))
+                    && !crates.contains(&short_name)
+                {
                     refusals.push(format!("{short_name} depends on {used}: {why}"));
                 }
             }

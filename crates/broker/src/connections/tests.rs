@@ -81,7 +81,8 @@ fn an_address_over_its_connection_rate_is_throttled() {
 fn a_listener_waits_when_all_together_connect_too_often() {
     let of = [("max.connection.creation.rate", "100"), ("listener.name.inner.max.connection.creation.rate", "1")];
     let fixture = Fixture::new(&of);
-    let arrives = |listener: &str| fixture.connections.arrives(&Effective::new(&fixture.settings, &fixture.image), listener, 0);
+    let arrives =
+        |listener: &str| fixture.connections.arrives(&Effective::new(&fixture.settings, &fixture.image), listener, 0);
     assert!((0..10).all(|_| arrives("INNER") == 0));
     assert_eq!(arrives("INNER"), 1_000);
     assert!((0..989).all(|_| arrives("OUTER") == 0));

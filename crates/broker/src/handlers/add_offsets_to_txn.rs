@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use andiron_protocol::topic::{OFFSETS_TOPIC};
 use andiron_coordinator::transactions::{AddPartitions, Producer, Request, Response};
 use andiron_protocol::ErrorCode;
 use andiron_protocol::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
+use andiron_protocol::topic::OFFSETS_TOPIC;
 
-use crate::auto_topics;
 use super::{Call, Responder};
 use crate::authorize::{Operation, Resource, authorize};
+use crate::auto_topics;
 use crate::groups;
 use crate::transactions;
 

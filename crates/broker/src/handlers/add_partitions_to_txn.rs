@@ -4,7 +4,6 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use andiron_protocol::topic::{is_internal};
 use andiron_coordinator::transactions::effects::TopicPartition;
 use andiron_coordinator::transactions::{AddPartitions, Producer, Request, Response};
 use andiron_protocol::ErrorCode;
@@ -15,6 +14,7 @@ use andiron_protocol::messages::add_partitions_to_txn_response::{
     AddPartitionsToTxnPartitionResult, AddPartitionsToTxnResult, AddPartitionsToTxnTopicResult,
 };
 use andiron_protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
+use andiron_protocol::topic::is_internal;
 
 use super::{Call, Responder};
 use crate::authorize::{Operation, Resource, authorize};
@@ -35,7 +35,8 @@ pub(super) fn handle(call: &Call<'_>, request: AddPartitionsToTxnRequest, respon
             .with_producer_epoch(request.v3_and_below_producer_epoch)
             .with_topics(request.v3_and_below_topics);
         one(call, transaction, move |result| {
-            responder.send(&AddPartitionsToTxnResponse::default().with_results_by_topic_v3_and_below(result.topic_results));
+            responder
+                .send(&AddPartitionsToTxnResponse::default().with_results_by_topic_v3_and_below(result.topic_results));
         });
         return;
     }

@@ -31,7 +31,12 @@ pub(super) fn unsupported(table: &'static [SupportedApi], responder: Responder) 
     responder.send(&answer);
 }
 
-pub(super) fn handle(call: &Call<'_>, request: ApiVersionsRequest, responder: Responder, table: &'static [SupportedApi]) {
+pub(super) fn handle(
+    call: &Call<'_>,
+    request: ApiVersionsRequest,
+    responder: Responder,
+    table: &'static [SupportedApi],
+) {
     if call.version >= 3 {
         let (name, version) = (request.client_software_name, request.client_software_version);
         if !is_valid_software_text(&name) || !is_valid_software_text(&version) {

@@ -1,14 +1,14 @@
 //! DeleteRecords: moves the start of partitions up.
 
-use andiron_protocol::topic::{is_internal};
 use andiron_protocol::ErrorCode;
 use andiron_protocol::messages::delete_records_response::{DeleteRecordsPartitionResult, DeleteRecordsTopicResult};
 use andiron_protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
+use andiron_protocol::topic::is_internal;
 
 use super::{Call, Responder};
 use crate::authorize::{Operation, Resource, authorize};
 use crate::errors;
-use crate::topics::{TopicEntry};
+use crate::topics::TopicEntry;
 
 /// Stands for the high watermark.
 const HIGH_WATERMARK: i64 = -1;

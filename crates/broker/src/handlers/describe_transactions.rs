@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use andiron_coordinator::transactions::{TransactionDescription, Request, Response};
+use andiron_coordinator::transactions::{Request, Response, TransactionDescription};
 use andiron_protocol::ErrorCode;
 use andiron_protocol::kafka::protocol::StrBytes;
 use andiron_protocol::messages::describe_transactions_response::{TopicData, TransactionState};

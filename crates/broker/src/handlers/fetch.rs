@@ -6,20 +6,20 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use andiron_protocol::ErrorCode;
-use andiron_protocol::frame::fetch::{FetchResponseData, FetchPartition, FetchTopic, encode};
+use andiron_protocol::frame::fetch::{FetchPartition, FetchResponseData, FetchTopic, encode};
 use andiron_protocol::kafka::protocol::StrBytes;
 use andiron_protocol::messages::FetchRequest;
 use andiron_storage::DiskFile;
 
 use super::{Call, Responder};
-use crate::response::ResponseFrame;
 use crate::authorize::{Operation, Resource, authorize};
 use crate::errors;
-use crate::fetch_session::{FetchSessionRequest, FetchContext, PartitionFetch};
+use crate::fetch_session::{FetchContext, FetchSessionRequest, PartitionFetch};
 use crate::node::Node;
+use crate::partition::{Isolation, LogRead, Partition, PartitionReadError, ReadListener};
 use crate::purgatory::{DelayedOperation, Ticket};
 use crate::quotas::Flow;
-use crate::partition::{ReadListener, Isolation, LogRead, PartitionReadError, Partition};
+use crate::response::ResponseFrame;
 use crate::topics::MetadataCache;
 
 type Topic = FetchTopic<Arc<dyn DiskFile>>;
@@ -160,11 +160,9 @@ impl DelayedFetch {
                 Some(last) if last.id == item.wanted.topic_id && last.name == item.name => {
                     last.partitions.push(response);
                 }
-                _ => topics.push(Topic {
-                    name: item.name.clone(),
-                    id: item.wanted.topic_id,
-                    partitions: vec![response],
-                }),
+                _ => {
+                    topics.push(Topic { name: item.name.clone(), id: item.wanted.topic_id, partitions: vec![response] })
+                }
             }
         }
         self.count(pass_bytes, now);
@@ -198,7 +196,6 @@ impl ReadListener for DelayedFetch {
             self.complete(pass, now);
         }
     }
-
 }
 
 impl DelayedOperation for DelayedFetch {

@@ -3,15 +3,15 @@
 
 use std::sync::Arc;
 
-use andiron_protocol::topic::{OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
 use andiron_protocol::ErrorCode;
 use andiron_protocol::kafka::protocol::StrBytes;
 use andiron_protocol::messages::find_coordinator_response::Coordinator;
 use andiron_protocol::messages::{BrokerId, FindCoordinatorRequest, FindCoordinatorResponse};
+use andiron_protocol::topic::{OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
 
-use crate::auto_topics;
 use super::{Call, Responder};
 use crate::authorize::{Operation, Resource, authorize};
+use crate::auto_topics;
 
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;

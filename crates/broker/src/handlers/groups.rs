@@ -254,7 +254,9 @@ pub(super) fn consumer_describe(call: &Call<'_>, request: ConsumerGroupDescribeR
     });
     for (place, group) in request.group_ids.into_iter().enumerate() {
         let (gather, name) = (gather.clone(), group.clone());
-        let refused = move |error: ErrorCode| ConsumerGroupDescription::default().with_group_id(name).with_error_code(error.code());
+        let refused = move |error: ErrorCode| {
+            ConsumerGroupDescription::default().with_group_id(name).with_error_code(error.code())
+        };
         if !on {
             gather.put(place, refused(ErrorCode::UnsupportedVersion));
             continue;

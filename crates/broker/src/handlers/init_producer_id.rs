@@ -29,7 +29,8 @@ pub(super) fn handle(call: &Call<'_>, request: InitProducerIdRequest, responder:
             responder.send(&refused(ErrorCode::ClusterAuthorizationFailed));
             return;
         }
-        call.node.producer_ids().next(call.node,
+        call.node.producer_ids().next(
+            call.node,
             call.now,
             Box::new(move |id| match id {
                 Ok(id) => responder.send(&given(id, 0)),

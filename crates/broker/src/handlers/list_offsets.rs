@@ -129,7 +129,12 @@ fn named_twice(topics: &[ListOffsetsTopic]) -> BTreeSet<(String, i32)> {
     all.filter(|partition| !seen.insert(*partition)).map(|(name, index)| (name.to_string(), index)).collect()
 }
 
-fn one(entry: Option<&TopicEntry>, asked: &ListOffsetsPartition, end: End, version: i16) -> Result<OffsetResult, ErrorCode> {
+fn one(
+    entry: Option<&TopicEntry>,
+    asked: &ListOffsetsPartition,
+    end: End,
+    version: i16,
+) -> Result<OffsetResult, ErrorCode> {
     let partition = entry.ok_or(ErrorCode::UnknownTopicOrPartition)?.served(asked.partition_index)?;
     let bounds = partition.served_bounds()?;
     let epoch = (version >= 4).then_some(asked.current_leader_epoch);
@@ -159,7 +164,12 @@ fn earliest(partition: &Partition, bounds: &LogOffsetSnapshot) -> OffsetResult {
     (-1, bounds.log_start, epoch)
 }
 
-fn by_time(partition: &Partition, timestamp: Option<i64>, end: i64, bounds: &LogOffsetSnapshot) -> Result<OffsetResult, ErrorCode> {
+fn by_time(
+    partition: &Partition,
+    timestamp: Option<i64>,
+    end: i64,
+    bounds: &LogOffsetSnapshot,
+) -> Result<OffsetResult, ErrorCode> {
     let found = partition.by_time(timestamp).map_err(|e| errors::read(&e))?;
     match found {
         Some(found) if found.offset < end => {

@@ -1,6 +1,6 @@
 //! ListTransactions: every coordinator of this node lists its own.
 
-use andiron_coordinator::transactions::{ListFilter, TransactionListing, Request, Response, TransactionState as State};
+use andiron_coordinator::transactions::{ListFilter, Request, Response, TransactionListing, TransactionState as State};
 use andiron_protocol::ErrorCode;
 use andiron_protocol::kafka::protocol::StrBytes;
 use andiron_protocol::messages::list_transactions_response::TransactionState;

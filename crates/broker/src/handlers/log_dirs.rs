@@ -36,7 +36,11 @@ pub(super) fn describe(call: &Call<'_>, request: DescribeLogDirsRequest, respond
                 let described = DescribeLogDirsPartition::default()
                     .with_partition_index(partition.index)
                     // Of what is still to be copied nothing is there yet.
-                    .with_partition_size(if is_future { 0 } else { i64::try_from(partition.size()).unwrap_or(i64::MAX) })
+                    .with_partition_size(if is_future {
+                        0
+                    } else {
+                        i64::try_from(partition.size()).unwrap_or(i64::MAX)
+                    })
                     .with_offset_lag(if is_future { partition.log_end() } else { 0 })
                     .with_is_future_key(is_future);
                 topics.entry(&partition.topic).or_default().push(described);

@@ -4,7 +4,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use andiron_protocol::topic::{is_internal};
 use andiron_metadata::controller::invalid_topic_name;
 use andiron_metadata::image::{NO_LEADER, Partition};
 use andiron_protocol::ErrorCode;
@@ -14,13 +13,14 @@ use andiron_protocol::messages::metadata_response::{
     MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
 };
 use andiron_protocol::messages::{BrokerId, MetadataRequest, MetadataResponse, TopicName};
+use andiron_protocol::topic::is_internal;
 
-use crate::auto_topics;
 use super::{Call, Responder};
 use crate::authorize::{self, NO_OPERATIONS, Operation, Resource, authorize};
+use crate::auto_topics;
 use crate::node::{METADATA_TOPIC, Node};
 use crate::session::Principal;
-use crate::topics::{MetadataCache};
+use crate::topics::MetadataCache;
 
 /// What is left of a call when its answer has to wait.
 struct MetadataQuery {
@@ -70,7 +70,8 @@ pub(super) fn handle(call: &Call<'_>, mut request: MetadataRequest, responder: R
         return;
     }
     let node = Arc::clone(call.node);
-    auto_topics::create(call.node,
+    auto_topics::create(
+        call.node,
         missing.into_iter().collect(),
         call.now,
         Box::new(move |errors| responder.send(&answer(&Node::snapshot(&node), &question, &errors))),
@@ -96,7 +97,11 @@ fn asks_for_all(request: &MetadataRequest, version: i16) -> bool {
     }
 }
 
-fn answer(snapshot: &MetadataCache, question: &MetadataQuery, refused: &BTreeMap<String, ErrorCode>) -> MetadataResponse {
+fn answer(
+    snapshot: &MetadataCache,
+    question: &MetadataQuery,
+    refused: &BTreeMap<String, ErrorCode>,
+) -> MetadataResponse {
     let MetadataQuery { request, listener, principal, version } = question;
     let image = &snapshot.image;
     let brokers = image.live_brokers().filter_map(|broker| {

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-use andiron_protocol::topic::{is_internal};
 use andiron_coordinator::transactions::Producer;
 use andiron_protocol::ErrorCode;
 use andiron_protocol::batch::{BatchHeader, LOG_OVERHEAD_BYTES};
@@ -17,17 +16,18 @@ use andiron_protocol::messages::produce_response::{
     BatchIndexAndErrorMessage, PartitionProduceResponse, TopicProduceResponse,
 };
 use andiron_protocol::messages::{ProduceRequest, ProduceResponse};
+use andiron_protocol::topic::is_internal;
 use andiron_storage::{AppendOrigin, RecordError, TransactionProof};
 
 use super::{Call, Responder};
-use crate::response::ResponseFrame;
 use crate::authorize::{Operation, Resource, authorize};
 use crate::errors;
 use crate::node::Node;
+use crate::partition::{CommitListener, Partition, PartitionAppendError, PendingAppend};
 use crate::purgatory::{DelayedOperation, Ticket};
-use crate::partition::{PartitionAppendError, CommitListener, Partition, PendingAppend};
-use crate::topics::{TopicEntry};
-use crate::transactions::verify::{VerificationRequest, TransactionSupportedOperation, verify_partitions};
+use crate::response::ResponseFrame;
+use crate::topics::TopicEntry;
+use crate::transactions::verify::{TransactionSupportedOperation, VerificationRequest, verify_partitions};
 
 const ALL: i16 = -1;
 const NONE: i16 = 0;
@@ -189,7 +189,8 @@ fn transactional_producer(header: &BatchHeader) -> Option<Producer> {
 /// What is wrong with the whole request, and else the producer of its transaction, if it is part of one.
 fn check(call: &Call<'_>, request: &ProduceRequest) -> Result<Option<Producer>, ErrorCode> {
     let data = request.topic_data.iter().flat_map(|topic| &topic.partition_data);
-    let mut producers = data.filter_map(|partition| transactional_producer(&BatchHeader::read(partition.records.as_ref()?).ok()?));
+    let mut producers =
+        data.filter_map(|partition| transactional_producer(&BatchHeader::read(partition.records.as_ref()?).ok()?));
     let Some(first) = producers.next() else { return Ok(None) };
     let allowed = request
         .transactional_id
@@ -285,7 +286,8 @@ fn prepare(
 /// Verifies that the partitions belong to the transaction, then appends to them.
 fn append_in_transaction(delayed: Arc<DelayedProduce>, verification: VerificationRequest, all: Vec<PartitionAppend>) {
     let wanted = all.iter().map(|one| (Arc::clone(&one.partition), one.header.base_sequence)).collect();
-    let (node, producer, support, now) = (Arc::clone(&verification.node), verification.producer, verification.support, verification.now);
+    let (node, producer, support, now) =
+        (Arc::clone(&verification.node), verification.producer, verification.support, verification.now);
     verify_partitions(verification, wanted, move |proofs| {
         // The answer is not to leave before it says where the records are.
         delayed.state.lock().open += 1;
@@ -295,7 +297,9 @@ fn append_in_transaction(delayed: Arc<DelayedProduce>, verification: Verificatio
                 Err(error) => {
                     let (error, message) = for_producer(error, support);
                     delayed.note(one.at, error, message, Vec::new(), None);
-                    if let Some(slot) = one.slot { delayed.settle(slot, ErrorCode::None); }
+                    if let Some(slot) = one.slot {
+                        delayed.settle(slot, ErrorCode::None);
+                    }
                 }
             }
         }

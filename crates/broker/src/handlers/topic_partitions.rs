@@ -1,6 +1,5 @@
 //! DescribeTopicPartitions: topics and their partitions page by page, in the order of names.
 
-use andiron_protocol::topic::{is_internal};
 use andiron_protocol::ErrorCode;
 use andiron_protocol::kafka::protocol::StrBytes;
 use andiron_protocol::messages::describe_topic_partitions_response::{
@@ -9,12 +8,13 @@ use andiron_protocol::messages::describe_topic_partitions_response::{
 use andiron_protocol::messages::{
     BrokerId, DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse, TopicName,
 };
+use andiron_protocol::topic::is_internal;
 
 use super::metadata::{ids, offline};
 use super::{Call, Responder};
 use crate::authorize::{Operation, Resource, TOPIC_OPERATIONS, authorize};
 use crate::limits::DESCRIBE_PARTITIONS_MAX;
-use crate::topics::{MetadataCache};
+use crate::topics::MetadataCache;
 
 pub(super) fn handle(call: &Call<'_>, request: DescribeTopicPartitionsRequest, responder: Responder) {
     let snapshot = call.node.snapshot();

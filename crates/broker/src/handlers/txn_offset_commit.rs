@@ -3,18 +3,18 @@
 
 use std::sync::Arc;
 
-use andiron_protocol::topic::{OFFSETS_TOPIC};
 use andiron_coordinator::transactions::Producer;
 use andiron_coordinator::{Request, Response};
 use andiron_protocol::ErrorCode;
 use andiron_protocol::batch::NO_SEQUENCE;
 use andiron_protocol::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
+use andiron_protocol::topic::OFFSETS_TOPIC;
 
 use super::named::Order;
 use super::{Call, Responder};
 use crate::authorize::{Operation, Resource, authorize};
 use crate::groups::{self, CoordinatorResult};
-use crate::transactions::verify::{VerificationRequest, TransactionSupportedOperation, verify_partitions};
+use crate::transactions::verify::{TransactionSupportedOperation, VerificationRequest, verify_partitions};
 
 pub(super) fn handle(call: &Call<'_>, mut request: TxnOffsetCommitRequest, responder: Responder) {
     let mut order = Order::of(&request.topics);

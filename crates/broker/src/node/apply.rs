@@ -6,20 +6,20 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use andiron_protocol::topic::{OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
 use andiron_metadata::features::TRANSACTION_VERSION;
 use andiron_metadata::image::{self, Image, Topic};
 use andiron_protocol::Uuid;
+use andiron_protocol::topic::{OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
 use andiron_replication::partition::{Durability, Leadership, ReplicaState};
 use andiron_storage::{Log, LogConfig, LogDir, LogError, OpenLog, TopicPartition};
 
+use super::Node;
 use super::recovery::RecoveryProgress;
 use crate::events::LogEvent;
-use super::Node;
 use crate::groups;
 use crate::limits::log_threads;
-use crate::schema_check::SchemaCheck;
 use crate::partition::Partition;
+use crate::schema_check::SchemaCheck;
 use crate::topics::{MetadataCache, TopicEntry};
 use crate::transactions;
 
@@ -207,7 +207,8 @@ impl Node {
             }
         }
         let at_startup = self.snapshot.load().image.offset() < 0 && !missing.is_empty();
-        let progress = at_startup.then(|| RecoveryProgress::start(missing.len(), self.maintenance.lock().checkpoints.clean));
+        let progress =
+            at_startup.then(|| RecoveryProgress::start(missing.len(), self.maintenance.lock().checkpoints.clean));
         let open_one = |(name, id, config): &(TopicPartition, Uuid, LogConfig)| {
             let opened = self.open_partition(name, *id, config, now);
             if let Some(progress) = &progress {

@@ -7,13 +7,13 @@ use std::sync::atomic::Ordering;
 
 use andiron_storage::{DeletedFiles, LogDir, LogDirError, TopicPartition};
 
-use crate::sync::SyncedLog as _;
 use super::Node;
 use super::apply::Checkpoints;
 use super::metadata_log;
 use crate::config::BrokerConfig;
 use crate::limits::{DELETIONS_PER_ROUND_MAX, MOVE_RETRY_MS, OPEN_RETRY_MS, log_threads};
 use crate::partition::Partition;
+use crate::sync::SyncedLog as _;
 
 /// What housekeeping remembers.
 #[derive(Default)]
@@ -74,7 +74,9 @@ impl Node {
         }
         if recovery_points {
             // Partitions with `andiron.fsync=false`, and those whose newest records are durable only in the journal.
-            for partition in self.snapshot().partitions().filter(|partition| !self.config.fsync || partition.is_journaled()) {
+            for partition in
+                self.snapshot().partitions().filter(|partition| !self.config.fsync || partition.is_journaled())
+            {
                 partition.sync(&|| now);
             }
             self.write_recovery_points();
@@ -88,7 +90,8 @@ impl Node {
         self.snapshot_metadata(now);
         self.remove_deleted(now);
         let maintenance = self.maintenance.lock();
-        let checkpoints = maintenance.next_high_watermarks.min(maintenance.next_recovery_points).min(maintenance.next_log_starts);
+        let checkpoints =
+            maintenance.next_high_watermarks.min(maintenance.next_recovery_points).min(maintenance.next_log_starts);
         let mut next = maintenance.next_retention.min(checkpoints);
         if !maintenance.moves.is_empty() {
             next = next.min(now + MOVE_RETRY_MS);
@@ -288,8 +291,10 @@ impl Node {
         let threads = log_threads(partitions.len());
         let whole = std::thread::scope(|scope| {
             let failed = |some: &[&Arc<Partition>]| some.iter().filter(|partition| !close(partition, now)).count();
-            let workers: Vec<_> =
-                partitions.chunks(partitions.len().div_ceil(threads)).map(|some| scope.spawn(move || failed(some))).collect();
+            let workers: Vec<_> = partitions
+                .chunks(partitions.len().div_ceil(threads))
+                .map(|some| scope.spawn(move || failed(some)))
+                .collect();
             workers.into_iter().map(|worker| worker.join().unwrap_or(1)).sum::<usize>() == 0
         });
         self.write_recovery_points();

@@ -20,8 +20,8 @@ use andiron_storage::{AppendOrigin, Log, LogConfig, LogDir, OpenLog, TopicPartit
 
 use super::NodeError;
 use crate::config::BrokerConfig;
-use crate::machine_runtime::batch;
 use crate::limits::REPLAY_STEP_BYTES;
+use crate::machine_runtime::batch;
 use crate::partition::Partition;
 use crate::sync::SyncQueue;
 

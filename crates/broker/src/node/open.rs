@@ -21,16 +21,16 @@ use andiron_protocol::{ErrorCode, KafkaUuid, Uuid};
 use andiron_replication::machine::ReplicatedMachine;
 use andiron_storage::{AppendOrigin, Disk, LogDir, LogDirError, LogError, MetaProperties, TopicPartition};
 
+use super::Node;
 use super::apply::Checkpoints;
 use super::maintenance::Maintenance;
-use super::{Node};
 use crate::cleaner::Cleaners;
 use crate::config::BrokerConfig;
 use crate::connections::Connections;
 use crate::fetch_session::FetchSessions;
-use crate::machine_runtime::{MachineRuntime, ViewListener};
 use crate::journal::Journals;
 use crate::loggers::Loggers;
+use crate::machine_runtime::{MachineRuntime, ViewListener};
 use crate::node::metadata_log;
 use crate::purgatory::Purgatory;
 use crate::quotas::{Quotas, Windows};
@@ -146,8 +146,11 @@ impl Node {
         let mut maintenance = maintenance(&dirs, &metadata.partition.topic)?;
         maintenance.schedule(&config, metadata.snapshot_end, now);
         let cleaned = dirs.iter().map(|dir| dir.cleaner_offsets()).collect::<Result<Vec<_>, _>>()?;
-        let empty =
-            MetadataCache { image: Image::new(&identity.cluster_id), topics: Default::default(), by_id: Default::default() };
+        let empty = MetadataCache {
+            image: Image::new(&identity.cluster_id),
+            topics: Default::default(),
+            by_id: Default::default(),
+        };
         let seed = Uuid::new_v4().as_u128() as i32;
         let long = |key: &str| config.settings.long(key);
         let windows = Windows::new(long("quota.window.size.seconds"), long("quota.window.num"));
@@ -216,7 +219,8 @@ impl Node {
             return Err(error.into());
         }
         let cache = node.snapshot();
-node.journals.finish_recovery(|id, index| cache.topic_by_id(id).is_none_or(|topic| topic.partition(index).is_some()));
+        node.journals
+            .finish_recovery(|id, index| cache.topic_by_id(id).is_none_or(|topic| topic.partition(index).is_some()));
         Ok(node)
     }
 
@@ -265,7 +269,12 @@ node.journals.finish_recovery(|id, index| cache.topic_by_id(id).is_none_or(|topi
     }
 
     /// Asks the controller, syncs its log on this thread, and has the answer.
-    pub(super) fn submit_and_wait(&self, what: &'static str, now: i64, request: Request) -> Result<Response, NodeError> {
+    pub(super) fn submit_and_wait(
+        &self,
+        what: &'static str,
+        now: i64,
+        request: Request,
+    ) -> Result<Response, NodeError> {
         let place = Arc::new(Mutex::new(None));
         let answer = Arc::clone(&place);
         self.submit_to_controller(now, request, Box::new(move |answered| *answer.lock() = Some(answered)));

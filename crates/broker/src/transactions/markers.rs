@@ -6,12 +6,12 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use andiron_protocol::topic::{OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
 use andiron_coordinator::transactions::effects::TopicPartition;
 use andiron_coordinator::transactions::{Call as TransactionCall, Markers, Request, Response};
 use andiron_coordinator::{Call as GroupCall, EndOfTransaction, Request as GroupRequest, RequestContext};
 use andiron_metadata::features::TRANSACTION_VERSION;
 use andiron_protocol::batch::{BatchBuilder, BatchOptions, ControlType, EndTxnMarker, control_key};
+use andiron_protocol::topic::{OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
 use andiron_protocol::{ErrorCode, Uuid};
 use andiron_storage::{AppendOrigin, TransactionProof};
 
@@ -20,8 +20,8 @@ use crate::gather::Gather;
 use crate::groups;
 use crate::limits::MARKER_RETRY_MS;
 use crate::node::Node;
-use crate::purgatory::DelayedOperation;
 use crate::partition::{CommitListener, PendingAppend};
+use crate::purgatory::DelayedOperation;
 
 /// What a marker says.
 #[derive(Debug, Clone, Copy)]
@@ -62,7 +62,7 @@ fn end_in_group_coordinator(
     let context = RequestContext { api_version: 0, client_id: "".into(), client_host: "".into(), random: Uuid::nil() };
     let call = GroupCall { context, request: GroupRequest::EndOfTransaction(marker.end) };
     let proof = TransactionProof::Marker(marker.transaction_version);
-    let answered = move |answer: groups::Asked| written(answer.err().unwrap_or(ErrorCode::None));
+    let answered = move |answer: groups::CoordinatorResult| written(answer.err().unwrap_or(ErrorCode::None));
     groups::submit_in_transaction(node, partition, now, call, proof, Box::new(answered));
 }
 
@@ -200,7 +200,12 @@ impl TransactionCompletion {
             }
         };
         let transaction_version = node.snapshot().image.feature(TRANSACTION_VERSION);
-        coordinator.submit(node.now(), TransactionCall { transaction_version, request }, TransactionProof::None, Box::new(answered));
+        coordinator.submit(
+            node.now(),
+            TransactionCall { transaction_version, request },
+            TransactionProof::None,
+            Box::new(answered),
+        );
         node.alarm_before(coordinator.next_deadline());
     }
 

@@ -67,7 +67,11 @@ pub(crate) type VerificationResults = Vec<Result<TransactionProof, ErrorCode>>;
 
 /// Verifies the partitions in which the transaction is not yet ongoing. Calls `then` at once, or when the coordinator
 /// has responded.
-pub(crate) fn verify_partitions(verification: VerificationRequest, targets: Vec<PartitionSequence>, then: impl FnOnce(VerificationResults) + Send + 'static) {
+pub(crate) fn verify_partitions(
+    verification: VerificationRequest,
+    targets: Vec<PartitionSequence>,
+    then: impl FnOnce(VerificationResults) + Send + 'static,
+) {
     // Transaction verification is disabled and the client adds partitions itself: nothing to check.
     if !verification.support.epoch_bump() && !verification.node.verifies_transactions() {
         return then(targets.iter().map(|_| Ok(TransactionProof::None)).collect());
@@ -107,7 +111,11 @@ impl Verification {
         verify_with_coordinator(&verification, names, move |answer| self.on_response(guards, answer));
     }
 
-    fn on_response(mut self, guards: Vec<(usize, VerificationGuard)>, answer: Result<BTreeSet<TopicPartition>, ErrorCode>) {
+    fn on_response(
+        mut self,
+        guards: Vec<(usize, VerificationGuard)>,
+        answer: Result<BTreeSet<TopicPartition>, ErrorCode>,
+    ) {
         for (slot, guard) in guards {
             let Some(targets) = self.targets.get(slot) else { continue };
             match self.verification.support.check_response(&answer, &name(targets)) {
@@ -137,7 +145,11 @@ fn name((partition, _): &PartitionSequence) -> TopicPartition {
 
 impl TransactionSupportedOperation {
     /// Whether the partition is in the transaction, by what the coordinator said: the partitions that are not, or an error.
-    fn check_response(self, answer: &Result<BTreeSet<TopicPartition>, ErrorCode>, partition: &TopicPartition) -> Result<(), ErrorCode> {
+    fn check_response(
+        self,
+        answer: &Result<BTreeSet<TopicPartition>, ErrorCode>,
+        partition: &TopicPartition,
+    ) -> Result<(), ErrorCode> {
         match answer {
             Ok(missing) if !missing.contains(partition) => Ok(()),
             Ok(_) if self == TransactionSupportedOperation::DefaultError => Err(ErrorCode::InvalidTxnState),

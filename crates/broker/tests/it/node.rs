@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, channel};
 
 use andiron_broker::config::BrokerConfig;
-use andiron_broker::{ResponseFrame, ListenerType, Node, FramePart, RealDisk, Reply, Session};
+use andiron_broker::{FramePart, ListenerType, Node, RealDisk, Reply, ResponseFrame, Session};
 use andiron_protocol::kafka::protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes};
 use andiron_protocol::messages::metadata_request::MetadataRequestTopic;
 use andiron_protocol::messages::{MetadataRequest, MetadataResponse, RequestHeader, TopicName};

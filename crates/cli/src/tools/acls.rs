@@ -8,7 +8,7 @@ use andiron_client::Admin;
 use andiron_client::admin::{Acl, AclFilter};
 use serde_json::json;
 
-use super::failure::{ToolExit, JavaException};
+use super::failure::{JavaException, ToolExit};
 use super::options::{ParsedArgs, ToolSpec, flag, maybe_value, value};
 use super::print::{Rows, say};
 use super::session::{admin, block_on, load_properties, with};
@@ -19,7 +19,11 @@ pub(super) const SPEC: ToolSpec = ToolSpec {
     about: "This tool helps to manage acls on kafka.",
     json: true,
     flags: &[
-        value("bootstrap-server", "host:port,...", "Brokers to connect to. This or --bootstrap-controller is required."),
+        value(
+            "bootstrap-server",
+            "host:port,...",
+            "Brokers to connect to. This or --bootstrap-controller is required.",
+        ),
         value("bootstrap-controller", "host:port,...", "Controllers to connect to."),
         maybe_value("command-config", "file", "Properties for the admin client."),
         flag("add", "Add ACLs."),
@@ -30,17 +34,17 @@ pub(super) const SPEC: ToolSpec = ToolSpec {
         flag("cluster", "The cluster itself."),
         value("transactional-id", "id", "A transactional id; * for all."),
         value("delegation-token", "token", "A delegation token; * for all."),
-        value("user-principal", "principal", "A user as the resource, for creating or describing its delegation tokens."),
+        value(
+            "user-principal",
+            "principal",
+            "A user as the resource, for creating or describing its delegation tokens.",
+        ),
         value(
             "resource-pattern-type",
             "type",
             "literal (if not given) or prefixed; to list or remove, also any, or match for all that apply to a name.",
         ),
-        value(
-            "operation",
-            "operation",
-            "Operation to allow or deny: Read, Write, Create, ... (default: All).",
-        ),
+        value("operation", "operation", "Operation to allow or deny: Read, Write, Create, ... (default: All)."),
         value("allow-principal", "type:name", "Principal to allow, such as User:alice; User:* matches all users."),
         value("deny-principal", "type:name", "Principal to deny; takes precedence over allow entries."),
         value("allow-host", "host", "Host from which --allow-principal has access (default: *)."),

@@ -205,8 +205,12 @@ struct ParseState<'a> {
 impl Parser {
     /// Reads a command line.
     pub(crate) fn parse(&self, words: &[String]) -> Result<Arguments, ParseExit> {
-        let mut reading =
-            ParseState { words: words.iter().peekable(), only_words: false, found: Arguments::default(), missing: None };
+        let mut reading = ParseState {
+            words: words.iter().peekable(),
+            only_words: false,
+            found: Arguments::default(),
+            missing: None,
+        };
         let args = self.common(self.args);
         let rest = reading.read(&args, self, None)?;
         if let Some(word) = rest {

@@ -6,7 +6,7 @@ use andiron_client::Admin;
 use andiron_client::admin::NodeVersions;
 use serde_json::json;
 
-use super::failure::{ToolExit, JavaException};
+use super::failure::{JavaException, ToolExit};
 use super::options::{ParsedArgs, ToolSpec, value};
 use super::print::{Rows, say};
 use super::session::{admin_of, block_on};
@@ -130,7 +130,8 @@ fn prepare(args: &[String]) -> Result<(ParsedArgs, Admin), ToolExit> {
     SPEC.begin(&given)?;
     given.require(&["bootstrap-server"])?;
     // The original has a client of its own for this, whose addresses are checked without a wrapping.
-    let admin = admin_of(&given).map_err(|thrown| thrown.cause.map_or_else(|| JavaException::illegal(""), |cause| *cause))?;
+    let admin =
+        admin_of(&given).map_err(|thrown| thrown.cause.map_or_else(|| JavaException::illegal(""), |cause| *cause))?;
     Ok((given, admin))
 }
 

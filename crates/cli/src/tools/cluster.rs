@@ -3,8 +3,8 @@
 use andiron_client::{Admin, AdminError};
 use serde_json::json;
 
-use super::arguments::{Arg, Arguments, Command, Kind, Parser, ParseExit, arg, switch};
-use super::failure::{ToolExit, JavaException};
+use super::arguments::{Arg, Arguments, Command, Kind, ParseExit, Parser, arg, switch};
+use super::failure::{JavaException, ToolExit};
 use super::print::{Rows, pad, print_json, say};
 use super::session::{admin, block_on, bootstrap_of, load_properties};
 

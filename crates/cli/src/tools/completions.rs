@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use clap::{Args, ValueEnum};
 
 use super::options::Arity;
-use super::{TOOLS, Tool, Syntax};
+use super::{Syntax, TOOLS, Tool};
 
 /// Print a script that completes the tools and their options: source it in your shell
 #[derive(Debug, Args)]

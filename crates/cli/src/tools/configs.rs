@@ -6,7 +6,7 @@ mod describe;
 use andiron_client::Admin;
 use andiron_client::admin::{ConfigKind, QuotaMatch};
 
-use super::failure::{ILLEGAL_ARGUMENT, ToolExit, JavaException};
+use super::failure::{ILLEGAL_ARGUMENT, JavaException, ToolExit};
 use super::options::{ParsedArgs, ToolSpec, flag, value};
 use super::print::complain;
 use super::session::{admin, block_on, bootstrap, command_config};

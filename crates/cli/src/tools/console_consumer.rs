@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use andiron_client::{Consumer, ConsumerRecord, TopicPartition};
 
 use super::consuming::{close, consumer};
-use super::failure::{ToolExit, JavaException};
+use super::failure::{JavaException, ToolExit};
 use super::options::{ParsedArgs, ToolSpec, flag, value};
 use super::pairs::{key_values, merge};
 use super::print::{complain, log_error, say};

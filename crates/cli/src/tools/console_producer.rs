@@ -8,7 +8,7 @@ use std::io::{IsTerminal as _, Write as _};
 use andiron_client::producer::Header;
 use andiron_client::{ProduceError, ProducerRecord, RecordMetadata};
 
-use super::failure::{ToolExit, JavaException};
+use super::failure::{JavaException, ToolExit};
 use super::lines;
 use super::options::{ParsedArgs, ToolSpec, flag, maybe_value, value};
 use super::pairs::{key_values, merge};
@@ -180,7 +180,8 @@ async fn produce(settings: Settings) -> Result<(), JavaException> {
     let mut in_flight = InFlight::default();
     let mut outcome = Ok(());
     while let Some(line) = lines.recv().await {
-        let line = line.map_err(|error| JavaException::new("org.apache.kafka.common.KafkaException", error.to_string()));
+        let line =
+            line.map_err(|error| JavaException::new("org.apache.kafka.common.KafkaException", error.to_string()));
         let line = match line.and_then(|line| reader.read(&line)) {
             Ok(line) => line,
             Err(thrown) => {

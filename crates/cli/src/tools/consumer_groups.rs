@@ -15,7 +15,7 @@ use andiron_protocol::error::ErrorCode;
 use serde_json::json;
 
 use super::exceptions;
-use super::failure::{ILLEGAL_ARGUMENT, ToolExit, JavaException};
+use super::failure::{ILLEGAL_ARGUMENT, JavaException, ToolExit};
 use super::java::{hash_order, in_hash_order, string_hash};
 use super::options::{ParsedArgs, ToolSpec, flag, maybe_value, value};
 use super::print::{Rows, complain, pad, say, write};
@@ -206,7 +206,8 @@ fn words(text: Option<&str>) -> Vec<String> {
 fn states(given: &ParsedArgs) -> Result<Vec<String>, JavaException> {
     let Some(text) = given.one("state")?.filter(|text| !text.is_empty()) else { return Ok(Vec::new()) };
     let known = |word: &String| STATES.iter().find(|state| state.eq_ignore_ascii_case(word)).map(|s| (*s).to_owned());
-    let wrong = || JavaException::illegal(format!("Invalid state list '{text}'. Valid states are: {}", STATES.join(", ")));
+    let wrong =
+        || JavaException::illegal(format!("Invalid state list '{text}'. Valid states are: {}", STATES.join(", ")));
     words(Some(text)).iter().map(|word| known(word).ok_or_else(wrong)).collect()
 }
 

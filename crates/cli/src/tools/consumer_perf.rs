@@ -8,7 +8,7 @@ use andiron_client::{Consumer, RebalanceListener, TopicPartition};
 
 use super::clock::now_ms;
 use super::consuming::{close, consumer};
-use super::failure::{ToolExit, JavaException};
+use super::failure::{JavaException, ToolExit};
 use super::java_format::fixed;
 use super::options::{ParsedArgs, ToolSpec, flag, maybe_value, value};
 use super::pairs::key_values;
@@ -48,8 +48,8 @@ pub(super) const SPEC: ToolSpec = ToolSpec {
 
 /// Runs the tool: the exit code.
 pub(super) fn run(args: &[String]) -> u8 {
-    let done =
-        prepare(args).and_then(|given| block_on_threads(measure(&given)).and_then(|done| done).map_err(ToolExit::Exception));
+    let done = prepare(args)
+        .and_then(|given| block_on_threads(measure(&given)).and_then(|done| done).map_err(ToolExit::Exception));
     match done {
         Ok(()) => 0,
         Err(ToolExit::Exit(code)) => code,

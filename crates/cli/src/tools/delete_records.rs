@@ -3,7 +3,7 @@
 use andiron_client::{Admin, TopicPartition};
 use serde_json::{Value, json};
 
-use super::failure::{ToolExit, JavaException};
+use super::failure::{JavaException, ToolExit};
 use super::java::{hash_order, partition_hash};
 use super::options::{ParsedArgs, ToolSpec, value};
 use super::print::{Rows, say};

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 
 use andiron_storage::inspect;
 
-use super::failure::{ToolExit, JavaException};
+use super::failure::{JavaException, ToolExit};
 use super::options::{ParsedArgs, ToolSpec, flag, maybe_value, value};
 use decoder::{Decoder, Plain};
 use findings::Findings;

@@ -11,7 +11,7 @@ use bytes::Bytes;
 
 use super::clock::now_ms;
 use super::consuming::{close, consumer};
-use super::failure::{ToolExit, JavaException};
+use super::failure::{JavaException, ToolExit};
 use super::java_format::fixed;
 use super::java_random::JavaRandom;
 use super::options::{ParsedArgs, ToolSpec, maybe_value, value};
@@ -49,7 +49,8 @@ pub(super) fn run(args: &[String]) -> u8 {
             return 1;
         }
     };
-    let done = prepare(&args).and_then(|asked| block_on(measure(&asked)).and_then(|done| done).map_err(ToolExit::Exception));
+    let done =
+        prepare(&args).and_then(|asked| block_on(measure(&asked)).and_then(|done| done).map_err(ToolExit::Exception));
     match done {
         Ok(()) => 0,
         Err(ToolExit::Exit(code)) => code,
@@ -241,7 +242,10 @@ async fn there_and_back(
         ..ProducerRecord::default()
     };
     let delivery = producer.send(&record).await?;
-    delivery.wait().await.map_err(|error| JavaException::from(error).within("java.util.concurrent.ExecutionException"))?;
+    delivery
+        .wait()
+        .await
+        .map_err(|error| JavaException::from(error).within("java.util.concurrent.ExecutionException"))?;
     Ok(consumer.poll(POLL).await?.into_iter().collect())
 }
 

@@ -133,7 +133,9 @@ impl From<(ErrorCode, String)> for JavaException {
 impl From<AdminError> for JavaException {
     fn from(error: AdminError) -> JavaException {
         match error {
-            AdminError::Refused { code, detail } => JavaException::of(code, detail.strip_prefix(": ").unwrap_or(&detail)),
+            AdminError::Refused { code, detail } => {
+                JavaException::of(code, detail.strip_prefix(": ").unwrap_or(&detail))
+            }
             AdminError::Metadata(error) => error.into(),
             AdminError::TimedOut { call, .. } => {
                 JavaException::new(TIMEOUT, format!("Timed out waiting for a node assignment. Call: {call}"))

@@ -6,8 +6,8 @@ use andiron_client::Admin;
 use andiron_client::admin::FeatureUpdate;
 use serde_json::json;
 
-use super::arguments::{Arg, Arguments, Command, Kind, Parser, Arity, ParseExit, arg, switch};
-use super::failure::{ToolExit, JavaException};
+use super::arguments::{Arg, Arguments, Arity, Command, Kind, ParseExit, Parser, arg, switch};
+use super::failure::{JavaException, ToolExit};
 use super::print::{Rows, complain, pad, say};
 use super::session::{admin, block_on, bootstrap_of, load_properties};
 
@@ -67,7 +67,11 @@ pub(super) const PARSER: Parser = Parser {
         },
         Command { name: "disable", about: "Disable features (level 0).", args: &[FEATURE, UNSAFE, DRY_RUN] },
         Command { name: "version-mapping", about: "Show the levels that belong to a release.", args: &[RELEASE] },
-        Command { name: "feature-dependencies", about: "Show the dependencies of a feature level.", args: &[FEATURE.required()] },
+        Command {
+            name: "feature-dependencies",
+            about: "Show the dependencies of a feature level.",
+            args: &[FEATURE.required()],
+        },
     ],
     json: true,
 };
@@ -163,9 +167,10 @@ fn put(updates: &mut Updates, feature: &str, level: i16, upgrade_type: i8) -> Re
     let update = FeatureUpdate { feature: feature.to_owned(), level, upgrade_type };
     match updates.insert(feature.to_owned(), update) {
         None => Ok(()),
-        Some(_) => {
-            Err(JavaException::new("java.lang.RuntimeException", format!("Feature {feature} was specified more than once.")))
-        }
+        Some(_) => Err(JavaException::new(
+            "java.lang.RuntimeException",
+            format!("Feature {feature} was specified more than once."),
+        )),
     }
 }
 

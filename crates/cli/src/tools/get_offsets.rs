@@ -2,15 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use andiron_protocol::topic::{is_internal};
 use andiron_client::{Admin, Isolation, ListOffsetsError, OffsetSpec, TopicPartition};
+use andiron_protocol::topic::is_internal;
 use serde_json::json;
 
-use super::failure::{ToolExit, JavaException};
+use super::failure::{JavaException, ToolExit};
 use super::options::{ParsedArgs, ToolSpec, flag, value};
 use super::print::{Rows, complain, say};
 use super::session::{admin, block_on, command_config, valid_servers, with};
-use super::topic_filter::{TopicFilter};
+use super::topic_filter::TopicFilter;
 
 /// An exception whose trace is not shown.
 const TERSE: &str = "org.apache.kafka.tools.TerseException";

@@ -4,7 +4,7 @@ use andiron_client::Admin;
 use andiron_client::admin::GroupListing;
 use serde_json::json;
 
-use super::failure::{ToolExit, JavaException};
+use super::failure::{JavaException, ToolExit};
 use super::options::{ParsedArgs, ToolSpec, flag, value};
 use super::print::{Rows, log_error, pad, say};
 use super::session::{admin_of, block_on};

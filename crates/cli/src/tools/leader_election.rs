@@ -5,7 +5,7 @@ use andiron_client::{Admin, AdminError, TopicPartition};
 use andiron_protocol::error::ErrorCode;
 use serde_json::{Value, json};
 
-use super::failure::{ToolExit, JavaException};
+use super::failure::{JavaException, ToolExit};
 use super::java::{hash_order, partition_hash};
 use super::options::{ParsedArgs, ToolSpec, flag, value};
 use super::print::{Rows, say};

@@ -6,7 +6,7 @@ use andiron_client::Admin;
 use andiron_client::admin::{LogDir, ReplicaInfo};
 use serde_json::{Value, json};
 
-use super::failure::{ToolExit, JavaException};
+use super::failure::{JavaException, ToolExit};
 use super::java::{hash_order, in_hash_order, partition_hash, string_hash};
 use super::options::{ParsedArgs, ToolSpec, flag, value};
 use super::print::{complain, say};

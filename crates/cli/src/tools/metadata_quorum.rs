@@ -6,8 +6,8 @@ use andiron_protocol::KafkaUuid as _;
 use andiron_protocol::Uuid;
 use serde_json::{Value, json};
 
-use super::arguments::{Arguments, Command, Kind, Parser, ParseExit, arg, switch};
-use super::failure::{ToolExit, JavaException};
+use super::arguments::{Arguments, Command, Kind, ParseExit, Parser, arg, switch};
+use super::failure::{JavaException, ToolExit};
 use super::print::{Rows, complain, print_json, say, tab_table};
 use super::session::{admin, block_on, bootstrap_of, load_properties};
 
@@ -253,7 +253,8 @@ async fn remove(read: &Arguments, admin: &Admin) -> Result<(), ToolExit> {
         .map_err(|thrown| terse(format!("Failed to parse --controller-directory-id: {}", thrown.text())))?;
     let dry = read.has("--dry-run");
     if !dry {
-        let outcome = admin.remove_voter(id, directory).await.map_err(|error| JavaException::from(error).in_execution())?;
+        let outcome =
+            admin.remove_voter(id, directory).await.map_err(|error| JavaException::from(error).in_execution())?;
         outcome.map_err(|refusal| JavaException::from(refusal).in_execution())?;
     }
     let what = if dry { "DRY RUN of removing " } else { "Removed " };

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use super::failure::{ToolExit, JavaException};
+use super::failure::{JavaException, ToolExit};
 
 /// Whether an option has a value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -332,11 +332,6 @@ impl ParsedArgs {
 
     /// The value as Java's `Long`.
     pub(crate) fn long(&self, name: &str) -> Result<Option<i64>, JavaException> {
-        self.number(name)
-    }
-
-    /// The value as Java's `Double`.
-    pub(crate) fn double(&self, name: &str) -> Result<Option<f64>, JavaException> {
         self.number(name)
     }
 

@@ -1,6 +1,6 @@
 //! Kafka's tools by what they are for: the list below `andiron --help`, and the help of one of them.
 
-use super::{TOOLS, Syntax};
+use super::{Syntax, TOOLS};
 
 /// The tools in groups, each with what it does in a few words.
 const GROUPS: &[(&str, &[(&str, &str)])] = &[

@@ -4,7 +4,7 @@ mod stats;
 
 use andiron_client::{ProduceError, ProducerRecord};
 
-use super::arguments::{Arguments, Kind, Parser, Arity, ParseExit, arg, switch};
+use super::arguments::{Arguments, Arity, Kind, ParseExit, Parser, arg, switch};
 use super::clock::now_ms;
 use super::failure::JavaException;
 use super::print::say;
@@ -29,7 +29,9 @@ pub(super) const PARSER: Parser = Parser {
         arg(&["--payload-file"], "A file from which payloads are picked at random.").group("payload"),
         switch(&["--payload-monotonic"], "Use increasing integers as payloads.").group("payload"),
         arg(&["--payload-delimiter"], "Delimiter between records in the payload file (default: newline)."),
-        arg(&["--throughput"], "Approximate limit in records per second; -1 for no limit.").required().kind(Kind::Double),
+        arg(&["--throughput"], "Approximate limit in records per second; -1 for no limit.")
+            .required()
+            .kind(Kind::Double),
         arg(&["--producer-props"], "Deprecated: --command-property.").takes(Arity::Many),
         arg(&["--command-property"], "Properties of the producer, name=value.").takes(Arity::Many),
         arg(&["--producer.config"], "Deprecated: --command-config."),
@@ -37,7 +39,8 @@ pub(super) const PARSER: Parser = Parser {
         switch(&["--print-metrics"], "Accepted; there are no metrics to print."),
         arg(&["--transactional-id"], "Write in transactions under this id."),
         arg(&["--transaction-duration-ms"], "How long a transaction takes at most (3000).").kind(Kind::Long),
-        arg(&["--warmup-records"], "Number of initial records to exclude from the steady-state statistics.").kind(Kind::Long),
+        arg(&["--warmup-records"], "Number of initial records to exclude from the steady-state statistics.")
+            .kind(Kind::Long),
         arg(&["--reporting-interval"], "Milliseconds between reports (default: 5000).").kind(Kind::Long),
     ],
     required_groups: &["payload"],

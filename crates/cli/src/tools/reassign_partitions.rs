@@ -14,7 +14,7 @@ use andiron_client::{Admin, TopicPartition};
 use andiron_protocol::error::ErrorCode;
 use serde_json::json;
 
-use super::failure::{ToolExit, JavaException};
+use super::failure::{JavaException, ToolExit};
 use super::java::{hash_order, in_hash_order, partition_hash};
 use super::java_random::JavaRandom;
 use super::options::{ParsedArgs, ToolSpec, flag, maybe_value, value};
@@ -59,8 +59,16 @@ pub(super) const SPEC: ToolSpec = ToolSpec {
         ),
         value("broker-list", "id,...", "The brokers that get the replicas, for --generate."),
         flag("disable-rack-aware", "Place replicas without regard to racks."),
-        value("throttle", "bytes a second", "Limit for moves between brokers in bytes per second; --verify removes it."),
-        value("replica-alter-log-dirs-throttle", "bytes a second", "Limit for moves between log directories in bytes per second."),
+        value(
+            "throttle",
+            "bytes a second",
+            "Limit for moves between brokers in bytes per second; --verify removes it.",
+        ),
+        value(
+            "replica-alter-log-dirs-throttle",
+            "bytes a second",
+            "Limit for moves between log directories in bytes per second.",
+        ),
         value("timeout", "ms", "Time to wait for log directory moves to start (default: 10000)."),
         flag("additional", "Execute in addition to active reassignments, or change their throttle."),
         flag("preserve-throttles", "Leave throttles as they are."),
@@ -143,7 +151,11 @@ fn prepare(args: &[String]) -> Result<ParsedArgs, ToolExit> {
         return Err(ToolExit::Usage(format!("Command must include exactly one action: {actions}")));
     };
     match given.count(&["bootstrap-server", "bootstrap-controller"]) {
-        0 => return Err(ToolExit::Usage("Please specify either --bootstrap-server or --bootstrap-controller".to_owned())),
+        0 => {
+            return Err(ToolExit::Usage(
+                "Please specify either --bootstrap-server or --bootstrap-controller".to_owned(),
+            ));
+        }
         1 => {}
         _ => {
             let complaint = "Please don't specify both --bootstrap-server and --bootstrap-controller";

@@ -70,7 +70,9 @@ impl From<TransactionError> for JavaException {
 impl From<ProduceError> for JavaException {
     fn from(error: ProduceError) -> JavaException {
         match &error {
-            ProduceError::Refused { code, detail, .. } => JavaException::of(*code, detail.trim_start_matches([':', ' '])),
+            ProduceError::Refused { code, detail, .. } => {
+                JavaException::of(*code, detail.trim_start_matches([':', ' ']))
+            }
             ProduceError::Expired { .. } => JavaException::new(TIMEOUT, error.to_string()),
             ProduceError::Transport { .. } => {
                 JavaException::new("org.apache.kafka.common.errors.NetworkException", error.to_string())

@@ -59,7 +59,8 @@ pub(super) fn run(args: &[String]) -> u8 {
 
 fn serve(file: &str, given: &ParsedArgs) -> anyhow::Result<u8> {
     let log_format = match given.all("log-format").last() {
-        Some(name) => clap::ValueEnum::from_str(name, false).map_err(|_| anyhow::anyhow!("--log-format {name}: expected text or json"))?,
+        Some(name) => clap::ValueEnum::from_str(name, false)
+            .map_err(|_| anyhow::anyhow!("--log-format {name}: expected text or json"))?,
         None => crate::logging::Format::Text,
     };
     let serve = crate::serve::Serve { file: Some(file.into()), overrides: given.all("override").to_vec(), log_format };
@@ -88,8 +89,8 @@ fn start_in_background(file: &str, given: &ParsedArgs) -> anyhow::Result<u8> {
         command.args(["--override", pair]);
     }
     for format in given.all("log-format") {
- command.args(["--log-format", format]);
-}
+        command.args(["--log-format", format]);
+    }
     // In a process group of its own, so that Ctrl-C at this terminal is not for it.
     command.process_group(0).env(STARTED_BY, std::process::id().to_string());
     let mut server = command.stdin(to_starter).stderr(printed.try_clone()?).stdout(printed).spawn()?;

@@ -3,7 +3,7 @@
 use andiron_client::{Admin, Client, ClientConfig, ConfigError};
 use andiron_metadata::config::text;
 
-use super::failure::{ToolExit, JavaException};
+use super::failure::{JavaException, ToolExit};
 use super::options::ParsedArgs;
 
 /// Runs a tool's asynchronous part on this thread.
@@ -20,8 +20,9 @@ pub(crate) fn load_properties(file: &str) -> Result<Vec<(String, String)>, JavaE
 
 /// `Utils.readFileAsString`.
 pub(crate) fn read_file(file: &str) -> Result<String, JavaException> {
-    let text =
-        |bytes: Vec<u8>| text::decode(&bytes).map_err(|error| JavaException::new("java.io.IOException", error.to_string()));
+    let text = |bytes: Vec<u8>| {
+        text::decode(&bytes).map_err(|error| JavaException::new("java.io.IOException", error.to_string()))
+    };
     match bytes(file).and_then(text) {
         Ok(text) => Ok(text),
         Err(cause) => Err(JavaException {
@@ -76,7 +77,10 @@ pub(crate) fn admin_of(given: &ParsedArgs) -> Result<Admin, JavaException> {
 }
 
 /// `CommandLineUtils.initializeBootstrapProperties`: the addresses of brokers or of controllers, not of both.
-pub(crate) fn bootstrap(given: &ParsedArgs, properties: Vec<(String, String)>) -> Result<Vec<(String, String)>, ToolExit> {
+pub(crate) fn bootstrap(
+    given: &ParsedArgs,
+    properties: Vec<(String, String)>,
+) -> Result<Vec<(String, String)>, ToolExit> {
     let (server, controller) = (given.one("bootstrap-server")?, given.one("bootstrap-controller")?);
     bootstrap_of(properties, server, controller).map_err(ToolExit::Usage)
 }

@@ -11,11 +11,11 @@ use andiron_metadata::features::METADATA_VERSION;
 use andiron_metadata::features::versions::{FEATURES, LATEST_PRODUCTION, Levels, MetadataVersion};
 use andiron_protocol::KafkaUuid as _;
 
-use super::arguments::{Arg, Arguments, Command, Parser, Arity, ParseExit, arg, switch};
+use super::arguments::{Arg, Arguments, Arity, Command, ParseExit, Parser, arg, switch};
 use super::failure::JavaException;
 use super::print::{complain, say};
 use super::session::load_properties;
-use format::{FormatError, Format, unknown_release};
+use format::{Format, FormatError, unknown_release};
 
 const CONFIG: Arg = arg(&["--config", "-c"], "The properties file of the server.").required();
 const RELEASE: Arg = arg(&["--release-version", "-r"], "The release, from 3.3-IV3 on; 4.3-IV0 if not given.");
@@ -42,18 +42,15 @@ pub(super) const PARSER: Parser = Parser {
                 switch(&["--ignore-formatted", "-g"], "Skip directories that are already formatted."),
                 RELEASE,
                 FEATURE,
-                switch(&["--standalone", "-s"], "Initialize a quorum with this controller as its only voter.").group("quorum"),
+                switch(&["--standalone", "-s"], "Initialize a quorum with this controller as its only voter.")
+                    .group("quorum"),
                 switch(&["--no-initial-controllers", "-N"], "Format without voters, to join an existing quorum.")
                     .group("quorum"),
                 arg(&["--initial-controllers", "-I"], "The voters: id@host:port:directory,...").group("quorum"),
             ],
             about: "Format the log directories of this node.",
         },
-        Command {
-            name: "version-mapping",
-            args: &[RELEASE],
-            about: "Show the default feature levels of a release.",
-        },
+        Command { name: "version-mapping", args: &[RELEASE], about: "Show the default feature levels of a release." },
         Command {
             name: "feature-dependencies",
             args: &[FEATURE.required()],

@@ -22,4 +22,3 @@ impl TopicFilter {
         self.regex.is_match(topic).unwrap_or(false)
     }
 }
-

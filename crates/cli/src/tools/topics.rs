@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use andiron_protocol::topic::{is_internal};
 use andiron_client::admin::{
     ConfigEntry, ConfigKind, ConfigResource, NewPartitions, NewTopic, PartitionDescription, Reassignment,
     TopicDescription,
@@ -11,14 +10,15 @@ use andiron_client::{Admin, AdminError, TopicPartition};
 use andiron_protocol::KafkaUuid as _;
 use andiron_protocol::Uuid;
 use andiron_protocol::error::ErrorCode;
+use andiron_protocol::topic::is_internal;
 use serde_json::json;
 
-use super::failure::{ToolExit, JavaException};
+use super::failure::{JavaException, ToolExit};
 use super::java_base64::{Alphabet, decode};
 use super::options::{ParsedArgs, ToolSpec, flag, value};
 use super::print::{Rows, complain, log_error, say};
 use super::session::{admin_of, block_on};
-use super::topic_filter::{TopicFilter};
+use super::topic_filter::TopicFilter;
 
 const LOGGER: &str = "org.apache.kafka.tools.TopicCommand";
 /// Partitions asked for at once when nothing else is said.
@@ -170,8 +170,9 @@ fn assignment(text: &str) -> Result<Vec<Vec<i32>>, JavaException> {
     for (partition, list) in text.split(',').enumerate() {
         let number = |id: &str| {
             let id = id.trim();
-            id.parse::<i32>()
-                .map_err(|_| JavaException::new("java.lang.NumberFormatException", format!("For input string: \"{id}\"")))
+            id.parse::<i32>().map_err(|_| {
+                JavaException::new("java.lang.NumberFormatException", format!("For input string: \"{id}\""))
+            })
         };
         let brokers = list.split(':').map(number).collect::<Result<Vec<i32>, JavaException>>()?;
         let mut seen = BTreeSet::new();
@@ -227,7 +228,9 @@ async fn create(given: &ParsedArgs, admin: &Admin) -> Result<(), ToolExit> {
     let replication_factor = match factor.map(i16::try_from) {
         None => None,
         Some(Ok(factor)) if factor >= 1 => Some(factor),
-        Some(_) => return Err(JavaException::illegal("The replication factor must be between 1 and 32767 inclusive").into()),
+        Some(_) => {
+            return Err(JavaException::illegal("The replication factor must be between 1 and 32767 inclusive").into());
+        }
     };
     if partitions.is_some_and(|partitions| partitions < 1) {
         return Err(JavaException::illegal("The partitions must be greater than 0").into());
@@ -237,9 +240,11 @@ async fn create(given: &ParsedArgs, admin: &Admin) -> Result<(), ToolExit> {
         match outcome.result {
             Err((ErrorCode::TopicAlreadyExists, _)) if given.has("if-not-exists") => return Ok(()),
             Err((ErrorCode::TopicAlreadyExists, words)) if words.is_empty() => {
-                return Err(
-                    JavaException::of(ErrorCode::TopicAlreadyExists, &format!("Topic '{name}' already exists.")).into()
-                );
+                return Err(JavaException::of(
+                    ErrorCode::TopicAlreadyExists,
+                    &format!("Topic '{name}' already exists."),
+                )
+                .into());
             }
             result => result?,
         }
@@ -418,7 +423,8 @@ async fn describe(given: &ParsedArgs, admin: &Admin) -> Result<(), ToolExit> {
         let min_isr = configs.iter().find(|config| config.name == "min.insync.replicas");
         let min_isr = min_isr.and_then(|config| config.value.as_deref()?.parse().ok()).unwrap_or(1);
         let show_head = wanted.all() && (!given.has("topics-with-overrides") || !own.is_empty());
-        let status = topic.partitions.iter().map(|partition| PartitionStatus { partition, moving: of(partition), min_isr });
+        let status =
+            topic.partitions.iter().map(|partition| PartitionStatus { partition, moving: of(partition), min_isr });
         let shown: Vec<PartitionStatus<'_>> = if given.has("topics-with-overrides") {
             Vec::new()
         } else {
@@ -487,7 +493,13 @@ fn partition_line(topic: &str, status: &PartitionStatus<'_>) -> String {
     )
 }
 
-fn json_topic(rows: &mut Rows, topic: &TopicDescription, own: &[&ConfigEntry], head: bool, shown: &[PartitionStatus<'_>]) {
+fn json_topic(
+    rows: &mut Rows,
+    topic: &TopicDescription,
+    own: &[&ConfigEntry],
+    head: bool,
+    shown: &[PartitionStatus<'_>],
+) {
     if !head && shown.is_empty() {
         return;
     }

@@ -7,9 +7,9 @@ use andiron_client::{Admin, TopicPartition};
 use andiron_protocol::error::ErrorCode;
 use serde_json::{Value, json};
 
-use super::arguments::{Arguments, Command, Kind, Parser, ParseExit, arg, switch};
+use super::arguments::{Arguments, Command, Kind, ParseExit, Parser, arg, switch};
 use super::clock::now_ms;
-use super::failure::{ToolExit, JavaException};
+use super::failure::{JavaException, ToolExit};
 use super::java::{hash_order, partition_hash};
 use super::print::{complain, say, tab_table};
 use super::session::{admin, block_on, load_properties, with};
@@ -208,7 +208,11 @@ fn partition(read: &Arguments) -> TopicPartition {
     TopicPartition::new(topic, read.number("--partition").unwrap_or_default())
 }
 
-async fn active(admin: &Admin, partition: &TopicPartition, broker: Option<i32>) -> Result<Vec<ActiveProducer>, JavaException> {
+async fn active(
+    admin: &Admin,
+    partition: &TopicPartition,
+    broker: Option<i32>,
+) -> Result<Vec<ActiveProducer>, JavaException> {
     Ok(admin.describe_producers(partition, broker).await??)
 }
 

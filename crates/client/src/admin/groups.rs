@@ -14,10 +14,10 @@ use andiron_protocol::messages::{
     OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest, TopicName,
 };
 
-use crate::coordinator::CoordinatorType;
 use super::routing::{call_node, call_node_up_to, refuse, text, words};
 use super::{Admin, Refusal};
 use crate::cluster::{BrokerInfo, TopicPartition};
+use crate::coordinator::CoordinatorType;
 use crate::error::AdminError;
 use crate::wire::error_code;
 
@@ -134,8 +134,9 @@ impl Admin {
     ) -> Result<Vec<Result<GroupDescription, Refusal>>, AdminError> {
         let mut described = Vec::with_capacity(groups.len());
         for group in groups {
-            described
-                .push(self.at_coordinator(CoordinatorType::Group, group, |node| self.describe_group(group, node)).await?);
+            described.push(
+                self.at_coordinator(CoordinatorType::Group, group, |node| self.describe_group(group, node)).await?,
+            );
         }
         Ok(described)
     }

@@ -175,20 +175,25 @@ pub(super) fn refuse(code: i16, message: Option<StrBytes>) -> Result<(), AdminEr
 }
 
 /// Who coordinates a group or a transactional id. Asked again while the coordinator's own topic is being made.
-async fn coordinator(client: &Client, what: CoordinatorType, key: &str) -> Result<Result<BrokerInfo, Refusal>, AdminError> {
+async fn coordinator(
+    client: &Client,
+    what: CoordinatorType,
+    key: &str,
+) -> Result<Result<BrokerInfo, Refusal>, AdminError> {
     let deadline = client.deadline();
     let mut failures = 0;
     loop {
-        let answer = call_any_broker(client, "findCoordinator", false, |version| {
-            let request =
-                FindCoordinatorRequest::default().with_key_type(if what == CoordinatorType::Transaction { 1 } else { 0 });
-            if version >= FIND_COORDINATOR_KEYS_VERSION {
-                request.with_coordinator_keys(vec![text(key)])
-            } else {
-                request.with_key(text(key))
-            }
-        })
-        .await?;
+        let answer =
+            call_any_broker(client, "findCoordinator", false, |version| {
+                let request = FindCoordinatorRequest::default()
+                    .with_key_type(if what == CoordinatorType::Transaction { 1 } else { 0 });
+                if version >= FIND_COORDINATOR_KEYS_VERSION {
+                    request.with_coordinator_keys(vec![text(key)])
+                } else {
+                    request.with_key(text(key))
+                }
+            })
+            .await?;
         let (code, message, node, host, port) = match answer.coordinators.into_iter().next() {
             Some(found) => (found.error_code, found.error_message, found.node_id, found.host, found.port),
             None => (answer.error_code, answer.error_message, answer.node_id, answer.host, answer.port),

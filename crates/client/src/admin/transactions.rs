@@ -7,10 +7,10 @@ use andiron_protocol::messages::{
     TopicName, TransactionalId, WriteTxnMarkersRequest,
 };
 
-use crate::coordinator::CoordinatorType;
 use super::routing::{call_node, refuse, text, words};
 use super::{Admin, Refusal};
 use crate::cluster::TopicPartition;
+use crate::coordinator::CoordinatorType;
 use crate::error::{AdminError, Determinacy, MetadataError};
 use crate::wire::error_code;
 use andiron_protocol::error::ErrorCode;

@@ -19,7 +19,8 @@ pub enum Assignor {
 }
 
 impl Assignor {
-    pub(crate) const ALL: [Assignor; 4] = [Assignor::Range, Assignor::RoundRobin, Assignor::Sticky, Assignor::CooperativeSticky];
+    pub(crate) const ALL: [Assignor; 4] =
+        [Assignor::Range, Assignor::RoundRobin, Assignor::Sticky, Assignor::CooperativeSticky];
 
     /// The name in the group protocol.
     pub fn name(self) -> &'static str {
@@ -52,9 +53,7 @@ impl Assignor {
     pub fn is_cooperative(self) -> bool {
         self == Assignor::CooperativeSticky
     }
-
 }
-
 
 /// `group.protocol`: who assigns partitions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -12,9 +12,9 @@ use std::sync::Arc;
 
 use andiron_protocol::schema::{Bytes, SchemaError};
 
-pub(super) use crate::config::Assignor;
 use super::protocol::{self, Subscription};
 use crate::cluster::TopicPartition;
+pub(super) use crate::config::Assignor;
 
 /// One member as the leader sees it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -77,7 +77,12 @@ fn identity_changed(shared: &Shared, identity: &Identity) -> bool {
     now != identity && now.generation >= 0
 }
 
-fn commit_error(shared: &Shared, identity: &Identity, code: ErrorCode, partition: Option<&TopicPartition>) -> CommitError {
+fn commit_error(
+    shared: &Shared,
+    identity: &Identity,
+    code: ErrorCode,
+    partition: Option<&TopicPartition>,
+) -> CommitError {
     match code {
         ErrorCode::RebalanceInProgress => CommitError::Rebalancing,
         ErrorCode::UnknownMemberId | ErrorCode::IllegalGeneration | ErrorCode::StaleMemberEpoch => {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use andiron_protocol::consumer_protocol::{self, NEWEST};
-pub(crate) use andiron_protocol::consumer_protocol::{Assignment, TopicPartitions, Subscription, read};
+pub(crate) use andiron_protocol::consumer_protocol::{Assignment, Subscription, TopicPartitions, read};
 use andiron_protocol::message;
 use andiron_protocol::schema::{Bytes, Message, SchemaError};
 
@@ -30,7 +30,8 @@ pub(crate) fn by_topic(partitions: &[TopicPartition]) -> Vec<TopicPartitions> {
     for partition in sorted {
         match topics.last_mut() {
             Some(last) if last.topic == *partition.topic => last.partitions.push(partition.partition),
-            _ => topics.push(TopicPartitions { topic: partition.topic.to_string(), partitions: vec![partition.partition] }),
+            _ => topics
+                .push(TopicPartitions { topic: partition.topic.to_string(), partitions: vec![partition.partition] }),
         }
     }
     topics

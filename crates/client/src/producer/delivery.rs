@@ -111,7 +111,11 @@ impl Delivery {
         }
     }
 
-    fn record(&self, outcome: &Result<BatchPosition, ProduceError>, index: u32) -> Result<RecordMetadata, ProduceError> {
+    fn record(
+        &self,
+        outcome: &Result<BatchPosition, ProduceError>,
+        index: u32,
+    ) -> Result<RecordMetadata, ProduceError> {
         let placed = outcome.as_ref().map_err(Clone::clone)?;
         let known = placed.base_offset >= 0;
         Ok(RecordMetadata {

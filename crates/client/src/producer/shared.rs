@@ -10,9 +10,9 @@ use parking_lot::{Mutex, RwLock};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
-use super::delivery::{Completion, Delivery, BatchPosition};
+use super::delivery::{BatchPosition, Completion, Delivery};
 use super::partitioner::{Choice, Sticky, partition_for_key};
-use super::queue::{Batch, BatchSettings, BatchAllocation, Queue, ROOM_FOR_HALVES};
+use super::queue::{Batch, BatchAllocation, BatchSettings, Queue, ROOM_FOR_HALVES};
 use super::transactional::Transactions;
 use super::{Header, ProducerRecord};
 use crate::backoff::random_u32;

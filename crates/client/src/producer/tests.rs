@@ -303,7 +303,8 @@ async fn without_retries_the_first_failure_is_the_outcome() {
 
 #[tokio::test(start_paused = true)]
 async fn with_one_request_in_flight_order_holds_without_idempotence() {
-    let script = [Action::Write, Action::Refuse(ErrorCode::NotLeaderOrFollower), Action::Refuse(ErrorCode::NotEnoughReplicas)];
+    let script =
+        [Action::Write, Action::Refuse(ErrorCode::NotLeaderOrFollower), Action::Refuse(ErrorCode::NotEnoughReplicas)];
     let fake = Fake::scripted(&script);
     let one = [("enable.idempotence", "false"), ("max.in.flight.requests.per.connection", "1")];
     let _ = send(&fake.producer(&one), 4).await;

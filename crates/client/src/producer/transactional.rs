@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::queue::ProducerId;
-use super::transaction::{Transaction, ErrorClass};
+use super::transaction::{ErrorClass, Transaction};
 use super::{Producer, Shared};
 use crate::backoff::Backoff;
 use crate::client::Client;

@@ -7,7 +7,7 @@ use cipher::block_padding::Pkcs7;
 use cipher::{BlockCipher, BlockDecryptMut, InnerIvInit, KeyInit, KeyIvInit};
 use ring::{digest, hmac, pbkdf2};
 
-use super::der::{self, INTEGER, DerError, Reader, SEQUENCE};
+use super::der::{self, DerError, INTEGER, Reader, SEQUENCE};
 use crate::limits::KEY_STORE_ITERATIONS_MAX;
 
 /// Why something stayed encrypted.

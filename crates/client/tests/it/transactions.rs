@@ -9,7 +9,7 @@ use andiron_client::{
 };
 use tokio::time::timeout;
 
-use crate::consuming::{TIMEOUT, TICK, fill, member, number, poll_some, unique};
+use crate::consuming::{TICK, TIMEOUT, fill, member, number, poll_some, unique};
 use crate::support::{bootstrap, client, read_all, topic};
 
 fn transactional(bootstrap: &str, id: &str, properties: &[(&str, &str)]) -> Producer {

@@ -7,11 +7,11 @@ use andiron_protocol::messages::JoinGroupRequest;
 use andiron_replication::machine::Ticket;
 use bytes::Bytes;
 
-use crate::events::{GroupEventKind, RebalanceReason, RemovalReason};
 use super::answers::SKIP_ASSIGNMENT_VERSION;
-use super::{Group, Member, State, ClassicContext, PendingRequest, join_error};
+use super::{ClassicContext, Group, Member, PendingRequest, State, join_error};
 use crate::effects::{RequestContext, Response};
 use crate::error::{JoinError, MemberError};
+use crate::events::{GroupEventKind, RebalanceReason, RemovalReason};
 use crate::limits::PENDING_MEMBERS_MAX;
 use crate::timers::Timer;
 
@@ -62,13 +62,18 @@ impl Joiner {
             protocol_type: (&*request.protocol_type).into(),
             protocols: protocols.map(|p| ((&*p.name).into(), Bytes::copy_from_slice(&p.metadata))).collect(),
             fresh_id: format!("{named}-{}", context.random.hyphenated()).into(),
-reason: request.reason.as_deref().filter(|reason| !reason.is_empty()).map(Into::into),
+            reason: request.reason.as_deref().filter(|reason| !reason.is_empty()).map(Into::into),
         }
     }
 
     fn joined_event(&self, member: &Arc<str>) -> GroupEventKind {
-GroupEventKind::MemberJoined { member: member.clone(), instance_id: self.instance_id.clone(), client_id: self.client_id.clone(), client_host: self.client_host.clone() }
-}
+        GroupEventKind::MemberJoined {
+            member: member.clone(),
+            instance_id: self.instance_id.clone(),
+            client_id: self.client_id.clone(),
+            client_host: self.client_host.clone(),
+        }
+    }
 
     fn member(&self) -> Member {
         Member {
@@ -112,7 +117,7 @@ impl Group {
 
     fn remove_joining(&mut self, member: &str, cx: &mut ClassicContext<'_>) {
         if let Some(Member { joining, syncing, .. }) = self.remove(member, cx.timers) {
-cx.out.events.push(RemovalReason::GroupFull.of(&self.id, member));
+            cx.out.events.push(RemovalReason::GroupFull.of(&self.id, member));
             self.reject_pending(joining, syncing, JoinError::GroupFull, cx);
         }
     }
@@ -146,7 +151,7 @@ cx.out.events.push(RemovalReason::GroupFull.of(&self.id, member));
         if self.state == State::PreparingRebalance && self.previous == State::Empty {
             self.new_member_added = true;
         }
-cx.out.events.push(joiner.joined_event(&id).of(&self.id));
+        cx.out.events.push(joiner.joined_event(&id).of(&self.id));
         self.insert(id.clone(), joiner.member(), &joiner.protocol_type);
         let at = cx.now.saturating_add(crate::limits::NEW_MEMBER_JOIN_TIMEOUT_MS);
         cx.timers.set(Timer::Session(self.id.clone(), id), at);
@@ -183,7 +188,7 @@ cx.out.events.push(joiner.joined_event(&id).of(&self.id));
 
     fn update_and_rebalance(&mut self, id: &Arc<str>, joiner: &Joiner, cx: &mut ClassicContext<'_>) {
         self.update_member(id, joiner, cx);
-let reason = RebalanceReason::MemberRejoined { member: id.clone(), client_reason: joiner.reason.clone() };
+        let reason = RebalanceReason::MemberRejoined { member: id.clone(), client_reason: joiner.reason.clone() };
         self.rebalance_or_complete(reason, cx);
     }
 
@@ -205,8 +210,8 @@ let reason = RebalanceReason::MemberRejoined { member: id.clone(), client_reason
         let Some(mut member) = self.members.remove(old) else { return };
         cx.timers.cancel(&Timer::Session(self.id.clone(), old.clone()));
         self.pending_sync.remove(old);
-cx.out.events.push(RemovalReason::Replaced.of(&self.id, old));
-cx.out.events.push(joiner.joined_event(&id).of(&self.id));
+        cx.out.events.push(RemovalReason::Replaced.of(&self.id, old));
+        cx.out.events.push(joiner.joined_event(&id).of(&self.id));
         let (joining, syncing) = (member.joining.take(), member.syncing.take());
         self.fail_pending(old, joining, syncing, MemberError::FencedInstance, cx);
         if self.is_leader(old) {

@@ -4,9 +4,9 @@ use andiron_protocol::messages::leave_group_request::MemberIdentity;
 use andiron_protocol::messages::leave_group_response::MemberResponse;
 use andiron_protocol::messages::{HeartbeatRequest, LeaveGroupRequest};
 
-use crate::events::{RebalanceReason, RemovalReason};
-use super::{Group, Member, State, ClassicContext};
+use super::{ClassicContext, Group, Member, State};
 use crate::error::{HeartbeatError, MemberError};
+use crate::events::{RebalanceReason, RemovalReason};
 use crate::timers::Timer;
 
 impl Group {
@@ -71,14 +71,16 @@ impl Group {
 
     fn evict(&mut self, id: &str, reason: RemovalReason, cx: &mut ClassicContext<'_>) {
         if let Some(Member { joining, syncing, .. }) = self.remove(id, cx.timers) {
-cx.out.events.push(reason.of(&self.id, id));
+            cx.out.events.push(reason.of(&self.id, id));
             self.fail_pending("", joining, syncing, MemberError::UnknownMember, cx);
         }
     }
 
     fn rebalance_after_removal(&mut self, reason: RemovalReason, cx: &mut ClassicContext<'_>) {
         match self.state {
-            State::Stable | State::CompletingRebalance => self.prepare_rebalance(RebalanceReason::MemberRemoved(reason), cx),
+            State::Stable | State::CompletingRebalance => {
+                self.prepare_rebalance(RebalanceReason::MemberRemoved(reason), cx)
+            }
             State::PreparingRebalance => self.complete_if_all_joined(cx),
             State::Empty => {}
         }

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use crate::events::{GroupEvent, GroupEventKind, RebalanceReason, RemovalReason};
-use super::{Group, InitialDelay, Member, State, ClassicContext, PendingRequest, join_error, sync_error};
+use super::{ClassicContext, Group, InitialDelay, Member, PendingRequest, State, join_error, sync_error};
 use crate::error::{JoinError, MemberError, SyncError};
+use crate::events::{GroupEvent, GroupEventKind, RebalanceReason, RemovalReason};
 use crate::limits::REBALANCE_REST_MS;
 use crate::timers::Timer;
 
@@ -27,8 +27,8 @@ impl Group {
 
     /// Calls all members to join again.
     pub fn prepare_rebalance(&mut self, reason: RebalanceReason, cx: &mut ClassicContext<'_>) {
-let generation = self.generation.wrapping_add(1);
-cx.out.events.push(GroupEventKind::RebalanceStarted { generation, reason }.of(&self.id));
+        let generation = self.generation.wrapping_add(1);
+        cx.out.events.push(GroupEventKind::RebalanceStarted { generation, reason }.of(&self.id));
         if self.state == State::CompletingRebalance {
             self.drop_assignments(SyncError::RebalanceInProgress, cx);
         }
@@ -81,7 +81,7 @@ cx.out.events.push(GroupEventKind::RebalanceStarted { generation, reason }.of(&s
             self.members.iter().filter(|(_, member)| absent(member)).map(|(id, _)| id.clone()).collect();
         for id in gone {
             self.remove(&id, cx.timers);
-cx.out.events.push(RemovalReason::RebalanceTimeout.of(&self.id, &id));
+            cx.out.events.push(RemovalReason::RebalanceTimeout.of(&self.id, &id));
         }
         if !self.members.is_empty() && !self.elect_leader() {
             // Static members only, and none of them here: their sessions decide.
@@ -96,7 +96,7 @@ cx.out.events.push(RemovalReason::RebalanceTimeout.of(&self.id, &id));
         if self.members.is_empty() {
             self.enter(State::Empty, cx.now);
             cx.out.records.push(self.record(None));
-cx.out.events.push(self.completed_event());
+            cx.out.events.push(self.completed_event());
             return;
         }
         self.enter(State::CompletingRebalance, cx.now);
@@ -104,9 +104,9 @@ cx.out.events.push(self.completed_event());
     }
 
     pub(super) fn completed_event(&self) -> GroupEvent {
-let (generation, members) = (self.generation, self.members.len());
-GroupEventKind::RebalanceCompleted { generation, members, assignor: self.protocol.clone() }.of(&self.id)
-}
+        let (generation, members) = (self.generation, self.members.len());
+        GroupEventKind::RebalanceCompleted { generation, members, assignor: self.protocol.clone() }.of(&self.id)
+    }
 
     fn elect_leader(&mut self) -> bool {
         let joins = |id: &Arc<str>| self.members.get(id).is_some_and(|member| member.joining.is_some());
@@ -146,7 +146,7 @@ GroupEventKind::RebalanceCompleted { generation, members, assignor: self.protoco
         }
         for id in std::mem::take(&mut self.pending_sync) {
             self.remove(&id, cx.timers);
-cx.out.events.push(RemovalReason::RebalanceTimeout.of(&self.id, &id));
+            cx.out.events.push(RemovalReason::RebalanceTimeout.of(&self.id, &id));
         }
         self.prepare_rebalance(RebalanceReason::MemberRemoved(RemovalReason::RebalanceTimeout), cx);
     }

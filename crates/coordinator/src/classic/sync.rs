@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use andiron_protocol::messages::SyncGroupRequest;
 use bytes::Bytes;
 
-use super::{Group, State, ClassicContext, PendingRequest, sync_error};
+use super::{ClassicContext, Group, PendingRequest, State, sync_error};
 use crate::error::SyncError;
 use crate::timers::Timer;
 
@@ -17,7 +17,12 @@ impl Group {
         }
     }
 
-    fn try_sync(&mut self, to: PendingRequest, request: &SyncGroupRequest, cx: &mut ClassicContext<'_>) -> Result<(), SyncError> {
+    fn try_sync(
+        &mut self,
+        to: PendingRequest,
+        request: &SyncGroupRequest,
+        cx: &mut ClassicContext<'_>,
+    ) -> Result<(), SyncError> {
         let id = &*request.member_id;
         self.check_generation(id, request.group_instance_id.as_deref(), request.generation_id)?;
         let differs = |asked: Option<&str>, ours: Option<&str>| asked.is_some() && asked != ours;
@@ -63,7 +68,7 @@ impl Group {
             request.assignments.iter().map(|one| (one.member_id.as_str(), &one.assignment)).collect();
         let assigned = |id: &str| given.get(id).map(|bytes| Bytes::copy_from_slice(bytes)).unwrap_or_default();
         cx.out.records.push(self.record(Some(&assigned)));
-cx.out.events.push(self.completed_event());
+        cx.out.events.push(self.completed_event());
         let mut told = Vec::new();
         for (id, member) in &mut self.members {
             if let Some(waiting) = member.syncing.take() {

@@ -10,8 +10,8 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 
-use crate::config::Assignor;
 use super::member::Assignment;
+use crate::config::Assignor;
 
 impl Assignor {
     /// Shares out: an assignment for each member, in the order of the members.

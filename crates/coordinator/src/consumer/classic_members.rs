@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use andiron_protocol::ErrorCode;
-use andiron_protocol::consumer_protocol::{self, Assignment, TopicPartitions, Subscription};
+use andiron_protocol::consumer_protocol::{self, Assignment, Subscription, TopicPartitions};
 use andiron_protocol::messages::leave_group_request::MemberIdentity;
 use andiron_protocol::messages::{HeartbeatRequest, SyncGroupRequest};
 use bytes::Bytes;
@@ -15,7 +15,7 @@ use super::heartbeat::fresh_member_id;
 use super::member::{Member, MemberState};
 use super::patterns::Patterns;
 use super::reconcile::{Goal, OwnedPartitions};
-use super::{Group, ConsumerContext, Topics};
+use super::{ConsumerContext, Group, Topics};
 use crate::classic::{self, Joiner};
 use crate::error::{HeartbeatError, JoinError, MemberError, SyncError};
 use crate::record::consumer::{
@@ -139,7 +139,11 @@ impl Group {
     }
 
     /// Gives a classic member what it has been assigned.
-    pub(crate) fn sync_classic(&self, request: &SyncGroupRequest, cx: &mut ConsumerContext<'_>) -> Result<Bytes, SyncError> {
+    pub(crate) fn sync_classic(
+        &self,
+        request: &SyncGroupRequest,
+        cx: &mut ConsumerContext<'_>,
+    ) -> Result<Bytes, SyncError> {
         let instance = request.group_instance_id.as_deref();
         let member = self.classic_member(&request.member_id, instance, request.generation_id)?;
         let differs = |asked: Option<&str>, ours: Option<&str>| asked.is_some() && asked != ours;
@@ -159,7 +163,11 @@ impl Group {
     }
 
     /// A classic member is alive; is it where it is to be?
-    pub(crate) fn classic_heartbeat(&self, request: &HeartbeatRequest, cx: &mut ConsumerContext<'_>) -> Result<(), HeartbeatError> {
+    pub(crate) fn classic_heartbeat(
+        &self,
+        request: &HeartbeatRequest,
+        cx: &mut ConsumerContext<'_>,
+    ) -> Result<(), HeartbeatError> {
         let instance = request.group_instance_id.as_deref();
         let member = self.classic_member(&request.member_id, instance, request.generation_id)?;
         self.start_classic_session(member, cx);
@@ -244,8 +252,10 @@ pub(super) fn said(
 ) -> Bytes {
     let by_name = partitions.filter_map(|(topic, partitions)| Some((topics.name(topic)?, partitions)));
     let by_name: BTreeMap<Arc<str>, Vec<i32>> = by_name.collect();
-    let assigned_partitions =
-        by_name.into_iter().map(|(topic, partitions)| TopicPartitions { topic: topic.to_string(), partitions }).collect();
+    let assigned_partitions = by_name
+        .into_iter()
+        .map(|(topic, partitions)| TopicPartitions { topic: topic.to_string(), partitions })
+        .collect();
     let version = metadata.and_then(consumer_protocol::version).unwrap_or_default();
     // Only a name longer than any topic's could not be written.
     consumer_protocol::write(&Assignment { assigned_partitions, user_data: None }, version).unwrap_or_default()

@@ -8,14 +8,14 @@ use andiron_protocol::messages::consumer_group_heartbeat_response::{Assignment, 
 use andiron_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 use uuid::Uuid;
 
-use crate::events::{GroupEventKind, RebalanceReason, RemovalReason};
 use super::member::{EpochAssignment, JOINING, LEAVING, LEAVING_FOR_A_WHILE, Member};
 use super::patterns::Patterns;
 use super::reconcile::{Goal, OwnedPartitions};
-use super::{Group, ConsumerContext, UNCHANGED_TOPICS_MS};
+use super::{ConsumerContext, Group, UNCHANGED_TOPICS_MS};
 use crate::config::{Assignor, GroupConfig};
 use crate::effects::{RequestContext, text};
 use crate::error::ConsumerGroupError;
+use crate::events::{GroupEventKind, RebalanceReason, RemovalReason};
 use crate::timers::Timer;
 
 /// From this version on a member makes its own id.
@@ -158,7 +158,9 @@ impl Group {
             });
         }
         let member = Member { id: id.clone(), epoch: JOINING, previous_epoch: JOINING, ..(**known).clone() };
-if known.epoch != LEAVING_FOR_A_WHILE { cx.events.push(RemovalReason::Replaced.of(&self.id, &known.id)); }
+        if known.epoch != LEAVING_FOR_A_WHILE {
+            cx.events.push(RemovalReason::Replaced.of(&self.id, &known.id));
+        }
         known.tombstones(&self.id, &mut cx.records);
         cx.records.push(member.metadata_record(&self.id));
         let target = self.target.get(&known.id).cloned().unwrap_or_default();
@@ -190,10 +192,15 @@ if known.epoch != LEAVING_FOR_A_WHILE { cx.events.push(RemovalReason::Replaced.o
 
     /// Writes down what the member wants, if that is new. Whether it names other topics.
     pub(super) fn note_subscription(&self, member: &Member, updated: &Member, cx: &mut ConsumerContext<'_>) -> bool {
-if !self.members.contains_key(&updated.id) {
-let joined = GroupEventKind::MemberJoined { member: updated.id.clone(), instance_id: updated.instance_id.clone(), client_id: updated.client_id.clone(), client_host: updated.client_host.clone() };
-cx.events.push(joined.of(&self.id));
-}
+        if !self.members.contains_key(&updated.id) {
+            let joined = GroupEventKind::MemberJoined {
+                member: updated.id.clone(),
+                instance_id: updated.instance_id.clone(),
+                client_id: updated.client_id.clone(),
+                client_host: updated.client_host.clone(),
+            };
+            cx.events.push(joined.of(&self.id));
+        }
         if updated != member {
             cx.records.push(updated.metadata_record(&self.id));
         }
@@ -228,11 +235,11 @@ cx.events.push(joined.of(&self.id));
         let mut epoch = self.epoch;
         if moves_on || hash != self.metadata_hash {
             let reason = match (self.members.contains_key(&member.id), moves_on) {
-(false, _) => RebalanceReason::MemberJoined,
-(true, true) => RebalanceReason::SubscriptionChanged,
-(true, false) => RebalanceReason::TopicsChanged,
-};
-epoch = self.bump_epoch(hash, reason, cx);
+                (false, _) => RebalanceReason::MemberJoined,
+                (true, true) => RebalanceReason::SubscriptionChanged,
+                (true, false) => RebalanceReason::TopicsChanged,
+            };
+            epoch = self.bump_epoch(hash, reason, cx);
         }
         self.checked_until = cx.now.saturating_add(UNCHANGED_TOPICS_MS);
         self.checked_epoch = epoch;

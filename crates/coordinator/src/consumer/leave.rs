@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use andiron_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 
-use crate::events::{GroupEventKind, RebalanceReason, RemovalReason};
 use super::heartbeat::check_instance;
 use super::member::{EpochAssignment, LEAVING_FOR_A_WHILE, Member, MemberState, change};
-use super::{Group, ConsumerContext};
+use super::{ConsumerContext, Group};
 use crate::effects::text;
 use crate::error::ConsumerGroupError;
+use crate::events::{GroupEventKind, RebalanceReason, RemovalReason};
 use crate::record::membership::Change;
 
 impl Group {
@@ -43,7 +43,7 @@ impl Group {
         let gone =
             Member { epoch: LEAVING_FOR_A_WHILE, assigned: Arc::new(kept), revoking: Arc::default(), ..member.clone() };
         cx.records.push(gone.current_record(&self.id));
-cx.events.push(RemovalReason::LeftTemporarily.of(&self.id, &member.id));
+        cx.events.push(RemovalReason::LeftTemporarily.of(&self.id, &member.id));
     }
 
     /// Takes members out; the group moves on.
@@ -57,10 +57,10 @@ cx.events.push(RemovalReason::LeftTemporarily.of(&self.id, &member.id));
         cx.records.extend(orphans.map(|pattern| change(&self.id, Change::Pattern(pattern.to_string(), None))));
         let hash = cx.topics.hash(found.topics.keys().map(String::as_str));
         self.bump_epoch(hash, RebalanceReason::MemberRemoved(reason), cx);
-if members.len() == self.members.len() {
-let generation = self.epoch.saturating_add(1);
-cx.events.push(GroupEventKind::RebalanceCompleted { generation, members: 0, assignor: None }.of(&self.id));
-}
+        if members.len() == self.members.len() {
+            let generation = self.epoch.saturating_add(1);
+            cx.events.push(GroupEventKind::RebalanceCompleted { generation, members: 0, assignor: None }.of(&self.id));
+        }
         for member in &gone {
             self.cancel_timers_of(&member.id, cx.timers);
         }

@@ -6,15 +6,15 @@ use std::sync::Arc;
 use andiron_protocol::consumer_protocol::{self, Subscription};
 use bytes::Bytes;
 
-use crate::events::{GroupEventKind, RebalanceReason, RemovalReason};
 use super::classic_members::{classic_metadata, said};
 use super::member::{Assignment, Member, MemberState};
 use super::target::{target_epoch_record, target_record};
-use super::{Group, ConsumerContext, Topics};
+use super::{ConsumerContext, Group, Topics};
 use crate::classic::{self, ClassicContext};
 use crate::config::GroupConfig;
 use crate::effects::Effects;
 use crate::error::ConsumerGroupError;
+use crate::events::{GroupEventKind, RebalanceReason, RemovalReason};
 use crate::record::Record;
 
 fn refused(reason: String) -> ConsumerGroupError {
@@ -89,7 +89,7 @@ impl Group {
     /// The records that make the group as it stands, and the sessions of its members, who all speak the classic protocol.
     pub(crate) fn establish(&self, cx: &mut ConsumerContext<'_>) {
         let id = &*self.id;
-cx.events.push(GroupEventKind::Migrated { protocol: "consumer" }.of(id));
+        cx.events.push(GroupEventKind::Migrated { protocol: "consumer" }.of(id));
         let members = || self.members.values();
         let records: &mut Vec<Record> = &mut cx.records;
         records.extend(members().map(|member| member.metadata_record(id)));
@@ -114,11 +114,16 @@ cx.events.push(GroupEventKind::Migrated { protocol: "consumer" }.of(id));
     }
 
     /// Takes members out. If only classic ones are left, the group becomes a classic one, which is returned.
-    pub(crate) fn remove(&self, members: &[Arc<Member>], reason: RemovalReason, cx: &mut ConsumerContext<'_>) -> Option<classic::Group> {
+    pub(crate) fn remove(
+        &self,
+        members: &[Arc<Member>],
+        reason: RemovalReason,
+        cx: &mut ConsumerContext<'_>,
+    ) -> Option<classic::Group> {
         if members.is_empty() {
             return None;
         }
-cx.events.extend(members.iter().map(|member| reason.of(&self.id, &member.id)));
+        cx.events.extend(members.iter().map(|member| reason.of(&self.id, &member.id)));
         let gone = |member: &&Arc<Member>| members.iter().any(|gone| gone.id == member.id);
         let left: Vec<_> = self.members.values().filter(|member| !gone(member)).collect();
         let classic_only = left.iter().all(|member| member.classic.is_some());
@@ -174,8 +179,8 @@ cx.events.extend(members.iter().map(|member| reason.of(&self.id, &member.id)));
         if rebalance {
             group.prepare_rebalance(RebalanceReason::Migration, &mut classic_cx);
         }
-cx.events.push(GroupEventKind::Migrated { protocol: "classic" }.of(&self.id));
-cx.events.append(&mut out.events);
+        cx.events.push(GroupEventKind::Migrated { protocol: "classic" }.of(&self.id));
+        cx.events.append(&mut out.events);
         group
     }
 }
@@ -190,7 +195,8 @@ fn given(assignment: &Bytes, topics: &Topics) -> Result<Assignment, ConversionEr
     if assignment.is_empty() {
         return Ok(Assignment::new());
     }
-    let said = consumer_protocol::read::<consumer_protocol::Assignment>(assignment).map_err(|_| ConversionError::Malformed)?;
+    let said =
+        consumer_protocol::read::<consumer_protocol::Assignment>(assignment).map_err(|_| ConversionError::Malformed)?;
     if said.user_data.is_some_and(|data| !data.is_empty()) {
         return Err(ConversionError::UserData);
     }

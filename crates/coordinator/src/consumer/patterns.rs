@@ -3,10 +3,10 @@
 
 use std::sync::Arc;
 
-use crate::events::{RebalanceReason};
 use super::member::{Member, change};
-use super::{Group, ResolvedPattern, ConsumerContext, UNCHANGED_TOPICS_MS, pattern};
+use super::{ConsumerContext, Group, ResolvedPattern, UNCHANGED_TOPICS_MS, pattern};
 use crate::error::ConsumerGroupError;
+use crate::events::RebalanceReason;
 use crate::limits::PATTERN_REST_MS;
 use crate::record::Record;
 use crate::record::consumer::ConsumerGroupRegularExpressionValue;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 use super::member::{Assignment, EpochAssignment, Member, MemberState};
-use super::{Group, ConsumerContext, places};
+use super::{ConsumerContext, Group, places};
 use crate::error::ConsumerGroupError;
 use crate::timers::Timer;
 

@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 
-use crate::events::{GroupEventKind};
-use crate::config::Assignor;
 use super::assign::{MemberSpec, Task};
 use super::java_order::{self, JavaHash};
 use super::member::{Assignment, Member, change};
-use super::{Group, ConsumerContext};
+use super::{ConsumerContext, Group};
+use crate::config::Assignor;
 use crate::error::ConsumerGroupError;
+use crate::events::GroupEventKind;
 use crate::record::Record;
 use crate::record::consumer::{
     ConsumerGroupTargetAssignmentMemberTopicPartition, ConsumerGroupTargetAssignmentMemberValue,
@@ -51,8 +51,8 @@ impl Group {
             }
         }
         cx.records.push(target_epoch_record(&self.id, epoch, cx.now));
-let (members, assignor) = (task.members.len(), Some(assignor.name().into()));
-cx.events.push(GroupEventKind::RebalanceCompleted { generation: epoch, members, assignor }.of(&self.id));
+        let (members, assignor) = (task.members.len(), Some(assignor.name().into()));
+        cx.events.push(GroupEventKind::RebalanceCompleted { generation: epoch, members, assignor }.of(&self.id));
         Ok((epoch, own))
     }
 

@@ -11,11 +11,11 @@ use andiron_protocol::messages::{
 };
 use andiron_replication::machine::Ticket;
 
-use crate::events::{GroupEventKind};
 use super::GroupCoordinator;
-use crate::classic::{State, ClassicContext};
+use crate::classic::{ClassicContext, State};
 use crate::effects::{Effects, GroupOffsets, RequestContext, Response};
 use crate::error::{CommitError, GroupError, MemberError};
+use crate::events::GroupEventKind;
 use crate::limits::EXPIRED_OFFSETS_PER_CALL_MAX;
 use crate::offsets::CommittedOffset;
 use crate::record::Record;
@@ -203,7 +203,7 @@ impl GroupCoordinator {
                 again_at = now;
                 break;
             }
-let before = out.records.len();
+            let before = out.records.len();
             let mut kept = self.offsets.has_open(id);
             for (topic, partition, offset) in self.offsets.of_group(id) {
                 if out.records.len() < EXPIRED_OFFSETS_PER_CALL_MAX
@@ -216,8 +216,10 @@ let before = out.records.len();
                     kept = true;
                 }
             }
-let partitions = out.records.len() - before;
-if partitions > 0 { out.events.push(GroupEventKind::OffsetsExpired { partitions }.of(id)); }
+            let partitions = out.records.len() - before;
+            if partitions > 0 {
+                out.events.push(GroupEventKind::OffsetsExpired { partitions }.of(id));
+            }
             if !kept {
                 self.tombstone_if_empty(id, out);
             }
@@ -226,12 +228,14 @@ if partitions > 0 { out.events.push(GroupEventKind::OffsetsExpired { partitions 
     }
 
     fn tombstone_if_empty(&self, id: &str, out: &mut Effects) {
-let before = out.records.len();
+        let before = out.records.len();
         out.records.append(&mut self.tombstone_empty_consumer_group(id));
         if self.groups.get(id).is_some_and(|group| group.state == State::Empty && group.pending.is_empty()) {
             out.records.push(Record::group_tombstone(id));
         }
-if out.records.len() > before { out.events.push(GroupEventKind::Expired.of(id)); }
+        if out.records.len() > before {
+            out.events.push(GroupEventKind::Expired.of(id));
+        }
     }
 
     fn has_expired(&self, group: &str, topic: &str, offset: &CommittedOffset, now: i64) -> bool {

@@ -12,12 +12,12 @@ use andiron_protocol::messages::{JoinGroupResponse, SyncGroupResponse};
 use andiron_replication::machine::Ticket;
 use bytes::Bytes;
 
-use crate::events::{RemovalReason};
 use super::{GroupCoordinator, NO_OPERATIONS};
-use crate::classic::{self, Joiner, State, PendingRequest};
-use crate::consumer::{self, Group, ClassicJoinResult, ConsumerContext};
+use crate::classic::{self, Joiner, PendingRequest, State};
+use crate::consumer::{self, ClassicJoinResult, ConsumerContext, Group};
 use crate::effects::{Effects, RequestContext, Response, text};
 use crate::error::{ConsumerGroupError, HeartbeatError, JoinError, SyncError};
+use crate::events::RemovalReason;
 use crate::record::Record;
 use crate::record::membership::GroupChange;
 use crate::timers::Timer;
@@ -239,9 +239,9 @@ impl GroupCoordinator {
         };
         let Some(group) = consumer_groups.get(group) else { return };
         let (member, reason) = match timer {
-Timer::MemberSession(..) => (group.member(id), RemovalReason::SessionTimeout),
- Timer::MemberRebalance(..) => (group.overdue(id), RemovalReason::RebalanceTimeout),
- _ => (group.member(id), RemovalReason::RebalanceTimeout),
+            Timer::MemberSession(..) => (group.member(id), RemovalReason::SessionTimeout),
+            Timer::MemberRebalance(..) => (group.overdue(id), RemovalReason::RebalanceTimeout),
+            _ => (group.member(id), RemovalReason::RebalanceTimeout),
         };
         let Some(member) = member.cloned() else { return };
         let mut cx = ConsumerContext::new(now, config, topics, timers);

@@ -9,11 +9,11 @@ use andiron_protocol::messages::{
 };
 use andiron_replication::machine::Ticket;
 
-use crate::events::{GroupEventKind};
 use super::{GroupCoordinator, NO_OPERATIONS};
 use crate::classic::{Group, State};
 use crate::effects::{Effects, RequestContext, Response, text};
 use crate::error::GroupError;
+use crate::events::GroupEventKind;
 use crate::record::Record;
 
 /// From this version on a group that does not exist is an error; before, it is described as dead.
@@ -104,7 +104,7 @@ impl GroupCoordinator {
                     self.offsets.tombstones_of_group(id, &mut out.records);
                     out.records.append(&mut self.tombstone_empty_consumer_group(id));
                     out.records.extend(classic.map(|group| Record::group_tombstone(&group.id)));
-out.events.push(GroupEventKind::Deleted.of(id));
+                    out.events.push(GroupEventKind::Deleted.of(id));
                     Ok(())
                 }
             };

@@ -7,7 +7,7 @@ use andiron_protocol::messages::{
 use andiron_replication::machine::Ticket;
 
 use super::GroupCoordinator;
-use crate::classic::{Group, Joiner, ClassicContext, PendingRequest, join_error, sync_error};
+use crate::classic::{ClassicContext, Group, Joiner, PendingRequest, join_error, sync_error};
 use crate::effects::{Effects, RequestContext, Response};
 use crate::error::{GroupError, HeartbeatError, JoinError, MemberError, SyncError};
 
@@ -126,9 +126,8 @@ impl GroupCoordinator {
             LeaveGroupResponse::default().with_error_code(GroupError::InvalidGroupId.code().code())
         } else {
             let members = match self.groups.get_mut(&**request.group_id) {
-                Some(group) => {
-                    group.leave(&request, &mut ClassicContext { now, config: &self.config, timers: &mut self.timers, out })
-                }
+                Some(group) => group
+                    .leave(&request, &mut ClassicContext { now, config: &self.config, timers: &mut self.timers, out }),
                 None => {
                     let left = self.leave_as_classic(now, &request, out);
                     left.unwrap_or_else(|| crate::classic::all_members_unknown(&request))

@@ -11,8 +11,8 @@ use crate::classic::State;
 use crate::consumer;
 use crate::effects::{Effects, Response};
 use crate::error::{CommitError, MemberError};
-use crate::record::{EndOfTransaction, Record};
 use crate::record::classic::{OffsetCommitKey, OffsetCommitValue};
+use crate::record::{EndOfTransaction, Record};
 
 impl GroupCoordinator {
     /// Offsets that count when the producer's transaction commits.

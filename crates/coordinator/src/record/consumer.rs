@@ -1,7 +1,7 @@
 //! The records of KIP-848 groups, in the notation of `protocol::schema`.
 
 use andiron_protocol::message;
-use andiron_protocol::schema::{SchemaVersion, Bytes, Json, SchemaError, ToJson, Uuid, Wire, get_uvarint, put_uvarint};
+use andiron_protocol::schema::{Bytes, Json, SchemaError, SchemaVersion, ToJson, Uuid, Wire, get_uvarint, put_uvarint};
 
 message! {
     /// The key of record type 3.

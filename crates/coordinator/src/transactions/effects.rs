@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use andiron_replication::machine::Decision;
 
-use crate::events::{TransactionEvent};
 use super::error::TransactionError;
 use super::record::TransactionRecord;
 pub use super::state::{Producer, TopicPartition};
 use super::state::{Transaction, TransactionState};
+use crate::events::TransactionEvent;
 
 /// A request, and what the cluster has agreed on when it came.
 #[derive(Clone, Debug)]

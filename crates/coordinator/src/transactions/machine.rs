@@ -12,13 +12,13 @@ use std::sync::Arc;
 use andiron_protocol::ErrorCode;
 use andiron_replication::machine::{StateMachine, Ticket};
 
-use crate::events::{TransactionEvent};
 use super::config::TransactionConfig;
 use super::effects::{Call, Effects, Markers, Request, Response};
 use super::error::TransactionError;
 use super::record::TransactionRecord;
 use super::state::{Transaction, TransactionState};
 use crate::error::of_failed_append;
+use crate::events::TransactionEvent;
 use add::PendingAdd;
 
 /// All transactional ids of one partition of `__transaction_state`. Make one when the partition's leadership is won,
@@ -55,7 +55,7 @@ impl TransactionCoordinator {
         self.next_expiry_check = now.saturating_add(self.config.expiry_check_interval_ms);
         let prepared = self.transactions.iter().filter(|(_, transaction)| transaction.state.is_prepared());
         let parked =
-            prepared.map(|(id, transaction)| (Ticket::UNASKED, Response::WriteMarkers(markers(id, transaction))));
+            prepared.map(|(id, transaction)| (Ticket::UNSOLICITED, Response::WriteMarkers(markers(id, transaction))));
         Effects { parked: parked.collect(), ..Effects::default() }
     }
 
@@ -71,7 +71,7 @@ impl TransactionCoordinator {
 
     /// Writes that a transaction will end so, and has its markers written once that is committed.
     fn write_prepared(&self, id: &Arc<str>, next: Transaction, out: &mut Effects) {
-        out.parked.push((Ticket::UNASKED, Response::WriteMarkers(markers(id, &next))));
+        out.parked.push((Ticket::UNSOLICITED, Response::WriteMarkers(markers(id, &next))));
         self.write(id, next, out);
     }
 }

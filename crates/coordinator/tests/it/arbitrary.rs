@@ -8,7 +8,7 @@ use andiron_protocol::ErrorCode;
 use andiron_protocol::messages::{ConsumerGroupDescribeRequest, GroupId};
 use andiron_simulator::Choices;
 
-use crate::stage::{SentRequest, RequestOutcome, Stage, text};
+use crate::stage::{RequestOutcome, SentRequest, Stage, text};
 use crate::state::{ask, section, state_of};
 
 const LINES_MAX: usize = 400;
@@ -295,7 +295,8 @@ impl Ledger {
             match record {
                 Record::OffsetCommit { key, value: Some(value) } => {
                     let place = (key.group.clone(), key.topic.clone(), key.partition);
-                    self.offsets.insert(place, StoredOffset { offset: value.offset, at, expires: value.expire_timestamp });
+                    self.offsets
+                        .insert(place, StoredOffset { offset: value.offset, at, expires: value.expire_timestamp });
                 }
                 Record::OffsetCommit { key, value: None } => {
                     let place = (key.group.clone(), key.topic.clone(), key.partition);

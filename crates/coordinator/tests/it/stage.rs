@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use andiron_coordinator::events::GroupEvent;
 use andiron_coordinator::config::Migration;
+use andiron_coordinator::events::GroupEvent;
 use andiron_coordinator::routing::offset_fetch_response;
 use andiron_coordinator::{
     Call, EndOfTransaction, GroupConfig, GroupCoordinator, GroupOffsets, Record, Reply, Request, RequestContext,
@@ -23,7 +23,7 @@ use andiron_protocol::messages::txn_offset_commit_request::{
     TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
 };
 use andiron_protocol::messages::*;
-use andiron_replication::machine::{ReplicatedMachine, Outcome};
+use andiron_replication::machine::{Outcome, ReplicatedMachine};
 use bytes::Bytes;
 use uuid::Uuid;
 
@@ -162,7 +162,7 @@ impl Stage {
             image: Image::new(""),
             tickets: BTreeMap::new(),
             heard: Vec::new(),
-events: Vec::new(),
+            events: Vec::new(),
             ids: 0,
             held: false,
             next_append: None,
@@ -216,7 +216,7 @@ events: Vec::new(),
             self.told.push(format!("{} failed {}", asked.who, error.name()));
             self.heard.push((asked, RequestOutcome::Failed));
         }
-self.events.extend(outcome.events);
+        self.events.extend(outcome.events);
         self.tell(outcome.replies);
         if !self.held {
             self.commit_log();
@@ -267,9 +267,11 @@ self.events.extend(outcome.events);
         match words.plain[0] {
             "at" => self.pass(words.plain[1].parse().unwrap()),
             "restart" => {
-                let (mut machine, tickets) =
-                    std::mem::replace(&mut self.replicated, ReplicatedMachine::new(GroupCoordinator::new(self.config.clone()), 0))
-                        .resign();
+                let (mut machine, tickets) = std::mem::replace(
+                    &mut self.replicated,
+                    ReplicatedMachine::new(GroupCoordinator::new(self.config.clone()), 0),
+                )
+                .resign();
                 for ticket in tickets {
                     let asked = self.tickets.remove(&ticket.0).unwrap();
                     self.told.push(format!("{} lost", asked.who));
@@ -380,8 +382,12 @@ self.events.extend(outcome.events);
             self.ids += 1;
         }
         let ticket = Ticket(ticket.0 + self.tickets.keys().last().map_or(0, |last| last % 1_000_000 + 1));
-        let asked =
-            SentRequest { who: who.to_owned(), version: api_version, request: request.clone(), log_end: self.log.len() };
+        let asked = SentRequest {
+            who: who.to_owned(),
+            version: api_version,
+            request: request.clone(),
+            log_end: self.log.len(),
+        };
         self.tickets.insert(ticket.0, asked);
         let context = RequestContext {
             api_version,

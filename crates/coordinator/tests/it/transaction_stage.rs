@@ -10,7 +10,7 @@ use andiron_coordinator::transactions::{
 };
 use andiron_coordinator::{StateMachine, Ticket};
 use andiron_protocol::ErrorCode;
-use andiron_replication::machine::{ReplicatedMachine, Outcome};
+use andiron_replication::machine::{Outcome, ReplicatedMachine};
 
 use crate::stage::append;
 
@@ -130,7 +130,7 @@ impl Stage {
         for (ticket, answer) in answers {
             match answer {
                 Response::WriteMarkers(markers) => {
-                    assert_eq!(ticket, Ticket::UNASKED);
+                    assert_eq!(ticket, Ticket::UNSOLICITED);
                     self.to_write.push(markers);
                 }
                 answer => self.told.push((ticket.0, said(answer))),

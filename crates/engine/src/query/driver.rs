@@ -1,9 +1,9 @@
 //! One task per query: carries out each action of the micro-batch machine and passes it the outcome.
 
 use std::collections::HashMap;
+use std::ops::ControlFlow;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
-use std::ops::ControlFlow;
 
 use andiron_streaming::checkpoint::{CommitMetadata, OffsetSeq, OffsetSeqMetadata, pinned_confs};
 use andiron_streaming::limits::{MIN_BATCHES_TO_RETAIN, POLLING_DELAY_MS};
@@ -61,7 +61,7 @@ impl Driver {
         let (name, id, run_id, batch) = (query.name(), query.id(), query.run_id(), self.batch);
         let failure = match outcome {
             Ok(()) => {
-tracing::info!(name, id, run_id, batch, "streaming query stopped");
+                tracing::info!(name, id, run_id, batch, "streaming query stopped");
                 if let Some(folder) = self.temporary.take() {
                     let _ = tokio::task::spawn_blocking(move || std::fs::remove_dir_all(folder)).await;
                 }
@@ -212,7 +212,13 @@ tracing::info!(name, id, run_id, batch, "streaming query stopped");
         Ok(latest)
     }
 
-    async fn run_batch(&mut self, batch: i64, start: Vec<OffsetText>, end: Vec<OffsetText>, again: bool) -> Result<(), SparkError> {
+    async fn run_batch(
+        &mut self,
+        batch: i64,
+        start: Vec<OffsetText>,
+        end: Vec<OffsetText>,
+        again: bool,
+    ) -> Result<(), SparkError> {
         self.batch = Some(batch);
         self.progress.processing();
         let mut bounded: HashMap<u64, Arc<dyn TableProvider>> = HashMap::new();

@@ -39,7 +39,15 @@ pub(super) struct ProgressReporter {
 impl ProgressReporter {
     pub fn new(query: Arc<StreamingQuery>) -> Self {
         let now = now_ms();
-        Self { query, trigger_start_ms: now, trigger_clock: Instant::now(), durations_ms: IndexMap::new(), stats: BatchStats::default(), last_trigger_ms: None, last_event_ms: now }
+        Self {
+            query,
+            trigger_start_ms: now,
+            trigger_clock: Instant::now(),
+            durations_ms: IndexMap::new(),
+            stats: BatchStats::default(),
+            last_trigger_ms: None,
+            last_event_ms: now,
+        }
     }
 
     pub fn start_trigger(&mut self) {
@@ -103,21 +111,27 @@ impl ProgressReporter {
     }
 
     /// Ends a trigger whose batch is committed, and publishes its progress.
-    pub fn finish_trigger<'a>(&mut self, batch_id: i64, sources: impl Iterator<Item = &'a dyn MicroBatchSource>, listeners: &ListenerBus) {
+    pub fn finish_trigger<'a>(
+        &mut self,
+        batch_id: i64,
+        sources: impl Iterator<Item = &'a dyn MicroBatchSource>,
+        listeners: &ListenerBus,
+    ) {
         let took = self.trigger_clock.elapsed().as_millis() as i64;
         self.durations_ms.insert("triggerExecution", took);
         let since_last = self.last_trigger_ms.replace(self.trigger_start_ms).map(|last| self.trigger_start_ms - last);
         let BatchStats { start, end, input_rows, sink } = std::mem::take(&mut self.stats);
-        let sources = sources.zip(start).zip(end).zip(input_rows).map(|(((source, start), end), rows)| SourceProgress {
-            description: source.description(),
-            start_offset: start,
-            latest_offset: source.reported_latest().or_else(|| end.clone()),
-            metrics: source.metrics(end.as_deref()),
-            end_offset: end,
-            num_input_rows: rows,
-            input_rows_per_second: rows_per_second(rows, since_last),
-            processed_rows_per_second: rows_per_second(rows, Some(took)),
-        });
+        let sources =
+            sources.zip(start).zip(end).zip(input_rows).map(|(((source, start), end), rows)| SourceProgress {
+                description: source.description(),
+                start_offset: start,
+                latest_offset: source.reported_latest().or_else(|| end.clone()),
+                metrics: source.metrics(end.as_deref()),
+                end_offset: end,
+                num_input_rows: rows,
+                input_rows_per_second: rows_per_second(rows, since_last),
+                processed_rows_per_second: rows_per_second(rows, Some(took)),
+            });
         let progress = Progress {
             id: self.query.id().to_owned(),
             run_id: self.query.run_id().to_owned(),

@@ -39,8 +39,8 @@ pub(crate) async fn start_resolved(
     start: &WriteStreamStart,
     rows: Resolved,
 ) -> Result<Started, SparkError> {
-let driver = prepare(session, start, rows).await?;
-let query = Arc::clone(&driver.query);
+    let driver = prepare(session, start, rows).await?;
+    let query = Arc::clone(&driver.query);
     let event_json = session
         .queries()
         .listeners()
@@ -57,7 +57,11 @@ let query = Arc::clone(&driver.query);
 }
 
 /// Validates and registers the query, and returns its driver without running it.
-pub(super) async fn prepare(session: &Arc<Session>, start: &WriteStreamStart, rows: Resolved) -> Result<Driver, SparkError> {
+pub(super) async fn prepare(
+    session: &Arc<Session>,
+    start: &WriteStreamStart,
+    rows: Resolved,
+) -> Result<Driver, SparkError> {
     if !rows.is_streaming() {
         return Err(SparkError::analysis(
             "WRITE_STREAM_NOT_ALLOWED",
@@ -99,8 +103,8 @@ pub(super) async fn prepare(session: &Arc<Session>, start: &WriteStreamStart, ro
     let sink = sink::make(session, start, kind, &rows, query.id()).await?;
     session.queries().admit(&query)?;
     Ok(Driver {
-progress: ProgressReporter::new(Arc::clone(&query)),
-query,
+        progress: ProgressReporter::new(Arc::clone(&query)),
+        query,
         session: Arc::downgrade(session),
         rows,
         sources,
@@ -150,7 +154,9 @@ fn checkpoint_place(
         return Ok(CheckpointLocation::Configured(local_path(&root)?.join(folder)));
     }
     if kind.may_be_temporary() {
-        return Ok(CheckpointLocation::Temporary(std::env::temp_dir().join(format!("temporary-{}", uuid::Uuid::new_v4()))));
+        return Ok(CheckpointLocation::Temporary(
+            std::env::temp_dir().join(format!("temporary-{}", uuid::Uuid::new_v4())),
+        ));
     }
     Err(SparkError::analysis(
         "_LEGACY_ERROR_TEMP_1309",

@@ -144,8 +144,7 @@ async fn a_running_query_takes_in_what_comes_and_says_so() {
     let world = World::new();
     world.orders([50, 20, 0]);
     let session = world.session();
-    let started =
-        start_resolved(&session, &write("memory", "t", "", Trigger::Default), kafka(&[])).await.unwrap();
+    let started = start_resolved(&session, &write("memory", "t", "", Trigger::Default), kafka(&[])).await.unwrap();
     let query = started.query;
     assert!(started.event_json.is_none(), "nobody listens");
     query.process_all_available().await.unwrap();

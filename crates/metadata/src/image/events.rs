@@ -13,20 +13,38 @@ const HIDDEN: &str = "[hidden]";
 #[derive(Clone, Debug, PartialEq)]
 #[allow(missing_docs, reason = "the names say it")]
 pub enum MetadataEvent {
-    TopicCreated { topic: Arc<Topic>, configs: Option<Arc<Configs>> },
-    TopicDeleted { topic: Arc<Topic> },
-    PartitionsAdded { topic: Arc<Topic>, previous: usize },
+    TopicCreated {
+        topic: Arc<Topic>,
+        configs: Option<Arc<Configs>>,
+    },
+    TopicDeleted {
+        topic: Arc<Topic>,
+    },
+    PartitionsAdded {
+        topic: Arc<Topic>,
+        previous: usize,
+    },
     /// `value` is `None` if the key was deleted. Passwords are hidden.
-    ConfigChanged { resource: Resource, key: String, value: Option<String> },
+    ConfigChanged {
+        resource: Resource,
+        key: String,
+        value: Option<String>,
+    },
     /// One event covers all partitions with the same change, because a restart changes every partition.
-    LeaderOrIsrChanged { previous_leader: i32, leader: i32, isr: Vec<i32>, partitions: Vec<(Arc<str>, i32)> },
+    LeaderOrIsrChanged {
+        previous_leader: i32,
+        leader: i32,
+        isr: Vec<i32>,
+        partitions: Vec<(Arc<str>, i32)>,
+    },
 }
 
 impl Image {
     /// Returns the changes from `before` to this image.
     pub fn events_since(&self, before: &Image) -> Vec<MetadataEvent> {
         let deleted = before.topics().filter(|topic| self.topic_by_id(topic.id).is_none());
-        let mut events: Vec<_> = deleted.map(|topic| MetadataEvent::TopicDeleted { topic: Arc::clone(topic) }).collect();
+        let mut events: Vec<_> =
+            deleted.map(|topic| MetadataEvent::TopicDeleted { topic: Arc::clone(topic) }).collect();
         let mut leaders: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for topic in self.topics() {
             let Some(old) = before.topic_by_id(topic.id) else {
@@ -38,11 +56,15 @@ impl Image {
                 continue;
             }
             if topic.partitions.len() > old.partitions.len() {
-                events.push(MetadataEvent::PartitionsAdded { topic: Arc::clone(topic), previous: old.partitions.len() });
+                events
+                    .push(MetadataEvent::PartitionsAdded { topic: Arc::clone(topic), previous: old.partitions.len() });
             }
             for (index, (old, new)) in (0..).zip(old.partitions.iter().zip(&topic.partitions)) {
                 if old.leader != new.leader || old.isr != new.isr {
-                    leaders.entry((old.leader, new.leader, &new.isr)).or_default().push((Arc::clone(&topic.name), index));
+                    leaders
+                        .entry((old.leader, new.leader, &new.isr))
+                        .or_default()
+                        .push((Arc::clone(&topic.name), index));
                 }
             }
         }

@@ -166,14 +166,22 @@ fn equal_leader_changes_are_one_event() {
 
 #[test]
 fn config_events_hide_passwords() {
-    for (key, shown) in [("log.retention.ms", "123"), ("ssl.key.password", "[hidden]"), ("listener.name.a.ssl.key.password", "[hidden]")] {
+    for (key, shown) in [
+        ("log.retention.ms", "123"),
+        ("ssl.key.password", "[hidden]"),
+        ("listener.name.a.ssl.key.password", "[hidden]"),
+    ] {
         let (before, mut image) = (with_topic(), with_topic());
         let resource = Resource::new(ResourceKind::BROKER, "1");
-        let record = ConfigRecord { resource_type: resource.kind.0, resource_name: "1".into(), name: key.into(), value: Some("123".into()) };
+        let record = ConfigRecord {
+            resource_type: resource.kind.0,
+            resource_name: "1".into(),
+            name: key.into(),
+            value: Some("123".into()),
+        };
         apply(&mut image, vec![record.into()]);
         let event = |value| MetadataEvent::ConfigChanged { resource: resource.clone(), key: key.into(), value };
         assert_eq!(image.events_since(&before), [event(Some(shown.into()))]);
         assert_eq!(before.events_since(&image), [event(None)]);
     }
 }
-

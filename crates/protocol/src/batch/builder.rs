@@ -1,6 +1,6 @@
 //! Builds record batches. Records are buffered uncompressed; compression and the header come at the end.
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 
 use super::header::{HEADER_BYTES, LOG_OVERHEAD_BYTES, patch_crc};
 use super::varint::{size_i32, size_i64, write_i32, write_i64};
@@ -214,7 +214,6 @@ impl BatchBuilder {
         self.last_offset_delta = -1;
         self.delete_horizon = None;
     }
-
 }
 
 fn record_body_size<'h>(

@@ -154,7 +154,8 @@ fn a_count_that_lies_is_seen() {
 
 #[test]
 fn large_records_stream_through_the_window() {
-    let records: Vec<OwnedRecord> = (0..20).map(|i| (i, None, Some(vec![i as u8; 5000 * i as usize]), vec![])).collect();
+    let records: Vec<OwnedRecord> =
+        (0..20).map(|i| (i, None, Some(vec![i as u8; 5000 * i as usize]), vec![])).collect();
     for codec in Codec::ALL {
         let bytes = build(codec, &records);
         let facts = walk_records(&Batch::first(&bytes).unwrap()).unwrap();

@@ -13,7 +13,8 @@ fn a_subscription_of_version_0_is_read() {
 
 #[test]
 fn what_is_written_is_read_and_a_newer_version_is_read_as_the_newest() {
-    let of = |topic: &str, partitions: &[i32]| TopicPartitions { topic: topic.to_owned(), partitions: partitions.to_vec() };
+    let of =
+        |topic: &str, partitions: &[i32]| TopicPartitions { topic: topic.to_owned(), partitions: partitions.to_vec() };
     let subscription = Subscription {
         topics: vec!["a".to_owned(), "b".to_owned()],
         user_data: Some(Bytes::from_static(b"user data")),

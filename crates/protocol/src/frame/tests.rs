@@ -4,7 +4,7 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use uuid::Uuid;
 
-use super::fetch::{FetchResponseData, FetchPartition, FetchTopic};
+use super::fetch::{FetchPartition, FetchResponseData, FetchTopic};
 use super::*;
 use crate::error::ErrorCode;
 use crate::messages::{FetchResponse, MetadataRequest};

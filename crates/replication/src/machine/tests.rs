@@ -32,7 +32,11 @@ impl StateMachine for Counter {
         (self.sum > 0).then_some(100)
     }
     fn on_deadline(&mut self, now: i64) -> Option<Decision<i64, i64>> {
-        (now >= 100).then(|| Decision { records: vec![-self.sum], replies: vec![(Ticket(99), 0)], ..Decision::default() })
+        (now >= 100).then(|| Decision {
+            records: vec![-self.sum],
+            replies: vec![(Ticket(99), 0)],
+            ..Decision::default()
+        })
     }
 }
 

@@ -58,7 +58,9 @@ pub(super) async fn answer(session: &ConnectSession, question: Analyze) -> Resul
         Analyze::SparkVersion(_) => AnalyzeResult::SparkVersion(answer::SparkVersion { version: session.version() }),
         Analyze::DdlParse(m) => {
             let parsed = types::from_ddl(&m.ddl_string)?;
-            AnalyzeResult::DdlParse(answer::DdlParse { parsed: Some(andiron_plan::connect::data_type_to_proto(&parsed)) })
+            AnalyzeResult::DdlParse(answer::DdlParse {
+                parsed: Some(andiron_plan::connect::data_type_to_proto(&parsed)),
+            })
         }
         Analyze::JsonToDdl(m) => {
             let ddl_string = match types::from_json(&m.json_string)? {

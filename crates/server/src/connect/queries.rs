@@ -16,8 +16,8 @@ use tonic::{
 };
 
 use super::{
-    service_state::ServiceState,
     service::{Handler, grpc, unary},
+    service_state::ServiceState,
 };
 use crate::queries::{SERVICE, v1};
 

@@ -14,7 +14,7 @@ use tonic::{
     server::{Grpc, NamedService},
 };
 
-use super::{codec::ConnectCodec, service_state::ServiceState, limits::MESSAGE_BYTES_MAX};
+use super::{codec::ConnectCodec, limits::MESSAGE_BYTES_MAX, service_state::ServiceState};
 
 /// The service on the wire.
 #[derive(Clone)]
@@ -106,7 +106,9 @@ impl Service<http::Request<Body>> for ConnectService {
         let method = request.uri().path().rsplit('/').next().unwrap_or("").to_owned();
         match method.as_str() {
             "Config" => unary!(service_state, request, p::ConfigRequest => p::ConfigResponse, config),
-            "AnalyzePlan" => unary!(service_state, request, p::AnalyzePlanRequest => p::AnalyzePlanResponse, analyze_plan),
+            "AnalyzePlan" => {
+                unary!(service_state, request, p::AnalyzePlanRequest => p::AnalyzePlanResponse, analyze_plan)
+            }
             "ExecutePlan" => {
                 streaming!(service_state, request, p::ExecutePlanRequest => p::ExecutePlanResponse, execute_plan)
             }
@@ -126,7 +128,9 @@ impl Service<http::Request<Body>> for ConnectService {
             "FetchErrorDetails" => unary!(
                 service_state, request, p::FetchErrorDetailsRequest => p::FetchErrorDetailsResponse, fetch_error_details
             ),
-            "CloneSession" => unary!(service_state, request, p::CloneSessionRequest => p::CloneSessionResponse, clone_session),
+            "CloneSession" => {
+                unary!(service_state, request, p::CloneSessionRequest => p::CloneSessionResponse, clone_session)
+            }
             "GetStatus" => unary!(service_state, request, p::GetStatusRequest => p::GetStatusResponse, get_status),
             "AddArtifacts" => Box::pin(async move {
                 let handler = Handler(move |request: Request<Streaming<p::AddArtifactsRequest>>| {

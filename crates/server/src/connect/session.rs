@@ -14,14 +14,14 @@ use tokio::sync::watch;
 use uuid::Uuid;
 
 use super::{
-    service_state::ServiceState,
     errors::invalid_handle,
     limits::{
-        CLOSED_SESSIONS_MAX, ERRORS_MAX, FAILED_QUERIES_MAX, EXPIRY_INTERVAL, OPERATION_DETACHED, OPERATIONS_MAX,
+        CLOSED_SESSIONS_MAX, ERRORS_MAX, EXPIRY_INTERVAL, FAILED_QUERIES_MAX, OPERATION_DETACHED, OPERATIONS_MAX,
         SESSION_IDLE, SESSIONS_MAX,
     },
     operation::Operation,
     queries::described,
+    service_state::ServiceState,
 };
 use crate::queries::v1::Query;
 
@@ -159,7 +159,11 @@ pub(super) struct Sessions {
 
 impl Sessions {
     /// The caller's session, made if it is new.
-    pub(super) fn of(&self, service_state: &ServiceState, caller: &Caller<'_>) -> Result<Arc<ConnectSession>, SparkError> {
+    pub(super) fn of(
+        &self,
+        service_state: &ServiceState,
+        caller: &Caller<'_>,
+    ) -> Result<Arc<ConnectSession>, SparkError> {
         let key = key(caller)?;
         let mut open = self.open.lock();
         let session = match open.get(&key) {
@@ -201,7 +205,11 @@ impl Sessions {
     }
 
     /// Takes a session out; its client is told if it comes again, unless it may.
-    pub(super) fn close(&self, caller: &Caller<'_>, may_return: bool) -> Result<Option<Arc<ConnectSession>>, SparkError> {
+    pub(super) fn close(
+        &self,
+        caller: &Caller<'_>,
+        may_return: bool,
+    ) -> Result<Option<Arc<ConnectSession>>, SparkError> {
         let key = key(caller)?;
         let session = self.open.lock().remove(&key);
         if let Some(session) = &session {
@@ -238,7 +246,12 @@ impl Sessions {
     }
 
     /// Puts a copy of a session beside it.
-    pub(super) fn copy(&self, service_state: &ServiceState, of: &ConnectSession, id: &str) -> Result<Arc<ConnectSession>, SparkError> {
+    pub(super) fn copy(
+        &self,
+        service_state: &ServiceState,
+        of: &ConnectSession,
+        id: &str,
+    ) -> Result<Arc<ConnectSession>, SparkError> {
         let key = (of.session.user().to_owned(), id.to_owned());
         let mut open = self.open.lock();
         if open.contains_key(&key) || self.closed.lock().0.contains(&key) {

@@ -135,7 +135,11 @@ pub(super) async fn manager(
 }
 
 /// The session's events, until the client wants no more of them.
-pub(super) async fn listener_bus(session: &Arc<ConnectSession>, operation: &Operation, add: bool) -> Result<(), ExecutionEnd> {
+pub(super) async fn listener_bus(
+    session: &Arc<ConnectSession>,
+    operation: &Operation,
+    add: bool,
+) -> Result<(), ExecutionEnd> {
     let bus = session.session.queries().listeners();
     if !add {
         bus.remove();

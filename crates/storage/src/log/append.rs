@@ -13,7 +13,7 @@ use crate::limits::REFUSED_RETRY_MS;
 use crate::producer_state::SequenceCheck;
 use crate::segment::Segment;
 use crate::txn_index::{self, AbortedTransaction};
-use crate::types::{AppendError, AppendOrigin, AppendInfo, LogError, TransactionProof, VerificationGuard};
+use crate::types::{AppendError, AppendInfo, AppendOrigin, LogError, TransactionProof, VerificationGuard};
 use crate::validate::{self, ValidatedBatch};
 
 impl Log {
@@ -227,7 +227,11 @@ impl Log {
 
     /// Writes batches behind the log's end and takes them into account. What else has to be written comes first, so that a full file
     /// system refuses them whole.
-    fn write(&mut self, checked: &[ValidatedBatch<'_>], marker: Option<(ControlType, EndTxnMarker)>) -> Result<(), LogError> {
+    fn write(
+        &mut self,
+        checked: &[ValidatedBatch<'_>],
+        marker: Option<(ControlType, EndTxnMarker)>,
+    ) -> Result<(), LogError> {
         for one in checked {
             self.begin_epoch(one.header.partition_leader_epoch, one.header.base_offset)?;
         }

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use super::Log;
-use crate::cleaner::{CleanError, CleanJob, Cleanable, CleanedGroup, LastRecord, Source, CleanState};
+use crate::cleaner::{CleanError, CleanJob, CleanState, Cleanable, CleanedGroup, LastRecord, Source};
 use crate::producer_state::snapshot;
 use crate::segment::{DELETED, SWAP, Segment, file_name};
 use crate::types::{DeletedFiles, LogError};

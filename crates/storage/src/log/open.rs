@@ -49,7 +49,11 @@ struct SegmentFiles {
 
 impl Log {
     /// Opens the log, recovering it when the last shutdown was not clean.
-    pub fn open(disk: Arc<dyn Disk>, partition: TopicPartition, open: OpenLog) -> Result<(Log, RecoveryInfo), LogError> {
+    pub fn open(
+        disk: Arc<dyn Disk>,
+        partition: TopicPartition,
+        open: OpenLog,
+    ) -> Result<(Log, RecoveryInfo), LogError> {
         let dir = open.dir;
         let at = |what: &'static str, path: &PathBuf| {
             let path = path.clone();

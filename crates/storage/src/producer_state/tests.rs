@@ -147,7 +147,8 @@ fn a_transaction_begins_in_a_partition_only_after_verification() {
     assert_eq!(state.start_verification(7, 0, 1, false, 0), None, "the transaction is under way");
     assert_eq!(validate_transactional(&state, 0, 1, TransactionProof::None), "new");
     assert_eq!(validate_transactional(&state, 0, 0, TransactionProof::None), "duplicate");
-    let plain = state.validate_batch(&TopicPartition::new("t", 0), &header(0, 1, 1, 1), 1, AppendOrigin::Client, proof, true);
+    let plain =
+        state.validate_batch(&TopicPartition::new("t", 0), &header(0, 1, 1, 1), 1, AppendOrigin::Client, proof, true);
     assert!(matches!(plain, Err(AppendError::InvalidTxnState(_))), "nothing else is written while it is open");
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
-use andiron_broker::{ResponseFrame, ListenerType, Node, FramePart, Reply, Session};
+use andiron_broker::{FramePart, ListenerType, Node, Reply, ResponseFrame, Session};
 use andiron_protocol::kafka::protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes};
 use andiron_protocol::messages::{RequestHeader, TopicName};
 use andiron_simulator::SimDisk;

@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-use crate::tools::failure::{ToolExit, JavaException};
+use crate::tools::failure::{JavaException, ToolExit};
 use crate::tools::options::ParsedArgs;
 
 pub(super) const ANY: i8 = 1;

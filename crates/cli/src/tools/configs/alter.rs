@@ -10,7 +10,7 @@ use super::describe::entries;
 use super::{
     Entities, INVALID_CONFIGURATION, NUMBER_FORMAT, UNSUPPORTED_VERSION, components, kind, quota_type, singular,
 };
-use crate::tools::failure::{ToolExit, JavaException};
+use crate::tools::failure::{JavaException, ToolExit};
 use crate::tools::options::ParsedArgs;
 use crate::tools::print::say;
 use crate::tools::session::load_properties;
@@ -235,7 +235,12 @@ async fn quotas(
     outcome.and_then(|outcome| outcome.map_err(JavaException::from)).map_err(JavaException::in_execution)
 }
 
-async fn scram(user: &str, added: &BTreeMap<String, String>, deleted: &[String], admin: &Admin) -> Result<(), JavaException> {
+async fn scram(
+    user: &str,
+    added: &BTreeMap<String, String>,
+    deleted: &[String],
+    admin: &Admin,
+) -> Result<(), JavaException> {
     let mut changes: Vec<ScramChange> =
         deleted.iter().filter_map(|name| Mechanism::of_name(name)).map(ScramChange::Delete).collect();
     for (name, value) in added {

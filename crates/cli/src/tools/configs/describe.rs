@@ -9,7 +9,7 @@ use andiron_protocol::scram::Mechanism;
 use serde_json::json;
 
 use super::{Entities, components, kind, singular};
-use crate::tools::failure::{ToolExit, JavaException};
+use crate::tools::failure::{JavaException, ToolExit};
 use crate::tools::java::{double, hash_order_in, in_hash_order, string_hash};
 use crate::tools::options::ParsedArgs;
 use crate::tools::print::{Rows, say};

@@ -7,7 +7,7 @@ use andiron_client::{Admin, OffsetSpec, TopicPartition};
 use serde_json::{Value, json};
 
 use super::{MISSING, chosen, error, partitions};
-use crate::tools::failure::{ToolExit, JavaException};
+use crate::tools::failure::{JavaException, ToolExit};
 use crate::tools::options::ParsedArgs;
 use crate::tools::print::{Rows, complain, pad, say, write};
 

@@ -53,7 +53,10 @@ async fn led(admin: &Admin, partitions: &[TopicPartition]) -> Result<Vec<(TopicP
 }
 
 /// Those without a leader.
-pub(super) async fn leaderless(admin: &Admin, partitions: &[TopicPartition]) -> Result<Vec<TopicPartition>, JavaException> {
+pub(super) async fn leaderless(
+    admin: &Admin,
+    partitions: &[TopicPartition],
+) -> Result<Vec<TopicPartition>, JavaException> {
     let led = led(admin, partitions).await?;
     let without = led.into_iter().filter(|(partition, led)| !led && partitions.contains(partition));
     Ok(without.map(|(partition, _)| partition).collect())
@@ -103,7 +106,9 @@ fn unlisted(error: ListOffsetsError, partitions: &[TopicPartition]) -> JavaExcep
         _ => return error.into(),
     };
     match partitions.iter().find(|partition| *partition.topic == **topic) {
-        Some(partition) => JavaException::of(code, &format!("Failed to fetch metadata for partition {partition} {why}")),
+        Some(partition) => {
+            JavaException::of(code, &format!("Failed to fetch metadata for partition {partition} {why}"))
+        }
         None => error.into(),
     }
 }

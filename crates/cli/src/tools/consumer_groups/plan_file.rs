@@ -3,7 +3,7 @@
 
 use andiron_client::TopicPartition;
 
-use crate::tools::failure::{ToolExit, JavaException};
+use crate::tools::failure::{JavaException, ToolExit};
 
 const RUNTIME: &str = "java.lang.RuntimeException";
 const RECORDS: &str = "org.apache.kafka.tools.consumer.group.CsvUtils$CsvRecord";
@@ -140,7 +140,8 @@ impl Cells {
         let place = if last { self.length * 2 + 1 } else { column + cell.chars().count() + 1 };
         let message = format!("Numeric value ({text}) out of range of {kind}{range}{}", at(place));
         let cause = JavaException::new("com.fasterxml.jackson.core.JsonParseException", message.as_str());
-        let outer = JavaException::new("com.fasterxml.jackson.databind.JsonMappingException", format!("{message}{chain}"));
+        let outer =
+            JavaException::new("com.fasterxml.jackson.databind.JsonMappingException", format!("{message}{chain}"));
         Err(JavaException { cause: Some(Box::new(cause)), ..outer })
     }
 

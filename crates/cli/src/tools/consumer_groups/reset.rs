@@ -5,7 +5,7 @@ use andiron_protocol::error::ErrorCode;
 use serde_json::json;
 
 use super::{chosen, error, partitions, plan_file, when};
-use crate::tools::failure::{ToolExit, JavaException};
+use crate::tools::failure::{JavaException, ToolExit};
 use crate::tools::java::{hash_order, partition_hash, string_hash};
 use crate::tools::options::{ParsedArgs, unreadable};
 use crate::tools::print::{Rows, log_warn, pad, say, write};

@@ -5,7 +5,8 @@ use crate::tools::failure::JavaException;
 
 /// `Utils.getDateTime`: `YYYY-MM-DDThh:mm:ss.sss` with or without `Z`, `+hh`, `+hhmm` or `+hh:mm`; milliseconds since 1970.
 pub(super) fn datetime(text: &str) -> Result<i64, JavaException> {
-    let wrong = |message: String| JavaException::new("java.text.ParseException", message).within("java.lang.RuntimeException");
+    let wrong =
+        |message: String| JavaException::new("java.text.ParseException", message).within("java.lang.RuntimeException");
     let Some((_, time)) = text.split_once('T').filter(|(_, time)| !time.is_empty()) else {
         return Err(wrong("Error parsing timestamp. It does not contain a 'T' according to ISO8601 format".to_owned()));
     };

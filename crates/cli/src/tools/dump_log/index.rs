@@ -7,7 +7,7 @@ use andiron_protocol::batch::NO_TIMESTAMP;
 use andiron_storage::inspect::{IndexedOffset, OFFSET_ENTRY_BYTES, TIME_ENTRY_BYTES, offset_entries, time_entries};
 
 use super::batches::{Batches, refused};
-use super::{Findings, Options, JavaException, absolute, base_offset, read, written};
+use super::{Findings, JavaException, Options, absolute, base_offset, read, written};
 
 /// So many entries at the end of an index are searched first: two pages of memory.
 const WARM_ENTRIES: usize = 8_192 / OFFSET_ENTRY_BYTES;

@@ -10,7 +10,7 @@ use andiron_replication::quorum::ControlRecord;
 
 use super::batches::{Batches, refused};
 use super::decoder::Decoder;
-use super::{Findings, Options, JavaException, base_offset, not_a_number, written};
+use super::{Findings, JavaException, Options, base_offset, not_a_number, written};
 
 /// `.log` and `.checkpoint`
 pub(super) fn dump(

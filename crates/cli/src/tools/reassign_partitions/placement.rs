@@ -117,8 +117,9 @@ pub(super) fn place(
     brokers: &[UsableBroker],
     random: &mut JavaRandom,
 ) -> Result<Vec<Vec<i32>>, JavaException> {
-    let wrong =
-        |message: String| Err(JavaException::new("org.apache.kafka.common.errors.InvalidReplicationFactorException", message));
+    let wrong = |message: String| {
+        Err(JavaException::new("org.apache.kafka.common.errors.InvalidReplicationFactorException", message))
+    };
     if replicas == 0 {
         return wrong("Invalid replication factor 0: the replication factor must be positive.".to_owned());
     }
@@ -144,7 +145,8 @@ mod tests {
     use super::*;
 
     fn usable(racks: &[Option<&str>]) -> Vec<UsableBroker> {
-        let broker = |(at, rack): (usize, &Option<&str>)| UsableBroker { id: at as i32 + 1, rack: rack.map(str::to_owned) };
+        let broker =
+            |(at, rack): (usize, &Option<&str>)| UsableBroker { id: at as i32 + 1, rack: rack.map(str::to_owned) };
         racks.iter().enumerate().map(broker).collect()
     }
 

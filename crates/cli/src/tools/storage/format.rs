@@ -96,7 +96,11 @@ impl Format {
         }
     }
 
-    fn voters(&self, config: &BrokerConfig, is_static: bool) -> Result<Option<BTreeMap<i32, DynamicVoter>>, FormatError> {
+    fn voters(
+        &self,
+        config: &BrokerConfig,
+        is_static: bool,
+    ) -> Result<Option<BTreeMap<i32, DynamicVoter>>, FormatError> {
         if is_static && (self.initial_controllers.is_some() || self.standalone) {
             return terse(format!(
                 "You cannot specify {QUORUM} and format the node with --initial-controllers or --standalone. If you want to use dynamic quorum, please remove {QUORUM} and specify controller.quorum.bootstrap.servers instead."

@@ -7,7 +7,7 @@ use andiron_client::{Consumer, ConsumerRecord, ConsumerRecords, OffsetAndMetadat
 use andiron_protocol::schema::Json;
 
 use super::{event, object, text};
-use crate::tools::arguments::{Arguments, Kind, Parser, ParseExit, arg, switch};
+use crate::tools::arguments::{Arguments, Kind, ParseExit, Parser, arg, switch};
 use crate::tools::consuming::{close, consumer};
 use crate::tools::failure::JavaException;
 use crate::tools::java;

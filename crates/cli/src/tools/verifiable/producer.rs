@@ -4,7 +4,7 @@ use andiron_client::{ProduceError, ProducerRecord, RecordMetadata};
 use andiron_protocol::schema::Json;
 
 use super::{event, text};
-use crate::tools::arguments::{Arguments, Kind, Parser, ParseExit, arg};
+use crate::tools::arguments::{Arguments, Kind, ParseExit, Parser, arg};
 use crate::tools::clock::now_ms;
 use crate::tools::failure::JavaException;
 use crate::tools::print::say;

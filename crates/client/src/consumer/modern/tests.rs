@@ -59,7 +59,12 @@ impl Scenario {
 
     fn is_told(&mut self, number: u64, epoch: i32, assignment: Option<&[i32]>) {
         let assignment = assignment.map(by_id);
-        self.member.on_heartbeat_response(number, Ok(HeartbeatResult { epoch, interval: INTERVAL, assignment }), None, self.now);
+        self.member.on_heartbeat_response(
+            number,
+            Ok(HeartbeatResult { epoch, interval: INTERVAL, assignment }),
+            None,
+            self.now,
+        );
     }
 
     /// A member of epoch 1 that holds these and has said so.

@@ -23,7 +23,7 @@ use crate::consumer::assignor::Layout;
 use crate::consumer::classic::{self, Classic, JoinResult};
 use crate::consumer::error::ConsumerError;
 use crate::consumer::membership::Timeouts;
-use crate::consumer::modern::{self, HeartbeatResult, Modern, MemberSubscription};
+use crate::consumer::modern::{self, HeartbeatResult, MemberSubscription, Modern};
 use crate::consumer::shared::Subscription;
 use crate::coordinator::{Coordinator, Identity, text};
 use crate::error::MetadataError;
@@ -298,7 +298,9 @@ impl Worker {
         self.group.subscription = Subscription::None;
         match self.group.member.unsubscribe(leave.reason) {
             Some(LeaveRequest::Classic { member_id, reason }) => self.leave(member_id, reason, Some(leave.left)),
-            Some(LeaveRequest::Modern { member_id, epoch }) => self.leave_by_heartbeat(member_id, epoch, Some(leave.left)),
+            Some(LeaveRequest::Modern { member_id, epoch }) => {
+                self.leave_by_heartbeat(member_id, epoch, Some(leave.left))
+            }
             None => {
                 // The receiver may have been dropped.
                 let _ = leave.left.send(());
@@ -355,7 +357,9 @@ impl Worker {
                     self.tell(change);
                 }
             }
-            (Event::HeartbeatResponse { generation, code }, Member::Classic(classic)) => classic.on_heartbeat_response(generation, code, now),
+            (Event::HeartbeatResponse { generation, code }, Member::Classic(classic)) => {
+                classic.on_heartbeat_response(generation, code, now)
+            }
             (Event::ModernHeartbeatResponse { number, answer, member_id }, Member::Modern(modern)) => {
                 modern.on_heartbeat_response(number, answer, member_id, now);
             }

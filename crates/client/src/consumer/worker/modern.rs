@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 
 use super::Worker;
 use super::groups::{Event, LEAVE_TIMEOUT};
-use crate::consumer::modern::{HeartbeatData, HeartbeatResult, ById, MemberSubscription};
+use crate::consumer::modern::{ById, HeartbeatData, HeartbeatResult, MemberSubscription};
 use crate::coordinator::{Coordinator, text};
 use crate::pool::Purpose;
 use crate::wire::error_code;

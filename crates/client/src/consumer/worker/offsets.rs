@@ -61,7 +61,8 @@ impl Worker {
         }
         let reset = self.client.config().consumer.auto_offset_reset;
         let mut state = self.shared.state.lock();
-        let waits = |held: &crate::consumer::positions::PartitionState| held.announced && held.stage == Stage::Committed;
+        let waits =
+            |held: &crate::consumer::positions::PartitionState| held.announced && held.stage == Stage::Committed;
         let (asked, later) = state.positions.waiting(now, waits);
         if let Some(later) = later {
             earliest(wake_at, later);
@@ -92,8 +93,7 @@ impl Worker {
             return;
         }
         let state = self.shared.state.lock();
-        let waits =
-            |held: &crate::consumer::positions::PartitionState| matches!(held.stage, Stage::Reset(to) if to != OffsetReset::None);
+        let waits = |held: &crate::consumer::positions::PartitionState| matches!(held.stage, Stage::Reset(to) if to != OffsetReset::None);
         let (ready, later) = state.positions.waiting(now, waits);
         if let Some(later) = later {
             earliest(wake_at, later);
@@ -312,7 +312,10 @@ fn validate_position(position: Position, end: End, reset: OffsetReset) -> Valida
 }
 
 /// The offsets of resets, in the order asked.
-async fn find_resets(client: &Client, resets: &[(NumberedPartition, OffsetReset)]) -> Result<Vec<Position>, ListOffsetsError> {
+async fn find_resets(
+    client: &Client,
+    resets: &[(NumberedPartition, OffsetReset)],
+) -> Result<Vec<Position>, ListOffsetsError> {
     let now_ms = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64);
     let spec = |to: OffsetReset| match to {
         OffsetReset::Earliest => OffsetSpec::Earliest,

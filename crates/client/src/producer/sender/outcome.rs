@@ -100,9 +100,10 @@ impl Sender {
         let again = BatchOutcome::Again { code: Some(code), invalid: false };
         let idempotent = sent.batch.sequence.is_some();
         match code {
-            ErrorCode::None => {
-                BatchOutcome::Written(BatchPosition { base_offset: part.base_offset, append_time: part.log_append_time_ms })
-            }
+            ErrorCode::None => BatchOutcome::Written(BatchPosition {
+                base_offset: part.base_offset,
+                append_time: part.log_append_time_ms,
+            }),
             // An earlier attempt had been written.
             ErrorCode::DuplicateSequenceNumber => {
                 BatchOutcome::Written(BatchPosition { base_offset: -1, append_time: part.log_append_time_ms })

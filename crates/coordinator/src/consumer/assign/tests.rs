@@ -7,7 +7,7 @@ use std::sync::Arc;
 use andiron_protocol::KafkaUuid;
 use uuid::Uuid;
 
-use super::{MemberSpec, Assignor, Task};
+use super::{Assignor, MemberSpec, Task};
 use crate::consumer::java_order::{self, JavaHash};
 use crate::consumer::member::Assignment;
 

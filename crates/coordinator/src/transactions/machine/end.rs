@@ -112,7 +112,9 @@ fn ending(known: &Transaction, request: &EndTransaction) -> Result<EndOutcome, T
         (TransactionState::CompleteCommit, true) | (TransactionState::CompleteAbort, false) if repeated => {
             Ok(EndOutcome::Repeated)
         }
-        (TransactionState::CompleteCommit | TransactionState::CompleteAbort, false) if !repeated => Ok(EndOutcome::Prepare),
+        (TransactionState::CompleteCommit | TransactionState::CompleteAbort, false) if !repeated => {
+            Ok(EndOutcome::Prepare)
+        }
         _ => Err(TransactionError::InvalidState),
     }
 }

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use crate::events::{TransactionEvent};
 use super::TransactionCoordinator;
+use crate::events::TransactionEvent;
 use crate::transactions::effects::Effects;
 use crate::transactions::limits::DEADLINES_PER_CALL_MAX;
 use crate::transactions::record::TransactionRecord;
@@ -15,7 +15,12 @@ impl TransactionCoordinator {
         let due = self.due(|transaction| transaction.has_timed_out(now));
         self.next_abort_check = next_check(&due, now, self.config.abort_check_interval_ms);
         for (id, transaction) in due {
-            out.events.push(TransactionEvent::TimedOut { transactional_id: id.clone(), producer_id: transaction.producer_id, timeout_ms: transaction.timeout_ms, partitions: transaction.partitions.len() });
+            out.events.push(TransactionEvent::TimedOut {
+                transactional_id: id.clone(),
+                producer_id: transaction.producer_id,
+                timeout_ms: transaction.timeout_ms,
+                partitions: transaction.partitions.len(),
+            });
             let next = transaction.fence(self.transaction_version, now);
             self.write_prepared(&id, next, out);
         }

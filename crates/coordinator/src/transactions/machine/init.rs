@@ -2,8 +2,8 @@
 
 use andiron_replication::machine::Ticket;
 
-use crate::events::{TransactionEvent};
 use super::TransactionCoordinator;
+use crate::events::TransactionEvent;
 use crate::transactions::effects::{Effects, InitProducerId, Response};
 use crate::transactions::error::TransactionError;
 use crate::transactions::state::{Transaction, TransactionState};
@@ -21,7 +21,10 @@ impl TransactionCoordinator {
                 // The producer is to ask again: it gets another epoch once the transaction is aborted.
                 let answer = Response::InitProducerId(Err(TransactionError::Concurrent));
                 out.parked.push((ticket, answer));
-out.events.push(TransactionEvent::ProducerFenced { transactional_id: request.transactional_id.clone(), producer_id: next.producer_id });
+                out.events.push(TransactionEvent::ProducerFenced {
+                    transactional_id: request.transactional_id.clone(),
+                    producer_id: next.producer_id,
+                });
                 self.write_prepared(&request.transactional_id, *next, out);
             }
         }

@@ -4,7 +4,7 @@ use andiron_replication::machine::Ticket;
 use regex::RegexBuilder;
 
 use super::TransactionCoordinator;
-use crate::transactions::effects::{Effects, ListFilter, TransactionListing, Response};
+use crate::transactions::effects::{Effects, ListFilter, Response, TransactionListing};
 use crate::transactions::error::TransactionError;
 use crate::transactions::limits::PATTERN_BYTES_MAX;
 
@@ -36,11 +36,12 @@ impl TransactionCoordinator {
                 && (filter.duration_ms < 0 || now.saturating_sub(transaction.start_ms) > filter.duration_ms)
                 && pattern.as_ref().is_none_or(|pattern| pattern.is_match(id))
         });
-        let listed = |(id, transaction): (&std::sync::Arc<str>, &crate::transactions::Transaction)| TransactionListing {
-            transactional_id: id.clone(),
-            producer_id: transaction.producer_id,
-            state: transaction.state,
-        };
+        let listed =
+            |(id, transaction): (&std::sync::Arc<str>, &crate::transactions::Transaction)| TransactionListing {
+                transactional_id: id.clone(),
+                producer_id: transaction.producer_id,
+                state: transaction.state,
+            };
         Ok(all.map(listed).collect())
     }
 }
