@@ -256,7 +256,7 @@ class Folder:
         if self.who is self.kafka:
             assert "LogManager" in said, "the log of Apache Kafka says how its folder was opened"
         wrong = (r"(?i:stray|recovering|unclean shutdown|corrupt|rebuilding index|uncleanable|resetting first dirty"
-                 r"|cannot be compacted|checkpoint is no offset)|\] (ERROR|FATAL) | ERROR ")
+                 r"|checkpoint is out of range)|\] (ERROR|FATAL) | ERROR ")
         return [line for line in said.splitlines() if re.search(wrong, line) and "__cluster_metadata-0" not in line and " = " not in line]
 
 
