@@ -93,7 +93,7 @@ fn bytes_that_lie_are_refused() {
         (0, b"\0\0\0\0\0\0\0\x05\0\x01\xff", SchemaError::NotUtf8),
         (2, b"\0\0\0\0\0\0\0\x05\0\x01m\x7f\xff\xff\xff", SchemaError::Length(0x7fff_ffff)),
         (4, b"\0\0\0\0\0\0\0\x05\0\0\0\x02\xff\xff\xff\xff\x7f", SchemaError::Varint),
-        (5, b"", SchemaError::Version { name: "Committed", version: 5 }),
+        (5, b"", SchemaError::Version { name: "OffsetValue", version: 5 }),
     ];
     for (version, bytes, error) in table {
         assert_eq!(OffsetValue::decode(version, &mut &bytes[..]), Err(error));
