@@ -1,6 +1,6 @@
 //! What a session knows by name: temporary views, tables, and the relations a client may refer to by id.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use parking_lot::RwLock;
 
@@ -12,15 +12,32 @@ use crate::{Resolved, SparkError};
 pub struct Catalog {
     views: RwLock<HashMap<String, Resolved>>,
     remembered: RwLock<HashMap<String, Resolved>>,
+    database: RwLock<Option<String>>,
+    /// Databases and names for which `isCached` is true. No rows are kept for them.
+    pub(crate) cached: RwLock<HashSet<(String, String)>>,
 }
 
 impl Clone for Catalog {
     fn clone(&self) -> Self {
-        Self { views: RwLock::new(self.views.read().clone()), remembered: RwLock::new(self.remembered.read().clone()) }
+        Self {
+            views: RwLock::new(self.views.read().clone()),
+            remembered: RwLock::new(self.remembered.read().clone()),
+            database: RwLock::new(self.database.read().clone()),
+            cached: RwLock::new(self.cached.read().clone()),
+        }
     }
 }
 
 impl Catalog {
+    /// The database of unqualified names.
+    pub fn database(&self) -> String {
+        self.database.read().clone().unwrap_or_else(|| crate::tables::DEFAULT_DATABASE.to_owned())
+    }
+
+    pub(crate) fn set_database(&self, name: String) {
+        *self.database.write() = Some(name);
+    }
+
     /// Makes a temporary view; an old one of the name goes only with `replace`.
     pub fn create_view(&self, name: &str, rows: Resolved, replace: bool) -> Result<(), SparkError> {
         let mut views = self.views.write();

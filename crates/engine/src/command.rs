@@ -7,7 +7,7 @@ use andiron_plan::spec::{
 
 use crate::formats::{Replaced, SinkWrite, TableWrite, delta};
 use crate::table_command::{self, Place};
-use crate::{CommandOutcome, Options, Resolved, Session, SparkError};
+use crate::{CommandOutcome, Options, Resolved, Session, SparkError, catalog_command, databases};
 
 /// Runs a command.
 pub(crate) async fn run(session: &Session, command: &Command) -> Result<CommandOutcome, SparkError> {
@@ -167,28 +167,45 @@ async fn merge_into(session: &Session, merge: &MergeIntoTable) -> Result<Command
     Ok(CommandOutcome::Done)
 }
 
+/// Runs a statement for the catalog, which statements call in turn.
+pub(crate) fn boxed_statement<'a>(
+    session: &'a Session,
+    statement: &'a Statement,
+) -> futures::future::BoxFuture<'a, Result<CommandOutcome, SparkError>> {
+    Box::pin(run_statement(session, statement))
+}
+
+fn done<T>(_: T) -> CommandOutcome {
+    CommandOutcome::Done
+}
+
+fn rows(relation: Relation) -> CommandOutcome {
+    if relation.node == RelationNode::OneRow { CommandOutcome::Done } else { CommandOutcome::Rows(Box::new(relation)) }
+}
+
 async fn run_statement(session: &Session, statement: &Statement) -> Result<CommandOutcome, SparkError> {
     match statement {
         Statement::Query(relation) => Ok(CommandOutcome::Query(relation.clone())),
-        Statement::CreateView { name, columns, query, replace, if_not_exists, temporary } => {
+        Statement::CreateView { name, columns, query, replace, if_not_exists, temporary, text } => {
             let view = name.last().ok_or_else(|| SparkError::table_not_found(""))?;
             if *temporary == ViewScope::Permanent {
-                return Err(SparkError::unsupported("permanent views"));
+                return databases::create_view(session, name, text, *replace, *if_not_exists).await.map(done);
             }
             if *if_not_exists && session.catalog().view(view).is_some() {
                 return Ok(CommandOutcome::Done);
             }
-            let query = if columns.is_empty() {
-                (**query).clone()
-            } else {
-                Relation::new(RelationNode::ToDf { input: query.clone(), columns: columns.clone() })
-            };
-            create_view(session, &query, view, *temporary == ViewScope::Global, *replace).await
+            create_view(
+                session,
+                &databases::named_query(query, columns),
+                view,
+                *temporary == ViewScope::Global,
+                *replace,
+            )
+            .await
         }
         Statement::CreateTable(create) => table_command::create_table(session, create).await,
         Statement::Drop { kind: DropKind::View, name, if_exists, .. } => {
-            let view = name.last().ok_or_else(|| SparkError::table_not_found(""))?;
-            if !session.catalog().drop_view(view) && !if_exists {
+            if !databases::drop_view(session, name)? && !if_exists {
                 return Err(SparkError::table_not_found(&name.join(".")));
             }
             Ok(CommandOutcome::Done)
@@ -199,33 +216,30 @@ async fn run_statement(session: &Session, statement: &Statement) -> Result<Comma
         Statement::Insert { table, columns, partition, query, overwrite } => {
             table_command::insert_statement(session, table, columns, partition, query, *overwrite).await
         }
-        Statement::ShowTables { database, pattern } => {
-            let database = database.as_ref().and_then(|name| name.last()).map(String::as_str);
-            Ok(table_command::show_tables(session, database, pattern.as_deref()))
+        Statement::ShowTables { database, pattern } | Statement::ShowViews { database, pattern } => {
+            let only_views = matches!(statement, Statement::ShowViews { .. });
+            catalog_command::show_tables(session, database.as_ref(), pattern.as_deref(), only_views).map(rows)
         }
         Statement::DescribeTable { table, extended } => table_command::describe(session, table, *extended).await,
         Statement::Set { key: Some(key), value: Some(value) } => {
             crate::conf::check_setting(key, value)?;
             session.conf().set(key, value);
-            Ok(CommandOutcome::Done)
+            catalog_command::settings(session, Some(key)).map(rows)
         }
         Statement::Reset { key: Some(key) } => {
             session.conf().unset(key);
             Ok(CommandOutcome::Done)
         }
-        Statement::Use { .. } => Ok(CommandOutcome::Done),
+        Statement::Use { name } => {
+            databases::set_current(session, name);
+            Ok(CommandOutcome::Done)
+        }
         Statement::Explain { query, extended } => {
             let mode = if *extended { crate::ExplainMode::Extended } else { crate::ExplainMode::Simple };
             let text = session.explain(query, mode).await?;
-            let literal = andiron_plan::spec::Expr::Literal(andiron_plan::spec::Literal::String(text)).alias("plan");
-            let project =
-                RelationNode::Project { input: Box::new(RelationNode::OneRow.into()), expressions: vec![literal] };
-            Ok(CommandOutcome::Rows(Box::new(project.into())))
+            catalog_command::rows("plan string", [vec![table_command::text(text)]]).map(rows)
         }
-        Statement::Truncate { table } => {
-            delta::delete(session, &table_command::changed(session, table, None)?, None).await?;
-            Ok(CommandOutcome::Done)
-        }
+        Statement::Truncate { table } => table_command::truncate(session, table).await.map(done),
         Statement::Delete { table, alias, condition } => {
             let changed = table_command::changed(session, table, alias.as_deref())?;
             delta::delete(session, &changed, condition.as_ref()).await?;
@@ -237,12 +251,16 @@ async fn run_statement(session: &Session, statement: &Statement) -> Result<Comma
             Ok(CommandOutcome::Done)
         }
         Statement::Merge(merge) => merge_into(session, merge).await,
-        Statement::Drop { kind: DropKind::Database, .. } => Err(SparkError::unsupported("DROP DATABASE")),
-        Statement::CreateDatabase { .. } => Err(SparkError::unsupported("CREATE DATABASE")),
-        Statement::ShowDatabases { .. } => Err(SparkError::unsupported("SHOW DATABASES")),
-        Statement::ShowColumns { .. } => Err(SparkError::unsupported("SHOW COLUMNS")),
-        Statement::DescribeQuery { .. } => Err(SparkError::unsupported("DESCRIBE")),
-        Statement::Set { .. } | Statement::Reset { .. } => Err(SparkError::unsupported("SET without a value")),
+        Statement::Drop { kind: DropKind::Database, name, if_exists, cascade } => {
+            databases::remove(session, name, *if_exists, *cascade).await.map(done)
+        }
+        Statement::CreateDatabase { name, if_not_exists } => databases::create(session, name, *if_not_exists).map(done),
+        Statement::ShowDatabases { pattern } => catalog_command::show_databases(session, pattern.as_deref()).map(rows),
+        Statement::ShowColumns { table } => catalog_command::show_columns(session, table).await.map(rows),
+        Statement::DescribeQuery { query } => catalog_command::describe_query(session, query).await.map(rows),
+        Statement::Catalog(operation) => catalog_command::run(session, operation).await.map(rows),
+        Statement::Set { key, .. } => catalog_command::settings(session, key.as_deref()).map(rows),
+        Statement::Reset { key: None } => Err(SparkError::unsupported("RESET without a key")),
         Statement::Other { name } => Err(SparkError::unsupported(format!("the statement {name}"))),
     }
 }

@@ -1,11 +1,14 @@
 //! The engine: Spark's unresolved plans become DataFusion plans here and are run. It does not know how a plan reached it
 //! (protobuf or SQL text is `andiron-plan`'s matter) nor how records reach it (Kafka is asked through a small trait).
 
+mod aggregates;
 pub mod catalog;
+mod catalog_command;
 mod codec;
 mod command;
 pub mod conf;
 mod context;
+mod databases;
 pub mod datetime;
 pub mod engine;
 pub mod error;
@@ -15,6 +18,7 @@ pub mod functions;
 mod golden;
 pub mod ipc;
 pub mod json;
+mod keys;
 pub mod limits;
 pub mod memory;
 mod number;

@@ -128,7 +128,7 @@ impl Session {
         &self.user_code
     }
 
-    /// Its streaming queries. Whoever ends the session stops them first.
+    /// Its streaming queries. They must be stopped before the session ends.
     pub fn queries(&self) -> &QueryManager {
         &self.queries
     }
@@ -138,18 +138,6 @@ impl Session {
         let folder = self.conf.get("spark.sql.warehouse.dir").map(|dir| dir.trim_start_matches("file:").to_owned());
         let folder = folder.map_or_else(|| self.engine.options().warehouse_dir.clone(), std::path::PathBuf::from);
         folder.join(name.to_lowercase()).to_string_lossy().into_owned()
-    }
-
-    /// Views, which are temporary, and tables.
-    pub fn table_names(&self) -> Vec<(String, bool)> {
-        let mut names: Vec<(String, bool)> = self.catalog.view_names().into_iter().map(|name| (name, true)).collect();
-        if let Ok(entries) = std::fs::read_dir(self.table_path("")) {
-            for entry in entries.flatten().filter(|entry| entry.path().join("_delta_log").is_dir()) {
-                names.push((entry.file_name().to_string_lossy().into_owned(), false));
-            }
-        }
-        names.sort();
-        names
     }
 
     /// DataFusion's side of the session, made at its first use.
@@ -263,7 +251,7 @@ impl Session {
     }
 }
 
-/// Runs a relation whose rows nobody wants, its partitions side by side: how many there were.
+/// Runs a relation whose rows are not needed, its partitions side by side: how many there were.
 pub(crate) async fn count_rows(session: &Session, rows: &Resolved) -> Result<i64, SparkError> {
     let mut tasks = JoinSet::new();
     for mut stream in session.run_partitioned(rows).await? {

@@ -29,7 +29,7 @@ pub(crate) fn find(session: &Session, name: &[String]) -> Result<Option<TableEnt
     }
 }
 
-fn get(session: &Session, name: &[String]) -> Result<TableEntry, SparkError> {
+pub(crate) fn get(session: &Session, name: &[String]) -> Result<TableEntry, SparkError> {
     find(session, name)?.ok_or_else(|| SparkError::table_not_found(&name.join(".")))
 }
 
@@ -43,7 +43,7 @@ pub(crate) fn changed(session: &Session, name: &[String], alias: Option<&str>) -
     Ok(Changed { path: entry.location, alias })
 }
 
-fn read(name: &NameParts) -> Relation {
+pub(crate) fn read(name: &NameParts) -> Relation {
     Relation::new(RelationNode::ReadTable { name: name.clone(), options: Vec::new(), is_streaming: false })
 }
 
@@ -55,6 +55,13 @@ fn partitions_last(schema: &StructType, partition_by: &[String]) -> StructType {
 }
 
 pub(crate) async fn create_table(session: &Session, create: &CreateTable) -> Result<CommandOutcome, SparkError> {
+    if crate::databases::is_view(session, &create.name) {
+        return if create.mode == SaveMode::Ignore {
+            Ok(CommandOutcome::Done)
+        } else {
+            Err(tables::exists(&create.name))
+        };
+    }
     let path = as_path(session, &create.name);
     let provider = create.provider.clone().or_else(|| path.as_ref().map(|(format, _)| format.clone()));
     let provider = provider.unwrap_or_else(|| "delta".to_owned()).to_lowercase();
@@ -225,6 +232,9 @@ pub(crate) async fn save_as_table(
     properties: &[(String, String)],
     replaces: bool,
 ) -> Result<CommandOutcome, SparkError> {
+    if crate::databases::is_view(session, name) {
+        return Err(tables::exists(name));
+    }
     let known = find(session, name)?;
     let asked = write.source.clone().filter(|format| !format.is_empty()).map(|format| format.to_lowercase());
     if let Some(known) = known.as_ref().filter(|_| as_path(session, name).is_none()) {
@@ -433,12 +443,26 @@ pub(crate) async fn insert_statement(
     insert_where(session, &write, &entry, Place::ByName, replaced).await
 }
 
+/// TRUNCATE TABLE.
+pub(crate) async fn truncate(session: &Session, name: &NameParts) -> Result<(), SparkError> {
+    let entry = get(session, name)?;
+    if entry.is_delta() || entry.external {
+        return crate::formats::delta::delete(session, &changed(session, name, None)?, None).await.map(drop);
+    }
+    tokio::fs::remove_dir_all(&entry.location).await?;
+    Ok(tokio::fs::create_dir_all(&entry.location).await?)
+}
+
 /// DROP TABLE.
 pub(crate) async fn drop_table(
     session: &Session,
     name: &NameParts,
     if_exists: bool,
 ) -> Result<CommandOutcome, SparkError> {
+    session.catalog().cached.write().remove(&tables::parts(session, name)?);
+    if matches!(name.as_slice(), [view] if session.catalog().drop_view(view)) {
+        return Ok(CommandOutcome::Done);
+    }
     match tables::find(session, name)? {
         Some(entry) => {
             if !entry.external && std::path::Path::new(&entry.location).is_dir() {
@@ -463,22 +487,8 @@ pub(crate) fn text_rows(names: &[&str], rows: Vec<Vec<Expr>>) -> CommandOutcome 
     CommandOutcome::Rows(Box::new(Relation::new(RelationNode::ToDf { input: Box::new(values), columns })))
 }
 
-fn text(value: impl Into<String>) -> Expr {
+pub(crate) fn text(value: impl Into<String>) -> Expr {
     Expr::Literal(Literal::String(value.into()))
-}
-
-/// SHOW TABLES.
-pub(crate) fn show_tables(session: &Session, database: Option<&str>, pattern: Option<&str>) -> CommandOutcome {
-    let database = database.unwrap_or(tables::DEFAULT_DATABASE);
-    let is_wanted = |name: &String| pattern.is_none_or(|pattern| matches(pattern, name));
-    let mut rows: Vec<Vec<Expr>> = tables::names(session, database)
-        .into_iter()
-        .filter(is_wanted)
-        .map(|name| vec![text(database), text(name), Expr::Literal(Literal::Boolean(false))])
-        .collect();
-    let views = session.catalog().view_names().into_iter().filter(is_wanted);
-    rows.extend(views.map(|name| vec![text(""), text(name), Expr::Literal(Literal::Boolean(true))]));
-    text_rows(&["namespace", "tableName", "isTemporary"], rows)
 }
 
 /// `*` for any characters and `|` for either, as Spark's SHOW has it.
@@ -504,8 +514,7 @@ pub(crate) async fn describe(
         let comment = field.metadata.get("comment").and_then(|comment| comment.as_str());
         row(&field.name, &simple_string(&field.data_type), comment)
     };
-    let is_view = matches!(name.as_slice(), [one] if session.catalog().view(one).is_some());
-    let entry = if is_view { None } else { Some(get(session, name)?) };
+    let entry = crate::catalog_command::entry(session, name)?;
     let schema = match &entry {
         Some(entry) => columns(session, entry).await?,
         None => session.analyze_schema(&read(name)).await?,
@@ -529,7 +538,8 @@ pub(crate) async fn describe(
     if extended {
         rows.push(row("", "", Some("")));
         rows.push(row("# Detailed Table Information", "", Some("")));
-        rows.push(row("Name", &format!("{}.{}", tables::DEFAULT_DATABASE, name.join(".")), Some("")));
+        let (database, table) = tables::parts(session, name)?;
+        rows.push(row("Name", &format!("{database}.{table}"), Some("")));
         rows.push(row("Type", if entry.external { "EXTERNAL" } else { "MANAGED" }, Some("")));
         if let Some(comment) = comment {
             rows.push(row("Comment", &comment, Some("")));

@@ -12,7 +12,7 @@ use crate::{Exception, Session, SparkError};
 /// The folder of a warehouse that holds what is known of tables; listings of tables leave out names that begin like this.
 const KNOWN: &str = "_andiron_tables";
 /// The catalog that names may begin with.
-const CATALOG: &str = "spark_catalog";
+pub(crate) const CATALOG: &str = "spark_catalog";
 /// The database of names without one.
 pub const DEFAULT_DATABASE: &str = "default";
 
@@ -68,25 +68,25 @@ impl TableEntry {
 }
 
 /// Database and table of a name, lower case.
-fn parts(name: &[String]) -> Result<(String, String), SparkError> {
+pub(crate) fn parts(session: &Session, name: &[String]) -> Result<(String, String), SparkError> {
     let own = match name {
         [catalog, rest @ ..] if rest.len() > 1 && catalog.eq_ignore_ascii_case(CATALOG) => rest,
         all => all,
     };
     match own {
-        [table] => Ok((DEFAULT_DATABASE.to_owned(), table.to_lowercase())),
+        [table] => Ok((session.catalog().database(), table.to_lowercase())),
         [database, table] => Ok((database.to_lowercase(), table.to_lowercase())),
         _ => Err(SparkError::table_not_found(&name.join("."))),
     }
 }
 
-fn warehouse(session: &Session) -> PathBuf {
+pub(crate) fn warehouse(session: &Session) -> PathBuf {
     PathBuf::from(session.table_path(""))
 }
 
 /// The place of a table that was given none: Spark's, `warehouse/table` or `warehouse/database.db/table`.
 pub fn managed_path(session: &Session, name: &[String]) -> Result<String, SparkError> {
-    let (database, table) = parts(name)?;
+    let (database, table) = parts(session, name)?;
     let folder = warehouse(session);
     let folder = if database == DEFAULT_DATABASE { folder } else { folder.join(format!("{database}.db")) };
     let path = folder.join(&table);
@@ -101,8 +101,8 @@ pub fn managed_path(session: &Session, name: &[String]) -> Result<String, SparkE
     Ok(path.to_string_lossy().into_owned())
 }
 
-fn known_file(session: &Session, name: &[String]) -> Result<PathBuf, SparkError> {
-    let (database, table) = parts(name)?;
+pub(crate) fn known_file(session: &Session, name: &[String]) -> Result<PathBuf, SparkError> {
+    let (database, table) = parts(session, name)?;
     Ok(warehouse(session).join(KNOWN).join(format!("{}.{}.json", escaped(&database), escaped(&table))))
 }
 
@@ -127,7 +127,7 @@ pub fn find(session: &Session, name: &[String]) -> Result<Option<TableEntry>, Sp
         return Ok(Some(TableEntry::delta(path, false)));
     }
     // Before there were databases, a table lay in the warehouse whatever its name began with.
-    let (database, table) = parts(name)?;
+    let (database, table) = parts(session, name)?;
     let old = warehouse(session).join(table);
     let has_database = warehouse(session).join(format!("{database}.db")).is_dir();
     Ok((!has_database && is_delta(&old)).then(|| TableEntry::delta(old.to_string_lossy(), false)))
@@ -144,12 +144,17 @@ pub fn remember(session: &Session, name: &[String], entry: &TableEntry) -> Resul
     if entry.is_delta() && !entry.external {
         return forget(session, name);
     }
+    store(&file, entry)
+}
+
+/// Writes a file of JSON atomically.
+pub(crate) fn store(file: &Path, entry: &impl Serialize) -> Result<(), SparkError> {
     let folder = file.parent().map(Path::to_owned).unwrap_or_default();
     std::fs::create_dir_all(&folder)?;
     let text = serde_json::to_vec_pretty(entry).map_err(|e| SparkError::internal(format!("a table's entry: {e}")))?;
     let written = folder.join(format!(".{}", uuid::Uuid::new_v4()));
     std::fs::write(&written, text)?;
-    std::fs::rename(&written, &file)?;
+    std::fs::rename(&written, file)?;
     Ok(())
 }
 
@@ -172,14 +177,19 @@ pub fn names(session: &Session, database: &str) -> Vec<String> {
         .filter(|entry| is_delta(&entry.path()))
         .map(|entry| entry.file_name().to_string_lossy().into_owned())
         .collect();
-    let prefix = format!("{}.", escaped(&database));
-    for entry in entries(&folder.join(KNOWN)) {
-        let file = entry.file_name().to_string_lossy().into_owned();
-        names.extend(file.strip_prefix(&prefix).and_then(|rest| rest.strip_suffix(".json")).map(unescaped));
-    }
+    names.extend(known_names(session, &database, ".json"));
     names.sort();
     names.dedup();
     names
+}
+
+/// The names in a database that have a file with this suffix.
+pub(crate) fn known_names(session: &Session, database: &str, suffix: &str) -> Vec<String> {
+    let prefix = format!("{}.", escaped(database));
+    let files = std::fs::read_dir(warehouse(session).join(KNOWN)).into_iter().flatten().flatten();
+    files
+        .filter_map(|file| file.file_name().to_str()?.strip_prefix(&prefix)?.strip_suffix(suffix).map(unescaped))
+        .collect()
 }
 
 /// What Spark answers to a second table of one name.

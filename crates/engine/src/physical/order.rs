@@ -23,7 +23,7 @@ use super::concatenate::ConcatenateExec;
 use super::parallel::{ParallelExec, is_step};
 
 /// Aggregate functions whose result depends on the order of the rows.
-const ORDERED_FUNCTIONS: [&str; 9] = [
+const ORDERED_FUNCTIONS: [&str; 11] = [
     "first_value",
     "last_value",
     "nth_value",
@@ -33,6 +33,8 @@ const ORDERED_FUNCTIONS: [&str; 9] = [
     "string_agg",
     "listagg",
     "mode",
+    "max_by",
+    "min_by",
 ];
 
 /// The operator of the Delta library that reads a table's files.

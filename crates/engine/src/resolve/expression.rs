@@ -261,18 +261,12 @@ impl Scope<'_> {
 
     /// An order.
     pub(crate) fn sort(&self, order: &spec::SortOrder) -> Result<Sort, SparkError> {
-        let value = self.expr(&order.child)?;
-        Ok(Sort { expr: value.expr, asc: order.ascending, nulls_first: order.nulls_first })
+        self.sort_key(self.expr(&order.child)?, order)
     }
 
     /// The same place with aggregate functions allowed, whose calls are gathered.
     pub(crate) fn gathering<'b>(&'b self, aggregates: &'b RefCell<Aggregates>) -> Scope<'b> {
         Scope { aggregates: Some(aggregates), ..*self }
-    }
-
-    /// The same place without aggregate functions: the arguments of one.
-    pub(crate) fn plain(&self) -> Scope<'_> {
-        Scope { aggregates: None, ..*self }
     }
 
     /// Microseconds of the instant of a value, as engine timestamps are.

@@ -1,21 +1,39 @@
 //! Functions that make rows: `explode` and its kin, in a select list, in LATERAL VIEW and in FROM.
 
-use std::sync::Arc;
-
 use andiron_plan::spec::{self, Function};
 use arrow::datatypes::{DataType, Field};
-use datafusion::common::{Column, UnnestOptions};
-use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, Projection};
+use datafusion::common::{Column, ScalarValue, UnnestOptions};
+use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder};
 
-use super::Resolver;
-use super::coerce::sql_name;
+use super::coerce::{sql_name, tightest};
+use super::hidden::projected;
 use super::names::pretty;
+use super::operands::{check_arity, mismatch};
 use super::project::Item;
 use super::scope::{Scope, Typed, column, fresh};
+use super::{Resolver, subqueries, windows};
 use crate::functions::new_lists;
-use crate::functions::table::{Nulls, element_of, list_of, pair_of};
-use crate::resolved::OutputColumn;
+use crate::functions::table::{Nulls, element_of, list_of};
 use crate::{Resolved, SparkError};
+
+/// The most rows of one call of `stack`.
+const STACK_ROWS_MAX: i32 = 100_000;
+
+/// Builds a generator's rows from its arguments and its SQL text.
+type Build = fn(&Scope<'_>, Vec<Typed>, &str) -> Result<Generated, SparkError>;
+
+/// Names, and the least and most arguments. With the suffix `_outer`, no rows become one row of nulls.
+const TABLE: &[(&[&str], usize, usize, Build)] = &[
+    (&["explode", "explode_outer"], 1, 1, explode),
+    (&["posexplode", "posexplode_outer"], 1, 1, posexplode),
+    (&["inline", "inline_outer"], 1, 1, inline),
+    (&["stack"], 2, usize::MAX, stack),
+    (&["json_tuple"], 2, usize::MAX, json_tuple),
+];
+
+pub(super) fn is_generator(name: &str) -> bool {
+    TABLE.iter().flat_map(|row| row.0).any(|own| own.eq_ignore_ascii_case(name))
+}
 
 /// The generator that an element of a select list is, with the names that it is given.
 pub(super) fn generator(expr: &spec::Expr) -> Option<(&Function, &[String])> {
@@ -26,245 +44,218 @@ pub(super) fn generator(expr: &spec::Expr) -> Option<(&Function, &[String])> {
     }
 }
 
-fn is_generator(name: &str) -> bool {
-    matches!(
-        name.to_lowercase().as_str(),
-        "explode"
-            | "explode_outer"
-            | "posexplode"
-            | "posexplode_outer"
-            | "inline"
-            | "inline_outer"
-            | "stack"
-            | "json_tuple"
+pub(super) fn nested(sql: &str) -> SparkError {
+    let message = format!("The generator is not supported: nested in expressions \"{sql}\".");
+    SparkError::analysis("UNSUPPORTED_GENERATOR.NESTED_IN_EXPRESSIONS", "42K0E", message)
+}
+
+/// What a generator yields for a row.
+pub(super) struct Generated {
+    /// An element for each new row.
+    list: Typed,
+    /// The name of each column, and whether it is nullable.
+    columns: Vec<(String, bool)>,
+    /// The columns are the fields of the elements; otherwise the element is the only column.
+    are_fields: bool,
+}
+
+fn explode(scope: &Scope<'_>, mut args: Vec<Typed>, sql: &str) -> Result<Generated, SparkError> {
+    match args[0].data_type.clone() {
+        DataType::List(element) => Ok(Generated {
+            list: args.remove(0),
+            columns: vec![("col".to_owned(), element.is_nullable())],
+            are_fields: false,
+        }),
+        DataType::Map(entries, _) => {
+            let nullable =
+                matches!(entries.data_type(), DataType::Struct(pair) if pair.iter().any(|f| f.is_nullable()));
+            let columns = vec![("key".to_owned(), false), ("value".to_owned(), nullable)];
+            Ok(Generated { list: scope.call_named("map_entries", args)?, columns, are_fields: true })
+        }
+        other => Err(SparkError::unexpected_input_type(sql, "first", "(\"ARRAY\" or \"MAP\")", sql, &sql_name(&other))),
+    }
+}
+
+fn posexplode(scope: &Scope<'_>, args: Vec<Typed>, sql: &str) -> Result<Generated, SparkError> {
+    let Generated { list, mut columns, are_fields } = explode(scope, args, sql)?;
+    let mut fields = vec![Field::new("pos", DataType::Int32, true)];
+    match element_of(&list.data_type) {
+        DataType::Struct(pair) if are_fields => {
+            fields.extend(pair.iter().map(|f| f.as_ref().clone().with_nullable(true)))
+        }
+        element => fields.push(Field::new("col", element, true)),
+    }
+    columns.insert(0, ("pos".to_owned(), false));
+    let returns = list_of(DataType::Struct(fields.into()));
+    let list = scope.run("with_positions", new_lists::with_positions, Nulls::Given, returns, vec![list.expr]);
+    Ok(Generated { list, columns, are_fields: true })
+}
+
+fn inline(_: &Scope<'_>, mut args: Vec<Typed>, sql: &str) -> Result<Generated, SparkError> {
+    if let DataType::List(element) = &args[0].data_type
+        && let DataType::Struct(fields) = element.data_type()
+    {
+        let columns = fields.iter().map(|f| (f.name().clone(), f.is_nullable() || element.is_nullable())).collect();
+        return Ok(Generated { list: args.remove(0), columns, are_fields: true });
+    }
+    Err(SparkError::unexpected_input_type(sql, "first", "\"ARRAY<STRUCT>\"", sql, &sql_name(&args[0].data_type)))
+}
+
+/// So many rows of the values in turn; what is missing at the end is null.
+fn stack(scope: &Scope<'_>, mut args: Vec<Typed>, sql: &str) -> Result<Generated, SparkError> {
+    let count = scope.bounded(&args.remove(0), "n", 1..=STACK_ROWS_MAX, sql)? as usize;
+    let width = args.len().div_ceil(count);
+    args.resize(count * width, Typed::literal(ScalarValue::Null));
+    for at in 0..width {
+        let common = args[at..]
+            .iter()
+            .step_by(width)
+            .try_fold(DataType::Null, |common, value| tightest(&common, &value.data_type));
+        let common = common.ok_or_else(|| {
+            mismatch("STACK_COLUMN_DIFF_TYPES", sql, format!("The values of the column {at} do not have the same type"))
+        })?;
+        for value in args[at..].iter_mut().step_by(width) {
+            *value = scope.cast(value.clone(), &common)?;
+        }
+    }
+    scope.generated_rows(
+        args.chunks(width).map(<[Typed]>::to_vec).collect(),
+        (0..width).map(|at| (format!("col{at}"), true)).collect(),
     )
 }
 
-/// Refuses generators that stand within something else.
-pub(super) fn refuse_nested(expr: &spec::Expr) -> Result<(), SparkError> {
-    fn within(expr: &spec::Expr) -> bool {
-        use spec::Expr as E;
-        match expr {
-            E::Function(f) => is_generator(&f.name) || f.arguments.iter().any(within),
-            E::Cast { expr, .. } | E::Alias { expr, .. } => within(expr),
-            E::ExtractValue { child, .. } => within(child),
-            _ => false,
-        }
+fn json_tuple(scope: &Scope<'_>, args: Vec<Typed>, sql: &str) -> Result<Generated, SparkError> {
+    if !args.iter().all(Typed::is_text) {
+        return Err(mismatch("NON_STRING_TYPE", sql, "all arguments of the function `json_tuple` must be strings"));
     }
-    let nested = match expr {
-        spec::Expr::Alias { expr, .. } if generator(expr).is_some() => false,
-        _ if generator(expr).is_some() => false,
-        other => within(other),
-    };
-    if nested {
-        return Err(SparkError::analysis(
-            "UNSUPPORTED_GENERATOR.NESTED_IN_EXPRESSIONS",
-            "42K0E",
-            format!("The generator is not supported: nested in expressions \"{}\".", pretty(expr)),
-        ));
-    }
-    Ok(())
-}
-
-/// What a generator yields for a row: a list, and the columns that are made of its elements.
-struct Generated {
-    list: Typed,
-    /// The elements' fields by their names; a single column takes the element itself.
-    names: Vec<String>,
-    fields: bool,
+    let values = args[1..].iter().map(|key| scope.call_named("json_field", vec![args[0].clone(), key.clone()]));
+    scope.generated_rows(
+        vec![values.collect::<Result<_, _>>()?],
+        (0..args.len() - 1).map(|at| (format!("c{at}"), true)).collect(),
+    )
 }
 
 impl Scope<'_> {
     fn generated(&self, call: &Function) -> Result<Generated, SparkError> {
         let name = call.name.to_lowercase();
-        let whole = spec::Expr::Function(call.clone());
-        let refuse = |wanted: &str, got: &DataType| {
-            SparkError::unexpected_input_type(
-                &pretty(&whole),
-                "first",
-                wanted,
-                &pretty(&call.arguments[0]),
-                &sql_name(got),
-            )
-        };
-        let named = |names: &[&str]| names.iter().map(|n| (*n).to_owned()).collect::<Vec<_>>();
-        let values = call.arguments.iter().map(|a| self.expr(a)).collect::<Result<Vec<_>, _>>()?;
-        let Some(first) = values.first().cloned() else { return Err(SparkError::wrong_num_args(&name, "1", 0)) };
-        Ok(match name.trim_end_matches("_outer") {
-            "explode" => match &first.data_type {
-                DataType::List(_) => Generated { list: first, names: named(&["col"]), fields: false },
-                DataType::Map(..) => {
-                    let list = self.call_named("map_entries", vec![first])?;
-                    Generated { list, names: named(&["key", "value"]), fields: true }
-                }
-                other => return Err(refuse("(\"ARRAY\" or \"MAP\")", other)),
-            },
-            "posexplode" => {
-                let (list, members) = match &first.data_type {
-                    DataType::List(element) => (first.clone(), vec![("col", element.data_type().clone())]),
-                    DataType::Map(..) => {
-                        let (key, value) = pair_of(&first.data_type);
-                        (self.call_named("map_entries", vec![first.clone()])?, vec![("key", key), ("value", value)])
-                    }
-                    other => return Err(refuse("(\"ARRAY\" or \"MAP\")", other)),
-                };
-                let names: Vec<&str> = std::iter::once("pos").chain(members.iter().map(|(n, _)| *n)).collect();
-                let mut fields = vec![Field::new("pos", DataType::Int32, true)];
-                fields.extend(members.iter().map(|(n, t)| Field::new(*n, t.clone(), true)));
-                let returns = list_of(DataType::Struct(fields.into()));
-                let list =
-                    self.run("with_positions", new_lists::with_positions, Nulls::Given, returns, vec![list.expr]);
-                Generated { list, names: named(&names), fields: true }
-            }
-            "inline" => match element_of(&first.data_type) {
-                DataType::Struct(fields) => {
-                    let names = fields.iter().map(|f| f.name().clone()).collect();
-                    Generated { list: first, names, fields: true }
-                }
-                _ => return Err(refuse("\"ARRAY\" of \"STRUCT\"", &first.data_type)),
-            },
-            "stack" => self.stacked(first.as_integer(), &values[1..], &whole)?,
-            _ => {
-                let text = self.to_text(first)?;
-                let mut members = Vec::new();
-                for (i, key) in values[1..].iter().enumerate() {
-                    let value = self.call_named("json_field", vec![text.clone(), self.to_text(key.clone())?])?;
-                    members.push((format!("c{i}"), value));
-                }
-                let names = members.iter().map(|(name, _)| name.clone()).collect();
-                let list = self.call_named("array", vec![self.named_struct(members)?])?;
-                Generated { list, names, fields: true }
-            }
-        })
+        let row = TABLE.iter().find(|row| row.0.contains(&name.as_str()));
+        let (_, least, most, build) = row.ok_or_else(|| SparkError::unresolved_routine(&name))?;
+        check_arity(&name, *least, *most, call.arguments.len())?;
+        let args = call.arguments.iter().map(|a| self.expr(a)).collect::<Result<_, _>>()?;
+        build(self, args, &pretty(&spec::Expr::Function(call.clone())))
     }
 
-    /// So many rows of the values in turn; what is missing at the end is null.
-    fn stacked(&self, rows: Option<i64>, values: &[Typed], whole: &spec::Expr) -> Result<Generated, SparkError> {
-        let Some(rows) = rows.and_then(|rows| usize::try_from(rows).ok()).filter(|rows| *rows > 0) else {
-            return Err(SparkError::analysis(
-                "DATATYPE_MISMATCH.VALUE_OUT_OF_RANGE",
-                "42K09",
-                format!(
-                    "Cannot resolve \"{}\" due to data type mismatch: The number of rows must be a positive constant.",
-                    pretty(whole)
-                ),
-            ));
-        };
-        let width = values.len().div_ceil(rows);
-        let mut columns = Vec::with_capacity(width);
-        for c in 0..width {
-            let of_column = (0..rows).map(|r| {
-                let missing = || Typed::literal(datafusion::common::ScalarValue::Null);
-                values.get(r * width + c).cloned().unwrap_or_else(missing)
-            });
-            columns.push(self.unify(of_column.collect(), &pretty(whole))?);
-        }
-        let structs = (0..rows)
-            .map(|r| {
-                self.named_struct(columns.iter().enumerate().map(|(c, v)| (format!("col{c}"), v[r].clone())).collect())
-            })
-            .collect::<Result<Vec<_>, _>>()?;
-        let names = (0..width).map(|c| format!("col{c}")).collect();
-        Ok(Generated { list: self.call_named("array", structs)?, names, fields: true })
+    /// A fixed number of rows.
+    pub(super) fn generated_rows(
+        &self,
+        rows: Vec<Vec<Typed>>,
+        columns: Vec<(String, bool)>,
+    ) -> Result<Generated, SparkError> {
+        let member = |(at, value)| (format!("c{at}"), self.declared(value, true));
+        let rows = rows.into_iter().map(|row| self.named_struct(row.into_iter().enumerate().map(member).collect()));
+        Ok(Generated { list: self.call_named("array", rows.collect::<Result<_, _>>()?)?, columns, are_fields: true })
     }
 }
 
+/// Each row once for every element of a list, with the element as the column `name`.
+pub(super) fn unnested(plan: LogicalPlan, mut list: Expr, name: &str) -> Result<LogicalPlan, SparkError> {
+    let own = plan.schema().columns().into_iter().map(Expr::Column);
+    let plan = subqueries::computed(plan, std::iter::once(&mut list))?;
+    let plan = windows::computed(plan, std::iter::once(&mut list))?;
+    let plan = LogicalPlanBuilder::from(projected(plan, own.chain([list.alias(name)]))?);
+    Ok(plan
+        .unnest_column_with_options(Column::new_unqualified(name), UnnestOptions::new().with_preserve_nulls(false))?
+        .build()?)
+}
+
+fn is_outer(call: &Function) -> bool {
+    call.name.to_lowercase().ends_with("_outer")
+}
+
 impl Resolver<'_> {
-    /// A relation with the columns of a generator behind its own.
-    pub(super) fn exploded(
+    /// The plan with a generator's rows, and the generator's columns.
+    pub(super) fn unnest(
         &self,
-        input: Resolved,
-        call: &Function,
+        plan: LogicalPlan,
+        rows: Generated,
         outer: bool,
         aliases: &[String],
-    ) -> Result<Resolved, SparkError> {
-        let scope = self.scope(&input);
-        let mut generated = scope.generated(call)?;
-        if outer || call.name.to_lowercase().ends_with("_outer") {
-            // The element that stands for none is null.
-            let returns = list_of(element_of(&generated.list.data_type));
-            let args = vec![generated.list.expr];
-            generated.list = scope.run("never_empty", new_lists::never_empty, Nulls::Never, returns, args);
+    ) -> Result<(LogicalPlan, Vec<Item>), SparkError> {
+        let Generated { mut list, columns, are_fields } = rows;
+        if !aliases.is_empty() && aliases.len() != columns.len() {
+            let (expected, given) = (columns.len(), aliases.join(","));
+            let message = format!(
+                "The number of aliases supplied in the AS clause does not match the number of columns output by the UDTF. Expected {expected} aliases, but got {given}."
+            );
+            return Err(SparkError::analysis("UDTF_ALIAS_NUMBER_MISMATCH", "42802", message));
         }
-        if !aliases.is_empty() && aliases.len() != generated.names.len() {
-            return Err(SparkError::analysis(
-                "UDTF_ALIAS_NUMBER_MISMATCH",
-                "42802",
-                format!(
-                    "The number of aliases supplied in the AS clause does not match the number of columns output by the UDTF. Expected {} aliases, but got {}. Please ensure that the number of aliases provided matches the number of columns output by the UDTF.",
-                    generated.names.len(),
-                    aliases.join(",")
-                ),
-            ));
+        let (name, data_type) = (fresh(), element_of(&list.data_type));
+        if outer {
+            list = self.scope_of(&[], plan.schema()).run(
+                "never_empty",
+                new_lists::never_empty,
+                Nulls::Never,
+                list_of(data_type.clone()),
+                vec![list.expr],
+            );
         }
-        let names = if aliases.is_empty() { generated.names.clone() } else { aliases.to_vec() };
-        let list = fresh();
-        let mut exprs: Vec<Expr> = input.columns.iter().map(|c| column(&c.internal)).collect();
-        exprs.push(generated.list.expr.alias(&list));
-        let plan = LogicalPlan::Projection(Projection::try_new(exprs, Arc::new(input.plan.clone()))?);
-        let options = UnnestOptions::new().with_preserve_nulls(false);
-        let unnested = Column::new_unqualified(list.clone());
-        let plan = LogicalPlanBuilder::from(plan).unnest_column_with_options(unnested, options)?.build()?;
-        let mut columns = input.columns;
-        let own = |name: &str, internal: String| OutputColumn {
-            name: name.to_owned(),
-            internal,
-            qualifiers: Vec::new(),
-            plan_ids: Vec::new(),
-            metadata: andiron_plan::types::Metadata::new(),
-        };
-        if !generated.fields {
-            columns.push(own(&names[0], list));
-            return Ok(Resolved { plan, columns });
+        let plan = unnested(plan, list.expr, &name)?;
+        let (scope, element) = (self.scope_of(&[], plan.schema()), Typed { expr: column(&name), data_type });
+        let mut items = Vec::with_capacity(columns.len());
+        for (at, (name, nullable)) in columns.iter().enumerate() {
+            let value = match &element.data_type {
+                DataType::Struct(fields) if are_fields => scope.field(element.clone(), fields[at].name())?,
+                _ => element.clone(),
+            };
+            items.push(Item::new(aliases.get(at).unwrap_or(name), scope.declared(value, *nullable || outer)));
         }
-        let mut exprs: Vec<Expr> = columns.iter().map(|c| column(&c.internal)).collect();
-        let entry = column(&list);
-        for (name, field) in names.iter().zip(&generated.names) {
-            let internal = fresh();
-            exprs.push(datafusion::functions::core::expr_fn::get_field(entry.clone(), field.as_str()).alias(&internal));
-            columns.push(own(name, internal));
-        }
-        let plan = LogicalPlan::Projection(Projection::try_new(exprs, Arc::new(plan))?);
-        Ok(Resolved { plan, columns })
+        Ok((plan, items))
     }
 
-    /// A select list with a generator in it.
-    pub(super) fn generate(
+    /// A select list, which may have generators. The other elements do not see what they make.
+    pub(super) fn generate(&self, input: Resolved, list: &[spec::Expr]) -> Result<Resolved, SparkError> {
+        let (scope, mut plan, mut items) = (self.scope(&input), input.plan.clone(), Vec::new());
+        for element in list {
+            let Some((call, aliases)) = generator(element) else {
+                items.extend(self.items(&scope, element)?);
+                continue;
+            };
+            let generated;
+            (plan, generated) = self.unnest(plan, scope.generated(call)?, is_outer(call), aliases)?;
+            items.extend(generated);
+        }
+        self.projection(plan, items)
+    }
+
+    /// A select list over groups: `select` computes the argument of its generator, which runs afterwards.
+    pub(super) fn with_generators(
         &self,
         input: Resolved,
-        expressions: &[spec::Expr],
-        at: usize,
+        list: &[spec::Expr],
+        select: impl Fn(Resolved, &[spec::Expr]) -> Result<Resolved, SparkError>,
     ) -> Result<Resolved, SparkError> {
-        let Some((call, names)) = generator(&expressions[at]) else {
-            return Err(SparkError::internal("a generator that is none"));
+        let Some((at, (call, aliases))) = list.iter().enumerate().find_map(|(at, e)| Some((at, generator(e)?))) else {
+            return select(input, list);
         };
-        if expressions.iter().enumerate().any(|(i, e)| i != at && generator(e).is_some()) {
-            return Err(SparkError::analysis(
-                "UNSUPPORTED_GENERATOR.MULTI_GENERATOR",
-                "42K0E",
-                "The generator is not supported: only one generator allowed per SELECT clause.",
-            ));
+        let (name, mut list, mut call) = (fresh(), list.to_vec(), call.clone());
+        let mut members = Vec::new();
+        for argument in call.arguments.iter_mut().filter(|a| !matches!(a, spec::Expr::Literal(_))) {
+            let field = fresh();
+            members.push(std::mem::replace(argument, spec::Expr::attribute([&name, &field])).alias(field));
         }
-        let own = input.columns.clone();
-        let exploded = self.exploded(input, call, false, names)?;
-        // The other elements do not see what the generator makes.
-        let scope = self.scope_of(&own, exploded.plan.schema());
-        let all = self.scope(&exploded);
-        let mut items = Vec::new();
-        for (i, expression) in expressions.iter().enumerate() {
-            if i == at {
-                for c in &exploded.columns[own.len()..] {
-                    items.push(Item::kept(c, all.type_of(c)?));
-                }
-            } else {
-                refuse_nested(expression)?;
-                items.extend(self.items(&scope, expression)?);
-            }
-        }
-        self.projection(exploded.plan.clone(), items)
+        list[at] = spec::Expr::function("struct", members).alias(&name);
+        let groups = select(input, &list)?;
+        let scope = self.scope(&groups);
+        let (plan, mut generated) =
+            self.unnest(groups.plan.clone(), scope.generated(&call)?, is_outer(&call), aliases)?;
+        let items = scope
+            .kept_items()?
+            .into_iter()
+            .flat_map(|item| if item.name == name { std::mem::take(&mut generated) } else { vec![item] });
+        self.projection(plan, items.collect())
     }
 
-    /// LATERAL VIEW: the generator's columns under a name of their own.
+    /// LATERAL VIEW: the generator's columns behind the relation's own.
     pub(super) fn lateral_view(
         &self,
         input: Resolved,
@@ -274,13 +265,18 @@ impl Resolver<'_> {
         columns: &[String],
     ) -> Result<Resolved, SparkError> {
         let Some((call, _)) = generator(call) else {
-            return Err(SparkError::unsupported(format!("LATERAL VIEW with {}", pretty(call))));
+            let message = format!("The generator is not supported: {} is expected to be a generator.", pretty(call));
+            return Err(SparkError::analysis("UNSUPPORTED_GENERATOR.NOT_GENERATOR", "42K0E", message));
         };
-        let own = input.columns.len();
-        let mut exploded = self.exploded(input, call, outer, columns)?;
-        for c in &mut exploded.columns[own..] {
-            c.qualifiers.extend(alias.map(str::to_owned));
-        }
-        Ok(exploded)
+        let scope = self.scope(&input);
+        let (plan, generated) =
+            self.unnest(input.plan.clone(), scope.generated(call)?, outer || is_outer(call), columns)?;
+        let mut items = scope.kept_items()?;
+        items.extend(
+            generated
+                .into_iter()
+                .map(|item| Item { qualifiers: alias.into_iter().map(str::to_owned).collect(), ..item }),
+        );
+        self.projection(plan, items)
     }
 }

@@ -1,25 +1,55 @@
 //! Joins.
 
-use std::collections::HashSet;
+use std::sync::Arc;
 
-use andiron_plan::spec::{self, JoinCriteria, JoinKind};
-use datafusion::logical_expr::utils::split_conjunction_owned;
-use datafusion::logical_expr::{Expr, JoinType, LogicalPlanBuilder, Operator, binary_expr};
+use andiron_plan::spec::{self, JoinCriteria, JoinKind, RelationNode as Node};
+use arrow::datatypes::DataType;
+use datafusion::common::NullEquality;
+use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
+use datafusion::logical_expr::{Expr, Join, JoinConstraint, JoinType, LogicalPlan, LogicalPlanBuilder, Operator, lit};
 
+use super::coerce::sql_name;
+use super::hidden::{Hidden, trimmed};
 use super::project::Item;
-use super::scope::{Typed, column, fresh};
-use super::{Names, Resolver};
+use super::scope::{column, fresh, is_shown};
+use super::{Names, Resolver, decorrelate, generators, pretty};
 use crate::resolved::OutputColumn;
 use crate::{Resolved, SparkError};
 
+/// The columns of one name of USING.
+type KeyPair = [OutputColumn; 2];
+
+/// A join by a condition, in which the optimiser finds the keys.
+pub(super) fn joined(
+    left: LogicalPlan,
+    right: LogicalPlan,
+    kind: JoinType,
+    condition: Option<Expr>,
+) -> Result<LogicalPlan, SparkError> {
+    let condition = condition.or_else(|| (kind != JoinType::Inner).then(|| lit(true)));
+    let (left, right, nulls) = (Arc::new(left), Arc::new(right), NullEquality::NullEqualsNothing);
+    Ok(LogicalPlan::Join(Join::try_new(left, right, Vec::new(), condition, kind, JoinConstraint::On, nulls, false)?))
+}
+
+/// The condition that the columns of each pair are equal or both null.
+pub(super) fn not_distinct(
+    left: impl IntoIterator<Item = Expr>,
+    right: impl IntoIterator<Item = Expr>,
+) -> Option<Expr> {
+    conjunction(
+        left.into_iter()
+            .zip(right)
+            .map(|(a, b)| datafusion::logical_expr::binary_expr(a, Operator::IsNotDistinctFrom, b)),
+    )
+}
+
 impl Resolver<'_> {
-    pub(super) async fn join(&self, join: &spec::Join, names: &Names, depth: usize) -> Result<Resolved, SparkError> {
-        if join.is_lateral {
-            return Err(SparkError::unsupported("lateral joins"));
-        }
-        let left = self.relation(&join.left, names, depth).await?;
-        let right = self.relation(&join.right, names, depth).await?;
-        let right = self.apart(&left, right)?;
+    pub(super) async fn join(
+        &self,
+        join: &spec::Join,
+        names: &Names,
+        depth: usize,
+    ) -> Result<(Resolved, Hidden), SparkError> {
         let kind = match join.kind {
             JoinKind::Inner | JoinKind::Cross => JoinType::Inner,
             JoinKind::FullOuter => JoinType::Full,
@@ -28,116 +58,134 @@ impl Resolver<'_> {
             JoinKind::LeftAnti => JoinType::LeftAnti,
             JoinKind::LeftSemi => JoinType::LeftSemi,
         };
-        let both: Vec<OutputColumn> = left.columns.iter().chain(&right.columns).cloned().collect();
-        let schema = left.plan.schema().join(right.plan.schema())?;
-        let using = match &join.criteria {
-            JoinCriteria::Using(columns) => columns.clone(),
-            JoinCriteria::Natural => left
-                .columns
-                .iter()
-                .filter(|l| right.columns.iter().any(|r| self.same_name(&l.name, &r.name)))
-                .map(|l| l.name.clone())
-                .collect(),
-            JoinCriteria::None | JoinCriteria::On(_) => Vec::new(),
-        };
-        let mut conditions = Vec::new();
-        let mut keys: Vec<(OutputColumn, OutputColumn)> = Vec::new();
-        let scope = self.scope_of(&both, &schema);
-        for name in &using {
-            let find = |side: &Resolved, label: &str| {
-                side.columns.iter().find(|c| self.same_name(&c.name, name)).cloned().ok_or_else(|| {
-                    let known = side.columns.iter().map(|c| crate::error::quote_name(&c.name)).collect::<Vec<_>>().join(", ");
-                    SparkError::analysis(
-                        "UNRESOLVED_USING_COLUMN_FOR_JOIN",
-                        "42703",
-                        format!("USING column `{name}` cannot be resolved on the {label} side of the join. The {label}-side columns: [{known}]."),
-                    )
-                })
-            };
-            let (l, r) = (find(&left, "left")?, find(&right, "right")?);
-            let value = |c: &OutputColumn| {
-                Ok::<_, SparkError>(Typed { expr: column(&c.internal), data_type: scope.type_of(c)? })
-            };
-            conditions.push(scope.compare(value(&l)?, Operator::Eq, value(&r)?, name)?.expr);
-            keys.push((l, r));
-        }
-        if let JoinCriteria::On(condition) = &join.criteria {
-            let value = scope.expr(condition)?;
-            conditions.extend(split_conjunction_owned(scope.boolean(value, &super::pretty(condition))?));
-        }
-        let left_names: HashSet<&str> = left.columns.iter().map(|c| c.internal.as_str()).collect();
-        let right_names: HashSet<&str> = right.columns.iter().map(|c| c.internal.as_str()).collect();
-        let side = |e: &Expr| -> Option<bool> {
-            let used = e.column_refs();
-            if !used.is_empty() && used.iter().all(|c| left_names.contains(c.name.as_str())) {
-                Some(true)
-            } else if !used.is_empty() && used.iter().all(|c| right_names.contains(c.name.as_str())) {
-                Some(false)
-            } else {
-                None
+        let on = if let JoinCriteria::On(condition) = &join.criteria { vec![condition] } else { Vec::new() };
+        let (left, hidden) = self.with_hidden(&join.left, names, depth).await?;
+        let mut hidden = Hidden { join_keys: hidden.join_keys, dropped: Vec::new() };
+        let left = self.with_named(left, &hidden.join_keys.iter().collect::<Vec<_>>(), &on)?;
+        let right = if join.is_lateral {
+            if let Some(rows) = self.lateral_generator(&left, join, kind)? {
+                return Ok((rows, hidden));
             }
-        };
-        let (mut on, mut rest) = ((Vec::new(), Vec::new()), Vec::new());
-        for condition in conditions {
-            match &condition {
-                Expr::BinaryExpr(b) if b.op == Operator::Eq => match (side(&b.left), side(&b.right)) {
-                    (Some(true), Some(false)) => {
-                        on.0.push((*b.left).clone());
-                        on.1.push((*b.right).clone());
-                    }
-                    (Some(false), Some(true)) => {
-                        on.0.push((*b.right).clone());
-                        on.1.push((*b.left).clone());
-                    }
-                    _ => rest.push(condition),
-                },
-                _ => rest.push(condition),
-            }
-        }
-        let filter = rest.into_iter().reduce(|a, b| binary_expr(a, Operator::And, b));
-        let builder = LogicalPlanBuilder::from(left.plan.clone());
-        let plan = if on.0.is_empty() {
-            match (filter, kind) {
-                (None, JoinType::Inner) => builder.cross_join(right.plan.clone())?.build()?,
-                (filter, kind) => builder.join_on(right.plan.clone(), kind, filter)?.build()?,
-            }
+            self.within(&left)?.relation(&join.right, names, depth).await?
         } else {
-            builder.join_with_expr_keys(right.plan.clone(), kind, on, filter)?.build()?
+            self.relation(&join.right, names, depth).await?
         };
-        if matches!(kind, JoinType::LeftAnti | JoinType::LeftSemi) {
-            return Ok(Resolved { plan, columns: left.columns });
-        }
-        if keys.is_empty() {
-            return Ok(Resolved { plan, columns: both });
-        }
-        // The columns of USING occur once, and come first.
-        let mut items = Vec::new();
-        for (l, r) in &keys {
-            let data_type = scope.type_of(l)?;
-            let mut item = Item::kept(if kind == JoinType::Right { r } else { l }, data_type.clone());
-            if kind == JoinType::Full {
-                let values = vec![column(&l.internal), column(&r.internal)];
-                item.value = Typed { expr: datafusion::functions::core::expr_fn::coalesce(values), data_type };
-            }
-            item.plan_ids.extend(l.plan_ids.iter().chain(&r.plan_ids));
-            item.qualifiers.extend(l.qualifiers.iter().chain(&r.qualifiers).cloned());
-            items.push(item);
-        }
-        for c in &both {
-            if !keys.iter().any(|(l, r)| l.internal == c.internal || r.internal == c.internal) {
-                items.push(Item::kept(c, scope.type_of(c)?));
-            }
-        }
-        self.projection(plan, items)
+        // A relation that is joined with itself has the same internal names on both sides.
+        let right = self.renumbered(right)?;
+        let columns = left.columns.iter().chain(&right.columns).cloned().collect();
+        let both = Resolved { plan: joined(left.plan.clone(), right.plan.clone(), JoinType::Inner, None)?, columns };
+        self.subqueries(&both, &on, names, depth).await?;
+        let keys = self.using(&join.criteria, &left, &right)?;
+        let condition = self.join_condition(&both, &keys, &on)?;
+        let plan = match join.is_lateral {
+            true => decorrelate::dependent_join(left.plan.clone(), &left.plan, &right.plan, kind, condition)?,
+            false => joined(left.plan, right.plan, kind, condition)?,
+        };
+        let columns = if matches!(kind, JoinType::LeftAnti | JoinType::LeftSemi) { left.columns } else { both.columns };
+        let rows = self.with_merged_keys(Resolved { plan, columns }, &keys, kind)?;
+        let is_hidden = |key: &OutputColumn| rows.columns.iter().all(|c| c.internal != key.internal);
+        hidden.join_keys.extend(keys.into_iter().flatten().filter(is_hidden));
+        Ok((trimmed(rows)?, hidden))
     }
 
-    /// The right side with names that the left has not: a relation joined with itself has all of them twice.
-    fn apart(&self, left: &Resolved, right: Resolved) -> Result<Resolved, SparkError> {
-        let taken: HashSet<&str> = left.plan.schema().fields().iter().map(|f| f.name().as_str()).collect();
-        if right.plan.schema().fields().iter().all(|f| !taken.contains(f.name().as_str())) {
-            return Ok(right);
+    /// A lateral join with a generator and no condition is a LATERAL VIEW.
+    fn lateral_generator(
+        &self,
+        left: &Resolved,
+        join: &spec::Join,
+        kind: JoinType,
+    ) -> Result<Option<Resolved>, SparkError> {
+        if !matches!(kind, JoinType::Inner | JoinType::Left) {
+            let message = format!(
+                "The {kind} JOIN with LATERAL correlation is not allowed. Use an INNER JOIN or a LEFT OUTER JOIN instead."
+            );
+            return Err(SparkError::analysis("INVALID_LATERAL_JOIN_TYPE", "42613", message));
         }
-        self.renumbered(right)
+        let (node, alias, columns) = match &join.right.node {
+            Node::SubqueryAlias { input, alias, columns } => (&input.node, Some(alias.as_str()), columns.as_slice()),
+            other => (other, None, &[][..]),
+        };
+        match node {
+            Node::TableFunction { name, arguments }
+                if generators::is_generator(name) && join.criteria == JoinCriteria::None =>
+            {
+                let call = spec::Expr::function(name, arguments.clone());
+                self.lateral_view(left.clone(), &call, kind == JoinType::Left, alias, columns).map(Some)
+            }
+            _ => Ok(None),
+        }
+    }
+
+    fn using(&self, criteria: &JoinCriteria, left: &Resolved, right: &Resolved) -> Result<Vec<KeyPair>, SparkError> {
+        let find = |side: &Resolved, name: &str, label: &str| {
+            side.columns.iter().find(|c| is_shown(c) && self.same_name(&c.name, name)).cloned().ok_or_else(|| {
+                let known = side.columns.iter().map(|c| crate::error::quote_name(&c.name)).collect::<Vec<_>>().join(", ");
+                let message = format!("USING column `{name}` cannot be resolved on the {label} side of the join. The {label}-side columns: [{known}].");
+                SparkError::analysis("UNRESOLVED_USING_COLUMN_FOR_JOIN", "42703", message)
+            })
+        };
+        let pair = |name: &String| Ok([find(left, name, "left")?, find(right, name, "right")?]);
+        match criteria {
+            JoinCriteria::Using(names) => names.iter().map(pair).collect(),
+            JoinCriteria::Natural => Ok(left.columns.iter().flat_map(|c| pair(&c.name)).collect()),
+            JoinCriteria::None | JoinCriteria::On(_) => Ok(Vec::new()),
+        }
+    }
+
+    fn join_condition(
+        &self,
+        both: &Resolved,
+        keys: &[KeyPair],
+        on: &[&spec::Expr],
+    ) -> Result<Option<Expr>, SparkError> {
+        let (scope, mut conditions) = (self.scope(both), Vec::new());
+        for [left, right] in keys {
+            conditions.push(
+                scope.compare(scope.column_value(left)?, Operator::Eq, scope.column_value(right)?, &left.name)?.expr,
+            );
+        }
+        for condition in on {
+            let (value, sql) = (scope.expr(condition)?, pretty(condition));
+            if !matches!(value.data_type, DataType::Boolean | DataType::Null) {
+                let message = format!(
+                    "The join condition \"{sql}\" has the invalid type \"{}\", expected \"BOOLEAN\".",
+                    sql_name(&value.data_type)
+                );
+                return Err(SparkError::analysis("JOIN_CONDITION_IS_NOT_BOOLEAN_TYPE", "42K0E", message));
+            }
+            conditions.extend(split_conjunction_owned(scope.boolean(value, &sql)?));
+        }
+        for condition in &mut conditions {
+            if let Expr::BinaryExpr(equal) = condition
+                && matches!(equal.op, Operator::Eq | Operator::IsNotDistinctFrom)
+            {
+                for side in [&mut *equal.left, &mut *equal.right] {
+                    *side = scope.key(scope.typed(side.clone())?).expr;
+                }
+            }
+        }
+        Ok(conjunction(conditions))
+    }
+
+    /// The columns of USING occur once, and come first.
+    fn with_merged_keys(&self, rows: Resolved, keys: &[KeyPair], kind: JoinType) -> Result<Resolved, SparkError> {
+        if keys.is_empty() {
+            return Ok(rows);
+        }
+        let (scope, mut items) = (self.scope(&rows), Vec::new());
+        for [left, right] in keys {
+            items.push(match kind {
+                JoinType::Full => Item::new(
+                    &left.name,
+                    scope.call_named("coalesce", vec![scope.column_value(left)?, scope.column_value(right)?])?,
+                ),
+                JoinType::Right => Item::kept(right, scope.type_of(right)?),
+                _ => Item::kept(left, scope.type_of(left)?),
+            });
+        }
+        let is_other = |item: &Item| keys.iter().flatten().all(|key| item.value.expr != column(&key.internal));
+        items.extend(scope.kept_items()?.into_iter().filter(is_other));
+        self.projection(rows.plan.clone(), items)
     }
 
     /// The relation under new internal names.

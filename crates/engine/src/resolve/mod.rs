@@ -1,24 +1,31 @@
 //! From Spark's unresolved plan to DataFusion's logical plan. Every column gets a name of our own, so that the user's names may
 //! be any, twice or in any case.
 
-mod aggregate;
+mod aggregates;
 mod calls;
 mod coerce;
+mod decorrelate;
 mod expression;
+mod filters;
 mod generators;
+mod grouping;
+mod hidden;
 mod joins;
-mod leaves;
+mod missing_values;
 mod names;
-mod over_rows;
+mod operands;
 mod pivot;
 mod project;
-mod reshape;
+mod recursion;
+mod scans;
 mod scope;
+mod set_operations;
 mod sorting;
 mod statistics;
 mod subqueries;
 mod time_windows;
 mod walk;
+mod windows;
 
 #[cfg(test)]
 mod tests;
@@ -29,7 +36,7 @@ use std::sync::Arc;
 use andiron_plan::spec::{GroupKind, Relation, RelationNode as Node};
 use datafusion::common::DFSchema;
 use datafusion::execution::context::SessionState;
-use datafusion::logical_expr::{Filter, LogicalPlan, LogicalPlanBuilder, Partitioning, Repartition};
+use datafusion::logical_expr::{LogicalPlan, LogicalPlanBuilder, Partitioning, Repartition};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
@@ -40,14 +47,20 @@ use crate::limits::PLAN_DEPTH_MAX;
 use crate::physical::layout;
 use crate::resolved::OutputColumn;
 use crate::{Resolved, Session, SparkError};
+use hidden::Hidden;
 pub(crate) use names::pretty;
-use scope::{Scope, column};
+use scope::Scope;
 use subqueries::{Known, Outer};
 
 /// Resolves a relation within a session.
 pub async fn relation(session: &Session, relation: &Relation) -> Result<Resolved, SparkError> {
     let resolver = Resolver::new(session)?;
     resolver.relation(relation, &Names::default(), 0).await
+}
+
+/// Resolves the query of a new permanent view.
+pub(crate) async fn permanent_view(session: &Session, query: &Relation) -> Result<Resolved, SparkError> {
+    Resolver::new(session)?.permanent_view(query, session.catalog().database(), &Names::default(), 0).await
 }
 
 /// A table as a relation, for views that come from no plan of the user's; `names` are the columns' names, which may be
@@ -64,12 +77,34 @@ pub fn table(
     Ok(rows)
 }
 
+/// Whether a function of this name is offered or registered.
+pub(crate) fn function_exists(session: &Session, name: &str) -> Result<bool, SparkError> {
+    let resolver = Resolver::new(session)?;
+    let is_known = |count: usize| {
+        let argument = andiron_plan::spec::Expr::Literal(andiron_plan::spec::Literal::Integer(1));
+        match resolver
+            .scope_of(&[], &DFSchema::empty())
+            .expr(&andiron_plan::spec::Expr::function(name, vec![argument; count]))
+        {
+            Ok(_) => true,
+            Err(error) => {
+                error.class() != Some("UNRESOLVED_ROUTINE") && error.exception() != crate::Exception::Unsupported
+            }
+        }
+    };
+    Ok((0..4).any(is_known))
+}
+
 /// Named relations in reach: `WITH name AS (..)`.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Names {
     definitions: HashMap<String, Resolved>,
     /// What subqueries refer to by number.
     references: Vec<Relation>,
+    /// Within a permanent view, the database of unqualified names; temporary views are out of reach there.
+    view_database: Option<String>,
+    /// How many permanent views are around.
+    view_depth: usize,
 }
 
 /// What resolving one plan needs.
@@ -115,104 +150,57 @@ impl<'a> Resolver<'a> {
         }
     }
 
+    async fn relation(&self, relation: &Relation, names: &Names, depth: usize) -> Result<Resolved, SparkError> {
+        Ok(self.with_hidden(relation, names, depth).await?.0)
+    }
+
     /// Resolves a relation; its columns can afterwards be asked for by its number.
-    fn relation<'b>(
+    fn with_hidden<'b>(
         &'b self,
         relation: &'b Relation,
         names: &'b Names,
         depth: usize,
-    ) -> BoxFuture<'b, Result<Resolved, SparkError>> {
+    ) -> BoxFuture<'b, Result<(Resolved, Hidden), SparkError>> {
         async move {
             if depth > PLAN_DEPTH_MAX {
                 return Err(SparkError::unsupported(format!("a plan of more than {PLAN_DEPTH_MAX} levels")));
             }
-            let mut resolved = self.node(&relation.node, names, depth + 1).await?;
+            let (node, depth) = (&relation.node, depth + 1);
+            let (mut resolved, hidden) = match (node, node.input()) {
+                (Node::Join(join), _) => self.join(join, names, depth).boxed().await?,
+                (_, Some(below)) => {
+                    let (input, hidden) = self.with_hidden(below, names, depth).await?;
+                    let (before, expressions) = (input.columns.clone(), node.expressions());
+                    let input = self.revealed(input, &hidden, node, &expressions)?;
+                    self.subqueries(&input, &expressions, names, depth).boxed().await?;
+                    let output = hidden::trimmed(self.unary(node, input, names, depth).boxed().await?)?;
+                    let hidden = hidden.above(node, before, &output.columns);
+                    (output, hidden)
+                }
+                _ => (self.source(node, names, depth).boxed().await?, Hidden::default()),
+            };
             if let Some(id) = relation.plan_id {
-                for column in &mut resolved.columns {
-                    if !column.plan_ids.contains(&id) {
-                        column.plan_ids.push(id);
-                    }
+                for column in resolved.columns.iter_mut().filter(|column| !column.plan_ids.contains(&id)) {
+                    column.plan_ids.push(id);
                 }
             }
-            Ok(resolved)
+            Ok((resolved, hidden))
         }
         .boxed()
     }
 
-    async fn node(&self, node: &Node, names: &Names, depth: usize) -> Result<Resolved, SparkError> {
+    /// A node that is not made from a single input.
+    async fn source(&self, node: &Node, names: &Names, depth: usize) -> Result<Resolved, SparkError> {
         match node {
             Node::ReadTable { name, options, is_streaming } => {
-                self.read_table(name, options, *is_streaming, names).await
+                self.read_table(name, options, *is_streaming, names, depth).await
             }
             Node::ReadSource(read) => self.read_source(read).await,
             Node::OneRow => self.one_row(),
-            Node::Project { input, expressions } => {
-                let input = self.relation(input, names, depth).await?;
-                self.subqueries(&input, expressions.iter(), names, depth).await?;
-                self.project(input, expressions)
-            }
-            Node::Filter { input, condition } => {
-                let mut input = self.relation(input, names, depth).await?;
-                self.subqueries(&input, std::iter::once(condition), names, depth).await?;
-                let scope = self.scope(&input);
-                let value = scope.expr(condition)?;
-                if !matches!(value.data_type, arrow::datatypes::DataType::Boolean | arrow::datatypes::DataType::Null) {
-                    let (sql, shown) = (pretty(condition), coerce::sql_name(&value.data_type));
-                    return Err(SparkError::analysis(
-                        "DATATYPE_MISMATCH.FILTER_NOT_BOOLEAN",
-                        "42K09",
-                        format!("Cannot resolve \"{sql}\" due to data type mismatch: Filter expression \"{sql}\" of type \"{shown}\" is not a boolean."),
-                    )
-                    .with("sqlExpr", format!("\"{sql}\""))
-                    .with("filter", format!("\"{sql}\""))
-                    .with("type", format!("\"{shown}\"")));
-                }
-                let condition = scope.boolean(value, &pretty(condition))?;
-                input.plan = LogicalPlan::Filter(Filter::try_new(condition, Arc::new(input.plan))?);
-                Ok(input)
-            }
-            Node::Join(join) => self.join(join, names, depth).await,
             Node::SetOperation { left, right, kind, all, by_name, allow_missing_columns } => {
                 let left = self.relation(left, names, depth).await?;
                 let right = self.relation(right, names, depth).await?;
                 self.set_operation(left, right, *kind, *all, *by_name, *allow_missing_columns)
-            }
-            Node::Sort { input, order, is_global: true } => self.sort(input, order, names, depth).await,
-            Node::Sort { input, order, is_global: false } => {
-                let mut input = self.relation(input, names, depth).await?;
-                let scope = self.scope(&input);
-                let order = order.iter().map(|o| scope.sort(o)).collect::<Result<Vec<_>, _>>()?;
-                input.plan = layout::sorted_within_partitions(input.plan, order);
-                Ok(input)
-            }
-            Node::Limit { input, limit } => {
-                let mut input = self.relation(input, names, depth).await?;
-                let fetch = self.constant(limit)?;
-                input.plan = limited(input.plan, 0, Some(fetch))?;
-                Ok(input)
-            }
-            Node::Offset { input, offset } => {
-                let mut input = self.relation(input, names, depth).await?;
-                let skip = self.constant(offset)?;
-                input.plan = limited(input.plan, skip, None)?;
-                Ok(input)
-            }
-            Node::Tail { input, limit } => {
-                let input = self.relation(input, names, depth).await?;
-                self.tail(input, usize::try_from(*limit).unwrap_or(0)).await
-            }
-            Node::Aggregate(aggregate) => {
-                let input = self.relation(&aggregate.input, names, depth).await?;
-                let expressions = aggregate.aggregates.iter().chain(&aggregate.grouping).chain(&aggregate.having);
-                self.subqueries(&input, expressions, names, depth).await?;
-                if let GroupKind::Pivot { column, values } = &aggregate.kind {
-                    return self.pivot(input, aggregate, column, values).await;
-                }
-                self.aggregate(input, aggregate)
-            }
-            Node::SubqueryAlias { input, alias, columns } => {
-                let input = self.relation(input, names, depth).await?;
-                self.alias(input, alias, columns)
             }
             Node::With { definitions, input } => {
                 let mut inner = names.clone();
@@ -222,126 +210,131 @@ impl<'a> Resolver<'a> {
                 }
                 self.relation(input, &inner, depth).await
             }
+            Node::Recursive { name, anchor, step } => self.recursive(name, anchor, step, names, depth).await,
             Node::WithRelations { root, references } => {
                 let mut inner = names.clone();
                 inner.references.extend(references.iter().cloned());
+                // The DataFrames of `spark.sql("SELECT * FROM {df}", df=df)`.
+                for reference in references {
+                    if let Node::SubqueryAlias { alias, .. } = &reference.node
+                        && alias.starts_with("_pyspark")
+                    {
+                        inner.definitions.insert(alias.to_lowercase(), self.relation(reference, names, depth).await?);
+                    }
+                }
                 self.relation(root, &inner, depth).await
             }
             Node::LocalRelation(local) => self.local(local),
             Node::CachedRemoteRelation { relation_id } => {
                 self.session.catalog().remembered(relation_id).ok_or_else(|| {
-                    SparkError::plain(
-                        crate::Exception::InvalidPlan,
-                        format!("No DataFrame with id {relation_id} is found in the session {}", self.session.id()),
-                    )
+                    let message =
+                        format!("No DataFrame with id {relation_id} is found in the session {}", self.session.id());
+                    SparkError::plain(crate::Exception::InvalidPlan, message)
                 })
             }
             Node::Values { rows } => self.values(rows),
             Node::Range { start, end, step, .. } => self.range(*start, *end, *step),
             Node::TableFunction { name, arguments } => self.table_function(name, arguments),
-            Node::Deduplicate { input, columns, all_columns, within_watermark } => {
-                if *within_watermark {
-                    return Err(SparkError::unsupported("dropDuplicatesWithinWatermark"));
-                }
-                let input = self.relation(input, names, depth).await?;
-                self.deduplicate(input, columns, *all_columns)
+            Node::Catalog(operation) => {
+                let rows = crate::catalog_command::run(self.session, operation).await?;
+                self.relation(&rows, names, depth).await
             }
-            Node::WithColumns { input, columns } => {
-                let input = self.relation(input, names, depth).await?;
-                self.with_columns(input, columns)
+            other => Err(SparkError::unsupported(format!("the relation {}", other.name()))),
+        }
+    }
+
+    /// A node over its resolved input. Those that may have to run the input or resolve it again are here.
+    async fn unary(&self, node: &Node, input: Resolved, names: &Names, depth: usize) -> Result<Resolved, SparkError> {
+        match node {
+            Node::Filter { input: below, condition } => {
+                let (input, conditions) =
+                    self.over_aggregate(input, below, vec![condition.clone()], names, depth).await?;
+                self.filter(input, &conditions[0])
             }
-            Node::WithColumnsRenamed { input, renames } => {
-                let mut input = self.relation(input, names, depth).await?;
+            Node::Sort { input: below, order, is_global } => {
+                let keys = order.iter().map(|order| order.child.clone()).collect();
+                let (input, keys) = self.over_aggregate(input, below, keys, names, depth).await?;
+                self.sort(input, &keys, order, *is_global)
+            }
+            Node::Tail { limit, .. } => self.tail(input, usize::try_from(*limit).unwrap_or(0)).await,
+            Node::Aggregate(aggregate) => match &aggregate.kind {
+                GroupKind::Pivot { column, values } => self.pivot(input, aggregate, column, values).await,
+                _ => self.aggregate(input, aggregate),
+            },
+            Node::ShowString { num_rows, truncate, vertical, .. } => {
+                let text = crate::show::show_string(self.session, &input, *num_rows, *truncate, *vertical).await?;
+                self.text_row("show_string", &text)
+            }
+            Node::HtmlString { num_rows, truncate, .. } => {
+                let text = crate::show::html_string(self.session, &input, *num_rows, *truncate).await?;
+                self.text_row("html_string", &text)
+            }
+            Node::Statistic { kind, .. } => self.statistic(input, kind).await,
+            Node::Transpose { index_columns, .. } => self.transpose(input, index_columns).await,
+            other => self.transformed(other, input),
+        }
+    }
+
+    fn transformed(&self, node: &Node, mut input: Resolved) -> Result<Resolved, SparkError> {
+        match node {
+            Node::Project { expressions, .. } => self.project(input, expressions),
+            Node::Limit { limit, .. } => {
+                Ok(Resolved { plan: limited(input.plan, 0, Some(self.row_count(limit)?))?, ..input })
+            }
+            Node::Offset { offset, .. } => {
+                Ok(Resolved { plan: limited(input.plan, self.row_count(offset)?, None)?, ..input })
+            }
+            Node::SubqueryAlias { alias, columns, .. } => self.alias(input, alias, columns),
+            Node::Deduplicate { within_watermark: true, .. } => {
+                Err(SparkError::unsupported("dropDuplicatesWithinWatermark"))
+            }
+            Node::Deduplicate { columns, all_columns, .. } => {
+                self.deduplicate(input, if *all_columns { &[] } else { columns })
+            }
+            Node::WithColumns { columns, .. } => self.with_columns(input, columns),
+            Node::WithColumnsRenamed { renames, .. } => {
                 for (from, to) in renames {
-                    for column in &mut input.columns {
-                        if self.same_name(&column.name, from) {
-                            column.name.clone_from(to);
-                        }
+                    for column in input.columns.iter_mut().filter(|column| self.same_name(&column.name, from)) {
+                        column.name.clone_from(to);
                     }
                 }
                 Ok(input)
             }
-            Node::Drop { input, columns, column_names } => {
-                let input = self.relation(input, names, depth).await?;
-                self.drop_columns(input, columns, column_names)
-            }
-            Node::ToDf { input, columns } => {
-                let mut input = self.relation(input, names, depth).await?;
-                if columns.len() != input.columns.len() {
-                    return Err(SparkError::illegal_argument(format!(
-                        "requirement failed: The number of columns doesn't match.\nOld column names ({}): {}\nNew column names ({}): {}",
-                        input.columns.len(),
-                        input.columns.iter().map(|c| c.name.as_str()).collect::<Vec<_>>().join(", "),
-                        columns.len(),
-                        columns.join(", ")
-                    )));
-                }
-                for (column, name) in input.columns.iter_mut().zip(columns) {
-                    column.name.clone_from(name);
-                    column.qualifiers.clear();
-                }
-                Ok(input)
-            }
-            Node::ToSchema { input, schema } => {
-                let input = self.relation(input, names, depth).await?;
-                self.to_schema(input, schema)
-            }
-            Node::Repartition { input, num_partitions, shuffle } => {
-                let mut input = self.relation(input, names, depth).await?;
+            Node::Drop { columns, column_names, .. } => self.drop_columns(input, columns, column_names),
+            Node::ToDf { columns, .. } => project::renamed(input, columns),
+            Node::ToSchema { schema, .. } => self.to_schema(input, schema),
+            Node::Repartition { num_partitions, shuffle, .. } => {
                 let partitions = usize::try_from(*num_partitions).unwrap_or(1).max(1);
-                if !*shuffle || partitions == 1 {
-                    input.plan = layout::coalesced(input.plan, partitions);
-                    return Ok(input);
-                }
-                input.plan = LogicalPlan::Repartition(Repartition {
-                    input: Arc::new(input.plan),
-                    partitioning_scheme: Partitioning::RoundRobinBatch(partitions),
-                });
+                input.plan = if !*shuffle || partitions == 1 {
+                    layout::coalesced(input.plan, partitions)
+                } else {
+                    let partitioning_scheme = Partitioning::RoundRobinBatch(partitions);
+                    LogicalPlan::Repartition(Repartition { input: Arc::new(input.plan), partitioning_scheme })
+                };
                 Ok(input)
             }
             // How rows are spread is a matter of speed only.
-            Node::RepartitionByExpression { input, .. } | Node::Hint { input, .. } => {
-                self.relation(input, names, depth).await
+            Node::RepartitionByExpression { .. } | Node::Hint { .. } => Ok(input),
+            Node::WithWatermark { event_time, .. } if !input.is_streaming() => {
+                self.scope(&input).attribute(&andiron_plan::sql::name_parts(event_time)?, None)?;
+                Ok(input)
             }
-            Node::ShowString { input, num_rows, truncate, vertical } => {
-                let input = self.relation(input, names, depth).await?;
-                let text = crate::show::show_string(self.session, &input, *num_rows, *truncate, *vertical).await?;
-                self.text_row("show_string", &text)
+            Node::FillNa { columns, values, .. } => self.fill_na(input, columns, values),
+            Node::ReplaceNa { columns, replacements, .. } => self.replace_na(input, columns, replacements),
+            Node::DropNa { columns, min_non_nulls, .. } => self.drop_na(input, columns, *min_non_nulls),
+            Node::Sample { lower_bound, upper_bound, with_replacement: true, seed, .. } => {
+                self.sample_with_replacement(input, upper_bound - lower_bound, *seed)
             }
-            Node::HtmlString { input, num_rows, truncate } => {
-                let input = self.relation(input, names, depth).await?;
-                let text = crate::show::html_string(self.session, &input, *num_rows, *truncate).await?;
-                self.text_row("html_string", &text)
-            }
-            Node::FillNa { input, columns, values } => {
-                let input = self.relation(input, names, depth).await?;
-                self.fill_na(input, columns, values)
-            }
-            Node::Statistic { input, kind } => {
-                let input = self.relation(input, names, depth).await?;
-                self.statistic(input, kind).await
-            }
-            Node::Sample { input, lower_bound, upper_bound, with_replacement: false, seed, .. } => {
-                let input = self.relation(input, names, depth).await?;
+            Node::Sample { lower_bound, upper_bound, seed, deterministic_order, .. } => {
+                let input = if *deterministic_order { self.in_fixed_order(input) } else { input };
                 self.sample(input, *lower_bound, *upper_bound, *seed)
             }
-            Node::ReplaceNa { input, columns, replacements } => {
-                let input = self.relation(input, names, depth).await?;
-                self.replace_na(input, columns, replacements)
-            }
-            Node::Unpivot { input, ids, values, variable_column, value_column } => {
-                let input = self.relation(input, names, depth).await?;
+            Node::Unpivot { ids, values, variable_column, value_column, .. } => {
                 self.unpivot(input, ids, values.as_deref(), variable_column, value_column)
             }
-            Node::DropNa { input, columns, min_non_nulls } => {
-                let input = self.relation(input, names, depth).await?;
-                self.drop_na(input, columns, *min_non_nulls)
-            }
-            Node::LateralView { input, generator, outer, alias, columns } => {
-                let input = self.relation(input, names, depth).await?;
+            Node::LateralView { generator, outer, alias, columns, .. } => {
                 self.lateral_view(input, generator, *outer, alias.as_deref(), columns)
             }
-            Node::Catalog(operation) => self.catalog(operation).await,
             other => Err(SparkError::unsupported(format!("the relation {}", other.name()))),
         }
     }
@@ -351,20 +344,21 @@ impl<'a> Resolver<'a> {
     }
 
     /// A number of rows that must be constant.
-    fn constant(&self, expr: &andiron_plan::spec::Expr) -> Result<usize, SparkError> {
+    fn row_count(&self, expr: &andiron_plan::spec::Expr) -> Result<usize, SparkError> {
         let schema = DFSchema::empty();
-        let value = self.scope_of(&[], &schema).expr(expr)?;
-        match value.as_integer().map(usize::try_from) {
-            Some(Ok(rows)) => Ok(rows),
-            _ => Err(SparkError::analysis(
-                "INVALID_LIMIT_LIKE_EXPRESSION.IS_NEGATIVE",
-                "42K0E",
-                format!(
-                    "The limit like expression \"{}\" is invalid. The limit expression must be equal to or greater than 0.",
-                    pretty(expr)
-                ),
-            )),
-        }
+        let scope = self.scope_of(&[], &schema);
+        let value = scope.expr(expr)?;
+        let (subclass, rule) =
+            match scope.evaluated(&value.expr)?.map(|value| scope::Typed::literal(value).as_integer()) {
+                None => ("IS_UNFOLDABLE", "evaluate to a constant value"),
+                _ if !value.data_type.is_integer() => ("DATA_TYPE", "be integer type"),
+                Some(None) => ("IS_NULL", "not be null"),
+                Some(Some(..0)) => ("IS_NEGATIVE", "be equal to or greater than 0"),
+                Some(Some(rows)) => return Ok(usize::try_from(rows).unwrap_or(usize::MAX)),
+            };
+        let message =
+            format!("The limit like expression \"{}\" is invalid. The limit expression must {rule}.", pretty(expr));
+        Err(SparkError::analysis(&format!("INVALID_LIMIT_LIKE_EXPRESSION.{subclass}"), "42K0E", message))
     }
 }
 

@@ -192,10 +192,10 @@ fn frame_text(window: &Window) -> String {
             _ => "1".to_owned(),
         };
         return match name.as_str() {
-            "row_number" | "rank" | "dense_rank" | "percent_rank" | "ntile" => {
+            "row_number" | "rank" | "dense_rank" | "percent_rank" | "ntile" | "counter_diff" => {
                 "ROWS BETWEEN UNBOUNDED PRECEDING AND CURRENT ROW".to_owned()
             }
-            "lag" => format!("ROWS BETWEEN -{0} FOLLOWING AND -{0} FOLLOWING", distance()),
+            "lag" => format!("ROWS BETWEEN {0} FOLLOWING AND {0} FOLLOWING", -distance().parse::<i128>().unwrap_or(0)),
             "lead" => format!("ROWS BETWEEN {0} FOLLOWING AND {0} FOLLOWING", distance()),
             _ if window.order_by.is_empty() => "ROWS BETWEEN UNBOUNDED PRECEDING AND UNBOUNDED FOLLOWING".to_owned(),
             _ => "RANGE BETWEEN UNBOUNDED PRECEDING AND CURRENT ROW".to_owned(),
@@ -204,6 +204,10 @@ fn frame_text(window: &Window) -> String {
     let bound = |bound: &FrameBound, unbounded: &str| match bound {
         FrameBound::CurrentRow => "CURRENT ROW".to_owned(),
         FrameBound::Unbounded => format!("UNBOUNDED {unbounded}"),
+        FrameBound::Value(Expr::Function(call)) if call.name == "negative" => match list(&call.arguments) {
+            size if size.starts_with("INTERVAL") => format!("{size} PRECEDING"),
+            size => format!("(- {size}) FOLLOWING"),
+        },
         FrameBound::Value(value) => {
             let text = pretty(value);
             text.strip_prefix('-').map_or_else(|| format!("{text} FOLLOWING"), |size| format!("{size} PRECEDING"))
@@ -214,6 +218,9 @@ fn frame_text(window: &Window) -> String {
 }
 
 fn function_text(function: &Function) -> String {
+    if let Some(name) = super::aggregates::call_name(function) {
+        return name;
+    }
     let name = function.name.to_lowercase();
     let arguments = &function.arguments;
     match (name.as_str(), arguments.as_slice()) {
@@ -223,16 +230,11 @@ fn function_text(function: &Function) -> String {
         ("log", [one]) => format!("ln({})", pretty(one)),
         ("extract", [field, source]) => format!("extract({} FROM {})", pretty(field), pretty(source)),
         ("datepart", [field, source]) => format!("datepart({} FROM {})", pretty(field), pretty(source)),
-        ("first" | "first_value" | "last" | "last_value" | "any_value", [one, _]) => format!("{name}({})", pretty(one)),
-        ("percentile_cont" | "percentile_disc", [value, share]) => {
-            format!("{name}({}) WITHIN GROUP (ORDER BY {})", pretty(share), pretty(value))
-        }
         ("+" | "-", [a, b]) if is_interval(b) && !is_interval(a) => format!("{} {name} {}", pretty(a), pretty(b)),
         ("trim", [what, of]) => format!("TRIM(BOTH {} FROM {})", pretty(what), pretty(of)),
         ("ltrim", [what, of]) => format!("TRIM(LEADING {} FROM {})", pretty(what), pretty(of)),
         ("rtrim", [what, of]) => format!("TRIM(TRAILING {} FROM {})", pretty(what), pretty(of)),
         ("ceil" | "floor", [_, _]) => format!("{name}({})", list(arguments)),
-        ("mode", [one, Expr::Literal(Literal::Boolean(false))]) => format!("mode({})", pretty(one)),
         ("not" | "!", [one]) => format!("(NOT {})", pretty(one)),
         ("!=" | "<>", [a, b]) => format!("(NOT ({} = {}))", pretty(a), pretty(b)),
         ("~" | "bitwise_not", [one]) => format!("~{}", pretty(one)),
@@ -246,7 +248,6 @@ fn function_text(function: &Function) -> String {
         ("between", [a, low, high]) => {
             format!("(({0} >= {1}) AND ({0} <= {2}))", pretty(a), pretty(low), pretty(high))
         }
-        ("count", [] | [Expr::Star { .. }]) => "count(1)".to_owned(),
         ("when", branches) => {
             let mut text = "CASE".to_owned();
             for pair in branches.chunks(2) {

@@ -1,22 +1,27 @@
 //! Values that become columns, and columns that become rows.
 
+use std::sync::Arc;
+
 use andiron_plan::spec::{self, Function, GroupKind, Literal};
-use arrow::array::Array;
+use arrow::array::{ArrayRef, AsArray, RecordBatch, StringViewArray};
 use arrow::datatypes::DataType;
-use datafusion::logical_expr::{Expr, LogicalPlanBuilder};
+use datafusion::logical_expr::LogicalPlanBuilder;
 use futures::TryStreamExt;
 
 use super::Resolver;
+use super::aggregates::is_aggregate;
+use super::coerce::{sql_name, tightest};
 use super::names::{column_name, pretty};
-use super::over_rows::is_aggregate;
 use super::project::Item;
-use super::scope::Typed;
+use super::scope::{Scope, Typed};
 use super::walk::{parts, with_parts};
 use crate::functions::cast::to_text;
 use crate::{Resolved, SparkError};
 
 /// As many as Spark takes without being told them: `spark.sql.pivotMaxValues`.
 const VALUES_MAX: usize = 10_000;
+/// Spark's `spark.sql.transposeMaxValues`.
+const TRANSPOSED_ROWS_MAX: usize = 500;
 
 /// The expression with a condition on every aggregate function in it.
 fn only_where(expr: &spec::Expr, condition: &spec::Expr) -> spec::Expr {
@@ -49,7 +54,7 @@ impl Resolver<'_> {
         input: Resolved,
         aggregate: &spec::Aggregate,
         column: &spec::Expr,
-        values: &[Literal],
+        values: &[spec::Expr],
     ) -> Result<Resolved, SparkError> {
         if matches!(aggregate.grouping.as_slice(), [spec::Expr::Star { .. }]) {
             // SQL's PIVOT groups by whatever it does not mention.
@@ -61,35 +66,9 @@ impl Resolver<'_> {
             let aggregate = spec::Aggregate { grouping, ..aggregate.clone() };
             return Box::pin(self.pivot(input, &aggregate, column, values)).await;
         }
-        // Values are compared as text, which also gives the columns their names.
-        let as_text = |expr: &spec::Expr| spec::Expr::Cast {
-            expr: Box::new(expr.clone()),
-            data_type: spec::DataType::String,
-            mode: spec::CastMode::Legacy,
-        };
-        let texts: Vec<Option<String>> = if values.is_empty() {
-            self.distinct_texts(&input, column).await?
-        } else {
-            let scope = self.scope(&input);
-            let texts = values.iter().map(|value| {
-                let value = Typed::literal(scope.literal(value)?);
-                let text = match &value.expr {
-                    Expr::Literal(value, _) => to_text(&value.to_array()?, self.rules.zone)?,
-                    _ => return Err(SparkError::internal("a literal that is none")),
-                };
-                Ok(text.is_valid(0).then(|| text.value(0).to_owned()))
-            });
-            texts.collect::<Result<_, SparkError>>()?
-        };
         let several = aggregate.aggregates.len() > 1;
         let mut list = Vec::new();
-        for text in texts {
-            let literal = match &text {
-                Some(text) => Literal::String(text.clone()),
-                None => Literal::Null(spec::DataType::String),
-            };
-            let condition = spec::Expr::function("<=>", vec![as_text(column), spec::Expr::Literal(literal)]);
-            let shown = text.unwrap_or_else(|| "null".to_owned());
+        for (shown, condition) in self.pivot_values(&input, column, values).await? {
             for own in &aggregate.aggregates {
                 let name = if several { format!("{shown}_{}", column_name(own)) } else { shown.clone() };
                 // Where a group has no such rows there is nothing, not even a count of none.
@@ -110,11 +89,49 @@ impl Resolver<'_> {
         self.aggregate(input, &aggregate)
     }
 
+    /// For each value its name, and the condition for its rows.
+    async fn pivot_values(
+        &self,
+        input: &Resolved,
+        column: &spec::Expr,
+        values: &[spec::Expr],
+    ) -> Result<Vec<(String, spec::Expr)>, SparkError> {
+        let cast = |expr: &spec::Expr, data_type| spec::Expr::Cast {
+            expr: Box::new(expr.clone()),
+            data_type,
+            mode: spec::CastMode::Legacy,
+        };
+        let pair =
+            |name: Option<&str>, a, b| (name.unwrap_or("null").to_owned(), spec::Expr::function("<=>", vec![a, b]));
+        if values.is_empty() {
+            let found = self.distinct_texts(input, column).await?.into_iter().map(|text| {
+                let literal = text.clone().map_or(Literal::Null(spec::DataType::String), Literal::String);
+                pair(text.as_deref(), cast(column, spec::DataType::String), spec::Expr::Literal(literal))
+            });
+            return Ok(found.collect());
+        }
+        let scope = self.scope(input);
+        let own = crate::types::from_arrow_type(&scope.expr(column)?.data_type)?;
+        let given = values.iter().map(|value| {
+            let Some(text) = scope.evaluated(&scope.to_text(scope.expr(value)?)?.expr)? else {
+                let message = format!("Literal expressions required for pivot values, found \"{}\".", pretty(value));
+                return Err(SparkError::analysis("NON_LITERAL_PIVOT_VALUES", "42K08", message));
+            };
+            let name = if let spec::Expr::Alias { .. } = value {
+                Typed::text(&column_name(value))
+            } else {
+                Typed::literal(text)
+            };
+            Ok(pair(name.as_text(), column.clone(), cast(value, own.clone())))
+        });
+        given.collect()
+    }
+
     /// The values of a column as text, in their own order.
     async fn distinct_texts(&self, input: &Resolved, column: &spec::Expr) -> Result<Vec<Option<String>>, SparkError> {
         let value = self.scope(input).expr(column)?;
         let found = self.projection(input.plan.clone(), vec![Item::new("value", value)])?;
-        let by = super::column(&found.columns[0].internal);
+        let by = super::scope::column(&found.columns[0].internal);
         let plan = LogicalPlanBuilder::from(found.plan.clone())
             .distinct()?
             .sort(vec![by.sort(true, true)])?
@@ -160,54 +177,72 @@ impl Resolver<'_> {
                 input.columns.iter().filter(|c| !is_id(&c.name)).map(|c| spec::Expr::attribute([&c.name])).collect()
             }
         };
-        let mut arguments =
-            vec![spec::Expr::Literal(Literal::Integer(i32::try_from(turned.len()).unwrap_or(i32::MAX)))];
+        let mut items = Vec::new();
         for expr in &turned {
-            arguments.push(spec::Expr::Literal(Literal::String(column_name(expr))));
-            arguments.push(expr.clone());
+            items.extend(self.items(&scope, expr)?);
         }
-        let names = [variable.to_owned(), value.to_owned()];
-        let rows = spec::Expr::Alias {
-            expr: Box::new(spec::Expr::function("stack", arguments)),
-            names: names.to_vec(),
-            metadata: None,
-        };
-        let list: Vec<spec::Expr> = ids.iter().cloned().chain([rows]).collect();
-        self.project(input, &list)
+        if items.is_empty() {
+            let message = "At least one value column needs to be specified for UNPIVOT, all columns specified as ids.";
+            return Err(SparkError::analysis("UNPIVOT_REQUIRES_VALUE_COLUMNS", "42K0A", message));
+        }
+        let (names, values): (Vec<_>, Vec<_>) =
+            items.into_iter().map(|item| (Typed::text(&item.name), item.value)).unzip();
+        let values = same_type(&scope, values, "UNPIVOT_VALUE_DATA_TYPE_MISMATCH")?;
+        let columns =
+            vec![(variable.to_owned(), false), (value.to_owned(), values.iter().any(|value| scope.may_be_null(value)))];
+        let rows = scope
+            .generated_rows(names.into_iter().zip(values).map(|(name, value)| vec![name, value]).collect(), columns)?;
+        let (plan, generated) = self.unnest(input.plan.clone(), rows, false, &[])?;
+        kept.extend(generated);
+        self.projection(plan, kept)
     }
 
-    /// `replace` of the DataFrame: values by others, in the columns whose type they have.
-    pub(super) fn replace_na(
-        &self,
-        input: Resolved,
-        columns: &[String],
-        replacements: &[(Literal, Literal)],
-    ) -> Result<Resolved, SparkError> {
-        let scope = self.scope(&input);
-        let mut items = Vec::new();
-        for own in &input.columns {
-            let data_type = scope.type_of(own)?;
-            let mut item = Item::kept(own, data_type.clone());
-            let chosen = columns.is_empty() || columns.iter().any(|c| self.same_name(c, &own.name));
-            let (mut conditions, mut values) = (Vec::new(), Vec::new());
-            for (old, new) in replacements.iter().filter(|_| chosen) {
-                let (old, new) = (Typed::literal(scope.literal(old)?), Typed::literal(scope.literal(new)?));
-                let fits = old.is_text() && super::scope::is_text(&data_type)
-                    || old.data_type.is_numeric() && data_type.is_numeric()
-                    || old.data_type == DataType::Boolean && data_type == DataType::Boolean;
-                if fits {
-                    let same =
-                        scope.compare(item.value.clone(), datafusion::logical_expr::Operator::Eq, old, "replace")?;
-                    conditions.push(same.expr);
-                    values.push(scope.cast_by(new, &data_type, false)?);
-                }
-            }
-            if !conditions.is_empty() {
-                values.push(item.value.clone());
-                item.value = scope.case(conditions, values, "replace")?;
-            }
-            items.push(item);
+    /// Rows as columns, named by the values of the index column in ascending order.
+    pub(super) async fn transpose(&self, input: Resolved, index: &[spec::Expr]) -> Result<Resolved, SparkError> {
+        let Some(index) =
+            index.first().cloned().or_else(|| Some(spec::Expr::attribute([&input.columns.first()?.name])))
+        else {
+            return Ok(input);
+        };
+        let rows = self.filter(input, &spec::Expr::function("isnotnull", vec![index.clone()]))?;
+        let (names, rows) = {
+            let scope = self.scope(&rows);
+            let key = scope.expr(&index)?;
+            let others = scope.kept_items()?.into_iter().filter(|item| item.value.expr != key.expr);
+            let (names, values): (Vec<_>, Vec<_>) = others.map(|item| (item.name, item.value)).unzip();
+            let values = same_type(&scope, values, "TRANSPOSE_NO_LEAST_COMMON_TYPE")?;
+            let sorted = LogicalPlanBuilder::from(rows.plan.clone()).sort([key.expr.clone().sort(true, true)])?;
+            let items = [key, scope.call_named("array", values)?].map(|value| Item::new("", value));
+            (names, self.projection(sorted.limit(0, Some(TRANSPOSED_ROWS_MAX + 1))?.build()?, items.into())?)
+        };
+        let mut columns: Vec<(String, ArrayRef)> =
+            vec![("key".to_owned(), Arc::new(StringViewArray::from_iter_values(names)))];
+        for batch in self.session.run(&rows).await?.try_collect::<Vec<_>>().await? {
+            let (keys, values) = (to_text(batch.column(0), self.rules.zone)?, batch.column(1).as_list::<i32>());
+            columns.extend((0..batch.num_rows()).map(|row| (keys.value(row).to_owned(), values.value(row))));
         }
-        self.projection(input.plan.clone(), items)
+        if columns.len() > TRANSPOSED_ROWS_MAX + 1 {
+            let message = format!("Number of rows exceeds the allowed limit of {TRANSPOSED_ROWS_MAX} for TRANSPOSE.");
+            return Err(SparkError::analysis("TRANSPOSE_EXCEED_ROW_LIMIT", "54006", message));
+        }
+        let (names, arrays): (Vec<_>, Vec<_>) = columns.into_iter().unzip();
+        let batch = RecordBatch::try_from_iter_with_nullable(
+            arrays.into_iter().enumerate().map(|(i, array)| (format!("c{i}"), array, i > 0)),
+        )?;
+        super::project::renamed(self.rows(batch.schema(), vec![batch])?, &names)
     }
+}
+
+/// The values in their common type, which is not STRING unless all are strings.
+fn same_type(scope: &Scope<'_>, values: Vec<Typed>, class: &str) -> Result<Vec<Typed>, SparkError> {
+    let Some(common) = values.iter().try_fold(DataType::Null, |common, value| tightest(&common, &value.data_type))
+    else {
+        let types: Vec<_> = values.iter().map(|value| sql_name(&value.data_type)).collect();
+        return Err(SparkError::analysis(
+            class,
+            "42K09",
+            format!("The value columns must share a least common type, some types do not: {types:?}."),
+        ));
+    };
+    values.into_iter().map(|value| scope.cast(value, &common)).collect()
 }

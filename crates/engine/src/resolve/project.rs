@@ -3,18 +3,18 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use andiron_plan::spec::{self, Literal, NamedExpr};
+use andiron_plan::spec::{self, NamedExpr};
 use arrow::datatypes::DataType;
-use datafusion::common::Column;
-use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, Projection, Window};
+
+use datafusion::logical_expr::{Expr, LogicalPlan, Projection};
 
 use super::Resolver;
-use super::aggregate::replace_aliases;
-use super::generators::{generator, refuse_nested};
+use super::grouping::replace_aliases;
+
 use super::names::{column_name, pretty};
 use super::scope::{Scope, Typed, column, fresh, is_shown};
-use super::subqueries;
 use super::walk::parts;
+use super::{subqueries, windows};
 use crate::functions::regex::Patterns;
 use crate::resolved::OutputColumn;
 use crate::{Resolved, SparkError, types};
@@ -48,6 +48,17 @@ impl Item {
             plan_ids: of.plan_ids.clone(),
             metadata: of.metadata.clone(),
         }
+    }
+}
+
+impl Scope<'_> {
+    pub(super) fn column_value(&self, of: &OutputColumn) -> Result<Typed, SparkError> {
+        Ok(Typed { expr: column(&of.internal), data_type: self.type_of(of)? })
+    }
+
+    /// All columns as they are.
+    pub(super) fn kept_items(&self) -> Result<Vec<Item>, SparkError> {
+        self.columns.iter().map(|c| Ok(Item::kept(c, self.type_of(c)?))).collect()
     }
 }
 
@@ -100,23 +111,14 @@ impl Resolver<'_> {
     }
 
     fn project_list(&self, input: Resolved, expressions: &[spec::Expr]) -> Result<Resolved, SparkError> {
-        if expressions.iter().any(super::over_rows::has_aggregate) {
+        if expressions.iter().any(super::aggregates::has_aggregate) {
             return self.aggregate_all(input, expressions);
         }
-        let (input, windowed) = self.windowed(input, [expressions])?;
+        let (input, windowed) = self.windowed(input, [expressions], &[])?;
         if let Some([expressions]) = windowed {
             return self.project_list(input, &expressions);
         }
-        if let Some(at) = expressions.iter().position(|e| generator(e).is_some()) {
-            return self.generate(input, expressions, at);
-        }
-        let scope = self.scope(&input);
-        let mut items = Vec::with_capacity(expressions.len());
-        for expression in expressions {
-            refuse_nested(expression)?;
-            items.extend(self.items(&scope, expression)?);
-        }
-        self.projection(input.plan.clone(), items)
+        self.generate(input, expressions)
     }
 
     /// What an element of a select list stands for: one column, or several for a star.
@@ -132,14 +134,23 @@ impl Resolver<'_> {
                     let fields = scope.star(expression)?;
                     return Ok(fields.into_iter().map(|(name, value)| Item::new(name, value)).collect());
                 }
-                scope
+                let mut meant: Vec<_> = scope
                     .columns
                     .iter()
-                    .filter(|c| is_shown(c))
+                    .filter(|c| is_shown(c) || !target.is_empty() || plan_id.is_some())
                     .filter(|c| target.last().is_none_or(|q| c.qualifiers.iter().any(|own| scope.same_name(own, q))))
                     .filter(|c| plan_id.is_none_or(|id| c.plan_ids.contains(&id)))
-                    .map(|c| Ok(Item::kept(c, scope.type_of(c)?)))
-                    .collect()
+                    .collect();
+                // The hidden keys of a join come first.
+                meant.sort_by_key(|c| is_shown(c));
+                let item = |c: &OutputColumn| {
+                    Ok(if is_shown(c) {
+                        Item::kept(c, scope.type_of(c)?)
+                    } else {
+                        Item::new(&c.name, scope.column_value(c)?)
+                    })
+                };
+                meant.into_iter().map(item).collect()
             }
             spec::Expr::Regex { pattern, .. } => {
                 let mut patterns = Patterns::default();
@@ -205,24 +216,13 @@ impl Resolver<'_> {
 
     /// A projection of the items, windows in them computed below it.
     pub(super) fn projection(&self, plan: LogicalPlan, mut items: Vec<Item>) -> Result<Resolved, SparkError> {
-        let mut windows = Vec::new();
-        for item in &mut items {
-            subqueries::as_counts(&mut item.value.expr, plan.schema())?;
-        }
-        for item in &items {
-            collect_windows(&item.value.expr, &mut windows)?;
-        }
-        let plan = if windows.is_empty() {
-            plan
-        } else {
-            LogicalPlan::Window(Window::try_new(windows.clone(), Arc::new(plan))?)
-        };
+        let plan = subqueries::computed(plan, items.iter_mut().map(|item| &mut item.value.expr))?;
+        let plan = windows::computed(plan, items.iter_mut().map(|item| &mut item.value.expr))?;
         let mut used = HashSet::new();
         let mut exprs = Vec::with_capacity(items.len());
         let mut columns = Vec::with_capacity(items.len());
         for item in items {
-            let value =
-                if windows.is_empty() { item.value.expr } else { windows_as_columns(item.value.expr, &windows)? };
+            let value = item.value.expr;
             let internal = match &value {
                 Expr::Column(c) if c.relation.is_none() && c.name.starts_with('#') && used.insert(c.name.clone()) => {
                     c.name.clone()
@@ -244,43 +244,44 @@ impl Resolver<'_> {
     }
 
     pub(super) fn with_columns(&self, input: Resolved, columns: &[NamedExpr]) -> Result<Resolved, SparkError> {
-        let own = input.columns.clone();
-        let made = columns.iter().find_map(|c| generator(&c.expr).map(|(call, _)| (call, c)));
-        // A generator's column is there before the others are computed.
-        let input = match made {
-            Some((call, c)) => self.exploded(input, call, false, std::slice::from_ref(&c.name))?,
-            None => input,
+        let aliased = |c: &NamedExpr| spec::Expr::Alias {
+            expr: Box::new(c.expr.clone()),
+            names: vec![c.name.clone()],
+            metadata: c.metadata.clone(),
         };
-        let scope = self.scope_of(&own, input.plan.schema());
-        let mut added = Vec::with_capacity(columns.len());
-        for c in columns {
-            let mut item = match (generator(&c.expr), input.columns.last()) {
-                (Some(_), Some(last)) => Item::kept(last, self.scope(&input).type_of(last)?),
-                _ => Item::new(&c.name, scope.expr(&c.expr)?),
-            };
-            if let Some(metadata) = &c.metadata {
-                item.metadata = parse_metadata(metadata)?;
-            }
-            added.push((false, item));
+        if let Some((_, twice)) =
+            columns.iter().enumerate().find(|(i, c)| columns[..*i].iter().any(|own| self.same_name(&own.name, &c.name)))
+        {
+            let message = format!(
+                "The column `{}` already exists. Choose another name or rename the existing column.",
+                twice.name
+            );
+            return Err(SparkError::analysis("COLUMN_ALREADY_EXISTS", "42711", message));
         }
-        let mut items = Vec::new();
-        for column in &own {
-            // Every column of the name is replaced.
-            match columns.iter().rposition(|c| self.same_name(&c.name, &column.name)) {
-                Some(i) => {
-                    added[i].0 = true;
-                    let new = &added[i].1;
-                    items.push(Item {
-                        value: new.value.clone(),
-                        metadata: new.metadata.clone(),
-                        ..Item::new(&new.name, new.value.clone())
-                    });
-                }
-                None => items.push(Item::kept(column, scope.type_of(column)?)),
+        let star = spec::Expr::Star { target: Vec::new(), plan_id: None, except: Vec::new() };
+        let list: Vec<_> = std::iter::once(star).chain(columns.iter().map(aliased)).collect();
+        let all = self.project(input, &list)?;
+        let scope = self.scope(&all);
+        let (old, new) = all.columns.split_at(all.columns.len().saturating_sub(columns.len()));
+        let named =
+            |among: &[OutputColumn], c: &OutputColumn| among.iter().position(|own| self.same_name(&own.name, &c.name));
+        if new.iter().all(|c| named(old, c).is_none()) {
+            return Ok(all);
+        }
+        // Every column of a name is replaced.
+        let kept = old
+            .iter()
+            .map(|c| named(new, c).map_or(c, |at| &new[at]))
+            .chain(new.iter().filter(|c| named(old, c).is_none()));
+        let mut items = kept.map(|c| Ok(Item::kept(c, scope.type_of(c)?))).collect::<Result<Vec<_>, SparkError>>()?;
+        let LogicalPlan::Projection(both) = &all.plan else { return self.projection(all.plan.clone(), items) };
+        // One projection instead of two keeps long chains of `withColumn` shallow.
+        for item in &mut items {
+            if let Expr::Column(own) = &item.value.expr {
+                item.value.expr = both.expr[both.schema.index_of_column(own)?].clone().unalias();
             }
         }
-        items.extend(added.into_iter().filter(|(used, _)| !used).map(|(_, item)| item));
-        self.projection(input.plan.clone(), items)
+        self.projection(both.input.as_ref().clone(), items)
     }
 
     pub(super) fn drop_columns(
@@ -341,90 +342,15 @@ impl Resolver<'_> {
         let scope = self.scope(&input);
         let mut items = Vec::new();
         for field in &schema.fields {
-            let (value, _) = scope.attribute(std::slice::from_ref(&field.name), None)?;
+            let value = match input.columns.iter().any(|c| self.same_name(&c.name, &field.name)) {
+                false if field.nullable => Typed::literal(datafusion::common::ScalarValue::Null),
+                _ => scope.attribute(std::slice::from_ref(&field.name), None)?.0,
+            };
             let mut item = Item::new(&field.name, scope.cast(value, &types::to_arrow(&field.data_type)?)?);
             item.metadata = field.metadata.clone();
             items.push(item);
         }
         self.projection(input.plan.clone(), items)
-    }
-
-    pub(super) fn fill_na(
-        &self,
-        input: Resolved,
-        columns: &[String],
-        values: &[Literal],
-    ) -> Result<Resolved, SparkError> {
-        let scope = self.scope(&input);
-        let mut items = Vec::new();
-        for own in &input.columns {
-            let data_type = scope.type_of(own)?;
-            let listed = columns.iter().position(|c| self.same_name(c, &own.name));
-            let value = match (columns.is_empty(), listed, values) {
-                (true, _, [value]) | (false, Some(_), [value]) => Some(value),
-                (false, Some(i), several) => several.get(i),
-                _ => None,
-            };
-            let mut item = Item::kept(own, data_type.clone());
-            if let Some(value) = value {
-                let value = Typed::literal(scope.literal(value)?);
-                let same_kind = (value.is_text() && super::scope::is_text(&data_type))
-                    || (value.data_type.is_numeric() && data_type.is_numeric())
-                    || value.data_type == data_type;
-                if same_kind {
-                    let value = scope.cast_by(value, &data_type, false)?;
-                    let filled = datafusion::functions::core::expr_fn::coalesce(vec![item.value.expr, value.expr]);
-                    item.value = Typed { expr: filled, data_type };
-                }
-            }
-            items.push(item);
-        }
-        self.projection(input.plan.clone(), items)
-    }
-
-    pub(super) fn drop_na(
-        &self,
-        mut input: Resolved,
-        columns: &[String],
-        least: Option<i32>,
-    ) -> Result<Resolved, SparkError> {
-        let scope = self.scope(&input);
-        let chosen: Vec<Expr> = if columns.is_empty() {
-            input.columns.iter().map(|c| column(&c.internal)).collect()
-        } else {
-            columns
-                .iter()
-                .map(|c| Ok(scope.attribute(std::slice::from_ref(c), None)?.0.expr))
-                .collect::<Result<_, SparkError>>()?
-        };
-        let all = i32::try_from(chosen.len()).unwrap_or(i32::MAX);
-        let least = least.unwrap_or(all);
-        // NaN counts as missing.
-        let present = chosen
-            .into_iter()
-            .map(|c| {
-                let value = scope.typed(c)?;
-                let given = Expr::IsNotNull(Box::new(value.expr.clone()));
-                if !value.data_type.is_floating() {
-                    return Ok(given);
-                }
-                let is_nan = scope.call_named("isnan", vec![value])?;
-                Ok(given.and(Expr::Not(Box::new(is_nan.expr))))
-            })
-            .collect::<Result<Vec<_>, SparkError>>()?;
-        let condition = if least >= all {
-            present.into_iter().reduce(Expr::and)
-        } else {
-            let count = present
-                .into_iter()
-                .map(|present| Expr::Cast(datafusion::logical_expr::Cast::new(Box::new(present), DataType::Int32)))
-                .reduce(|a, b| a + b);
-            count.map(|count| count.gt_eq(datafusion::logical_expr::lit(least)))
-        };
-        if let Some(condition) = condition {
-            input.plan = LogicalPlanBuilder::from(input.plan).filter(condition)?.build()?;
-        }
-        Ok(input)
     }
 }
 
@@ -432,28 +358,20 @@ fn parse_metadata(text: &str) -> Result<andiron_plan::types::Metadata, SparkErro
     serde_json::from_str(text).map_err(|e| SparkError::illegal_argument(format!("Metadata is no JSON object: {e}")))
 }
 
-fn collect_windows(expr: &Expr, windows: &mut Vec<Expr>) -> Result<(), SparkError> {
-    use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
-    expr.apply(|e| {
-        if matches!(e, Expr::WindowFunction(_)) {
-            if !windows.contains(e) {
-                windows.push(e.clone());
-            }
-            return Ok(TreeNodeRecursion::Jump);
-        }
-        Ok(TreeNodeRecursion::Continue)
-    })?;
-    Ok(())
-}
-
-fn windows_as_columns(expr: Expr, windows: &[Expr]) -> Result<Expr, SparkError> {
-    use datafusion::common::tree_node::{Transformed, TreeNode};
-    let transformed = expr.transform_down(|e| {
-        if windows.contains(&e) {
-            let name = e.schema_name().to_string();
-            return Ok(Transformed::yes(Expr::Column(Column::new_unqualified(name))));
-        }
-        Ok(Transformed::no(e))
-    })?;
-    Ok(transformed.data)
+/// `toDF`.
+pub(super) fn renamed(mut input: Resolved, names: &[String]) -> Result<Resolved, SparkError> {
+    if names.len() != input.columns.len() {
+        return Err(SparkError::illegal_argument(format!(
+            "requirement failed: The number of columns doesn't match.\nOld column names ({}): {}\nNew column names ({}): {}",
+            input.columns.len(),
+            input.columns.iter().map(|c| c.name.as_str()).collect::<Vec<_>>().join(", "),
+            names.len(),
+            names.join(", ")
+        )));
+    }
+    for (column, name) in input.columns.iter_mut().zip(names) {
+        column.name.clone_from(name);
+        column.qualifiers.clear();
+    }
+    Ok(input)
 }

@@ -173,7 +173,7 @@ impl Scope<'_> {
         };
         for qualifier_parts in (0..name.len()).rev() {
             let qualifier = name[..qualifier_parts].last();
-            let found: Vec<_> = of_plan
+            let mut found: Vec<_> = of_plan
                 .iter()
                 .copied()
                 .filter(|c| {
@@ -181,7 +181,11 @@ impl Scope<'_> {
                         && qualifier.is_none_or(|q| c.qualifiers.iter().any(|own| self.same_name(own, q)))
                 })
                 .collect();
-            if !found.is_empty() {
+            // A column that is shown comes before a hidden one; in a self-join, the side that is closer to the DataFrame does.
+            let remoteness =
+                |c: &OutputColumn| (!is_shown(c), c.plan_ids.iter().rev().position(|id| Some(*id) == plan_id));
+            if let Some(least) = found.iter().map(|c| remoteness(c)).min() {
+                found.retain(|c| remoteness(c) == least);
                 return (found, qualifier_parts + 1);
             }
         }

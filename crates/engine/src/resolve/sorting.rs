@@ -3,118 +3,95 @@
 use std::sync::Arc;
 
 use andiron_plan::spec::{self, Literal, RelationNode as Node, SortOrder};
-use datafusion::logical_expr::expr::Sort as SortExpr;
 use datafusion::logical_expr::{LogicalPlan, Sort};
 
-use super::over_rows::has_aggregate;
-use super::project::Item;
-use super::scope::column;
-use super::{Names, Resolver};
+use super::aggregates::has_aggregate;
+use super::grouping::replace_aliases;
+use super::scope::{HIDDEN, fresh, is_shown};
+use super::{Names, Resolver, subqueries, windows};
+use crate::physical::layout;
 use crate::{Resolved, SparkError};
 
 impl Resolver<'_> {
-    pub(super) async fn sort(
+    /// Sorts by `keys` in the directions of `order`. A whole number is the position of a column.
+    pub(super) fn sort(
         &self,
-        input: &spec::Relation,
+        input: Resolved,
+        keys: &[spec::Expr],
         order: &[SortOrder],
+        is_global: bool,
+    ) -> Result<Resolved, SparkError> {
+        let scope = self.scope(&input);
+        let shown: Vec<_> = input.columns.iter().filter(|c| is_shown(c)).collect();
+        let mut sorts = Vec::with_capacity(keys.len());
+        for (key, order) in keys.iter().zip(order) {
+            let values = match key {
+                spec::Expr::Literal(Literal::Integer(position)) => {
+                    let found = usize::try_from(*position).ok().and_then(|p| shown.get(p.checked_sub(1)?));
+                    vec![scope.column_value(found.ok_or_else(|| out_of_range(*position, shown.len()))?)?]
+                }
+                _ if keys.len() == 1 && is_all(key) && scope.expr(key).is_err() => {
+                    shown.iter().map(|c| scope.column_value(c)).collect::<Result<_, _>>()?
+                }
+                _ => vec![scope.expr(key)?],
+            };
+            for value in values {
+                sorts.push(scope.sort_key(value, order)?);
+            }
+        }
+        let plan = subqueries::computed(input.plan, sorts.iter_mut().map(|sort| &mut sort.expr))?;
+        let plan = windows::computed(plan, sorts.iter_mut().map(|sort| &mut sort.expr))?;
+        let plan = match is_global {
+            true => LogicalPlan::Sort(Sort { expr: sorts, input: Arc::new(plan), fetch: None }),
+            false => layout::sorted_within_partitions(plan, sorts),
+        };
+        Ok(Resolved { plan, columns: input.columns })
+    }
+
+    /// A sort or a filter right above an aggregation may use keys and aggregate functions that are not selected. The aggregation
+    /// then computes these expressions as hidden columns.
+    pub(super) async fn over_aggregate(
+        &self,
+        input: Resolved,
+        relation: &spec::Relation,
+        mut exprs: Vec<spec::Expr>,
         names: &Names,
         depth: usize,
-    ) -> Result<Resolved, SparkError> {
-        let resolved = self.relation(input, names, depth).await?;
-        let aggregates = order.iter().any(|o| has_aggregate(&o.child));
-        let sorted = if aggregates { None } else { Some(self.sorted(resolved, order)) };
-        let error = match sorted {
-            Some(Err(error)) if error.class().is_some_and(|class| class.starts_with("UNRESOLVED_COLUMN")) => {
-                Some(error)
-            }
-            Some(sorted) => return sorted,
-            None => None,
+    ) -> Result<(Resolved, Vec<spec::Expr>), SparkError> {
+        let is_missing = |expr: &spec::Expr| !is_all(expr) && self.scope(&input).expr(expr).is_err();
+        let is_aggregate = match &relation.node {
+            Node::Aggregate(aggregate) => !matches!(aggregate.kind, spec::GroupKind::Pivot { .. }),
+            Node::Project { expressions, .. } => expressions.iter().any(has_aggregate),
+            _ => false,
         };
-        // What is not selected may still be sorted by.
-        let hidden = match &input.node {
-            Node::Project { input: below, expressions } => {
-                let below = self.relation(below, names, depth).await?;
-                self.sorted_by_hidden(expressions, order, |list| self.project(below.clone(), list))
-            }
-            Node::Aggregate(aggregate) if aggregate.is_select_list => {
-                let below = self.relation(&aggregate.input, names, depth).await?;
-                self.sorted_by_hidden(&aggregate.aggregates, order, |list| {
-                    let aggregate = spec::Aggregate { aggregates: list.to_vec(), ..(**aggregate).clone() };
-                    self.aggregate(below.clone(), &aggregate)
-                })
-            }
-            _ => {
-                let resolved = self.relation(input, names, depth).await?;
-                self.sorted(resolved, order)
-            }
+        if !is_aggregate || !exprs.iter().any(is_missing) {
+            return Ok((input, exprs));
+        }
+        let (mut extended, given) = (relation.clone(), exprs.clone());
+        let list = match &mut extended.node {
+            Node::Aggregate(aggregate) => &mut aggregate.aggregates,
+            Node::Project { expressions, .. } => expressions,
+            _ => return Ok((input, exprs)),
         };
-        hidden.map_err(|hidden| error.unwrap_or(hidden))
-    }
-
-    /// A whole number is the place of a column.
-    fn sorted(&self, mut input: Resolved, order: &[SortOrder]) -> Result<Resolved, SparkError> {
-        let scope = self.scope(&input);
-        let mut exprs = Vec::with_capacity(order.len());
-        for o in order {
-            if let (1, spec::Expr::Attribute { name, .. }) = (order.len(), &o.child)
-                && matches!(name.as_slice(), [all] if all.eq_ignore_ascii_case("all"))
-                && scope.attribute(name, None).is_err()
-            {
-                let all = input.columns.iter().map(|c| column(&c.internal));
-                exprs.extend(all.map(|expr| SortExpr { expr, asc: o.ascending, nulls_first: o.nulls_first }));
-                break;
+        for expr in exprs.iter_mut().filter(|expr| is_missing(expr)) {
+            let name = fresh();
+            list.push(replace_aliases(expr, list, &|_| false).alias(&name));
+            *expr = spec::Expr::attribute([HIDDEN, &name]);
+        }
+        match self.relation(&extended, names, depth).await {
+            Ok(mut rows) => {
+                rows.columns.iter_mut().skip(input.columns.len()).for_each(|c| c.qualifiers.push(HIDDEN.to_owned()));
+                Ok((rows, exprs))
             }
-            let expr = match &o.child {
-                spec::Expr::Literal(Literal::Integer(position)) => {
-                    let at = usize::try_from(*position).ok().and_then(|p| p.checked_sub(1));
-                    match at.and_then(|at| input.columns.get(at)) {
-                        Some(c) => column(&c.internal),
-                        None => return Err(out_of_range(*position, input.columns.len())),
-                    }
-                }
-                child => scope.expr(child)?.expr,
-            };
-            exprs.push(SortExpr { expr, asc: o.ascending, nulls_first: o.nulls_first });
+            Err(error) if given.iter().any(has_aggregate) => Err(error),
+            Err(_) => Ok((input, given)),
         }
-        input.plan = LogicalPlan::Sort(Sort { expr: exprs, input: Arc::new(input.plan), fetch: None });
-        Ok(input)
     }
+}
 
-    /// A select list sorted by what it does not have: that is selected too and dropped afterwards.
-    fn sorted_by_hidden(
-        &self,
-        list: &[spec::Expr],
-        order: &[SortOrder],
-        select: impl Fn(&[spec::Expr]) -> Result<Resolved, SparkError>,
-    ) -> Result<Resolved, SparkError> {
-        let mut extended = list.to_vec();
-        for (i, o) in order.iter().enumerate() {
-            if !matches!(o.child, spec::Expr::Literal(Literal::Integer(_))) {
-                let child = super::aggregate::replace_aliases(&o.child, list, &|_| false);
-                extended.push(child.alias(format!("sort {i}")));
-            }
-        }
-        let mut carried = select(&extended)?;
-        let added = extended.len() - list.len();
-        let shown = carried.columns.len() - added;
-        let mut hidden = carried.columns[shown..].iter();
-        let mut exprs = Vec::with_capacity(order.len());
-        for o in order {
-            let by = match &o.child {
-                spec::Expr::Literal(Literal::Integer(position)) => {
-                    let at = usize::try_from(*position).ok().and_then(|p| p.checked_sub(1));
-                    at.and_then(|at| carried.columns[..shown].get(at)).ok_or_else(|| out_of_range(*position, shown))?
-                }
-                _ => hidden.next().ok_or_else(|| SparkError::internal("a sort key that was not selected"))?,
-            };
-            exprs.push(SortExpr { expr: column(&by.internal), asc: o.ascending, nulls_first: o.nulls_first });
-        }
-        carried.plan = LogicalPlan::Sort(Sort { expr: exprs, input: Arc::new(carried.plan), fetch: None });
-        let scope = self.scope(&carried);
-        let items = carried.columns[..shown].iter().map(|c| Ok(Item::kept(c, scope.type_of(c)?)));
-        let items = items.collect::<Result<Vec<_>, SparkError>>()?;
-        self.projection(carried.plan.clone(), items)
-    }
+/// The word of `ORDER BY ALL` and `GROUP BY ALL`, unless a column has that name.
+pub(super) fn is_all(expr: &spec::Expr) -> bool {
+    matches!(expr, spec::Expr::Attribute { name, .. } if name.len() == 1 && name[0].eq_ignore_ascii_case("all"))
 }
 
 fn out_of_range(position: i32, size: usize) -> SparkError {

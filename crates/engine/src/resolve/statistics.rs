@@ -1,8 +1,10 @@
-//! Statistics of a relation, `describe` and its kin, put together from aggregates; and random parts of its rows.
+//! Statistics of a relation, `describe` and its kin, put together from aggregates.
 
 use andiron_plan::spec::{self, Expr as E, Literal, Statistic};
+use andiron_plan::sql;
 
 use super::Resolver;
+use super::filters::random;
 use super::scope::is_text;
 use crate::{Resolved, SparkError};
 
@@ -21,7 +23,11 @@ fn double(name: &str) -> E {
 impl Resolver<'_> {
     pub(super) async fn statistic(&self, input: Resolved, kind: &Statistic) -> Result<Resolved, SparkError> {
         let of_two = |function: &str, a: &str, b: &str, name: &str| {
-            self.project(input.clone(), &[E::function(function, vec![double(a), double(b)]).alias(name)])
+            // Unlike the aggregate functions, these take null as zero.
+            let or =
+                |value: E, default: f64| E::function("coalesce", vec![value, E::Literal(Literal::Double(default))]);
+            let value = E::function(function, vec![or(double(a), 0.0), or(double(b), 0.0)]);
+            self.project(input.clone(), &[or(value, if name == "corr" { f64::NAN } else { 0.0 }).alias(name)])
         };
         match kind {
             Statistic::Describe { columns } => {
@@ -44,7 +50,10 @@ impl Resolver<'_> {
             Statistic::ApproxQuantile { columns, probabilities, .. } => {
                 let shares: Vec<E> = probabilities.iter().map(|p| E::Literal(Literal::Double(*p))).collect();
                 let of_column = |name: &String| {
-                    E::function("percentile_approx", vec![double(name), E::function("array", shares.clone())])
+                    let number =
+                        E::function("nanvl", vec![double(name), E::Literal(Literal::Null(spec::DataType::Double))]);
+                    let found = E::function("percentile_approx", vec![number, E::function("array", shares.clone())]);
+                    E::function("coalesce", vec![found, E::function("array", Vec::new())])
                 };
                 let all = E::function("array", columns.iter().map(of_column).collect());
                 self.project(input, &[all.alias("approx_quantile")])
@@ -76,49 +85,48 @@ impl Resolver<'_> {
                     branches: branches.collect(),
                     otherwise: Some(Box::new(E::Literal(Literal::Double(0.0)))),
                 };
-                self.filtered(input, &E::function("<", vec![random(*seed), share]))
+                self.filter(input, &E::function("<", vec![random(*seed), share]))
             }
-            other => Err(SparkError::unsupported(format!("the relation {}", other.name()))),
+            Statistic::FreqItems { columns, support } => self.frequent_items(&input, columns, support.unwrap_or(0.01)),
         }
     }
 
-    /// Rows chosen by chance: those whose number lies between the bounds.
-    pub(super) fn sample(
-        &self,
-        input: Resolved,
-        from: f64,
-        to: f64,
-        seed: Option<i64>,
-    ) -> Result<Resolved, SparkError> {
-        let bound = |at: f64| E::Literal(Literal::Double(at));
-        if from <= 0.0 {
-            return self.filtered(input, &E::function("<", vec![random(seed), bound(to)]));
+    /// For each column, the values that at least the share `support` of the rows have.
+    fn frequent_items(&self, input: &Resolved, columns: &[String], support: f64) -> Result<Resolved, SparkError> {
+        if !(1e-4..=1.0).contains(&support) {
+            return Err(SparkError::illegal_argument(format!(
+                "requirement failed: Support must be in [1e-4, 1], but got {support}."
+            )));
         }
-        let number = spec::NamedExpr { name: SAMPLED.to_owned(), expr: random(seed), metadata: None };
-        let numbered = self.with_columns(input, &[number])?;
-        let number = || E::attribute([SAMPLED]);
-        let above = E::function(">=", vec![number(), bound(from)]);
-        let below = E::function("<", vec![number(), bound(to)]);
-        let chosen = self.filtered(numbered, &E::function("and", vec![above, below]))?;
-        self.drop_columns(chosen, &[], &[SAMPLED.to_owned()])
-    }
-
-    fn filtered(&self, mut input: Resolved, condition: &E) -> Result<Resolved, SparkError> {
-        let scope = self.scope(&input);
-        let condition = scope.boolean(scope.expr(condition)?, "sample")?;
-        input.plan = datafusion::logical_expr::LogicalPlanBuilder::from(input.plan).filter(condition)?.build()?;
-        Ok(input)
+        let mut all = self.one_row()?;
+        for name in columns {
+            let counts = spec::Aggregate {
+                input: Box::new(spec::RelationNode::OneRow.into()),
+                kind: spec::GroupKind::GroupBy,
+                grouping: vec![E::attribute([name]).alias("item")],
+                aggregates: vec![sql::expression("count(1) / sum(count(1)) OVER () AS share")?],
+                is_select_list: false,
+                having: None,
+            };
+            let items =
+                sql::expression(&format!("(collect_set(struct(item)) FILTER (WHERE share >= {support:e})).item"))?;
+            let own =
+                self.project(self.aggregate(input.clone(), &counts)?, &[items.alias(format!("{name}_freqItems"))])?;
+            all.plan = super::joins::joined(all.plan, own.plan, datafusion::logical_expr::JoinType::Inner, None)?;
+            all.columns.extend(own.columns);
+        }
+        Ok(all)
     }
 
     /// A row for each statistic, all values as text.
     fn summary(&self, input: Resolved, columns: &[String], statistics: &[String]) -> Result<Resolved, SparkError> {
         let scope = self.scope(&input);
         let mut names: Vec<String> = Vec::new();
-        for c in &input.columns {
-            let data_type = scope.type_of(c)?;
-            let listed = columns.is_empty() || columns.iter().any(|n| self.same_name(n, &c.name));
-            if listed && (data_type.is_numeric() || is_text(&data_type)) {
-                names.push(c.name.clone());
+        let all: Vec<String> = input.columns.iter().map(|c| c.name.clone()).collect();
+        for name in if columns.is_empty() { &all } else { columns } {
+            let (value, _) = scope.attribute(std::slice::from_ref(name), None)?;
+            if value.data_type.is_numeric() || value.is_text() {
+                names.push(name.clone());
             }
         }
         let mut aggregates = Vec::new();
@@ -171,11 +179,4 @@ impl Resolver<'_> {
         let stacked = E::Alias { expr: Box::new(E::function("stack", arguments)), names, metadata: None };
         self.project(row, &[stacked])
     }
-}
-
-/// The column that a sample is chosen by.
-const SAMPLED: &str = "\u{1}sampled";
-
-fn random(seed: Option<i64>) -> E {
-    E::function("rand", seed.map(|seed| E::Literal(Literal::Long(seed))).into_iter().collect())
 }

@@ -6,14 +6,20 @@ use andiron_plan::spec::{self, SubqueryKind, SubqueryRef};
 use arrow::datatypes::{DataType, FieldRef};
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::common::{Column, DFSchema, ExprSchema, ScalarValue, Spans};
+use datafusion::functions_aggregate::{count::count, first_last::first_value};
 use datafusion::logical_expr::expr::{Exists, InSubquery};
-use datafusion::logical_expr::{Expr, LogicalPlanBuilder, Subquery, lit, when};
+use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
+use datafusion::logical_expr::{Aggregate, Expr, Filter, JoinType, LogicalPlan, Subquery, lit, when};
 
-use super::coerce::{sql_name, tightest};
+use super::coerce::sql_name;
+use super::decorrelate::dependent_join;
+use super::hidden::projected;
 use super::names::pretty;
+use super::operands::mismatch;
 use super::scope::{Scope, Typed, column, fresh};
 use super::walk::parts;
 use super::{Names, Resolver};
+use crate::functions::table::{Call, Nulls, Out, numbers};
 use crate::resolved::OutputColumn;
 use crate::{Resolved, SparkError};
 
@@ -23,51 +29,116 @@ pub(crate) struct Outer {
     columns: Vec<(OutputColumn, FieldRef)>,
 }
 
+impl Outer {
+    pub(super) fn is_empty(&self) -> bool {
+        self.columns.is_empty()
+    }
+}
+
 /// A subquery as it stands in an expression, and what it yields.
 pub(crate) type Known = (spec::Expr, Resolved);
 
 /// The subqueries of an expression, those within them left to them.
 fn find<'e>(expr: &'e spec::Expr, found: &mut Vec<&'e spec::Expr>) {
-    if let spec::Expr::Subquery { kind, .. } = expr {
-        if let SubqueryKind::In { values, .. } = kind {
-            values.iter().for_each(|v| find(v, found));
-        }
+    if let spec::Expr::Subquery { .. } = expr {
         found.push(expr);
     }
     parts(expr).into_iter().for_each(|part| find(part, found));
 }
 
-/// EXISTS and IN as comparisons of counts: DataFusion knows the operators only in conditions.
-pub(super) fn as_counts(expr: &mut Expr, schema: &DFSchema) -> Result<(), SparkError> {
-    if !expr.exists(|e| Ok(matches!(e, Expr::Exists(_) | Expr::InSubquery(_))))? {
-        return Ok(());
+pub(super) fn subquery_of(expr: &Expr) -> Option<&Subquery> {
+    match expr {
+        Expr::ScalarSubquery(subquery)
+        | Expr::Exists(Exists { subquery, .. })
+        | Expr::InSubquery(InSubquery { subquery, .. }) => Some(subquery),
+        _ => None,
     }
-    let counted = std::mem::take(expr).transform_up(|e| {
-        Ok(Transformed::yes(match e {
-            Expr::Exists(Exists { subquery, negated }) => not_if(negated, any(&subquery, None)?),
-            Expr::InSubquery(InSubquery { expr: value, subquery, negated }) => {
-                let own = Expr::Column(Column::from(subquery.subquery.schema().qualified_field(0)));
-                // Seen from within the subquery, the value's columns are those around it.
-                let seen = (*value).clone().transform(|e| match e {
-                    Expr::Column(c) => {
-                        let field = schema.field_from_column(&c)?;
-                        Ok(Transformed::yes(Expr::OuterReferenceColumn(Arc::clone(field), c)))
-                    }
-                    e => Ok(Transformed::no(e)),
-                })?;
-                let unknown =
-                    any(&subquery, Some(own.clone().is_null()))?.or(value.is_null().and(any(&subquery, None)?));
-                let null = Expr::Literal(ScalarValue::Boolean(None), None);
-                let found = when(any(&subquery, Some(own.eq(seen.data)))?, lit(true))
-                    .when(unknown, null)
-                    .otherwise(lit(false))?;
-                not_if(negated, found)
+}
+
+fn has_subquery(expr: &Expr) -> Result<bool, SparkError> {
+    Ok(expr.exists(|part| Ok(subquery_of(part).is_some()))?)
+}
+
+fn is_stream(plan: &LogicalPlan) -> Result<bool, SparkError> {
+    Ok(plan.exists(|node| Ok(crate::resolved::streaming_scan(node).is_some()))?)
+}
+
+/// Joins the correlated subqueries of the expressions to the plan, and replaces them with their columns.
+pub(super) fn computed<'e>(
+    mut plan: LogicalPlan,
+    exprs: impl Iterator<Item = &'e mut Expr>,
+) -> Result<LogicalPlan, SparkError> {
+    let outer = plan.clone();
+    for expr in exprs {
+        if !has_subquery(expr)? {
+            continue;
+        }
+        // A stream cannot be made distinct; DataFusion's own rules serve the simple forms there.
+        let is_batch = !is_stream(&outer)?;
+        *expr = rewritten(std::mem::take(expr), |part| match part {
+            Expr::InSubquery(InSubquery { expr, subquery, negated }) => {
+                Ok(not_if(negated, membership(vec![*expr], &subquery.subquery, outer.schema())?))
             }
-            e => return Ok(Transformed::no(e)),
-        }))
-    })?;
-    *expr = counted.data;
-    Ok(())
+            Expr::Exists(Exists { subquery, negated }) => Ok(not_if(negated, any(&subquery.subquery, None)?)),
+            other => Ok(other),
+        })?;
+        *expr = rewritten(std::mem::take(expr), |part| match part {
+            Expr::ScalarSubquery(own) if is_batch && !own.outer_ref_columns.is_empty() => {
+                let (name, value) = (fresh(), column(own.subquery.schema().field(0).name()));
+                let rows = projected(Arc::unwrap_or_clone(own.subquery), [value.alias(&name)])?;
+                plan = dependent_join(std::mem::take(&mut plan), &outer, &rows, JoinType::Left, None)?;
+                Ok(column(&name))
+            }
+            other => Ok(other),
+        })?;
+    }
+    Ok(plan)
+}
+
+/// As [`computed`], but leaves to DataFusion what it turns into a single semi or anti join.
+pub(super) fn in_condition(plan: LogicalPlan, condition: Expr) -> Result<(LogicalPlan, Expr), SparkError> {
+    if !has_subquery(&condition)? || is_stream(&plan)? {
+        return Ok((plan, condition));
+    }
+    let is_simple = |own: &Subquery| match own.subquery.as_ref() {
+        LogicalPlan::Projection(top) if !own.subquery.contains_outer_reference() => {
+            matches!(top.input.as_ref(), LogicalPlan::Filter(filter) if filter.input.all_out_ref_exprs().is_empty())
+        }
+        _ => false,
+    };
+    let is_join = |expr: &Expr| match expr {
+        Expr::Exists(Exists { subquery, .. }) => !subquery.outer_ref_columns.is_empty() && is_simple(subquery),
+        Expr::InSubquery(InSubquery { subquery, negated: false, .. }) => {
+            subquery.outer_ref_columns.is_empty() || is_simple(subquery)
+        }
+        _ => false,
+    };
+    let mut conditions = split_conjunction_owned(condition);
+    let plan = computed(plan, conditions.iter_mut().filter(|expr| !is_join(expr)))?;
+    Ok((plan, conjunction(conditions).unwrap_or_else(|| lit(true))))
+}
+
+fn rewritten(expr: Expr, mut change: impl FnMut(Expr) -> Result<Expr, SparkError>) -> Result<Expr, SparkError> {
+    Ok(expr.transform_up(|part| change(part).map(Transformed::yes).map_err(SparkError::into_datafusion))?.data)
+}
+
+/// IN: true if a row equals the values, otherwise null if a comparison is null.
+fn membership(values: Vec<Expr>, rows: &LogicalPlan, schema: &DFSchema) -> Result<Expr, SparkError> {
+    let own: Vec<Expr> = rows.schema().columns().into_iter().map(Expr::Column).collect();
+    let mut equal = lit(true);
+    for (value, own) in values.iter().zip(&own) {
+        let seen = rewritten(value.clone(), |part| match part {
+            Expr::Column(c) => Ok(Expr::OuterReferenceColumn(Arc::clone(schema.field_from_column(&c)?), c)),
+            other => Ok(other),
+        })?;
+        equal = equal.and(own.clone().eq(seen));
+    }
+    let unknown = match (values.as_slice(), own.as_slice()) {
+        // This form needs no comparison of all pairs.
+        ([value], [own]) => any(rows, Some(own.clone().is_null()))?.or(value.clone().is_null().and(any(rows, None)?)),
+        _ => any(rows, Some(equal.clone().is_null()))?,
+    };
+    Ok(when(any(rows, Some(equal))?, lit(true)).when(unknown, lit(ScalarValue::Boolean(None))).otherwise(lit(false))?)
 }
 
 fn not_if(negated: bool, expr: Expr) -> Expr {
@@ -75,37 +146,44 @@ fn not_if(negated: bool, expr: Expr) -> Expr {
 }
 
 /// Whether a subquery has rows that meet a condition.
-fn any(of: &Subquery, condition: Option<Expr>) -> datafusion::common::Result<Expr> {
-    let mut rows = LogicalPlanBuilder::from(of.subquery.as_ref().clone());
+fn any(rows: &LogicalPlan, condition: Option<Expr>) -> Result<Expr, SparkError> {
+    let mut rows = Arc::new(rows.clone());
     if let Some(condition) = condition {
-        rows = rows.filter(condition)?;
+        rows = Arc::new(LogicalPlan::Filter(Filter::try_new(condition, rows)?));
     }
-    let count = datafusion::functions_aggregate::count::count(lit(1i64)).alias(fresh());
-    let plan = rows.aggregate(Vec::<Expr>::new(), vec![count])?.build()?;
-    let outer_ref_columns = plan.all_out_ref_exprs();
-    let count = Expr::ScalarSubquery(Subquery { outer_ref_columns, subquery: Arc::new(plan), spans: Spans::new() });
-    Ok(datafusion::functions::core::expr_fn::coalesce(vec![count, lit(0i64)]).gt(lit(0i64)))
+    let counted = LogicalPlan::Aggregate(Aggregate::try_new(rows, Vec::new(), vec![count(lit(1i64)).alias(fresh())])?);
+    Ok(Expr::ScalarSubquery(subquery(counted)).gt(lit(0i64)).is_true())
+}
+
+/// The first argument, unless the second, a number of rows, is more than one.
+fn only_row(_: &Call<'_>, args: &[arrow::array::ArrayRef]) -> Out {
+    if numbers::<arrow::datatypes::Int64Type>(&args[1])?.iter().flatten().any(|rows| rows > 1) {
+        let message = "More than one row returned by a subquery used as an expression.";
+        return Err(SparkError::new(crate::Exception::Runtime, "SCALAR_SUBQUERY_TOO_MANY_ROWS", "21000", message));
+    }
+    Ok(Arc::clone(&args[0]))
 }
 
 impl Resolver<'_> {
+    /// The resolver of a query that may refer to the columns of a relation around it.
+    pub(super) fn within(&self, around: &Resolved) -> Result<Self, SparkError> {
+        let columns = around.columns.iter().cloned().zip(around.plan.schema().fields().iter().cloned()).collect();
+        Ok(Resolver { outer: Outer { columns }, ..Resolver::new(self.session)? })
+    }
+
     /// Resolves the subqueries of expressions over a relation, so that the expressions can be.
-    pub(super) async fn subqueries<'e>(
+    pub(super) async fn subqueries(
         &self,
         over: &Resolved,
-        expressions: impl Iterator<Item = &'e spec::Expr> + Send,
+        expressions: &[&spec::Expr],
         names: &Names,
         depth: usize,
     ) -> Result<(), SparkError> {
         let mut found = Vec::new();
-        expressions.for_each(|e| find(e, &mut found));
+        expressions.iter().for_each(|e| find(e, &mut found));
         for expr in found {
             let spec::Expr::Subquery { query, .. } = expr else { continue };
-            let fields = over.columns.iter().map(|c| {
-                let field = over.plan.schema().field_with_unqualified_name(&c.internal)?;
-                Ok((c.clone(), Arc::new(field.as_ref().clone())))
-            });
-            let outer = Outer { columns: fields.collect::<Result<_, SparkError>>()? };
-            let inner = Resolver { outer, ..Resolver::new(self.session)? };
+            let inner = self.within(over)?;
             let relation = match query {
                 SubqueryRef::Relation(relation) => relation.as_ref(),
                 SubqueryRef::PlanId(id) => {
@@ -120,12 +198,8 @@ impl Resolver<'_> {
     }
 }
 
-fn subquery(of: &Resolved) -> Subquery {
-    Subquery {
-        outer_ref_columns: of.plan.all_out_ref_exprs(),
-        subquery: Arc::new(of.plan.clone()),
-        spans: Spans::new(),
-    }
+fn subquery(plan: LogicalPlan) -> Subquery {
+    Subquery { outer_ref_columns: plan.all_out_ref_exprs(), subquery: Arc::new(plan), spans: Spans::new() }
 }
 
 impl Scope<'_> {
@@ -152,7 +226,7 @@ impl Scope<'_> {
         let Some(of) = known else { return Err(SparkError::unsupported("a subquery at this place")) };
         match kind {
             SubqueryKind::Exists { negated } => {
-                let exists = Exists { subquery: subquery(&of), negated: *negated };
+                let exists = Exists { subquery: subquery(of.plan), negated: *negated };
                 Ok(Typed { expr: Expr::Exists(exists), data_type: DataType::Boolean })
             }
             SubqueryKind::Scalar => {
@@ -167,36 +241,64 @@ impl Scope<'_> {
                     ));
                 };
                 let data_type = of.plan.schema().field_with_unqualified_name(&only.internal)?.data_type().clone();
-                Ok(Typed { expr: Expr::ScalarSubquery(subquery(&of)), data_type })
-            }
-            SubqueryKind::In { values, negated } => {
-                let ([value], [only]) = (values.as_slice(), of.columns.as_slice()) else {
-                    return Err(SparkError::unsupported("IN with a subquery of several columns"));
-                };
-                let value = self.expr(value)?;
-                let own = of.plan.schema().field_with_unqualified_name(&only.internal)?.data_type().clone();
-                let Some(common) = tightest(&value.data_type, &own) else {
-                    let shown = pretty(expr);
-                    return Err(SparkError::unexpected_input_type(
-                        &shown,
-                        "first",
-                        &sql_name(&own),
-                        &shown,
-                        &sql_name(&value.data_type),
-                    ));
-                };
-                let mut cast = of.clone();
-                if own != common {
-                    let scope = Scope { schema: of.plan.schema(), columns: &of.columns, ..*self };
-                    let converted = scope.cast(Typed { expr: column(&only.internal), data_type: own }, &common)?;
-                    cast.plan =
-                        LogicalPlanBuilder::from(of.plan.clone()).project([converted.expr.alias(fresh())])?.build()?;
+                let mut plan = of.plan;
+                if plan.max_rows().is_none_or(|rows| rows > 1) {
+                    let (value, rows) = (fresh(), fresh());
+                    let calls = vec![
+                        first_value(column(&only.internal), Vec::new()).alias(&value),
+                        count(lit(1i64)).alias(&rows),
+                    ];
+                    let checked = self.run(
+                        "only_row",
+                        only_row,
+                        Nulls::Always,
+                        data_type.clone(),
+                        vec![column(&value), column(&rows)],
+                    );
+                    plan = LogicalPlan::Aggregate(Aggregate::try_new(Arc::new(plan), Vec::new(), calls)?);
+                    plan = projected(plan, [checked.expr.alias(fresh())])?;
                 }
-                let value = self.cast(value, &common)?;
-                let within = InSubquery { expr: Box::new(value.expr), subquery: subquery(&cast), negated: *negated };
-                Ok(Typed { expr: Expr::InSubquery(within), data_type: DataType::Boolean })
+                Ok(self.declared(Typed { expr: Expr::ScalarSubquery(subquery(plan)), data_type }, true))
             }
+            SubqueryKind::In { values, negated } => Ok(Typed {
+                expr: self.in_subquery(values, &of, *negated, &pretty(expr))?,
+                data_type: DataType::Boolean,
+            }),
             SubqueryKind::TableArgument => Err(SparkError::unsupported("a table as an argument")),
         }
+    }
+
+    fn in_subquery(&self, values: &[spec::Expr], of: &Resolved, negated: bool, sql: &str) -> Result<Expr, SparkError> {
+        if values.len() != of.columns.len() {
+            let reason = format!(
+                "The left hand side of an IN subquery has {} columns, the subquery {}",
+                values.len(),
+                of.columns.len()
+            );
+            return Err(mismatch("IN_SUBQUERY_LENGTH_MISMATCH", sql, reason));
+        }
+        let inner = Scope { schema: of.plan.schema(), columns: &of.columns, ..*self };
+        let (mut left, mut right) = (Vec::new(), Vec::new());
+        for (value, own) in values.iter().zip(&of.columns) {
+            let (value, own) = (self.expr(value)?, inner.column_value(own)?);
+            let common = self.comparison_type(&value.data_type, &own.data_type).ok_or_else(|| {
+                let reason = format!(
+                    "\"{}\" is not compatible with the subquery's \"{}\"",
+                    sql_name(&value.data_type),
+                    sql_name(&own.data_type)
+                );
+                mismatch("IN_SUBQUERY_DATA_TYPE_MISMATCH", sql, reason)
+            })?;
+            left.push(self.key(self.cast(value, &common)?).expr);
+            right.push(inner.key(inner.cast(own, &common)?).expr);
+        }
+        let rows = match right.iter().all(|expr| matches!(expr, Expr::Column(_))) {
+            true => of.plan.clone(),
+            false => projected(of.plan.clone(), right.into_iter().map(|expr| expr.alias(fresh())))?,
+        };
+        Ok(match <[Expr; 1]>::try_from(left) {
+            Ok([value]) => Expr::InSubquery(InSubquery { expr: Box::new(value), subquery: subquery(rows), negated }),
+            Err(several) => not_if(negated, membership(several, &rows, self.schema)?),
+        })
     }
 }

@@ -202,7 +202,7 @@ async fn what_cannot_be_resolved_is_refused_by_name() {
         ("select cast(array(1) as int)", "DATATYPE_MISMATCH.CAST_WITHOUT_SUGGESTION"),
         ("select named_struct('a', 1).b", "FIELD_NOT_FOUND"),
         ("select 1 where 1", "DATATYPE_MISMATCH.FILTER_NOT_BOOLEAN"),
-        ("select id, count(*) from (values (1)) as t(id)", "MISSING_AGGREGATION"),
+        ("select id, count(*) from (values (1)) as t(id)", "MISSING_GROUP_BY"),
         ("select 1 union select 1, 2", "NUM_COLUMNS_MISMATCH"),
     ] {
         assert_eq!(refused(&session, text).await.class(), Some(class), "{text}");

@@ -1,14 +1,14 @@
 //! `window(time, '10 minutes', '5 minutes')`: a row for each window that its time is in, with the window as a column that the
-//! select list and GROUP BY then speak of.
+//! select list and GROUP BY then speak of. `session_window(time, gap)` is such a column too.
 
 use andiron_plan::spec::{self, Function};
 use datafusion::common::ScalarValue;
-use datafusion::logical_expr::{Expr, LogicalPlanBuilder};
+use datafusion::logical_expr::Expr;
 
 use super::Resolver;
 use super::names::pretty;
 use super::project::Item;
-use super::scope::{HIDDEN, Typed};
+use super::scope::{HIDDEN, Typed, fresh};
 use super::walk::{parts, with_parts};
 use crate::functions::calendar;
 use crate::functions::table::{Nulls, list_of};
@@ -20,6 +20,7 @@ fn find(expr: &spec::Expr) -> Option<&Function> {
         spec::Expr::Function(f) if f.name.eq_ignore_ascii_case("window") && (2..=4).contains(&f.arguments.len()) => {
             Some(f)
         }
+        spec::Expr::Function(f) if f.name.eq_ignore_ascii_case("session_window") && f.arguments.len() == 2 => Some(f),
         other => parts(other).into_iter().find_map(find),
     }
 }
@@ -27,7 +28,7 @@ fn find(expr: &spec::Expr) -> Option<&Function> {
 /// The expression with a column in the place of the call.
 fn replaced(expr: &spec::Expr, call: &Function) -> spec::Expr {
     match expr {
-        spec::Expr::Function(f) if f == call => spec::Expr::attribute([HIDDEN, "window"]),
+        spec::Expr::Function(f) if f == call => spec::Expr::attribute([HIDDEN, &f.name.to_lowercase()]),
         other => with_parts(other, &|part| replaced(part, call)),
     }
 }
@@ -41,6 +42,7 @@ impl Resolver<'_> {
         &self,
         input: Resolved,
         lists: [&[spec::Expr]; N],
+        keys: &[spec::Expr],
     ) -> Result<Windowed<N>, SparkError> {
         let Some(call) = lists.iter().flat_map(|list| list.iter()).find_map(find).cloned() else {
             return Ok((input, None));
@@ -53,7 +55,64 @@ impl Resolver<'_> {
                 "Multiple time/session window expressions would result in a cartesian product of rows, therefore they are currently not supported.",
             ));
         }
-        Ok((self.with_window(input, &call)?, Some(lists)))
+        let is_session = call.name.eq_ignore_ascii_case("session_window");
+        Ok((
+            if is_session { self.with_session(input, &call, keys)? } else { self.with_window(input, &call)? },
+            Some(lists),
+        ))
+    }
+
+    /// Each row has a window from its time to the end of the gap. In a grouping, windows with the same other keys are merged if
+    /// they overlap or touch.
+    fn with_session(&self, input: Resolved, call: &Function, keys: &[spec::Expr]) -> Result<Resolved, SparkError> {
+        use spec::{Expr as E, FrameBound, Literal};
+        let cast =
+            |expr: &E, data_type| E::Cast { expr: Box::new(expr.clone()), data_type, mode: spec::CastMode::Session };
+        let scope = self.scope(&input);
+        let (time, gap) = (scope.expr(&call.arguments[0])?, scope.expr(&call.arguments[1])?);
+        let mut start = match time.data_type {
+            arrow::datatypes::DataType::Timestamp(..) => call.arguments[0].clone(),
+            _ => cast(&call.arguments[0], spec::DataType::Timestamp),
+        };
+        let gap = match gap.as_text().and_then(andiron_plan::sql::day_time_text) {
+            Some(us) => E::Literal(Literal::DayTimeInterval(us)),
+            None if gap.is_text() => cast(&call.arguments[1], spec::DataType::CalendarInterval),
+            None => call.arguments[1].clone(),
+        };
+        let mut end = E::function("+", vec![start.clone(), gap]);
+        let mut rows = self.filter(input, &E::function("<", vec![start.clone(), end.clone()]))?;
+        if !keys.is_empty() {
+            let mut partition: Vec<E> = keys.iter().filter(|key| find(key).is_none()).cloned().collect();
+            let order = [spec::SortOrder { child: start.clone(), ascending: true, nulls_first: true }];
+            let over = |name: &str, value: E, partition: &[E], order: &[spec::SortOrder], frame| {
+                E::Window(Box::new(spec::Window {
+                    function: E::function(name, vec![value]),
+                    partition_by: partition.to_vec(),
+                    order_by: order.to_vec(),
+                    frame,
+                }))
+            };
+            let earlier = spec::WindowFrame {
+                is_rows: true,
+                lower: FrameBound::Unbounded,
+                upper: FrameBound::Value(E::Literal(Literal::Integer(-1))),
+            };
+            let is_new =
+                E::function(">", vec![start.clone(), over("max", end.clone(), &partition, &order, Some(earlier))]);
+            let (marked, is_new) = self.with_hidden_column(rows, &fresh(), &is_new)?;
+            let session;
+            (rows, session) =
+                self.with_hidden_column(marked, &fresh(), &over("count_if", is_new, &partition, &order, None))?;
+            partition.push(session);
+            (start, end) = (over("min", start, &partition, &[], None), over("max", end, &partition, &[], None));
+        }
+        Ok(self
+            .with_hidden_column(
+                rows,
+                "session_window",
+                &E::function("struct", vec![start.alias("start"), end.alias("end")]),
+            )?
+            .0)
     }
 
     fn with_window(&self, input: Resolved, call: &Function) -> Result<Resolved, SparkError> {
@@ -85,37 +144,21 @@ impl Resolver<'_> {
                 ),
             ));
         }
-        let time = scope.timestamp(scope.expr(&call.arguments[0])?)?;
+        let mut time = scope.expr(&call.arguments[0])?;
+        if time.data_type.is_nested() {
+            time = scope.call_named("window_time", vec![time])?;
+        }
+        let time = scope.timestamp(time)?;
         let number = |us: i64| Expr::Literal(ScalarValue::Int64(Some(us)), None);
         let args = vec![time.expr, number(size), number(slide), number(start)];
         let list = scope.run("windows", calendar::windows, Nulls::Given, list_of(calendar::window_type()), args);
-        let mut items = Vec::with_capacity(input.columns.len() + 1);
-        for c in &input.columns {
-            items.push(Item::kept(c, scope.type_of(c)?));
-        }
         // A time that is null is in no window.
-        let sliding = slide < size;
-        let value = if sliding {
-            list
-        } else {
-            let first = Typed::literal(ScalarValue::Int32(Some(0)));
-            scope.call_named("get", vec![list, first])?
-        };
-        let mut item = Item::new("window", value);
-        item.qualifiers = vec![HIDDEN.to_owned()];
-        items.push(item);
-        let mut resolved = self.projection(input.plan.clone(), items)?;
-        let Some(window) = resolved.columns.last().map(|c| c.internal.clone()) else {
-            return Err(SparkError::internal("a window that is not there"));
-        };
-        let column = datafusion::common::Column::new_unqualified(window);
-        let builder = LogicalPlanBuilder::from(resolved.plan);
-        resolved.plan = if sliding {
-            let options = datafusion::common::UnnestOptions::new().with_preserve_nulls(false);
-            builder.unnest_column_with_options(column, options)?.build()?
-        } else {
-            builder.filter(Expr::IsNotNull(Box::new(Expr::Column(column))))?.build()?
-        };
-        Ok(resolved)
+        let name = fresh();
+        let plan = super::generators::unnested(input.plan.clone(), list.expr, &name)?;
+        let window = scope
+            .declared(Typed { expr: super::scope::column(&name), data_type: calendar::window_type() }, slide < size);
+        let mut items = scope.kept_items()?;
+        items.push(Item { qualifiers: vec![HIDDEN.to_owned()], ..Item::new("window", window) });
+        self.projection(plan, items)
     }
 }

@@ -1,10 +1,11 @@
 //! The parts of expressions, for whatever looks for something in them or puts something in its place.
 
-use andiron_plan::spec::{Expr as E, Function, SortOrder, Window};
+use andiron_plan::spec::{Expr as E, Function, SortOrder, SubqueryKind, Window};
 
 /// The expressions that an expression is directly made of; a subquery's are its own.
 pub(super) fn parts(expr: &E) -> Vec<&E> {
     match expr {
+        E::Subquery { kind: SubqueryKind::In { values, .. }, .. } => values.iter().collect(),
         E::Literal(_)
         | E::Attribute { .. }
         | E::Star { .. }

@@ -2,78 +2,124 @@
 
 use crate::proto::{self as proto, catalog::CatType};
 
-use super::{options, required, types::data_type_from_proto};
+use super::{required, sorted_options, types::data_type_from_proto};
 use crate::{
     PlanError,
-    spec::{CatalogOperation as Op, DataType, NameParts, StructType},
+    spec::{CatalogOperation as Op, DataType, DropKind, Statement, StructType},
     sql::name_parts,
 };
 
 pub(super) fn catalog(message: &proto::Catalog) -> Result<Op, PlanError> {
+    let proto::Catalog { cat_type } = message;
     let other = |name| Ok(Op::Other { name });
-    Ok(match required(message.cat_type.as_ref(), "a catalog operation")? {
-        CatType::CurrentDatabase(_) => Op::CurrentDatabase,
-        CatType::SetCurrentDatabase(m) => Op::SetCurrentDatabase { database: m.db_name.clone() },
-        CatType::ListDatabases(m) => Op::ListDatabases { pattern: m.pattern.clone() },
-        CatType::ListTables(m) => Op::ListTables { database: m.db_name.clone(), pattern: m.pattern.clone() },
-        CatType::ListFunctions(m) => Op::ListFunctions { database: m.db_name.clone(), pattern: m.pattern.clone() },
-        CatType::ListColumns(m) => Op::ListColumns { table: name_parts(&m.table_name)?, database: m.db_name.clone() },
-        CatType::GetDatabase(m) => Op::GetDatabase { database: m.db_name.clone() },
-        CatType::GetTable(m) => Op::GetTable { table: name_parts(&m.table_name)?, database: m.db_name.clone() },
-        CatType::GetFunction(m) => {
-            Op::GetFunction { function: name_parts(&m.function_name)?, database: m.db_name.clone() }
+    let statement = |statement| Op::Statement(Box::new(statement));
+    let dropped = |kind, name, if_exists, cascade| statement(Statement::Drop { kind, name, if_exists, cascade });
+    Ok(match required(cat_type.as_ref(), "a catalog operation")? {
+        CatType::CurrentDatabase(proto::CurrentDatabase {}) => Op::CurrentDatabase,
+        CatType::SetCurrentDatabase(proto::SetCurrentDatabase { db_name }) => {
+            Op::SetCurrentDatabase { database: db_name.clone() }
         }
-        CatType::DatabaseExists(m) => Op::DatabaseExists { database: m.db_name.clone() },
-        CatType::TableExists(m) => Op::TableExists { table: name_parts(&m.table_name)?, database: m.db_name.clone() },
-        CatType::FunctionExists(m) => {
-            Op::FunctionExists { function: name_parts(&m.function_name)?, database: m.db_name.clone() }
+        CatType::ListDatabases(proto::ListDatabases { pattern }) => Op::ListDatabases { pattern: pattern.clone() },
+        CatType::ListTables(proto::ListTables { db_name, pattern }) => {
+            Op::ListTables { database: db_name.clone(), pattern: pattern.clone() }
         }
-        CatType::CreateExternalTable(m) => Op::CreateTable {
-            table: name_parts(&m.table_name)?,
-            path: m.path.clone(),
-            source: m.source.clone(),
-            description: None,
-            schema: schema(m.schema.as_ref())?,
-            options: options(&m.options),
-        },
-        CatType::CreateTable(m) => Op::CreateTable {
-            table: name_parts(&m.table_name)?,
-            path: m.path.clone(),
-            source: m.source.clone(),
-            description: m.description.clone(),
-            schema: schema(m.schema.as_ref())?,
-            options: options(&m.options),
-        },
-        CatType::DropTempView(m) => Op::DropTempView { view: m.view_name.clone() },
-        CatType::DropGlobalTempView(m) => Op::DropGlobalTempView { view: m.view_name.clone() },
-        CatType::RecoverPartitions(m) => Op::RecoverPartitions { table: table(&m.table_name)? },
-        CatType::IsCached(m) => Op::IsCached { table: table(&m.table_name)? },
-        CatType::CacheTable(m) => Op::CacheTable { table: table(&m.table_name)? },
-        CatType::UncacheTable(m) => Op::UncacheTable { table: table(&m.table_name)? },
-        CatType::ClearCache(_) => Op::ClearCache,
-        CatType::RefreshTable(m) => Op::RefreshTable { table: table(&m.table_name)? },
-        CatType::RefreshByPath(m) => Op::RefreshByPath { path: m.path.clone() },
-        CatType::CurrentCatalog(_) => Op::CurrentCatalog,
-        CatType::SetCurrentCatalog(m) => Op::SetCurrentCatalog { catalog: m.catalog_name.clone() },
-        CatType::ListCatalogs(m) => Op::ListCatalogs { pattern: m.pattern.clone() },
-        CatType::DropTable(_) => return other("DropTable"),
-        CatType::DropView(_) => return other("DropView"),
-        CatType::CreateDatabase(_) => return other("CreateDatabase"),
-        CatType::DropDatabase(_) => return other("DropDatabase"),
+        CatType::ListFunctions(proto::ListFunctions { db_name, pattern }) => {
+            Op::ListFunctions { database: db_name.clone(), pattern: pattern.clone() }
+        }
+        CatType::ListColumns(proto::ListColumns { table_name, db_name }) => {
+            Op::ListColumns { table: name_parts(table_name)?, database: db_name.clone() }
+        }
+        CatType::GetDatabase(proto::GetDatabase { db_name }) => Op::GetDatabase { database: db_name.clone() },
+        CatType::GetTable(proto::GetTable { table_name, db_name }) => {
+            Op::GetTable { table: name_parts(table_name)?, database: db_name.clone() }
+        }
+        CatType::GetFunction(proto::GetFunction { function_name, db_name }) => {
+            Op::GetFunction { function: name_parts(function_name)?, database: db_name.clone() }
+        }
+        CatType::DatabaseExists(proto::DatabaseExists { db_name }) => Op::DatabaseExists { database: db_name.clone() },
+        CatType::TableExists(proto::TableExists { table_name, db_name }) => {
+            Op::TableExists { table: name_parts(table_name)?, database: db_name.clone() }
+        }
+        CatType::FunctionExists(proto::FunctionExists { function_name, db_name }) => {
+            Op::FunctionExists { function: name_parts(function_name)?, database: db_name.clone() }
+        }
+        CatType::CreateExternalTable(proto::CreateExternalTable { table_name, path, source, schema, options }) => {
+            Op::CreateTable {
+                table: name_parts(table_name)?,
+                path: path.clone(),
+                source: source.clone(),
+                description: None,
+                schema: parsed_schema(schema.as_ref())?,
+                options: sorted_options(options),
+            }
+        }
+        CatType::CreateTable(proto::CreateTable { table_name, path, source, description, schema, options }) => {
+            Op::CreateTable {
+                table: name_parts(table_name)?,
+                path: path.clone(),
+                source: source.clone(),
+                description: description.clone(),
+                schema: parsed_schema(schema.as_ref())?,
+                options: sorted_options(options),
+            }
+        }
+        CatType::DropTempView(proto::DropTempView { view_name }) => Op::DropTempView { view: view_name.clone() },
+        CatType::DropGlobalTempView(proto::DropGlobalTempView { view_name }) => {
+            Op::DropGlobalTempView { view: view_name.clone() }
+        }
+        CatType::RecoverPartitions(proto::RecoverPartitions { table_name }) => {
+            Op::RecoverPartitions { table: name_parts(table_name)? }
+        }
+        CatType::IsCached(proto::IsCached { table_name }) => Op::IsCached { table: name_parts(table_name)? },
+        CatType::CacheTable(proto::CacheTable { table_name, storage_level: _ }) => {
+            Op::CacheTable { table: name_parts(table_name)? }
+        }
+        CatType::UncacheTable(proto::UncacheTable { table_name }) => {
+            Op::UncacheTable { table: name_parts(table_name)? }
+        }
+        CatType::ClearCache(proto::ClearCache {}) => Op::ClearCache,
+        CatType::RefreshTable(proto::RefreshTable { table_name }) => {
+            Op::RefreshTable { table: name_parts(table_name)? }
+        }
+        CatType::RefreshByPath(proto::RefreshByPath { path }) => Op::RefreshByPath { path: path.clone() },
+        CatType::CurrentCatalog(proto::CurrentCatalog {}) => Op::CurrentCatalog,
+        CatType::SetCurrentCatalog(proto::SetCurrentCatalog { catalog_name }) => {
+            Op::SetCurrentCatalog { catalog: catalog_name.clone() }
+        }
+        CatType::ListCatalogs(proto::ListCatalogs { pattern }) => Op::ListCatalogs { pattern: pattern.clone() },
+        CatType::DropTable(proto::DropTable { table_name, if_exists, purge: _ }) => {
+            dropped(DropKind::Table, name_parts(table_name)?, *if_exists, false)
+        }
+        CatType::DropView(proto::DropView { view_name, if_exists }) => {
+            dropped(DropKind::View, name_parts(view_name)?, *if_exists, false)
+        }
+        CatType::CreateDatabase(proto::CreateDatabase { db_name, if_not_exists, properties }) => {
+            if !properties.is_empty() {
+                return other("CreateDatabase with properties");
+            }
+            statement(Statement::CreateDatabase { name: name_parts(db_name)?, if_not_exists: *if_not_exists })
+        }
+        CatType::DropDatabase(proto::DropDatabase { db_name, if_exists, cascade }) => {
+            dropped(DropKind::Database, name_parts(db_name)?, *if_exists, *cascade)
+        }
         CatType::ListPartitions(_) => return other("ListPartitions"),
-        CatType::ListViews(_) => return other("ListViews"),
-        CatType::GetTableProperties(_) => return other("GetTableProperties"),
+        CatType::ListViews(proto::ListViews { db_name, pattern }) => {
+            Op::ListViews { database: db_name.clone(), pattern: pattern.clone() }
+        }
+        CatType::GetTableProperties(proto::GetTableProperties { table_name }) => {
+            Op::TableProperties { table: name_parts(table_name)? }
+        }
         CatType::GetCreateTableString(_) => return other("GetCreateTableString"),
-        CatType::TruncateTable(_) => return other("TruncateTable"),
-        CatType::AnalyzeTable(_) => return other("AnalyzeTable"),
+        CatType::TruncateTable(proto::TruncateTable { table_name }) => {
+            statement(Statement::Truncate { table: name_parts(table_name)? })
+        }
+        CatType::AnalyzeTable(proto::AnalyzeTable { table_name, no_scan: _ }) => {
+            Op::RefreshTable { table: name_parts(table_name)? }
+        }
     })
 }
 
-fn table(name: &str) -> Result<NameParts, PlanError> {
-    name_parts(name)
-}
-
-fn schema(message: Option<&proto::DataType>) -> Result<Option<StructType>, PlanError> {
+fn parsed_schema(message: Option<&proto::DataType>) -> Result<Option<StructType>, PlanError> {
     match message.map(data_type_from_proto).transpose()? {
         None => Ok(None),
         Some(DataType::Struct(schema)) => Ok(Some(schema)),

@@ -4,7 +4,7 @@ use crate::proto::{
     self as proto, command::CommandType, streaming_foreach_function, write_operation, write_stream_operation_start,
 };
 
-use super::{Lower, expression::python_function, options, required};
+use super::{Lower, expression::python_function, required, sorted_options};
 use crate::{
     PlanError,
     spec::{
@@ -17,16 +17,12 @@ use crate::{
 
 impl Lower<'_> {
     pub(super) fn command(&mut self, message: &proto::Command) -> Result<Command, PlanError> {
+        let proto::Command { command_type } = message;
         let other = |name| Ok(Command::Other { name });
-        match required(message.command_type.as_ref(), "a command")? {
+        match required(command_type.as_ref(), "a command")? {
             CommandType::RegisterFunction(udf) => Ok(Command::RegisterFunction(self.python_udf(udf)?)),
             CommandType::WriteOperation(write) => Ok(Command::Write(self.write(write)?)),
-            CommandType::CreateDataframeView(view) => Ok(Command::CreateView {
-                input: self.relation(required(view.input.as_ref(), "a view's relation")?)?,
-                name: view.name.clone(),
-                is_global: view.is_global,
-                replace: view.replace,
-            }),
+            CommandType::CreateDataframeView(m) => self.create_dataframe_view(m),
             CommandType::WriteOperationV2(write) => Ok(Command::WriteV2(self.write_v2(write)?)),
             CommandType::SqlCommand(command) => Ok(Command::Sql(Box::new(self.sql_command(command)?))),
             CommandType::WriteStreamOperationStart(start) => {
@@ -36,30 +32,19 @@ impl Lower<'_> {
             CommandType::StreamingQueryManagerCommand(command) => {
                 Ok(Command::StreamingQueryManager(streaming_query_manager(command)?))
             }
-            CommandType::StreamingQueryListenerBusCommand(command) => {
+            CommandType::StreamingQueryListenerBusCommand(proto::StreamingQueryListenerBusCommand { command }) => {
                 use proto::streaming_query_listener_bus_command::Command as Bus;
-                let command = required(command.command.as_ref(), "a listener bus command")?;
+                let command = required(command.as_ref(), "a listener bus command")?;
                 Ok(Command::StreamingListenerBus { add: matches!(command, Bus::AddListenerBusListener(_)) })
             }
-            CommandType::GetResourcesCommand(_) => Ok(Command::GetResources),
-            CommandType::CheckpointCommand(checkpoint) => Ok(Command::Checkpoint {
-                input: self.relation(required(checkpoint.relation.as_ref(), "what is checkpointed")?)?,
-                local: checkpoint.local,
-                eager: checkpoint.eager,
-            }),
-            CommandType::RemoveCachedRemoteRelationCommand(remove) => Ok(Command::RemoveCachedRemoteRelation {
-                relation_id: required(remove.relation.as_ref(), "which relation is removed")?.relation_id.clone(),
-            }),
-            CommandType::MergeIntoTableCommand(merge) => Ok(Command::MergeIntoTable(Box::new(MergeIntoTable {
-                target: sql::name_parts(&merge.target_table_name)?,
-                target_alias: None,
-                source: self.relation(required(merge.source_table_plan.as_ref(), "a merge's source")?)?,
-                condition: self.expression(required(merge.merge_condition.as_ref(), "a merge's condition")?)?,
-                matched: self.merge_actions(&merge.match_actions)?,
-                not_matched: self.merge_actions(&merge.not_matched_actions)?,
-                not_matched_by_source: self.merge_actions(&merge.not_matched_by_source_actions)?,
-                with_schema_evolution: merge.with_schema_evolution,
-            }))),
+            CommandType::GetResourcesCommand(proto::GetResourcesCommand {}) => Ok(Command::GetResources),
+            CommandType::CheckpointCommand(m) => self.checkpoint_command(m),
+            CommandType::RemoveCachedRemoteRelationCommand(proto::RemoveCachedRemoteRelationCommand { relation }) => {
+                Ok(Command::RemoveCachedRemoteRelation {
+                    relation_id: required(relation.as_ref(), "which relation is removed")?.relation_id.clone(),
+                })
+            }
+            CommandType::MergeIntoTableCommand(m) => self.merge_into_table_command(m),
             CommandType::MlCommand(ml) => match ml.command {
                 Some(proto::ml_command::Command::CleanCache(_)) => Ok(Command::MlCleanCache),
                 _ => other("MlCommand"),
@@ -77,83 +62,152 @@ impl Lower<'_> {
 
     #[allow(deprecated, reason = "clients before 4.0 send the text in fields that are now deprecated")]
     fn sql_command(&mut self, command: &proto::SqlCommand) -> Result<Statement, PlanError> {
-        if let Some(input) = &command.input {
+        let proto::SqlCommand { sql, args, pos_args, named_arguments, pos_arguments, input } = command;
+        if let Some(input) = input {
             if let Some(proto::relation::RelType::Sql(sql)) = &input.rel_type {
                 return self.sql_statement(sql);
             }
             return Ok(Statement::Query(Box::new(self.relation(input)?)));
         }
         self.sql_statement(&proto::Sql {
-            query: command.sql.clone(),
-            args: command.args.clone(),
-            pos_args: command.pos_args.clone(),
-            named_arguments: command.named_arguments.clone(),
-            pos_arguments: command.pos_arguments.clone(),
+            query: sql.clone(),
+            args: args.clone(),
+            pos_args: pos_args.clone(),
+            named_arguments: named_arguments.clone(),
+            pos_arguments: pos_arguments.clone(),
         })
     }
 
     #[allow(deprecated, reason = "clients before 4.0 send the arguments in fields that are now deprecated")]
     pub(super) fn sql_statement(&mut self, message: &proto::Sql) -> Result<Statement, PlanError> {
         use crate::spec::Expr;
+        let proto::Sql { query, args, pos_args, named_arguments, pos_arguments } = message;
         let mut parameters = Parameters::default();
-        for (name, literal) in &message.args {
+        for (name, literal) in args {
             parameters.named.push((name.clone(), Expr::Literal(self.literal(literal)?)));
         }
-        for (name, expr) in &message.named_arguments {
+        for (name, expr) in named_arguments {
             parameters.named.push((name.clone(), self.expression(expr)?));
         }
-        for literal in &message.pos_args {
+        for literal in pos_args {
             parameters.positional.push(Expr::Literal(self.literal(literal)?));
         }
-        for expr in &message.pos_arguments {
+        for expr in pos_arguments {
             parameters.positional.push(self.expression(expr)?);
         }
-        sql::statement(&message.query, &parameters)
+        sql::statement(query, &parameters)
+    }
+
+    fn create_dataframe_view(&mut self, message: &proto::CreateDataFrameViewCommand) -> Result<Command, PlanError> {
+        let proto::CreateDataFrameViewCommand { input, name, is_global, replace } = message;
+        Ok(Command::CreateView {
+            input: self.relation(required(input.as_ref(), "a view's relation")?)?,
+            name: name.clone(),
+            is_global: *is_global,
+            replace: *replace,
+        })
+    }
+
+    fn checkpoint_command(&mut self, message: &proto::CheckpointCommand) -> Result<Command, PlanError> {
+        let proto::CheckpointCommand { relation, local, eager, storage_level: _ } = message;
+        Ok(Command::Checkpoint {
+            input: self.relation(required(relation.as_ref(), "what is checkpointed")?)?,
+            local: *local,
+            eager: *eager,
+        })
+    }
+
+    fn merge_into_table_command(&mut self, message: &proto::MergeIntoTableCommand) -> Result<Command, PlanError> {
+        let proto::MergeIntoTableCommand {
+            target_table_name,
+            source_table_plan,
+            merge_condition,
+            match_actions,
+            not_matched_actions,
+            not_matched_by_source_actions,
+            with_schema_evolution,
+        } = message;
+        Ok(Command::MergeIntoTable(Box::new(MergeIntoTable {
+            target: sql::name_parts(target_table_name)?,
+            target_alias: None,
+            source: self.relation(required(source_table_plan.as_ref(), "a merge's source")?)?,
+            condition: self.expression(required(merge_condition.as_ref(), "a merge's condition")?)?,
+            matched: self.merge_actions(match_actions)?,
+            not_matched: self.merge_actions(not_matched_actions)?,
+            not_matched_by_source: self.merge_actions(not_matched_by_source_actions)?,
+            with_schema_evolution: *with_schema_evolution,
+        })))
     }
 
     fn write(&mut self, write: &proto::WriteOperation) -> Result<Write, PlanError> {
         use write_operation::{SaveMode as Mode, SaveType, save_table::TableSaveMethod};
+        let proto::WriteOperation {
+            input,
+            source,
+            save_type,
+            mode,
+            sort_column_names,
+            partitioning_columns,
+            bucket_by,
+            options,
+            clustering_columns,
+            with_schema_evolution,
+        } = write;
         Ok(Write {
-            input: self.relation(required(write.input.as_ref(), "what is written")?)?,
-            source: write.source.clone().filter(|source| !source.is_empty()),
-            target: match &write.save_type {
+            input: self.relation(required(input.as_ref(), "what is written")?)?,
+            source: source.clone().filter(|source| !source.is_empty()),
+            target: match save_type {
                 None => WriteTarget::None,
                 Some(SaveType::Path(path)) => WriteTarget::Path(path.clone()),
-                Some(SaveType::Table(table)) => {
-                    let name = sql::name_parts(&table.table_name)?;
-                    match TableSaveMethod::try_from(table.save_method) {
+                Some(SaveType::Table(write_operation::SaveTable { table_name, save_method })) => {
+                    let name = sql::name_parts(table_name)?;
+                    match TableSaveMethod::try_from(*save_method) {
                         Ok(TableSaveMethod::InsertInto) => WriteTarget::InsertInto(name),
                         _ => WriteTarget::SaveAsTable(name),
                     }
                 }
             },
-            mode: match Mode::try_from(write.mode) {
+            mode: match Mode::try_from(*mode) {
                 Ok(Mode::Append) => SaveMode::Append,
                 Ok(Mode::Overwrite) => SaveMode::Overwrite,
                 Ok(Mode::Ignore) => SaveMode::Ignore,
                 _ => SaveMode::ErrorIfExists,
             },
-            sort_columns: write.sort_column_names.clone(),
-            partitioning_columns: write.partitioning_columns.clone(),
-            bucket_by: write.bucket_by.as_ref().map(|by| (by.bucket_column_names.clone(), by.num_buckets)),
-            options: options(&write.options),
-            clustering_columns: write.clustering_columns.clone(),
+            sort_columns: sort_column_names.clone(),
+            partitioning_columns: partitioning_columns.clone(),
+            bucket_by: bucket_by.as_ref().map(|write_operation::BucketBy { bucket_column_names, num_buckets }| {
+                (bucket_column_names.clone(), *num_buckets)
+            }),
+            options: write_options(options, *with_schema_evolution),
+            clustering_columns: clustering_columns.clone(),
         })
     }
 
     fn write_v2(&mut self, write: &proto::WriteOperationV2) -> Result<WriteV2, PlanError> {
         use proto::write_operation_v2::Mode;
+        let proto::WriteOperationV2 {
+            input,
+            table_name,
+            provider,
+            partitioning_columns,
+            options,
+            table_properties,
+            mode,
+            overwrite_condition,
+            clustering_columns,
+            with_schema_evolution,
+        } = write;
         Ok(WriteV2 {
-            input: self.relation(required(write.input.as_ref(), "what is written")?)?,
-            table: sql::name_parts(&write.table_name)?,
-            provider: write.provider.clone(),
-            partitioning: self.expressions(&write.partitioning_columns)?,
-            options: options(&write.options),
-            properties: options(&write.table_properties),
-            mode: match Mode::try_from(write.mode) {
+            input: self.relation(required(input.as_ref(), "what is written")?)?,
+            table: sql::name_parts(table_name)?,
+            provider: provider.clone(),
+            partitioning: self.expressions(partitioning_columns)?,
+            options: write_options(options, *with_schema_evolution),
+            properties: sorted_options(table_properties),
+            mode: match Mode::try_from(*mode) {
                 Ok(Mode::Create) => WriteV2Mode::Create,
                 Ok(Mode::Overwrite) => {
-                    let condition = required(write.overwrite_condition.as_ref(), "the condition of what is replaced")?;
+                    let condition = required(overwrite_condition.as_ref(), "the condition of what is replaced")?;
                     WriteV2Mode::Overwrite(self.expression(condition)?)
                 }
                 Ok(Mode::OverwritePartitions) => WriteV2Mode::OverwritePartitions,
@@ -162,18 +216,31 @@ impl Lower<'_> {
                 Ok(Mode::CreateOrReplace) => WriteV2Mode::CreateOrReplace,
                 _ => return Err(PlanError::invalid("a write of an unknown mode")),
             },
-            clustering_columns: write.clustering_columns.clone(),
+            clustering_columns: clustering_columns.clone(),
         })
     }
 
     fn write_stream_start(&mut self, start: &proto::WriteStreamOperationStart) -> Result<WriteStreamStart, PlanError> {
         use write_stream_operation_start::{SinkDestination, Trigger as Wire};
+        let proto::WriteStreamOperationStart {
+            input,
+            format,
+            options,
+            partitioning_column_names,
+            trigger,
+            output_mode,
+            query_name,
+            sink_destination,
+            foreach_writer,
+            foreach_batch,
+            clustering_column_names,
+        } = start;
         Ok(WriteStreamStart {
-            input: self.relation(required(start.input.as_ref(), "what is written")?)?,
-            format: start.format.clone(),
-            options: options(&start.options),
-            partitioning_columns: start.partitioning_column_names.clone(),
-            trigger: match &start.trigger {
+            input: self.relation(required(input.as_ref(), "what is written")?)?,
+            format: format.clone(),
+            options: sorted_options(options),
+            partitioning_columns: partitioning_column_names.clone(),
+            trigger: match trigger {
                 None | Some(Wire::AvailableNow(false) | Wire::Once(false)) => Trigger::Default,
                 Some(Wire::ProcessingTimeInterval(interval)) => Trigger::ProcessingTime(interval.clone()),
                 Some(Wire::AvailableNow(true)) => Trigger::AvailableNow,
@@ -181,16 +248,16 @@ impl Lower<'_> {
                 Some(Wire::ContinuousCheckpointInterval(interval)) => Trigger::Continuous(interval.clone()),
                 Some(Wire::RealTimeBatchDuration(duration)) => Trigger::RealTime(duration.clone()),
             },
-            output_mode: start.output_mode.clone(),
-            query_name: start.query_name.clone(),
-            target: match &start.sink_destination {
+            output_mode: output_mode.clone(),
+            query_name: query_name.clone(),
+            target: match sink_destination {
                 None => StreamTarget::None,
                 Some(SinkDestination::Path(path)) => StreamTarget::Path(path.clone()),
                 Some(SinkDestination::TableName(name)) => StreamTarget::Table(sql::name_parts(name)?),
             },
-            foreach_writer: foreach(start.foreach_writer.as_ref())?,
-            foreach_batch: foreach(start.foreach_batch.as_ref())?,
-            clustering_columns: start.clustering_column_names.clone(),
+            foreach_writer: foreach(foreach_writer.as_ref())?,
+            foreach_batch: foreach(foreach_batch.as_ref())?,
+            clustering_columns: clustering_column_names.clone(),
         })
     }
 
@@ -207,9 +274,18 @@ impl Lower<'_> {
     }
 }
 
+/// `withSchemaEvolution()` is Delta's option `mergeSchema`.
+fn write_options(
+    given: &std::collections::HashMap<String, String>,
+    with_schema_evolution: bool,
+) -> crate::spec::Options {
+    let evolution = with_schema_evolution.then(|| ("mergeSchema".to_owned(), "true".to_owned()));
+    sorted_options(given).into_iter().chain(evolution).collect()
+}
+
 fn foreach(message: Option<&proto::StreamingForeachFunction>) -> Result<Option<PythonUdf>, PlanError> {
     use streaming_foreach_function::Function;
-    match message.and_then(|message| message.function.as_ref()) {
+    match message.and_then(|proto::StreamingForeachFunction { function }| function.as_ref()) {
         None => Ok(None),
         Some(Function::PythonFunction(python)) => python_function(python).map(Some),
         Some(Function::ScalaFunction(_)) => Err(PlanError::unsupported("foreach and foreachBatch in Scala")),
@@ -218,18 +294,23 @@ fn foreach(message: Option<&proto::StreamingForeachFunction>) -> Result<Option<P
 
 fn streaming_query(message: &proto::StreamingQueryCommand) -> Result<StreamingQueryCommand, PlanError> {
     use proto::streaming_query_command::Command as Act;
-    let query = required(message.query_id.as_ref(), "a streaming query's id")?;
+    let proto::StreamingQueryCommand { query_id, command } = message;
+    let proto::StreamingQueryInstanceId { id, run_id } = required(query_id.as_ref(), "a streaming query's id")?;
     Ok(StreamingQueryCommand {
-        query: QueryInstanceId { id: query.id.clone(), run_id: query.run_id.clone() },
-        act: match required(message.command.as_ref(), "a streaming query command")? {
+        query: QueryInstanceId { id: id.clone(), run_id: run_id.clone() },
+        act: match required(command.as_ref(), "a streaming query command")? {
             Act::Status(_) => StreamingQueryAct::Status,
             Act::LastProgress(_) => StreamingQueryAct::LastProgress,
             Act::RecentProgress(_) => StreamingQueryAct::RecentProgress,
             Act::Stop(_) => StreamingQueryAct::Stop,
             Act::ProcessAllAvailable(_) => StreamingQueryAct::ProcessAllAvailable,
-            Act::Explain(explain) => StreamingQueryAct::Explain { extended: explain.extended },
+            Act::Explain(proto::streaming_query_command::ExplainCommand { extended }) => {
+                StreamingQueryAct::Explain { extended: *extended }
+            }
             Act::Exception(_) => StreamingQueryAct::Exception,
-            Act::AwaitTermination(wait) => StreamingQueryAct::AwaitTermination { timeout_ms: wait.timeout_ms },
+            Act::AwaitTermination(proto::streaming_query_command::AwaitTerminationCommand { timeout_ms }) => {
+                StreamingQueryAct::AwaitTermination { timeout_ms: *timeout_ms }
+            }
         },
     })
 }
@@ -238,21 +319,30 @@ fn streaming_query_manager(
     message: &proto::StreamingQueryManagerCommand,
 ) -> Result<StreamingQueryManagerCommand, PlanError> {
     use proto::streaming_query_manager_command::Command as Act;
-    Ok(match required(message.command.as_ref(), "a streaming query manager command")? {
+    let proto::StreamingQueryManagerCommand { command } = message;
+    Ok(match required(command.as_ref(), "a streaming query manager command")? {
         Act::Active(_) => StreamingQueryManagerCommand::Active,
         Act::GetQuery(id) => StreamingQueryManagerCommand::Get { id: id.clone() },
-        Act::AwaitAnyTermination(wait) => {
-            StreamingQueryManagerCommand::AwaitAnyTermination { timeout_ms: wait.timeout_ms }
+        Act::AwaitAnyTermination(proto::streaming_query_manager_command::AwaitAnyTerminationCommand { timeout_ms }) => {
+            StreamingQueryManagerCommand::AwaitAnyTermination { timeout_ms: *timeout_ms }
         }
         Act::ResetTerminated(_) => StreamingQueryManagerCommand::ResetTerminated,
-        Act::AddListener(listener) => StreamingQueryManagerCommand::AddListener {
-            id: listener.id.clone(),
-            payload: match &listener.python_listener_payload {
+        Act::AddListener(proto::streaming_query_manager_command::StreamingQueryListenerCommand {
+            listener_payload,
+            python_listener_payload,
+            id,
+        }) => StreamingQueryManagerCommand::AddListener {
+            id: id.clone(),
+            payload: match python_listener_payload {
                 Some(python) => python.command.clone(),
-                None => listener.listener_payload.clone(),
+                None => listener_payload.clone(),
             },
         },
-        Act::RemoveListener(listener) => StreamingQueryManagerCommand::RemoveListener { id: listener.id.clone() },
+        Act::RemoveListener(proto::streaming_query_manager_command::StreamingQueryListenerCommand {
+            listener_payload: _,
+            python_listener_payload: _,
+            id,
+        }) => StreamingQueryManagerCommand::RemoveListener { id: id.clone() },
         Act::ListListeners(_) => StreamingQueryManagerCommand::ListListeners,
     })
 }

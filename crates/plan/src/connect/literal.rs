@@ -2,12 +2,12 @@
 
 use crate::proto::expression::{
     Literal as Message,
-    literal::{LiteralType, specialized_array::ValueType},
+    literal::{self, LiteralType, specialized_array::ValueType},
 };
 
 use super::{Lower, required, types::data_type_from_proto};
 use crate::{
-    PlanError,
+    PlanError, proto,
     spec::{DataType, Literal},
 };
 
@@ -21,8 +21,9 @@ impl Lower<'_> {
 
     #[allow(deprecated, reason = "clients before 4.1 send the types of elements in what are now deprecated fields")]
     fn literal_here(&mut self, message: &Message) -> Result<Literal, PlanError> {
-        let declared = message.data_type.as_ref().map(data_type_from_proto).transpose()?;
-        Ok(match required(message.literal_type.as_ref(), "a literal's value")? {
+        let Message { literal_type, data_type } = message;
+        let declared = data_type.as_ref().map(data_type_from_proto).transpose()?;
+        Ok(match required(literal_type.as_ref(), "a literal's value")? {
             LiteralType::Null(data_type) => Literal::Null(match declared {
                 Some(declared) => declared,
                 None => data_type_from_proto(data_type)?,
@@ -39,51 +40,50 @@ impl Lower<'_> {
             LiteralType::Long(value) => Literal::Long(*value),
             LiteralType::Float(value) => Literal::Float(*value),
             LiteralType::Double(value) => Literal::Double(*value),
-            LiteralType::Decimal(decimal) => {
-                parse_decimal(&decimal.value, decimal.precision.zip(decimal.scale)).ok_or_else(|| {
-                    PlanError::TypedLiteral { type_name: "\"DECIMAL\"".to_owned(), value: decimal.value.clone() }
+            LiteralType::Decimal(literal::Decimal { value, precision, scale }) => {
+                parse_decimal(value, precision.zip(*scale)).ok_or_else(|| PlanError::TypedLiteral {
+                    type_name: "\"DECIMAL\"".to_owned(),
+                    value: value.clone(),
                 })?
             }
             LiteralType::String(value) => Literal::String(value.clone()),
             LiteralType::Date(days) => Literal::Date(*days),
             LiteralType::Timestamp(micros) => Literal::Timestamp(*micros),
             LiteralType::TimestampNtz(micros) => Literal::TimestampNtz(*micros),
-            LiteralType::CalendarInterval(interval) => Literal::CalendarInterval {
-                months: interval.months,
-                days: interval.days,
-                microseconds: interval.microseconds,
-            },
+            LiteralType::CalendarInterval(literal::CalendarInterval { months, days, microseconds }) => {
+                Literal::CalendarInterval { months: *months, days: *days, microseconds: *microseconds }
+            }
             LiteralType::YearMonthInterval(months) => Literal::YearMonthInterval(*months),
             LiteralType::DayTimeInterval(micros) => Literal::DayTimeInterval(*micros),
-            LiteralType::Time(time) => {
-                let precision = u8::try_from(time.precision.unwrap_or(6)).unwrap_or(6).min(6);
-                Literal::Time { nanos: time.nano, precision }
+            LiteralType::Time(literal::Time { nano, precision }) => {
+                let precision = u8::try_from(precision.unwrap_or(6)).unwrap_or(6).min(6);
+                Literal::Time { nanos: *nano, precision }
             }
-            LiteralType::Array(array) => {
-                let elements = self.literals(&array.elements)?;
-                let element_type = match (declared, &array.element_type) {
+            LiteralType::Array(literal::Array { element_type, elements }) => {
+                let elements = self.literals(elements)?;
+                let element_type = match (declared, element_type) {
                     (Some(DataType::Array { element, .. }), _) => *element,
                     (_, Some(data_type)) => data_type_from_proto(data_type)?,
                     _ => first_type(&elements),
                 };
                 Literal::Array { element_type, elements }
             }
-            LiteralType::Map(map) => {
-                let keys = self.literals(&map.keys)?;
-                let values = self.literals(&map.values)?;
+            LiteralType::Map(literal::Map { key_type, value_type, keys, values }) => {
+                let keys = self.literals(keys)?;
+                let values = self.literals(values)?;
                 if keys.len() != values.len() {
                     return Err(PlanError::invalid("a map literal has more keys than values, or fewer"));
                 }
-                let (key_type, value_type) = match (declared, &map.key_type, &map.value_type) {
+                let (key_type, value_type) = match (declared, key_type, value_type) {
                     (Some(DataType::Map { key, value, .. }), ..) => (*key, *value),
                     (_, Some(key), Some(value)) => (data_type_from_proto(key)?, data_type_from_proto(value)?),
                     _ => (first_type(&keys), first_type(&values)),
                 };
                 Literal::Map { key_type, value_type, entries: keys.into_iter().zip(values).collect() }
             }
-            LiteralType::Struct(structure) => {
-                let values = self.literals(&structure.elements)?;
-                let declared = match (declared, &structure.struct_type) {
+            LiteralType::Struct(literal::Struct { struct_type, elements }) => {
+                let values = self.literals(elements)?;
+                let declared = match (declared, struct_type) {
                     (Some(declared), _) => Some(declared),
                     (None, Some(data_type)) => Some(data_type_from_proto(data_type)?),
                     (None, None) => None,
@@ -95,20 +95,26 @@ impl Lower<'_> {
                     _ => return Err(PlanError::invalid("a struct literal does not have its type's fields")),
                 }
             }
-            LiteralType::SpecializedArray(array) => {
-                let value_type = required(array.value_type.as_ref(), "an array's values")?;
+            LiteralType::SpecializedArray(literal::SpecializedArray { value_type }) => {
+                let value_type = required(value_type.as_ref(), "an array's values")?;
                 let (element_type, elements) = match value_type {
-                    ValueType::Bools(v) => {
-                        (DataType::Boolean, v.values.iter().copied().map(Literal::Boolean).collect())
+                    ValueType::Bools(proto::Bools { values }) => {
+                        (DataType::Boolean, values.iter().copied().map(Literal::Boolean).collect())
                     }
-                    ValueType::Ints(v) => (DataType::Integer, v.values.iter().copied().map(Literal::Integer).collect()),
-                    ValueType::Longs(v) => (DataType::Long, v.values.iter().copied().map(Literal::Long).collect()),
-                    ValueType::Floats(v) => (DataType::Float, v.values.iter().copied().map(Literal::Float).collect()),
-                    ValueType::Doubles(v) => {
-                        (DataType::Double, v.values.iter().copied().map(Literal::Double).collect())
+                    ValueType::Ints(proto::Ints { values }) => {
+                        (DataType::Integer, values.iter().copied().map(Literal::Integer).collect())
                     }
-                    ValueType::Strings(v) => {
-                        (DataType::String, v.values.iter().cloned().map(Literal::String).collect())
+                    ValueType::Longs(proto::Longs { values }) => {
+                        (DataType::Long, values.iter().copied().map(Literal::Long).collect())
+                    }
+                    ValueType::Floats(proto::Floats { values }) => {
+                        (DataType::Float, values.iter().copied().map(Literal::Float).collect())
+                    }
+                    ValueType::Doubles(proto::Doubles { values }) => {
+                        (DataType::Double, values.iter().copied().map(Literal::Double).collect())
+                    }
+                    ValueType::Strings(proto::Strings { values }) => {
+                        (DataType::String, values.iter().cloned().map(Literal::String).collect())
                     }
                 };
                 Literal::Array { element_type, elements }
@@ -124,7 +130,7 @@ impl Lower<'_> {
     }
 }
 
-/// What elements are when nobody said: as the first, or nothing.
+/// The type of elements that came without one: that of the first.
 fn first_type(elements: &[Literal]) -> DataType {
     elements.first().map_or(DataType::Null, Literal::data_type)
 }

@@ -1,10 +1,13 @@
 //! From the messages of Spark Connect to the unresolved plan.
+//!
+//! Messages are destructured without `..`, so that a field which a newer protocol adds does not compile until it is handled.
 
 mod catalog;
 mod command;
 mod expression;
 mod literal;
 mod relation;
+mod transformations;
 mod types;
 mod wire;
 
@@ -60,7 +63,7 @@ struct Lower<'a> {
 }
 
 /// Maps have no order on the wire; a plan is the same each time it is lowered.
-fn options(map: &HashMap<String, String>) -> Options {
+fn sorted_options(map: &HashMap<String, String>) -> Options {
     let mut options: Options = map.iter().map(|(k, v)| (k.clone(), v.clone())).collect();
     options.sort();
     options

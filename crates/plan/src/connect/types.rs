@@ -1,6 +1,6 @@
 //! Data types on the wire of Spark Connect, both ways.
 
-use crate::proto::{self as proto, data_type::Kind};
+use crate::proto::{self as proto, data_type as p, data_type::Kind};
 
 use crate::{
     PlanError,
@@ -24,61 +24,73 @@ fn field_range(start: Option<i32>, end: Option<i32>, last: u8) -> Result<(u8, u8
 }
 
 fn read(message: &proto::DataType, depth: usize) -> Result<DataType, PlanError> {
+    let proto::DataType { kind } = message;
     if depth > TYPE_DEPTH_MAX {
         return Err(PlanError::TooDeep { depth_max: TYPE_DEPTH_MAX });
     }
     let part = |part: &Option<Box<proto::DataType>>| read(super::required(part.as_deref(), "a data type")?, depth + 1);
-    Ok(match super::required(message.kind.as_ref(), "the kind of a data type")? {
-        Kind::Null(_) => DataType::Null,
-        Kind::Binary(_) => DataType::Binary,
-        Kind::Boolean(_) => DataType::Boolean,
-        Kind::Byte(_) => DataType::Byte,
-        Kind::Short(_) => DataType::Short,
-        Kind::Integer(_) => DataType::Integer,
-        Kind::Long(_) => DataType::Long,
-        Kind::Float(_) => DataType::Float,
-        Kind::Double(_) => DataType::Double,
-        Kind::Decimal(decimal) => types::ddl::decimal(decimal.precision.unwrap_or(10), decimal.scale.unwrap_or(0))?,
-        Kind::String(string) => match string.collation.as_str() {
+    Ok(match super::required(kind.as_ref(), "the kind of a data type")? {
+        Kind::Null(p::Null { type_variation_reference: _ }) => DataType::Null,
+        Kind::Binary(p::Binary { type_variation_reference: _ }) => DataType::Binary,
+        Kind::Boolean(p::Boolean { type_variation_reference: _ }) => DataType::Boolean,
+        Kind::Byte(p::Byte { type_variation_reference: _ }) => DataType::Byte,
+        Kind::Short(p::Short { type_variation_reference: _ }) => DataType::Short,
+        Kind::Integer(p::Integer { type_variation_reference: _ }) => DataType::Integer,
+        Kind::Long(p::Long { type_variation_reference: _ }) => DataType::Long,
+        Kind::Float(p::Float { type_variation_reference: _ }) => DataType::Float,
+        Kind::Double(p::Double { type_variation_reference: _ }) => DataType::Double,
+        Kind::Decimal(p::Decimal { scale, precision, type_variation_reference: _ }) => {
+            types::ddl::decimal(precision.unwrap_or(10), scale.unwrap_or(0))?
+        }
+        Kind::String(p::String { type_variation_reference: _, collation }) => match collation.as_str() {
             "" | "UTF8_BINARY" => DataType::String,
             collation => return Err(PlanError::unsupported(format!("collation {collation}"))),
         },
-        Kind::Char(char) => DataType::Char(char.length),
-        Kind::VarChar(char) => DataType::VarChar(char.length),
-        Kind::Date(_) => DataType::Date,
-        Kind::Timestamp(_) => DataType::Timestamp,
-        Kind::TimestampNtz(_) => DataType::TimestampNtz,
-        Kind::CalendarInterval(_) => DataType::CalendarInterval,
-        Kind::YearMonthInterval(interval) => {
-            let (start, end) = field_range(interval.start_field, interval.end_field, 1)?;
+        Kind::Char(p::Char { length, type_variation_reference: _ }) => DataType::Char(*length),
+        Kind::VarChar(p::VarChar { length, type_variation_reference: _ }) => DataType::VarChar(*length),
+        Kind::Date(p::Date { type_variation_reference: _ }) => DataType::Date,
+        Kind::Timestamp(p::Timestamp { type_variation_reference: _ }) => DataType::Timestamp,
+        Kind::TimestampNtz(p::TimestampNtz { type_variation_reference: _ }) => DataType::TimestampNtz,
+        Kind::CalendarInterval(p::CalendarInterval { type_variation_reference: _ }) => DataType::CalendarInterval,
+        Kind::YearMonthInterval(p::YearMonthInterval { start_field, end_field, type_variation_reference: _ }) => {
+            let (start, end) = field_range(*start_field, *end_field, 1)?;
             DataType::YearMonthInterval { start, end }
         }
-        Kind::DayTimeInterval(interval) => {
-            let (start, end) = field_range(interval.start_field, interval.end_field, 3)?;
+        Kind::DayTimeInterval(p::DayTimeInterval { start_field, end_field, type_variation_reference: _ }) => {
+            let (start, end) = field_range(*start_field, *end_field, 3)?;
             DataType::DayTimeInterval { start, end }
         }
-        Kind::Array(array) => DataType::array(part(&array.element_type)?, array.contains_null),
-        Kind::Map(map) => DataType::map(part(&map.key_type)?, part(&map.value_type)?, map.value_contains_null),
-        Kind::Struct(schema) => {
-            let field = |field: &proto::data_type::StructField| {
+        Kind::Array(array) => {
+            let p::Array { element_type, contains_null, type_variation_reference: _ } = array.as_ref();
+            DataType::array(part(element_type)?, *contains_null)
+        }
+        Kind::Map(map) => {
+            let p::Map { key_type, value_type, value_contains_null, type_variation_reference: _ } = map.as_ref();
+            DataType::map(part(key_type)?, part(value_type)?, *value_contains_null)
+        }
+        Kind::Struct(p::Struct { fields, type_variation_reference: _ }) => {
+            let field = |p::StructField { name, data_type, nullable, metadata }: &p::StructField| {
                 Ok(StructField {
-                    name: field.name.clone(),
-                    data_type: read(super::required(field.data_type.as_ref(), "a field's type")?, depth + 1)?,
-                    nullable: field.nullable,
-                    metadata: metadata(field.metadata.as_deref())?,
+                    name: name.clone(),
+                    data_type: read(super::required(data_type.as_ref(), "a field's type")?, depth + 1)?,
+                    nullable: *nullable,
+                    metadata: parsed_metadata(metadata.as_deref())?,
                 })
             };
-            DataType::structure(schema.fields.iter().map(field).collect::<Result<Vec<_>, PlanError>>()?)
+            DataType::structure(fields.iter().map(field).collect::<Result<Vec<_>, PlanError>>()?)
         }
-        Kind::Variant(_) => DataType::Variant,
-        Kind::Udt(udt) => DataType::Udt(Box::new(Udt {
-            jvm_class: udt.jvm_class.clone(),
-            python_class: udt.python_class.clone(),
-            serialized_python_class: udt.serialized_python_class.clone(),
-            sql_type: part(&udt.sql_type)?,
-        })),
-        Kind::Unparsed(unparsed) => types::schema_from_text(&unparsed.data_type_string)?,
-        Kind::Time(time) => match u8::try_from(time.precision.unwrap_or(6)) {
+        Kind::Variant(p::Variant { type_variation_reference: _ }) => DataType::Variant,
+        Kind::Udt(udt) => {
+            let p::Udt { r#type: _, jvm_class, python_class, serialized_python_class, sql_type } = udt.as_ref();
+            DataType::Udt(Box::new(Udt {
+                jvm_class: jvm_class.clone(),
+                python_class: python_class.clone(),
+                serialized_python_class: serialized_python_class.clone(),
+                sql_type: part(sql_type)?,
+            }))
+        }
+        Kind::Unparsed(p::Unparsed { data_type_string }) => types::schema_from_text(data_type_string)?,
+        Kind::Time(p::Time { precision, type_variation_reference: _ }) => match u8::try_from(precision.unwrap_or(6)) {
             Ok(precision @ 0..=6) => DataType::Time { precision },
             _ => return Err(PlanError::invalid("a time's precision must be 0 to 6")),
         },
@@ -90,7 +102,7 @@ fn read(message: &proto::DataType, depth: usize) -> Result<DataType, PlanError> 
     })
 }
 
-fn metadata(text: Option<&str>) -> Result<Metadata, PlanError> {
+fn parsed_metadata(text: Option<&str>) -> Result<Metadata, PlanError> {
     match text {
         None | Some("") => Ok(Metadata::new()),
         Some(text) => {
@@ -102,7 +114,6 @@ fn metadata(text: Option<&str>) -> Result<Metadata, PlanError> {
 /// Writes a data type.
 #[must_use]
 pub fn data_type_to_proto(data_type: &DataType) -> proto::DataType {
-    use proto::data_type as p;
     let boxed = |data_type: &DataType| Some(Box::new(data_type_to_proto(data_type)));
     let kind = match data_type {
         DataType::Null => Kind::Null(p::Null::default()),

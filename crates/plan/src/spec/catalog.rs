@@ -87,6 +87,15 @@ pub enum CatalogOperation {
     ListCatalogs {
         pattern: Option<String>,
     },
+    ListViews {
+        database: Option<String>,
+        pattern: Option<String>,
+    },
+    TableProperties {
+        table: NameParts,
+    },
+    /// An operation that is the same as a statement of SQL.
+    Statement(Box<super::Statement>),
     Other {
         name: &'static str,
     },

@@ -7,7 +7,7 @@ use super::{DataType, StructType};
 /// A constant.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Literal {
-    /// NULL of a type; `DataType::Null` when nobody said which.
+    /// NULL of a type; `DataType::Null` if none was given.
     Null(DataType),
     /// Bytes.
     Binary(Bytes),

@@ -5,6 +5,7 @@ mod catalog;
 mod command;
 mod expression;
 mod literal;
+mod node;
 mod relation;
 mod statement;
 

@@ -122,6 +122,15 @@ pub enum RelationNode {
         /// Where they are visible.
         input: Box<Relation>,
     },
+    /// A definition of WITH RECURSIVE: `anchor UNION ALL step`.
+    Recursive {
+        /// Under this name `step` reads the rows of the level before.
+        name: String,
+        /// The first level.
+        anchor: Box<Relation>,
+        /// Every further level.
+        step: Box<Relation>,
+    },
     /// A relation with others that its subquery expressions name by plan id.
     WithRelations {
         /// The relation.
@@ -529,8 +538,8 @@ pub enum GroupKind {
     Pivot {
         /// The other.
         column: Expr,
-        /// The values; empty to find them.
-        values: Vec<Literal>,
+        /// The values, which are constant and may have aliases; empty to find them.
+        values: Vec<Expr>,
     },
     /// GROUPING SETS.
     GroupingSets(Vec<Vec<Expr>>),
@@ -617,77 +626,4 @@ pub enum Statistic {
         /// For repetition.
         seed: Option<i64>,
     },
-}
-
-impl RelationNode {
-    /// The relation's name in Spark Connect, for messages.
-    #[must_use]
-    pub fn name(&self) -> &'static str {
-        match self {
-            Self::ReadTable { .. } | Self::ReadSource(_) => "Read",
-            Self::OneRow => "OneRowRelation",
-            Self::Project { .. } => "Project",
-            Self::Filter { .. } => "Filter",
-            Self::Join(_) => "Join",
-            Self::SetOperation { .. } => "SetOperation",
-            Self::Sort { .. } => "Sort",
-            Self::Limit { .. } => "Limit",
-            Self::Offset { .. } => "Offset",
-            Self::Tail { .. } => "Tail",
-            Self::Aggregate(_) => "Aggregate",
-            Self::SubqueryAlias { .. } => "SubqueryAlias",
-            Self::With { .. } => "With",
-            Self::WithRelations { .. } => "WithRelations",
-            Self::LocalRelation(_) => "LocalRelation",
-            Self::CachedLocalRelation { .. } => "CachedLocalRelation",
-            Self::CachedRemoteRelation { .. } => "CachedRemoteRelation",
-            Self::Values { .. } => "Values",
-            Self::Range { .. } => "Range",
-            Self::TableFunction { .. } => "UnresolvedTableValuedFunction",
-            Self::LateralView { .. } => "LateralView",
-            Self::Deduplicate { .. } => "Deduplicate",
-            Self::WithColumns { .. } => "WithColumns",
-            Self::WithColumnsRenamed { .. } => "WithColumnsRenamed",
-            Self::Drop { .. } => "Drop",
-            Self::ToDf { .. } => "ToDF",
-            Self::ToSchema { .. } => "ToSchema",
-            Self::Repartition { .. } => "Repartition",
-            Self::RepartitionByExpression { .. } => "RepartitionByExpression",
-            Self::ShowString { .. } => "ShowString",
-            Self::HtmlString { .. } => "HtmlString",
-            Self::Sample { .. } => "Sample",
-            Self::Hint { .. } => "Hint",
-            Self::Unpivot { .. } => "Unpivot",
-            Self::Transpose { .. } => "Transpose",
-            Self::WithWatermark { .. } => "WithWatermark",
-            Self::CollectMetrics { .. } => "CollectMetrics",
-            Self::Parse { .. } => "Parse",
-            Self::MapPartitions { .. } => "MapPartitions",
-            Self::GroupMap { .. } => "GroupMap",
-            Self::FillNa { .. } => "NAFill",
-            Self::DropNa { .. } => "NADrop",
-            Self::ReplaceNa { .. } => "NAReplace",
-            Self::Statistic { kind, .. } => kind.name(),
-            Self::Catalog(_) => "Catalog",
-            Self::Extension(_) => "Extension",
-            Self::Other { name } => name,
-        }
-    }
-}
-
-impl Statistic {
-    /// The relation's name in Spark Connect.
-    #[must_use]
-    pub fn name(&self) -> &'static str {
-        match self {
-            Self::Summary { .. } => "StatSummary",
-            Self::Describe { .. } => "StatDescribe",
-            Self::Crosstab { .. } => "StatCrosstab",
-            Self::Covariance { .. } => "StatCov",
-            Self::Correlation { .. } => "StatCorr",
-            Self::ApproxQuantile { .. } => "StatApproxQuantile",
-            Self::FreqItems { .. } => "StatFreqItems",
-            Self::SampleBy { .. } => "StatSampleBy",
-        }
-    }
 }

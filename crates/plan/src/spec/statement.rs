@@ -21,6 +21,8 @@ pub enum Statement {
         if_not_exists: bool,
         /// Only for this session, or for all of this server.
         temporary: ViewScope,
+        /// The whole statement, as which a permanent view is stored.
+        text: String,
     },
     /// CREATE TABLE, with or without AS SELECT.
     CreateTable(Box<CreateTable>),
@@ -89,6 +91,15 @@ pub enum Statement {
         /// `*` and `|` pattern.
         pattern: Option<String>,
     },
+    /// SHOW VIEWS.
+    ShowViews {
+        /// Of which database.
+        database: Option<NameParts>,
+        /// `*` and `|` pattern.
+        pattern: Option<String>,
+    },
+    /// A statement that is the same as an operation of the catalog, such as CACHE TABLE.
+    Catalog(super::CatalogOperation),
     /// SHOW DATABASES.
     ShowDatabases {
         /// `*` and `|` pattern.

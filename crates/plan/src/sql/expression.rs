@@ -450,16 +450,14 @@ impl Lower<'_> {
                 }
             }
         }
-        match function.within_group.as_slice() {
-            [] => {}
-            [order]
-                if matches!(&*lowered.name, "percentile_cont" | "percentile_disc")
-                    && order.options.asc != Some(false) =>
-            {
-                lowered.arguments.insert(0, self.expr(&order.expr)?);
-            }
-            _ => return Err(PlanError::unsupported(format!("this WITHIN GROUP of {}", lowered.name))),
+        if function.null_treatment == Some(NullTreatment::RespectNulls)
+            && (lowered.name.starts_with("collect_") || lowered.name == "array_agg")
+        {
+            return Err(PlanError::unsupported(format!("RESPECT NULLS of {}", lowered.name)));
         }
+        lowered
+            .arguments
+            .extend(self.orders(&function.within_group)?.into_iter().map(|order| Expr::SortOrder(Box::new(order))));
         if let ("timestampadd" | "timestampdiff" | "dateadd" | "date_add" | "datediff" | "date_diff", [unit, _, _]) =
             (&*lowered.name, lowered.arguments.as_mut_slice())
         {

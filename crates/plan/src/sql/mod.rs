@@ -3,10 +3,12 @@
 mod create_table;
 mod dml;
 mod expression;
+mod grouping;
 mod interval;
 mod names;
 mod parse;
 mod query;
+mod query_tokens;
 mod statement;
 
 use crate::{
@@ -45,9 +47,9 @@ pub fn statement(text: &str, parameters: &Parameters) -> Result<Statement, PlanE
         if let Some(table) = create_table::parse(text, &tokens, &mut lower) {
             return Ok(Statement::CreateTable(Box::new(table?)));
         }
-        let (tokens, global) = parse::without_global(tokens);
+        let (tokens, global) = parse::without_global(query_tokens::rewritten(tokens));
         let parsed = parse::one(text, dml::with_stars(tokens), |parser| parser.parse_statement())?;
-        lower.statement(&parsed, global)
+        lower.statement(&parsed, global, text)
     })
 }
 
@@ -61,11 +63,20 @@ struct Lower<'a> {
     lambda_names: Vec<String>,
     /// `WINDOW name AS (..)` of the SELECT around an expression.
     windows: Vec<(String, sqlparser::ast::WindowSpec)>,
+    /// The tables that were read so far, by their unqualified names.
+    tables: Vec<String>,
 }
 
 impl<'a> Lower<'a> {
     fn new(parameters: &'a Parameters) -> Self {
-        Self { depth: Depth::default(), parameters, positions: 0, lambda_names: Vec::new(), windows: Vec::new() }
+        Self {
+            depth: Depth::default(),
+            parameters,
+            positions: 0,
+            lambda_names: Vec::new(),
+            windows: Vec::new(),
+            tables: Vec::new(),
+        }
     }
 }
 

@@ -1,20 +1,22 @@
 //! Queries of SQL text.
 
 use sqlparser::ast::{
-    self, Distinct, GroupByExpr, GroupByWithModifier, JoinConstraint, JoinOperator, LimitClause, OrderByKind,
-    PivotValueSource, Query, Select, SetExpr, SetOperator, SetQuantifier, TableFactor,
+    self, Distinct, JoinConstraint, JoinOperator, LimitClause, OrderByKind, PivotValueSource, Query, Select, SetExpr,
+    SetOperator, SetQuantifier, TableFactor,
 };
 
 use super::{Lower, expression::object_name};
 use crate::{
     PlanError,
     spec::{
-        Aggregate, Expr, GroupKind, Join, JoinCriteria, JoinKind, Literal, Relation, RelationNode, SetOperationKind,
-        SortOrder,
+        Aggregate, Expr, GroupKind, Join, JoinCriteria, JoinKind, Relation, RelationNode, SetOperationKind, SortOrder,
     },
 };
 
 type Lowered = Result<Relation, PlanError>;
+
+/// The column that holds the condition of QUALIFY.
+const QUALIFIES: &str = "\u{1}qualifies";
 
 impl Lower<'_> {
     pub(super) fn query(&mut self, query: &Query) -> Lowered {
@@ -27,16 +29,8 @@ impl Lower<'_> {
     fn query_here(&mut self, query: &Query) -> Lowered {
         let mut definitions = Vec::new();
         if let Some(with) = &query.with {
-            if with.recursive {
-                return Err(PlanError::unsupported("WITH RECURSIVE"));
-            }
             for cte in &with.cte_tables {
-                let mut definition = self.query(&cte.query)?;
-                if !cte.alias.columns.is_empty() {
-                    let columns = cte.alias.columns.iter().map(|column| column.name.value.clone()).collect();
-                    definition = RelationNode::ToDf { input: Box::new(definition), columns }.into();
-                }
-                definitions.push((cte.alias.name.value.clone(), definition));
+                definitions.push((cte.alias.name.value.clone(), self.definition(cte, with.recursive)?));
             }
         }
         let mut relation = self.set_expr(&query.body)?;
@@ -71,6 +65,26 @@ impl Lower<'_> {
             relation = RelationNode::With { definitions, input: Box::new(relation) }.into();
         }
         Ok(relation)
+    }
+
+    fn definition(&mut self, cte: &ast::Cte, may_recur: bool) -> Lowered {
+        let named = |input: Box<Relation>| match cte.alias.columns.as_slice() {
+            [] => *input,
+            columns => {
+                RelationNode::ToDf { input, columns: columns.iter().map(|c| c.name.value.clone()).collect() }.into()
+            }
+        };
+        let (name, read_before) = (cte.alias.name.value.clone(), self.tables.len());
+        let query = self.query(&cte.query)?;
+        if !may_recur || !self.tables[read_before..].iter().any(|table| table.eq_ignore_ascii_case(&name)) {
+            return Ok(named(Box::new(query)));
+        }
+        match query.node {
+            RelationNode::SetOperation { left, right, kind: SetOperationKind::Union, all: true, .. } => {
+                Ok(RelationNode::Recursive { name, anchor: Box::new(named(left)), step: right }.into())
+            }
+            _ => Err(PlanError::unsupported("WITH RECURSIVE without UNION ALL")),
+        }
     }
 
     fn set_expr(&mut self, body: &SetExpr) -> Lowered {
@@ -125,7 +139,6 @@ impl Lower<'_> {
             (select.into.is_some(), "SELECT INTO"),
             (select.prewhere.is_some(), "PREWHERE"),
             (!select.connect_by.is_empty(), "CONNECT BY"),
-            (select.qualify.is_some(), "QUALIFY"),
             (matches!(select.distinct, Some(Distinct::On(_))), "DISTINCT ON"),
         ];
         if let Some((_, what)) = unsupported.iter().find(|(found, _)| *found) {
@@ -163,7 +176,11 @@ impl Lower<'_> {
             let condition = self.expr(condition)?;
             relation = RelationNode::Filter { input: Box::new(relation), condition }.into();
         }
-        let list: Vec<Expr> = select.projection.iter().map(|item| self.select_item(item)).collect::<Result<_, _>>()?;
+        let mut list: Vec<Expr> =
+            select.projection.iter().map(|item| self.select_item(item)).collect::<Result<_, _>>()?;
+        if let Some(condition) = &select.qualify {
+            list.push(self.expr(condition)?.alias(QUALIFIES));
+        }
         let having = match &select.having {
             Some(having) => Some(self.expr(having)?),
             None => None,
@@ -173,6 +190,15 @@ impl Lower<'_> {
             None if having.is_some() => aggregate(relation, GroupKind::GroupBy, Vec::new(), list, having),
             None => RelationNode::Project { input: Box::new(relation), expressions: list }.into(),
         };
+        if select.qualify.is_some() {
+            let chosen = RelationNode::Filter { input: Box::new(relation), condition: Expr::attribute([QUALIFIES]) };
+            relation = RelationNode::Drop {
+                input: Box::new(chosen.into()),
+                columns: Vec::new(),
+                column_names: vec![QUALIFIES.to_owned()],
+            }
+            .into();
+        }
         if matches!(select.distinct, Some(Distinct::Distinct)) {
             relation = RelationNode::Deduplicate {
                 input: Box::new(relation),
@@ -198,39 +224,6 @@ impl Lower<'_> {
             relation = sort(relation, order, false);
         }
         Ok(relation)
-    }
-
-    /// GROUP BY, or nothing.
-    fn groups(&mut self, group_by: &GroupByExpr) -> Result<Option<(GroupKind, Vec<Expr>)>, PlanError> {
-        let GroupByExpr::Expressions(exprs, modifiers) = group_by else {
-            // Everything that is selected and no aggregate; a column of that name comes first.
-            return Ok(Some((GroupKind::GroupBy, vec![Expr::attribute(["all"])])));
-        };
-        match (exprs.as_slice(), modifiers.as_slice()) {
-            ([], []) => Ok(None),
-            // GROUP BY () is one group.
-            ([ast::Expr::Tuple(none)], []) if none.is_empty() => Ok(Some((GroupKind::GroupBy, Vec::new()))),
-            ([ast::Expr::Rollup(sets)], []) => Ok(Some((GroupKind::Rollup, self.flat(sets)?))),
-            ([ast::Expr::Cube(sets)], []) => Ok(Some((GroupKind::Cube, self.flat(sets)?))),
-            ([ast::Expr::GroupingSets(sets)], []) => {
-                let sets: Vec<Vec<Expr>> = sets.iter().map(|set| self.exprs(set)).collect::<Result<_, _>>()?;
-                let mut grouping: Vec<Expr> = Vec::new();
-                for expr in sets.iter().flatten() {
-                    if !grouping.contains(expr) {
-                        grouping.push(expr.clone());
-                    }
-                }
-                Ok(Some((GroupKind::GroupingSets(sets), grouping)))
-            }
-            (exprs, []) => Ok(Some((GroupKind::GroupBy, self.exprs(exprs)?))),
-            (exprs, [GroupByWithModifier::Rollup]) => Ok(Some((GroupKind::Rollup, self.exprs(exprs)?))),
-            (exprs, [GroupByWithModifier::Cube]) => Ok(Some((GroupKind::Cube, self.exprs(exprs)?))),
-            _ => Err(PlanError::unsupported("this form of GROUP BY")),
-        }
-    }
-
-    fn flat(&mut self, sets: &[Vec<ast::Expr>]) -> Result<Vec<Expr>, PlanError> {
-        sets.iter().flatten().map(|expr| self.expr(expr)).collect()
     }
 
     fn from(&mut self, from: &[ast::TableWithJoins]) -> Lowered {
@@ -280,6 +273,9 @@ impl Lower<'_> {
         match factor {
             TableFactor::Table { name, alias, args, version: None, sample: None, .. } => {
                 let name = object_name(name)?;
+                if let [unqualified] = name.as_slice() {
+                    self.tables.push(unqualified.clone());
+                }
                 let relation = match args {
                     None => RelationNode::ReadTable { name, options: Vec::new(), is_streaming: false },
                     Some(args) => RelationNode::TableFunction {
@@ -288,6 +284,10 @@ impl Lower<'_> {
                     },
                 };
                 Ok(aliased(relation.into(), alias.as_ref()))
+            }
+            // An empty WITH hides what the subquery does not select, as an alias does.
+            TableFactor::Derived { subquery, alias: None, sample: None, .. } => {
+                Ok(RelationNode::With { definitions: Vec::new(), input: Box::new(self.query(subquery)?) }.into())
             }
             TableFactor::Derived { subquery, alias, sample: None, .. } => {
                 Ok(aliased(self.query(subquery)?, alias.as_ref()))
@@ -405,51 +405,25 @@ impl Lower<'_> {
         columns: &[ast::Expr],
         source: &PivotValueSource,
     ) -> Lowered {
-        let ([column], PivotValueSource::List(list)) = (columns, source) else {
-            return Err(PlanError::unsupported("PIVOT by several columns or by a query"));
+        let PivotValueSource::List(list) = source else { return Err(PlanError::unsupported("PIVOT by a query")) };
+        let column = match columns {
+            [column] => self.expr(column)?,
+            several => Expr::function("struct", self.exprs(several)?),
         };
-        let mut aggregates = Vec::with_capacity(functions.len());
-        for function in functions {
-            let expr = self.expr(&function.expr)?;
-            aggregates.push(match &function.alias {
-                Some(alias) => expr.alias(alias.value.clone()),
-                None => expr,
-            });
-        }
-        let (mut values, mut renames) = (Vec::new(), Vec::new());
-        for value in list {
-            let Expr::Literal(literal) = self.expr(&value.expr)? else {
-                return Err(PlanError::unsupported("PIVOT by what is no literal"));
-            };
-            if let Some(alias) = &value.alias {
-                let shown = match &literal {
-                    Literal::String(text) => text.clone(),
-                    Literal::Integer(number) => number.to_string(),
-                    Literal::Long(number) => number.to_string(),
-                    Literal::Boolean(value) => value.to_string(),
-                    _ => return Err(PlanError::unsupported("a name for this kind of value in PIVOT")),
-                };
-                for aggregate in &aggregates {
-                    renames.push(match aggregate {
-                        _ if aggregates.len() == 1 => (shown.clone(), alias.value.clone()),
-                        Expr::Alias { names, .. } => {
-                            (format!("{shown}_{}", names.join("")), format!("{}_{}", alias.value, names.join("")))
-                        }
-                        _ => return Err(PlanError::unsupported("PIVOT with named values and unnamed aggregates")),
-                    });
-                }
-            }
-            values.push(literal);
-        }
+        let mut named = |item: &ast::ExprWithAlias| {
+            Ok(item.alias.iter().fold(self.expr(&item.expr)?, |expr, alias| expr.alias(&alias.value)))
+        };
+        let aggregates = functions.iter().map(&mut named).collect::<Result<_, PlanError>>()?;
+        let values = list.iter().map(named).collect::<Result<_, PlanError>>()?;
         let pivoted = RelationNode::Aggregate(Box::new(Aggregate {
             input: Box::new(input),
-            kind: GroupKind::Pivot { column: self.expr(column)?, values },
+            kind: GroupKind::Pivot { column, values },
             grouping: vec![Expr::Star { target: Vec::new(), plan_id: None, except: Vec::new() }],
             aggregates,
             is_select_list: false,
             having: None,
         }));
-        Ok(RelationNode::WithColumnsRenamed { input: Box::new(pivoted.into()), renames }.into())
+        Ok(pivoted.into())
     }
 }
 

@@ -8,7 +8,7 @@ use sqlparser::{
 use super::{Lower, expression::object_name};
 use crate::{
     PlanError,
-    spec::{DropKind, Statement, ViewScope},
+    spec::{CatalogOperation, DropKind, Statement, ViewScope},
 };
 
 /// The statements that Spark reads more freely than any grammar: `SET a.b.c = any text`, SHOW, DESCRIBE, USE, DROP.
@@ -22,6 +22,25 @@ pub(super) fn without_parser(text: &str, tokens: &[TokenWithSpan]) -> Option<Res
     let first = words.word()?;
     match first.to_ascii_uppercase().as_str() {
         "SET" if !words.peek_is("TIME") => Some(Ok(set(text))),
+        "SET" => {
+            let zone = (words.skip(&["TIME"]) && words.skip(&["ZONE"])).then(|| words.pattern()).flatten()?;
+            words
+                .done()
+                .then(|| Ok(Statement::Set { key: Some("spark.sql.session.timeZone".to_owned()), value: Some(zone) }))
+        }
+        verb @ ("CACHE" | "UNCACHE" | "REFRESH" | "MSCK" | "REPAIR") => {
+            words.skip(&["LAZY", "REPAIR"]);
+            words.skip(&["TABLE"]);
+            let table = words.name()?;
+            words.done().then_some(Ok(Statement::Catalog(match verb {
+                "CACHE" => CatalogOperation::CacheTable { table },
+                "UNCACHE" => CatalogOperation::UncacheTable { table },
+                _ => CatalogOperation::RefreshTable { table },
+            })))
+        }
+        "CLEAR" => {
+            (words.skip(&["CACHE"]) && words.done()).then_some(Ok(Statement::Catalog(CatalogOperation::ClearCache)))
+        }
         "RESET" => {
             let key = text.trim().trim_end_matches(';')[5..].trim();
             Some(Ok(Statement::Reset { key: (!key.is_empty()).then(|| key.to_owned()) }))
@@ -110,8 +129,14 @@ impl Words<'_> {
         let statement = match what.as_str() {
             "TABLES" | "VIEWS" => {
                 let database = if self.skip(&["FROM", "IN"]) { Some(self.name()?) } else { None };
-                Statement::ShowTables { database, pattern: self.pattern() }
+                let pattern = self.pattern();
+                if what == "VIEWS" {
+                    Statement::ShowViews { database, pattern }
+                } else {
+                    Statement::ShowTables { database, pattern }
+                }
             }
+            "TBLPROPERTIES" => Statement::Catalog(CatalogOperation::TableProperties { table: self.name()? }),
             "DATABASES" | "SCHEMAS" | "NAMESPACES" => Statement::ShowDatabases { pattern: self.pattern() },
             "COLUMNS" => {
                 self.skip(&["FROM", "IN"]);
@@ -139,7 +164,7 @@ impl Words<'_> {
 }
 
 impl Lower<'_> {
-    pub(super) fn statement(&mut self, parsed: &Parsed, global: bool) -> Result<Statement, PlanError> {
+    pub(super) fn statement(&mut self, parsed: &Parsed, global: bool, text: &str) -> Result<Statement, PlanError> {
         Ok(match parsed {
             Parsed::Query(query) => Statement::Query(Box::new(self.query(query)?)),
             Parsed::CreateView(view) => Statement::CreateView {
@@ -147,6 +172,7 @@ impl Lower<'_> {
                 columns: view.columns.iter().map(|column| column.name.value.clone()).collect(),
                 query: Box::new(self.query(&view.query)?),
                 replace: view.or_replace,
+                text: text.to_owned(),
                 if_not_exists: view.if_not_exists,
                 temporary: match (view.temporary, global) {
                     (true, true) => ViewScope::Global,
@@ -154,7 +180,7 @@ impl Lower<'_> {
                     _ => ViewScope::Permanent,
                 },
             },
-            Parsed::CreateDatabase { db_name, if_not_exists, .. } => {
+            Parsed::CreateDatabase { db_name, if_not_exists, location: None, .. } => {
                 Statement::CreateDatabase { name: object_name(db_name)?, if_not_exists: *if_not_exists }
             }
             Parsed::CreateSchema { schema_name: ast::SchemaName::Simple(name), if_not_exists, .. } => {

@@ -20,9 +20,9 @@ use arrow::datatypes::DataType;
 use datafusion::logical_expr::Expr;
 use datafusion::logical_expr::expr::ScalarFunction;
 
+use super::aggregates::is_aggregate;
 use super::coerce::{sql_name, tightest};
 use super::names::{column_name, defaults, pretty};
-use super::over_rows::is_aggregate;
 use super::scope::{Scope, Typed, column, is_bytes, is_shown, is_text};
 use crate::functions::cast::CastRules;
 use crate::functions::table::{self, Arg, Gives, Nulls, Row, Run, element_of, list_of};
@@ -48,13 +48,10 @@ const MISSING: &[&str] = &[
     "aes_decrypt",
     "aes_encrypt",
     "approx_top_k",
-    "bitmap_construct_agg",
-    "bitmap_or_agg",
     "collate",
     "collation",
     "count_min_sketch",
     "from_xml",
-    "histogram_numeric",
     "hll_sketch_agg",
     "hll_sketch_estimate",
     "hll_union",
@@ -67,7 +64,6 @@ const MISSING: &[&str] = &[
     "reflect",
     "schema_of_variant",
     "schema_of_xml",
-    "session_window",
     "to_variant_object",
     "to_xml",
     "try_aes_decrypt",
@@ -114,21 +110,10 @@ pub(super) fn canonical(name: &str) -> &str {
         "pow" => "power",
         "char" => "chr",
         "sign" => "signum",
-        "mean" => "avg",
         "character_length" | "char_length" | "len" => "length",
         "substr" => "substring",
         "position" => "locate",
         "cardinality" => "size",
-        "every" => "bool_and",
-        "any" | "some" => "bool_or",
-        "std" | "stddev_samp" => "stddev",
-        "variance" => "var_samp",
-        "first_value" | "any_value" => "first",
-        "last_value" => "last",
-        "array_agg" => "collect_list",
-        "approx_count_distinct" => "approx_distinct",
-        "approx_percentile" => "percentile_approx",
-        "string_agg" => "listagg",
         "sha" => "sha1",
         "day" => "dayofmonth",
         "now" => "current_timestamp",
@@ -199,7 +184,16 @@ impl Scope<'_> {
         }
         let name = canonical(&lower);
         if is_aggregate(name) {
-            return self.aggregate_call(call, name, whole);
+            return self.aggregate_call(call, whole, None);
+        }
+        if name == "distributed_sequence_id" {
+            return self.row_index();
+        }
+        if super::windows::is_window_function(name) {
+            return Err(super::windows::without_over(&pretty(whole)));
+        }
+        if super::generators::is_generator(name) {
+            return Err(super::generators::nested(&pretty(whole)));
         }
         if let Some(special) = self.unevaluated(name, call, whole)? {
             return Ok(special);

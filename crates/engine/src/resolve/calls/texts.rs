@@ -72,7 +72,7 @@ impl Scope<'_> {
                 Typed::text(&format!("{}.{}.0 andiron", version.major, version.minor))
             }
             ("user" | "current_user" | "session_user", 0) => Typed::text(self.session.user()),
-            ("current_database", 0) => Typed::text("default"),
+            ("current_database", 0) => Typed::text(&self.session.catalog().database()),
             ("current_catalog", 0) => Typed::text("spark_catalog"),
             (name, 1) => match cast_target(name)? {
                 Some(target) => self.cast(args.next()?, &target)?,

@@ -1,5 +1,5 @@
-//! Aggregates over windows whose rows also leave: made anew for each window, as Spark makes them. Taking values out of a sum of
-//! DOUBLE would leave their rounding behind, and most functions cannot take any out.
+//! Aggregates over sliding frames, computed again for each frame as in Spark. Subtracting from a sum of doubles would leave
+//! rounding errors behind, and most functions cannot remove a value.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -2,10 +2,8 @@
 
 use std::sync::Arc;
 
-use andiron_plan::spec::{self, CatalogOperation, LocalRelation, ReadSource};
-use arrow::array::{
-    Array, ArrayRef, AsArray, BooleanArray, ListArray, RecordBatch, RecordBatchOptions, StringViewArray, StructArray,
-};
+use andiron_plan::spec::{self, LocalRelation, ReadSource};
+use arrow::array::{Array, ArrayRef, AsArray, ListArray, RecordBatch, RecordBatchOptions, StructArray};
 use arrow::buffer::NullBuffer;
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use arrow::ipc::reader::StreamReader;
@@ -22,6 +20,9 @@ use crate::functions::cast::cast_array;
 use crate::physical::MemoryTable;
 use crate::resolved::{OutputColumn, StreamingSource, StreamingTable};
 use crate::{Options, Resolved, SparkError, types};
+
+/// Spark's `spark.sql.view.maxNestedViewDepth`.
+const VIEW_DEPTH_MAX: usize = 100;
 
 impl Resolver<'_> {
     /// A table's rows under internal names.
@@ -94,8 +95,15 @@ impl Resolver<'_> {
         options: &spec::Options,
         is_streaming: bool,
         names: &Names,
+        depth: usize,
     ) -> Result<Resolved, SparkError> {
         let Some(last) = name.last() else { return Err(SparkError::table_not_found("")) };
+        if let ([one], Some(database)) = (name, &names.view_database)
+            && !names.definitions.contains_key(&one.to_lowercase())
+        {
+            return Box::pin(self.read_table(&[database.clone(), one.clone()], options, is_streaming, names, depth))
+                .await;
+        }
         let known = match name {
             [one] => names.definitions.get(&one.to_lowercase()).cloned().or_else(|| self.session.catalog().view(one)),
             [database, view] if database.eq_ignore_ascii_case("global_temp") => {
@@ -108,7 +116,8 @@ impl Resolver<'_> {
                 c.qualifiers = vec![last.clone()];
                 c.plan_ids.clear();
             }
-            return Ok(known);
+            // A subquery's columns must differ from those around it, which may be of the same view.
+            return if self.outer.is_empty() { Ok(known) } else { self.renumbered(known) };
         }
         let mut request = SourceRead {
             format: "delta".to_owned(),
@@ -129,6 +138,9 @@ impl Resolver<'_> {
             }
             return self.table_rows(source.table(self.session, &request).await?);
         }
+        if let Some((database, query)) = crate::databases::view(self.session, name)? {
+            return self.alias(self.permanent_view(&query, database, names, depth).await?, last, &[]);
+        }
         let table = crate::tables::get(self.session, name)?;
         let own = table.options.iter().chain(options).cloned();
         request.options = Options::new(own);
@@ -145,6 +157,25 @@ impl Resolver<'_> {
             c.qualifiers = vec![last.clone()];
         }
         Ok(rows)
+    }
+
+    pub(super) async fn permanent_view(
+        &self,
+        query: &spec::Relation,
+        database: String,
+        names: &Names,
+        depth: usize,
+    ) -> Result<Resolved, SparkError> {
+        if names.view_depth >= VIEW_DEPTH_MAX {
+            let message = format!("The depth of a view exceeds the maximum view resolution depth ({VIEW_DEPTH_MAX}).");
+            return Err(SparkError::analysis("VIEW_EXCEED_MAX_NESTED_DEPTH", "54K00", message));
+        }
+        self.relation(
+            query,
+            &Names { view_database: Some(database), view_depth: names.view_depth + 1, ..Names::default() },
+            depth,
+        )
+        .await
     }
 
     /// Rows shipped by the client, cast to the schema it meant.
@@ -227,7 +258,24 @@ impl Resolver<'_> {
                 column.push(scope.expr(value)?);
             }
         }
-        let by_column = by_column.into_iter().map(|c| scope.unify(c, "inline table")).collect::<Result<Vec<_>, _>>()?;
+        let by_column = by_column.into_iter().map(|c| scope.unify(c, "inline table")).collect::<Result<Vec<_>, _>>();
+        let by_column = by_column.map_err(|error| {
+            SparkError::analysis("INVALID_INLINE_TABLE.INCOMPATIBLE_TYPES_IN_INLINE_TABLE", "42000", error.message())
+        })?;
+        let mut arrays = Vec::with_capacity(width);
+        for (i, column) in by_column.iter().enumerate() {
+            let values =
+                column.iter().map(|value| scope.evaluated(&value.expr)).collect::<Result<Option<Vec<_>>, _>>()?;
+            let Some(values) = values else { break };
+            let array = ScalarValue::iter_to_array(values)?;
+            let nullable = array.logical_null_count() > 0 || column.iter().any(|value| scope.may_be_null(value));
+            arrays.push((format!("col{}", i + 1), array, nullable));
+        }
+        if arrays.len() == width {
+            let batch = RecordBatch::try_from_iter_with_nullable(arrays)?;
+            return self.rows(batch.schema(), vec![batch]);
+        }
+        // Some value, such as the current time, is known only when the query runs.
         let rows =
             (0..rows.len()).map(|r| by_column.iter().map(|c| c[r].expr.clone()).collect()).collect::<Vec<Vec<Expr>>>();
         let values = LogicalPlanBuilder::values(rows)?.build()?;
@@ -263,22 +311,39 @@ impl Resolver<'_> {
     }
 
     pub(super) fn table_function(&self, name: &str, arguments: &[spec::Expr]) -> Result<Resolved, SparkError> {
-        let call = spec::Expr::function(name, arguments.to_vec());
-        if let Some((call, _)) = super::generators::generator(&call) {
-            return self.exploded(self.one_row()?, call, false, &[]);
+        if super::generators::is_generator(name) {
+            return self.lateral_view(
+                self.one_row()?,
+                &spec::Expr::function(name, arguments.to_vec()),
+                false,
+                None,
+                &[],
+            );
         }
-        if !name.eq_ignore_ascii_case("range") {
+        if matches!(
+            name,
+            "collations" | "python_worker_logs" | "sql_keywords" | "variant_explode" | "variant_explode_outer"
+        ) {
             return Err(SparkError::unsupported(format!("the table function {name}")));
         }
+        if name != "range" {
+            let message = format!("Could not resolve `{name}` to a table-valued function.");
+            return Err(SparkError::analysis("UNRESOLVABLE_TABLE_VALUED_FUNCTION", "42883", message));
+        }
+        super::operands::check_arity(name, 1, 4, arguments.len())?;
         let schema = DFSchema::empty();
         let scope = self.scope_of(&[], &schema);
         let numbers = arguments
             .iter()
             .map(|a| {
-                scope
-                    .expr(a)?
-                    .as_integer()
-                    .ok_or_else(|| SparkError::wrong_num_args("range", "1 to 4", arguments.len()))
+                let value = scope.foldable(&scope.cast(scope.expr(a)?, &DataType::Int64)?, "argument", name)?;
+                value.as_integer().ok_or_else(|| {
+                    SparkError::analysis(
+                        "UNEXPECTED_INPUT_TYPE",
+                        "42K09",
+                        "The arguments of `range` require the \"BIGINT\" type.",
+                    )
+                })
             })
             .collect::<Result<Vec<_>, _>>()?;
         match numbers.as_slice() {
@@ -286,70 +351,6 @@ impl Resolver<'_> {
             [start, end] => self.range(*start, *end, 1),
             [start, end, step, ..] => self.range(*start, *end, *step),
             [] => Err(SparkError::wrong_num_args("range", "1 to 4", 0)),
-        }
-    }
-
-    pub(super) async fn catalog(&self, operation: &CatalogOperation) -> Result<Resolved, SparkError> {
-        let catalog = self.session.catalog();
-        let flag = |name: &str, value: bool| {
-            let schema = Arc::new(Schema::new(vec![Field::new(name, DataType::Boolean, false)]));
-            let column: ArrayRef = Arc::new(BooleanArray::from(vec![value]));
-            self.rows(Arc::clone(&schema), vec![RecordBatch::try_new(schema, vec![column])?])
-        };
-        match operation {
-            CatalogOperation::CurrentDatabase => self.text_row("current_database", "default"),
-            CatalogOperation::CurrentCatalog => self.text_row("current_catalog", "spark_catalog"),
-            CatalogOperation::DropTempView { view } => flag("value", catalog.drop_view(view)),
-            CatalogOperation::DropGlobalTempView { view } => {
-                let gone = self.session.engine().global_views().write().remove(&view.to_lowercase()).is_some();
-                flag("value", gone)
-            }
-            CatalogOperation::TableExists { table, .. } => {
-                let found = self.read_table(table, &Vec::new(), false, &Names::default()).await.is_ok();
-                flag("value", found)
-            }
-            CatalogOperation::DatabaseExists { database } => flag("value", database.eq_ignore_ascii_case("default")),
-            CatalogOperation::IsCached { .. } => flag("value", false),
-            CatalogOperation::SetCurrentDatabase { .. }
-            | CatalogOperation::SetCurrentCatalog { .. }
-            | CatalogOperation::CacheTable { .. }
-            | CatalogOperation::UncacheTable { .. }
-            | CatalogOperation::ClearCache
-            | CatalogOperation::RefreshTable { .. }
-            | CatalogOperation::RefreshByPath { .. } => self.one_row(),
-            CatalogOperation::ListTables { .. } => {
-                let names = self.session.table_names();
-                let texts = |values: Vec<Option<String>>| Arc::new(StringViewArray::from_iter(values)) as ArrayRef;
-                let field = |name: &str| Field::new(name, DataType::Utf8View, true);
-                let namespace = DataType::List(Arc::new(Field::new("element", DataType::Utf8View, true)));
-                let schema = Arc::new(Schema::new(vec![
-                    field("name"),
-                    field("catalog"),
-                    Field::new("namespace", namespace.clone(), true),
-                    field("description"),
-                    field("tableType"),
-                    Field::new("isTemporary", DataType::Boolean, false),
-                ]));
-                let rows = names.len();
-                let batch = RecordBatch::try_new(
-                    Arc::clone(&schema),
-                    vec![
-                        texts(names.iter().map(|(n, _)| Some(n.clone())).collect()),
-                        texts(vec![None; rows]),
-                        arrow::array::new_null_array(&namespace, rows),
-                        texts(vec![None; rows]),
-                        texts(
-                            names
-                                .iter()
-                                .map(|(_, temp)| Some(if *temp { "TEMPORARY" } else { "MANAGED" }.to_owned()))
-                                .collect(),
-                        ),
-                        Arc::new(BooleanArray::from(names.iter().map(|(_, temp)| *temp).collect::<Vec<_>>())),
-                    ],
-                )?;
-                self.rows(schema, vec![batch])
-            }
-            other => Err(SparkError::unsupported(format!("the catalog operation {other:?}"))),
         }
     }
 }

@@ -1,0 +1,275 @@
+//! Aggregate functions that collect all values of a group in a list, from which `aggregates::finish` makes the result.
+
+use std::sync::Arc;
+
+use andiron_plan::spec::{self, Function, Literal};
+use arrow::array::AsArray;
+use arrow::datatypes::{DataType, Field, Float64Type};
+use datafusion::common::ScalarValue;
+use datafusion::logical_expr::{Expr, lit};
+
+use super::{Aggregation, Built, Input, literal};
+use crate::aggregates::finish;
+use crate::functions::table::{Nulls, Run, element_of, full_list_of, list_of};
+use crate::resolve::names::pretty;
+use crate::resolve::operands::{check_arity, mismatch};
+use crate::resolve::scope::{Typed, is_bytes};
+use crate::{SparkError, keys};
+
+/// The most values that `max_by` and `min_by` return.
+const TOP_MAX: i32 = 100_000;
+
+/// A sort key, whether it descends, and whether nulls come first.
+type Order = (Typed, bool, bool);
+
+impl Aggregation<'_> {
+    pub(super) fn tuple(&self, values: Vec<Typed>) -> Built {
+        let members =
+            values.into_iter().enumerate().map(|(i, value)| (format!("c{i}"), self.scope.declared(value, true)));
+        self.scope.named_struct(members.collect())
+    }
+
+    /// The values that are not null.
+    fn collect(&self, value: Typed) -> Result<Expr, SparkError> {
+        let (name, value) =
+            if self.distinct { ("collect_set", self.scope.key(value)) } else { ("collect_list", value) };
+        let function =
+            self.scope.state.aggregate_functions().get(name).ok_or_else(|| SparkError::unresolved_routine(name))?;
+        Ok(Self { distinct: false, ..self.clone() }.accumulate(Arc::clone(function), vec![value])?.expr)
+    }
+
+    /// The values of the first argument, sorted.
+    fn collect_in_order(&self, order: Vec<Order>) -> Result<Expr, SparkError> {
+        let (mut fields, mut args) = (vec![self.args[0].clone()], vec![lit(self.distinct)]);
+        for (key, descends, nulls_first) in order {
+            fields.push(self.scope.ordered_key(key, &self.sql)?);
+            args.extend([lit(descends), lit(nulls_first)]);
+        }
+        args.insert(0, Self { distinct: false, ..self.clone() }.collect(self.tuple(fields)?)?);
+        let returns = list_of(self.args[0].data_type.clone());
+        Ok(self.scope.run("in_order", finish::in_order, Nulls::Never, returns, args).expr)
+    }
+
+    fn finish(&self, run: Run, returns: DataType, args: Vec<Expr>) -> Typed {
+        self.scope.run(self.name, run, Nulls::Always, returns, args)
+    }
+
+    /// The second argument as a constant list of percentages.
+    fn percentages(&self) -> Result<Expr, SparkError> {
+        let given = match &self.args[1] {
+            list if matches!(list.data_type, DataType::List(_)) => list.clone(),
+            one => self.scope.call_named("array", vec![one.clone()])?,
+        };
+        let given =
+            self.scope.foldable(&self.scope.cast(given, &list_of(DataType::Float64))?, "percentage", &self.sql)?;
+        let values = match &given.expr {
+            Expr::Literal(ScalarValue::List(lists), _) => {
+                lists.iter().flatten().find(|values| values.null_count() == 0)
+            }
+            _ => None,
+        };
+        let values = values.ok_or_else(|| mismatch("UNEXPECTED_NULL", &self.sql, "The percentage must not be null"))?;
+        match values.as_primitive::<Float64Type>().values().iter().find(|value| !(0.0..=1.0).contains(*value)) {
+            Some(wrong) => {
+                let reason = format!("The percentage must be between [0.0, 1.0] (current value = {wrong})");
+                Err(mismatch("VALUE_OUT_OF_RANGE", &self.sql, reason))
+            }
+            None => Ok(given.expr),
+        }
+    }
+
+    /// The list of percentiles, or its only element if one percentage was given.
+    fn as_asked(&self, percentiles: Typed) -> Built {
+        match self.args[1].data_type {
+            DataType::List(_) => Ok(percentiles),
+            _ => self.scope.call_named("get", vec![percentiles, literal(0i32)]),
+        }
+    }
+
+    fn invalid_order(&self, subclass: &str, reason: &str) -> SparkError {
+        let message = format!("Invalid function `{}` with WITHIN GROUP. {reason}", self.name);
+        SparkError::analysis(&format!("INVALID_WITHIN_GROUP_EXPRESSION.{subclass}"), "42K0K", message)
+    }
+
+    /// Makes the only key of WITHIN GROUP the first argument.
+    fn take_order(&mut self) -> Result<(), SparkError> {
+        match self.order.as_slice() {
+            _ if self.distinct => {
+                return Err(self.invalid_order(
+                    "DISTINCT_UNSUPPORTED",
+                    "The function does not support DISTINCT with WITHIN GROUP.",
+                ));
+            }
+            [] => return Err(self.invalid_order("WITHIN_GROUP_MISSING", "WITHIN GROUP is required for the function.")),
+            [(value, _)] => self.args.insert(0, value.clone()),
+            _ => {
+                return Err(
+                    self.invalid_order("WRONG_NUM_ORDERINGS", "The function requires 1 ordering in WITHIN GROUP.")
+                );
+            }
+        }
+        Ok(())
+    }
+
+    fn descends(&self) -> bool {
+        self.order.first().is_some_and(|(_, order)| !order.ascending)
+    }
+}
+
+pub(super) fn list(a: Aggregation<'_>) -> Built {
+    let (name, run): (_, Run) =
+        if a.distinct { ("sorted_values", finish::sorted_values) } else { ("all_values", finish::all_values) };
+    let returns = full_list_of(a.args[0].data_type.clone());
+    Ok(a.scope.run(name, run, Nulls::Never, returns, vec![a.collect(a.args[0].clone())?]))
+}
+
+pub(super) fn set(a: Aggregation<'_>) -> Built {
+    if keys::has_map(&a.args[0].data_type) {
+        return Err(mismatch(
+            "UNSUPPORTED_INPUT_TYPE",
+            &a.sql,
+            format!("The input of `{}` can't be \"MAP\" type data", a.name),
+        ));
+    }
+    list(Aggregation { distinct: true, ..a })
+}
+
+/// The distinct elements of all arrays.
+pub(super) fn union(a: Aggregation<'_>) -> Built {
+    let DataType::List(element) = &a.args[0].data_type else { return Err(a.wrong_type(0, "ARRAY")) };
+    let steps = ["flatten", "array_compact", "array_distinct"];
+    let all = steps.into_iter().try_fold(set(a.clone())?, |value, name| a.scope.call_named(name, vec![value]))?;
+    Ok(a.scope.run(
+        "sorted_values",
+        finish::sorted_values,
+        Nulls::Never,
+        full_list_of(element.data_type().clone()),
+        vec![all.expr],
+    ))
+}
+
+pub(super) fn listagg(mut a: Aggregation<'_>) -> Built {
+    if a.args[0].data_type.is_nested() {
+        return Err(a.wrong_type(0, "STRING\" or \"BINARY"));
+    }
+    if a.distinct && a.filter.is_none() && a.order.iter().any(|(key, _)| key.expr != a.args[0].expr) {
+        return Err(a.invalid_order(
+            "MISMATCH_WITH_DISTINCT_INPUT",
+            "With DISTINCT the ordering must be the function's input.",
+        ));
+    }
+    let returns = if is_bytes(&a.args[0].data_type) { DataType::BinaryView } else { DataType::Utf8View };
+    let delimiter = a.scope.cast(a.args.get(1).cloned().unwrap_or_else(|| Typed::text("")), &returns)?;
+    let delimiter = a.scope.foldable(&delimiter, "delimiter", &a.sql)?;
+    a.args[0] = a.scope.cast(a.args[0].clone(), &returns)?;
+    a.skip_nulls(0);
+    let order = a.order.iter().map(|(key, order)| (key.clone(), !order.ascending, order.nulls_first));
+    Ok(a.finish(finish::joined, returns, vec![a.collect_in_order(order.collect())?, delimiter.expr]))
+}
+
+/// `max_by` and `min_by` with a number of values.
+pub(super) fn top(mut a: Aggregation<'_>) -> Built {
+    let count = a.scope.bounded(&a.args[2], "k", 1..=TOP_MAX, &a.sql)?;
+    a.skip_nulls(1);
+    let sorted = a.collect_in_order(vec![(a.args[1].clone(), a.name == "max_by", a.name != "max_by")])?;
+    Ok(a.finish(finish::first_values, list_of(a.args[0].data_type.clone()), vec![sorted, lit(count)]))
+}
+
+pub(super) fn mode(mut a: Aggregation<'_>) -> Built {
+    let is_sorted = a.args.is_empty() || a.flag(1, "deterministic")?;
+    if a.args.is_empty() || !a.order.is_empty() {
+        check_arity(a.name, 0, 0, a.args.len())?;
+        a.take_order()?;
+    }
+    a.skip_nulls(0);
+    let value = a.args[0].clone();
+    let values = if is_sorted { a.collect_in_order(vec![(value, a.descends(), true)])? } else { a.collect(value)? };
+    Ok(a.finish(finish::mode, a.args[0].data_type.clone(), vec![values]))
+}
+
+pub(super) fn median(mut a: Aggregation<'_>) -> Built {
+    a.args.push(literal(0.5f64));
+    percentile(a)
+}
+
+pub(super) fn percentile_within_group(mut a: Aggregation<'_>) -> Built {
+    a.take_order()?;
+    a.conform(0, Input::Number)?;
+    percentile(a)
+}
+
+pub(super) fn percentile(mut a: Aggregation<'_>) -> Built {
+    a.in_microseconds()?;
+    a.skip_nulls(0);
+    if a.args.len() == 3 {
+        a.skip_nulls(2);
+    }
+    let (value, frequency) = (a.args[0].clone(), a.args.get(2).cloned().unwrap_or_else(|| literal(1i8)));
+    let returns = if value.data_type.is_numeric() { DataType::Float64 } else { value.data_type.clone() };
+    let pairs = a.collect(a.tuple(vec![a.scope.key(a.scope.reinterpret(value, DataType::Float64)), frequency])?)?;
+    if a.name != "percentile_disc" && a.scope.session.conf().version().major >= 4 {
+        // Spark 4.3 interpolates by another formula than 3.5, with other last digits.
+        a.name = "percentile_by_difference";
+    }
+    let results = a.finish(
+        finish::percentiles,
+        full_list_of(DataType::Float64),
+        vec![pairs, a.percentages()?, lit(a.descends())],
+    );
+    a.as_asked(a.scope.reinterpret(results, full_list_of(returns)))
+}
+
+pub(super) fn percentile_approx(a: Aggregation<'_>) -> Built {
+    if let Some(accuracy) = a.args.get(2) {
+        a.scope.bounded(accuracy, "accuracy", 1..=i32::MAX, &a.sql)?;
+    }
+    let returns = full_list_of(a.args[0].data_type.clone());
+    a.as_asked(a.finish(finish::quantiles, returns, vec![a.collect(a.args[0].clone())?, a.percentages()?]))
+}
+
+pub(super) fn histogram(a: Aggregation<'_>) -> Built {
+    let bins = a.scope.bounded(&a.args[1], "nb", 2..=i32::MAX, &a.sql)?;
+    let fields = vec![Field::new("x", a.args[0].data_type.clone(), true), Field::new("y", DataType::Float64, true)];
+    let values = a.collect(a.scope.reinterpret(a.args[0].clone(), DataType::Float64))?;
+    Ok(a.finish(finish::histogram, list_of(DataType::Struct(fields.into())), vec![values, lit(bins)]))
+}
+
+pub(super) fn vectors(a: Aggregation<'_>) -> Built {
+    if element_of(&a.args[0].data_type) != DataType::Float32 {
+        return Err(a.wrong_type(0, "ARRAY<FLOAT>"));
+    }
+    Ok(a.finish(finish::vectors, full_list_of(DataType::Float32), vec![a.collect(a.args[0].clone())?]))
+}
+
+/// The column name of an aggregate or window function that is not named as it was written.
+pub(in crate::resolve) fn call_name(call: &Function) -> Option<String> {
+    if let ("nth_value", [value, offset, flag @ ..]) = (call.name.as_str(), call.arguments.as_slice()) {
+        let nulls = if call.ignore_nulls || flag == [spec::Expr::Literal(Literal::Boolean(true))] {
+            " ignore nulls"
+        } else {
+            ""
+        };
+        return Some(format!("nth_value({}, {}){nulls}", pretty(value), pretty(offset)));
+    }
+    let name = super::find(&call.name)?.names[0];
+    let (order, args): (Vec<_>, Vec<_>) = call.arguments.iter().partition(|a| matches!(a, spec::Expr::SortOrder(_)));
+    let listed = |exprs: &[&spec::Expr]| exprs.iter().map(|e| pretty(e)).collect::<Vec<_>>().join(", ");
+    let (args, order) = match (name, args.as_slice(), order.as_slice()) {
+        ("listagg", [value], _) => (format!("{}, NULL", pretty(value)), listed(&order)),
+        ("listagg", ..) => (listed(&args), listed(&order)),
+        // Spark names the opposite direction for `mode`.
+        ("mode", [value, spec::Expr::Literal(Literal::Boolean(true))], _) => {
+            (String::new(), format!("{} DESC", pretty(value)))
+        }
+        (_, _, [spec::Expr::SortOrder(by)]) => {
+            (listed(&args), pretty(&by.child) + if by.ascending == (name == "mode") { " DESC" } else { "" })
+        }
+        ("mode" | "approx_count_distinct" | "first" | "last", [value, ..], _) => (pretty(value), String::new()),
+        ("count", [spec::Expr::Star { .. }], _) if !call.is_distinct => ("1".to_owned(), String::new()),
+        _ => return None,
+    };
+    let distinct = if call.is_distinct { "DISTINCT " } else { "" };
+    let order = if order.is_empty() { order } else { format!(" WITHIN GROUP (ORDER BY {order})") };
+    let filter = call.filter.as_ref().map_or_else(String::new, |f| format!(" FILTER (WHERE {})", pretty(f)));
+    Some(format!("{}({distinct}{args}){order}{filter}", call.name.to_lowercase()))
+}

@@ -1,0 +1,187 @@
+//! Aggregate functions that need a state of fixed size for each group.
+
+use std::sync::Arc;
+
+use arrow::datatypes::{DataType, TimeUnit};
+use datafusion::common::ScalarValue;
+use datafusion::functions_aggregate::count::count_udaf;
+use datafusion::functions_aggregate::first_last::{first_value_udaf, last_value_udaf};
+use datafusion::functions_aggregate::min_max::{max_udaf, min_udaf};
+use datafusion::functions_aggregate::sum::sum_udaf;
+use datafusion::functions_aggregate::{bit_and_or_xor, grouping::grouping_udaf};
+use datafusion::logical_expr::Expr;
+
+use super::{Aggregation, Built, literal, ratio};
+use crate::SparkError;
+use crate::aggregates::extreme::Extreme;
+use crate::aggregates::numeric::{CoMoments, Fold, Moments, Reduction, Statistic};
+use crate::aggregates::registers::RegisterKind;
+use crate::aggregates::sliding::Sliding;
+use crate::aggregates::{Aggregator, finish};
+use crate::functions::table::Nulls;
+use crate::resolve::scope::Typed;
+
+/// HyperLogLog has at most 2^24 registers, which is a relative standard deviation of 0.03%.
+const REGISTER_BITS_MAX: f64 = 24.0;
+
+impl Aggregation<'_> {
+    pub(super) fn statistic<const N: usize>(&self, fold: impl Fold<N>, finish: fn([f64; N]) -> Option<f64>) -> Built {
+        self.named_statistic(self.name, fold, finish)
+    }
+
+    fn named_statistic<const N: usize>(
+        &self,
+        name: &'static str,
+        fold: impl Fold<N>,
+        finish: fn([f64; N]) -> Option<f64>,
+    ) -> Built {
+        let args = self.args.iter().map(|a| self.scope.cast(a.clone(), &DataType::Float64));
+        self.accumulate(Statistic { name, fold, finish }.function(), args.collect::<Result<_, _>>()?)
+    }
+
+    /// The sum as a decimal that cannot overflow.
+    fn wide_sum(&self) -> Built {
+        let wide = match self.args[0].data_type {
+            DataType::Decimal128(precision @ 29.., scale) => DataType::Decimal256(precision, scale),
+            DataType::Decimal128(precision, scale) => DataType::Decimal128(precision, scale),
+            _ => DataType::Decimal128(20, 0),
+        };
+        self.accumulate(sum_udaf(), vec![self.scope.reinterpret(self.args[0].clone(), wide)])
+    }
+
+    /// Brings an interval of days to the unit of its fractions.
+    pub(super) fn in_microseconds(&mut self) -> Result<(), SparkError> {
+        if let DataType::Duration(_) = self.args[0].data_type {
+            self.args[0] = self.scope.cast(self.args[0].clone(), &DataType::Duration(TimeUnit::Microsecond))?;
+        }
+        Ok(())
+    }
+}
+
+/// Rows in which any argument is null do not count.
+pub(super) fn count(mut a: Aggregation<'_>) -> Built {
+    if a.args.len() > 1 {
+        (0..a.args.len()).for_each(|at| a.skip_nulls(at));
+        a.args = vec![if a.distinct { a.tuple(a.args.clone())? } else { literal(1i64) }];
+    }
+    a.accumulate(count_udaf(), a.args.clone())
+}
+
+pub(super) fn count_if(mut a: Aggregation<'_>) -> Built {
+    a.only_where(a.args[0].expr.clone());
+    count(a)
+}
+
+pub(super) fn approx_count_distinct(mut a: Aggregation<'_>) -> Built {
+    let deviation = match a.args.get(1).map(|value| a.scope.foldable(value, "relativeSD", &a.sql)).transpose()? {
+        Some(Typed { expr: Expr::Literal(ScalarValue::Float64(given), _), .. }) => given.unwrap_or(f64::NAN),
+        _ => 0.05,
+    };
+    let bits = (2.0 * (1.106 / deviation).log2()).ceil();
+    if !(4.0..=REGISTER_BITS_MAX).contains(&bits) {
+        let message = format!(
+            "The relative standard deviation of approx_count_distinct must be between 0.0003 and 0.39, not {deviation}."
+        );
+        return Err(SparkError::illegal_argument(message));
+    }
+    a.skip_nulls(0);
+    a.args = vec![a.scope.call_named("xxhash64", vec![a.scope.key(a.args[0].clone())])?];
+    a.idempotent(RegisterKind::HyperLogLog(bits as u32).function())
+}
+
+pub(super) fn sum(a: Aggregation<'_>) -> Built {
+    let returns = match &a.args[0].data_type {
+        DataType::Float32 | DataType::Float64 => return a.statistic(Reduction::Sum, |[_, sum]| Some(sum)),
+        DataType::Decimal128(29.., scale) => DataType::Decimal128(38, *scale),
+        DataType::Decimal128(..) => return a.wide_sum(),
+        DataType::Int64 if a.name == "try_sum" || a.scope.rules.ansi => DataType::Int64,
+        whole if whole.is_integer() => {
+            return a.accumulate(sum_udaf(), vec![a.scope.cast(a.args[0].clone(), &DataType::Int64)?]);
+        }
+        interval => interval.clone(),
+    };
+    Ok(a.scope.run(a.name, finish::narrowed, Nulls::Always, returns, vec![a.wide_sum()?.expr]))
+}
+
+pub(super) fn average(mut a: Aggregation<'_>) -> Built {
+    a.in_microseconds()?;
+    let returns = match &a.args[0].data_type {
+        DataType::Decimal128(precision, scale) => DataType::Decimal128((precision + 4).min(38), (scale + 4).min(38)),
+        number if number.is_numeric() => return a.statistic(Reduction::Sum, |[n, sum]| ratio(sum, n)),
+        interval => interval.clone(),
+    };
+    let parts = vec![a.wide_sum()?.expr, count(a.clone())?.expr];
+    Ok(a.scope.run(a.name, finish::narrowed, Nulls::Always, returns, parts))
+}
+
+pub(super) fn extreme(mut a: Aggregation<'_>) -> Built {
+    let (is_max, value) = (a.name == "max", a.args[0].clone());
+    a.distinct = false;
+    if value.data_type.is_floating() {
+        let (name, fold) = if is_max { ("max_double", Reduction::Max) } else { ("min_double", Reduction::Min) };
+        return Ok(a.scope.reinterpret(a.named_statistic(name, fold, |[_, value]| Some(value))?, value.data_type));
+    }
+    if value.data_type.is_nested() {
+        a.args.push(value);
+        return extreme_by(a);
+    }
+    a.idempotent(if is_max { max_udaf() } else { min_udaf() })
+}
+
+pub(super) fn extreme_by(mut a: Aggregation<'_>) -> Built {
+    if a.args.len() == 3 {
+        return super::collected::top(a);
+    }
+    let [value, key] = [0, 1].map(|at| ScalarValue::try_new_null(&a.args[at].data_type));
+    let function = Extreme { is_max: a.name.starts_with("max"), value: value?, key: key? }.function();
+    a.args[1] = a.scope.key(a.args[1].clone());
+    a.idempotent(function)
+}
+
+pub(super) fn first_or_last(mut a: Aggregation<'_>) -> Built {
+    a.ignore_nulls |= a.flag(1, "ignoreNulls")?;
+    a.args.truncate(1);
+    let function = if a.name == "first" { first_value_udaf() } else { last_value_udaf() };
+    a.idempotent(function)
+}
+
+pub(super) fn bit_xor(a: Aggregation<'_>) -> Built {
+    let function = bit_and_or_xor::bit_xor_udaf();
+    // DataFusion's accumulator for groups ignores DISTINCT; the wrapper has none.
+    a.accumulate(if a.distinct { Arc::new(Sliding(function).into()) } else { function }, a.args.clone())
+}
+
+pub(super) fn bitmap(mut a: Aggregation<'_>, kind: RegisterKind) -> Built {
+    if kind == RegisterKind::Bitmap {
+        a.args[0] = a.scope.cast(a.args[0].clone(), &DataType::Int64)?;
+    }
+    a.idempotent(kind.function())
+}
+
+/// `regr_r2(y, x)`.
+pub(super) fn determination(a: Aggregation<'_>) -> Built {
+    a.statistic(CoMoments, |[.., xy, yy, xx]| (xx != 0.0).then(|| ratio(xy, (xx * yy).sqrt()).map_or(1.0, |r| r * r)))
+}
+
+/// `regr_slope(y, x)` and `regr_intercept(y, x)`.
+pub(super) fn regression(mut a: Aggregation<'_>) -> Built {
+    a.args.reverse();
+    let xx =
+        a.clone().of_pairs(0).named_statistic("regr_divisor", Moments, |[_, _, m2, ..]| (m2 != 0.0).then_some(m2))?;
+    let mut expr = a.named_statistic("regr_sxy", CoMoments, |[_, _, _, xy, ..]| Some(xy))?.expr / xx.expr;
+    if a.name == "regr_intercept" {
+        let x = a.named_statistic("regr_mean_x", CoMoments, |[_, x, ..]| Some(x))?;
+        expr = a.named_statistic("regr_mean_y", CoMoments, |[_, _, y, ..]| Some(y))?.expr - expr * x.expr;
+    }
+    Ok(Typed { expr, data_type: DataType::Float64 })
+}
+
+/// A placeholder that `resolve::grouping` replaces. A constant argument stands for all keys.
+pub(super) fn grouping(a: Aggregation<'_>) -> Built {
+    if a.scope.aggregates.is_none() || a.window.is_some() {
+        return Err(crate::resolve::grouping::no_grouping_sets());
+    }
+    let bits = a.accumulate(grouping_udaf(), if a.args.is_empty() { vec![literal(1i64)] } else { a.args.clone() })?;
+    let returns = if a.name == "grouping" { DataType::Int8 } else { DataType::Int64 };
+    Ok(a.scope.declared(a.scope.reinterpret(bits, returns), false))
+}

@@ -1,0 +1,114 @@
+//! Filters, and random samples.
+
+use std::sync::Arc;
+
+use andiron_plan::spec::{Expr as E, Literal};
+use arrow::array::Int32Array;
+use arrow::datatypes::{DataType, Float64Type};
+use datafusion::logical_expr::{Filter, LogicalPlan, lit};
+
+use super::coerce::sql_name;
+use super::names::pretty;
+use super::operands::mismatch;
+use super::scope::{Typed, column, fresh};
+use super::{Resolver, generators, subqueries, windows};
+use crate::functions::table::{Call, Nulls, Out, numbers};
+use crate::physical::layout;
+use crate::{Resolved, SparkError, keys};
+
+/// Beyond this mean the probability of no copy is too small for a double.
+const SAMPLE_FRACTION_MAX: f64 = 700.0;
+
+impl Resolver<'_> {
+    pub(super) fn filter(&self, mut input: Resolved, condition: &E) -> Result<Resolved, SparkError> {
+        windows::refuse_windows(condition, "WHERE clause")?;
+        let (scope, sql) = (self.scope(&input), pretty(condition));
+        let value = scope.expr(condition)?;
+        if !matches!(value.data_type, DataType::Boolean | DataType::Null) {
+            let shown = sql_name(&value.data_type);
+            let reason = format!("Filter expression \"{sql}\" of type \"{shown}\" is not a boolean");
+            return Err(mismatch("FILTER_NOT_BOOLEAN", &sql, reason)
+                .with("filter", format!("\"{sql}\""))
+                .with("type", format!("\"{shown}\"")));
+        }
+        let condition = scope.boolean(value, &sql)?;
+        let (plan, condition) = subqueries::in_condition(input.plan, condition)?;
+        input.plan = LogicalPlan::Filter(Filter::try_new(condition, Arc::new(plan))?);
+        Ok(input)
+    }
+
+    /// Sorts each partition, so that the parts of `randomSplit` see the rows in the same order.
+    pub(super) fn in_fixed_order(&self, input: Resolved) -> Resolved {
+        let sortable = input.plan.schema().fields().iter().filter(|field| !keys::has_map(field.data_type()));
+        let order = sortable.map(|field| column(field.name()).sort(true, true)).collect();
+        if input.is_streaming() {
+            input
+        } else {
+            Resolved { plan: layout::sorted_within_partitions(input.plan, order), ..input }
+        }
+    }
+
+    /// The rows whose random number lies between the bounds.
+    pub(super) fn sample(
+        &self,
+        input: Resolved,
+        from: f64,
+        to: f64,
+        seed: Option<i64>,
+    ) -> Result<Resolved, SparkError> {
+        check_fraction(to - from, 1.0)?;
+        let (input, number) = self.with_hidden_column(input, &fresh(), &random(seed))?;
+        let compared = |operator: &str, bound: f64| {
+            E::function(operator, vec![number.clone(), E::Literal(Literal::Double(bound))])
+        };
+        self.filter(input, &E::function("and", vec![compared(">=", from), compared("<", to)]))
+    }
+
+    /// Each row a random number of times, `fraction` on average.
+    pub(super) fn sample_with_replacement(
+        &self,
+        input: Resolved,
+        fraction: f64,
+        seed: Option<i64>,
+    ) -> Result<Resolved, SparkError> {
+        check_fraction(fraction, SAMPLE_FRACTION_MAX)?;
+        let scope = self.scope(&input);
+        let copies = scope.run(
+            "poisson",
+            poisson,
+            Nulls::Never,
+            DataType::Int32,
+            vec![scope.expr(&random(seed))?.expr, lit(fraction)],
+        );
+        let list = scope.call_named("array_repeat", vec![Typed::literal(true.into()), copies])?;
+        Ok(Resolved { plan: generators::unnested(input.plan, list.expr, &fresh())?, ..input })
+    }
+}
+
+fn check_fraction(fraction: f64, most: f64) -> Result<(), SparkError> {
+    const ROUNDING: f64 = 1e-6;
+    if (-ROUNDING..=most + ROUNDING).contains(&fraction) {
+        return Ok(());
+    }
+    Err(SparkError::illegal_argument(format!(
+        "requirement failed: Sampling fraction ({fraction}) must be on interval [0, {most}]"
+    )))
+}
+
+/// The quantile of a Poisson distribution, for a probability and a mean.
+fn poisson(_: &Call<'_>, args: &[arrow::array::ArrayRef]) -> Out {
+    let (uniform, means) = (numbers::<Float64Type>(&args[0])?, numbers::<Float64Type>(&args[1])?);
+    let quantiles = uniform.values().iter().zip(means.values()).map(|(uniform, mean)| {
+        let (mut count, mut probability, mut rest) = (0, (-mean).exp(), *uniform);
+        while rest > probability && probability > 0.0 {
+            (count, rest) = (count + 1, rest - probability);
+            probability *= mean / f64::from(count);
+        }
+        count
+    });
+    Ok(Arc::new(Int32Array::from_iter_values(quantiles)))
+}
+
+pub(super) fn random(seed: Option<i64>) -> E {
+    E::function("rand", seed.map(|seed| E::Literal(Literal::Long(seed))).into_iter().collect())
+}

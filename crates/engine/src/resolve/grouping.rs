@@ -1,0 +1,339 @@
+//! Groups: GROUP BY through Connect and SQL, `count()` over everything, duplicates.
+
+use std::cell::RefCell;
+use std::sync::Arc;
+
+use andiron_plan::spec::{self, GroupKind};
+use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::logical_expr::{Aggregate, Distinct, Expr, Filter, GroupingSet, LogicalPlan, LogicalPlanBuilder, lit};
+
+use super::aggregates::{has_aggregate, is_aggregate};
+use super::hidden::projected;
+use super::names::pretty;
+use super::project::Item;
+use super::scope::{Aggregates, Scope, Typed, column, fresh};
+use super::walk::with_parts;
+use super::{Resolver, subqueries, windows};
+use crate::resolved::OutputColumn;
+use crate::{Resolved, SparkError};
+
+/// A grouping expression, and its column.
+type Key = (Expr, OutputColumn);
+
+impl Resolver<'_> {
+    /// A select list of aggregates over all rows.
+    pub(super) fn aggregate_all(&self, input: Resolved, expressions: &[spec::Expr]) -> Result<Resolved, SparkError> {
+        let aggregate = spec::Aggregate {
+            input: Box::new(spec::RelationNode::OneRow.into()),
+            kind: GroupKind::GroupBy,
+            grouping: Vec::new(),
+            aggregates: expressions.to_vec(),
+            is_select_list: true,
+            having: None,
+        };
+        self.aggregate(input, &aggregate)
+    }
+
+    pub(super) fn aggregate(&self, input: Resolved, aggregate: &spec::Aggregate) -> Result<Resolved, SparkError> {
+        self.with_laterals(input, &aggregate.aggregates, |input, list| {
+            self.with_generators(input, list, |input, list| {
+                self.aggregate_list(input, &spec::Aggregate { aggregates: list.to_vec(), ..aggregate.clone() })
+            })
+        })
+    }
+
+    fn aggregate_list(&self, input: Resolved, aggregate: &spec::Aggregate) -> Result<Resolved, SparkError> {
+        let (input, windowed) =
+            self.windowed(input, [&aggregate.grouping, &aggregate.aggregates], &aggregate.grouping)?;
+        if let Some([grouping, aggregates]) = windowed {
+            return self.aggregate_list(input, &spec::Aggregate { grouping, aggregates, ..aggregate.clone() });
+        }
+        let scope = self.scope(&input);
+        let is_plain =
+            aggregate.grouping.is_empty() || matches!(aggregate.kind, GroupKind::GroupBy | GroupKind::Pivot { .. });
+        let of_expressions = self.grouping_keys(&scope, aggregate, is_plain)?;
+        let mut keys = of_expressions.concat();
+        let mut seen = std::collections::HashSet::new();
+        keys.retain(|(_, own)| seen.insert(own.internal.clone()));
+        let aggregates = RefCell::new(Aggregates::default());
+        let gathering = scope.gathering(&aggregates);
+        let mut items: Vec<Item> = Vec::new();
+        for expression in &aggregate.aggregates {
+            items.extend(self.items(&gathering, expression)?);
+        }
+        let having =
+            aggregate.having.as_ref().map(|having| self.having(&gathering, having, aggregate, &keys)).transpose()?;
+        let calls = aggregates
+            .into_inner()
+            .found
+            .into_iter()
+            .map(|(expr, name, _)| Ok(of_keys(expr, &keys, is_plain)?.alias(name)));
+        let mut calls = calls.collect::<Result<Vec<_>, SparkError>>()?;
+        let rows = fresh();
+        if !is_plain || keys.is_empty() && calls.is_empty() {
+            calls.push(datafusion::functions_aggregate::count::count(lit(1i64)).alias(&rows));
+        }
+        // Grouping expressions become columns first, so that everything afterwards compares columns.
+        let mut exprs: Vec<Expr> = input.columns.iter().map(|c| column(&c.internal)).collect();
+        for (expr, own) in keys.iter().filter(|(expr, own)| *expr != column(&own.internal)) {
+            exprs.push(scope.key(scope.typed(expr.clone())?).expr.alias(&own.internal));
+        }
+        let keyed = projected(subqueries::computed(input.plan.clone(), exprs.iter_mut())?, exprs)?;
+        let keyed = subqueries::computed(keyed, calls.iter_mut())?;
+        let groups = if is_plain { key_columns(&keys) } else { vec![grouping_sets(aggregate, &of_expressions)] };
+        let mut plan = LogicalPlan::Aggregate(Aggregate::try_new(Arc::new(keyed), groups, calls)?);
+        if !is_plain {
+            // In Spark not even the empty grouping set has a row for no input.
+            plan = LogicalPlan::Filter(Filter::try_new(column(&rows).gt(lit(0i64)), Arc::new(plan))?);
+        }
+        if let Some(having) = having {
+            let (groups, condition) =
+                subqueries::in_condition(plan, self.over_groups(having, &keys, &input, "HAVING")?)?;
+            plan = LogicalPlan::Filter(Filter::try_new(condition, Arc::new(groups))?);
+        }
+        let mut output = Vec::new();
+        for (expr, own) in of_expressions.iter().flatten().filter(|_| !aggregate.is_select_list) {
+            output.push(Item::kept(own, scope.typed(expr.clone())?.data_type));
+        }
+        for mut item in items {
+            item.value.expr = self.over_groups(item.value.expr, &keys, &input, &item.name)?;
+            output.push(item);
+        }
+        self.projection(plan, output)
+    }
+
+    /// The keys of each grouping expression. Equal keys share a column.
+    fn grouping_keys(
+        &self,
+        scope: &Scope<'_>,
+        aggregate: &spec::Aggregate,
+        is_plain: bool,
+    ) -> Result<Vec<Vec<Key>>, SparkError> {
+        let mut all: Vec<Vec<Key>> = Vec::new();
+        for expression in &aggregate.grouping {
+            windows::refuse_windows(expression, "GROUP BY clause")?;
+            let items = self.grouping_items(scope, expression, aggregate).map_err(|error| match error.class() {
+                Some("INVALID_WHERE_CONDITION") => {
+                    let class = if let spec::Expr::Literal(_) = expression {
+                        "GROUP_BY_POS_AGGREGATE"
+                    } else {
+                        "GROUP_BY_AGGREGATE"
+                    };
+                    let message =
+                        format!("Aggregate functions are not allowed in GROUP BY, but found {}.", pretty(expression));
+                    SparkError::analysis(class, "42903", message)
+                }
+                _ => error,
+            })?;
+            let keys = items.into_iter().map(|Item { value, name, qualifiers, plan_ids, metadata }| {
+                let internal =
+                    match (all.iter().flatten().find(|(known, _)| *known == value.expr), scope.key(value.clone()).expr)
+                    {
+                        (Some((_, known)), _) => known.internal.clone(),
+                        (None, Expr::Column(own)) if is_plain => own.name,
+                        _ => fresh(),
+                    };
+                (value.expr, OutputColumn { name, internal, qualifiers, plan_ids, metadata })
+            });
+            all.push(keys.collect());
+        }
+        Ok(all)
+    }
+
+    /// The items of a grouping expression: in SQL a number or an alias refers to the select list.
+    fn grouping_items(
+        &self,
+        scope: &Scope<'_>,
+        expression: &spec::Expr,
+        aggregate: &spec::Aggregate,
+    ) -> Result<Vec<Item>, SparkError> {
+        if aggregate.is_select_list {
+            if let spec::Expr::Literal(spec::Literal::Integer(position)) = expression {
+                let at = usize::try_from(*position).ok().and_then(|p| p.checked_sub(1));
+                return match at.and_then(|at| aggregate.aggregates.get(at)) {
+                    Some(element) => self.items(scope, element),
+                    None => Err(SparkError::analysis(
+                        "GROUP_BY_POS_OUT_OF_RANGE",
+                        "42805",
+                        format!(
+                            "GROUP BY position {position} is not in select list (valid range is [1, {}]).",
+                            aggregate.aggregates.len()
+                        ),
+                    )),
+                };
+            }
+            if super::sorting::is_all(expression) && scope.expr(expression).is_err() {
+                let plain = aggregate.aggregates.iter().filter(|e| !has_aggregate(e));
+                return Ok(plain
+                    .map(|e| self.items(scope, e))
+                    .collect::<Result<Vec<_>, _>>()?
+                    .into_iter()
+                    .flatten()
+                    .collect());
+            }
+            if let spec::Expr::Attribute { name, .. } = expression
+                && let [name] = name.as_slice()
+                && scope.attribute(std::slice::from_ref(name), None).is_err()
+            {
+                for element in &aggregate.aggregates {
+                    if let spec::Expr::Alias { names, .. } = element
+                        && names.iter().any(|n| scope.same_name(n, name))
+                    {
+                        return self.items(scope, element);
+                    }
+                }
+            }
+        }
+        self.items(scope, expression)
+    }
+
+    /// A condition over groups, in which aliases of the select list may stand.
+    fn having(
+        &self,
+        scope: &Scope<'_>,
+        having: &spec::Expr,
+        aggregate: &spec::Aggregate,
+        keys: &[Key],
+    ) -> Result<Expr, SparkError> {
+        windows::refuse_windows(having, "HAVING clause")?;
+        let is_key = |name: &[String]| {
+            scope.attribute(name, None).is_ok_and(|(value, _)| keys.iter().any(|(key, _)| *key == value.expr))
+        };
+        let replaced = replace_aliases(having, &aggregate.aggregates, &is_key);
+        let value: Typed = scope.expr(&replaced)?;
+        scope.boolean(value, &pretty(having))
+    }
+
+    /// An expression over the input as one over groups: what is a key becomes its column, anything else of the input is refused.
+    fn over_groups(&self, expr: Expr, keys: &[Key], input: &Resolved, name: &str) -> Result<Expr, SparkError> {
+        let rewritten = expr
+            .transform_down(|e| match keys.iter().find(|(key, _)| *key == e) {
+                Some((_, own)) => Ok(Transformed::new(column(&own.internal), true, TreeNodeRecursion::Jump)),
+                None => Ok(Transformed::no(e)),
+            })?
+            .data;
+        let mut stray = None;
+        rewritten.apply(|e| {
+            if let Expr::Column(c) = e
+                && !keys.iter().any(|(_, own)| own.internal == c.name)
+                && let Some(of) = input.columns.iter().find(|own| own.internal == c.name)
+            {
+                stray = Some(of.name.clone());
+            }
+            Ok(TreeNodeRecursion::Continue)
+        })?;
+        match stray {
+            None => Ok(rewritten),
+            Some(stray) if name == "HAVING" => Err(SparkError::unresolved_column(&stray, &keys.iter().map(|(_, own)| own.name.clone()).collect::<Vec<_>>())),
+            Some(_) if keys.is_empty() => Err(SparkError::analysis("MISSING_GROUP_BY", "42803", "The query does not include a GROUP BY clause. Add GROUP BY or turn it into the window functions using OVER clauses.")),
+            Some(stray) => Err(SparkError::analysis(
+                "MISSING_AGGREGATION",
+                "42803",
+                format!(
+                    "The non-aggregating expression \"{stray}\" is based on columns which are not participating in the GROUP BY clause.\n\
+                     Add the columns or the expression to the GROUP BY, aggregate the expression, or use \"any_value({stray})\" if you do not care which of the values within a group is returned."
+                ),
+            )
+            .with("expression", format!("\"{name}\""))
+            .with("expressionAnyValue", format!("\"any_value({stray})\""))),
+        }
+    }
+
+    /// The first row for each value of the named columns, or of all columns if none is named.
+    pub(super) fn deduplicate(&self, input: Resolved, names: &[String]) -> Result<Resolved, SparkError> {
+        let scope = self.scope(&input);
+        let mut items = scope.kept_items()?;
+        if let Some(missing) = names.iter().find(|name| !items.iter().any(|item| self.same_name(name, &item.name))) {
+            return Err(SparkError::unresolved_column(missing, &scope.suggestions(missing)));
+        }
+        let is_key = |own: &str| names.is_empty() || names.iter().any(|name| self.same_name(name, own));
+        for item in items.iter_mut().filter(|item| is_key(&item.name)) {
+            item.value = scope.key(item.value.clone());
+        }
+        let Resolved { plan, columns } = self.projection(input.plan.clone(), items)?;
+        if names.is_empty() {
+            return Ok(Resolved { plan: LogicalPlan::Distinct(Distinct::All(Arc::new(plan))), columns });
+        }
+        let keys = columns.iter().filter(|c| is_key(&c.name)).map(|c| column(&c.internal)).collect();
+        let everything = columns.iter().map(|c| column(&c.internal)).collect();
+        Ok(Resolved { plan: LogicalPlanBuilder::from(plan).distinct_on(keys, everything, None)?.build()?, columns })
+    }
+}
+
+fn key_columns(keys: &[Key]) -> Vec<Expr> {
+    keys.iter().map(|(_, own)| column(&own.internal)).collect()
+}
+
+fn grouping_sets(aggregate: &spec::Aggregate, keys: &[Vec<Key>]) -> Expr {
+    let of_set = |set: &Vec<spec::Expr>| {
+        let members =
+            aggregate.grouping.iter().zip(keys).filter(|(own, _)| set.iter().any(|e| pretty(e) == pretty(own)));
+        members.flat_map(|(_, keys)| key_columns(keys)).collect()
+    };
+    Expr::GroupingSet(match &aggregate.kind {
+        GroupKind::GroupingSets(sets) => GroupingSet::GroupingSets(sets.iter().map(of_set).collect()),
+        GroupKind::Cube => GroupingSet::Cube(key_columns(&keys.concat())),
+        _ => GroupingSet::Rollup(key_columns(&keys.concat())),
+    })
+}
+
+pub(super) fn no_grouping_sets() -> SparkError {
+    let message = "grouping()/grouping_id() can only be used with GroupingSets/Cube/Rollup.";
+    SparkError::analysis("UNSUPPORTED_GROUPING_EXPRESSION", "42K0E", message)
+}
+
+/// `grouping(..)` asks about keys, without arguments about all of them; any other aggregate stays as it is.
+fn of_keys(expr: Expr, keys: &[Key], is_plain: bool) -> Result<Expr, SparkError> {
+    let Expr::AggregateFunction(mut call) = expr else { return Ok(expr) };
+    if call.func.name() != "grouping" {
+        return Ok(Expr::AggregateFunction(call));
+    }
+    if is_plain {
+        return Err(no_grouping_sets());
+    }
+    call.params.args = if matches!(call.params.args.as_slice(), [] | [Expr::Literal(..)]) {
+        keys.iter().map(|(_, own)| column(&own.internal)).collect()
+    } else {
+        let of_key = |arg: &Expr| keys.iter().find(|(key, _)| key == arg).map(|(_, own)| column(&own.internal));
+        call.params.args.iter().map(of_key).collect::<Option<Vec<_>>>().ok_or_else(|| {
+            SparkError::analysis(
+                "GROUPING_COLUMN_MISMATCH",
+                "42803",
+                "Column of grouping can't be found in grouping columns.",
+            )
+        })?
+    };
+    Ok(Expr::AggregateFunction(call))
+}
+
+/// Puts select-list elements in the place of their aliases, except in the arguments of aggregate functions.
+pub(super) fn replace_aliases(
+    expr: &spec::Expr,
+    list: &[spec::Expr],
+    is_column: &dyn Fn(&[String]) -> bool,
+) -> spec::Expr {
+    use spec::Expr as E;
+    let replace = |part: &E| replace_aliases(part, list, is_column);
+    match expr {
+        E::Function(call) if is_aggregate(&call.name) => return expr.clone(),
+        E::Window(_) => {
+            return with_parts(expr, &|part| {
+                if let E::Function(_) = part { with_parts(part, &replace) } else { replace(part) }
+            });
+        }
+        _ => {}
+    }
+    let E::Attribute { name, .. } = expr else {
+        return with_parts(expr, &replace);
+    };
+    let Some((alias, fields)) = name.split_first().filter(|_| !is_column(name)) else { return expr.clone() };
+    let found = list.iter().find_map(|element| match element {
+        E::Alias { expr, names, .. } if names.iter().any(|n| n.eq_ignore_ascii_case(alias)) => Some((**expr).clone()),
+        _ => None,
+    });
+    let Some(found) = found else { return expr.clone() };
+    fields.iter().fold(found, |child, field| E::ExtractValue {
+        child: Box::new(child),
+        extraction: Box::new(E::Literal(spec::Literal::String(field.clone()))),
+    })
+}

@@ -1,0 +1,136 @@
+//! `fillna`, `dropna` and `replace`. NaN counts as missing, as null does.
+
+use andiron_plan::spec::Literal;
+use arrow::datatypes::DataType;
+use datafusion::logical_expr::{Expr, LogicalPlanBuilder};
+
+use super::Resolver;
+use super::project::Item;
+use super::scope::{Scope, Typed, column};
+use crate::{Resolved, SparkError};
+
+/// The columns or fields of these names.
+fn named(scope: &Scope<'_>, names: &[String]) -> Result<Vec<Expr>, SparkError> {
+    let find = |name: &String| {
+        scope
+            .attribute(std::slice::from_ref(name), None)
+            .or_else(|_| scope.attribute(&andiron_plan::sql::name_parts(name)?, None))
+    };
+    names.iter().map(|name| Ok(find(name)?.0.expr)).collect()
+}
+
+impl Resolver<'_> {
+    pub(super) fn fill_na(
+        &self,
+        input: Resolved,
+        columns: &[String],
+        values: &[Literal],
+    ) -> Result<Resolved, SparkError> {
+        let scope = self.scope(&input);
+        let (chosen, mut items) = (named(&scope, columns)?, Vec::new());
+        for own in &input.columns {
+            let data_type = scope.type_of(own)?;
+            let listed = chosen.iter().position(|c| *c == column(&own.internal));
+            let value = match (columns.is_empty(), listed, values) {
+                (true, _, [value]) | (false, Some(_), [value]) => Some(value),
+                (false, Some(i), several) => several.get(i),
+                _ => None,
+            };
+            let mut item = Item::kept(own, data_type.clone());
+            if let Some(value) = value {
+                let value = Typed::literal(scope.literal(value)?);
+                let same_kind = (value.is_text() && super::scope::is_text(&data_type))
+                    || (value.data_type.is_numeric() && data_type.is_numeric())
+                    || value.data_type == data_type;
+                // With a value for each column, each is cast to its column's type.
+                if same_kind || values.len() > 1 {
+                    let value = scope.cast_by(value, &data_type, false)?;
+                    if data_type.is_floating() {
+                        item.value = scope.call_named("nanvl", vec![item.value, value.clone()])?;
+                    }
+                    let filled = datafusion::functions::core::expr_fn::coalesce(vec![item.value.expr, value.expr]);
+                    item.value = Typed { expr: filled, data_type };
+                }
+            }
+            items.push(item);
+        }
+        self.projection(input.plan.clone(), items)
+    }
+
+    pub(super) fn drop_na(
+        &self,
+        mut input: Resolved,
+        columns: &[String],
+        least: Option<i32>,
+    ) -> Result<Resolved, SparkError> {
+        let scope = self.scope(&input);
+        let chosen: Vec<Expr> = if columns.is_empty() {
+            input.columns.iter().map(|c| column(&c.internal)).collect()
+        } else {
+            named(&scope, columns)?
+        };
+        let all = i32::try_from(chosen.len()).unwrap_or(i32::MAX);
+        let least = least.unwrap_or(all);
+        // NaN counts as missing.
+        let present = chosen
+            .into_iter()
+            .map(|c| {
+                let value = scope.typed(c)?;
+                let given = Expr::IsNotNull(Box::new(value.expr.clone()));
+                if !value.data_type.is_floating() {
+                    return Ok(given);
+                }
+                let is_nan = scope.call_named("isnan", vec![value])?;
+                Ok(given.and(Expr::Not(Box::new(is_nan.expr))))
+            })
+            .collect::<Result<Vec<_>, SparkError>>()?;
+        let condition = if least >= all {
+            present.into_iter().reduce(Expr::and)
+        } else {
+            let count = present
+                .into_iter()
+                .map(|present| Expr::Cast(datafusion::logical_expr::Cast::new(Box::new(present), DataType::Int32)))
+                .reduce(|a, b| a + b);
+            count.map(|count| count.gt_eq(datafusion::logical_expr::lit(least)))
+        };
+        if let Some(condition) = condition {
+            input.plan = LogicalPlanBuilder::from(input.plan).filter(condition)?.build()?;
+        }
+        Ok(input)
+    }
+
+    /// `replace` of the DataFrame: values by others, in the columns whose type they have.
+    pub(super) fn replace_na(
+        &self,
+        input: Resolved,
+        columns: &[String],
+        replacements: &[(Literal, Literal)],
+    ) -> Result<Resolved, SparkError> {
+        let scope = self.scope(&input);
+        let mut items = Vec::new();
+        for own in &input.columns {
+            let data_type = scope.type_of(own)?;
+            let mut item = Item::kept(own, data_type.clone());
+            let chosen = columns.is_empty() || columns.iter().any(|c| self.same_name(c, &own.name));
+            let (mut conditions, mut values) = (Vec::new(), Vec::new());
+            for (old, new) in replacements.iter().filter(|_| chosen) {
+                let (old, new) = (Typed::literal(scope.literal(old)?), Typed::literal(scope.literal(new)?));
+                let fits = old.is_text() && super::scope::is_text(&data_type)
+                    || old.data_type.is_numeric() && data_type.is_numeric()
+                    || old.data_type == DataType::Boolean && data_type == DataType::Boolean;
+                if fits {
+                    let same =
+                        scope.compare(item.value.clone(), datafusion::logical_expr::Operator::Eq, old, "replace")?;
+                    conditions.push(same.expr);
+                    values.push(scope.cast_by(new, &data_type, false)?);
+                }
+            }
+            if !conditions.is_empty() {
+                values.push(item.value.clone());
+                item.value = scope.case(conditions, values, "replace")?;
+            }
+            items.push(item);
+        }
+        self.projection(input.plan.clone(), items)
+    }
+}

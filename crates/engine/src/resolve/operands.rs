@@ -1,0 +1,154 @@
+//! Values as relational operators need them: as constants, as keys, and with Spark's nullability.
+
+use std::sync::Arc;
+
+use andiron_plan::spec;
+use arrow::array::{RecordBatch, RecordBatchOptions};
+use arrow::datatypes::{DataType, Schema};
+use datafusion::common::tree_node::TreeNode;
+use datafusion::common::{DFSchema, ScalarValue};
+use datafusion::logical_expr::expr::Sort;
+use datafusion::logical_expr::{Expr, ExprSchemable, Volatility};
+
+use super::coerce::sql_name;
+use super::names::pretty;
+use super::scope::{Scope, Typed};
+use crate::functions::table::{Nulls, Run};
+use crate::{SparkError, keys};
+
+/// An error of the class DATATYPE_MISMATCH.
+pub(super) fn mismatch(subclass: &str, sql: &str, reason: impl std::fmt::Display) -> SparkError {
+    let message = format!("Cannot resolve \"{sql}\" due to data type mismatch: {reason}.");
+    SparkError::analysis(&format!("DATATYPE_MISMATCH.{subclass}"), "42K09", message)
+        .with("sqlExpr", format!("\"{sql}\""))
+}
+
+/// Refuses a call with too few or too many arguments.
+pub(super) fn check_arity(name: &str, least: usize, most: usize, count: usize) -> Result<(), SparkError> {
+    let expected = match most {
+        _ if (least..=most).contains(&count) => return Ok(()),
+        usize::MAX => format!("> {}", least - 1),
+        _ if least == most => least.to_string(),
+        _ => format!("{:?}", (least..=most).collect::<Vec<_>>()),
+    };
+    Err(SparkError::wrong_num_args(name, &expected, count))
+}
+
+impl Scope<'_> {
+    /// The value of an expression that is the same for every row and at every time.
+    pub(super) fn evaluated(&self, expr: &Expr) -> Result<Option<ScalarValue>, SparkError> {
+        if let Expr::Literal(value, _) = expr {
+            return Ok(Some(value.clone()));
+        }
+        let varies = |part: &Expr| match part {
+            Expr::ScalarFunction(call) => call.func.signature().volatility != Volatility::Immutable,
+            Expr::Column(_) | Expr::OuterReferenceColumn(..) | Expr::WindowFunction(_) => true,
+            other => super::subqueries::subquery_of(other).is_some(),
+        };
+        if expr.exists(|part| Ok(varies(part)))? {
+            return Ok(None);
+        }
+        // Some of DataFusion's functions, such as `coalesce`, exist only until they are simplified.
+        let simplifier = datafusion::optimizer::simplify_expressions::ExprSimplifier::new(Default::default());
+        let expr = match simplifier.simplify(simplifier.coerce(expr.clone(), &DFSchema::empty())?)? {
+            Expr::Literal(value, _) => return Ok(Some(value)),
+            other => self.state.create_physical_expr(other, &DFSchema::empty())?,
+        };
+        let options = RecordBatchOptions::new().with_row_count(Some(1));
+        let row = RecordBatch::try_new_with_options(Arc::new(Schema::empty()), Vec::new(), &options)?;
+        Ok(Some(ScalarValue::try_from_array(&expr.evaluate(&row)?.into_array(1)?, 0)?))
+    }
+
+    /// An argument of the call `sql` that must be a constant, as a literal.
+    pub(super) fn foldable(&self, value: &Typed, name: &str, sql: &str) -> Result<Typed, SparkError> {
+        self.evaluated(&value.expr)?.map(Typed::literal).ok_or_else(|| {
+            let reason =
+                format!("the input `{name}` should be a foldable \"{}\" expression", sql_name(&value.data_type));
+            mismatch("NON_FOLDABLE_INPUT", sql, reason)
+        })
+    }
+
+    /// An argument that must be a constant whole number within a range.
+    pub(super) fn bounded(
+        &self,
+        value: &Typed,
+        name: &str,
+        range: std::ops::RangeInclusive<i32>,
+        sql: &str,
+    ) -> Result<i64, SparkError> {
+        if !value.data_type.is_integer() && value.data_type != DataType::Null {
+            return Err(mismatch("UNEXPECTED_INPUT_TYPE", sql, format!("The `{name}` requires the \"INT\" type")));
+        }
+        match self.foldable(value, name, sql)?.as_integer() {
+            None => Err(mismatch("UNEXPECTED_NULL", sql, format!("The `{name}` must not be null"))),
+            Some(number) if i32::try_from(number).is_ok_and(|number| range.contains(&number)) => Ok(number),
+            Some(number) => {
+                let reason = format!(
+                    "The `{name}` must be between [{}, {}] (current value = {number})",
+                    range.start(),
+                    range.end()
+                );
+                Err(mismatch("VALUE_OUT_OF_RANGE", sql, reason))
+            }
+        }
+    }
+
+    /// A value as the key of a group or a join: see [`keys::normalized`].
+    pub(super) fn key(&self, value: Typed) -> Typed {
+        if !keys::contains(&value.data_type, DataType::is_floating) {
+            return value;
+        }
+        self.run("normalize", |_, args| keys::normalized(&args[0]), Nulls::Given, value.data_type, vec![value.expr])
+    }
+
+    /// A value as a key that is compared for order.
+    pub(super) fn ordered_key(&self, value: Typed, sql: &str) -> Result<Typed, SparkError> {
+        if keys::has_map(&value.data_type) {
+            let reason = format!("The expression does not support ordering on type \"{}\"", sql_name(&value.data_type));
+            return Err(mismatch("INVALID_ORDERING_TYPE", sql, reason));
+        }
+        Ok(self.key(value))
+    }
+
+    pub(super) fn sort_key(&self, value: Typed, order: &spec::SortOrder) -> Result<Sort, SparkError> {
+        let mut key = self.ordered_key(value, &pretty(&order.child))?;
+        if key.data_type.is_nested() {
+            key = self.run(
+                "sortable",
+                |_, args| keys::sortable(&args[0]),
+                Nulls::Given,
+                DataType::Binary,
+                vec![key.expr],
+            );
+        }
+        Ok(key.expr.sort(order.ascending, order.nulls_first))
+    }
+
+    /// See [`keys::reinterpreted`].
+    pub(super) fn reinterpret(&self, value: Typed, to: DataType) -> Typed {
+        if value.data_type == to {
+            return value;
+        }
+        self.run(
+            "reinterpret",
+            |call, args| keys::reinterpreted(&args[0], call.returns),
+            Nulls::Given,
+            to,
+            vec![value.expr],
+        )
+    }
+
+    pub(super) fn may_be_null(&self, value: &Typed) -> bool {
+        value.expr.nullable(self.schema).unwrap_or(true)
+    }
+
+    /// The same value, declared nullable or not.
+    pub(super) fn declared(&self, value: Typed, nullable: bool) -> Typed {
+        if value.expr.nullable(self.schema).ok() == Some(nullable) {
+            return value;
+        }
+        let same: Run = |_, args| Ok(Arc::clone(&args[0]));
+        let (name, nulls) = if nullable { ("nullable", Nulls::Always) } else { ("not_null", Nulls::Never) };
+        self.run(name, same, nulls, value.data_type, vec![value.expr])
+    }
+}

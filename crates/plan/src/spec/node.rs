@@ -1,0 +1,129 @@
+//! What every kind of relation can be asked: its input, its expressions and its name.
+
+use super::{Expr, Relation, RelationNode, Statistic};
+
+impl RelationNode {
+    /// The input of a node that transforms the rows of a single one.
+    #[must_use]
+    pub fn input(&self) -> Option<&Relation> {
+        match self {
+            Self::Project { input, .. }
+            | Self::Filter { input, .. }
+            | Self::Sort { input, .. }
+            | Self::Limit { input, .. }
+            | Self::Offset { input, .. }
+            | Self::Tail { input, .. }
+            | Self::SubqueryAlias { input, .. }
+            | Self::LateralView { input, .. }
+            | Self::Deduplicate { input, .. }
+            | Self::WithColumns { input, .. }
+            | Self::WithColumnsRenamed { input, .. }
+            | Self::Drop { input, .. }
+            | Self::ToDf { input, .. }
+            | Self::ToSchema { input, .. }
+            | Self::Repartition { input, .. }
+            | Self::RepartitionByExpression { input, .. }
+            | Self::ShowString { input, .. }
+            | Self::HtmlString { input, .. }
+            | Self::Sample { input, .. }
+            | Self::Hint { input, .. }
+            | Self::Unpivot { input, .. }
+            | Self::Transpose { input, .. }
+            | Self::WithWatermark { input, .. }
+            | Self::CollectMetrics { input, .. }
+            | Self::Parse { input, .. }
+            | Self::MapPartitions { input, .. }
+            | Self::GroupMap { input, .. }
+            | Self::FillNa { input, .. }
+            | Self::DropNa { input, .. }
+            | Self::ReplaceNa { input, .. }
+            | Self::Statistic { input, .. } => Some(input),
+            Self::Aggregate(aggregate) => Some(&aggregate.input),
+            _ => None,
+        }
+    }
+
+    /// The expressions over the columns of [`Self::input`].
+    #[must_use]
+    pub fn expressions(&self) -> Vec<&Expr> {
+        match self {
+            Self::Project { expressions, .. } | Self::Drop { columns: expressions, .. } => expressions.iter().collect(),
+            Self::Filter { condition: expr, .. } | Self::LateralView { generator: expr, .. } => vec![expr],
+            Self::Sort { order, .. } => order.iter().map(|order| &order.child).collect(),
+            Self::WithColumns { columns, .. } => columns.iter().map(|column| &column.expr).collect(),
+            Self::Aggregate(own) => own.aggregates.iter().chain(&own.grouping).chain(&own.having).collect(),
+            _ => Vec::new(),
+        }
+    }
+
+    /// The relation's name in Spark Connect, for messages.
+    #[must_use]
+    pub fn name(&self) -> &'static str {
+        match self {
+            Self::ReadTable { .. } | Self::ReadSource(_) => "Read",
+            Self::OneRow => "OneRowRelation",
+            Self::Project { .. } => "Project",
+            Self::Filter { .. } => "Filter",
+            Self::Join(_) => "Join",
+            Self::SetOperation { .. } => "SetOperation",
+            Self::Sort { .. } => "Sort",
+            Self::Limit { .. } => "Limit",
+            Self::Offset { .. } => "Offset",
+            Self::Tail { .. } => "Tail",
+            Self::Aggregate(_) => "Aggregate",
+            Self::SubqueryAlias { .. } => "SubqueryAlias",
+            Self::With { .. } | Self::Recursive { .. } => "With",
+            Self::WithRelations { .. } => "WithRelations",
+            Self::LocalRelation(_) => "LocalRelation",
+            Self::CachedLocalRelation { .. } => "CachedLocalRelation",
+            Self::CachedRemoteRelation { .. } => "CachedRemoteRelation",
+            Self::Values { .. } => "Values",
+            Self::Range { .. } => "Range",
+            Self::TableFunction { .. } => "UnresolvedTableValuedFunction",
+            Self::LateralView { .. } => "LateralView",
+            Self::Deduplicate { .. } => "Deduplicate",
+            Self::WithColumns { .. } => "WithColumns",
+            Self::WithColumnsRenamed { .. } => "WithColumnsRenamed",
+            Self::Drop { .. } => "Drop",
+            Self::ToDf { .. } => "ToDF",
+            Self::ToSchema { .. } => "ToSchema",
+            Self::Repartition { .. } => "Repartition",
+            Self::RepartitionByExpression { .. } => "RepartitionByExpression",
+            Self::ShowString { .. } => "ShowString",
+            Self::HtmlString { .. } => "HtmlString",
+            Self::Sample { .. } => "Sample",
+            Self::Hint { .. } => "Hint",
+            Self::Unpivot { .. } => "Unpivot",
+            Self::Transpose { .. } => "Transpose",
+            Self::WithWatermark { .. } => "WithWatermark",
+            Self::CollectMetrics { .. } => "CollectMetrics",
+            Self::Parse { .. } => "Parse",
+            Self::MapPartitions { .. } => "MapPartitions",
+            Self::GroupMap { .. } => "GroupMap",
+            Self::FillNa { .. } => "NAFill",
+            Self::DropNa { .. } => "NADrop",
+            Self::ReplaceNa { .. } => "NAReplace",
+            Self::Statistic { kind, .. } => kind.name(),
+            Self::Catalog(_) => "Catalog",
+            Self::Extension(_) => "Extension",
+            Self::Other { name } => name,
+        }
+    }
+}
+
+impl Statistic {
+    /// The relation's name in Spark Connect.
+    #[must_use]
+    pub fn name(&self) -> &'static str {
+        match self {
+            Self::Summary { .. } => "StatSummary",
+            Self::Describe { .. } => "StatDescribe",
+            Self::Crosstab { .. } => "StatCrosstab",
+            Self::Covariance { .. } => "StatCov",
+            Self::Correlation { .. } => "StatCorr",
+            Self::ApproxQuantile { .. } => "StatApproxQuantile",
+            Self::FreqItems { .. } => "StatFreqItems",
+            Self::SampleBy { .. } => "StatSampleBy",
+        }
+    }
+}

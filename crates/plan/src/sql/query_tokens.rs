@@ -1,0 +1,60 @@
+//! Forms of Spark's queries that sqlparser reads only when they are written differently.
+
+use sqlparser::keywords::Keyword as K;
+use sqlparser::tokenizer::{Token, TokenWithSpan};
+
+fn keyword(token: Option<&TokenWithSpan>) -> K {
+    match token.map(|token| &token.token) {
+        Some(Token::Word(word)) => word.keyword,
+        _ => K::NoKeyword,
+    }
+}
+
+/// `TABLE t` as `SELECT * FROM t`, `VALUES 1, 2` as `VALUES (1), (2)`, DESCRIBE QUERY and the modes of EXPLAIN.
+pub(super) fn rewritten(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
+    if !tokens
+        .iter()
+        .any(|token| matches!(keyword(Some(token)), K::DESCRIBE | K::QUERY | K::EXPLAIN | K::TABLE | K::VALUES))
+    {
+        return tokens;
+    }
+    tokens.retain(|token| !matches!(token.token, Token::Whitespace(_)));
+    let (mut out, mut at) = (Vec::with_capacity(tokens.len()), 0);
+    while let Some(token) = tokens.get(at) {
+        let made = |new: Token| TokenWithSpan { token: new, span: token.span };
+        at += 1;
+        match (keyword(out.last()), keyword(Some(token))) {
+            (K::DESCRIBE | K::DESC, K::QUERY) | (K::EXPLAIN, K::FORMATTED) if at == 2 => {}
+            (K::EXPLAIN, K::EXTENDED) if at == 2 => out.push(made(Token::make_keyword("VERBOSE"))),
+            (_, K::TABLE) if at == 1 => {
+                out.extend([Token::make_keyword("SELECT"), Token::Mul, Token::make_keyword("FROM")].map(made))
+            }
+            (before, K::VALUES) if at == 1 || matches!(before, K::FROM | K::JOIN) => {
+                out.push(token.clone());
+                while let Some(length) = bare_row(&tokens[at..]) {
+                    out.push(made(Token::LParen));
+                    out.extend_from_slice(&tokens[at..at + length]);
+                    out.push(made(Token::RParen));
+                    at += length;
+                    let Some(comma) = tokens.get(at).filter(|next| next.token == Token::Comma) else { break };
+                    out.push(comma.clone());
+                    at += 1;
+                }
+            }
+            _ => out.push(token.clone()),
+        }
+    }
+    out
+}
+
+/// The number of tokens of a literal at the start.
+fn bare_row(tokens: &[TokenWithSpan]) -> Option<usize> {
+    let first = keyword(tokens.first());
+    let prefix = usize::from(tokens.first()?.token == Token::Minus || matches!(first, K::DATE | K::TIMESTAMP));
+    match tokens.get(prefix)?.token {
+        Token::Number(..) | Token::SingleQuotedString(_) | Token::DoubleQuotedString(_) | Token::Placeholder(_) => {
+            Some(prefix + 1)
+        }
+        _ => matches!(first, K::NULL | K::TRUE | K::FALSE).then_some(1),
+    }
+}
