@@ -126,12 +126,28 @@ def test_a_run_uses_the_broker_that_serves_its_folder_on_another_port(begin, ser
     assert values(server.bootstrap) == ["a", "a again"]
 
 
-def test_a_server_is_told_of_the_run_that_has_its_folder(binary, begin, tmp_path):
+@pytest.mark.parametrize("port", [9092, 0])
+def test_a_server_takes_the_folder_over_from_runs_that_go_on(begin, start, tmp_path, port):
+    first, second = begin("a"), begin("b")
+    server = start(tmp_path / "andiron-data", kafka_port=port)
+    assert f"pid={first.pid}" in server.said()
+    assert begin.end(second, "b") == (0, "")
+    assert begin.end(first, "a") == (0, "")
+    assert values(server.bootstrap) == ["a", "a again", "b", "b again"]
+
+
+def test_a_run_keeps_its_broker_when_the_server_cannot_start(begin, start, serve, tmp_path):
     running = begin("a")
-    for options in [], ["--override", "listeners=PLAINTEXT://localhost:0,CONTROLLER://localhost:0"]:
-        refused = subprocess.run([binary, "serve", *options], cwd=tmp_path, capture_output=True, text=True, timeout=30)
-        assert refused.returncode == 1 and f"andiron run, process {running.pid}" in refused.stderr
+    with socket.create_server(("127.0.0.1", 0)) as taken, pytest.raises(RuntimeError, match="in use"):
+        start(tmp_path / "andiron-data", kafka_port=taken.getsockname()[1])
     assert begin.end(running, "a") == (0, "")
+    assert values(serve().bootstrap) == ["a", "a again"]
+
+
+def test_a_second_server_is_told_of_the_one_that_has_its_folder(start, serve, tmp_path):
+    first = serve()
+    with pytest.raises(RuntimeError, match=f"andiron serve, process {first.process.pid}"):
+        start(tmp_path / "andiron-data")
 
 
 def test_ctrl_c_ends_the_script_and_says_nothing_of_its_own(binary, tmp_path):

@@ -8,6 +8,7 @@ mod queries;
 mod run;
 mod serve;
 mod status;
+mod takeover;
 mod tools;
 
 use clap::{Parser, Subcommand};

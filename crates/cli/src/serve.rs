@@ -37,10 +37,12 @@ impl Serve {
             tracing::warn!("{warning}");
         }
         let address = config.settings.get("spark.connect.grpc.binding.address").unwrap_or_default();
+        let takeover = crate::takeover::request(&data.dirs);
         let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().thread_name("andiron-net").build()?;
         runtime.block_on(async {
             let mut stop = Signals::listen()?;
             let running = andiron_server::start(config).map_err(crate::advice::not_started)?;
+            drop(takeover);
             log.hand_to(running.node().loggers());
             tell(&running, &data, &address);
             ready();

@@ -1,7 +1,8 @@
 //! Kafka on localhost:9092 for as long as a script runs: the broker that answers there already, the one that has this folder
 //! open on another port, or one of our own.
 //!
-//! A broker of another `andiron run` ends with that one's script. Then it is started again here, on the same folder.
+//! A broker of another `andiron run` ends with that one's script. Then it is started again here, on the same folder. A broker of our
+//! own is stopped when an `andiron serve` takes the folder over.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
@@ -13,6 +14,8 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
+
+use crate::takeover;
 
 /// Where Kafka is expected, as in every example.
 const PORT: u16 = 9092;
@@ -37,6 +40,25 @@ enum Broker {
     Forwarded(JoinHandle<()>),
 }
 
+impl Broker {
+    /// Waits until another broker must be found, and returns where the data are.
+    async fn end(&self) -> PathBuf {
+        match self {
+            Broker::Own(running) => takeover::requested(&running.node().config().log_dirs).await,
+            Broker::Other => end_of_other_run().await,
+            Broker::Forwarded(_) => std::future::pending().await,
+        }
+    }
+
+    async fn stop(self) {
+        match self {
+            Broker::Own(running) => running.shutdown().await,
+            Broker::Forwarded(task) => task.abort(),
+            Broker::Other => {}
+        }
+    }
+}
+
 impl Kafka {
     /// Returns when Kafka is there. If it cannot be, that is told on standard error: not every script needs it. A broker of our
     /// own tells others of the script's Spark Connect server.
@@ -58,18 +80,16 @@ fn found(broker: Result<Broker, String>) -> Option<Broker> {
 }
 
 async fn keep(mut broker: Option<Broker>, spark_connect: Option<u16>, mut stopped: oneshot::Receiver<()>) {
-    while let Some(Broker::Other) = broker {
+    while let Some(current) = broker {
         let log_dir = tokio::select! {
-            log_dir = end_of_other_run() => log_dir,
-            _ = &mut stopped => return,
+            log_dir = current.end() => Some(log_dir),
+            _ = &mut stopped => None,
         };
-        broker = found(find_or_start(Some(log_dir), spark_connect).await);
-    }
-    let _ = stopped.await;
-    match broker {
-        Some(Broker::Own(running)) => running.shutdown().await,
-        Some(Broker::Forwarded(task)) => task.abort(),
-        Some(Broker::Other) | None => {}
+        current.stop().await;
+        if log_dir.is_none() {
+            return;
+        }
+        broker = found(find_or_start(log_dir, spark_connect).await);
     }
 }
 
@@ -77,19 +97,26 @@ async fn keep(mut broker: Option<Broker>, spark_connect: Option<u16>, mut stoppe
 async fn find_or_start(log_dir: Option<PathBuf>, spark_connect: Option<u16>) -> Result<Broker, String> {
     let mut why = String::new();
     for _ in 0..TRIES_MAX {
+        let config = config(log_dir.as_deref()).map_err(|error| error.to_string())?;
+        while config.log_dirs.iter().any(|dir| takeover::is_requested(dir)) {
+            tokio::time::sleep(RETRY_AFTER).await;
+        }
         match is_kafka(PORT).await {
             Some(true) => return Ok(Broker::Other),
             Some(false) => return Err("a program that is no Kafka broker listens there".to_owned()),
             None => {}
         }
-        let config = config(log_dir.as_deref()).map_err(|error| error.to_string())?;
         match andiron_server::start_for_script(config, spark_connect) {
             Ok(running) => return Ok(Broker::Own(Box::new(running))),
             Err(StartError::Running { reason, instance, .. }) => {
                 why = reason.to_string();
                 // One that listens on this port is about to answer, or to end.
                 if let Some(port) = kafka_port(&instance).filter(|port| *port != PORT) {
-                    return forward(port).await.map_err(|error| error.to_string());
+                    match forward(port).await {
+                        Ok(broker) => return Ok(broker),
+                        // Another run may have been faster.
+                        Err(error) => why = error.to_string(),
+                    }
                 }
             }
             // It may be over in a moment: another process starts or ends.
@@ -145,10 +172,20 @@ async fn is_kafka(port: u16) -> Option<bool> {
     Some(matches!(tokio::time::timeout(ANSWER_MAX, answer).await, Ok(Ok(true))))
 }
 
-/// Waits until the `andiron run` whose broker answers on the port has ended, and returns where its data are. Never
-/// returns if the broker was not started by `andiron run`.
+/// Waits until the `andiron run` that listens on the port has closed it, and returns where the data are. Never returns if a
+/// server listens there: its user decides how long it runs.
 async fn end_of_other_run() -> PathBuf {
-    let Some(log_dir) = log_dir_of_other_run().await else { return std::future::pending().await };
+    let Some((log_dir, instance)) = other_instance().await else { return std::future::pending().await };
+    if instance.starter == Starter::Serve {
+        if instance.addresses.iter().any(|address| address.port == PORT) {
+            return std::future::pending().await;
+        }
+        // Another run forwards the port, and its connections end with it.
+        if let Ok(mut socket) = TcpStream::connect((Ipv4Addr::LOCALHOST, PORT)).await {
+            let _ = socket.read_u8().await;
+        }
+        return log_dir;
+    }
     let (ended, wait) = oneshot::channel();
     let waited = log_dir.clone();
     // A thread of its own: the runtime would wait for one of its threads when the script ends.
@@ -164,12 +201,12 @@ async fn end_of_other_run() -> PathBuf {
 }
 
 /// The broker itself says where its data are.
-async fn log_dir_of_other_run() -> Option<PathBuf> {
+async fn other_instance() -> Option<(PathBuf, Instance)> {
     let config = ClientConfig::from_properties(vec![("bootstrap.servers".to_owned(), format!("localhost:{PORT}"))]);
     let admin = Client::new(config.ok()?).admin();
     let cluster = admin.describe_cluster(false).await.ok()?;
     let (broker, _) = cluster.brokers.first()?;
     let log_dirs = admin.describe_log_dirs(broker.id).await.ok()?;
     let log_dir = PathBuf::from(&log_dirs.first()?.path);
-    Instance::find(&log_dir).filter(|instance| instance.starter == Starter::Run).map(|_| log_dir)
+    Instance::find(&log_dir).map(|instance| (log_dir, instance))
 }
