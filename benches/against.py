@@ -67,7 +67,9 @@ def main() -> None:
     what, new, old = sys.argv[1:]
     measured: Callable[[Andiron, pathlib.Path], Figures] = {"flights": flights, "broker": broker}[what]
     folder = pathlib.Path(tempfile.mkdtemp(prefix="andiron-bench-"))
-    servers = {name: Andiron(binary, folder / name, kafka_port=free_port()).start() for name, binary in (("new", new), ("old", old))}
+    # An older build may have no schema registry.
+    servers = {name: Andiron(binary, folder / name, kafka_port=free_port(), overrides=["schema.registry.listeners="]).start()
+               for name, binary in (("new", new), ("old", old))}
     runs: dict[str, list[Figures]] = {name: [] for name in servers}
     try:
         if what == "flights":

@@ -1,7 +1,8 @@
 """Queries larger than memory: sort, join, aggregation and distinct over 1, 10 and 50 million rows in a control group of 2 GB, while a
-producer and a consumer go on. Every result is checked.
+producer and a consumer go on. Apache Spark runs the same queries over the same files with the same memory. Every result is checked.
 """
 import argparse
+import contextlib
 import os
 import pathlib
 import shutil
@@ -10,57 +11,60 @@ import sys
 import tempfile
 import threading
 import time
+from collections.abc import Iterator
 
 import measure
 from confluent_kafka import Consumer, Producer
 from confluent_kafka.admin import AdminClient, NewTopic
+from peers import ApacheSpark
 from server import Andiron
 
 MILLION = 1_000_000
-HERE = pathlib.Path(__file__).resolve().parent
+# What the JVM needs beside its heap.
+JVM_OVERHEAD = 700 << 20
+
+# Seconds, CPU seconds and peak resident megabytes, by query.
+Figures = dict[str, tuple[float, float, float]]
 
 
-class Group:
-    """A control group of one's own that limits memory; `limited` is false where the system refuses."""
-
-    def __init__(self, limit):
-        self.limited = False
-        first, second = pathlib.Path("/sys/fs/cgroup/memory"), pathlib.Path("/sys/fs/cgroup")
-        root, file = (first, "memory.limit_in_bytes") if first.is_dir() else (second, "memory.max")
-        self.folder = root / f"andiron-bench-{os.getpid()}"
-        try:
-            self.folder.mkdir()
-            (self.folder / file).write_text(str(limit))
-            self.limited = True
-        except OSError as why:
-            print(f"no control group of our own ({why}): andiron.query.memory.bytes alone limits the queries")
-
-    def add(self, pid):
-        if self.limited:
-            (self.folder / "cgroup.procs").write_text(str(pid))
-
-    def remove(self):
-        if self.limited:
-            self.folder.rmdir()
+@contextlib.contextmanager
+def control_group(limit: int) -> Iterator[pathlib.Path | None]:
+    """The process list of a new control group with this memory limit, inside this process's own; None where the system refuses."""
+    own = dict(line.split(":", 2)[1:] for line in pathlib.Path("/proc/self/cgroup").read_text().splitlines())
+    parent, file = (f"memory{own['memory']}", "memory.limit_in_bytes") if "memory" in own else (own[""].lstrip("/"), "memory.max")
+    folder = pathlib.Path("/sys/fs/cgroup", parent, f"andiron-bench-{os.getpid()}")
+    processes = None
+    try:
+        folder.mkdir()
+        (folder / file).write_text(str(limit))
+        processes = folder / "cgroup.procs"
+    except OSError as why:
+        print(f"no control group ({why}): only andiron.query.memory.bytes and the size of Spark's heap limit the queries")
+    try:
+        yield processes
+    finally:
+        with contextlib.suppress(OSError):
+            folder.rmdir()
 
 
 class Traffic:
     """A producer and a consumer of 1,000 records a second; what went wrong, and how long the slowest record took."""
 
-    def __init__(self, bootstrap):
+    def __init__(self, bootstrap: str) -> None:
         admin = AdminClient({"bootstrap.servers": bootstrap})
         admin.create_topics([NewTopic("traffic", 1)])["traffic"].result()
-        self.bootstrap, self.ended, self.errors = bootstrap, threading.Event(), []
+        self.bootstrap, self.ended = bootstrap, threading.Event()
+        self.errors: list[object] = []
         self.sent = self.acknowledged = self.received = 0
         self.slowest = 0.0
         self.threads = [threading.Thread(target=self.produce), threading.Thread(target=self.consume)]
         for thread in self.threads:
             thread.start()
 
-    def produce(self):
+    def produce(self) -> None:
         producer = Producer({"bootstrap.servers": self.bootstrap, "acks": "all", "error_cb": self.errors.append})
 
-        def delivered(error, _):
+        def delivered(error: object, _: object) -> None:
             if error:
                 self.errors.append(error)
             self.acknowledged += error is None
@@ -72,11 +76,11 @@ class Traffic:
             producer.poll(0)
         producer.flush(60)
 
-    def consume(self):
+    def consume(self) -> None:
         consumer = Consumer({"bootstrap.servers": self.bootstrap, "group.id": "traffic", "auto.offset.reset": "earliest",
                              "error_cb": self.errors.append})
         consumer.subscribe(["traffic"])
-        while not self.ended.is_set() or self.received < self.acknowledged:
+        while self.threads[0].is_alive() or self.received < self.acknowledged:
             for message in consumer.consume(1000, timeout=1):
                 if message.error():
                     self.errors.append(message.error())
@@ -85,7 +89,7 @@ class Traffic:
                 self.slowest = max(self.slowest, time.time() - float(message.value()))
         consumer.close()
 
-    def end(self):
+    def end(self) -> None:
         self.ended.set()
         for thread in self.threads:
             thread.join()
@@ -93,7 +97,7 @@ class Traffic:
         assert self.sent == self.acknowledged == self.received, (self.sent, self.acknowledged, self.received)
 
 
-def check_sorted(folder, rows):
+def check_sorted(folder: pathlib.Path, rows: int) -> None:
     import pyarrow.compute as pc
     import pyarrow.parquet as pq
     last, count = "", 0
@@ -105,13 +109,14 @@ def check_sorted(folder, rows):
     assert count == rows, (count, rows)
 
 
-def queries(folder, rows):
+def queries(rows: int) -> list[tuple[str, str, str]]:
     """(name, what runs it in a PySpark program, its result)."""
     keys = rows // 5
     return [
         ("sort to parquet", "t.orderBy('text').select('text').write.mode('overwrite').parquet(folder + '/sorted')", "None"),
-        ("join", "t.join(t.selectExpr('other AS id', 'text AS found'), 'id').agg({'found': 'max', 'id': 'count'}).first()[1]", str(rows)),
-        ("aggregation", f"t.groupBy('k').agg({{'id': 'sum', 'text': 'max'}}).count() - {keys}", "0"),
+        ("join", "t.join(t.selectExpr('other AS id', 'text AS found'), 'id').selectExpr('max(found)', 'count(id)').first()[1]", str(rows)),
+        ("aggregation", "t.groupBy('k').agg({'id': 'sum', 'text': 'max'}).selectExpr('count(`max(text)`)', 'sum(`sum(id)`)').first()[:]",
+         str((keys, rows * (rows - 1) // 2))),
         ("distinct", "t.select('text', 'k').distinct().count()", str(rows)),
     ]
 
@@ -134,53 +139,83 @@ else:
 """
 
 
-def run(remote, program, folder, rows, code):
-    done = subprocess.run([sys.executable, str(program), str(folder), str(rows), code], capture_output=True, text=True,
+def run(remote: str, folder: pathlib.Path, rows: int, code: str) -> list[str]:
+    done = subprocess.run([sys.executable, str(folder / "query.py"), str(folder), str(rows), code], capture_output=True, text=True,
                           env={**os.environ, "SPARK_REMOTE": remote})
     assert done.returncode == 0, done.stderr[-3000:]
     return done.stdout.splitlines()
 
 
-def main():
+def measured(remote: str, pid: int, folder: pathlib.Path, arguments: argparse.Namespace) -> Figures:
+    figures = {}
+    for millions in map(int, arguments.millions.split(",")):
+        rows = millions * MILLION
+        if not (folder / f"source-{rows}").exists():
+            run(remote, folder, rows, "make")
+        for name, code, expected in queries(rows):
+            if arguments.only not in name:
+                continue
+            pathlib.Path(f"/proc/{pid}/clear_refs").write_text("5")
+            before = measure.cpu_seconds(pid)
+            result, seconds = run(remote, folder, rows, code)
+            title = f"{name}, {millions} million"
+            figures[title] = (float(seconds), measure.cpu_seconds(pid) - before, measure.memory_mb(pid, "VmHWM"))
+            assert result == expected, (title, result, expected)
+            if name.startswith("sort"):
+                check_sorted(folder / "sorted", rows)
+            print(title, *(f"{figure:.1f}" for figure in figures[title]), sep="\t", flush=True)
+    return figures
+
+
+def of_andiron(folder: pathlib.Path, arguments: argparse.Namespace) -> Figures:
+    with control_group(arguments.limit) as group:
+        own = [] if group else [f"andiron.query.memory.bytes={arguments.limit // 2}"]
+        andiron = Andiron(arguments.andiron, folder / "andiron", overrides=own).start()
+        if group:
+            group.write_text(str(andiron.process.pid))
+        traffic = Traffic(andiron.bootstrap)
+        try:
+            figures = measured(andiron.remote, andiron.process.pid, folder, arguments)
+            traffic.end()
+        finally:
+            traffic.ended.set()
+            andiron.stop()
+    print(f"{traffic.sent:,} records produced and consumed meanwhile without an error, the slowest in {traffic.slowest:.1f} s")
+    return figures
+
+
+def of_spark(folder: pathlib.Path, arguments: argparse.Namespace) -> Figures:
+    # These options take precedence over the command line's.
+    os.environ["_JAVA_OPTIONS"] = f"-Xmx{(arguments.limit - JVM_OVERHEAD) >> 20}m"
+    with control_group(arguments.limit) as group:
+        spark = ApacheSpark(folder / "spark").start()
+        try:
+            if group:
+                group.write_text(str(spark.process.pid))
+            return measured(spark.remote, spark.process.pid, folder, arguments)
+        finally:
+            spark.stop()
+
+
+def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("andiron", help="the binary")
     parser.add_argument("--millions", default="1,10,50", help="rows of each round (default: 1,10,50)")
     parser.add_argument("--limit", type=int, default=2 << 30, help="memory in bytes (default: 2 GiB)")
     parser.add_argument("--only", default="", help="a part of the queries' names")
+    parser.add_argument("--alone", action="store_true", help="without Apache Spark")
     arguments = parser.parse_args()
     folder = pathlib.Path(tempfile.mkdtemp(prefix="andiron-bench-"))
-    group = Group(arguments.limit)
-    own = [] if group.limited else [f"andiron.query.memory.bytes={arguments.limit // 2}"]
-    andiron = Andiron(arguments.andiron, folder / "andiron", overrides=own).start()
-    group.add(andiron.process.pid)
-    program = folder / "query.py"
-    program.write_text(PROGRAM)
-    traffic, table = Traffic(andiron.bootstrap), []
+    (folder / "query.py").write_text(PROGRAM)
     try:
-        for millions in map(int, arguments.millions.split(",")):
-            rows = millions * MILLION
-            run(andiron.remote, program, folder, rows, "make")
-            for name, code, expected in queries(folder, rows):
-                if arguments.only not in name:
-                    continue
-                pathlib.Path(f"/proc/{andiron.process.pid}/clear_refs").write_text("5")
-                before = measure.cpu_seconds(andiron.process.pid)
-                result, seconds = run(andiron.remote, program, folder, rows, code)
-                assert result == expected, (name, rows, result, expected)
-                if name.startswith("sort"):
-                    check_sorted(folder / "sorted", rows)
-                cpu = measure.cpu_seconds(andiron.process.pid) - before
-                peak = measure.memory_mb(andiron.process.pid, "VmHWM")
-                table.append((f"{name}, {millions} million", f"{float(seconds):.1f}", f"{cpu:.1f}", f"{peak:,.0f}"))
-                print(*table[-1], sep="\t", flush=True)
-        traffic.end()
+        systems = {"Andiron": of_andiron(folder, arguments)}
+        if not arguments.alone:
+            systems["Spark"] = of_spark(folder, arguments)
     finally:
-        traffic.ended.set()
-        andiron.stop()
-        group.remove()
         shutil.rmtree(folder, ignore_errors=True)
-    measure.table(f"queries in {arguments.limit >> 20:,} MiB, the slowest of {traffic.sent:,} records {traffic.slowest:.1f} s",
-                  ["seconds", "CPU seconds", "peak resident, MB"], table)
+    columns = [f"{system}, {unit}" for system in systems for unit in ("s", "CPU s", "peak MB")]
+    rows = [(query, *(f"{figure:,.1f}" for figures in systems.values() for figure in figures[query])) for query in systems["Andiron"]]
+    measure.table(f"queries in {arguments.limit >> 20:,} MiB", columns, rows)
 
 
 if __name__ == "__main__":
