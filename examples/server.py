@@ -19,8 +19,8 @@ def free_port():
 class Andiron:
     """Started by `start()`; `bootstrap` and `remote` say where it listens. Port 0 means any."""
 
-    def __init__(self, binary, folder, kafka_port=0, connect_port=0, overrides=(), options=()):
-        self.options = options
+    def __init__(self, binary, folder, kafka_port=0, connect_port=0, overrides=(), options=(), cwd=None):
+        self.options, self.cwd = options, cwd
         self.binary, self.folder = str(binary), pathlib.Path(folder)
         self.log_dir = self.folder / "log"
         self.overrides = [
@@ -34,7 +34,7 @@ class Andiron:
         self.bootstrap = self.remote = self.registry = None
         command = [self.binary, "serve", *self.options, *(word for o in self.overrides for word in ("--override", o))]
         self.process = subprocess.Popen(
-            command, stdout=subprocess.PIPE, stderr=open(self.folder / "andiron.log", "a"), text=True,
+            command, stdout=subprocess.PIPE, stderr=open(self.folder / "andiron.log", "a"), text=True, cwd=self.cwd,
             env={"PYSPARK_PYTHON": sys.executable, **os.environ})
         wants_remote = "ANDIRON_BROKER_ONLY" not in os.environ
         wants_registry = "schema.registry.listeners=" not in self.overrides

@@ -97,6 +97,21 @@ def start(binary, tmp_path):
 @pytest.fixture(scope="module")
 def andiron(binary, tmp_path_factory):
     """One server for the cases of a file."""
-    server = Andiron(binary, tmp_path_factory.mktemp("andiron")).start()
+    folder = tmp_path_factory.mktemp("andiron")
+    server = Andiron(binary, folder, cwd=folder).start()
     yield server
     server.stop()
+
+
+@pytest.fixture(scope="module")
+def spark(andiron):
+    """A session of PySpark on the server of a file."""
+    from pyspark.sql import SparkSession
+
+    # PySpark 4 takes a main module without a file, as a worker of pytest has, for a run of its own doctests.
+    main = sys.modules["__main__"]
+    main.__file__ = getattr(main, "__file__", __file__)
+    session = SparkSession.builder.remote(andiron.remote).create()
+    session.conf.set("spark.sql.session.timeZone", "UTC")
+    yield session
+    session.stop()

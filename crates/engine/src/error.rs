@@ -409,7 +409,7 @@ impl SparkError {
         Self::analysis("PATH_NOT_FOUND", "42K03", format!("Path does not exist: {path}.")).with("path", path)
     }
 
-    /// A format that nobody registered.
+    /// A format that is not registered.
     pub fn data_source_not_found(name: &str) -> Self {
         Self::new(
             Exception::Analysis,

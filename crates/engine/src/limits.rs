@@ -63,13 +63,13 @@ pub const WORKERS_IDLE_MAX: usize = 8;
 /// How long they are kept.
 pub const WORKERS_IDLE_SECONDS: u64 = 60;
 
-/// Rows of a foreachBatch frame that are kept for its second action; a larger frame is computed anew each time.
+/// Rows of a foreachBatch frame that are kept for its second action; a larger frame is recomputed each time.
 pub const FOREACH_BATCH_KEPT_BYTES_MAX: usize = 96 << 20;
 
 /// Bytes of encoded rows after which a Delta file is closed and the next one begun; a file is built in memory.
 pub const DELTA_FILE_BYTES_TARGET: usize = 128 * 1024 * 1024;
 
-/// Rows of a MERGE's source that are kept in memory; a larger source is read anew for each of its steps.
+/// Rows of a MERGE's source that are kept in memory; a larger source is read again for each of its steps.
 pub const MERGE_SOURCE_KEPT_BYTES_MAX: usize = 128 << 20;
 
 /// Files of different partition values that one writing task keeps open.

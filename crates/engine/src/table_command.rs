@@ -6,7 +6,7 @@ use andiron_plan::spec::{
 };
 use andiron_plan::types::{schema_from_json, simple_string, to_json};
 
-use crate::formats::delta::Changed;
+use crate::formats::delta::TargetTable;
 use crate::formats::{Replaced, SinkWrite, TableWrite};
 use crate::tables::{self, TableEntry};
 use crate::{CommandOutcome, Options, Session, SparkError};
@@ -34,13 +34,13 @@ pub(crate) fn get(session: &Session, name: &[String]) -> Result<TableEntry, Spar
 }
 
 /// A Delta table whose rows are changed; tables of files have none that can be.
-pub(crate) fn changed(session: &Session, name: &[String], alias: Option<&str>) -> Result<Changed, SparkError> {
+pub(crate) fn changed(session: &Session, name: &[String], alias: Option<&str>) -> Result<TargetTable, SparkError> {
     let entry = get(session, name)?;
     if !entry.is_delta() {
         return Err(SparkError::unsupported(format!("changing rows of a {} table", entry.provider)));
     }
     let alias = alias.or(name.last().map(String::as_str)).unwrap_or_default().to_owned();
-    Ok(Changed { path: entry.location, alias })
+    Ok(TargetTable { path: entry.location, alias })
 }
 
 pub(crate) fn read(name: &NameParts) -> Relation {

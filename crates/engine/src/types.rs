@@ -14,6 +14,22 @@ use crate::SparkError;
 /// The zone under which the engine keeps every timestamp.
 pub const UTC: &str = "UTC";
 
+/// The type with nulls allowed at every depth: that of parsed text, and of a table that is created from rows.
+pub fn nullable(data_type: &SparkType) -> SparkType {
+    match data_type {
+        SparkType::Array { element, .. } => SparkType::array(nullable(element), true),
+        SparkType::Map { key, value, .. } => SparkType::map(nullable(key), nullable(value), true),
+        SparkType::Struct(schema) => SparkType::Struct(nullable_schema(schema)),
+        other => other.clone(),
+    }
+}
+
+/// [`nullable`] for all columns.
+pub fn nullable_schema(schema: &StructType) -> StructType {
+    let field = |field: &StructField| StructField { data_type: nullable(&field.data_type), nullable: true, ..field.clone() };
+    StructType::new(schema.fields.iter().map(field))
+}
+
 /// Arrow's type for a Spark type.
 pub fn to_arrow(data_type: &SparkType) -> Result<DataType, SparkError> {
     Ok(match data_type {

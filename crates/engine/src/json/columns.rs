@@ -87,7 +87,7 @@ impl Column {
             }
             SparkType::TimestampNtz => Self::TimestampNtz(TimestampMicrosecondBuilder::with_capacity(rows)),
             SparkType::Array { element, .. } => Self::List(Box::new(ListColumn {
-                field: Arc::new(Field::new("element", types::to_arrow(&nullable(element))?, true)),
+                field: Arc::new(Field::new("element", types::to_arrow(&types::nullable(element))?, true)),
                 child: Self::new(element, rows)?,
                 len: 0,
                 offsets: vec![0],
@@ -105,7 +105,7 @@ impl Column {
                     ));
                 }
                 Self::Map(Box::new(MapColumn {
-                    data_type: types::to_arrow(&nullable(data_type))?,
+                    data_type: types::to_arrow(&types::nullable(data_type))?,
                     keys: StringViewBuilder::with_capacity(rows),
                     values: Self::new(value, rows)?,
                     len: 0,
@@ -250,26 +250,6 @@ impl Column {
             Self::Map(map) => map.finish()?,
             Self::Struct(columns) => Arc::new(columns.finish()?),
         })
-    }
-}
-
-/// The type with everything in it nullable: Spark lets any field of parsed text be null, whatever the schema declares.
-pub(super) fn nullable(data_type: &SparkType) -> SparkType {
-    match data_type {
-        SparkType::Array { element, .. } => SparkType::array(nullable(element), true),
-        SparkType::Map { key, value, .. } => SparkType::map(nullable(key), nullable(value), true),
-        SparkType::Struct(fields) => SparkType::Struct(StructType {
-            fields: fields
-                .fields
-                .iter()
-                .map(|f| andiron_plan::spec::StructField {
-                    data_type: nullable(&f.data_type),
-                    nullable: true,
-                    ..f.clone()
-                })
-                .collect(),
-        }),
-        other => other.clone(),
     }
 }
 
@@ -481,7 +461,7 @@ impl StructColumn {
         let fields = schema
             .fields
             .iter()
-            .map(|f| Ok(Arc::new(Field::new(&f.name, types::to_arrow(&nullable(&f.data_type))?, true))))
+            .map(|f| Ok(Arc::new(Field::new(&f.name, types::to_arrow(&types::nullable(&f.data_type))?, true))))
             .collect::<Result<Fields, SparkError>>()?;
         let mut by_name = HashMap::new();
         for (i, field) in schema.fields.iter().enumerate() {

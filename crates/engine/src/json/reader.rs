@@ -7,7 +7,7 @@ use arrow::array::{Array, ArrayRef, AsArray};
 use arrow::datatypes::DataType;
 use simd_json::{Buffers, Node, Tape};
 
-use super::columns::{Column, Fit, Shared, StructColumn, nullable};
+use super::columns::{Column, Fit, Shared, StructColumn};
 use super::lenient;
 use super::options::{JsonMode, JsonReadOptions, malformed};
 use super::tape::{TapeNode, Token};
@@ -41,7 +41,7 @@ enum Root {
 impl JsonReader {
     /// A reader for a schema. Whatever it declares, every field may be null.
     pub fn new(schema: &SparkType, options: JsonReadOptions) -> Result<Self, SparkError> {
-        let schema = nullable(schema);
+        let schema = crate::types::nullable(schema);
         if !matches!(schema, SparkType::Struct(_) | SparkType::Array { .. } | SparkType::Map { .. }) {
             return Err(SparkError::analysis(
                 "DATATYPE_MISMATCH.INVALID_JSON_SCHEMA",

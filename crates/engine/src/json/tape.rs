@@ -1,4 +1,4 @@
-//! A parsed text as a flat list of nodes: a container says how many nodes it spans, so that what nobody asked for is skipped
+//! A parsed text as a flat list of nodes: a container says how many nodes it spans, so that an unused value is skipped
 //! in one step. Strict and lenient parser yield the same layout.
 
 use simd_json::{Node, StaticNode};

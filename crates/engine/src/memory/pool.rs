@@ -7,7 +7,7 @@ use datafusion::common::{DataFusionError, Result as DataFusionResult};
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryLimit, MemoryPool, MemoryReservation};
 use parking_lot::Mutex;
 
-/// Operators that can spill take what they like while there is plenty. When less than half is left, whoever holds more than an equal
+/// Operators that can spill take what they like while there is plenty. When less than half is left, one that holds more than an equal
 /// share is refused, and spills; the last three eighths are left to what cannot spill, above all to the merges that spilling needs: they
 /// hold the sort keys of all batches once more.
 #[derive(Debug)]

@@ -26,7 +26,7 @@ use datafusion::physical_plan::{
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt};
 
-use super::given::Given;
+use super::stream_input::StreamInput;
 use crate::limits::{JOIN_LEVELS_MAX, JOIN_PART_BATCH_ROWS, JOIN_PARTS};
 
 /// What the table of a hash join takes for each row, in bytes, beside the row.
@@ -191,8 +191,8 @@ impl Work {
     fn in_memory(&self, build: Build, right: Side) -> DataFusionResult<Rows> {
         let (left_schema, right_schema) = (self.join.left.schema(), self.join.right.schema());
         let held = futures::stream::iter(build.batches.into_iter().map(Ok));
-        let left = Given::plan(Box::pin(RecordBatchStreamAdapter::new(left_schema, held)))?;
-        let right = Given::plan(self.open(right, right_schema)?)?;
+        let left = StreamInput::plan(Box::pin(RecordBatchStreamAdapter::new(left_schema, held)))?;
+        let right = StreamInput::plan(self.open(right, right_schema)?)?;
         let join = self.join.builder().reset_state().with_new_children(vec![left, right])?.recompute_properties();
         let rows = join.build()?.execute(0, Arc::clone(&self.unbounded))?;
         // The reservation lasts as long as the rows come.

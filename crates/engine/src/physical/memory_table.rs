@@ -1,4 +1,4 @@
-//! Batches in memory as a table. DataFusion's own deals them out anew by their size, so that rows lose their order.
+//! Batches in memory as a table. DataFusion's own redistributes them by their size, so that rows lose their order.
 
 use std::fmt;
 use std::sync::Arc;

@@ -2,7 +2,7 @@
 //! of our own take the place of DataFusion's after it has planned.
 
 mod concatenate;
-mod given;
+mod stream_input;
 mod held;
 mod join;
 pub(crate) mod layout;

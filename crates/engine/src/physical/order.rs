@@ -1,6 +1,6 @@
 //! The order of rows. Spark reads one task per partition of a topic, keeps a partition's order through every narrow operation and
 //! takes partitions one after another; `union`, `coalesce`, `limit`, `first` and a write after `orderBy` depend on it. DataFusion
-//! treats rows as a set wherever nobody sorts, so two rules around its own put the order back.
+//! treats rows as a set unless the plan sorts them, so two rules around its own put the order back.
 
 use std::sync::Arc;
 

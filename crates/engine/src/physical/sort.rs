@@ -19,7 +19,7 @@ use datafusion::physical_plan::{
 };
 use futures::{StreamExt, TryStreamExt};
 
-use super::given::Given;
+use super::stream_input::StreamInput;
 use crate::limits::{BATCH_ROWS, SORT_BATCH_BYTES, SORT_BATCH_ROWS};
 use crate::memory::sort_batch_bytes;
 
@@ -106,14 +106,14 @@ pub(super) fn sorted(
         };
         let batch_rows = batch_rows(&first, &context)?;
         let rows = futures::stream::iter([Ok(first)]).chain(rows).boxed();
-        let input = Given::plan(larger(rows, none, batch_rows))?;
+        let input = StreamInput::plan(larger(rows, none, batch_rows))?;
         let config = context.session_config().clone().with_batch_size(batch_rows);
         let context = TaskContext::default().with_session_config(config).with_runtime(context.runtime_env());
         let sorted = SortExec::new(order, input).execute(0, Arc::new(context))?;
         Ok::<SendableRecordBatchStream, DataFusionError>(sorted)
     };
     let sorted = futures::stream::once(result).try_flatten();
-    // The texts of a merged batch lie in the buffers of all batches that were merged: whoever holds it would hold them all.
+    // The texts of a merged batch lie in the buffers of all batches that were merged: keeping it would keep them all in memory.
     let compacted = sorted.and_then(|batch| std::future::ready(compact(&batch).map_err(DataFusionError::from)));
     let usual = compacted.map_ok(|batch| {
         let starts = (0..batch.num_rows()).step_by(BATCH_ROWS);

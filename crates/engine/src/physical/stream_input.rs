@@ -12,12 +12,12 @@ use datafusion::physical_plan::streaming::{PartitionStream, StreamingTableExec};
 use parking_lot::Mutex;
 
 /// Rows that are there already, as the input of an operator that reads them once.
-pub(super) struct Given {
+pub(super) struct StreamInput {
     schema: SchemaRef,
     rows: Mutex<Option<SendableRecordBatchStream>>,
 }
 
-impl Given {
+impl StreamInput {
     pub(super) fn plan(rows: SendableRecordBatchStream) -> DataFusionResult<Arc<dyn ExecutionPlan>> {
         let schema = rows.schema();
         let given = Arc::new(Self { schema: Arc::clone(&schema), rows: Mutex::new(Some(rows)) });
@@ -25,13 +25,13 @@ impl Given {
     }
 }
 
-impl fmt::Debug for Given {
+impl fmt::Debug for StreamInput {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Given").field("schema", &self.schema).finish_non_exhaustive()
+        f.debug_struct("StreamInput").field("schema", &self.schema).finish_non_exhaustive()
     }
 }
 
-impl PartitionStream for Given {
+impl PartitionStream for StreamInput {
     fn schema(&self) -> &SchemaRef {
         &self.schema
     }

@@ -1,10 +1,10 @@
 //! The format `delta`: each batch is one commit that carries the query's id and the batch's number, by which a batch that
 //! is written again after a crash is recognised and left out.
 
-use andiron_plan::spec::{SaveMode, WriteStreamStart};
+use andiron_plan::spec::SaveMode;
 use futures::future::BoxFuture;
 
-use super::{Batch, MicroBatchSink};
+use super::{Batch, MicroBatchSink, Target};
 use crate::formats::TableWrite;
 use crate::formats::delta::{self, Assignment, DeltaOutcome, DeltaWrite, Txn};
 use crate::{Options, Session, SparkError};
@@ -18,15 +18,10 @@ pub(super) struct DeltaSink {
 }
 
 impl DeltaSink {
-    pub(super) fn new(
-        session: &Session,
-        path: String,
-        options: Options,
-        start: &WriteStreamStart,
-    ) -> Result<Self, SparkError> {
+    pub(super) fn new(session: &Session, Target { path, options, partition_by }: Target) -> Result<Self, SparkError> {
         let merge_schema = delta::merge_schema(session, &options)?;
-        let user_metadata = options.get("userMetadata").map(str::to_owned);
-        Ok(Self { path, options, partition_by: start.partitioning_columns.clone(), merge_schema, user_metadata })
+        let user_metadata = delta::user_metadata(session, &options);
+        Ok(Self { path, options, partition_by, merge_schema, user_metadata })
     }
 }
 

@@ -1,22 +1,18 @@
-//! The format `parquet`: files, and beside them Spark's log `_spark_metadata` of which files belong to which batch. A
-//! reader that follows the log sees every batch once, whatever a run that died may have left lying about.
+//! The file formats as sinks: files, and beside them Spark's log `_spark_metadata` of which files belong to which batch. A
+//! reader that follows the log sees every batch once, and no file that a crashed run left behind.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
-use andiron_plan::spec::WriteStreamStart;
-use futures::StreamExt;
 use futures::future::BoxFuture;
-use parquet::arrow::ArrowWriter;
-use parquet::basic::Compression;
 use serde::{Deserialize, Serialize};
-use tokio::task::JoinSet;
 
-use super::{Batch, MicroBatchSink};
+use super::{Batch, MicroBatchSink, Target};
+use crate::formats::files::Kind;
 use crate::formats::files::partitions::unescaped;
-use crate::formats::files::write::{parquet_compression, parquet_properties, write_within_memory};
+use crate::formats::files::write::FolderWriter;
 use crate::query::{CheckpointStore, local_path, now_ms};
-use crate::{Exception, Options, SparkError};
+use crate::{Exception, Resolved, Session, SparkError};
 
 /// Spark's `spark.sql.streaming.fileSink.log.compactInterval`: every tenth entry holds all the files before it too.
 const COMPACT_INTERVAL: i64 = 10;
@@ -37,24 +33,19 @@ struct SinkFile {
     action: String,
 }
 
-pub(super) struct ParquetSink {
+pub(super) struct FileSink {
     folder: PathBuf,
-    compression: Compression,
-    /// What the names of the files say of it.
-    ending: &'static str,
+    writer: FolderWriter,
     store: CheckpointStore,
 }
 
-impl ParquetSink {
-    pub(super) async fn new(path: &str, options: Options, start: &WriteStreamStart) -> Result<Self, SparkError> {
-        if !start.partitioning_columns.is_empty() {
-            return Err(SparkError::unsupported("partitionBy of a streaming parquet sink"));
-        }
-        let (compression, ending) = parquet_compression(options.get("compression"))?;
-        let folder = local_path(path)?;
+impl FileSink {
+    pub(super) fn new(kind: Kind, session: &Session, target: &Target, rows: &Resolved) -> Result<Self, SparkError> {
+        let folder = local_path(&target.path)?;
+        let writer = FolderWriter::new(kind, session, folder.clone(), rows, &target.options, &target.partition_by)?;
         std::fs::create_dir_all(&folder)?;
         let store = CheckpointStore::new(folder.join(METADATA_FOLDER));
-        Ok(Self { folder, compression, ending, store })
+        Ok(Self { folder, writer, store })
     }
 
     fn entry(&self, batch: i64) -> PathBuf {
@@ -62,52 +53,17 @@ impl ParquetSink {
         self.store.root().join(if compact { format!("{batch}.compact") } else { batch.to_string() })
     }
 
-    async fn write_files(&self, batch: &Batch<'_>) -> Result<(Vec<SinkFile>, i64), SparkError> {
-        let schema = batch.rows.arrow_schema();
-        let properties = parquet_properties(&schema)?.set_compression(self.compression).build();
-        let mut tasks = JoinSet::new();
-        for (part, mut stream) in batch.session.run_partitioned(batch.rows).await?.into_iter().enumerate() {
-            let name = format!("part-{part:05}-{}-c000{}.parquet", uuid::Uuid::new_v4(), self.ending);
-            let path = self.folder.join(name);
-            let (schema, properties) = (Arc::clone(&schema), properties.clone());
-            tasks.spawn(async move {
-                let mut writer: Option<ArrowWriter<std::fs::File>> = None;
-                let mut rows = 0i64;
-                while let Some(batch) = stream.next().await {
-                    let batch = super::conformed(&batch?, &schema)?;
-                    if batch.num_rows() == 0 {
-                        continue;
-                    }
-                    rows += batch.num_rows() as i64;
-                    let writer = match &mut writer {
-                        Some(writer) => writer,
-                        None => {
-                            let file = std::fs::File::create(&path)?;
-                            writer.insert(
-                                ArrowWriter::try_new(file, Arc::clone(&schema), Some(properties.clone()))
-                                    .map_err(|e| failed(&path, &e))?,
-                            )
-                        }
-                    };
-                    write_within_memory(writer, &batch).map_err(|e| failed(&path, &e))?;
-                }
-                let Some(writer) = writer else { return Ok((None, rows)) };
-                let file = writer.into_inner().map_err(|e| failed(&path, &e))?;
-                // The log's entry must never name a file that power loss could take.
-                file.sync_all()?;
-                let size = file.metadata()?.len();
-                Ok::<_, SparkError>((Some(described(&path, size)), rows))
-            });
-        }
-        let (mut files, mut rows) = (Vec::new(), 0);
-        while let Some(done) = tasks.join_next().await {
-            let (file, count) =
-                done.map_err(|e| SparkError::internal(format!("a task of the parquet sink ended: {e}")))??;
-            files.extend(file);
-            rows += count;
-        }
-        files.sort_by(|a, b| a.path.cmp(&b.path));
-        Ok((files, rows))
+    /// Writes the batch and makes its files durable: the log must never name a file that power loss could take.
+    async fn write_files(&self, batch: &Batch<'_>) -> Result<Vec<SinkFile>, SparkError> {
+        let (files, root) = (self.writer.write(batch.session, batch.rows).await?, self.folder.clone());
+        crate::formats::files::blocking(move || {
+            let changed = files.iter().flat_map(|file| file.ancestors()).filter(|path| path.starts_with(&root));
+            for path in changed.collect::<BTreeSet<_>>() {
+                std::fs::File::open(path)?.sync_all()?;
+            }
+            files.iter().map(|file| Ok(described(file, file.metadata()?.len()))).collect()
+        })
+        .await
     }
 }
 
@@ -141,10 +97,6 @@ fn described(path: &Path, size: u64) -> SinkFile {
         block_size: 33_554_432,
         action: "add".to_owned(),
     }
-}
-
-fn failed(path: &Path, error: &parquet::errors::ParquetError) -> SparkError {
-    SparkError::plain(Exception::Spark, format!("cannot write {}: {error}", path.display()))
 }
 
 fn encode(files: &[SinkFile]) -> String {
@@ -196,7 +148,7 @@ pub fn committed_files(folder: &Path) -> Result<Option<Vec<PathBuf>>, SparkError
     files.iter().filter(|f| f.action == "add").map(place_of).collect::<Result<_, _>>().map(Some)
 }
 
-impl MicroBatchSink for ParquetSink {
+impl MicroBatchSink for FileSink {
     fn description(&self) -> String {
         format!("FileSink[{}]", self.folder.display())
     }
@@ -213,7 +165,7 @@ impl MicroBatchSink for ParquetSink {
                 );
                 return Ok(None);
             }
-            let (mut files, _) = self.write_files(batch).await?;
+            let mut files = self.write_files(batch).await?;
             if (batch.id + 1) % COMPACT_INTERVAL == 0
                 && let Some(mut before) = logged(&self.folder, Some(batch.id - 1))?
             {
@@ -228,5 +180,5 @@ impl MicroBatchSink for ParquetSink {
 }
 
 #[cfg(test)]
-#[path = "parquet_tests.rs"]
+#[path = "files_tests.rs"]
 mod tests;

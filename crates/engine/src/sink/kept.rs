@@ -27,7 +27,7 @@ enum State {
     Unread,
     /// All rows, by partition.
     Kept(MemoryTable),
-    /// More than may be kept: computed anew by every action, as Spark does.
+    /// More than may be kept: recomputed by every action, as Spark does.
     TooLarge,
 }
 

@@ -21,14 +21,14 @@ use crate::{Exception, Resolved, Session, SparkError};
 
 /// The rows of a memory sink. A scan sees the batches that were complete when it began.
 #[derive(Debug)]
-struct Kept {
+struct SinkTable {
     schema: SchemaRef,
     batches: RwLock<Vec<(i64, Vec<RecordBatch>)>>,
     /// The rows count towards what queries may hold, as long as the view is there.
     reservation: MemoryReservation,
 }
 
-impl TableProvider for Kept {
+impl TableProvider for SinkTable {
     fn schema(&self) -> SchemaRef {
         Arc::clone(&self.schema)
     }
@@ -40,7 +40,7 @@ impl TableProvider for Kept {
     table_scan!(planned);
 }
 
-impl Kept {
+impl SinkTable {
     fn planned<'a>(
         &'a self,
         _state: &'a dyn DataFusionSession,
@@ -56,7 +56,7 @@ impl Kept {
 }
 
 pub(super) struct Memory {
-    kept: Arc<Kept>,
+    kept: Arc<SinkTable>,
     bytes: usize,
 }
 
@@ -81,7 +81,7 @@ impl Memory {
         let runtime = session.context().runtime_env();
         let consumer = MemoryConsumer::new(format!("the memory sink {}", start.query_name));
         let reservation = consumer.register(&runtime.memory_pool);
-        let kept = Arc::new(Kept { schema: Arc::new(Schema::new(fields)), batches: RwLock::default(), reservation });
+        let kept = Arc::new(SinkTable { schema: Arc::new(Schema::new(fields)), batches: RwLock::default(), reservation });
         let view = crate::resolve::table(session, Arc::clone(&kept) as Arc<dyn TableProvider>, &names)?;
         session.catalog().create_view(&start.query_name, view, true)?;
         Ok(Self { kept, bytes: 0 })

@@ -3,23 +3,26 @@
 
 use std::sync::Arc;
 
-use andiron_plan::spec::{StreamTarget, WriteStreamStart};
+use andiron_plan::spec::WriteStreamStart;
 use arrow::array::{RecordBatch, RecordBatchOptions};
 use arrow::datatypes::SchemaRef;
 use futures::future::BoxFuture;
 
+use crate::formats::files::Kind;
 use crate::{Options, Resolved, Session, SparkError};
 
 mod console;
 mod delta;
+mod files;
 mod foreach_batch;
 pub mod kafka;
 mod kept;
 mod memory;
 mod noop;
-mod parquet;
+mod target;
 
-pub use parquet::committed_files;
+pub use files::committed_files;
+use target::Target;
 
 /// One batch for a sink.
 pub struct Batch<'a> {
@@ -64,8 +67,8 @@ pub enum SinkKind {
     Memory,
     /// Nowhere.
     Noop,
-    /// Parquet files with a log of what belongs to which batch.
-    Parquet,
+    /// Files with a log of what belongs to which batch.
+    Files(Kind),
 }
 
 impl SinkKind {
@@ -77,14 +80,16 @@ impl SinkKind {
         if start.foreach_writer.is_some() {
             return Err(SparkError::unsupported("writeStream.foreach"));
         }
-        let format = if start.format.is_empty() { session.conf().default_format() } else { start.format.clone() };
-        match format.to_ascii_lowercase().as_str() {
+        let format = target::format(session, start)?;
+        if let Some(kind) = Kind::ALL.into_iter().find(|kind| kind.name() == format) {
+            return Ok(Self::Files(kind));
+        }
+        match format.as_str() {
             "console" => Ok(Self::Console),
             "delta" => Ok(Self::Delta),
             "kafka" => Ok(Self::Kafka),
             "memory" => Ok(Self::Memory),
             "noop" => Ok(Self::Noop),
-            "parquet" => Ok(Self::Parquet),
             _ => {
                 // A format that can be read or written in batches is named as what it lacks; any other as unknown.
                 session.engine().sink(&format)?;
@@ -113,9 +118,9 @@ pub(crate) async fn make(
         SinkKind::Noop => Box::new(noop::Noop),
         SinkKind::Memory => Box::new(memory::Memory::new(session, start, rows)?),
         SinkKind::Kafka => Box::new(kafka::KafkaSink::new(session, options, rows)?),
-        SinkKind::Delta => Box::new(delta::DeltaSink::new(session, path(session, start, &options)?, options, start)?),
-        SinkKind::Parquet => {
-            Box::new(parquet::ParquetSink::new(&path(session, start, &options)?, options, start).await?)
+        SinkKind::Delta => Box::new(delta::DeltaSink::new(session, Target::of(session, start, options, rows).await?)?),
+        SinkKind::Files(kind) => {
+            Box::new(files::FileSink::new(kind, session, &Target::of(session, start, options, rows).await?, rows)?)
         }
         SinkKind::ForeachBatch => Box::new(foreach_batch::ForeachBatch::start(session, start, query_id).await?),
     })
@@ -127,19 +132,4 @@ fn conformed(batch: &RecordBatch, schema: &SchemaRef) -> Result<RecordBatch, Spa
         batch.columns().iter().zip(schema.fields()).map(|(column, field)| crate::types::conform(column, field));
     let options = RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));
     Ok(RecordBatch::try_new_with_options(Arc::clone(schema), columns.collect::<Result<_, _>>()?, &options)?)
-}
-
-/// `start(path)`, a table's place, else the option.
-fn path(session: &Session, start: &WriteStreamStart, options: &Options) -> Result<String, SparkError> {
-    match &start.target {
-        StreamTarget::Path(path) if !path.is_empty() => Ok(path.clone()),
-        StreamTarget::Table(name) => match crate::tables::find(session, name)? {
-            Some(table) => Ok(table.location),
-            None => crate::tables::managed_path(session, name),
-        },
-        StreamTarget::Path(_) | StreamTarget::None => options
-            .get("path")
-            .map(str::to_owned)
-            .ok_or_else(|| SparkError::illegal_argument("'path' is not specified")),
-    }
 }

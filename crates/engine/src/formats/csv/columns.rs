@@ -168,7 +168,7 @@ pub(super) fn truth(text: &str) -> Option<bool> {
 
 /// A double, or one of the texts for what is not finite.
 pub(super) fn real(text: &str, options: &CsvReadOptions) -> Option<f64> {
-    // The texts can be anything, but begin like a number only if somebody wants them to.
+    // The texts can be anything, but by default none begins like a number.
     if text == options.nan_value {
         Some(f64::NAN)
     } else if text == options.negative_inf {

@@ -23,7 +23,7 @@ pub enum Cell<'a> {
 
 /// Where the text of a cell is.
 #[derive(Debug, Clone, Copy)]
-enum Place {
+enum FieldSpan {
     Missing,
     Empty,
     Input(usize, usize),
@@ -68,7 +68,7 @@ pub enum Refused {
 /// Reads records of one text after another.
 pub struct Records<'f> {
     format: &'f CsvFormat,
-    cells: Vec<Place>,
+    cells: Vec<FieldSpan>,
     scratch: Vec<u8>,
     /// Where the value under construction begins in `scratch`.
     value: usize,
@@ -121,10 +121,10 @@ impl<'f> Records<'f> {
     #[inline]
     pub fn cell<'a>(&'a self, text: &'a str, index: usize) -> Option<Cell<'a>> {
         Some(match *self.cells.get(index)? {
-            Place::Missing => Cell::Missing,
-            Place::Empty => Cell::Empty,
-            Place::Input(from, to) => Cell::Text(text.get(from..to).unwrap_or_default()),
-            Place::Scratch(from, to) => Cell::Text(std::str::from_utf8(&self.scratch[from..to]).unwrap_or_default()),
+            FieldSpan::Missing => Cell::Missing,
+            FieldSpan::Empty => Cell::Empty,
+            FieldSpan::Input(from, to) => Cell::Text(text.get(from..to).unwrap_or_default()),
+            FieldSpan::Scratch(from, to) => Cell::Text(std::str::from_utf8(&self.scratch[from..to]).unwrap_or_default()),
         })
     }
 
@@ -152,8 +152,8 @@ impl<'f> Records<'f> {
         let (delimiters, quotes) = (repeated(delimiter), repeated(quote));
         let (words, rest) = bytes.as_chunks::<8>();
         let mut from = 0;
-        let mut cut = |to: usize, cells: &mut Vec<Place>| {
-            cells.push(if from == to { Place::Missing } else { Place::Input(from, to) });
+        let mut cut = |to: usize, cells: &mut Vec<FieldSpan>| {
+            cells.push(if from == to { FieldSpan::Missing } else { FieldSpan::Input(from, to) });
             from = to + 1;
         };
         for (i, word) in words.iter().enumerate() {
@@ -201,7 +201,7 @@ impl<'f> Records<'f> {
             return Err(Refused::TooManyColumns(format.max_columns));
         }
         if let Some(max) = format.max_chars {
-            let long = |p: &Place| matches!(p, Place::Input(a, b) | Place::Scratch(a, b) if b - a > max);
+            let long = |p: &FieldSpan| matches!(p, FieldSpan::Input(a, b) | FieldSpan::Scratch(a, b) if b - a > max);
             if self.cells.iter().any(long) {
                 return Err(Refused::TooLong(max));
             }
@@ -263,7 +263,7 @@ impl<'f> Records<'f> {
         while self.now != NEWLINE {
             self.skip_blanks(bytes)?;
             if self.now == delimiter || self.now == NEWLINE {
-                self.cells.push(Place::Missing);
+                self.cells.push(FieldSpan::Missing);
             } else if self.now == quote {
                 self.quoted_cell(bytes)?;
             } else {
@@ -274,7 +274,7 @@ impl<'f> Records<'f> {
                 self.before = 0;
                 self.advance(bytes)?;
                 if self.now == NEWLINE {
-                    self.cells.push(Place::Missing);
+                    self.cells.push(FieldSpan::Missing);
                 }
             }
         }
@@ -313,7 +313,7 @@ impl<'f> Records<'f> {
             }
         }
         self.at = to;
-        let place = if last == from { Place::Missing } else { self.place(bytes, from, last) };
+        let place = if last == from { FieldSpan::Missing } else { self.place(bytes, from, last) };
         self.cells.push(place);
         self.now = 0;
         self.before = 0;
@@ -340,15 +340,15 @@ impl<'f> Records<'f> {
     }
 
     /// Input as it is, or with the signs of the format put back.
-    fn place(&mut self, bytes: &[u8], from: usize, to: usize) -> Place {
+    fn place(&mut self, bytes: &[u8], from: usize, to: usize) -> FieldSpan {
         if self.format.signs.is_empty() {
-            return Place::Input(from, to);
+            return FieldSpan::Input(from, to);
         }
         let start = self.scratch.len();
         self.scratch.extend_from_slice(&bytes[from..to]);
         self.put_signs_back(start);
         self.value = self.scratch.len();
-        Place::Scratch(start, self.value)
+        FieldSpan::Scratch(start, self.value)
     }
 
     fn put_signs_back(&mut self, from: usize) {
@@ -374,14 +374,14 @@ impl<'f> Records<'f> {
         self.scratch.truncate(end);
         self.put_signs_back(self.value);
         let end = self.scratch.len();
-        self.cells.push(if end == self.value { Place::Empty } else { Place::Scratch(self.value, end) });
+        self.cells.push(if end == self.value { FieldSpan::Empty } else { FieldSpan::Scratch(self.value, end) });
         self.value = end;
     }
 
     /// A cell whose first character, already read, is a quote.
     fn quoted_cell(&mut self, bytes: &[u8]) -> Result<(), EndOfText> {
         if let Some(close) = self.closing_quote(bytes) {
-            let place = if close == self.at { Place::Empty } else { self.place(bytes, self.at, close) };
+            let place = if close == self.at { FieldSpan::Empty } else { self.place(bytes, self.at, close) };
             self.cells.push(place);
             self.at = close + 1;
             self.before = 0;
@@ -394,7 +394,7 @@ impl<'f> Records<'f> {
         let trim = self.quoted_value(bytes)?;
         if self.format.unescaped_quotes == UnescapedQuotes::SkipValue && self.unescaped {
             self.scratch.truncate(self.value);
-            self.cells.push(Place::Missing);
+            self.cells.push(FieldSpan::Missing);
         } else {
             self.push_value(trim);
         }
@@ -531,7 +531,7 @@ impl<'f> Records<'f> {
     fn back_to_delimiter(&mut self) {
         while let Some(found) = find(self.format.delimiter, &self.scratch[self.value..]) {
             let end = self.value + found;
-            self.cells.push(if end == self.value { Place::Missing } else { Place::Scratch(self.value, end) });
+            self.cells.push(if end == self.value { FieldSpan::Missing } else { FieldSpan::Scratch(self.value, end) });
             self.value = end + 1;
         }
     }
@@ -546,7 +546,7 @@ impl<'f> Records<'f> {
         if self.scratch.len() > self.value || closed || (self.before != 0 && self.now != delimiter) {
             self.push_value(self.unescaped && trim_trailing);
         } else if any {
-            self.cells.push(Place::Missing);
+            self.cells.push(FieldSpan::Missing);
         }
     }
 }

@@ -1,4 +1,4 @@
-//! DELETE, UPDATE and MERGE: files with rows that change leave the table, and their rows are written anew as they are now.
+//! DELETE, UPDATE and MERGE: files with rows that change leave the table, and their rows are rewritten with the changes.
 
 use std::sync::Arc;
 
@@ -22,14 +22,14 @@ use crate::{Options, Session, SparkError};
 
 /// A table that is changed, by its path and what expressions call it.
 #[derive(Debug, Clone)]
-pub struct Changed {
+pub struct TargetTable {
     /// Its folder.
     pub path: String,
     /// Its name or alias.
     pub alias: String,
 }
 
-/// A version of the table with what is needed to write its rows anew.
+/// A version of the table with what is needed to rewrite its rows.
 pub(super) struct Version<'a> {
     pub(super) session: &'a Session,
     pub(super) table: DeltaTable,
@@ -48,7 +48,7 @@ pub(super) struct Rewritten {
 }
 
 impl<'a> Version<'a> {
-    async fn open(session: &'a Session, changed: &Changed) -> Result<Self, SparkError> {
+    async fn open(session: &'a Session, changed: &TargetTable) -> Result<Self, SparkError> {
         let options = Options::default();
         let table = open(&changed.path, &options).await?.ok_or_else(|| not_a_table(&changed.path))?;
         let state = TableState::of(&table)?;
@@ -67,7 +67,7 @@ impl<'a> Version<'a> {
             replaced: None,
             assignment: Assignment::Ansi,
             streaming: None,
-            user_metadata: session.conf().get("spark.databricks.delta.commitInfo.userMetadata"),
+            user_metadata: super::user_metadata(session, &options),
             table: TableWrite::default(),
             options,
         };
@@ -143,7 +143,7 @@ fn predicate(condition: Option<&Expr>) -> Vec<(&'static str, String)> {
 }
 
 /// Deletes the rows for which a condition is true, or all.
-pub async fn delete(session: &Session, changed: &Changed, condition: Option<&Expr>) -> Result<(), SparkError> {
+pub async fn delete(session: &Session, changed: &TargetTable, condition: Option<&Expr>) -> Result<(), SparkError> {
     for _ in 0..=DELTA_COMMIT_RETRIES_MAX {
         let version = Version::open(session, changed).await?;
         let mut rewritten = Rewritten::default();
@@ -191,7 +191,7 @@ pub(super) fn assigned_column(schema: &StructType, alias: &str, target: &Expr) -
     }
 }
 
-/// Columns that changed rows bring: generated ones only if they are assigned, or else they are computed anew.
+/// Columns that changed rows bring: generated ones only if they are assigned, or else they are recomputed.
 pub(super) fn given_columns(schema: &StructType, assigned: &[String]) -> Vec<String> {
     let is_given = |name: &String, generated: bool| !generated || assigned.contains(name);
     let columns = schema.fields.iter().map(|field| (&field.name, super::rules::generated(field).is_some()));
@@ -201,7 +201,7 @@ pub(super) fn given_columns(schema: &StructType, assigned: &[String]) -> Vec<Str
 /// Gives columns new values in the rows for which a condition is true, or in all.
 pub async fn update(
     session: &Session,
-    changed: &Changed,
+    changed: &TargetTable,
     assignments: &[(Expr, Expr)],
     condition: Option<&Expr>,
 ) -> Result<(), SparkError> {
@@ -242,7 +242,7 @@ pub async fn update(
     Err(too_many_writers())
 }
 
-pub(super) async fn open_version<'a>(session: &'a Session, changed: &Changed) -> Result<Version<'a>, SparkError> {
+pub(super) async fn open_version<'a>(session: &'a Session, changed: &TargetTable) -> Result<Version<'a>, SparkError> {
     Version::open(session, changed).await
 }
 

@@ -153,7 +153,7 @@ fn start(key: &PartitionText, schema: &SchemaRef, target: &Target) -> Result<Ope
         .set_compression(target.compression.0)
         .set_created_by(concat!("Andiron version ", env!("CARGO_PKG_VERSION")).to_owned())
         .build();
-    // Arrow's own schema in the file would tell readers of our view types, which are nobody's business.
+    // Arrow's own schema in the file would tell readers of our view types, which are internal.
     let options = ArrowWriterOptions::new().with_properties(properties).with_skip_arrow_metadata(true);
     let writer = ArrowWriter::try_new_with_options(Vec::new(), Arc::clone(schema), options).map_err(encoding)?;
     let mut folder = target.folder.to_owned();

@@ -13,7 +13,7 @@ use deltalake::kernel::LogicalFileView;
 use futures::TryStreamExt;
 
 use super::choice::{ACTION, Choice};
-use super::dml::{Changed, Rewritten, Version, assigned_column, commit_merge, given_columns, open_version};
+use super::dml::{TargetTable, Rewritten, Version, assigned_column, commit_merge, given_columns, open_version};
 use super::files::{Written, write_files};
 use super::scan::Scan;
 use super::write::too_many_writers;
@@ -137,7 +137,7 @@ async fn count(session: &Session, rows: Resolved) -> Result<i64, SparkError> {
 }
 
 /// Merges a source into a table.
-pub async fn merge(session: &Session, changed: &Changed, merge: &MergeIntoTable) -> Result<(), SparkError> {
+pub async fn merge(session: &Session, changed: &TargetTable, merge: &MergeIntoTable) -> Result<(), SparkError> {
     if merge.with_schema_evolution {
         return Err(SparkError::unsupported("MERGE WITH SCHEMA EVOLUTION"));
     }

@@ -33,9 +33,9 @@ use deltalake::{DeltaTable, DeltaTableBuilder, DeltaTableError, ensure_table_uri
 use futures::future::BoxFuture;
 
 pub use self::assign::Assignment;
-pub use self::dml::{Changed, delete, update};
+pub use self::dml::{TargetTable, delete, update};
 pub use self::merge::merge;
-pub use self::options::merge_schema;
+pub use self::options::{merge_schema, user_metadata};
 use super::{Replaced, SinkFormat, SinkWrite, SourceFormat, SourceRead, TableWrite};
 use crate::resolved::BatchStream;
 use crate::{Exception, Options, Resolved, Session, SparkError};

@@ -153,6 +153,12 @@ pub fn merge_schema(session: &Session, options: &Options) -> Result<bool, SparkE
     Ok(options.bool("mergeSchema")?.unwrap_or(of_session))
 }
 
+/// The user's text for the commit: the option, else the session's setting.
+pub fn user_metadata(session: &Session, options: &Options) -> Option<String> {
+    let of_session = || session.conf().get("spark.databricks.delta.commitInfo.userMetadata");
+    options.get("userMetadata").map(str::to_owned).or_else(of_session)
+}
+
 /// The write that the options and the session ask for.
 pub(super) fn write(session: &Session, path: &str, request: &SinkWrite) -> Result<DeltaWrite, SparkError> {
     let options = &request.options;
@@ -170,7 +176,6 @@ pub(super) fn write(session: &Session, path: &str, request: &SinkWrite) -> Resul
              'partitionOverwriteMode'='dynamic' cannot both be set in the DataFrameWriter options.",
         ));
     }
-    let user_metadata = options.get("userMetadata").map(str::to_owned);
     Ok(DeltaWrite {
         path: path.to_owned(),
         mode: request.mode,
@@ -182,7 +187,7 @@ pub(super) fn write(session: &Session, path: &str, request: &SinkWrite) -> Resul
         replaced,
         assignment: if request.table.by_name { Assignment::Ansi } else { Assignment::Lossless },
         streaming: None,
-        user_metadata: user_metadata.or_else(|| session.conf().get("spark.databricks.delta.commitInfo.userMetadata")),
+        user_metadata: user_metadata(session, options),
         table: request.table.clone(),
         options: options.clone(),
     })

@@ -49,7 +49,7 @@ pub(super) fn is_utc(path: &str) -> bool {
     path.rsplit('/').next().is_some_and(|name| name.contains("-c000."))
 }
 
-/// The partition of a file in a form in which equal values are equal texts, whoever wrote them.
+/// The partition of a file in a form in which equal values are equal texts, for every writer.
 pub(super) fn partition_key(
     path: &str,
     values: &HashMap<String, Option<String>>,

@@ -63,7 +63,7 @@ impl WritePlan {
 
     /// The table's columns for batches: any may be null, since the rules say which may not.
     pub(super) fn arrow_schema(&self) -> Result<SchemaRef, SparkError> {
-        types::arrow_schema(&schema::nullable(&self.schema))
+        types::arrow_schema(&types::nullable_schema(&self.schema))
     }
 
     /// Where rows of the table are written, under the rules given.
@@ -133,7 +133,7 @@ fn schema_text(schema: &StructType) -> Value {
 
 /// A table that does not exist yet.
 fn made(session: &Session, incoming: &StructType, write: &DeltaWrite) -> Result<WritePlan, SparkError> {
-    let mut schema = if write.table.declared.is_some() { incoming.clone() } else { schema::nullable(incoming) };
+    let mut schema = if write.table.declared.is_some() { incoming.clone() } else { types::nullable_schema(incoming) };
     if schema.fields.is_empty() {
         return Err(SparkError::analysis(
             "DELTA_EMPTY_DATA",
@@ -184,7 +184,7 @@ fn changed(before: TableState, incoming: &StructType, write: &DeltaWrite) -> Res
             ));
         }
         partition_by = schema::partition_columns(incoming, &write.partition_by)?;
-        if write.table.declared.is_some() { incoming.clone() } else { schema::nullable(incoming) }
+        if write.table.declared.is_some() { incoming.clone() } else { types::nullable_schema(incoming) }
     } else {
         let merged = schema::merged(&own, incoming, write.assignment)?;
         if merged != own && !write.merge_schema {

@@ -1,5 +1,5 @@
 //! Rows that leave a table: whole files are taken out of the log, and of files that only some rows leave the others are
-//! written anew.
+//! rewritten.
 
 use std::collections::{HashMap, HashSet};
 

@@ -1,5 +1,5 @@
 //! What a table asks of its rows: NOT NULL, lengths of text, CHECK constraints, generated columns, defaults. The log only
-//! keeps these rules; whoever writes enforces them.
+//! keeps these rules; the writer enforces them.
 
 use std::sync::Arc;
 
@@ -295,7 +295,7 @@ fn forbidden_null(
         return Some(String::new());
     }
     let own = NullBuffer::union(present, array.nulls());
-    // The values that lists refer to: what lies between them is nobody's.
+    // The values that lists refer to: those between them belong to no row.
     let referred = |offsets: &[i32], length: usize| {
         let mut used = vec![false; length];
         for (row, range) in offsets.windows(2).enumerate() {

@@ -36,27 +36,6 @@ fn rebuilt(data_type: &SparkType, change: &dyn Fn(SparkType) -> SparkType) -> Sp
     })
 }
 
-/// The type with null allowed at every place that can have it.
-fn nullable_type(data_type: &SparkType) -> SparkType {
-    rebuilt(data_type, &|part| match part {
-        SparkType::Struct(mut fields) => {
-            fields.fields.iter_mut().for_each(|field| field.nullable = true);
-            SparkType::Struct(fields)
-        }
-        SparkType::Array { element, .. } => SparkType::Array { element, contains_null: true },
-        SparkType::Map { key, value, .. } => SparkType::Map { key, value, value_contains_null: true },
-        other => other,
-    })
-}
-
-/// The schema with null allowed everywhere: what a table gets that is made from rows.
-pub(super) fn nullable(schema: &StructType) -> StructType {
-    match nullable_type(&SparkType::Struct(schema.clone())) {
-        SparkType::Struct(schema) => schema,
-        _ => schema.clone(),
-    }
-}
-
 /// The type without lengths of text.
 fn plain(data_type: &SparkType) -> SparkType {
     rebuilt(data_type, &|part| match part {
@@ -137,7 +116,7 @@ pub(super) fn merged(
     let mut out = own.clone();
     for new in &incoming.fields {
         let Some(known) = out.fields.iter_mut().find(|known| same_name(&known.name, &new.name)) else {
-            out.fields.push(StructField { nullable: true, data_type: nullable_type(&new.data_type), ..new.clone() });
+            out.fields.push(StructField { nullable: true, data_type: crate::types::nullable(&new.data_type), ..new.clone() });
             continue;
         };
         known.data_type = merged_type(&known.data_type, &new.data_type, assignment)

@@ -5,6 +5,7 @@ pub mod bytes;
 pub mod charset;
 pub mod input;
 mod json;
+mod legacy_calendar;
 pub mod options;
 mod parquet;
 pub mod partitions;
@@ -221,11 +222,11 @@ fn with_values(files: Vec<FoundFile>, partitions: &StructType, zone: Zone) -> Re
     files.into_iter().map(|file| Ok(TableFile { values: partitions::values(&file, partitions, zone)?, file })).collect()
 }
 
-/// Runs what reads files, away from the threads that serve connections.
-async fn blocking<T: Send + 'static>(
+/// Runs file I/O away from the threads that serve connections.
+pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, SparkError> + Send + 'static,
 ) -> Result<T, SparkError> {
-    tokio::task::spawn_blocking(work).await.map_err(|e| SparkError::internal(format!("a reading task ended: {e}")))?
+    tokio::task::spawn_blocking(work).await.map_err(|e| SparkError::internal(format!("a task for file I/O ended: {e}")))?
 }
 
 impl Files {

@@ -122,7 +122,8 @@ impl ParquetTable {
         limit: Option<usize>,
     ) -> Planned<'a> {
         Box::pin(async move {
-            let mut files = Vec::with_capacity(self.files.len());
+            let schema = projection.map_or(Ok(self.schema()), |columns| self.schema.project(columns).map(Arc::new))?;
+            let (mut files, mut paths) = (Vec::with_capacity(self.files.len()), Vec::new());
             for file in &self.files {
                 if !may_pass(state, filters, &self.partitions, &file.values)? {
                     continue;
@@ -130,12 +131,14 @@ impl ParquetTable {
                 let mut part = PartitionedFile::new_from_meta(object(&file.file)?);
                 part.partition_values.clone_from(&file.values);
                 files.push(part);
+                paths.push(file.file.path.clone());
+            }
+            if schema.flattened_fields().iter().any(|field| field.data_type().is_temporal()) {
+                let columns: Vec<String> = schema.fields().iter().map(|field| field.name().clone()).collect();
+                super::blocking(move || paths.iter().try_for_each(|path| super::legacy_calendar::check(path, &columns))).await?;
             }
             let groups = in_order(files, state.config().target_partitions());
             if groups.is_empty() {
-                let schema = self.schema();
-                let schema =
-                    projection.map_or(Ok(Arc::clone(&schema)), |columns| schema.project(columns).map(Arc::new))?;
                 return Ok(Arc::new(EmptyExec::new(schema)) as Arc<dyn ExecutionPlan>);
             }
             let format = format(state);
@@ -146,7 +149,6 @@ impl ParquetTable {
                 .with_limit(limit.filter(|_| filters.is_empty()))
                 .build();
             let plan = format.create_physical_plan(state, scan).await?;
-            let schema = projection.map_or(Ok(self.schema()), |columns| self.schema.project(columns).map(Arc::new))?;
             if plan.schema().fields().iter().zip(schema.fields()).all(|(stored, own)| stored.name() == own.name()) {
                 return Ok(plan);
             }

@@ -52,7 +52,7 @@ impl Piece {
 
 /// Reads rows of a format.
 pub trait RowReader: Send + Sync + fmt::Debug {
-    /// Reads a piece into batches of some of the file's columns, until `give` says that nobody wants more.
+    /// Reads a piece into batches of some of the file's columns, until `give` reports that the receiver is gone.
     fn read(
         &self,
         piece: &Piece,

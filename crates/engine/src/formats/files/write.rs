@@ -322,28 +322,78 @@ impl OpenFile {
     }
 }
 
-/// What one task needs to know.
+/// Writes rows of one schema into a folder, for batch writes and for the streaming sink.
 #[derive(Clone)]
-struct Target {
+pub struct FolderWriter {
     folder: PathBuf,
     encoding: Encoding,
     ending: String,
-    /// The columns that part the rows.
+    /// The partition columns.
     partitions: Vec<usize>,
     schema: SchemaRef,
     zone: Zone,
+}
+
+/// A hidden folder for the files of one write until all are complete. It is removed when the write ends, fails or is cancelled.
+struct Staging {
+    folder: PathBuf,
     job: uuid::Uuid,
 }
 
-/// Writes rows as files of a format.
-pub async fn write(kind: Kind, session: &Session, rows: &Resolved, request: &SinkWrite) -> Result<(), SparkError> {
-    let Some(path) = request.options.get("path") else {
-        return Err(SparkError::illegal_argument("'path' is not specified"));
-    };
-    let folder = PathBuf::from(local(path)?);
-    let schema = rows.schema()?;
+impl Drop for Staging {
+    fn drop(&mut self) {
+        // Readers skip it if it stays.
+        let _ = std::fs::remove_dir_all(&self.folder);
+    }
+}
+
+impl FolderWriter {
+    /// Checks columns and options; writes nothing.
+    pub fn new(
+        kind: Kind,
+        session: &Session,
+        folder: PathBuf,
+        rows: &Resolved,
+        options: &Options,
+        partition_by: &[String],
+    ) -> Result<Self, SparkError> {
+        let schema = rows.schema()?;
+        super::check_names(schema.fields.iter().map(|field| field.name.as_str()), session.conf().case_sensitive())?;
+        let partitions = partition_columns(session, &schema, partition_by)?;
+        let own = schema.fields.iter().enumerate().filter(|(i, _)| !partitions.contains(i));
+        let own = StructType { fields: own.map(|(_, field)| field.clone()).collect() };
+        let (encoding, ending) = Encoding::parse(kind, session, options, &own)?;
+        let zone = Zone::of_session(&session.conf().time_zone_name())?;
+        Ok(Self { folder, encoding, ending, partitions, schema: rows.arrow_schema(), zone })
+    }
+
+    /// Runs the relation and returns the new files. If a task fails, no file appears in the folder.
+    pub async fn write(&self, session: &Session, rows: &Resolved) -> Result<Vec<PathBuf>, SparkError> {
+        let job = uuid::Uuid::new_v4();
+        let staging = Arc::new(Staging { folder: self.folder.join(format!("_temporary-{job}")), job });
+        tokio::fs::create_dir_all(&staging.folder).await?;
+        let mut tasks = tokio::task::JoinSet::new();
+        for (part, stream) in session.run_partitioned(rows).await?.into_iter().enumerate() {
+            let (writer, staging) = (self.clone(), Arc::clone(&staging));
+            tasks.spawn(async move { write_part(part, stream, &writer, &staging).await });
+        }
+        let mut names = BTreeSet::new();
+        while let Some(done) = tasks.join_next().await {
+            names.extend(done.map_err(|e| SparkError::internal(format!("a writing task ended: {e}")))??);
+        }
+        let publish = |name: PathBuf| {
+            let file = self.folder.join(&name);
+            std::fs::create_dir_all(file.parent().unwrap_or(&self.folder))?;
+            std::fs::rename(staging.folder.join(name), &file)?;
+            Ok(file)
+        };
+        names.into_iter().map(publish).collect()
+    }
+}
+
+fn partition_columns(session: &Session, schema: &StructType, partition_by: &[String]) -> Result<Vec<usize>, SparkError> {
     let mut partitions = Vec::new();
-    for name in &request.partition_by {
+    for name in partition_by {
         let same = |field: &str| match session.conf().case_sensitive() {
             true => field == name,
             false => field.eq_ignore_ascii_case(name),
@@ -366,9 +416,16 @@ pub async fn write(kind: Kind, session: &Session, rows: &Resolved, request: &Sin
             "Cannot use all columns for partition columns.",
         ));
     }
-    let own = schema.fields.iter().enumerate().filter(|(i, _)| !partitions.contains(i));
-    let own = StructType { fields: own.map(|(_, field)| field.clone()).collect() };
-    let (encoding, ending) = Encoding::parse(kind, session, &request.options, &own)?;
+    Ok(partitions)
+}
+
+/// Writes rows as files of a format.
+pub async fn write(kind: Kind, session: &Session, rows: &Resolved, request: &SinkWrite) -> Result<(), SparkError> {
+    let Some(path) = request.options.get("path") else {
+        return Err(SparkError::illegal_argument("'path' is not specified"));
+    };
+    let folder = PathBuf::from(local(path)?);
+    let writer = FolderWriter::new(kind, session, folder.clone(), rows, &request.options, &request.partition_by)?;
     let mut old = Vec::new();
     if folder.exists() {
         match request.mode {
@@ -391,31 +448,14 @@ pub async fn write(kind: Kind, session: &Session, rows: &Resolved, request: &Sin
     }
     let set = session.conf().get("spark.sql.sources.partitionOverwriteMode");
     let overwrite = request.options.get("partitionOverwriteMode").or(set.as_deref()).unwrap_or("static");
-    let dynamic = overwrite.eq_ignore_ascii_case("dynamic") && !partitions.is_empty();
-    tokio::fs::create_dir_all(&folder).await?;
-    let target = Target {
-        folder: folder.clone(),
-        encoding,
-        ending,
-        partitions,
-        schema: rows.arrow_schema(),
-        zone: Zone::of_session(&session.conf().time_zone_name())?,
-        job: uuid::Uuid::new_v4(),
-    };
-    let mut tasks = tokio::task::JoinSet::new();
-    for (part, stream) in session.run_partitioned(rows).await?.into_iter().enumerate() {
-        let target = target.clone();
-        tasks.spawn(async move { write_part(part, stream, &target).await });
-    }
-    let mut written = BTreeSet::new();
-    while let Some(done) = tasks.join_next().await {
-        written.extend(done.map_err(|e| SparkError::internal(format!("a writing task ended: {e}")))??);
-    }
+    let dynamic = overwrite.eq_ignore_ascii_case("dynamic") && !request.partition_by.is_empty();
+    let files = writer.write(session, rows).await?;
+    let written: BTreeSet<&Path> = files.iter().filter_map(|file| file.parent()).collect();
     for file in old {
-        let parent = file.parent().map(Path::to_owned).unwrap_or_default();
-        if !dynamic || written.contains(&parent) {
+        let parent = file.parent().unwrap_or(&folder);
+        if !dynamic || written.contains(parent) {
             std::fs::remove_file(&file)?;
-            remove_empty(&parent, &folder);
+            remove_empty(parent, &folder);
         }
     }
     tokio::fs::write(folder.join("_SUCCESS"), b"").await?;
@@ -440,12 +480,11 @@ fn remove_empty(folder: &Path, root: &Path) {
     }
 }
 
-/// Writes what one task has; the folders in which files came to be.
-async fn write_part(part: usize, mut rows: BatchStream, target: &Target) -> Result<BTreeSet<PathBuf>, SparkError> {
-    let name = format!("part-{part:05}-{}-c000{}", target.job, target.ending);
+/// Writes the rows of one task and returns its files, relative to the staging folder.
+async fn write_part(part: usize, mut rows: BatchStream, target: &FolderWriter, staging: &Staging) -> Result<Vec<PathBuf>, SparkError> {
+    let name = format!("part-{part:05}-{}-c000{}", staging.job, target.ending);
     let own: Vec<usize> = (0..target.schema.fields().len()).filter(|i| !target.partitions.contains(i)).collect();
     let mut open: HashMap<String, OpenFile> = HashMap::new();
-    let mut folders = BTreeSet::new();
     while let Some(batch) = rows.next().await {
         let batch = batch?;
         if batch.num_rows() == 0 {
@@ -456,10 +495,9 @@ async fn write_part(part: usize, mut rows: BatchStream, target: &Target) -> Resu
             let file = match open.get_mut(&folder) {
                 Some(file) => file,
                 None => {
-                    let place = target.folder.join(&folder);
+                    let place = staging.folder.join(&folder);
                     std::fs::create_dir_all(&place)?;
                     let file = OpenFile::create(&place.join(&name), &target.encoding, &rows.schema())?;
-                    folders.insert(place);
                     open.entry(folder).or_insert(file)
                 }
             };
@@ -469,14 +507,13 @@ async fn write_part(part: usize, mut rows: BatchStream, target: &Target) -> Resu
     if open.is_empty() && part == 0 && target.partitions.is_empty() {
         // A folder without any file has no schema to be read back.
         let schema: Schema = target.schema.project(&own)?;
-        open.insert(String::new(), OpenFile::create(&target.folder.join(&name), &target.encoding, &Arc::new(schema))?);
+        open.insert(String::new(), OpenFile::create(&staging.folder.join(&name), &target.encoding, &Arc::new(schema))?);
     }
-    open.into_values().try_for_each(OpenFile::finish)?;
-    Ok(folders)
+    open.into_iter().map(|(folder, file)| file.finish().map(|()| Path::new(&folder).join(&name))).collect()
 }
 
 /// The rows of a batch by their folders, such as `k=1/name=x%3Ay`.
-fn parted(batch: &RecordBatch, target: &Target) -> Result<Vec<(String, RecordBatch)>, SparkError> {
+fn parted(batch: &RecordBatch, target: &FolderWriter) -> Result<Vec<(String, RecordBatch)>, SparkError> {
     if target.partitions.is_empty() {
         return Ok(vec![(String::new(), batch.clone())]);
     }

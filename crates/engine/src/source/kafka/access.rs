@@ -1,4 +1,4 @@
-//! What the engine asks of Kafka, and the client that answers it over a socket. Whoever holds a broker in the same process
+//! What the engine asks of Kafka, and the client that answers it over a socket. A caller with a broker in the same process
 //! may answer instead.
 
 use std::collections::HashMap;
@@ -108,7 +108,7 @@ impl Sockets {
         let config = ClientConfig::from_properties(properties.iter().map(|(k, v)| (k.clone(), v.clone())))
             .map_err(|e| refused(&e))?;
         if clients.len() >= KAFKA_CLIENTS_MAX {
-            // Whoever still uses one of them keeps it; the next query makes its own again.
+            // A query that still uses one of them keeps it; the next query makes its own again.
             clients.clear();
         }
         let client = Client::new(config);

@@ -106,7 +106,7 @@ async fn the_same_number_of_an_application_is_written_once() {
     let text = path.to_str().unwrap();
     assert!(has_txn(text, &Options::default(), &at("app", 8)).await.unwrap());
     assert!(!has_txn(text, &Options::default(), &at("app", 9)).await.unwrap());
-    assert!(!has_txn(text, &Options::default(), &at("nobody", 0)).await.unwrap());
+    assert!(!has_txn(text, &Options::default(), &at("unknown", 0)).await.unwrap());
 }
 
 #[tokio::test]

@@ -1,0 +1,69 @@
+//! Parquet files of Spark 2, or of the rebase mode LEGACY, count days in the Julian calendar before 1582, and use other zone offsets
+//! before 1900. Such values would be read as other days, so a file that has one is refused. Later values are the same in both calendars.
+
+use std::fs::File;
+use std::path::Path;
+
+use parquet::basic::ConvertedType;
+use parquet::column::reader::{ColumnReader, ColumnReaderImpl};
+use parquet::data_type::DataType;
+use parquet::errors::ParquetError;
+use parquet::file::reader::{FileReader, SerializedFileReader};
+
+use crate::SparkError;
+
+/// 1582-10-15 in days since 1970.
+const FIRST_DAY: i32 = -141_427;
+/// 1900-01-01T00:00:00Z in milliseconds since 1970.
+const FIRST_MILLIS: i64 = -2_208_988_800_000;
+const VALUES_PER_READ: usize = 8192;
+
+/// Refuses a file that has such a value in one of these columns. A file that cannot be read is left for the scan to report.
+pub(super) fn check(path: &Path, columns: &[String]) -> Result<(), SparkError> {
+    let Ok(Some(column)) = column_with_old_value(path, columns) else { return Ok(()) };
+    Err(SparkError::unsupported(format!(
+        "reading dates before 1582-10-15 or timestamps before 1900 in the legacy (Julian) calendar: column {column} of {}",
+        path.display()
+    )))
+}
+
+fn column_with_old_value(path: &Path, columns: &[String]) -> Result<Option<String>, ParquetError> {
+    let file = SerializedFileReader::new(File::open(path)?)?;
+    let metadata = file.metadata().file_metadata();
+    let entry = |key: &str| metadata.key_value_metadata()?.iter().find(|entry| entry.key == key);
+    let version = entry("org.apache.spark.version").and_then(|entry| entry.value.as_deref());
+    let is_legacy = |before: &str, mark: &str| version.is_some_and(|version| version < before) || entry(mark).is_some();
+    let (datetime, int96) = (is_legacy("3.0", "org.apache.spark.legacyDateTime"), is_legacy("3.1", "org.apache.spark.legacyINT96"));
+    if !datetime && !int96 {
+        return Ok(None);
+    }
+    for (index, column) in metadata.schema_descr().columns().iter().enumerate() {
+        if !column.path().parts().first().is_some_and(|name| columns.iter().any(|read| read.eq_ignore_ascii_case(name))) {
+            continue;
+        }
+        for group in 0..file.num_row_groups() {
+            let is_old = match (file.get_row_group(group)?.get_column_reader(index)?, column.converted_type()) {
+                (ColumnReader::Int96ColumnReader(reader), _) if int96 => any(reader, |time| time.to_millis() < FIRST_MILLIS)?,
+                _ if !datetime => false,
+                (ColumnReader::Int32ColumnReader(reader), ConvertedType::DATE) => any(reader, |day| *day < FIRST_DAY)?,
+                (ColumnReader::Int64ColumnReader(reader), ConvertedType::TIMESTAMP_MILLIS) => any(reader, |time| *time < FIRST_MILLIS)?,
+                (ColumnReader::Int64ColumnReader(reader), ConvertedType::TIMESTAMP_MICROS) => any(reader, |time| *time < FIRST_MILLIS * 1000)?,
+                _ => false,
+            };
+            if is_old {
+                return Ok(Some(column.path().string()));
+            }
+        }
+    }
+    Ok(None)
+}
+
+fn any<T: DataType>(mut reader: ColumnReaderImpl<T>, is_old: impl Fn(&T::T) -> bool) -> Result<bool, ParquetError> {
+    loop {
+        let mut values = Vec::new();
+        let (records, ..) = reader.read_records(VALUES_PER_READ, Some(&mut Vec::new()), Some(&mut Vec::new()), &mut values)?;
+        if records == 0 || values.iter().any(&is_old) {
+            return Ok(records > 0);
+        }
+    }
+}

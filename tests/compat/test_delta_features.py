@@ -1,0 +1,84 @@
+"""A Delta table with each supported feature, written by Andiron and by Apache Spark in turn."""
+import pytest
+from peers import ApacheSpark
+from pyspark.errors import PySparkException
+from pyspark.sql import SparkSession
+
+pytestmark = [pytest.mark.spark, pytest.mark.wide]
+
+COLUMNS = "id INT, v STRING"
+# Feature: columns, table properties, the value of v, and a row that breaks the table's rule.
+FEATURES = {
+    "appendOnly": (COLUMNS, {"delta.appendOnly": "true"}, "'a'", None),
+    "invariants": ("id INT, v STRING NOT NULL", {}, "'a'", "9, NULL"),
+    "checkConstraints": (COLUMNS, {"delta.constraints.small": "id < 9"}, "'a'", "9, 'a'"),
+    "varchar": ("id INT, v VARCHAR(2)", {}, "'a'", "9, 'abc'"),
+    "allowColumnDefaults": (COLUMNS + ", d INT DEFAULT 7", {"delta.feature.allowColumnDefaults": "supported"}, "'a'", None),
+    "columnMappingByName": ("id INT, v STRUCT<`a b`: INT>", {"delta.columnMapping.mode": "name"}, "named_struct('a b', 1)", None),
+    "columnMappingById": ("id INT, v STRUCT<`a b`: INT>", {"delta.columnMapping.mode": "id"}, "named_struct('a b', 1)", None),
+    "changeDataFeed": (COLUMNS, {"delta.enableChangeDataFeed": "true"}, "'a'", None),
+    "deletionVectors": (COLUMNS, {"delta.enableDeletionVectors": "true"}, "'a'", None),
+    "timestampNtz": ("id INT, v TIMESTAMP_NTZ", {}, "timestamp_ntz'1500-05-01 10:00:00'", None),
+    "checkpoint": (COLUMNS, {"delta.checkpointInterval": "2"}, "'a'", None),
+    "v2Checkpoint": (COLUMNS, {"delta.checkpointPolicy": "v2", "delta.checkpointInterval": "2"}, "'a'", None),
+    "domainMetadata": (COLUMNS, {"delta.feature.domainMetadata": "supported"}, "'a'", None),
+    "vacuumProtocolCheck": (COLUMNS, {"delta.feature.vacuumProtocolCheck": "supported"}, "'a'", None),
+    "inCommitTimestamp": (COLUMNS, {"delta.enableInCommitTimestamps": "true"}, "'a'", None),
+    "checkpointProtection": (COLUMNS, {"delta.feature.checkpointProtection": "supported"}, "'a'", None),
+}
+OF_DELTA_4 = ["inCommitTimestamp", "checkpointProtection"]
+
+
+@pytest.fixture(scope="module")
+def sessions(andiron, tmp_path_factory):
+    apache = ApacheSpark(tmp_path_factory.mktemp("spark")).start()
+    both = {"andiron": SparkSession.builder.remote(andiron.remote).create(), "spark": SparkSession.builder.remote(apache.remote).create()}
+    for key, value in {"databricks.delta.snapshotPartitions": "1", "sql.shuffle.partitions": "1", "sql.codegen.wholeStage": "false"}.items():
+        both["spark"].conf.set(f"spark.{key}", value)
+    yield both
+    for session in both.values():
+        session.stop()
+    apache.stop()
+
+
+@pytest.fixture(params=[("andiron", "spark"), ("spark", "andiron")], ids="-then-".join)
+def writers(request, sessions):
+    return [sessions[name] for name in request.param]
+
+
+@pytest.mark.parametrize("feature", FEATURES)
+def test_each_reads_and_appends_to_the_table_of_the_other(sessions, writers, tmp_path, feature):
+    if feature in OF_DELTA_4 and sessions["spark"].version < "4":
+        pytest.skip("Delta 3.2 does not have the feature")
+    columns, properties, value, wrong = FEATURES[feature]
+    first, second = writers
+    table = f"delta.`{tmp_path}`"
+    listed = ", ".join(f"'{key}' = '{text}'" for key, text in {"purpose": "test", **properties}.items())
+    first.sql(f"CREATE TABLE {table} ({columns}) USING delta TBLPROPERTIES ({listed})")
+    first.sql(f"INSERT INTO {table} (id, v) SELECT int(id), {value} FROM range(1, 4, 1, 1)")
+    second.sql(f"INSERT INTO {table} (id, v) VALUES (4, {value})")
+    ids = [1, 2, 3, 4]
+    if feature in ("changeDataFeed", "deletionVectors"):
+        for session in writers:
+            session.sql(f"DELETE FROM {table} WHERE id = {ids.pop(0)}")
+    rest = (*sessions["spark"].sql(f"SELECT {value}").first(), *([7] if "DEFAULT" in columns else []))
+    for session in writers:
+        if wrong:
+            with pytest.raises(PySparkException, match="DELTA_(NOT_NULL|VIOLATE|EXCEED)|NOT_NULL"):
+                session.sql(f"INSERT INTO {table} VALUES ({wrong})")
+        if feature == "appendOnly":
+            with pytest.raises(PySparkException, match="DELTA_CANNOT_MODIFY_APPEND_ONLY"):
+                session.sql(f"DELETE FROM {table}")
+        if feature == "changeDataFeed":
+            feed = session.read.format("delta").options(readChangeFeed=True, startingVersion=2).load(str(tmp_path))
+            assert sorted(feed.select("_commit_version", "_change_type", "id").collect()) == [(2, "insert", 4), (3, "delete", 1), (4, "delete", 2)]
+        assert sorted(session.sql(f"SELECT * FROM {table}").collect()) == [(number, *rest) for number in ids]
+
+
+def test_both_compute_generated_columns(sessions, writers, tmp_path):
+    # Spark creates such a table only by Delta's builder, which Spark Connect does not have.
+    sessions["andiron"].sql(f"CREATE TABLE delta.`{tmp_path}` (id BIGINT, twice BIGINT GENERATED ALWAYS AS (id * 2)) USING delta")
+    for number, session in enumerate(writers, 1):
+        session.range(number, number + 1).write.format("delta").mode("append").save(str(tmp_path))
+    for session in writers:
+        assert sorted(session.read.format("delta").load(str(tmp_path)).collect()) == [(1, 2), (2, 4)]
