@@ -120,7 +120,7 @@ def main():
         subprocess.run(pipeline, check=True, env={**os.environ, "SPARK_REMOTE": andiron.remote})
 
         from deltalake import DeltaTable
-        table = DeltaTable(str(folder / "delta/flights")).to_pyarrow_table(columns=["partition", "offset"])
+        table = DeltaTable(str(folder / "delta/flights")).to_pyarrow_dataset().to_table(columns=["partition", "offset"])
         rows = table.num_rows
         distinct = len(set(zip(table["partition"].to_pylist(), table["offset"].to_pylist())))
         dead = count(andiron.bootstrap, "flights.DLT")

@@ -21,7 +21,8 @@ def write(spark, number):
 
 
 spark, number, failures = None, 0, 0
-while not pathlib.Path(stop).exists():
+# A failed write may have been committed, so it is repeated before the writer stops.
+while failures or not pathlib.Path(stop).exists():
     try:
         spark = spark or SparkSession.builder.remote(remote).create()
         write(spark, number)
