@@ -25,7 +25,10 @@ pub(crate) fn request(log_dirs: &[PathBuf]) -> Option<File> {
     let (dir, first) = log_dirs.iter().find_map(|dir| Some((dir, run_of(dir)?)))?;
     let lock = File::open(dir).ok()?;
     lock.lock().ok()?;
-    tracing::info!(pid = first.pid, "taking the data folder over from andiron run, whose script continues with this broker");
+    tracing::info!(
+        pid = first.pid,
+        "taking the data folder over from andiron run, whose script continues with this broker"
+    );
     let deadline = Instant::now() + RELEASE_MAX;
     while let Some(run) = run_of(dir).filter(|_| Instant::now() < deadline) {
         let pid = i32::try_from(run.pid).ok().and_then(Pid::from_raw);

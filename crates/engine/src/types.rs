@@ -26,7 +26,8 @@ pub fn nullable(data_type: &SparkType) -> SparkType {
 
 /// [`nullable`] for all columns.
 pub fn nullable_schema(schema: &StructType) -> StructType {
-    let field = |field: &StructField| StructField { data_type: nullable(&field.data_type), nullable: true, ..field.clone() };
+    let field =
+        |field: &StructField| StructField { data_type: nullable(&field.data_type), nullable: true, ..field.clone() };
     StructType::new(schema.fields.iter().map(field))
 }
 

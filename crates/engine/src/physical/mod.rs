@@ -2,7 +2,6 @@
 //! of our own take the place of DataFusion's after it has planned.
 
 mod concatenate;
-mod stream_input;
 mod held;
 mod join;
 pub(crate) mod layout;
@@ -10,6 +9,7 @@ mod memory_table;
 mod order;
 mod parallel;
 mod sort;
+mod stream_input;
 
 #[cfg(test)]
 mod tests;

@@ -81,7 +81,8 @@ impl Memory {
         let runtime = session.context().runtime_env();
         let consumer = MemoryConsumer::new(format!("the memory sink {}", start.query_name));
         let reservation = consumer.register(&runtime.memory_pool);
-        let kept = Arc::new(SinkTable { schema: Arc::new(Schema::new(fields)), batches: RwLock::default(), reservation });
+        let kept =
+            Arc::new(SinkTable { schema: Arc::new(Schema::new(fields)), batches: RwLock::default(), reservation });
         let view = crate::resolve::table(session, Arc::clone(&kept) as Arc<dyn TableProvider>, &names)?;
         session.catalog().create_view(&start.query_name, view, true)?;
         Ok(Self { kept, bytes: 0 })

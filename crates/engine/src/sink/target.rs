@@ -20,7 +20,9 @@ pub(super) fn format(session: &Session, start: &WriteStreamStart) -> Result<Stri
         let provider = table.provider.to_ascii_lowercase();
         if !format.is_empty() && format != provider {
             let name = name.join(".");
-            let message = format!("The input source({format}) is different from the table {name}'s data source provider({provider}).");
+            let message = format!(
+                "The input source({format}) is different from the table {name}'s data source provider({provider})."
+            );
             return Err(SparkError::plain(Exception::Analysis, message));
         }
         return Ok(provider);
@@ -40,7 +42,9 @@ impl Target {
         let location = options.get("path").map(str::to_owned);
         let name = match &start.target {
             StreamTarget::Table(name) => name,
-            StreamTarget::Path(path) if !path.is_empty() => return Ok(Self { path: path.clone(), options, partition_by }),
+            StreamTarget::Path(path) if !path.is_empty() => {
+                return Ok(Self { path: path.clone(), options, partition_by });
+            }
             StreamTarget::Path(_) | StreamTarget::None => {
                 let path = location.ok_or_else(|| SparkError::illegal_argument("'path' is not specified"))?;
                 return Ok(Self { path, options, partition_by });
@@ -64,7 +68,9 @@ impl Target {
         let table = table_command::get(session, name)?;
         Ok(Self {
             partition_by: if table.is_delta() { partition_by } else { table.partition_by },
-            options: Options::new(table.options.iter().map(|(key, value)| (key.as_str(), value.as_str())).chain(options.iter())),
+            options: Options::new(
+                table.options.iter().map(|(key, value)| (key.as_str(), value.as_str())).chain(options.iter()),
+            ),
             path: table.location,
         })
     }

@@ -124,7 +124,9 @@ impl<'f> Records<'f> {
             FieldSpan::Missing => Cell::Missing,
             FieldSpan::Empty => Cell::Empty,
             FieldSpan::Input(from, to) => Cell::Text(text.get(from..to).unwrap_or_default()),
-            FieldSpan::Scratch(from, to) => Cell::Text(std::str::from_utf8(&self.scratch[from..to]).unwrap_or_default()),
+            FieldSpan::Scratch(from, to) => {
+                Cell::Text(std::str::from_utf8(&self.scratch[from..to]).unwrap_or_default())
+            }
         })
     }
 

@@ -13,7 +13,7 @@ use deltalake::kernel::LogicalFileView;
 use futures::TryStreamExt;
 
 use super::choice::{ACTION, Choice};
-use super::dml::{TargetTable, Rewritten, Version, assigned_column, commit_merge, given_columns, open_version};
+use super::dml::{Rewritten, TargetTable, Version, assigned_column, commit_merge, given_columns, open_version};
 use super::files::{Written, write_files};
 use super::scan::Scan;
 use super::write::too_many_writers;

@@ -116,7 +116,11 @@ pub(super) fn merged(
     let mut out = own.clone();
     for new in &incoming.fields {
         let Some(known) = out.fields.iter_mut().find(|known| same_name(&known.name, &new.name)) else {
-            out.fields.push(StructField { nullable: true, data_type: crate::types::nullable(&new.data_type), ..new.clone() });
+            out.fields.push(StructField {
+                nullable: true,
+                data_type: crate::types::nullable(&new.data_type),
+                ..new.clone()
+            });
             continue;
         };
         known.data_type = merged_type(&known.data_type, &new.data_type, assignment)

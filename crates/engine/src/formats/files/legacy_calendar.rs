@@ -33,21 +33,29 @@ fn column_with_old_value(path: &Path, columns: &[String]) -> Result<Option<Strin
     let entry = |key: &str| metadata.key_value_metadata()?.iter().find(|entry| entry.key == key);
     let version = entry("org.apache.spark.version").and_then(|entry| entry.value.as_deref());
     let is_legacy = |before: &str, mark: &str| version.is_some_and(|version| version < before) || entry(mark).is_some();
-    let (datetime, int96) = (is_legacy("3.0", "org.apache.spark.legacyDateTime"), is_legacy("3.1", "org.apache.spark.legacyINT96"));
+    let (datetime, int96) =
+        (is_legacy("3.0", "org.apache.spark.legacyDateTime"), is_legacy("3.1", "org.apache.spark.legacyINT96"));
     if !datetime && !int96 {
         return Ok(None);
     }
     for (index, column) in metadata.schema_descr().columns().iter().enumerate() {
-        if !column.path().parts().first().is_some_and(|name| columns.iter().any(|read| read.eq_ignore_ascii_case(name))) {
+        if !column.path().parts().first().is_some_and(|name| columns.iter().any(|read| read.eq_ignore_ascii_case(name)))
+        {
             continue;
         }
         for group in 0..file.num_row_groups() {
             let is_old = match (file.get_row_group(group)?.get_column_reader(index)?, column.converted_type()) {
-                (ColumnReader::Int96ColumnReader(reader), _) if int96 => any(reader, |time| time.to_millis() < FIRST_MILLIS)?,
+                (ColumnReader::Int96ColumnReader(reader), _) if int96 => {
+                    any(reader, |time| time.to_millis() < FIRST_MILLIS)?
+                }
                 _ if !datetime => false,
                 (ColumnReader::Int32ColumnReader(reader), ConvertedType::DATE) => any(reader, |day| *day < FIRST_DAY)?,
-                (ColumnReader::Int64ColumnReader(reader), ConvertedType::TIMESTAMP_MILLIS) => any(reader, |time| *time < FIRST_MILLIS)?,
-                (ColumnReader::Int64ColumnReader(reader), ConvertedType::TIMESTAMP_MICROS) => any(reader, |time| *time < FIRST_MILLIS * 1000)?,
+                (ColumnReader::Int64ColumnReader(reader), ConvertedType::TIMESTAMP_MILLIS) => {
+                    any(reader, |time| *time < FIRST_MILLIS)?
+                }
+                (ColumnReader::Int64ColumnReader(reader), ConvertedType::TIMESTAMP_MICROS) => {
+                    any(reader, |time| *time < FIRST_MILLIS * 1000)?
+                }
                 _ => false,
             };
             if is_old {
@@ -61,7 +69,8 @@ fn column_with_old_value(path: &Path, columns: &[String]) -> Result<Option<Strin
 fn any<T: DataType>(mut reader: ColumnReaderImpl<T>, is_old: impl Fn(&T::T) -> bool) -> Result<bool, ParquetError> {
     loop {
         let mut values = Vec::new();
-        let (records, ..) = reader.read_records(VALUES_PER_READ, Some(&mut Vec::new()), Some(&mut Vec::new()), &mut values)?;
+        let (records, ..) =
+            reader.read_records(VALUES_PER_READ, Some(&mut Vec::new()), Some(&mut Vec::new()), &mut values)?;
         if records == 0 || values.iter().any(&is_old) {
             return Ok(records > 0);
         }

@@ -226,7 +226,9 @@ fn with_values(files: Vec<FoundFile>, partitions: &StructType, zone: Zone) -> Re
 pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, SparkError> + Send + 'static,
 ) -> Result<T, SparkError> {
-    tokio::task::spawn_blocking(work).await.map_err(|e| SparkError::internal(format!("a task for file I/O ended: {e}")))?
+    tokio::task::spawn_blocking(work)
+        .await
+        .map_err(|e| SparkError::internal(format!("a task for file I/O ended: {e}")))?
 }
 
 impl Files {

@@ -135,7 +135,11 @@ impl ParquetTable {
             }
             if schema.flattened_fields().iter().any(|field| field.data_type().is_temporal()) {
                 let columns: Vec<String> = schema.fields().iter().map(|field| field.name().clone()).collect();
-                super::blocking(move || paths.iter().try_for_each(|path| super::legacy_calendar::check(path, &columns))).await?;
+                super::blocking(move || {
+                    paths.iter().try_for_each(|path| super::legacy_calendar::check(path, &columns))
+                })
+                .await
+                .map_err(SparkError::into_datafusion)?;
             }
             let groups = in_order(files, state.config().target_partitions());
             if groups.is_empty() {

@@ -391,7 +391,11 @@ impl FolderWriter {
     }
 }
 
-fn partition_columns(session: &Session, schema: &StructType, partition_by: &[String]) -> Result<Vec<usize>, SparkError> {
+fn partition_columns(
+    session: &Session,
+    schema: &StructType,
+    partition_by: &[String],
+) -> Result<Vec<usize>, SparkError> {
     let mut partitions = Vec::new();
     for name in partition_by {
         let same = |field: &str| match session.conf().case_sensitive() {
@@ -481,7 +485,12 @@ fn remove_empty(folder: &Path, root: &Path) {
 }
 
 /// Writes the rows of one task and returns its files, relative to the staging folder.
-async fn write_part(part: usize, mut rows: BatchStream, target: &FolderWriter, staging: &Staging) -> Result<Vec<PathBuf>, SparkError> {
+async fn write_part(
+    part: usize,
+    mut rows: BatchStream,
+    target: &FolderWriter,
+    staging: &Staging,
+) -> Result<Vec<PathBuf>, SparkError> {
     let name = format!("part-{part:05}-{}-c000{}", staging.job, target.ending);
     let own: Vec<usize> = (0..target.schema.fields().len()).filter(|i| !target.partitions.contains(i)).collect();
     let mut open: HashMap<String, OpenFile> = HashMap::new();
