@@ -60,7 +60,8 @@ STATEMENTS = [
     ("INSERT OVERWRITE s PARTITION (p = 'y') VALUES (3), (4)", "1 x; 3 y; 4 y"),
     ("DELETE FROM s WHERE a = 3", "1 x; 4 y"),
     ("UPDATE s SET a = a + 1 WHERE p = 'y'", "1 x; 5 y"),
-    ("MERGE INTO s USING (VALUES (7, 'x'), (8, 'z') AS v(a, p)) n ON s.p = n.p WHEN MATCHED THEN UPDATE SET * WHEN NOT MATCHED THEN INSERT *",
+    ("MERGE INTO s USING (SELECT * FROM VALUES (7, 'x'), (8, 'z') AS v(a, p)) n ON s.p = n.p "
+     "WHEN MATCHED THEN UPDATE SET * WHEN NOT MATCHED THEN INSERT *",
      "5 y; 7 x; 8 z"),
     ("CREATE TABLE c USING csv OPTIONS (sep = ';') AS SELECT * FROM s WHERE a = 5", "5 y; 7 x; 8 z"),
     ("TRUNCATE TABLE s", ""),

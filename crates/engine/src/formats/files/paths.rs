@@ -110,17 +110,19 @@ fn files_below(root: &Path, choice: &Choice, found: &mut Vec<FoundFile>) -> Resu
         None if root.is_file() => root.parent().map(Path::to_owned).unwrap_or_default(),
         None => root.to_owned(),
     };
-    let folders_of = |file: &Path| {
-        let below = file.parent().and_then(|folder| folder.strip_prefix(&base).ok());
+    let folders_of = |file: &Path, base: &Path| {
+        let below = file.parent().and_then(|folder| folder.strip_prefix(base).ok());
         below.map(Folder::all_of).unwrap_or_default()
     };
     if root.is_file() {
-        found.push(described(root.to_owned(), folders_of(root))?);
+        found.push(described(root.to_owned(), folders_of(root, &base))?);
         return Ok(());
     }
     if let Some(committed) = crate::sink::committed_files(root)? {
+        // The log spells the folder as its writer did.
+        let base = base.canonicalize()?;
         for file in committed {
-            let folders = folders_of(&file);
+            let folders = folders_of(&file.canonicalize()?, &base);
             found.push(described(file, folders)?);
         }
         return Ok(());
@@ -128,7 +130,7 @@ fn files_below(root: &Path, choice: &Choice, found: &mut Vec<FoundFile>) -> Resu
     let mut below = Vec::new();
     walk(root, &mut below)?;
     below.sort();
-    let mut all = below.into_iter().map(|file| (folders_of(&file), file)).collect::<Vec<_>>();
+    let mut all = below.into_iter().map(|file| (folders_of(&file, &base), file)).collect::<Vec<_>>();
     if choice.recursive {
         all.iter_mut().for_each(|(folders, _)| folders.clear());
     } else if all.iter().all(|(folders, _)| folders.is_empty()) {
