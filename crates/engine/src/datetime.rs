@@ -93,7 +93,7 @@ impl Zone {
     /// Microseconds since the epoch of a wall-clock time in this zone. A time that a clock change skips counts as after it.
     pub fn to_utc(self, local_us: i64) -> i64 {
         match self {
-            Self::Fixed(seconds) => local_us - i64::from(seconds) * SECOND_US,
+            Self::Fixed(seconds) => local_us.saturating_sub(i64::from(seconds) * SECOND_US),
             Self::Named(tz) => {
                 let Some(local) = naive(local_us) else { return local_us };
                 let offset = match tz.offset_from_local_datetime(&local) {
@@ -103,14 +103,14 @@ impl Zone {
                         tz.offset_from_utc_datetime(&(local - chrono::Duration::days(1))).fix().local_minus_utc()
                     }
                 };
-                local_us - i64::from(offset) * SECOND_US
+                local_us.saturating_sub(i64::from(offset) * SECOND_US)
             }
         }
     }
 
     /// The wall-clock time in this zone, in microseconds as if it were UTC.
     pub fn to_local(self, utc_us: i64) -> i64 {
-        utc_us + i64::from(self.offset_at(utc_us)) * SECOND_US
+        utc_us.saturating_add(i64::from(self.offset_at(utc_us)) * SECOND_US)
     }
 
     /// The zone's short name at an instant, as Java prints it: `CET`, `CEST`.
@@ -144,7 +144,14 @@ impl Zone {
     }
 }
 
-fn naive(us: i64) -> Option<NaiveDateTime> {
+/// A time at which zones have the same offsets. Their tables end in 2099; a later year is like an earlier one with the same weekdays.
+fn naive(mut us: i64) -> Option<NaiveDateTime> {
+    const YEAR_2099_US: i64 = 47_117 * DAY_US;
+    if us > YEAR_2099_US {
+        let march = |year: i32| days_of(year, 3, 1).map(i64::from);
+        let own = march(i32::try_from(civil(us / DAY_US).0).ok()?)?;
+        us -= (2088..2099).filter_map(march).map(|other| own - other).find(|days| days % 7 == 0)? * DAY_US;
+    }
     DateTime::<Utc>::from_timestamp_micros(us).map(|t| t.naive_utc())
 }
 
@@ -250,7 +257,7 @@ impl Reader<'_> {
         if !negative {
             self.take(b'+');
         }
-        let year = i32::try_from(self.digits(4, 6)?).ok()?;
+        let year = i32::try_from(self.digits(4, 7)?).ok()?;
         let year = if negative { -year } else { year };
         if !self.take(b'-') {
             return Some((days_of(year, 1, 1)?, false));
@@ -306,17 +313,22 @@ pub fn parse_date(text: &str) -> Option<i32> {
 }
 
 /// A timestamp's wall-clock time and, if the text has one, its zone.
-fn parse_parts(text: &str) -> Option<(i64, Option<Zone>)> {
+pub(crate) fn parse_parts(text: &str) -> Option<(i64, Option<Zone>)> {
     let mut reader = Reader { rest: text.trim().as_bytes() };
     let (days, whole) = reader.date()?;
-    let mut us = i64::from(days) * DAY_US;
+    let mut us = i64::from(days).checked_mul(DAY_US)?;
     if reader.rest.is_empty() {
         return Some((us, None));
     }
     if !whole || !(reader.take(b'T') || reader.take(b' ')) {
         return None;
     }
+    let time = reader.rest;
     us = us.checked_add(reader.time()?)?;
+    // A zone can only follow seconds.
+    if !reader.rest.is_empty() && time[..time.len() - reader.rest.len()].split(|b| *b == b':').count() < 3 {
+        return None;
+    }
     let rest = std::str::from_utf8(reader.rest).ok()?.trim();
     let zone = if rest.is_empty() { None } else { Some(Zone::parse(rest)?) };
     Some((us, zone))

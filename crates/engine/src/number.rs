@@ -89,7 +89,7 @@ pub(crate) fn write_decimal(out: &mut String, unscaled: i128, scale: i8) {
 
 /// Reads decimal text (`-12.50`, `1e3`) as an unscaled number of the given type, rounding half up behind the scale.
 pub(crate) fn parse_decimal(text: &str, precision: u8, scale: i8) -> Option<i128> {
-    let bytes = text.trim().as_bytes();
+    let bytes = text.trim_ascii().as_bytes();
     let (negative, mut rest) = match bytes.first()? {
         b'-' => (true, &bytes[1..]),
         b'+' => (false, &bytes[1..]),
@@ -156,6 +156,13 @@ impl Digits {
         Self { negative: value.is_sign_negative(), digits, point: exponent.parse::<i32>().unwrap_or(0) + 1 }
     }
 
+    /// The digits of `-12.50`.
+    pub(crate) fn of_plain(text: &str) -> Self {
+        let size = text.trim_start_matches('-');
+        let digits = size.bytes().filter(u8::is_ascii_digit).map(|b| b - b'0').collect();
+        Self { negative: size.len() < text.len(), digits, point: size.find('.').unwrap_or(size.len()) as i32 }
+    }
+
     /// Cuts off what lies behind so many places after the point.
     pub(crate) fn round(&mut self, scale: i32, half: Half) {
         let keep = i64::from(self.point) + i64::from(scale);
@@ -209,7 +216,7 @@ impl Digits {
 
 /// A number rounded to so many places after the point, before it if negative.
 pub(crate) fn round_double(value: f64, scale: i32, half: Half) -> f64 {
-    if !value.is_finite() || value == 0.0 {
+    if !value.is_finite() {
         return value;
     }
     let mut digits = Digits::of(value);
@@ -248,4 +255,14 @@ pub(crate) fn rescale(unscaled: i128, from: i32, to: i32, half: Half) -> Option<
         std::cmp::Ordering::Equal => half == Half::Up || quotient % 2 != 0,
     };
     Some(if up { quotient + unscaled.signum() } else { quotient })
+}
+
+/// Appends what `BigDecimal.toString` prints: scientific notation below 0.000001.
+pub(crate) fn write_java_decimal(out: &mut String, unscaled: i128, scale: i8) {
+    let places = unscaled.unsigned_abs().checked_ilog10().unwrap_or(0) as i8;
+    let exponent = i32::from(places) - i32::from(scale);
+    write_decimal(out, unscaled, if exponent < -6 { places } else { scale });
+    if exponent < -6 {
+        out.push_str(&format!("E{exponent}"));
+    }
 }

@@ -121,13 +121,18 @@ impl Resolved {
     }
 }
 
-/// `now()` as the literal of that instant; anything else as it is.
+/// `now()` as the literal of that instant, random functions with a new seed; anything else as it is.
 fn at(expression: Expr, now_ms: i64) -> DataFusionResult<Transformed<Expr>> {
     match &expression {
         Expr::ScalarFunction(call) if call.func.name() == "now" && call.args.is_empty() => {
             let nanos = ScalarValue::TimestampNanosecond(Some(now_ms.saturating_mul(1_000_000)), None);
             let value = nanos.cast_to(&expression.get_type(&DFSchema::empty())?)?;
             Ok(Transformed::yes(Expr::Literal(value, None)))
+        }
+        Expr::ScalarFunction(call) if crate::functions::udf::is_random(call.name()) => {
+            crate::functions::random::in_micro_batch(call.clone())
+                .map(Transformed::yes)
+                .map_err(SparkError::into_datafusion)
         }
         _ => Ok(Transformed::no(expression)),
     }

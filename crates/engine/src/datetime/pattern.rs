@@ -32,6 +32,7 @@ enum Reading {
     Legacy,
 }
 
+const OPTIONAL_SECTIONS_MAX: usize = 100;
 const MONTHS: [&str; 12] = [
     "January",
     "February",
@@ -47,6 +48,7 @@ const MONTHS: [&str; 12] = [
     "December",
 ];
 
+const ERAS: [[&str; 2]; 2] = [["BC", "AD"], ["Before Christ", "Anno Domini"]];
 const DAYS: [&str; 7] = ["Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday", "Sunday"];
 
 /// What was read so far.
@@ -60,13 +62,17 @@ struct Fields {
     /// The hour counts from the last noon or midnight.
     half_day: bool,
     us: i64,
-    afternoon: bool,
+    before_christ: bool,
+    afternoon: Option<bool>,
     zone: Option<Zone>,
 }
 
 impl Pattern {
     /// Reads a pattern; letters that are not known are refused by name.
     pub fn parse(text: &str) -> Result<Self, SparkError> {
+        if text.matches('[').count() > OPTIONAL_SECTIONS_MAX {
+            return Err(unknown(text, '['));
+        }
         let mut chars = text.chars().peekable();
         let parts = parts_of(text, &mut chars, false)?;
         Ok(Self { text: text.to_owned(), parts })
@@ -83,38 +89,56 @@ impl Pattern {
         self.read_as(text, Reading::Exact)
     }
 
-    /// Whether Spark 2 would have read a text that [`Self::read`] does not.
-    pub(crate) fn reads_as_spark_2(&self, text: &str) -> bool {
-        self.read_as(text, Reading::Legacy).is_some()
+    /// Reads text as leniently as Spark 2 did.
+    pub(crate) fn read_as_spark_2(&self, text: &str) -> Option<(i64, Option<Zone>)> {
+        self.read_as(text.trim(), Reading::Legacy)
+    }
+
+    /// Refuses a pattern with letters that can only be printed.
+    pub(crate) fn check_readable(&self) -> Result<(), SparkError> {
+        match self.parts.iter().find(|part| matches!(part, Part::Field('E' | 'F' | 'Q' | 'q', _))) {
+            Some(Part::Field(letter, _)) => Err(unknown(&self.text, *letter)),
+            _ => Ok(()),
+        }
     }
 
     fn read_as(&self, text: &str, how: Reading) -> Option<(i64, Option<Zone>)> {
-        let mut reader = Reader { rest: text.trim().as_bytes() };
+        let mut reader = Reader { rest: text.as_bytes() };
         let mut fields = Fields {
             year: 1970,
             month: 1,
             day: 1,
             day_of_year: None,
             hour: 0,
-            half_day: false,
+            half_day: true,
             us: 0,
-            afternoon: false,
+            before_christ: false,
+            afternoon: None,
             zone: None,
         };
         read_parts(&self.parts, &mut reader, &mut fields, how)?;
         if !reader.rest.is_empty() && how == Reading::Exact {
             return None;
         }
-        let hour = if fields.half_day { fields.hour % 12 + if fields.afternoon { 12 } else { 0 } } else { fields.hour };
+        let hour = match fields.afternoon {
+            Some(true) if fields.half_day => fields.hour + 12,
+            Some(afternoon) if how == Reading::Exact && afternoon != (fields.hour >= 12) => return None,
+            _ => fields.hour,
+        };
+        if fields.before_christ {
+            fields.year = 1 - fields.year;
+        }
         let time = i64::from(hour) * 3600 * SECOND_US + fields.us;
         if hour > 23 || time >= DAY_US {
             return None;
         }
         let days = match fields.day_of_year {
-            Some(day) => days_of(fields.year, 1, 1)?.checked_add(i32::try_from(day).ok()? - 1)?,
+            Some(day) => days_of(fields.year, 1, 1)?
+                .checked_add(i32::try_from(day).ok()? - 1)
+                .filter(|days| civil((*days).into()).0 == i64::from(fields.year))?,
             None => days_of(fields.year, fields.month, fields.day)?,
         };
-        Some((i64::from(days) * DAY_US + time, fields.zone))
+        Some((i64::from(days).checked_mul(DAY_US)?.checked_add(time)?, fields.zone))
     }
 
     /// Appends a wall-clock time by the pattern; `offset` is the zone's at that time, in seconds.
@@ -125,12 +149,21 @@ impl Pattern {
     /// Appends an instant as the clocks of a zone show it.
     pub(crate) fn write_at(&self, out: &mut String, utc_us: i64, zone: Zone) {
         let offset = zone.offset_at(utc_us);
-        let local = utc_us + i64::from(offset) * SECOND_US;
+        let local = zone.to_local(utc_us);
         write_parts(&self.parts, out, &Moment::new(local, offset, Some(zone)));
     }
 }
 
 fn unknown(text: &str, c: char) -> SparkError {
+    // Spark 2 took these.
+    if "GyMLdDEFahHkKmsSzZYwWu]#{}".contains(c) {
+        let class = "INCONSISTENT_BEHAVIOR_CROSS_VERSION.DATETIME_PATTERN_RECOGNITION";
+        let message = format!(
+            "You may get a different result due to the upgrading to Spark >= 3.0: Fail to recognize '{text}' pattern at '{c}'."
+        );
+        return SparkError::new(crate::Exception::Upgrade, class, "42K0B", message)
+            .with("pattern", format!("'{text}'"));
+    }
     SparkError::new(
         crate::Exception::IllegalArgument,
         "INVALID_DATETIME_PATTERN.ILLEGAL_CHARACTER",
@@ -151,7 +184,8 @@ fn parts_of(
         match c {
             '\'' => {
                 let mut literal = String::new();
-                while let Some(c) = chars.next() {
+                loop {
+                    let c = chars.next().ok_or_else(|| unknown(text, '\''))?;
                     if c == '\'' {
                         if chars.next_if_eq(&'\'').is_some() {
                             literal.push('\'');
@@ -170,7 +204,19 @@ fn parts_of(
                 while chars.next_if_eq(&c).is_some() {
                     count += 1;
                 }
-                if !"GyuMLdDQqEFahHkKmsSVzOXxZ".contains(c) {
+                let is_valid = match c {
+                    'a' | 'F' => count == 1,
+                    'V' => count == 2,
+                    'O' => count == 1 || count == 4,
+                    'd' | 'h' | 'H' | 'k' | 'K' | 'm' | 's' => count <= 2,
+                    'D' => count <= 3,
+                    'G' | 'M' | 'L' | 'Q' | 'q' | 'E' | 'z' => count <= 4,
+                    'X' | 'x' | 'Z' => count <= 5,
+                    'y' => count <= 6,
+                    'S' => count <= 9,
+                    _ => false,
+                };
+                if !is_valid {
                     return Err(unknown(text, c));
                 }
                 parts.push(Part::Field(c, count));
@@ -185,7 +231,9 @@ fn parts_of(
 fn read_parts(parts: &[Part], reader: &mut Reader<'_>, fields: &mut Fields, how: Reading) -> Option<()> {
     for (i, part) in parts.iter().enumerate() {
         match part {
-            Part::Literal(literal) => reader.rest = reader.rest.strip_prefix(literal.as_bytes())?,
+            Part::Literal(literal) => {
+                word(reader, [literal.as_str()])?;
+            }
             Part::Optional(inner) => {
                 let (rest, before) = (reader.rest, fields.clone());
                 if read_parts(inner, reader, fields, how).is_none() {
@@ -193,10 +241,13 @@ fn read_parts(parts: &[Part], reader: &mut Reader<'_>, fields: &mut Fields, how:
                 }
             }
             Part::Field(letter, count) => {
-                let numeric = |c: &char| "yuMLdDHhkKmsS".contains(*c);
-                // Digits that touch the next number's belong to it beyond their own count.
-                let tight = matches!(parts.get(i + 1), Some(Part::Field(next, _)) if numeric(next));
-                read_field(*letter, *count, tight, reader, fields, how)?;
+                // Numbers that follow without a separator keep their digits.
+                let following = parts[i + 1..].iter().map_while(|part| match part {
+                    Part::Field('M' | 'L', 3..) => None,
+                    Part::Field(letter, count) if "yMLdDHhkKmsS".contains(*letter) => Some(*count),
+                    _ => None,
+                });
+                read_field(*letter, *count, following.sum(), reader, fields, how)?;
             }
         }
     }
@@ -206,82 +257,97 @@ fn read_parts(parts: &[Part], reader: &mut Reader<'_>, fields: &mut Fields, how:
 fn read_field(
     letter: char,
     count: usize,
-    tight: bool,
+    reserved: usize,
     reader: &mut Reader<'_>,
     fields: &mut Fields,
     how: Reading,
 ) -> Option<()> {
+    let sign = if letter == 'y' && count != 2 { word(reader, ["-", "+"]) } else { None };
+    let available = reader.rest.iter().take_while(|b| b.is_ascii_digit()).count();
     let (least, most) = match how {
-        _ if tight => (count, count),
-        Reading::Legacy => (1, 9),
-        Reading::Exact if count == 1 => (1, 2),
-        Reading::Exact => (count, count),
+        Reading::Legacy if reserved == 0 => (1, 9),
+        Reading::Exact if count == 1 || sign.is_some() || matches!((letter, count), ('y', 3) | ('D', 2)) => {
+            (count, available.saturating_sub(reserved).clamp(count, 9))
+        }
+        _ => (count, count),
     };
+    let mut number = |range: std::ops::RangeInclusive<u32>| reader.digits(least, most).filter(|n| range.contains(n));
     match letter {
-        'y' | 'u' => {
-            let most = if most == 2 && count == 1 { 6 } else { most };
-            let year = i32::try_from(reader.digits(least, most)?).ok()?;
-            fields.year = if count == 2 && year < 100 { 2000 + year } else { year };
+        'y' => {
+            let year = number(0..=u32::MAX)? as i32;
+            fields.year = match sign {
+                Some(0) => -year,
+                _ if count == 2 && year < 100 => 2000 + year,
+                _ => year,
+            };
         }
-        'M' | 'L' if count >= 3 => fields.month = month_of(reader, count)?,
-        'M' | 'L' => fields.month = reader.digits(least, most)?,
-        'd' => fields.day = reader.digits(least, most)?,
-        'D' => fields.day_of_year = Some(reader.digits(1, 3)?),
-        'H' => fields.hour = reader.digits(least, most)?,
-        'k' => fields.hour = reader.digits(least, most)? % 24,
-        'h' | 'K' => {
-            fields.hour = reader.digits(least, most)?;
-            fields.half_day = true;
-            if fields.hour > 12 {
-                return None;
-            }
+        'M' | 'L' if count >= 3 => fields.month = name(reader, &MONTHS, count, how)? as u32 + 1,
+        'M' | 'L' => fields.month = number(1..=12)?,
+        'd' => fields.day = number(1..=31)?,
+        'D' => fields.day_of_year = Some(number(1..=366)?),
+        'H' => (fields.hour, fields.half_day) = (number(0..=23)?, false),
+        'k' => (fields.hour, fields.half_day) = (number(1..=24)? % 24, false),
+        'h' => fields.hour = number(1..=12)? % 12,
+        'K' => fields.hour = number(0..=11)?,
+        'm' => fields.us += i64::from(number(0..=59)?) * 60 * SECOND_US,
+        's' => fields.us += i64::from(number(0..=59)?) * SECOND_US,
+        'S' if how == Reading::Exact && available > 0 => {
+            let (digits, rest) = reader.rest.split_at(available.min(count));
+            fields.us += Reader { rest: digits }.fraction();
+            reader.rest = rest;
         }
-        'm' | 's' => {
-            let value = reader.digits(least, most)?;
-            if value > 59 {
-                return None;
-            }
-            fields.us += i64::from(value) * if letter == 'm' { 60 * SECOND_US } else { SECOND_US };
+        // Spark 2 counted milliseconds, whatever their digits.
+        'S' => fields.us += i64::from(number(0..=999)?) * 1000,
+        'a' => fields.afternoon = Some(word(reader, ["AM", "PM"])? == 1),
+        'G' => fields.before_christ = word(reader, ERAS[usize::from(count == 4)])? == 0,
+        'E' if how == Reading::Legacy => {
+            name(reader, &DAYS, count, how)?;
         }
-        'S' if how == Reading::Exact => {
-            let digits = reader.rest.iter().take(count).take_while(|b| b.is_ascii_digit()).count();
-            if digits < count {
-                return None;
-            }
-            let mut fraction = Reader { rest: &reader.rest[..count] };
-            fields.us += fraction.fraction();
-            reader.rest = &reader.rest[count..];
-        }
-        // It counted milliseconds, whatever their digits.
-        'S' => fields.us += i64::from(reader.digits(1, 9)?) * 1000 % DAY_US,
-        'a' => {
-            let head = reader.rest.get(..2)?;
-            if !head.eq_ignore_ascii_case(b"AM") && !head.eq_ignore_ascii_case(b"PM") {
-                return None;
-            }
-            fields.afternoon = head.eq_ignore_ascii_case(b"PM");
-            reader.rest = &reader.rest[2..];
-        }
-        'X' | 'x' | 'Z' | 'V' | 'z' | 'O' => {
-            let end = reader.rest.iter().position(|b| b.is_ascii_whitespace()).unwrap_or(reader.rest.len());
-            fields.zone = Some(Zone::parse(std::str::from_utf8(&reader.rest[..end]).ok()?)?);
-            reader.rest = &reader.rest[end..];
-        }
-        // The others can only be printed.
+        'X' | 'x' | 'Z' | 'V' | 'z' | 'O' => fields.zone = Some(read_zone(letter, count, reader)?),
         _ => return None,
     }
     Some(())
 }
 
-fn month_of(reader: &mut Reader<'_>, count: usize) -> Option<u32> {
-    let letters = reader.rest.iter().take_while(|b| b.is_ascii_alphabetic()).count();
-    let word = std::str::from_utf8(&reader.rest[..letters]).ok()?;
-    let at = MONTHS.iter().position(|name| {
-        name.eq_ignore_ascii_case(word) && (count > 3 || name.len() == 3)
-            || count == 3 && name[..3].eq_ignore_ascii_case(word)
-    })?;
-    reader.rest = &reader.rest[letters..];
-    u32::try_from(at + 1).ok()
+/// Which of the words comes next, in any case.
+fn word<'a>(reader: &mut Reader<'_>, words: impl IntoIterator<Item = &'a str>) -> Option<usize> {
+    let comes =
+        |word: &str| reader.rest.get(..word.len()).is_some_and(|head| head.eq_ignore_ascii_case(word.as_bytes()));
+    let (at, found) = words.into_iter().enumerate().find(|(_, word)| comes(word))?;
+    reader.rest = &reader.rest[found.len()..];
+    Some(at)
+}
+
+/// A month or weekday: its full name for four letters, else its first three.
+fn name(reader: &mut Reader<'_>, names: &[&str], count: usize, how: Reading) -> Option<usize> {
+    let full = names.iter().copied().filter(|_| count == 4 || how == Reading::Legacy);
+    let short = names.iter().map(|name| &name[..3]).filter(|_| count < 4 || how == Reading::Legacy);
+    Some(word(reader, full.chain(short))? % names.len())
+}
+
+fn read_zone(letter: char, count: usize, reader: &mut Reader<'_>) -> Option<Zone> {
+    let length = reader.rest.iter().take_while(|b| b.is_ascii_alphanumeric() || b"+-:/_".contains(b)).count();
+    let text = std::str::from_utf8(&reader.rest[..length]).ok()?;
+    reader.rest = &reader.rest[length..];
+    let offset = |lengths: &[usize]| text.starts_with(['+', '-']) && lengths.contains(&length);
+    let fits = match (letter, count) {
+        ('X', _) | ('Z', 5) if text.eq_ignore_ascii_case("Z") => true,
+        ('X' | 'x', 1) => offset(&[3, 5]),
+        ('X' | 'x', 2 | 4) | ('Z', 1..=3) => offset(&[5, 7]),
+        ('O', _) | ('Z', 4) => text.starts_with("GMT"),
+        ('V' | 'z', _) if !text.starts_with(['+', '-']) => true,
+        _ => offset(&[6, 9]),
+    };
+    let region = match (letter, text) {
+        ('z', "CEST") => "Europe/Paris",
+        ('z', "BST") => "Europe/London",
+        ('z', "EST" | "EDT") => "America/New_York",
+        ('z', "CDT") => "America/Chicago",
+        ('z', "MST" | "MDT") => "America/Denver",
+        ('z', "PDT") => "America/Los_Angeles",
+        _ => text,
+    };
+    Zone::parse(region).filter(|_| fits)
 }
 
 /// A time to be printed.
@@ -330,9 +396,11 @@ fn write_field(letter: char, count: usize, out: &mut String, m: &Moment) {
     let (hour, minute, second) = (m.seconds / 3600, m.seconds / 60 % 60, m.seconds % 60);
     // Writing to a String cannot fail.
     let _ = match letter {
-        'G' => write!(out, "{}", if m.year > 0 { "AD" } else { "BC" }),
-        'y' | 'u' if count == 2 => write!(out, "{:02}", m.year.rem_euclid(100)),
-        'y' | 'u' => write!(out, "{:0count$}", m.year),
+        'G' => write!(out, "{}", ERAS[usize::from(count == 4)][usize::from(m.year > 0)]),
+        'y' if count == 2 => write!(out, "{:02}", m.year.abs() % 100),
+        'y' if m.year < 0 => write!(out, "-{:0count$}", -m.year),
+        'y' if count >= 4 && m.year >= 10i64.pow(count as u32) => write!(out, "+{}", m.year),
+        'y' => write!(out, "{:0count$}", m.year),
         'M' | 'L' if count >= 4 => write!(out, "{}", MONTHS[month]),
         'M' | 'L' if count == 3 => write!(out, "{}", &MONTHS[month][..3]),
         'M' | 'L' => write!(out, "{:0count$}", m.month),
@@ -370,11 +438,16 @@ fn write_offset(letter: char, count: usize, out: &mut String, offset: i32) -> st
     match (letter, count) {
         ('X', _) | ('Z', 5) if offset == 0 => write!(out, "Z"),
         ('X' | 'x', 1) if minutes == 0 => write!(out, "{sign}{hours:02}"),
-        ('X' | 'x', 1 | 2) | ('Z', 1..=3) => write!(out, "{sign}{hours:02}{minutes:02}"),
+        ('X' | 'x', 1 | 2 | 4) | ('Z', 1..=3) => write!(out, "{sign}{hours:02}{minutes:02}"),
         ('O', _) | ('Z', 4) if offset == 0 => write!(out, "GMT"),
         ('O', 1) if minutes == 0 => write!(out, "GMT{sign}{hours}"),
         ('O', 1) => write!(out, "GMT{sign}{hours}:{minutes:02}"),
         ('O', _) | ('Z', 4) => write!(out, "GMT{sign}{hours:02}:{minutes:02}"),
         _ => write!(out, "{sign}{hours:02}:{minutes:02}"),
+    }?;
+    match (letter, count, offset.abs() % 60) {
+        ('X' | 'x', 4, seconds @ 1..) => write!(out, "{seconds:02}"),
+        ('O', _, seconds @ 1..) | (_, 4.., seconds @ 1..) => write!(out, ":{seconds:02}"),
+        _ => Ok(()),
     }
 }

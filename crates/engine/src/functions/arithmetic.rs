@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef, ArrowPrimitiveType, AsArray, PrimitiveArray};
+use arrow::compute::kernels::numeric;
 use arrow::datatypes::{
     ArrowNativeTypeOp, DataType, Decimal128Type, Float32Type, Float64Type, Int8Type, Int16Type, Int32Type, Int64Type,
     i256,
@@ -37,7 +38,29 @@ pub(crate) enum Mode {
     Try,
 }
 
+impl Mode {
+    /// The mode of a function in a session.
+    pub(crate) fn of(function: &str, ansi: bool) -> Self {
+        match ansi {
+            _ if function.starts_with("try_") => Self::Try,
+            true => Self::Ansi,
+            false => Self::Legacy,
+        }
+    }
+}
+
 impl Operator {
+    fn zero_divisor<T>(self, mode: Mode) -> Result<Option<T>, SparkError> {
+        let message = "Remainder by zero. Use `try_mod` to tolerate divisor being 0 and return NULL instead.";
+        match self {
+            _ if mode != Mode::Ansi => Ok(None),
+            Self::Remainder | Self::Modulus => {
+                Err(SparkError::new(Exception::Arithmetic, "REMAINDER_BY_ZERO", "22012", message))
+            }
+            _ => Err(SparkError::divide_by_zero()),
+        }
+    }
+
     /// Applies the operator to columns of one kind of number.
     pub(crate) fn run(
         self,
@@ -46,6 +69,17 @@ impl Operator {
         right: &ArrayRef,
         returns: &DataType,
     ) -> Result<ArrayRef, SparkError> {
+        // Arrow's kernels are faster, and the same unless they overflow.
+        let vectorized = match self {
+            _ if matches!(returns, DataType::Decimal128(..)) => None,
+            Self::Add => numeric::add(left, right).ok(),
+            Self::Subtract => numeric::sub(left, right).ok(),
+            Self::Multiply => numeric::mul(left, right).ok(),
+            _ => None,
+        };
+        if let Some(result) = vectorized {
+            return Ok(result);
+        }
         Ok(match left.data_type() {
             DataType::Int8 => Arc::new(self.whole::<Int8Type>(mode, left, right)?),
             DataType::Int16 => Arc::new(self.whole::<Int16Type>(mode, left, right)?),
@@ -82,7 +116,7 @@ impl Operator {
         let overflow = || self.overflow(&T::DATA_TYPE);
         Self::each::<T, T>(left, right, |a, b| {
             if matches!(self, Self::Divide | Self::Whole | Self::Remainder | Self::Modulus) && b.is_zero() {
-                return if mode == Mode::Ansi { Err(SparkError::divide_by_zero()) } else { Ok(None) };
+                return self.zero_divisor(mode);
             }
             let exact = match self {
                 Self::Add => a.add_checked(b),
@@ -118,7 +152,7 @@ impl Operator {
     ) -> Result<PrimitiveArray<T>, SparkError> {
         Self::each::<T, T>(left, right, |a, b| {
             if !matches!(self, Self::Add | Self::Subtract | Self::Multiply) && b.is_zero() {
-                return if mode == Mode::Ansi { Err(SparkError::divide_by_zero()) } else { Ok(None) };
+                return self.zero_divisor(mode);
             }
             Ok(Some(match self {
                 Self::Add => a.add_wrapping(b),
@@ -128,7 +162,7 @@ impl Operator {
                 Self::Remainder => a.mod_wrapping(b),
                 Self::Modulus => {
                     let rest = a.mod_wrapping(b);
-                    if rest.is_lt(T::Native::ZERO) { rest.add_wrapping(b).mod_wrapping(b) } else { rest }
+                    if rest < T::Native::ZERO { rest.add_wrapping(b).mod_wrapping(b) } else { rest }
                 }
             }))
         })
@@ -149,9 +183,12 @@ impl Operator {
         if self == Self::Whole {
             let quotient = Self::each::<Decimal128Type, Int64Type>(left, right, |a, b| {
                 if b == 0 {
-                    return if mode == Mode::Ansi { Err(SparkError::divide_by_zero()) } else { Ok(None) };
+                    return self.zero_divisor(mode);
                 }
                 let quotient = self.exact((a, s1), (b, s2), 0).and_then(i256::to_i128);
+                if quotient.is_none() && mode == Mode::Ansi {
+                    return Err(out_of_range(38, 0));
+                }
                 #[allow(clippy::cast_possible_truncation, reason = "Java cuts the upper bits off")]
                 Ok(quotient.map(|quotient| quotient as i64))
             })?;
@@ -163,7 +200,7 @@ impl Operator {
         let limit = 10i128.pow(u32::from(*precision));
         let values = Self::each::<Decimal128Type, Decimal128Type>(left, right, |a, b| {
             if !matches!(self, Self::Add | Self::Subtract | Self::Multiply) && b == 0 {
-                return if mode == Mode::Ansi { Err(SparkError::divide_by_zero()) } else { Ok(None) };
+                return self.zero_divisor(mode);
             }
             let value = self.exact((a, s1), (b, s2), i32::from(*scale)).and_then(i256::to_i128);
             match value.filter(|value| value.abs() < limit) {
@@ -212,7 +249,13 @@ impl Operator {
             Self::Multiply => "try_multiply",
             _ => "try_divide",
         };
-        overflow(what, Some(try_name))
+        let error = overflow(what, Some(try_name));
+        match data_type {
+            DataType::Int8 | DataType::Int16 => {
+                SparkError::new(Exception::Arithmetic, "BINARY_ARITHMETIC_OVERFLOW", "22003", error.message())
+            }
+            _ => error,
+        }
     }
 }
 
@@ -255,7 +298,7 @@ fn divided(a: i256, b: i256, places: i32) -> Option<i256> {
 pub(crate) fn out_of_range(precision: u8, scale: i8) -> SparkError {
     SparkError::new(
         Exception::Arithmetic,
-        "NUMERIC_VALUE_OUT_OF_RANGE",
+        "NUMERIC_VALUE_OUT_OF_RANGE.WITH_SUGGESTION",
         "22003",
         format!(
             "The value cannot be represented as Decimal({precision}, {scale}). If necessary set \"spark.sql.ansi.enabled\" to \"false\" to bypass this error, and return NULL instead."

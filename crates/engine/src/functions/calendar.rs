@@ -7,12 +7,13 @@ use arrow::datatypes::{
     DataType, Date32Type, Decimal128Type, Float64Type, Int32Type, Int64Type, TimeUnit, TimestampMicrosecondType,
 };
 
+use super::arithmetic::Mode;
 use super::table::{Arg, Call, Gives, Nulls, Out, Row, each, each_text, micros, numbers, text};
 use crate::datetime::{DAY_US, Pattern, SECOND_US, Zone, civil, days_of};
 use crate::number::{Half, round_double};
 use crate::{Exception, SparkError, types};
 
-use Arg::{Boolean, Date, Int, Long, Text, Timestamp};
+use Arg::{AnyTimestamp, Boolean, Date, Days, Int, Integral, Long, Only, Text, Timestamp};
 use Nulls::{Always, Given};
 
 pub(crate) const TABLE: &[Row] = &[
@@ -26,14 +27,14 @@ pub(crate) const TABLE: &[Row] = &[
     Row::new("dayofyear", &[Date], Gives::Int, Given, of_date),
     Row::new("weekday", &[Date], Gives::Int, Given, of_date),
     Row::new("weekofyear", &[Date], Gives::Int, Given, of_date),
-    Row::new("unix_date", &[Date], Gives::Int, Given, of_date),
+    Row::new("unix_date", &[Only(&Date)], Gives::Int, Given, of_date),
     Row::new("monthname", &[Date], Gives::Text, Given, named_part),
     Row::new("dayname", &[Date], Gives::Text, Given, named_part),
-    Row::new("hour", &[Timestamp], Gives::Int, Given, of_time),
-    Row::new("minute", &[Timestamp], Gives::Int, Given, of_time),
-    Row::new("second", &[Timestamp], Gives::Int, Given, of_time),
-    Row::new("date_add", &[Date, Int], Gives::Date, Given, date_add),
-    Row::new("date_sub", &[Date, Int], Gives::Date, Given, date_add),
+    Row::new("hour", &[AnyTimestamp], Gives::Int, Given, of_time),
+    Row::new("minute", &[AnyTimestamp], Gives::Int, Given, of_time),
+    Row::new("second", &[AnyTimestamp], Gives::Int, Given, of_time),
+    Row::new("date_add", &[Date, Days], Gives::Date, Given, date_add),
+    Row::new("date_sub", &[Date, Days], Gives::Date, Given, date_add),
     Row::new("datediff", &[Date, Date], Gives::Int, Given, datediff),
     Row::new("add_months", &[Date, Int], Gives::Date, Given, add_months),
     Row::new("last_day", &[Date], Gives::Date, Given, last_day),
@@ -42,14 +43,15 @@ pub(crate) const TABLE: &[Row] = &[
     Row::new("date_trunc", &[Text, Timestamp], Gives::Timestamp, Always, date_trunc),
     Row::new("months_between", &[Timestamp, Timestamp, Boolean], Gives::Double, Given, months_between).least(2),
     Row::new("date_from_unix_date", &[Int], Gives::Date, Given, date_from_unix_date),
-    Row::new("unix_seconds", &[Timestamp], Gives::Long, Given, unix),
-    Row::new("unix_millis", &[Timestamp], Gives::Long, Given, unix),
-    Row::new("unix_micros", &[Timestamp], Gives::Long, Given, unix),
-    Row::new("timestamp_millis", &[Long], Gives::Timestamp, Given, timestamp_of),
-    Row::new("timestamp_micros", &[Long], Gives::Timestamp, Given, timestamp_of),
+    Row::new("unix_seconds", &[Only(&AnyTimestamp)], Gives::Long, Given, unix),
+    Row::new("unix_millis", &[Only(&AnyTimestamp)], Gives::Long, Given, unix),
+    Row::new("unix_micros", &[Only(&AnyTimestamp)], Gives::Long, Given, unix),
+    Row::new("timestamp_seconds", &[Only(&Arg::Number)], Gives::Timestamp, Given, timestamp_of),
+    Row::new("timestamp_millis", &[Only(&Integral)], Gives::Timestamp, Given, timestamp_of),
+    Row::new("timestamp_micros", &[Only(&Integral)], Gives::Timestamp, Given, timestamp_of),
     Row::new("from_utc_timestamp", &[Timestamp, Text], Gives::Timestamp, Given, between_zones),
     Row::new("to_utc_timestamp", &[Timestamp, Text], Gives::Timestamp, Given, between_zones),
-    Row::new("make_date", &[Int, Int, Int], Gives::Date, Always, make_date),
+    Row::new("make_date", &[Int, Int, Int], Gives::Date, Nulls::Failure, make_date),
     Row::new("date_format", &[Timestamp, Text], Gives::Text, Given, date_format),
     Row::new("from_unixtime", &[Long, Text], Gives::Text, Always, date_format),
 ];
@@ -97,13 +99,13 @@ fn named_part(call: &Call<'_>, args: &[ArrayRef]) -> Out {
     let dates = args[0].as_primitive::<Date32Type>();
     let pattern = Pattern::parse(if call.name == "monthname" { "MMM" } else { "EEE" })?;
     each_text(args, |row, out| {
-        pattern.write(out, i64::from(dates.value(row)) * DAY_US, 0);
+        pattern.write(out, i64::from(dates.value(row) % 146_097) * DAY_US, 0);
         Ok(true)
     })
 }
 
 fn of_time(call: &Call<'_>, args: &[ArrayRef]) -> Out {
-    let zone = call.rules.zone;
+    let zone = call.zone_of(&args[0]);
     let part: fn(i64) -> i64 = match call.name {
         "hour" => |s| s / 3600,
         "minute" => |s| s / 60 % 60,
@@ -115,7 +117,7 @@ fn of_time(call: &Call<'_>, args: &[ArrayRef]) -> Out {
 
 /// `extract(SECOND FROM ..)`: with its fraction.
 pub(crate) fn seconds_with_fraction(call: &Call<'_>, args: &[ArrayRef]) -> Out {
-    let zone = call.rules.zone;
+    let zone = call.zone_of(&args[0]);
     let times = micros(&args[0])?;
     let seconds = times.unary::<_, Decimal128Type>(|us| i128::from(zone.to_local(us).rem_euclid(60 * SECOND_US)));
     Ok(Arc::new(seconds.with_data_type(call.returns.clone())))
@@ -139,17 +141,19 @@ fn days_in(year: i64, month: u32) -> i64 {
 }
 
 /// The same day so many months later, or the month's last if it has no such day.
-pub(crate) fn plus_months(days: i64, months: i64) -> i64 {
+pub(crate) fn plus_months(days: i64, months: i64) -> Option<i32> {
     let (year, month, day) = civil(days);
-    let total = year * 12 + i64::from(month) - 1 + months;
-    let (year, month) = (total.div_euclid(12), u32::try_from(total.rem_euclid(12)).unwrap_or(0) + 1);
-    first_of(year, month) + i64::from(day).min(days_in(year, month)) - 1
+    let total = (year * 12 + i64::from(month) - 1).checked_add(months)?;
+    let (year, month) = (i32::try_from(total.div_euclid(12)).ok()?, total.rem_euclid(12) as u32 + 1);
+    (1..=day).rev().find_map(|day| days_of(year, month, day))
 }
 
 fn add_months(_: &Call<'_>, args: &[ArrayRef]) -> Out {
     let (dates, months) = (args[0].as_primitive::<Date32Type>(), numbers::<Int32Type>(&args[1])?);
     Ok(Arc::new(each::<Date32Type>(args, |row| {
-        Ok(Some(to_date(plus_months(i64::from(dates.value(row)), i64::from(months.value(row))))))
+        plus_months(dates.value(row).into(), months.value(row).into())
+            .map(Some)
+            .ok_or_else(|| super::arithmetic::overflow("integer", None))
     })?))
 }
 
@@ -164,7 +168,7 @@ fn last_day(_: &Call<'_>, args: &[ArrayRef]) -> Out {
 fn next_day(call: &Call<'_>, args: &[ArrayRef]) -> Out {
     let (dates, names) = (args[0].as_primitive::<Date32Type>(), text(&args[1])?);
     Ok(Arc::new(each::<Date32Type>(args, |row| {
-        let name = names.value(row).trim();
+        let name = names.value(row);
         let wanted = match name.to_uppercase().as_str() {
             "MO" | "MON" | "MONDAY" => 0,
             "TU" | "TUE" | "TUESDAY" => 1,
@@ -253,8 +257,9 @@ fn months_between(call: &Call<'_>, args: &[ArrayRef]) -> Out {
             return Ok(Some(months as f64));
         }
         // Every month has 31 days here.
-        let seconds = |local: i64| local.rem_euclid(DAY_US) / SECOND_US;
-        let difference = (i64::from(d1) - i64::from(d2)) * 86_400 + seconds(a) - seconds(b);
+        let seconds = |utc: i64, local: i64| (utc - zone.to_utc(local - local.rem_euclid(DAY_US))) / SECOND_US;
+        let difference =
+            (i64::from(d1) - i64::from(d2)) * 86_400 + seconds(end.value(row), a) - seconds(start.value(row), b);
         #[allow(clippy::cast_precision_loss, reason = "as Java does it")]
         let value = months as f64 + difference as f64 / (31.0 * 86_400.0);
         Ok(Some(if round { round_double(value, 8, Half::Up) } else { value }))
@@ -265,21 +270,40 @@ fn date_from_unix_date(_: &Call<'_>, args: &[ArrayRef]) -> Out {
     Ok(Arc::new(numbers::<Int32Type>(&args[0])?.unary::<_, Date32Type>(|days| days)))
 }
 
-fn unix(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+pub(crate) fn unix(call: &Call<'_>, args: &[ArrayRef]) -> Out {
     let unit = match call.name {
-        "unix_seconds" => SECOND_US,
+        "unix_seconds" | "unix_timestamp" => SECOND_US,
         "unix_millis" => 1000,
         _ => 1,
     };
-    Ok(Arc::new(micros(&args[0])?.unary::<_, Int64Type>(|us| us.div_euclid(unit))))
+    Ok(Arc::new(
+        micros(&args[0])?
+            .unary::<_, Int64Type>(|us| if call.name == "unix_timestamp" { us / unit } else { us.div_euclid(unit) }),
+    ))
 }
 
 fn timestamp_of(call: &Call<'_>, args: &[ArrayRef]) -> Out {
-    let unit = if call.name == "timestamp_millis" { 1000 } else { 1 };
+    if let DataType::Decimal128(_, scale @ 7..) = args[0].data_type()
+        && args[0]
+            .as_primitive::<Decimal128Type>()
+            .iter()
+            .flatten()
+            .any(|v| v % 10i128.pow(scale.abs_diff(6).into()) != 0)
+    {
+        return Err(SparkError::plain(Exception::Arithmetic, "Rounding necessary"));
+    }
+    if !args[0].data_type().is_integer() {
+        return super::cast::cast_array(&args[0], call.returns, super::cast::CastRules { ansi: false, ..call.rules });
+    }
+    let unit = match call.name {
+        "timestamp_seconds" => SECOND_US,
+        "timestamp_millis" => 1000,
+        _ => 1,
+    };
     let values = numbers::<Int64Type>(&args[0])?;
     let times = each::<TimestampMicrosecondType>(args, |row| {
         let us = values.value(row).checked_mul(unit);
-        us.map(Some).ok_or_else(|| super::arithmetic::overflow("long", None))
+        us.map(Some).ok_or_else(super::intervals::datetime_overflow)
     })?;
     Ok(timestamps(call, times))
 }
@@ -327,7 +351,7 @@ pub(crate) fn convert_timezone(call: &Call<'_>, args: &[ArrayRef]) -> Out {
 fn wrong_field(what: &str) -> SparkError {
     SparkError::new(
         Exception::DateTime,
-        "DATETIME_FIELD_OUT_OF_BOUNDS",
+        "DATETIME_FIELD_OUT_OF_BOUNDS.WITHOUT_SUGGESTION",
         "22023",
         format!(
             "Invalid value for {what}. If necessary set \"spark.sql.ansi.enabled\" to \"false\" to bypass this error."
@@ -361,15 +385,11 @@ pub(crate) fn make_timestamp(call: &Call<'_>, args: &[ArrayRef]) -> Out {
                     // The sixtieth second is the next minute's first.
                     let fits = hour < 24 && minute < 60 && (0..=60 * SECOND_US).contains(&us);
                     let time = (i64::from(hour) * 60 + i64::from(minute)) * 60 * SECOND_US + us;
-                    fits.then_some(i64::from(days) * DAY_US + time)
+                    i64::from(days).checked_mul(DAY_US)?.checked_add(time).filter(|_| fits)
                 },
             );
         let Some(local) = local else {
-            return if call.rules.ansi && !call.name.starts_with("try_") {
-                Err(wrong_field("a field of a timestamp"))
-            } else {
-                Ok(None)
-            };
+            return if call.mode() == Mode::Ansi { Err(wrong_field("a field of a timestamp")) } else { Ok(None) };
         };
         let zone = match &zones {
             Some(zones) => zone_of(zones.value(row))?,
@@ -399,28 +419,33 @@ fn date_format(call: &Call<'_>, args: &[ArrayRef]) -> Out {
     let unit = if call.name == "from_unixtime" { SECOND_US } else { 1 };
     let mut patterns = Patterns::default();
     each_text(args, |row, out| {
-        let us = times.value(row).saturating_mul(unit);
+        let us = times.value(row).wrapping_mul(unit);
         patterns.get(formats.value(row))?.write_at(out, us, call.rules.zone);
         Ok(true)
     })
 }
 
-/// Text to an instant by a pattern; the third argument says whether text that only Spark 2 would read is an error.
+/// Text to an instant by a pattern; the third argument is `spark.sql.legacy.timeParserPolicy`.
 pub(crate) fn parse_time(call: &Call<'_>, args: &[ArrayRef]) -> Out {
     let (values, formats) = (text(&args[0])?, text(&args[1])?);
-    let as_legacy = args[2].as_boolean();
+    let policy = text(&args[2])?;
+    let has_zone = !matches!(call.returns, DataType::Timestamp(_, None));
     let zone = call.rules.zone;
     let mut patterns = Patterns::default();
     let times: TimestampMicrosecondArray = each::<TimestampMicrosecondType>(args, |row| {
         let value = values.value(row);
         let pattern = patterns.get(formats.value(row))?;
-        if let Some((local, own)) = pattern.read(value) {
-            return Ok(Some(own.unwrap_or(zone).to_utc(local)));
+        let is_legacy = policy.value(row) == "LEGACY";
+        if let Some((local, own)) = if is_legacy { pattern.read_as_spark_2(value) } else { pattern.read(value) } {
+            return Ok(Some(if has_zone { own.unwrap_or(zone).to_utc(local) } else { local }));
         }
-        if as_legacy.value(row) && pattern.reads_as_spark_2(value) {
+        if !is_legacy {
+            pattern.check_readable()?;
+        }
+        if policy.value(row) == "EXCEPTION" && pattern.read_as_spark_2(value).is_some() {
             return Err(upgrade(value));
         }
-        if call.rules.ansi {
+        if call.mode() == Mode::Ansi {
             return Err(unparsed(value, pattern.text()));
         }
         Ok(None)
@@ -430,8 +455,8 @@ pub(crate) fn parse_time(call: &Call<'_>, args: &[ArrayRef]) -> Out {
             let days = times.unary::<_, Date32Type>(|us| to_date(zone.to_local(us).div_euclid(DAY_US)));
             Ok(Arc::new(Date32Array::from(days)))
         }
-        DataType::Int64 => Ok(Arc::new(times.unary::<_, Int64Type>(|us| us.div_euclid(SECOND_US)))),
-        DataType::Timestamp(_, None) => Ok(timestamps(call, times.unary(|us| zone.to_local(us)))),
+        DataType::Int64 => Ok(Arc::new(times.unary::<_, Int64Type>(|us| us / SECOND_US))),
+
         _ => Ok(timestamps(call, times)),
     }
 }

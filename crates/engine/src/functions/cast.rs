@@ -2,20 +2,21 @@
 
 use std::sync::Arc;
 
-use arrow::array::{
-    Array, ArrayRef, ArrowPrimitiveType, AsArray, BooleanArray, ListArray, MapArray, PrimitiveArray, StringViewArray,
-    StructArray, new_null_array,
-};
+use arrow::array::{Array, ArrayRef, ArrowPrimitiveType, AsArray, ListArray, MapArray, StructArray, new_null_array};
 use arrow::compute;
 use arrow::datatypes::{
     DataType, Date32Type, Decimal128Type, Float32Type, Float64Type, Int8Type, Int16Type, Int32Type, Int64Type,
     TimeUnit, TimestampMicrosecondType,
 };
 
-use crate::datetime::{DAY_US, SECOND_US, Zone, parse_date, parse_timestamp, parse_timestamp_ntz};
-use crate::number::{Digits, Half, parse_decimal, rescale, write_double};
+use super::arithmetic::{Mode, out_of_range};
+use super::table::{Call, Out, each, each_boolean, numbers, text};
+use super::{interval_cast, intervals};
+use crate::datetime::{DAY_US, SECOND_US, Zone, parse_date, parse_parts, parse_timestamp};
+use crate::number::{Digits, Half, parse_decimal, rescale};
 use crate::{Exception, SparkError, types};
 
+pub(crate) use super::cast_rules::{can_cast, is_plain};
 pub(crate) use super::print::{Printer, to_text};
 
 /// How a cast behaves.
@@ -35,174 +36,7 @@ pub(crate) fn is_bytes(data_type: &DataType) -> bool {
     matches!(data_type, DataType::Binary | DataType::LargeBinary | DataType::BinaryView | DataType::FixedSizeBinary(_))
 }
 
-/// Whether DataFusion's own cast does what Spark does, so that its optimiser may see through it.
-pub(crate) fn is_plain(from: &DataType, to: &DataType) -> bool {
-    use DataType::{Boolean, Date32, Decimal128, Float32, Float64, Int8, Int16, Int32, Int64, Null};
-    if from == to || from == &Null || (is_text(from) && is_text(to)) || (is_bytes(from) && is_bytes(to)) {
-        return true;
-    }
-    match (from, to) {
-        (Int8, Int16 | Int32 | Int64 | Float32 | Float64)
-        | (Int16, Int32 | Int64 | Float32 | Float64)
-        | (Int32, Int64 | Float32 | Float64)
-        | (Int64, Float32 | Float64)
-        | (Float32, Float64)
-        | (Float64, Float32)
-        | (Boolean, Int8 | Int16 | Int32 | Int64 | Float32 | Float64)
-        | (Decimal128(..), Float32 | Float64) => true,
-        (Int8 | Int16 | Int32 | Int64, Decimal128(p, s)) => {
-            // Wide enough for any value of the type, so that nothing can overflow.
-            let digits = match from {
-                Int8 => 3,
-                Int16 => 5,
-                Int32 => 10,
-                _ => 19,
-            };
-            i16::from(*p) - i16::from(*s) >= digits
-        }
-        (Decimal128(p1, s1), Decimal128(p2, s2)) => {
-            s2 >= s1 && i16::from(*p2) - i16::from(*s2) >= i16::from(*p1) - i16::from(*s1)
-        }
-        (Date32, Int32) => false,
-        _ => false,
-    }
-}
-
-/// Whether Spark casts one type to the other at all.
-pub(crate) fn can_cast(from: &DataType, to: &DataType) -> bool {
-    use DataType::{Boolean, Date32, List, Map, Null, Struct, Timestamp};
-    if from == to || from == &Null || is_text(to) || (is_text(from) && !to.is_nested()) {
-        return true;
-    }
-    match (from, to) {
-        (f, t) if is_bytes(t) => is_bytes(f) || f.is_integer(),
-        (f, t) if is_bytes(f) => t.is_integer(),
-        (f, t) if f.is_numeric() && (t.is_numeric() || matches!(t, Boolean | Timestamp(_, Some(_)))) => true,
-        (Boolean, t) => t.is_numeric() || matches!(t, Timestamp(_, Some(_))),
-        (Date32, Timestamp(..)) => true,
-        (Timestamp(..), Date32 | Timestamp(..)) => true,
-        (Timestamp(_, Some(_)), t) => t.is_numeric(),
-        (DataType::Duration(_), DataType::Duration(_)) => true,
-        (List(f), List(t)) => can_cast(f.data_type(), t.data_type()),
-        (Map(f, _), Map(t, _)) => can_cast(f.data_type(), t.data_type()),
-        (Struct(f), Struct(t)) => {
-            f.len() == t.len() && f.iter().zip(t).all(|(f, t)| can_cast(f.data_type(), t.data_type()))
-        }
-        _ => false,
-    }
-}
-
-/// Casts a column.
-pub fn cast_array(input: &ArrayRef, to: &DataType, rules: CastRules) -> Result<ArrayRef, SparkError> {
-    use DataType::{Boolean, Date32, Decimal128, List, Map, Null, Struct, Timestamp};
-    let from = input.data_type();
-    if from == to {
-        return Ok(Arc::clone(input));
-    }
-    match (from, to) {
-        (Null, _) => Ok(new_null_array(to, input.len())),
-        (DataType::Dictionary(_, value), _) => cast_array(&compute::cast(input, value)?, to, rules),
-        (f, t) if is_text(f) && is_text(t) => Ok(compute::cast(input, to)?),
-        (_, t) if is_text(t) => {
-            let text: ArrayRef = Arc::new(to_text(input, rules.zone)?);
-            Ok(if t == &DataType::Utf8View { text } else { compute::cast(&text, to)? })
-        }
-        (f, t) if is_text(f) => {
-            let text = compute::cast(input, &DataType::Utf8View)?;
-            from_text(text.as_string_view(), t, rules)
-        }
-        (f, t) if is_plain(f, t) => Ok(compute::cast(input, to)?),
-        (f, t) if f.is_floating() && t.is_integer() => float_to_whole(input, t, rules),
-        (f, t) if f.is_integer() && t.is_integer() => narrow(input, t, rules),
-        (f, t) if f.is_integer() && is_bytes(t) => Ok(whole_to_bytes(input, t)?),
-        (Decimal128(_, scale), t) if t.is_integer() => decimal_to_whole(input, i32::from(*scale), t, rules),
-        (f, Decimal128(precision, scale)) if f.is_floating() => {
-            let wide = compute::cast(input, &DataType::Float64)?;
-            let limit = 10i128.pow(u32::from(*precision));
-            let values: PrimitiveArray<Decimal128Type> = wide.as_primitive::<Float64Type>().unary_opt(|value| {
-                Digits::of(value).unscaled(i32::from(*scale)).filter(|_| value.is_finite()).filter(|v| v.abs() < limit)
-            });
-            checked(Arc::new(values.with_data_type(to.clone())), input, to, rules)
-        }
-        (f, Decimal128(..)) if f.is_numeric() || f == &Boolean => {
-            let source = if f == &Boolean { compute::cast(input, &DataType::Int64)? } else { Arc::clone(input) };
-            checked(compute::cast(&source, to)?, input, to, rules)
-        }
-        (f, Boolean) if f.is_numeric() => Ok(compute::cast(input, to)?),
-        (Boolean, t) if t.is_numeric() => Ok(compute::cast(input, to)?),
-        (Date32, Timestamp(TimeUnit::Microsecond, zone)) => {
-            let has_zone = zone.is_some();
-            let values: PrimitiveArray<TimestampMicrosecondType> = input.as_primitive::<Date32Type>().unary(|days| {
-                let local = i64::from(days) * DAY_US;
-                if has_zone { rules.zone.to_utc(local) } else { local }
-            });
-            Ok(Arc::new(values.with_timezone_opt(zone.clone())))
-        }
-        (Timestamp(unit, zone), _) => {
-            let has_zone = zone.is_some();
-            let micros = if *unit == TimeUnit::Microsecond {
-                Arc::clone(input)
-            } else {
-                compute::cast(input, &Timestamp(TimeUnit::Microsecond, zone.clone()))?
-            };
-            from_timestamp(micros.as_primitive(), has_zone, to, rules)
-        }
-        (f, Timestamp(TimeUnit::Microsecond, zone)) if f.is_numeric() || f == &Boolean => {
-            let values: PrimitiveArray<TimestampMicrosecondType> = if let Decimal128(_, scale) = f {
-                let scale = i32::from(*scale);
-                let seconds = input.as_primitive::<Decimal128Type>();
-                seconds.unary_opt(|s| rescale(s, scale, 6, Half::Up).and_then(|us| i64::try_from(us).ok()))
-            } else if f.is_floating() {
-                let seconds = compute::cast(input, &DataType::Float64)?;
-                #[allow(clippy::cast_precision_loss, clippy::cast_possible_truncation, reason = "as Java does it")]
-                seconds
-                    .as_primitive::<Float64Type>()
-                    .unary_opt(|s| s.is_finite().then_some((s * SECOND_US as f64) as i64))
-            } else {
-                let seconds = compute::cast(input, &DataType::Int64)?;
-                seconds.as_primitive::<Int64Type>().unary(|s| s.saturating_mul(SECOND_US))
-            };
-            Ok(Arc::new(values.with_timezone_opt(zone.clone())))
-        }
-        (List(_), List(field)) => {
-            let list = input.as_list::<i32>();
-            let child = cast_array(list.values(), field.data_type(), rules)?;
-            Ok(Arc::new(ListArray::try_new(Arc::clone(field), list.offsets().clone(), child, list.nulls().cloned())?))
-        }
-        (Map(_, _), Map(field, sorted)) => {
-            let map = input.as_map();
-            let entries: ArrayRef = Arc::new(map.entries().clone());
-            let entries = cast_array(&entries, field.data_type(), rules)?;
-            let entries = entries.as_struct().clone();
-            Ok(Arc::new(MapArray::try_new(
-                Arc::clone(field),
-                map.offsets().clone(),
-                entries,
-                map.nulls().cloned(),
-                *sorted,
-            )?))
-        }
-        (Struct(_), Struct(fields)) => {
-            let array = input.as_struct();
-            let columns = array
-                .columns()
-                .iter()
-                .zip(fields)
-                .map(|(column, field)| cast_array(column, field.data_type(), rules))
-                .collect::<Result<Vec<_>, _>>()?;
-            Ok(Arc::new(StructArray::try_new_with_length(
-                fields.clone(),
-                columns,
-                array.nulls().cloned(),
-                array.len(),
-            )?))
-        }
-        // Large lists and what else Arrow knows as the same thing in another shape.
-        _ => Ok(compute::cast(input, to)?),
-    }
-}
-
-fn type_name(data_type: &DataType) -> String {
+pub(super) fn type_name(data_type: &DataType) -> String {
     types::from_arrow_type(data_type)
         .map_or_else(|_| data_type.to_string(), |spark| andiron_plan::types::sql_string(&spark))
 }
@@ -223,90 +57,6 @@ fn overflow(value: &str, from: &DataType, to: &DataType) -> SparkError {
     .with("targetType", format!("\"{to}\""))
 }
 
-/// In ANSI mode: an error if the cast lost a value.
-fn checked(cast: ArrayRef, input: &ArrayRef, to: &DataType, rules: CastRules) -> Result<ArrayRef, SparkError> {
-    if rules.ansi && cast.null_count() > input.null_count() {
-        let row = (0..input.len()).find(|&row| cast.is_null(row) && input.is_valid(row)).unwrap_or(0);
-        let value = to_text(&input.slice(row, 1), rules.zone)?;
-        return Err(overflow(value.value(0), input.data_type(), to));
-    }
-    Ok(cast)
-}
-
-fn float_to_whole(input: &ArrayRef, to: &DataType, rules: CastRules) -> Result<ArrayRef, SparkError> {
-    let wide = compute::cast(input, &DataType::Float64)?;
-    let wide = wide.as_primitive::<Float64Type>();
-    #[allow(
-        clippy::cast_possible_truncation,
-        reason = "Java's narrowing of doubles is Rust's: towards zero, saturating"
-    )]
-    let cast: ArrayRef = match to {
-        DataType::Int64 => Arc::new(wide.unary::<_, Int64Type>(|v| v as i64)),
-        DataType::Int32 => Arc::new(wide.unary::<_, Int32Type>(|v| v as i32)),
-        // Java narrows to int first, then cuts bits off.
-        DataType::Int16 => Arc::new(wide.unary::<_, Int16Type>(|v| (v as i32) as i16)),
-        DataType::Int8 => Arc::new(wide.unary::<_, Int8Type>(|v| (v as i32) as i8)),
-        other => compute::cast(wide, other)?,
-    };
-    if rules.ansi {
-        let back = compute::cast(&cast, &DataType::Float64)?;
-        let back = back.as_primitive::<Float64Type>();
-        for row in 0..wide.len() {
-            if wide.is_valid(row) {
-                let value = wide.value(row);
-                #[allow(clippy::float_cmp, reason = "whole doubles compare exactly")]
-                if value.is_nan() || value.trunc() != back.value(row) {
-                    let mut text = String::new();
-                    write_double(&mut text, value);
-                    text.push('D');
-                    return Err(overflow(&text, input.data_type(), to));
-                }
-            }
-        }
-    }
-    Ok(cast)
-}
-
-/// What stands behind the point is cut off.
-fn decimal_to_whole(input: &ArrayRef, scale: i32, to: &DataType, rules: CastRules) -> Result<ArrayRef, SparkError> {
-    let unit = 10i128.pow(scale.unsigned_abs());
-    let values = input.as_primitive::<Decimal128Type>();
-    let mut out = PrimitiveArray::<Int64Type>::builder(values.len());
-    for (row, value) in values.iter().enumerate() {
-        let whole = value.map(|value| value / unit);
-        #[allow(clippy::cast_possible_truncation, reason = "Java cuts the upper bits off")]
-        out.append_option(whole.map(|whole| whole as i64));
-        let fits = |whole: i128| match to {
-            DataType::Int8 => i8::try_from(whole).is_ok(),
-            DataType::Int16 => i16::try_from(whole).is_ok(),
-            DataType::Int32 => i32::try_from(whole).is_ok(),
-            _ => i64::try_from(whole).is_ok(),
-        };
-        if rules.ansi && whole.is_some_and(|whole| !fits(whole)) {
-            let shown = to_text(&input.slice(row, 1), rules.zone)?;
-            return Err(overflow(&format!("{}BD", shown.value(0)), input.data_type(), to));
-        }
-    }
-    let wide: ArrayRef = Arc::new(out.finish());
-    narrow(&wide, to, CastRules { ansi: false, ..rules })
-}
-
-fn narrow(input: &ArrayRef, to: &DataType, rules: CastRules) -> Result<ArrayRef, SparkError> {
-    let wide = compute::cast(input, &DataType::Int64)?;
-    if rules.ansi {
-        return checked(compute::cast(&wide, to)?, input, to, rules);
-    }
-    let wide = wide.as_primitive::<Int64Type>();
-    #[allow(clippy::cast_possible_truncation, reason = "Java cuts the upper bits off")]
-    Ok(match to {
-        DataType::Int8 => Arc::new(wide.unary::<_, Int8Type>(|v| v as i8)),
-        DataType::Int16 => Arc::new(wide.unary::<_, Int16Type>(|v| v as i16)),
-        DataType::Int32 => Arc::new(wide.unary::<_, Int32Type>(|v| v as i32)),
-        DataType::Int64 => Arc::new(wide.clone()),
-        other => compute::cast(wide, other)?,
-    })
-}
-
 fn whole_to_bytes(input: &ArrayRef, to: &DataType) -> Result<ArrayRef, SparkError> {
     let width = input.data_type().primitive_width().unwrap_or(8);
     let wide = compute::cast(input, &DataType::Int64)?;
@@ -316,140 +66,305 @@ fn whole_to_bytes(input: &ArrayRef, to: &DataType) -> Result<ArrayRef, SparkErro
     Ok(compute::cast(&bytes, to)?)
 }
 
-fn from_timestamp(
-    input: &PrimitiveArray<TimestampMicrosecondType>,
-    has_zone: bool,
-    to: &DataType,
-    rules: CastRules,
-) -> Result<ArrayRef, SparkError> {
-    let zone = rules.zone;
-    Ok(match to {
-        DataType::Date32 => {
-            let days: PrimitiveArray<Date32Type> = input.unary(|us| {
-                let local = if has_zone { zone.to_local(us) } else { us };
-                i32::try_from(local.div_euclid(DAY_US)).unwrap_or(0)
-            });
-            Arc::new(days)
-        }
-        DataType::Timestamp(unit, target) => {
-            let values: PrimitiveArray<TimestampMicrosecondType> = match (has_zone, target.is_some()) {
-                (true, false) => input.unary(|us| zone.to_local(us)),
-                (false, true) => input.unary(|us| zone.to_utc(us)),
-                _ => input.clone(),
-            };
-            let values: ArrayRef = Arc::new(values.with_timezone_opt(target.clone()));
-            if *unit == TimeUnit::Microsecond { values } else { compute::cast(&values, to)? }
-        }
-        t if t.is_floating() || matches!(t, DataType::Decimal128(..)) => {
-            #[allow(clippy::cast_precision_loss, reason = "seconds as a double, as Java does it")]
-            let seconds: PrimitiveArray<Float64Type> = input.unary(|us| us as f64 / SECOND_US as f64);
-            compute::cast(&seconds, t)?
-        }
-        t if t.is_integer() => {
-            let seconds: PrimitiveArray<Int64Type> = input.unary(|us| us.div_euclid(SECOND_US));
-            let seconds: ArrayRef = Arc::new(seconds);
-            narrow(&seconds, t, rules)?
-        }
-        other => return Err(SparkError::unsupported(format!("a cast of TIMESTAMP to {}", type_name(other)))),
-    })
+/// Casts a column.
+pub fn cast_array(input: &ArrayRef, to: &DataType, rules: CastRules) -> Result<ArrayRef, SparkError> {
+    Cast { input, to, mode: if rules.ansi { Mode::Ansi } else { Mode::Legacy }, zone: rules.zone }.run()
 }
 
-/// Parses each text; one that does not parse is null or, in ANSI mode, an error.
-fn parse_each<T: ArrowPrimitiveType>(
-    text: &StringViewArray,
-    to: &DataType,
-    ansi: bool,
-    parse: impl Fn(&str) -> Option<T::Native>,
-) -> Result<PrimitiveArray<T>, SparkError> {
-    let mut out = PrimitiveArray::<T>::builder(text.len());
-    for value in text {
-        match value {
-            None => out.append_null(),
-            Some(value) => match parse(value) {
-                Some(parsed) => out.append_value(parsed),
-                None if ansi => return Err(SparkError::cast_invalid_input(value, "STRING", &type_name(to))),
-                None => out.append_null(),
-            },
-        }
-    }
-    Ok(out.finish())
+/// `try_cast`: null wherever ANSI mode has an error.
+pub(crate) fn try_cast(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    Cast { input: &args[0], to: call.returns, mode: Mode::Try, zone: call.rules.zone }.run()
 }
 
-fn from_text(text: &StringViewArray, to: &DataType, rules: CastRules) -> Result<ArrayRef, SparkError> {
-    fn whole<N: TryFrom<i64>>(value: &str, ansi: bool) -> Option<N> {
-        N::try_from(parse_whole(value, ansi)?).ok()
-    }
-    let ansi = rules.ansi;
-    #[allow(clippy::cast_possible_truncation, reason = "a float is read as a double and narrowed, as Java does it")]
-    Ok(match to {
-        DataType::Int8 => Arc::new(parse_each::<Int8Type>(text, to, ansi, |v| whole(v, ansi))?),
-        DataType::Int16 => Arc::new(parse_each::<Int16Type>(text, to, ansi, |v| whole(v, ansi))?),
-        DataType::Int32 => Arc::new(parse_each::<Int32Type>(text, to, ansi, |v| whole(v, ansi))?),
-        DataType::Int64 => Arc::new(parse_each::<Int64Type>(text, to, ansi, |v| whole(v, ansi))?),
-        DataType::Float32 => {
-            Arc::new(parse_each::<Float32Type>(text, to, ansi, |v| parse_double(v).map(|v| v as f32))?)
-        }
-        DataType::Float64 => Arc::new(parse_each::<Float64Type>(text, to, ansi, parse_double)?),
-        DataType::Decimal128(precision, scale) => Arc::new(
-            parse_each::<Decimal128Type>(text, to, ansi, |v| parse_decimal(v, *precision, *scale))?
-                .with_data_type(to.clone()),
-        ),
-        DataType::Date32 => Arc::new(parse_each::<Date32Type>(text, to, ansi, parse_date)?),
-        DataType::Timestamp(TimeUnit::Microsecond, Some(zone)) => Arc::new(
-            parse_each::<TimestampMicrosecondType>(text, to, ansi, |v| parse_timestamp(v, rules.zone))?
-                .with_timezone(Arc::clone(zone)),
-        ),
-        DataType::Timestamp(TimeUnit::Microsecond, None) => {
-            Arc::new(parse_each::<TimestampMicrosecondType>(text, to, ansi, parse_timestamp_ntz)?)
-        }
-        DataType::Boolean => {
-            let mut out = BooleanArray::builder(text.len());
-            for value in text {
-                match value.map(|v| (v, v.trim().to_ascii_lowercase())) {
-                    None => out.append_null(),
-                    Some((raw, lower)) => match lower.as_str() {
-                        "t" | "true" | "y" | "yes" | "1" => out.append_value(true),
-                        "f" | "false" | "n" | "no" | "0" => out.append_value(false),
-                        _ if ansi => return Err(SparkError::cast_invalid_input(raw, "STRING", "BOOLEAN")),
-                        _ => out.append_null(),
-                    },
-                }
+/// The cast of one column.
+#[derive(Clone, Copy)]
+pub(super) struct Cast<'a> {
+    pub(super) input: &'a ArrayRef,
+    pub(super) to: &'a DataType,
+    pub(super) mode: Mode,
+    pub(super) zone: Zone,
+}
+
+impl Cast<'_> {
+    pub(super) fn run(&self) -> Out {
+        use DataType::{Boolean, Date32, Decimal128, Timestamp};
+        let Self { input, to, .. } = *self;
+        match (input.data_type(), to) {
+            (from, _) if from == to => Ok(Arc::clone(input)),
+            (DataType::Null, _) => Ok(new_null_array(to, input.len())),
+            (DataType::Dictionary(_, value), _) => self.other(&compute::cast(input, value)?, to),
+            (from, _) if is_plain(from, to) => Ok(compute::cast(input, to)?),
+            (Decimal128(_, scale @ 7..), DataType::Utf8View) if self.mode == Mode::Legacy => {
+                super::table::each_text(std::slice::from_ref(input), |row, out| {
+                    crate::number::write_java_decimal(out, input.as_primitive::<Decimal128Type>().value(row), *scale);
+                    Ok(true)
+                })
             }
-            Arc::new(out.finish())
+            _ if is_text(to) => Ok(compute::cast(&to_text(input, self.zone)?, to)?),
+            (from, _) if intervals::is_interval(from) || intervals::is_interval(to) => interval_cast::run(self, None),
+            (from, _) if is_text(from) => self.parse(),
+            (from, _) if from.is_nested() => self.nested(),
+            (from, _) if from.is_integer() && is_bytes(to) => whole_to_bytes(input, to),
+            (Timestamp(unit, zone), _) if *unit != TimeUnit::Microsecond => {
+                self.other(&compute::cast(input, &Timestamp(TimeUnit::Microsecond, zone.clone()))?, to)
+            }
+            (_, Timestamp(unit, zone)) if *unit != TimeUnit::Microsecond => {
+                Ok(compute::cast(&self.other(input, &Timestamp(TimeUnit::Microsecond, zone.clone()))?, to)?)
+            }
+            (Timestamp(_, zone), _) => self.of_timestamp(zone.is_some()),
+            (_, Timestamp(_, zone)) => self.timestamps(zone.is_some()),
+            (Date32, _) if to.is_numeric() || to == &Boolean => Ok(new_null_array(to, input.len())),
+            (Decimal128(_, scale), _) if !matches!(to, Decimal128(..)) => self.of_decimal(*scale),
+            (_, Decimal128(precision, scale)) => self.decimals(*precision, *scale),
+            (from, _) if from.is_floating() && to.is_integer() => {
+                let values = numbers::<Float64Type>(input)?;
+                // Java narrows to long or int, saturating, and only then cuts bits off.
+                self.integers(|row| match values.value(row) {
+                    v if self.mode == Mode::Legacy && to != &DataType::Int64 => i128::from(v as i32),
+                    v if self.mode == Mode::Legacy || v.abs() <= i64::MAX as f64 => i128::from(v as i64),
+                    _ => i128::MAX,
+                })
+            }
+            (from, _) if from.is_integer() && to.is_integer() => {
+                let values = numbers::<Int64Type>(input)?;
+                self.integers(|row| values.value(row).into())
+            }
+            _ => Ok(compute::cast(input, to)?),
         }
-        t if is_bytes(t) => {
-            let bytes: ArrayRef = Arc::new(text.clone().to_binary_view());
-            compute::cast(&bytes, t)?
+    }
+
+    pub(super) fn other(&self, input: &ArrayRef, to: &DataType) -> Out {
+        Cast { input, to, ..*self }.run()
+    }
+
+    /// A value for each row that is not null. Where there is none the result is null or, in ANSI mode, an error.
+    pub(super) fn each<T: ArrowPrimitiveType>(&self, value: impl Fn(usize) -> Option<T::Native>) -> Out {
+        let values = each::<T>(std::slice::from_ref(self.input), |row| self.or_failure(value(row), row))?;
+        Ok(Arc::new(values.with_data_type(self.to.clone())))
+    }
+
+    fn or_failure<V>(&self, value: Option<V>, row: usize) -> Result<Option<V>, SparkError> {
+        if value.is_some() || self.mode != Mode::Ansi {
+            return Ok(value);
         }
-        other => return Err(SparkError::unsupported(format!("a cast of STRING to {}", type_name(other)))),
+        let (from, shown) = (self.input.data_type(), to_text(&self.input.slice(row, 1), self.zone)?);
+        let shown = shown.value(0);
+        let is_number = trimmed(shown).parse::<f64>().is_ok_and(f64::is_finite);
+        let suffix = match from {
+            DataType::Int16 => "S",
+            DataType::Int64 => "L",
+            DataType::Float64 if is_number => "D",
+            DataType::Decimal128(..) => "BD",
+            _ => "",
+        };
+        Err(match self.to {
+            DataType::Decimal128(..) if from.is_floating() && !is_number => return Ok(None),
+            DataType::Decimal128(precision, scale) if is_number => out_of_range(*precision, *scale),
+            to if is_text(from) || (from.is_floating() && !is_number && to.is_temporal()) => {
+                SparkError::cast_invalid_input(shown, &type_name(from), &type_name(to))
+            }
+            to => overflow(&format!("{shown}{suffix}"), from, to),
+        })
+    }
+
+    /// Integers, which lose their upper bits outside ANSI mode.
+    pub(super) fn integers(&self, value: impl Fn(usize) -> i128) -> Out {
+        macro_rules! narrowed {
+            ($type:ty) => {
+                self.each::<$type>(|row| match self.mode {
+                    Mode::Legacy => Some(value(row) as _),
+                    _ => value(row).try_into().ok(),
+                })
+            };
+        }
+        match self.to {
+            DataType::Int8 => narrowed!(Int8Type),
+            DataType::Int16 => narrowed!(Int16Type),
+            DataType::Int32 => narrowed!(Int32Type),
+            DataType::Int64 => narrowed!(Int64Type),
+            other => Ok(compute::cast(self.input, other)?),
+        }
+    }
+
+    fn decimals(&self, precision: u8, scale: i8) -> Out {
+        let (limit, scale) = (10u128.pow(u32::from(precision)), i32::from(scale));
+        let fits = |value: &i128| value.unsigned_abs() < limit;
+        match self.input.data_type() {
+            DataType::Decimal128(_, from) => {
+                let values = self.input.as_primitive::<Decimal128Type>();
+                self.each::<Decimal128Type>(|row| {
+                    rescale(values.value(row), i32::from(*from), scale, Half::Up).filter(fits)
+                })
+            }
+            from if from.is_floating() => {
+                let values = numbers::<Float64Type>(self.input)?;
+                let finite = |row: usize| Some(values.value(row)).filter(|value| value.is_finite());
+                self.each::<Decimal128Type>(|row| Digits::of(finite(row)?).unscaled(scale).filter(fits))
+            }
+            from if from.is_signed_integer() || from == &DataType::Boolean => {
+                let values = numbers::<Int64Type>(self.input)?;
+                self.each::<Decimal128Type>(|row| rescale(values.value(row).into(), 0, scale, Half::Up).filter(fits))
+            }
+            _ => Ok(compute::cast(self.input, self.to)?),
+        }
+    }
+
+    fn of_decimal(&self, scale: i8) -> Out {
+        let values = self.input.as_primitive::<Decimal128Type>();
+        let unit = 10i128.pow(scale.unsigned_abs().into());
+        // Parsing rounds once, where a division of two rounded numbers would round three times.
+        let scientific = |row: usize| format!("{}e{}", values.value(row), -scale);
+        match self.to {
+            DataType::Boolean => Ok(Arc::new(arrow::array::BooleanArray::from_unary(values, |value| value != 0))),
+            DataType::Float32 => self.each::<Float32Type>(|row| scientific(row).parse().ok()),
+            DataType::Float64 => self.each::<Float64Type>(|row| match values.value(row) {
+                exact if exact.abs() < 1 << 53 && scale <= 22 => Some(exact as f64 / unit as f64),
+                _ => scientific(row).parse().ok(),
+            }),
+            _ => self.integers(|row| values.value(row) / unit),
+        }
+    }
+
+    fn timestamps(&self, has_zone: bool) -> Out {
+        match self.input.data_type() {
+            DataType::Date32 => {
+                let days = self.input.as_primitive::<Date32Type>();
+                let zone = if has_zone { self.zone } else { Zone::UTC };
+                Cast { mode: Mode::Ansi, ..*self }.each::<TimestampMicrosecondType>(|row| {
+                    Some(zone.to_utc(i64::from(days.value(row)).checked_mul(DAY_US)?))
+                })
+            }
+            DataType::Decimal128(_, scale) => {
+                let (seconds, unit) =
+                    (self.input.as_primitive::<Decimal128Type>(), 10i128.pow(scale.abs_diff(6).into()));
+                let micros = |value: i128| if *scale > 6 { value / unit } else { value.wrapping_mul(unit) };
+                self.each::<TimestampMicrosecondType>(|row| Some(micros(seconds.value(row)) as i64))
+            }
+            from if from.is_floating() => {
+                let seconds = numbers::<Float64Type>(self.input)?;
+                self.each::<TimestampMicrosecondType>(|row| {
+                    let us = seconds.value(row) * SECOND_US as f64;
+                    let saturates = self.mode == Mode::Legacy && seconds.value(row).is_finite();
+                    (saturates || us.abs() <= i64::MAX as f64).then_some(us as i64)
+                })
+            }
+            from if from.is_integer() || from == &DataType::Boolean => {
+                let (values, unit) = (numbers::<Int64Type>(self.input)?, if from.is_integer() { SECOND_US } else { 1 });
+                self.each::<TimestampMicrosecondType>(|row| Some(values.value(row).saturating_mul(unit)))
+            }
+            _ => Ok(compute::cast(self.input, self.to)?),
+        }
+    }
+
+    fn of_timestamp(&self, has_zone: bool) -> Out {
+        let input = self.input.as_primitive::<TimestampMicrosecondType>();
+        let local = |us: i64| if has_zone { self.zone.to_local(us) } else { us };
+        match self.to {
+            DataType::Date32 => Ok(Arc::new(input.unary::<_, Date32Type>(|us| local(us).div_euclid(DAY_US) as i32))),
+            DataType::Timestamp(_, target) => {
+                let values = match (has_zone, target.is_some()) {
+                    (true, false) => input.unary(local),
+                    (false, true) => input.unary(|us| self.zone.to_utc(us)),
+                    _ => input.clone(),
+                };
+                Ok(Arc::new(values.with_timezone_opt(target.clone())))
+            }
+            to if to.is_integer() => {
+                let mode = if self.mode == Mode::Legacy { Mode::Try } else { self.mode };
+                Cast { mode, ..*self }.integers(|row| input.value(row).div_euclid(SECOND_US).into())
+            }
+            to => {
+                let seconds: ArrayRef = Arc::new(input.unary::<_, Float64Type>(|us| us as f64 / SECOND_US as f64));
+                self.other(&seconds, to)
+            }
+        }
+    }
+
+    fn nested(&self) -> Out {
+        let (input, nulls) = (self.input, self.input.nulls().cloned());
+        Ok(match (input.data_type(), self.to) {
+            (DataType::List(_), DataType::List(field)) => {
+                let list = input.as_list::<i32>();
+                let child = self.other(list.values(), field.data_type())?;
+                Arc::new(ListArray::try_new(Arc::clone(field), list.offsets().clone(), child, nulls)?)
+            }
+            (DataType::Map(..), DataType::Map(field, sorted)) => {
+                let map = input.as_map();
+                let entries: ArrayRef = Arc::new(map.entries().clone());
+                let entries = self.other(&entries, field.data_type())?.as_struct().clone();
+                Arc::new(MapArray::try_new(Arc::clone(field), map.offsets().clone(), entries, nulls, *sorted)?)
+            }
+            (DataType::Struct(_), DataType::Struct(fields)) => {
+                let columns = input.as_struct().columns().iter().zip(fields);
+                let columns =
+                    columns.map(|(column, field)| self.other(column, field.data_type())).collect::<Result<_, _>>()?;
+                Arc::new(StructArray::try_new_with_length(fields.clone(), columns, nulls, input.len())?)
+            }
+            _ => compute::cast(input, self.to)?,
+        })
+    }
+
+    fn parse(&self) -> Out {
+        let values = text(self.input)?;
+        let value = |row: usize| trimmed(values.value(row));
+        let whole = |row: usize| parse_whole(value(row), self.mode != Mode::Legacy);
+        match self.to {
+            DataType::Int8 => self.each::<Int8Type>(|row| whole(row)?.try_into().ok()),
+            DataType::Int16 => self.each::<Int16Type>(|row| whole(row)?.try_into().ok()),
+            DataType::Int32 => self.each::<Int32Type>(|row| whole(row)?.try_into().ok()),
+            DataType::Int64 => self.each::<Int64Type>(whole),
+            DataType::Float32 => self.each::<Float32Type>(|row| parse_floating(value(row))),
+            DataType::Float64 => self.each::<Float64Type>(|row| parse_floating(value(row))),
+            DataType::Decimal128(precision, scale) => {
+                self.each::<Decimal128Type>(|row| parse_decimal(value(row), *precision, *scale))
+            }
+            DataType::Date32 => self.each::<Date32Type>(|row| parse_date(value(row))),
+            DataType::Timestamp(TimeUnit::Microsecond, Some(_)) => {
+                self.each::<TimestampMicrosecondType>(|row| parse_timestamp(value(row), self.zone))
+            }
+            DataType::Timestamp(TimeUnit::Microsecond, None) => {
+                self.each::<TimestampMicrosecondType>(|row| Some(parse_parts(value(row))?.0))
+            }
+            DataType::Boolean => {
+                each_boolean(std::slice::from_ref(self.input), |row| match value(row).to_ascii_lowercase().as_str() {
+                    "t" | "true" | "y" | "yes" | "1" => Ok(Some(true)),
+                    "f" | "false" | "n" | "no" | "0" => Ok(Some(false)),
+                    _ => self.or_failure(None, row),
+                })
+            }
+            to if is_bytes(to) => Ok(compute::cast(&values.clone().to_binary_view(), to)?),
+            other => Err(SparkError::unsupported(format!("a cast of STRING to {}", type_name(other)))),
+        }
+    }
+}
+
+/// Without the spaces and control characters around it.
+fn trimmed(text: &str) -> &str {
+    text.trim_matches(|c: char| c == ' ' || c.is_ascii_control())
+}
+
+/// Outside ANSI mode digits behind a point are dropped.
+fn parse_whole(text: &str, ansi: bool) -> Option<i64> {
+    text.parse().ok().or_else(|| match text.split_once('.')? {
+        (_, fraction) if ansi || !fraction.bytes().all(|b| b.is_ascii_digit()) => None,
+        ("" | "-" | "+", _) => Some(0),
+        (digits, _) => digits.parse().ok(),
     })
 }
 
-/// A whole number with blanks around it; outside ANSI mode digits behind a point are dropped.
-fn parse_whole(text: &str, ansi: bool) -> Option<i64> {
-    let text = text.trim();
-    if let Ok(value) = text.parse() {
-        return Some(value);
-    }
-    let (whole, fraction) = text.split_once('.')?;
-    if ansi || !fraction.bytes().all(|b| b.is_ascii_digit()) {
-        return None;
-    }
-    match whole {
-        "" | "-" | "+" => (!fraction.is_empty()).then_some(0),
-        digits => digits.parse().ok(),
-    }
-}
-
-fn parse_double(text: &str) -> Option<f64> {
-    let text = text.trim();
+/// Java's forms of a number: also with a suffix, or in hexadecimal.
+fn parse_floating<F: std::str::FromStr>(text: &str) -> Option<F> {
     let bare =
         text.strip_suffix(['d', 'D', 'f', 'F']).filter(|rest| rest.ends_with(|c: char| c.is_ascii_digit() || c == '.'));
-    let number = bare.unwrap_or(text);
-    match number.to_ascii_lowercase().as_str() {
-        "nan" => Some(f64::NAN),
-        "inf" | "+inf" | "infinity" | "+infinity" => Some(f64::INFINITY),
-        "-inf" | "-infinity" => Some(f64::NEG_INFINITY),
-        _ => number.parse().ok(),
+    let text = bare.unwrap_or(text);
+    let (sign, size) = text.split_at(usize::from(text.starts_with(['+', '-'])));
+    if size.eq_ignore_ascii_case("nan") {
+        return size.parse().ok().filter(|_| sign.is_empty() || size == "NaN");
     }
+    let Some(hex) = size.strip_prefix("0x").or_else(|| size.strip_prefix("0X")) else { return text.parse().ok() };
+    let (digits, exponent) = hex.split_once(['p', 'P'])?;
+    let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
+    let mantissa = u128::from_str_radix(&format!("{whole}{fraction}"), 16).ok()?;
+    let exponent = exponent.parse::<i32>().ok()?.checked_sub(i32::try_from(fraction.len() * 4).ok()?)?;
+    format!("{sign}{:e}", libm::scalbn(mantissa as f64, exponent)).parse().ok()
 }

@@ -3,30 +3,34 @@
 use arrow::array::ArrayRef;
 use arrow::datatypes::{Int32Type, Int64Type};
 use base64::Engine as _;
+use base64::engine::general_purpose::{GeneralPurpose, NO_PAD, STANDARD};
 
 use super::table::{Arg, Call, Gives, Nulls, Out, Row, bytes, each_bytes, each_text, numbers, text};
 use crate::{Exception, SparkError};
 
-use Arg::{Any, Bytes, Int, Long, Text};
+use Arg::{Any, Bytes, Int, Long, Text, TextOrBytes};
 use Nulls::{Always, Given};
 
 pub(crate) const TABLE: &[Row] = &[
-    Row::new("hex", &[Any], Gives::Text, Always, hex),
+    Row::new("hex", &[Any], Gives::Text, Given, hex),
     Row::new("unhex", &[Text], Gives::Bytes, Always, unhex),
     Row::new("bin", &[Long], Gives::Text, Given, bin),
     Row::new("conv", &[Text, Int, Int], Gives::Text, Always, conv),
     Row::new("base64", &[Bytes], Gives::Text, Given, base64),
     Row::new("unbase64", &[Text], Gives::Bytes, Given, unbase64),
-    Row::new("encode", &[Text, Text], Gives::Bytes, Given, encode),
-    Row::new("decode", &[Bytes, Text], Gives::Text, Given, decode),
+    Row::new("to_base32", &[Bytes], Gives::Text, Given, to_base32),
+    Row::new("from_base32", &[Text], Gives::Bytes, Given, from_base32),
+    Row::new("is_valid_utf8", &[TextOrBytes], Gives::Boolean, Always, utf8),
+    Row::new("make_valid_utf8", &[TextOrBytes], Gives::Text, Always, utf8),
+    Row::new("validate_utf8", &[TextOrBytes], Gives::Text, Always, utf8),
+    Row::new("try_validate_utf8", &[TextOrBytes], Gives::Text, Always, utf8),
+    Row::new("encode", &[Text, Text], Gives::Bytes, Nulls::Spark4, encode),
+    Row::new("decode", &[Bytes, Text], Gives::Text, Nulls::Spark4, decode),
     Row::new("to_binary", &[Text, Text], Gives::Bytes, Always, to_binary).least(1),
     Row::new("try_to_binary", &[Text, Text], Gives::Bytes, Always, to_binary).least(1),
-    Row::new("url_encode", &[Text], Gives::Text, Given, url_encode),
-    Row::new("url_decode", &[Text], Gives::Text, Always, url_decode),
-    Row::new("try_url_decode", &[Text], Gives::Text, Always, url_decode),
 ];
 
-fn write_hex(out: &mut String, bytes: &[u8]) {
+pub(super) fn write_hex(out: &mut String, bytes: &[u8]) {
     const DIGITS: &[u8; 16] = b"0123456789ABCDEF";
     for byte in bytes {
         out.push(char::from(DIGITS[usize::from(byte >> 4)]));
@@ -70,12 +74,12 @@ fn bin(_: &Call<'_>, args: &[ArrayRef]) -> Out {
 }
 
 /// From one base to another. Digits end at the first one that the base does not have; a negative target base keeps the sign.
-fn conv(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn conv(call: &Call<'_>, args: &[ArrayRef]) -> Out {
     let (values, from, to) = (text(&args[0])?, numbers::<Int32Type>(&args[1])?, numbers::<Int32Type>(&args[2])?);
     each_text(args, |row, out| {
         let (from, to) = (from.value(row), to.value(row));
         let value = values.value(row).trim();
-        if !(2..=36).contains(&from) || !(2..=36).contains(&to.abs()) || value.is_empty() {
+        if !(2..=36).contains(&from) || !(2..=36).contains(&to.unsigned_abs()) || value.is_empty() {
             return Ok(false);
         }
         let (negative, digits) = value.strip_prefix('-').map_or((false, value), |digits| (true, digits));
@@ -83,14 +87,16 @@ fn conv(_: &Call<'_>, args: &[ArrayRef]) -> Out {
         let mut size = 0u64;
         for digit in digits.chars().map_while(|c| c.to_digit(from.unsigned_abs())) {
             // Too large a number is the largest one.
-            size = size.checked_mul(base).and_then(|s| s.checked_add(u64::from(digit))).unwrap_or(u64::MAX);
+            size = match size.checked_mul(base).and_then(|s| s.checked_add(u64::from(digit))) {
+                None if call.rules.ansi => return Err(super::arithmetic::overflow("conv", None)),
+                size => size.unwrap_or(u64::MAX),
+            };
         }
         let mut sign = false;
         if negative && to > 0 {
             size = if size > i64::MAX.unsigned_abs() { u64::MAX } else { size.wrapping_neg() };
         } else if to < 0 {
-            let signed = if negative { size.wrapping_neg() } else { size }.cast_signed();
-            (sign, size) = (signed < 0, signed.unsigned_abs());
+            (sign, size) = (negative || size.cast_signed() < 0, size.cast_signed().unsigned_abs());
         }
         let base = u64::from(to.unsigned_abs());
         let mut reversed = Vec::new();
@@ -113,7 +119,7 @@ fn conv(_: &Call<'_>, args: &[ArrayRef]) -> Out {
 fn base64(_: &Call<'_>, args: &[ArrayRef]) -> Out {
     let values = bytes(&args[0])?;
     each_text(args, |row, out| {
-        base64::engine::general_purpose::STANDARD.encode_string(values.value(row), out);
+        write_base64(out, values.value(row));
         Ok(true)
     })
 }
@@ -121,7 +127,9 @@ fn base64(_: &Call<'_>, args: &[ArrayRef]) -> Out {
 /// As Java's MIME decoder: what is no letter of the alphabet is passed over.
 fn from_base64(text: &str) -> Option<Vec<u8>> {
     let letters: String = text.chars().filter(|c| c.is_ascii_alphanumeric() || matches!(c, '+' | '/')).collect();
-    base64::engine::general_purpose::STANDARD_NO_PAD.decode(letters).ok()
+    const LENIENT: GeneralPurpose =
+        GeneralPurpose::new(&base64::alphabet::STANDARD, NO_PAD.with_decode_allow_trailing_bits(true));
+    LENIENT.decode(letters).ok()
 }
 
 fn unbase64(_: &Call<'_>, args: &[ArrayRef]) -> Out {
@@ -179,7 +187,7 @@ impl Charset {
             Self::Latin1 => narrow(0xFF),
             Self::Ascii => narrow(0x7F),
             Self::Utf16(big, mark) => {
-                let units = mark.then_some(0xFEFF).into_iter().chain(text.encode_utf16());
+                let units = (*mark && !text.is_empty()).then_some(0xFEFF).into_iter().chain(text.encode_utf16());
                 units.flat_map(|unit| if *big { unit.to_be_bytes() } else { unit.to_le_bytes() }).collect()
             }
             Self::Utf32 => text.chars().flat_map(|c| u32::from(c).to_be_bytes()).collect(),
@@ -215,13 +223,28 @@ impl Charset {
 
 fn encode(call: &Call<'_>, args: &[ArrayRef]) -> Out {
     let (values, charset) = (text(&args[0])?, text(&args[1])?);
-    each_bytes(args, |row| Ok(Some(Charset::of(call.name, charset.value(row))?.encode(values.value(row)))))
+    each_bytes(args, |row| {
+        let (set, value) = (Charset::of(call.name, charset.value(row))?, values.value(row));
+        let fits = match set {
+            Charset::Ascii => value.is_ascii(),
+            Charset::Latin1 => value.chars().all(|c| c <= '\u{ff}'),
+            _ => true,
+        };
+        if call.settings.spark_4 && !fits {
+            return Err(malformed(call, charset.value(row)));
+        }
+        Ok(Some(set.encode(value)))
+    })
 }
 
 fn decode(call: &Call<'_>, args: &[ArrayRef]) -> Out {
     let (values, charset) = (bytes(&args[0])?, text(&args[1])?);
     each_text(args, |row, out| {
-        Charset::of(call.name, charset.value(row))?.decode(values.value(row), out);
+        let (set, value) = (Charset::of(call.name, charset.value(row))?, values.value(row));
+        set.decode(value, out);
+        if call.settings.spark_4 && out.contains(char::REPLACEMENT_CHARACTER) && !set.encode(out).ends_with(value) {
+            return Err(malformed(call, charset.value(row)));
+        }
         Ok(true)
     })
 }
@@ -235,7 +258,9 @@ fn to_binary(call: &Call<'_>, args: &[ArrayRef]) -> Out {
         let parsed = match format.as_str() {
             "hex" => from_hex(value),
             "utf-8" | "utf8" => Some(value.as_bytes().to_vec()),
-            "base64" => base64::engine::general_purpose::STANDARD.decode(value).ok(),
+            "base64" if value.bytes().all(|b| b.is_ascii_alphanumeric() || b"+/= \t\r\n".contains(&b)) => {
+                from_base64(value)
+            }
             _ => None,
         };
         if parsed.is_none() && !call.name.starts_with("try_") {
@@ -252,70 +277,13 @@ fn to_binary(call: &Call<'_>, args: &[ArrayRef]) -> Out {
     })
 }
 
-fn url_encode(_: &Call<'_>, args: &[ArrayRef]) -> Out {
-    let values = text(&args[0])?;
-    each_text(args, |row, out| {
-        for byte in values.value(row).bytes() {
-            match byte {
-                b' ' => out.push('+'),
-                b'.' | b'-' | b'*' | b'_' => out.push(char::from(byte)),
-                byte if byte.is_ascii_alphanumeric() => out.push(char::from(byte)),
-                byte => {
-                    out.push('%');
-                    write_hex(out, &[byte]);
-                }
-            }
-        }
-        Ok(true)
-    })
-}
-
-fn url_decode(call: &Call<'_>, args: &[ArrayRef]) -> Out {
-    let values = text(&args[0])?;
-    each_text(args, |row, out| {
-        let value = values.value(row);
-        match from_url(value) {
-            Some(decoded) => out.push_str(&decoded),
-            None if call.name.starts_with("try_") => return Ok(false),
-            None => {
-                return Err(SparkError::new(
-                    Exception::IllegalArgument,
-                    "CANNOT_DECODE_URL",
-                    "22546",
-                    format!(
-                        "The provided URL cannot be decoded: {value}. Please ensure that the URL is properly formatted and try again."
-                    ),
-                ));
-            }
-        }
-        Ok(true)
-    })
-}
-
-fn from_url(text: &str) -> Option<String> {
-    let mut out = Vec::with_capacity(text.len());
-    let mut bytes = text.bytes();
-    while let Some(byte) = bytes.next() {
-        match byte {
-            b'+' => out.push(b' '),
-            b'%' => {
-                let mut digit = || char::from(bytes.next()?).to_digit(16);
-                let (high, low) = (digit()?, digit()?);
-                out.push(u8::try_from(high * 16 + low).ok()?);
-            }
-            byte => out.push(byte),
-        }
-    }
-    Some(String::from_utf8_lossy(&out).into_owned())
-}
-
 /// What `to_char` makes of bytes.
 pub(crate) fn bytes_to_char(_: &Call<'_>, args: &[ArrayRef]) -> Out {
     let (values, format) = (bytes(&args[0])?, text(&args[1])?);
     each_text(args, |row, out| {
         let value = values.value(row);
         match format.value(row).to_lowercase().as_str() {
-            "base64" => base64::engine::general_purpose::STANDARD.encode_string(value, out),
+            "base64" => write_base64(out, value),
             "hex" => write_hex(out, value),
             "utf-8" => out.push_str(&String::from_utf8_lossy(value)),
             other => {
@@ -330,5 +298,68 @@ pub(crate) fn bytes_to_char(_: &Call<'_>, args: &[ArrayRef]) -> Out {
             }
         }
         Ok(true)
+    })
+}
+
+fn malformed(call: &Call<'_>, charset: &str) -> SparkError {
+    let message = format!("Invalid value found when performing `{}` with {charset}", call.name);
+    SparkError::new(Exception::Runtime, "MALFORMED_CHARACTER_CODING", "22000", message)
+}
+
+/// As MIME has it: in lines of 76 characters.
+fn write_base64(out: &mut String, bytes: &[u8]) {
+    for (i, line) in bytes.chunks(57).enumerate() {
+        if i > 0 {
+            out.push_str("\r\n");
+        }
+        STANDARD.encode_string(line, out);
+    }
+}
+
+const BASE32: &[u8; 32] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567";
+
+fn to_base32(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let values = bytes(&args[0])?;
+    each_text(args, |row, out| {
+        for group in values.value(row).chunks(5) {
+            let bits = group.iter().fold(0u64, |bits, byte| bits << 8 | u64::from(*byte)) << (40 - 8 * group.len());
+            let letter = |i: usize| char::from(BASE32[(bits >> (35 - 5 * i) & 31) as usize]);
+            out.extend((0..8).map(|i| if i * 5 < group.len() * 8 { letter(i) } else { '=' }));
+        }
+        Ok(true)
+    })
+}
+
+/// What is not in the alphabet is skipped.
+fn from_base32(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let values = text(&args[0])?;
+    each_bytes(args, |row| {
+        let (mut out, mut bits, mut count) = (Vec::new(), 0usize, 0);
+        let letters = values.value(row).bytes().take_while(|b| *b != b'=');
+        for digit in letters.filter_map(|b| BASE32.iter().position(|known| known.eq_ignore_ascii_case(&b))) {
+            (bits, count) = (bits << 5 | digit, count + 5);
+            if count >= 8 {
+                count -= 8;
+                out.push((bits >> count) as u8);
+            }
+        }
+        Ok(Some(out))
+    })
+}
+
+/// The functions that check and repair UTF-8.
+fn utf8(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let values = bytes(&args[0])?;
+    if call.name == "is_valid_utf8" {
+        return super::table::each_boolean(args, |row| Ok(Some(str::from_utf8(values.value(row)).is_ok())));
+    }
+    each_text(args, |row, out| {
+        out.push_str(&String::from_utf8_lossy(values.value(row)));
+        let is_valid = call.name == "make_valid_utf8" || out.as_bytes() == values.value(row);
+        if !is_valid && call.name == "validate_utf8" {
+            let message = format!("Invalid UTF8 byte sequence found in string: {}.", values.value(row).escape_ascii());
+            return Err(SparkError::new(Exception::IllegalArgument, "INVALID_UTF8_STRING", "22029", message));
+        }
+        Ok(is_valid)
     })
 }

@@ -5,9 +5,10 @@ use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 use andiron_plan::spec::StructType;
-use arrow::array::ArrayRef;
+use arrow::array::{ArrayRef, AsArray, StructArray};
+use arrow::datatypes::DataType;
 
-use super::table::{Out, text};
+use super::table::{Call, Out, each_text, text};
 use crate::formats::csv::options::CsvReadOptions;
 use crate::formats::csv::{CsvWriteOptions, texts};
 
@@ -58,4 +59,19 @@ impl Hash for CsvKernel {
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.key.hash(state);
     }
+}
+
+/// A struct with those fields printed that are text in the call's type.
+pub(crate) fn printed_fields(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let (_, mut columns, nulls) = args[0].as_struct().clone().into_parts();
+    let DataType::Struct(fields) = call.returns else { return Ok(Arc::clone(&args[0])) };
+    for (column, _) in columns.iter_mut().zip(fields).filter(|(column, field)| column.data_type() != field.data_type())
+    {
+        let printer = super::cast::Printer::new(column, call.rules.zone, true)?.with_null("");
+        *column = each_text(&[Arc::clone(column)], |row, out| {
+            printer.write_or_null(row, out);
+            Ok(true)
+        })?;
+    }
+    Ok(Arc::new(StructArray::try_new_with_length(fields.clone(), columns, nulls, call.rows)?))
 }

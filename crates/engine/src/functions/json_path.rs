@@ -6,7 +6,7 @@ use arrow::array::ArrayRef;
 use arrow::datatypes::Int32Type;
 
 use super::table::{Arg, Call, Gives, Nulls, Out, Row, each, each_text, each_texts, text};
-use crate::SparkError;
+
 use crate::json::{array_length, extract, object_keys};
 
 pub(crate) const TABLE: &[Row] = &[
@@ -33,38 +33,35 @@ pub(crate) struct JsonPath {
 
 impl JsonPath {
     /// Reads `$.a['b'][0][*]`; none for a path that Spark does not read either, and yields null for.
-    pub(crate) fn parse(text: &str) -> Result<Option<Self>, SparkError> {
-        let Some(mut rest) = text.strip_prefix('$') else { return Ok(None) };
+    pub(crate) fn parse(text: &str) -> Option<Self> {
+        let mut rest = text.strip_prefix('$')?;
         let mut steps = Vec::new();
         while !rest.is_empty() {
             if let Some(name) = rest.strip_prefix('.') {
                 let end = name.find(['.', '[']).unwrap_or(name.len());
-                if &name[..end] == "*" {
-                    return Err(SparkError::unsupported("get_json_object with a path that has .*"));
-                }
-                if end == 0 {
-                    return Ok(None);
+                if matches!(&name[..end], "" | "*") {
+                    return None;
                 }
                 steps.push(Step::Field(name[..end].to_owned()));
                 rest = &name[end..];
                 continue;
             }
-            let Some(inner) = rest.strip_prefix('[') else { return Ok(None) };
+            let inner = rest.strip_prefix('[')?;
             if let Some(quoted) = inner.strip_prefix('\'') {
-                let Some((name, behind)) = quoted.split_once("']") else { return Ok(None) };
+                let (name, behind) = quoted.split_once("']")?;
                 steps.push(Step::Field(name.to_owned()));
                 rest = behind;
                 continue;
             }
-            let Some((key, behind)) = inner.split_once(']') else { return Ok(None) };
+            let (key, behind) = inner.split_once(']')?;
             steps.push(match (key, key.parse()) {
                 ("*", _) => Step::Each,
                 (_, Ok(index)) => Step::Index(index),
-                _ => return Ok(None),
+                _ => return None,
             });
             rest = behind;
         }
-        Ok(Some(Self { steps }))
+        Some(Self { steps })
     }
 }
 
@@ -75,7 +72,7 @@ fn get_json_object(_: &Call<'_>, args: &[ArrayRef]) -> Out {
     each_text(args, |row, out| {
         let path = paths.value(row);
         if kept.as_ref().is_none_or(|(known, _)| known != path) {
-            kept = Some((path.to_owned(), JsonPath::parse(path)?));
+            kept = Some((path.to_owned(), JsonPath::parse(path)));
         }
         let path = kept.as_ref().and_then(|(_, path)| path.as_ref());
         let found = path.and_then(|path| extract(values.value(row), &path.steps));

@@ -16,7 +16,7 @@ use datafusion::logical_expr::simplify::SimplifyContext;
 use datafusion::optimizer::simplify_expressions::ExprSimplifier;
 use datafusion::physical_expr::{PhysicalExpr, create_physical_expr};
 
-use super::table::{Lists, Out, list, map, range};
+use super::table::{Lists, Out, Settings, list, map, range};
 use crate::SparkError;
 
 /// Which of the functions.
@@ -41,6 +41,15 @@ pub(crate) struct Lambda {
     pub(crate) body: Expr,
     pub(crate) variables: Vec<(String, DataType)>,
     pub(crate) captured: Vec<(String, DataType)>,
+}
+
+/// A call of a function that takes functions.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub(crate) struct LambdaCall {
+    pub(crate) kind: Kind,
+    pub(crate) lambdas: Vec<Lambda>,
+    pub(crate) settings: Settings,
+    pub(crate) nullable: bool,
 }
 
 impl Lambda {
@@ -94,6 +103,7 @@ impl Compiled {
 pub(crate) struct Run<'a> {
     pub(crate) kind: Kind,
     pub(crate) lambdas: &'a [Lambda],
+    pub(crate) settings: Settings,
     pub(crate) returns: &'a DataType,
 }
 
@@ -268,7 +278,9 @@ impl Run<'_> {
                     "array_sort by a function over more than {ELEMENTS_MAX} elements"
                 )));
             }
-            if lists.is_valid(row) && size > 0 {
+            if lists.is_valid(row) && size == 1 {
+                places.push(number(elements.start));
+            } else if lists.is_valid(row) && size > 1 {
                 let pairs = || (0..size).flat_map(|a| (0..size).map(move |b| (a, b)));
                 let take = |at: UInt32Array| compute::take(lists.values(), &at, None);
                 let left = take(pairs().map(|(a, _)| Some(number(elements.start + a))).collect())?;
@@ -285,7 +297,7 @@ impl Run<'_> {
                     ));
                 }
                 let mut order: Vec<usize> = (0..size).collect();
-                insertion_sort(&mut order, |a, b| compared.value(a * size + b) <= 0);
+                insertion_sort(&mut order, |a, b| compared.value(b * size + a) >= 0);
                 places.extend(order.into_iter().map(|i| number(elements.start + i)));
             }
             out.end(places.len(), lists.is_valid(row))?;
@@ -307,7 +319,7 @@ impl Run<'_> {
                 out.end(count, map.is_valid(row))?;
             }
             let (keys, values) = if self.kind == Kind::TransformKeys { (&results, &values) } else { (&keys, &results) };
-            return super::maps::made(self.returns, out, keys, values);
+            return super::maps::made(self.settings, self.returns, out, keys, values);
         }
         let wanted = results.as_boolean();
         let mut places = Vec::new();
@@ -320,6 +332,7 @@ impl Run<'_> {
         }
         let places = UInt32Array::from(places);
         super::maps::made(
+            self.settings,
             self.returns,
             out,
             &compute::take(&keys, &places, None)?,
@@ -364,7 +377,7 @@ impl Run<'_> {
             compute::take(b.values(), &UInt32Array::from(right), None)?,
         ];
         let results = lambda.compile()?.run(variables, captured, &rows.into())?;
-        super::maps::made(self.returns, out, &keys, &results)
+        super::maps::made(self.settings, self.returns, out, &keys, &results)
     }
 }
 

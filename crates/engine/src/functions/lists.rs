@@ -17,39 +17,34 @@ use super::table::{
 use super::text::invalid_index;
 use crate::{Exception, SparkError};
 
-use Arg::{Any, Boolean, Element, Int, List, Same, Text};
-use Nulls::{Always, Given, Never};
+use Arg::{Boolean, Element, Int, List, Ordered, Same, Text};
+use Nulls::{Always, Given};
 
 pub(crate) const TABLE: &[Row] = &[
     Row::new("array_size", &[List], Gives::Int, Given, array_size),
-    Row::new("array_contains", &[List, Element], Gives::Boolean, Always, array_contains),
-    Row::new("array_position", &[List, Element], Gives::Long, Given, array_position),
-    Row::new("array_distinct", &[List], Gives::Same, Given, array_distinct),
+    Row::new("array_contains", &[Ordered, Element], Gives::Boolean, Nulls::Elements, array_contains),
+    Row::new("array_position", &[Ordered, Element], Gives::Long, Given, array_position),
+    Row::new("array_distinct", &[Ordered], Gives::Same, Given, array_distinct),
     Row::new("array_compact", &[List], Gives::Same, Given, array_compact),
-    Row::new("array_remove", &[List, Element], Gives::Same, Given, array_remove),
-    Row::new("array_except", &[List, Same], Gives::Same, Given, array_set),
-    Row::new("array_intersect", &[List, Same], Gives::Same, Given, array_set),
-    Row::new("array_union", &[List, Same], Gives::Same, Given, array_set),
-    Row::new("arrays_overlap", &[List, Same], Gives::Boolean, Always, arrays_overlap),
+    Row::new("array_remove", &[Ordered, Element], Gives::Same, Given, array_remove),
+    Row::new("array_except", &[Ordered, Same], Gives::Same, Given, array_set),
+    Row::new("array_intersect", &[Ordered, Same], Gives::Same, Given, array_set),
+    Row::new("array_union", &[Ordered, Same], Gives::Same, Given, array_set),
+    Row::new("arrays_overlap", &[Ordered, Same], Gives::Boolean, Nulls::Elements, arrays_overlap),
     Row::new("array_join", &[Arg::Texts, Text, Text], Gives::Text, Given, array_join).least(2),
-    Row::new("array_max", &[List], Gives::Element, Always, array_max),
-    Row::new("array_min", &[List], Gives::Element, Always, array_max),
-    Row::new("array_append", &[List, Element], Gives::Same, Given, array_append),
-    Row::new("array_prepend", &[List, Element], Gives::Same, Given, array_append),
-    Row::new("array_insert", &[List, Int, Element], Gives::Same, Given, array_insert),
-    Row::new("sort_array", &[List, Boolean], Gives::Same, Given, sort_array),
-    Row::new("array_sort", &[List], Gives::Same, Given, array_sort),
+    Row::new("array_max", &[Ordered], Gives::Element, Always, array_max),
+    Row::new("array_min", &[Ordered], Gives::Element, Always, array_max),
+    Row::new("array_append", &[List, Element], Gives::Extended, Nulls::First, array_append),
+    Row::new("array_prepend", &[List, Element], Gives::Extended, Nulls::First, array_append),
+    Row::new("array_insert", &[List, Int, Element], Gives::Extended, Given, array_insert),
+    Row::new("sort_array", &[Ordered, Boolean], Gives::Same, Given, sort_array),
+    Row::new("array_sort", &[Ordered], Gives::Same, Given, array_sort),
     Row::new("slice", &[List, Int, Int], Gives::Same, Given, slice),
-    Row::new("flatten", &[List], Gives::Element, Always, flatten),
+    Row::new("flatten", &[Arg::Lists], Gives::Element, Nulls::Elements, flatten),
+    Row::new("element_at", &[List, Int], Gives::Element, Always, get),
+    Row::new("try_element_at", &[List, Int], Gives::Element, Always, get),
     Row::new("get", &[List, Int], Gives::Element, Always, get),
-    Row::new("shuffle", &[List], Gives::Same, Given, shuffle),
 ];
-
-/// `size` and `cardinality`: -1 for null outside ANSI mode.
-pub(crate) const SIZE: Row = Row::new("size", &[Any], Gives::Int, Never, size);
-
-/// `element_at` counts from 1, or from the end.
-pub(crate) const ELEMENT_AT: Row = Row::new("element_at", &[List, Int], Gives::Element, Always, get);
 
 /// Floating-point zeros without their sign.
 fn without_signed_zeros(values: &ArrayRef) -> ArrayRef {
@@ -133,7 +128,7 @@ impl Picks {
 }
 
 /// Lists each made of some elements of the same row's list, given by their places.
-fn chosen(
+pub(super) fn chosen(
     call: &Call<'_>,
     args: &[ArrayRef],
     from: &ListArray,
@@ -159,7 +154,8 @@ fn array_size(_: &Call<'_>, args: &[ArrayRef]) -> Out {
     Ok(Arc::new(each::<Int32Type>(args, |row| Ok(Some(lists.value_length(row))))?))
 }
 
-fn size(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+/// `size` and `cardinality`: -1 for null outside ANSI mode.
+pub(crate) fn size(call: &Call<'_>, args: &[ArrayRef]) -> Out {
     let offsets = match args[0].data_type() {
         DataType::Map(..) => args[0].as_map().value_offsets().to_vec(),
         _ => list(&args[0])?.value_offsets().to_vec(),
@@ -167,7 +163,7 @@ fn size(_: &Call<'_>, args: &[ArrayRef]) -> Out {
     let nulls = args[0].logical_nulls();
     let sizes = (0..args[0].len()).map(|row| {
         let valid = nulls.as_ref().is_none_or(|nulls| nulls.is_valid(row));
-        Some(if valid { offsets[row + 1] - offsets[row] } else { -1 })
+        if valid { Some(offsets[row + 1] - offsets[row]) } else { (!call.rules.ansi).then_some(-1) }
     });
     Ok(Arc::new(sizes.collect::<arrow::array::Int32Array>()))
 }
@@ -300,7 +296,7 @@ fn array_max(call: &Call<'_>, args: &[ArrayRef]) -> Out {
                 range(lists.value_offsets(), row).filter(|i| nulls.as_ref().is_none_or(|nulls| nulls.is_valid(*i)));
             let key = |i: &usize| keys[0].row(*i);
             let found = if call.name == "array_max" {
-                known.max_by(|a, b| key(a).cmp(&key(b)))
+                known.rev().max_by(|a, b| key(a).cmp(&key(b)))
             } else {
                 known.min_by(|a, b| key(a).cmp(&key(b)))
             };
@@ -341,6 +337,7 @@ fn array_insert(call: &Call<'_>, args: &[ArrayRef]) -> Out {
                 at if at > 0 => at - 1,
                 at => length + at + 1,
             };
+            super::new_lists::check_size(picks.picked.len() as i128 + i128::from(at.abs()))?;
             if at < 0 {
                 // Before the beginning: the gap is filled with nulls.
                 picks.pick(1, row);
@@ -361,7 +358,7 @@ fn array_insert(call: &Call<'_>, args: &[ArrayRef]) -> Out {
     picks.finish(call.returns)
 }
 
-fn invalid_zero() -> SparkError {
+pub(super) fn invalid_zero() -> SparkError {
     SparkError::new(
         Exception::Runtime,
         "INVALID_INDEX_OF_ZERO",
@@ -381,7 +378,8 @@ fn sorted(call: &Call<'_>, args: &[ArrayRef], options: impl Fn(usize) -> SortOpt
         }
         let Some((_, keys)) = &keys else { return Err(SparkError::internal("keys that were not kept")) };
         let mut order: Vec<usize> = elements.collect();
-        order.sort_by(|a, b| keys.row(*a).cmp(&keys.row(*b)));
+        // `array_sort` puts null elements last, but not the nulls inside elements.
+        order.sort_by_key(|i| (call.name == "array_sort" && lists.values().is_null(*i), keys.row(*i)));
         places.extend(order.into_iter().map(place));
         Ok(true)
     })
@@ -396,7 +394,7 @@ fn sort_array(call: &Call<'_>, args: &[ArrayRef]) -> Out {
 }
 
 fn array_sort(call: &Call<'_>, args: &[ArrayRef]) -> Out {
-    sorted(call, args, |_| SortOptions { descending: false, nulls_first: false })
+    sorted(call, args, |_| SortOptions::default())
 }
 
 fn slice(call: &Call<'_>, args: &[ArrayRef]) -> Out {
@@ -486,19 +484,6 @@ fn outside(index: i32, size: usize) -> SparkError {
     .with("indexValue", index.to_string())
     .with("arraySize", size.to_string())
     .with("ansiConfig", "\"spark.sql.ansi.enabled\"")
-}
-
-fn shuffle(call: &Call<'_>, args: &[ArrayRef]) -> Out {
-    let lists = list(&args[0])?;
-    chosen(call, args, &lists, |_, elements, places| {
-        let mut order: Vec<usize> = elements.collect();
-        for last in (1..order.len()).rev() {
-            let random = uuid::Uuid::new_v4().as_u128() % (last as u128 + 1);
-            order.swap(last, usize::try_from(random).unwrap_or(0));
-        }
-        places.extend(order.into_iter().map(place));
-        Ok(true)
-    })
 }
 
 /// `reverse` of an array.

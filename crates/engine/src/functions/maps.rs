@@ -1,15 +1,15 @@
 //! Functions of maps. A key occurs once and is never null.
 
-use std::collections::HashSet;
+use std::collections::hash_map::{Entry, HashMap};
 use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef, AsArray, MapArray, StringViewBuilder, StructArray, UInt32Array};
 use arrow::compute::{self, SortOptions};
 use arrow::datatypes::DataType;
 
-use super::lists::Keys;
+use super::lists::{Keys, place};
 use super::regex::{Patterns, parts};
-use super::table::{Call, Lists, Out, each_boolean, list, map, nulls_of, pair_of, range, text};
+use super::table::{Call, Lists, Out, Settings, each_boolean, list, map, nulls_of, pair_of, range, text};
 use crate::{Exception, SparkError};
 
 fn duplicate(key: &ArrayRef, at: usize) -> SparkError {
@@ -32,7 +32,7 @@ fn null_key() -> SparkError {
 }
 
 /// Maps of keys and values that stand side by side, the rows' ends in `rows`. Keys are checked.
-pub(crate) fn made(returns: &DataType, rows: Lists, keys: &ArrayRef, values: &ArrayRef) -> Out {
+pub(crate) fn made(settings: Settings, returns: &DataType, rows: Lists, keys: &ArrayRef, values: &ArrayRef) -> Out {
     let DataType::Map(field, sorted) = returns else { return Err(SparkError::internal("a map's type is none")) };
     let DataType::Struct(pair) = field.data_type() else { return Err(SparkError::internal("a map's entries")) };
     let (offsets, valid) = rows.into_parts();
@@ -40,17 +40,29 @@ pub(crate) fn made(returns: &DataType, rows: Lists, keys: &ArrayRef, values: &Ar
         return Err(null_key());
     }
     let comparable = Keys::new(keys.data_type(), SortOptions::default())?.of(keys)?;
+    // A repeated key keeps its first place and gets the last value.
+    let (mut kept, mut lengths, mut seen) = (Vec::<u32>::new(), Vec::new(), HashMap::new());
     for row in 0..valid.len() {
-        let mut seen = HashSet::new();
-        if let Some(twice) = range(&offsets, row).find(|i| !seen.insert(comparable.row(*i))) {
-            return Err(duplicate(keys, twice));
+        seen.clear();
+        for i in range(&offsets, row) {
+            match seen.entry(comparable.row(i)) {
+                Entry::Occupied(first) if settings.last_key_wins => kept[*first.get()] = place(i),
+                Entry::Occupied(_) => return Err(duplicate(keys, i)),
+                Entry::Vacant(free) => {
+                    free.insert(kept.len());
+                    kept.push(place(i));
+                }
+            }
         }
+        lengths.push(seen.len());
     }
+    let (offsets, kept) = (arrow::buffer::OffsetBuffer::from_lengths(lengths), UInt32Array::from(kept));
     let conform = |array: &ArrayRef, to: &DataType| -> Out {
-        if array.data_type() == to { Ok(Arc::clone(array)) } else { Ok(compute::cast(array, to)?) }
+        let array = if kept.len() == array.len() { Arc::clone(array) } else { compute::take(array, &kept, None)? };
+        Ok(compute::cast(&array, to)?)
     };
     let columns = vec![conform(keys, pair[0].data_type())?, conform(values, pair[1].data_type())?];
-    let entries = StructArray::try_new_with_length(pair.clone(), columns, None, keys.len())?;
+    let entries = StructArray::try_new_with_length(pair.clone(), columns, None, kept.len())?;
     Ok(Arc::new(MapArray::try_new(Arc::clone(field), offsets, entries, Some(valid), *sorted)?))
 }
 
@@ -74,7 +86,7 @@ pub(crate) fn map_new(call: &Call<'_>, args: &[ArrayRef]) -> Out {
         let sources: Vec<&dyn Array> = sources.iter().map(AsRef::as_ref).collect();
         Ok(compute::interleave(&sources, &picks)?)
     };
-    made(call.returns, rows, &together(&keys, &key)?, &together(&values, &value)?)
+    made(call.settings, call.returns, rows, &together(&keys, &key)?, &together(&values, &value)?)
 }
 
 /// `map_keys` and `map_values`: the entries are there already.
@@ -125,7 +137,7 @@ pub(crate) fn map_concat(call: &Call<'_>, args: &[ArrayRef]) -> Out {
         let sources: Vec<&dyn Array> = sources.iter().map(AsRef::as_ref).collect();
         Ok(if sources.is_empty() { arrow::array::new_empty_array(to) } else { compute::interleave(&sources, &picks)? })
     };
-    made(call.returns, rows, &together(MapArray::keys, &key)?, &together(MapArray::values, &value)?)
+    made(call.settings, call.returns, rows, &together(MapArray::keys, &key)?, &together(MapArray::values, &value)?)
 }
 
 pub(crate) fn map_from_arrays(call: &Call<'_>, args: &[ArrayRef]) -> Out {
@@ -149,7 +161,7 @@ pub(crate) fn map_from_arrays(call: &Call<'_>, args: &[ArrayRef]) -> Out {
     }
     let keys = compute::take(keys.values(), &UInt32Array::from(key_places), None)?;
     let values = compute::take(values.values(), &UInt32Array::from(value_places), None)?;
-    made(call.returns, rows, &keys, &values)
+    made(call.settings, call.returns, rows, &keys, &values)
 }
 
 /// A null entry makes the map null.
@@ -167,7 +179,7 @@ pub(crate) fn map_from_entries(call: &Call<'_>, args: &[ArrayRef]) -> Out {
     }
     let places = UInt32Array::from(places);
     let side = |i: usize| compute::take(entries.column(i), &places, None);
-    made(call.returns, rows, &side(0)?, &side(1)?)
+    made(call.settings, call.returns, rows, &side(0)?, &side(1)?)
 }
 
 /// Where each row's map has the key that stands in the same row.
@@ -222,5 +234,5 @@ pub(crate) fn str_to_map(call: &Call<'_>, args: &[ArrayRef]) -> Out {
         rows.end(arrow::array::ArrayBuilder::len(&keys), valid)?;
     }
     let (keys, items): (ArrayRef, ArrayRef) = (Arc::new(keys.finish()), Arc::new(items.finish()));
-    made(call.returns, rows, &keys, &items)
+    made(call.settings, call.returns, rows, &keys, &items)
 }

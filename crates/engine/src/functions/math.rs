@@ -2,16 +2,17 @@
 
 use std::sync::Arc;
 
-use arrow::array::{Array, ArrayRef, AsArray, Float64Array, Int32Array, Int64Array};
+use arrow::array::{Array, ArrayRef, AsArray, Int32Array, Int64Array};
 use arrow::datatypes::{DataType, Decimal128Type, Float32Type, Float64Type, Int8Type, Int16Type, Int32Type, Int64Type};
 
 use super::arithmetic::{out_of_range, overflow};
+use super::intervals::{amounts, of_amounts};
 use super::table::{Arg, Call, Gives, Nulls, Out, Row, each, numbers};
 use crate::SparkError;
 use crate::number::{Half, rescale, round_double};
 
-use Arg::{Any, Double, Int, Long};
-use Nulls::{Always, Given, Never};
+use Arg::{Double, Int, Integral, Long};
+use Nulls::{Always, Given};
 
 /// A function of one DOUBLE. Its result can be null as far as a schema knows.
 macro_rules! real {
@@ -46,15 +47,15 @@ macro_rules! real2 {
 }
 
 pub(crate) const TABLE: &[Row] = &[
-    real!("acos", f64::acos),
-    real!("acosh", |x| (x + (x * x - 1.0).sqrt()).ln()),
-    real!("asin", f64::asin),
-    real!("asinh", asinh),
-    real!("atan", f64::atan),
+    real!("acos", libm::acos),
+    Row::new("acosh", &[Double], Gives::Double, Always, inverse_hyperbolic),
+    real!("asin", libm::asin),
+    Row::new("asinh", &[Double], Gives::Double, Always, inverse_hyperbolic),
+    real!("atan", libm::atan),
     real!("atanh", |x| 0.5 * (x.ln_1p() - (-x).ln_1p())),
-    real!("cbrt", f64::cbrt),
+    real!("cbrt", libm::cbrt),
     real!("cos", f64::cos),
-    real!("cosh", f64::cosh),
+    real!("cosh", libm::cosh),
     real!("cot", |x| 1.0 / x.tan()),
     real!("csc", |x| 1.0 / x.sin()),
     real!("degrees", |x| x * (180.0 / std::f64::consts::PI)),
@@ -65,30 +66,37 @@ pub(crate) const TABLE: &[Row] = &[
     real!("sec", |x| 1.0 / x.cos()),
     real!("signum", |x| if x == 0.0 || x.is_nan() { x } else { x.signum() }),
     real!("sin", f64::sin),
-    real!("sinh", f64::sinh),
+    real!("sinh", libm::sinh),
     real!("sqrt", f64::sqrt),
     real!("tan", f64::tan),
-    real!("tanh", f64::tanh),
+    real!("tanh", libm::tanh),
     logarithm!("ln", 0.0, libm::log),
     logarithm!("log10", 0.0, libm::log10),
     logarithm!("log2", 0.0, |x| libm::log(x) / libm::log(2.0)),
     logarithm!("log1p", -1.0, libm::log1p),
-    real2!("atan2", |y, x| (y + 0.0).atan2(x + 0.0)),
-    real2!("hypot", f64::hypot),
-    real2!("power", libm::pow),
+    real2!("atan2", |y, x| libm::atan2(y + 0.0, x + 0.0)),
+    real2!("hypot", libm::hypot),
+    real2!("power", |x, y| if x.abs() == 1.0 && !y.is_finite() { f64::NAN } else { libm::pow(x, y) }),
     Row::new("log", &[Double, Double], Gives::Double, Always, log),
+    Row::new("isnan", &[Double], Gives::Boolean, Nulls::Never, isnan),
+    Row::new("bitmap_bit_position", &[Long], Gives::Long, Given, bitmap_place),
+    Row::new("bitmap_bucket_number", &[Long], Gives::Long, Given, bitmap_place),
+    Row::new("bitmap_count", &[Arg::Only(&Arg::Bytes)], Gives::Long, Given, bitmap_count),
     Row::new("factorial", &[Int], Gives::Long, Always, factorial),
-    Row::new("bit_count", &[Any], Gives::Int, Given, bit_count),
-    Row::new("bitwise_not", &[Any], Gives::Same, Given, bitwise_not),
+    Row::new("bit_count", &[Arg::Only(&Integral)], Gives::Int, Given, bit_count),
+    Row::new("bitwise_not", &[Arg::Only(&Integral)], Gives::Same, Given, bitwise_not),
     Row::new("width_bucket", &[Double, Double, Double, Long], Gives::Long, Always, width_bucket),
-    Row::new("rand", &[Long], Gives::Double, Never, rand),
-    Row::new("randn", &[Long], Gives::Double, Never, rand),
-    Row::new("monotonically_increasing_id", &[], Gives::Long, Never, increasing),
 ];
 
-/// Java has no inverse hyperbolic sine; Spark computes it so.
-fn asinh(x: f64) -> f64 {
-    if x == f64::NEG_INFINITY { x } else { (x + (x * x + 1.0).sqrt()).ln() }
+/// Java has neither function; Spark 3 uses the textbook formulas, which lose digits.
+fn inverse_hyperbolic(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let function: fn(f64) -> f64 = match (call.name, call.settings.spark_4) {
+        ("asinh", true) => libm::asinh,
+        ("asinh", false) => |x| if x == f64::NEG_INFINITY { x } else { libm::log(x + (x * x + 1.0).sqrt()) },
+        (_, true) => |x| if x < 1.0 { f64::NAN } else { libm::acosh(x) },
+        (_, false) => |x| libm::log(x + (x * x - 1.0).sqrt()),
+    };
+    Ok(Arc::new(numbers::<Float64Type>(&args[0])?.unary::<_, Float64Type>(function)))
 }
 
 fn log(_: &Call<'_>, args: &[ArrayRef]) -> Out {
@@ -142,9 +150,9 @@ pub(crate) fn abs(call: &Call<'_>, args: &[ArrayRef]) -> Out {
                 .with_data_type(call.returns.clone()),
         ),
         DataType::Duration(_) | DataType::Interval(_) if turn_all => arrow::compute::kernels::numeric::neg(&args[0])?,
-        DataType::Duration(_) => {
-            let values = numbers::<Int64Type>(&args[0])?;
-            arrow::compute::cast(&values.unary::<_, Int64Type>(i64::wrapping_abs), call.returns)?
+        DataType::Duration(_) | DataType::Interval(_) => {
+            let values = amounts(&args[0])?;
+            of_amounts(args, call.returns, call.mode(), |row| Ok(Some(i128::from(values.value(row)).abs())))?
         }
         other => return Err(SparkError::internal(format!("{} of {other}", call.name))),
     })
@@ -176,21 +184,18 @@ pub(crate) fn round(call: &Call<'_>, args: &[ArrayRef]) -> Out {
                 let places = places.value(row).min(i32::from(*from));
                 let cut = rescale(values.value(row), i32::from(*from), places, half);
                 let value = cut.and_then(|cut| rescale(cut, places, i32::from(*to), half)).filter(|v| v.abs() < limit);
-                if value.is_none() && call.rules.ansi { Err(out_of_range(*precision, *to)) } else { Ok(value) }
+                if value.is_none() { Err(out_of_range(*precision, *to)) } else { Ok(value) }
             })?;
             Arc::new(rounded.with_data_type(call.returns.clone()))
         }
         _ => {
             let values = numbers::<Int64Type>(&args[0])?;
-            let rounded = each::<Int64Type>(args, |row| {
-                let value = i128::from(values.value(row));
-                let places = places.value(row).min(0);
-                let cut = rescale(value, 0, places, half).and_then(|cut| rescale(cut, places, 0, half));
-                #[allow(clippy::cast_possible_truncation, reason = "Java cuts the upper bits off")]
-                Ok(cut.map(|cut| cut as i64))
+            let rounded = each::<Decimal128Type>(args, |row| {
+                let places = places.value(row).clamp(-20, 0);
+                Ok(rescale(values.value(row).into(), 0, places, half).and_then(|cut| rescale(cut, places, 0, half)))
             })?;
-            let rounded: ArrayRef = Arc::new(rounded);
-            super::cast::cast_array(&rounded, call.returns, call.rules)?
+            let rounded: ArrayRef = Arc::new(rounded.with_precision_and_scale(38, 0)?);
+            super::cast::cast_array(&rounded, call.returns, call.rules).map_err(|_| overflow("integer", None))?
         }
     })
 }
@@ -199,7 +204,7 @@ pub(crate) fn round(call: &Call<'_>, args: &[ArrayRef]) -> Out {
 pub(crate) fn ceil(call: &Call<'_>, args: &[ArrayRef]) -> Out {
     let up = call.name == "ceil";
     match (args[0].data_type(), call.returns) {
-        (DataType::Decimal128(_, from), DataType::Decimal128(_, to)) => {
+        (DataType::Decimal128(_, from), DataType::Decimal128(precision, to)) => {
             let values = args[0].as_primitive::<Decimal128Type>();
             let places = args.get(1).map(numbers::<Int32Type>).transpose()?;
             let turned = each::<Decimal128Type>(args, |row| {
@@ -208,12 +213,18 @@ pub(crate) fn ceil(call: &Call<'_>, args: &[ArrayRef]) -> Out {
                 let Some(unit) = unit else { return Ok(None) };
                 let value = values.value(row);
                 let whole = value.div_euclid(unit) + i128::from(up && value.rem_euclid(unit) != 0);
-                Ok(rescale(whole, places, i32::from(*to), Half::Up))
+                let value = rescale(whole, places, i32::from(*to), Half::Up)
+                    .filter(|v| v.abs() < 10i128.pow(u32::from(*precision)));
+                value.map(Some).ok_or_else(|| out_of_range(*precision, *to))
             })?;
             Ok(Arc::new(turned.with_data_type(call.returns.clone())))
         }
+        (DataType::Int64, _) => Ok(Arc::clone(&args[0])),
         _ => {
             let values = numbers::<Float64Type>(&args[0])?;
+            if call.rules.ansi && values.iter().flatten().any(|x| x.abs() > i64::MAX as f64) {
+                return Err(overflow("long", None));
+            }
             #[allow(clippy::cast_possible_truncation, reason = "Java's narrowing of doubles is Rust's")]
             let whole = values.unary::<_, Int64Type>(|x| if up { x.ceil() as i64 } else { x.floor() as i64 });
             Ok(Arc::new(whole))
@@ -292,87 +303,64 @@ fn width_bucket(_: &Call<'_>, args: &[ArrayRef]) -> Out {
     })?))
 }
 
-/// Spark's `XORShiftRandom`: the same numbers for the same seed.
-struct Random(u64);
-
-impl Random {
-    /// The seed's bytes hashed by Murmur3 twice.
-    fn new(seed: i64) -> Self {
-        let bytes = seed.to_be_bytes();
-        let low = murmur(&bytes, 0x3c07_4a61);
-        let high = murmur(&bytes, low);
-        Self(u64::from(high) << 32 | u64::from(low))
-    }
-
-    fn next(&mut self, bits: u32) -> u64 {
-        let mut next = self.0 ^ (self.0 << 21);
-        next ^= next >> 35;
-        next ^= next << 4;
-        self.0 = next;
-        next & ((1 << bits) - 1)
-    }
-
-    fn double(&mut self) -> f64 {
-        let value = (self.next(26) << 27) + self.next(27);
-        #[allow(clippy::cast_precision_loss, reason = "53 bits fit")]
-        let value = value as f64;
-        value / 9_007_199_254_740_992.0
-    }
-}
-
-/// The common Murmur3 of 32 bits over whole words.
-fn murmur(bytes: &[u8; 8], seed: u32) -> u32 {
-    let mut hash = seed;
-    for word in bytes.as_chunks::<4>().0 {
-        let word = u32::from_le_bytes(*word).wrapping_mul(0xcc9e_2d51).rotate_left(15).wrapping_mul(0x1b87_3593);
-        hash = (hash ^ word).rotate_left(13).wrapping_mul(5).wrapping_add(0xe654_6b64);
-    }
-    hash ^= 8;
-    hash = (hash ^ (hash >> 16)).wrapping_mul(0x85eb_ca6b);
-    hash = (hash ^ (hash >> 13)).wrapping_mul(0xc2b2_ae35);
-    hash ^ (hash >> 16)
-}
-
-fn rand(call: &Call<'_>, args: &[ArrayRef]) -> Out {
-    let seed = numbers::<Int64Type>(&args[0])?;
-    let seed = if seed.is_empty() || seed.is_null(0) { 0 } else { seed.value(0) };
-    let mut state = call.state.lock();
-    let mut random = state.map_or_else(|| Random::new(seed), Random);
-    // Java's nextGaussian makes two at a time.
-    let mut second = None;
-    let values: Float64Array = (0..call.rows)
-        .map(|_| {
-            if call.name == "rand" {
-                return Some(random.double());
-            }
-            if let Some(second) = second.take() {
-                return Some(second);
-            }
-            loop {
-                let (x, y) = (2.0 * random.double() - 1.0, 2.0 * random.double() - 1.0);
-                let size = x * x + y * y;
-                if size < 1.0 && size != 0.0 {
-                    let factor = (-2.0 * libm::log(size) / size).sqrt();
-                    second = Some(y * factor);
-                    return Some(x * factor);
-                }
-            }
-        })
-        .collect();
-    *state = Some(random.0);
-    Ok(Arc::new(values))
-}
-
-fn increasing(call: &Call<'_>, _: &[ArrayRef]) -> Out {
-    let mut state = call.state.lock();
-    let first = state.unwrap_or(0);
-    let end = first + call.rows as u64;
-    *state = Some(end);
-    Ok(Arc::new((first..end).map(|id| i64::try_from(id).ok()).collect::<Int64Array>()))
-}
-
 /// Null is a number, as far as this goes.
 pub(crate) fn isnan(_: &Call<'_>, args: &[ArrayRef]) -> Out {
     let values = numbers::<Float64Type>(&args[0])?;
     Ok(Arc::new(values.iter().map(|x| Some(x.is_some_and(f64::is_nan))).collect::<arrow::array::BooleanArray>()))
+}
+
+pub(crate) fn bit_get(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let (values, places) = (numbers::<Int64Type>(&args[0])?, numbers::<Int32Type>(&args[1])?);
+    let bits = 8 * args[0].data_type().primitive_width().unwrap_or(8) as i32;
+    Ok(Arc::new(each::<Int8Type>(args, |row| match places.value(row) {
+        place if (0..bits).contains(&place) => Ok(Some((values.value(row) >> place & 1) as i8)),
+        place => {
+            let why = format!("expects an integer value in [0, {bits}), but got {place}");
+            Err(super::table::invalid_parameter("BIT_POSITION_RANGE", call.name, "pos", &why))
+        }
+    })?))
+}
+
+/// Where a number is in bitmaps of 4 KiB: positive numbers count from 1, the others from 0 downwards.
+fn bitmap_place(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    const BITS: i64 = 32_768;
+    let is_bucket = call.name == "bitmap_bucket_number";
+    Ok(Arc::new(numbers::<Int64Type>(&args[0])?.unary::<_, Int64Type>(|value| match (is_bucket, value > 0) {
+        (true, true) => 1 + (value - 1) / BITS,
+        (true, false) => value / BITS,
+        (false, true) => (value - 1) % BITS,
+        (false, false) => -(value % BITS),
+    })))
+}
+
+fn bitmap_count(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let bitmaps = super::table::bytes(&args[0])?;
+    Ok(Arc::new(each::<Int64Type>(args, |row| {
+        Ok(Some(bitmaps.value(row).iter().map(|b| i64::from(b.count_ones())).sum()))
+    })?))
+}
+
+/// Processors make NaNs with a sign, which Arrow orders before all numbers. Spark has one NaN, the greatest value.
+pub(super) fn with_one_nan(values: ArrayRef) -> ArrayRef {
+    macro_rules! replace {
+        ($type:ty, $nan:expr) => {
+            if let Some(values) = values.as_primitive_opt::<$type>()
+                && values.values().iter().fold(false, |found, x| found | x.is_nan())
+            {
+                return Arc::new(values.unary::<_, $type>(|x| if x.is_nan() { $nan } else { x }));
+            }
+        };
+    }
+    replace!(Float64Type, f64::NAN);
+    replace!(Float32Type, f32::NAN);
+    values
+}
+
+/// DataFusion's optimiser takes `x ^ x` for 0 even where `x` is null.
+pub(crate) fn xor(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let values = arrow::compute::kernels::bitwise::bitwise_xor(
+        &numbers::<Int64Type>(&args[0])?,
+        &numbers::<Int64Type>(&args[1])?,
+    )?;
+    Ok(arrow::compute::cast(&values, call.returns)?)
 }

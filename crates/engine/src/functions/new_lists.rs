@@ -4,23 +4,22 @@ use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef, AsArray, ListArray, StructArray, UInt32Array};
 use arrow::compute::{self, SortOptions};
-use arrow::datatypes::{DataType, Date32Type, Int32Type, Int64Type};
+use arrow::datatypes::{DataType, Int32Type, Int64Type};
 
+use super::cast::cast_array;
+use super::intervals::{intervals, shifted};
 use super::lists::{Keys, Picks, place};
 use super::table::{Call, Lists, Out, element_of, list, nulls_of, numbers, range};
 use crate::SparkError;
 
 /// `array_repeat`, whose type the first argument makes.
 pub(crate) fn array_repeat(call: &Call<'_>, args: &[ArrayRef]) -> Out {
-    const ELEMENTS_MAX: usize = 100_000_000;
     let times = numbers::<Int32Type>(&args[1])?;
     let (mut places, mut lists) = (Vec::new(), Lists::new());
     for row in 0..times.len() {
         let valid = times.is_valid(row);
         let count = if valid { usize::try_from(times.value(row)).unwrap_or(0) } else { 0 };
-        if places.len() + count > ELEMENTS_MAX {
-            return Err(SparkError::unsupported("arrays of more than 100 million elements"));
-        }
+        check_size((places.len() + count) as i128)?;
         places.extend(std::iter::repeat_n(place(row), count));
         lists.end(places.len(), valid)?;
     }
@@ -87,7 +86,6 @@ pub(crate) fn arrays_zip(call: &Call<'_>, args: &[ArrayRef]) -> Out {
 
 /// `sequence` of whole numbers; of days and timestamps the resolver makes numbers first.
 pub(crate) fn sequence(call: &Call<'_>, args: &[ArrayRef]) -> Out {
-    const ELEMENTS_MAX: i64 = 100_000_000;
     let (start, stop) = (numbers::<Int64Type>(&args[0])?, numbers::<Int64Type>(&args[1])?);
     let step = args.get(2).map(numbers::<Int64Type>).transpose()?;
     let nulls = nulls_of(args);
@@ -98,9 +96,9 @@ pub(crate) fn sequence(call: &Call<'_>, args: &[ArrayRef]) -> Out {
             let (start, stop) = (start.value(row), stop.value(row));
             let step = step.as_ref().map_or(if start <= stop { 1 } else { -1 }, |step| step.value(row));
             check_step(start, stop, step)?;
-            if step != 0 && (stop - start) / step > ELEMENTS_MAX {
-                return Err(SparkError::unsupported("arrays of more than 100 million elements"));
-            }
+            check_size(
+                values.len() as i128 + (i128::from(stop) - i128::from(start)).checked_div(step.into()).unwrap_or(0),
+            )?;
             let mut next = Some(start);
             while let Some(value) = next.filter(|value| if step >= 0 { *value <= stop } else { *value >= stop }) {
                 values.push(value);
@@ -122,38 +120,29 @@ fn check_step(start: i64, stop: i64, step: i64) -> Result<(), SparkError> {
 
 /// `sequence` of dates or timestamps by an interval.
 pub(crate) fn sequence_of_times(call: &Call<'_>, args: &[ArrayRef]) -> Out {
-    const ELEMENTS_MAX: i32 = 10_000_000;
     let is_date = args[0].data_type() == &DataType::Date32;
-    let nulls = nulls_of(args);
-    let number = |array: &ArrayRef| -> Result<Vec<i64>, SparkError> {
-        if is_date {
-            return Ok(array.as_primitive::<Date32Type>().values().iter().map(|days| i64::from(*days)).collect());
-        }
-        Ok(numbers::<Int64Type>(array)?.values().to_vec())
-    };
-    let (start, stop) = (number(&args[0])?, number(&args[1])?);
-    let moves = super::intervals::Moves::new(&args[2], call.rules.zone, is_date)?;
+    let time_type = if is_date { super::table::instant() } else { args[0].data_type().clone() };
+    let micros = |array: &ArrayRef| numbers::<Int64Type>(&cast_array(array, &time_type, call.rules)?);
+    let (start, stop, steps) = (micros(&args[0])?, micros(&args[1])?, args.get(2).map(intervals).transpose()?);
+    let (nulls, zone) = (nulls_of(args), call.zone_of(&args[0]));
     let (mut values, mut lists) = (Vec::new(), Lists::new());
     for row in 0..call.rows {
         let valid = nulls.as_ref().is_none_or(|nulls| nulls.is_valid(row));
         if valid {
-            let (start, stop) = (start[row], stop[row]);
-            let forwards = moves.moved(start, row, 1) >= start;
-            check_step(
-                start,
-                stop,
-                if moves.moved(start, row, 1) == start {
-                    0
-                } else if forwards {
-                    1
-                } else {
-                    -1
-                },
+            let (start, stop) = (start.value(row), stop.value(row));
+            let step = steps.as_ref().map_or((0, if start <= stop { 1 } else { -1 }, 0), |steps| steps[row]);
+            if is_date && (step.0, step.1) == (0, 0) {
+                return Err(SparkError::illegal_argument("The step of a sequence of dates must be at least a day."));
+            }
+            let length = shifted(start, zone, step, 1)?.saturating_sub(start);
+            check_step(start, stop, length)?;
+            check_size(
+                values.len() as i128 + (i128::from(stop) - i128::from(start)).checked_div(length.into()).unwrap_or(0),
             )?;
-            for count in 0..ELEMENTS_MAX {
+            for count in 0.. {
                 // From the start each time, so that the last of January comes back after February.
-                let value = moves.moved(start, row, i64::from(count));
-                if (forwards && value > stop) || (!forwards && value < stop) || (count > 0 && value == start) {
+                let value = shifted(start, zone, step, count)?;
+                if !(start.min(stop)..=start.max(stop)).contains(&value) || (count > 0 && value == start) {
                     break;
                 }
                 values.push(value);
@@ -161,14 +150,17 @@ pub(crate) fn sequence_of_times(call: &Call<'_>, args: &[ArrayRef]) -> Out {
         }
         lists.end(values.len(), valid)?;
     }
-    let element = element_of(call.returns);
-    let values: ArrayRef = Arc::new(arrow::array::Int64Array::from(values));
-    let values = if is_date {
-        compute::cast(&compute::cast(&values, &DataType::Int32)?, &element)?
-    } else {
-        compute::cast(&values, &element)?
-    };
-    lists.finish(values, call.returns)
+    let values = compute::cast(&arrow::array::Int64Array::from(values), &time_type)?;
+    lists.finish(cast_array(&values, args[0].data_type(), call.rules)?, call.returns)
+}
+
+/// Refuses a batch of arrays with more elements than fit into memory.
+pub(super) fn check_size(elements: i128) -> Result<(), SparkError> {
+    if elements <= 100_000_000 {
+        return Ok(());
+    }
+    let message = format!("Can't create arrays with {elements} elements, which exceeds the limit of 100 million.");
+    Err(SparkError::new(crate::Exception::Runtime, "COLLECTION_SIZE_LIMIT_EXCEEDED.PARAMETER", "54000", message))
 }
 
 /// `greatest` and `least` of the values beside one another, nulls left out.
@@ -184,7 +176,7 @@ pub(crate) fn greatest(call: &Call<'_>, args: &[ArrayRef]) -> Out {
         .map(|row| {
             let known = (0..values.len()).filter(|i| nulls[*i].as_ref().is_none_or(|nulls| nulls.is_valid(row)));
             let chosen = if call.name == "greatest" {
-                known.max_by(|a, b| rows[*a].row(row).cmp(&rows[*b].row(row)))
+                known.rev().max_by(|a, b| rows[*a].row(row).cmp(&rows[*b].row(row)))
             } else {
                 known.min_by(|a, b| rows[*a].row(row).cmp(&rows[*b].row(row)))
             };

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use andiron_plan::spec::DataType as SparkType;
 use arrow::array::{
     Array, ArrayRef, AsArray, BooleanArray, ListArray, MapArray, PrimitiveArray, StringViewArray, StringViewBuilder,
     StructArray,
@@ -13,8 +14,9 @@ use arrow::datatypes::{
 };
 
 use super::cast::{is_bytes, is_text};
+use super::interval_cast::interval_text;
 use crate::SparkError;
-use crate::datetime::{DAY_US, SECOND_US, Zone, write_date, write_local_timestamp};
+use crate::datetime::{SECOND_US, Zone, write_date, write_local_timestamp};
 use crate::number::{write_decimal, write_double, write_float};
 
 /// Any column as text, as `CAST(.. AS STRING)` prints it.
@@ -29,7 +31,7 @@ pub(crate) fn to_text(input: &ArrayRef, zone: Zone) -> Result<StringViewArray, S
     let mut out = StringViewBuilder::with_capacity(input.len());
     let mut text = String::new();
     for row in 0..input.len() {
-        if input.is_null(row) {
+        if printer.is_null(row) {
             out.append_null();
         } else {
             text.clear();
@@ -49,23 +51,6 @@ fn bytes_to_text(input: &ArrayRef) -> Result<StringViewArray, SparkError> {
         return Ok(text);
     }
     Ok(views.iter().map(|v| v.map(String::from_utf8_lossy)).collect())
-}
-
-/// `INTERVAL '1 02:03:04.5' DAY TO SECOND`.
-fn write_duration(out: &mut String, us: i64, days_only: bool) {
-    use std::fmt::Write;
-    let (sign, size) = (if us < 0 { "-" } else { "" }, us.unsigned_abs());
-    let (day, second) = (DAY_US.unsigned_abs(), SECOND_US.unsigned_abs());
-    // Writing to a String cannot fail.
-    let _ = if days_only {
-        write!(out, "INTERVAL '{sign}{}' DAY", size / day)
-    } else {
-        let seconds = size % day / second;
-        let mut fraction = format!(".{:06}", size % second);
-        fraction.truncate(fraction.trim_end_matches('0').trim_end_matches('.').len());
-        let (hours, minutes, seconds) = (seconds / 3600, seconds / 60 % 60, seconds % 60);
-        write!(out, "INTERVAL '{sign}{} {hours:02}:{minutes:02}:{seconds:02}{fraction}' DAY TO SECOND", size / day)
-    };
 }
 
 /// `1 years 2 months 3 days 4 hours 5.5 seconds`: every unit that is not zero.
@@ -174,6 +159,20 @@ impl Printer {
         Ok(Self { kind, zone, null: if for_show { "NULL" } else { "null" } })
     }
 
+    /// The same with another word for null.
+    pub(super) fn with_null(self, null: &'static str) -> Self {
+        let inner = |printer: Box<Self>| Box::new(printer.with_null(null));
+        let kind = match self.kind {
+            Kind::List(array, child) => Kind::List(array, inner(child)),
+            Kind::Map(array, keys, values) => Kind::Map(array, keys, inner(values)),
+            Kind::Struct(array, children) => {
+                Kind::Struct(array, children.into_iter().map(|child| child.with_null(null)).collect())
+            }
+            other => other,
+        };
+        Self { kind, null, zone: self.zone }
+    }
+
     fn is_null(&self, row: usize) -> bool {
         match &self.kind {
             Kind::Null => true,
@@ -200,6 +199,9 @@ impl Printer {
     pub(crate) fn write_or_null(&self, row: usize, out: &mut String) {
         if self.is_null(row) {
             out.push_str(self.null);
+            if self.null.is_empty() && out.ends_with(' ') {
+                out.pop();
+            }
         } else {
             self.write(row, out);
         }
@@ -265,12 +267,12 @@ impl Printer {
                 }
                 out.push('}');
             }
-            Kind::Duration(a, days_only) => write_duration(out, a.value(row), *days_only),
+            Kind::Duration(a, days_only) => {
+                let of = SparkType::DayTimeInterval { start: 0, end: if *days_only { 0 } else { 3 } };
+                out.push_str(&interval_text(a.value(row), &of));
+            }
             Kind::Months(a) => {
-                let months = a.value(row);
-                let sign = if months < 0 { "-" } else { "" };
-                let size = months.unsigned_abs();
-                let _ = write!(out, "INTERVAL '{sign}{}-{}' YEAR TO MONTH", size / 12, size % 12);
+                out.push_str(&interval_text(a.value(row).into(), &SparkType::YearMonthInterval { start: 0, end: 1 }))
             }
             Kind::Interval(a) => write_interval(out, a.value(row)),
             Kind::Other(a) => {

@@ -17,7 +17,7 @@ pub(crate) const TABLE: &[Row] = &[
     Row::new("rlike", &[Text, Text], Gives::Boolean, Given, rlike),
     Row::new("like", &[Text, Text, Text], Gives::Boolean, Given, like).least(2),
     Row::new("ilike", &[Text, Text, Text], Gives::Boolean, Given, like).least(2),
-    Row::new("split", &[Text, Text, Int], Gives::Texts, Given, split).least(2),
+    Row::new("split", &[Text, Text, Int], Gives::Parts, Given, split).least(2),
     Row::new("regexp_replace", &[Text, Text, Text, Int], Gives::Text, Given, regexp_replace).least(3),
     Row::new("regexp_extract", &[Text, Text, Int], Gives::Text, Given, regexp_extract).least(2),
     Row::new("regexp_extract_all", &[Text, Text, Int], Gives::Texts, Given, regexp_extract_all).least(2),
@@ -26,8 +26,12 @@ pub(crate) const TABLE: &[Row] = &[
     Row::new("regexp_substr", &[Text, Text], Gives::Text, Always, regexp_substr),
 ];
 
-/// The pattern in the words of Rust's engines.
-fn translated(pattern: &str) -> String {
+fn has_flag(pattern: &str, flag: char) -> bool {
+    pattern.split("(?").skip(1).any(|rest| rest.chars().take_while(char::is_ascii_alphabetic).any(|c| c == flag))
+}
+
+/// The pattern in the syntax of Rust's engines. Java's `$` also matches before a final newline, which needs the slow engine.
+fn translated(pattern: &str, final_newline: bool) -> String {
     let mut out = String::with_capacity(pattern.len() + 8);
     let mut chars = pattern.chars().peekable();
     // How many classes are open: `[a-z&&[^b]]`.
@@ -46,7 +50,7 @@ fn translated(pattern: &str) -> String {
                     }
                     out.push_str(&fancy_regex::escape(&quoted));
                 }
-                Some(c) => escape(c, classes > 0, &mut chars, &mut out),
+                Some(c) => escape(c, &mut chars, &mut out),
                 None => out.push('\\'),
             },
             '[' => {
@@ -66,6 +70,10 @@ fn translated(pattern: &str) -> String {
                 classes -= 1;
                 out.push(']');
             }
+            // After a class a hyphen is itself.
+            '-' if classes > 0 && out.ends_with(']') => out.push_str("\\x2d"),
+            '$' if classes == 0 && final_newline && !has_flag(pattern, 'm') => out.push_str(r"(?=(?:\r?\n)?\z)"),
+            '.' if classes == 0 && !has_flag(pattern, 's') => out.push_str(r"[^\n\r\x{85}\x{2028}\x{2029}]"),
             // Only `&&` is an operator within Java's classes.
             '~' | '-' if classes > 0 && chars.peek() == Some(&c) => {
                 out.push('\\');
@@ -78,10 +86,8 @@ fn translated(pattern: &str) -> String {
 }
 
 /// What stands behind a backslash.
-fn escape(c: char, in_class: bool, chars: &mut std::iter::Peekable<std::str::Chars<'_>>, out: &mut String) {
-    let set = |out: &mut String, inner: &str| {
-        if in_class { out.push_str(inner) } else { out.push_str(&format!("[{inner}]")) }
-    };
+fn escape(c: char, chars: &mut std::iter::Peekable<std::str::Chars<'_>>, out: &mut String) {
+    let set = |out: &mut String, inner: &str| out.extend(["[", inner, "]"]);
     match c {
         'd' => set(out, "0-9"),
         'w' => set(out, "a-zA-Z0-9_"),
@@ -106,7 +112,7 @@ fn escape(c: char, in_class: bool, chars: &mut std::iter::Peekable<std::str::Cha
             out.push('\\');
             out.push(c);
         }
-        c => out.push_str(&fancy_regex::escape(&c.to_string())),
+        c => out.push_str(&format!("\\x{{{:x}}}", u32::from(c))),
     }
 }
 
@@ -142,12 +148,21 @@ struct Compiled {
 
 /// The pattern of the row before, which nearly always is that of this row too.
 #[derive(Default)]
-pub(crate) struct Patterns(Option<Compiled>);
+pub(crate) struct Patterns {
+    last: Option<Compiled>,
+    final_newline: bool,
+}
 
 impl Patterns {
+    /// For matching against these texts.
+    fn over(texts: &arrow::array::StringViewArray) -> Self {
+        Self { last: None, final_newline: texts.iter().flatten().any(|text| text.ends_with('\n')) }
+    }
+
     pub(crate) fn get(&mut self, name: &str, pattern: &str) -> Result<&Regex, SparkError> {
+        let final_newline = self.final_newline;
         self.made(pattern, |pattern| {
-            Regex::new(&translated(pattern)).map_err(|_| {
+            Regex::new(&translated(pattern, final_newline)).map_err(|_| {
                 SparkError::new(
                     Exception::Runtime,
                     "INVALID_PARAMETER_VALUE.PATTERN",
@@ -163,10 +178,10 @@ impl Patterns {
         pattern: &str,
         make: impl FnOnce(&str) -> Result<Regex, SparkError>,
     ) -> Result<&Regex, SparkError> {
-        if self.0.as_ref().is_none_or(|known| known.pattern != pattern) {
-            self.0 = Some(Compiled { pattern: pattern.to_owned(), regex: make(pattern)? });
+        if self.last.as_ref().is_none_or(|known| known.pattern != pattern) {
+            self.last = Some(Compiled { pattern: pattern.to_owned(), regex: make(pattern)? });
         }
-        self.0.as_ref().map(|known| &known.regex).ok_or_else(|| SparkError::internal("a pattern that was not kept"))
+        self.last.as_ref().map(|known| &known.regex).ok_or_else(|| SparkError::internal("a pattern that was not kept"))
     }
 }
 
@@ -198,7 +213,7 @@ pub(crate) fn each_match<'t>(
 
 fn rlike(call: &Call<'_>, args: &[ArrayRef]) -> Out {
     let (s, pattern) = (text(&args[0])?, text(&args[1])?);
-    let mut patterns = Patterns::default();
+    let mut patterns = Patterns::over(&s);
     each_boolean(args, |row| {
         let regex = patterns.get(call.name, pattern.value(row))?;
         Ok(Some(regex.is_match(s.value(row)).map_err(|e| too_hard(&e))?))
@@ -245,7 +260,7 @@ fn of_like(pattern: &str, escape: char, any_case: bool) -> Result<Regex, SparkEr
 fn like(call: &Call<'_>, args: &[ArrayRef]) -> Out {
     let (s, pattern) = (text(&args[0])?, text(&args[1])?);
     let escape = args.get(2).map(text).transpose()?;
-    let mut patterns = Patterns::default();
+    let mut patterns = Patterns::over(&s);
     each_boolean(args, |row| {
         let escape = escape.as_ref().and_then(|escape| escape.value(row).chars().next()).unwrap_or('\\');
         let regex = patterns.made(pattern.value(row), |pattern| of_like(pattern, escape, call.name == "ilike"))?;
@@ -290,7 +305,7 @@ fn characters(text: &str, limit: i32, out: &mut StringViewBuilder) {
 fn split(call: &Call<'_>, args: &[ArrayRef]) -> Out {
     let (s, pattern) = (text(&args[0])?, text(&args[1])?);
     let limit = args.get(2).map(numbers::<Int32Type>).transpose()?;
-    let mut patterns = Patterns::default();
+    let mut patterns = Patterns::over(&s);
     each_texts(args, call.returns, |row, out| {
         let (value, pattern) = (s.value(row), pattern.value(row));
         let limit = limit.as_ref().map_or(-1, |limit| limit.value(row));
@@ -312,14 +327,17 @@ fn split(call: &Call<'_>, args: &[ArrayRef]) -> Out {
 }
 
 /// Appends what a replacement says for a match: `$1` and `${name}` are groups, a backslash takes the next character as it is.
-fn expand(replacement: &str, found: &Captures<'_>, out: &mut String) -> Result<(), SparkError> {
+fn expand(regex: &Regex, replacement: &str, found: &Captures<'_>, out: &mut String) -> Result<(), SparkError> {
     let no_group = |group: &str| SparkError::plain(Exception::Runtime, format!("No group {group}"));
     let mut chars = replacement.chars().peekable();
     while let Some(c) = chars.next() {
         match c {
-            '\\' => out.extend(chars.next()),
+            '\\' => out.push(chars.next().ok_or_else(|| no_group("or character after the backslash"))?),
             '$' if chars.peek() == Some(&'{') => {
                 let name: String = chars.by_ref().skip(1).take_while(|c| *c != '}').collect();
+                if !regex.capture_names().any(|known| known == Some(&name)) {
+                    return Err(no_group(&name));
+                }
                 out.push_str(found.name(&name).map_or("", |group| group.as_str()));
             }
             '$' => {
@@ -352,25 +370,30 @@ fn expand(replacement: &str, found: &Captures<'_>, out: &mut String) -> Result<(
 fn regexp_replace(call: &Call<'_>, args: &[ArrayRef]) -> Out {
     let (s, pattern, with) = (text(&args[0])?, text(&args[1])?, text(&args[2])?);
     let from = args.get(3).map(numbers::<Int32Type>).transpose()?;
-    let mut patterns = Patterns::default();
+    let mut patterns = Patterns::over(&s);
     each_text(args, |row, out| {
         let value = s.value(row);
         let skipped = from.as_ref().map_or(0, |from| usize::try_from(from.value(row) - 1).unwrap_or(0));
         let start = value.char_indices().nth(skipped).map_or(value.len(), |(at, _)| at);
         let (head, rest) = value.split_at(start);
         out.push_str(head);
+        if skipped > 0 && rest.is_empty() {
+            return Ok(true);
+        }
         let regex = patterns.get(call.name, pattern.value(row))?;
         let (mut last, mut failed) = (0, None);
         each_match(regex, rest, |found| {
             if let Some(whole) = found.get(0) {
                 out.push_str(&rest[last..whole.start()]);
                 last = whole.end();
-                failed = expand(with.value(row), found, out).err();
+                failed = expand(regex, with.value(row), found, out).err();
             }
             failed.is_none()
         })?;
         if let Some(error) = failed {
-            return Err(error);
+            let message =
+                format!("Could not perform regexp_replace with the replacement \"{}\": {error}.", with.value(row));
+            return Err(SparkError::new(Exception::Runtime, "INVALID_REGEXP_REPLACE", "22023", message));
         }
         out.push_str(&rest[last..]);
         Ok(true)
@@ -396,11 +419,11 @@ fn group(name: &str, index: i32, groups: usize) -> Result<usize, SparkError> {
 fn regexp_extract(call: &Call<'_>, args: &[ArrayRef]) -> Out {
     let (s, pattern) = (text(&args[0])?, text(&args[1])?);
     let index = args.get(2).map(numbers::<Int32Type>).transpose()?;
-    let mut patterns = Patterns::default();
+    let mut patterns = Patterns::over(&s);
     each_text(args, |row, out| {
         let regex = patterns.get(call.name, pattern.value(row))?;
-        let index = group(call.name, index.as_ref().map_or(1, |i| i.value(row)), regex.captures_len())?;
         if let Some(found) = regex.captures(s.value(row)).map_err(|e| too_hard(&e))? {
+            let index = group(call.name, index.as_ref().map_or(1, |i| i.value(row)), regex.captures_len())?;
             out.push_str(found.get(index).map_or("", |group| group.as_str()));
         }
         Ok(true)
@@ -410,9 +433,12 @@ fn regexp_extract(call: &Call<'_>, args: &[ArrayRef]) -> Out {
 fn regexp_extract_all(call: &Call<'_>, args: &[ArrayRef]) -> Out {
     let (s, pattern) = (text(&args[0])?, text(&args[1])?);
     let index = args.get(2).map(numbers::<Int32Type>).transpose()?;
-    let mut patterns = Patterns::default();
+    let mut patterns = Patterns::over(&s);
     each_texts(args, call.returns, |row, out| {
         let regex = patterns.get(call.name, pattern.value(row))?;
+        if !regex.is_match(s.value(row)).map_err(|e| too_hard(&e))? {
+            return Ok(true);
+        }
         let index = group(call.name, index.as_ref().map_or(1, |i| i.value(row)), regex.captures_len())?;
         each_match(regex, s.value(row), |found| {
             out.append_value(found.get(index).map_or("", |group| group.as_str()));
@@ -424,7 +450,7 @@ fn regexp_extract_all(call: &Call<'_>, args: &[ArrayRef]) -> Out {
 
 fn regexp_count(call: &Call<'_>, args: &[ArrayRef]) -> Out {
     let (s, pattern) = (text(&args[0])?, text(&args[1])?);
-    let mut patterns = Patterns::default();
+    let mut patterns = Patterns::over(&s);
     Ok(Arc::new(each::<Int32Type>(args, |row| {
         let mut count = 0;
         each_match(patterns.get(call.name, pattern.value(row))?, s.value(row), |_| {
@@ -437,7 +463,7 @@ fn regexp_count(call: &Call<'_>, args: &[ArrayRef]) -> Out {
 
 fn regexp_instr(call: &Call<'_>, args: &[ArrayRef]) -> Out {
     let (s, pattern) = (text(&args[0])?, text(&args[1])?);
-    let mut patterns = Patterns::default();
+    let mut patterns = Patterns::over(&s);
     Ok(Arc::new(each::<Int32Type>(args, |row| {
         let value = s.value(row);
         let found = patterns.get(call.name, pattern.value(row))?.find(value).map_err(|e| too_hard(&e))?;
@@ -447,7 +473,7 @@ fn regexp_instr(call: &Call<'_>, args: &[ArrayRef]) -> Out {
 
 fn regexp_substr(call: &Call<'_>, args: &[ArrayRef]) -> Out {
     let (s, pattern) = (text(&args[0])?, text(&args[1])?);
-    let mut patterns = Patterns::default();
+    let mut patterns = Patterns::over(&s);
     each_text(args, |row, out| {
         let found = patterns.get(call.name, pattern.value(row))?.find(s.value(row)).map_err(|e| too_hard(&e))?;
         // Nothing found and an empty match are the same.

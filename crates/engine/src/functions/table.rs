@@ -11,7 +11,9 @@ use arrow::buffer::NullBuffer;
 use arrow::compute;
 use arrow::datatypes::{DataType, Field, TimeUnit};
 
+use super::arithmetic::Mode;
 use super::cast::CastRules;
+use crate::datetime::Zone;
 use crate::{SparkError, types};
 use parking_lot::Mutex;
 
@@ -20,9 +22,43 @@ pub(crate) struct Call<'a> {
     pub(crate) name: &'static str,
     pub(crate) returns: &'a DataType,
     pub(crate) rules: CastRules,
+    pub(crate) settings: Settings,
     pub(crate) rows: usize,
-    /// What a function keeps from one batch to the next, such as where its random numbers are.
-    pub(crate) state: &'a Mutex<Option<u64>>,
+    /// Where a random function is in its partition.
+    pub(crate) state: &'a Mutex<super::random::PartitionState>,
+}
+
+/// What a function depends on in the session, besides ANSI mode and the zone.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) struct Settings {
+    pub(crate) spark_4: bool,
+    /// `spark.sql.mapKeyDedupPolicy`.
+    pub(crate) last_key_wins: bool,
+}
+
+impl Call<'_> {
+    pub(crate) fn mode(&self) -> Mode {
+        Mode::of(self.name, self.rules.ansi)
+    }
+
+    /// An error as null, if this is a `try_` function.
+    pub(crate) fn or_null<T>(&self, result: Result<T, SparkError>) -> Result<Option<T>, SparkError> {
+        match result {
+            Err(_) if self.mode() == Mode::Try => Ok(None),
+            result => result.map(Some),
+        }
+    }
+
+    /// The zone in which an argument's timestamps are read.
+    pub(crate) fn zone_of(&self, times: &ArrayRef) -> Zone {
+        if matches!(times.data_type(), DataType::Timestamp(_, None)) { Zone::UTC } else { self.rules.zone }
+    }
+}
+
+/// Spark's error for an argument's value; `kind` is the subclass.
+pub(crate) fn invalid_parameter(kind: &str, function: &str, parameter: &str, why: &str) -> SparkError {
+    let message = format!("The value of parameter(s) `{parameter}` in `{function}` is invalid: {why}.");
+    SparkError::new(crate::Exception::IllegalArgument, &format!("INVALID_PARAMETER_VALUE.{kind}"), "22023", message)
 }
 
 /// What a function yields: a value for each row.
@@ -43,9 +79,28 @@ pub(crate) enum Arg {
     Int,
     Long,
     Double,
+    /// Any number; text becomes a DOUBLE.
+    Number,
+    /// Any integer.
+    Integral,
+    /// An INT that is not narrowed from a wider number.
+    Days,
+    /// A DECIMAL(18,6).
+    Seconds,
     Date,
     Timestamp,
+    /// A timestamp, which stays without a zone if it has none.
+    AnyTimestamp,
+    /// The type itself or null: nothing is cast to it.
+    Only(&'static Arg),
+    Map,
     List,
+    /// A list whose elements have an order.
+    Ordered,
+    /// A list of lists.
+    Lists,
+    /// A list of FLOATs.
+    Vector,
     /// A list of texts.
     Texts,
     /// A list of texts; anything else becomes a text.
@@ -71,8 +126,17 @@ pub(crate) enum Gives {
     Same,
     /// What the list that is the first argument holds.
     Element,
+    /// The first argument's type, a list, with nullable elements.
+    Extended,
+    /// The last argument's type.
+    Last,
+    Float,
     /// A list of texts.
     Texts,
+    /// A list of texts that are never null.
+    Parts,
+    /// A list of lists of texts.
+    Sentences,
     Null,
 }
 
@@ -86,6 +150,12 @@ pub(crate) enum Nulls {
     First,
     /// If every argument can be.
     All,
+    /// If an argument or one of its elements can be.
+    Elements,
+    /// As `Given` in ANSI mode, where a failure is an error; else always.
+    Failure,
+    /// Always in Spark 4, as `Given` before.
+    Spark4,
     Always,
 }
 

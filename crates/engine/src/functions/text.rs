@@ -10,7 +10,7 @@ use crate::{Exception, SparkError};
 use std::sync::Arc;
 
 use Arg::{Boolean, Int, Long, Text, TextOrBytes};
-use Nulls::{Always, First, Given, Never};
+use Nulls::{Always, First, Given};
 
 pub(crate) const TABLE: &[Row] = &[
     Row::new("upper", &[Text], Gives::Text, Given, upper),
@@ -23,13 +23,13 @@ pub(crate) const TABLE: &[Row] = &[
     Row::new("lpad", &[TextOrBytes, Int, TextOrBytes], Gives::Same, Given, pad),
     Row::new("rpad", &[TextOrBytes, Int, TextOrBytes], Gives::Same, Given, pad),
     Row::new("left", &[TextOrBytes, Int], Gives::Same, Given, left),
-    Row::new("right", &[Text, Int], Gives::Text, Given, right),
+    Row::new("right", &[Text, Int], Gives::Text, Always, right),
     Row::new("substring", &[TextOrBytes, Int, Int], Gives::Same, Given, substring).least(2),
     Row::new("substring_index", &[Text, Text, Int], Gives::Text, Given, substring_index),
     Row::new("length", &[TextOrBytes], Gives::Int, Given, length),
     Row::new("octet_length", &[TextOrBytes], Gives::Int, Given, octet_length),
     Row::new("bit_length", &[TextOrBytes], Gives::Int, Given, octet_length),
-    Row::new("instr", &[Text, Text], Gives::Int, Given, instr),
+    Row::new("instr", &[Text, Text, Int, Int], Gives::Int, Given, instr).least(2),
     Row::new("locate", &[Text, Text, Int], Gives::Int, Given, locate).least(2),
     Row::new("contains", &[TextOrBytes, TextOrBytes], Gives::Boolean, Given, contains),
     Row::new("startswith", &[TextOrBytes, TextOrBytes], Gives::Boolean, Given, contains),
@@ -41,20 +41,13 @@ pub(crate) const TABLE: &[Row] = &[
     Row::new("replace", &[Text, Text, Text], Gives::Text, Given, replace).least(2),
     Row::new("translate", &[Text, Text, Text], Gives::Text, Given, translate),
     Row::new("overlay", &[TextOrBytes, TextOrBytes, Int, Int], Gives::Same, Given, overlay).least(3),
-    Row::new("split_part", &[Text, Text, Int], Gives::Text, Given, split_part),
+    Row::new("split_part", &[Text, Text, Int], Gives::Text, Always, split_part),
     Row::new("concat_ws", &[Text], Gives::Text, First, concat_ws).more(Arg::TextOrTexts),
-    Row::new("elt", &[Int], Gives::Text, Always, elt).more(Text),
-    Row::new("is_valid_utf8", &[TextOrBytes], Gives::Boolean, Given, is_valid_utf8),
-    Row::new("make_valid_utf8", &[Text], Gives::Text, Given, same),
-    Row::new("validate_utf8", &[Text], Gives::Text, Given, same),
-    Row::new("try_validate_utf8", &[Text], Gives::Text, Always, same),
+    Row::new("elt", &[Int, TextOrBytes], Gives::Last, Always, elt).more(TextOrBytes),
+    Row::new("reverse", &[Text], Gives::Text, Given, reverse),
+    Row::new("raise_error", &[Text], Gives::Null, Always, raise_error),
     Row::new("assert_true", &[Boolean, Text], Gives::Null, Always, assert_true),
-    Row::new("uuid", &[], Gives::Text, Never, uuid),
 ];
-
-fn same(_: &Call<'_>, args: &[ArrayRef]) -> Out {
-    Ok(Arc::new(text(&args[0])?))
-}
 
 fn upper(_: &Call<'_>, args: &[ArrayRef]) -> Out {
     let s = text(&args[0])?;
@@ -78,10 +71,11 @@ fn initcap(_: &Call<'_>, args: &[ArrayRef]) -> Out {
     each_text(args, |row, out| {
         let mut first = true;
         for c in s.value(row).to_lowercase().chars() {
-            if first {
-                out.extend(c.to_uppercase())
-            } else {
-                out.push(c)
+            match c {
+                _ if !first => out.push(c),
+                // These digraphs have a title case of their own, just before the lower case.
+                'ǆ' | 'ǉ' | 'ǌ' | 'ǳ' => out.extend(char::from_u32(u32::from(c) - 1)),
+                _ => out.extend(c.to_uppercase().take(1).chain(c.to_uppercase().skip(1).flat_map(char::to_lowercase))),
             }
             first = c == ' ';
         }
@@ -128,6 +122,7 @@ fn take(out: &mut String, from: &str, characters: i64) {
 
 fn pad(call: &Call<'_>, args: &[ArrayRef]) -> Out {
     let length = numbers::<Int32Type>(&args[1])?;
+    grown(" ", arrow::compute::max(&length).unwrap_or(0))?;
     let at_left = call.name == "lpad";
     if matches!(call.returns, DataType::BinaryView) {
         let (s, with) = (bytes(&args[0])?, bytes(&args[2])?);
@@ -242,9 +237,9 @@ fn substring_index(_: &Call<'_>, args: &[ArrayRef]) -> Out {
         }
         let nth = usize::try_from(count.unsigned_abs()).unwrap_or(usize::MAX) - 1;
         out.push_str(if count > 0 {
-            value.match_indices(by).nth(nth).map_or(value, |(at, _)| &value[..at])
+            occurrences(value, by).nth(nth).map_or(value, |at| &value[..at])
         } else {
-            value.rmatch_indices(by).nth(nth).map_or(value, |(at, _)| &value[at + by.len()..])
+            occurrences(value, by).nth_back(nth).map_or(value, |at| &value[at + by.len()..])
         });
         Ok(true)
     })
@@ -280,17 +275,44 @@ fn find(within: &str, part: &str, from: i32) -> i32 {
     within[start..].find(part).map_or(0, |at| whole(within[..start + at].chars().count() + 1))
 }
 
-fn instr(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+/// The byte offsets of a part, overlapping ones too.
+fn occurrences(within: &str, part: &str) -> impl DoubleEndedIterator<Item = usize> {
+    within.char_indices().map(|(at, _)| at).filter(move |at| within[*at..].starts_with(part))
+}
+
+/// `instr(text, part[, start[, occurrence]])`; a negative start searches backwards.
+fn instr(call: &Call<'_>, args: &[ArrayRef]) -> Out {
     let (s, part) = (text(&args[0])?, text(&args[1])?);
-    Ok(Arc::new(each::<Int32Type>(args, |row| Ok(Some(find(s.value(row), part.value(row), 1))))?))
+    let number = |i: usize, row: usize| args.get(i).map_or(1, |a| a.as_primitive::<Int32Type>().value(row));
+    Ok(Arc::new(each::<Int32Type>(args, |row| {
+        let (value, part, start, nth) = (s.value(row), part.value(row), number(2, row), number(3, row));
+        if nth <= 0 {
+            return Err(super::table::invalid_parameter("OCCURRENCE", call.name, "occurrence", "it must be positive"));
+        }
+        if part.is_empty() {
+            return Ok(Some(1));
+        }
+        if start == 0 || (start > 0 && nth == 1) {
+            return Ok(Some(find(value, part, start.saturating_abs())));
+        }
+        let (skipped, nth) = (start.unsigned_abs() as usize - 1, nth as usize - 1);
+        let is_match = |(at, _): &(usize, char)| value[*at..].starts_with(part);
+        let found = match start > 0 {
+            true => value.char_indices().skip(skipped).filter(is_match).nth(nth),
+            false => value.char_indices().rev().skip(skipped).filter(is_match).nth(nth),
+        };
+        Ok(Some(found.map_or(0, |(at, _)| whole(value[..at].chars().count() + 1))))
+    })?))
 }
 
 fn locate(_: &Call<'_>, args: &[ArrayRef]) -> Out {
     let (part, s) = (text(&args[0])?, text(&args[1])?);
     let from = args.get(2).map(numbers::<Int32Type>).transpose()?;
-    Ok(Arc::new(each::<Int32Type>(args, |row| {
-        Ok(Some(find(s.value(row), part.value(row), from.as_ref().map_or(1, |from| from.value(row)))))
-    })?))
+    let found = s.iter().zip(&part).enumerate().map(|(row, (s, part))| match &from {
+        Some(from) if from.is_null(row) => Some(0),
+        from => Some(find(s?, part?, from.as_ref().map_or(1, |from| from.value(row)))),
+    });
+    Ok(Arc::new(found.collect::<arrow::array::Int32Array>()))
 }
 
 fn contains(call: &Call<'_>, args: &[ArrayRef]) -> Out {
@@ -324,7 +346,7 @@ fn chr(_: &Call<'_>, args: &[ArrayRef]) -> Out {
 }
 
 /// A text may grow to 2 GB on Spark; here no single value passes a tenth of that.
-fn grown(text: &str, times: i32) -> Result<usize, SparkError> {
+pub(super) fn grown(text: &str, times: i32) -> Result<usize, SparkError> {
     const BYTES_MAX: usize = 200 << 20;
     let times = usize::try_from(times).unwrap_or(0);
     if text.len().saturating_mul(times) > BYTES_MAX {
@@ -412,12 +434,7 @@ fn split_part(_: &Call<'_>, args: &[ArrayRef]) -> Out {
     each_text(args, |row, out| {
         let (value, by, part) = (s.value(row), by.value(row), part.value(row));
         if part == 0 {
-            return Err(SparkError::new(
-                Exception::Runtime,
-                "INVALID_INDEX_OF_ZERO",
-                "22003",
-                "The index 0 is invalid. An index shall be either < 0 or > 0 (the first element has index 1).",
-            ));
+            return Err(super::lists::invalid_zero());
         }
         let parts: Vec<&str> = if by.is_empty() { vec![value] } else { value.split(by).collect() };
         let nth = usize::try_from(part.unsigned_abs()).unwrap_or(usize::MAX);
@@ -470,18 +487,14 @@ fn concat_ws(_: &Call<'_>, args: &[ArrayRef]) -> Out {
 
 fn elt(call: &Call<'_>, args: &[ArrayRef]) -> Out {
     let at = numbers::<Int32Type>(&args[0])?;
-    let values = args[1..].iter().map(text).collect::<Result<Vec<_>, _>>()?;
-    each_text(&args[..1], |row, out| {
-        let index = at.value(row);
-        let chosen = usize::try_from(index).ok().and_then(|i| i.checked_sub(1)).and_then(|i| values.get(i));
-        match chosen {
-            Some(values) if values.is_valid(row) => out.push_str(values.value(row)),
-            Some(_) => return Ok(false),
-            None if call.rules.ansi => return Err(invalid_index(index, values.len())),
-            None => return Ok(false),
+    let values = args[1..].iter().map(bytes).collect::<Result<Vec<_>, _>>()?;
+    let chosen = each_bytes(&args[..1], |row| {
+        match usize::try_from(at.value(row)).ok().and_then(|i| values.get(i.checked_sub(1)?)) {
+            None if call.rules.ansi => Err(invalid_index(at.value(row), values.len())),
+            values => Ok(values.filter(|values| values.is_valid(row)).map(|values| values.value(row).to_vec())),
         }
-        Ok(true)
-    })
+    })?;
+    Ok(arrow::compute::cast(&chosen, call.returns)?)
 }
 
 /// An index behind the end of an array, in ANSI mode.
@@ -500,11 +513,6 @@ pub(crate) fn invalid_index(index: i32, size: usize) -> SparkError {
     .with("ansiConfig", "\"spark.sql.ansi.enabled\"")
 }
 
-fn is_valid_utf8(_: &Call<'_>, args: &[ArrayRef]) -> Out {
-    let s = bytes(&args[0])?;
-    each_boolean(args, |row| Ok(Some(std::str::from_utf8(s.value(row)).is_ok())))
-}
-
 fn assert_true(call: &Call<'_>, args: &[ArrayRef]) -> Out {
     let (condition, message) = (args[0].as_boolean(), text(&args[1])?);
     if let Some(row) = (0..condition.len()).find(|row| condition.is_null(*row) || !condition.value(*row)) {
@@ -512,11 +520,6 @@ fn assert_true(call: &Call<'_>, args: &[ArrayRef]) -> Out {
         return Err(SparkError::new(Exception::Runtime, "USER_RAISED_EXCEPTION", "P0001", message.to_owned()));
     }
     Ok(arrow::array::new_null_array(call.returns, condition.len()))
-}
-
-fn uuid(call: &Call<'_>, _: &[ArrayRef]) -> Out {
-    let ids: StringViewArray = (0..call.rows).map(|_| Some(::uuid::Uuid::new_v4().to_string())).collect();
-    Ok(Arc::new(ids))
 }
 
 /// `concat` of texts or of bytes.
@@ -553,4 +556,9 @@ pub(crate) fn raise_error(call: &Call<'_>, args: &[ArrayRef]) -> Out {
         )),
         None => Ok(arrow::array::new_null_array(call.returns, 0)),
     }
+}
+
+pub(crate) fn reverse_bytes(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let values = bytes(&args[0])?;
+    each_bytes(args, |row| Ok(Some(values.value(row).iter().rev().copied().collect())))
 }

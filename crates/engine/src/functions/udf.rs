@@ -16,8 +16,10 @@ use parking_lot::Mutex;
 
 use super::arithmetic::{Mode, Operator};
 use super::cast::{CastRules, cast_array};
-use super::lambda::{Kind, Lambda};
-use super::table::{Call, Nulls, Run};
+use super::cast_rules::forces_nullable;
+use super::lambda::LambdaCall;
+use super::random::PartitionState;
+use super::table::{Call, Nulls, Run, Settings};
 use crate::SparkError;
 use crate::json::{JsonReader, JsonWriter};
 
@@ -39,7 +41,7 @@ pub(crate) enum ScalarKernel {
     /// A function with a schema or code of its own.
     Job(super::job::Keyed),
     /// A function that takes functions.
-    Lambda(Kind, Vec<Lambda>),
+    Lambda(LambdaCall),
 }
 
 /// What computes a function, and what it has to know.
@@ -48,6 +50,7 @@ pub(crate) struct TableKernel {
     pub(crate) run: Run,
     pub(crate) nulls: Nulls,
     pub(crate) rules: CastRules,
+    pub(crate) settings: Settings,
 }
 
 impl fmt::Debug for TableKernel {
@@ -59,7 +62,7 @@ impl fmt::Debug for TableKernel {
 // The function's name, which the call has, says what runs.
 impl PartialEq for TableKernel {
     fn eq(&self, other: &Self) -> bool {
-        self.nulls == other.nulls && self.rules == other.rules
+        self.nulls == other.nulls && self.rules == other.rules && self.settings == other.settings
     }
 }
 
@@ -79,7 +82,7 @@ pub(crate) struct SparkFunction {
     returns: DataType,
     signature: Signature,
     /// See [`Call::state`].
-    state: Mutex<Option<u64>>,
+    state: Mutex<PartitionState>,
 }
 
 impl PartialEq for SparkFunction {
@@ -98,8 +101,8 @@ impl Hash for SparkFunction {
 }
 
 /// Functions whose result is another one for every row.
-fn is_random(name: &str) -> bool {
-    matches!(name, "rand" | "randn" | "uuid" | "shuffle" | "monotonically_increasing_id")
+pub(crate) fn is_random(name: &str) -> bool {
+    super::random::TABLE.iter().any(|row| row.name == name)
 }
 
 /// Functions that are an error by themselves, but only if there is a row.
@@ -120,8 +123,30 @@ impl SparkFunction {
         };
         let signature =
             if args.is_empty() { Signature::nullary(volatility) } else { Signature::any(args.len(), volatility) };
-        let udf = ScalarUDF::new_from_impl(Self { name, kernel, returns, signature, state: Mutex::new(None) });
+        let udf = ScalarUDF::new_from_impl(Self { name, kernel, returns, signature, state: Mutex::default() });
         Expr::ScalarFunction(ScalarFunction::new_udf(Arc::new(udf), args))
+    }
+
+    /// Whether a call fails in ANSI mode for values that queries commonly rule out first: zero, malformed text, a missing index.
+    pub(crate) fn rejects_values(function: &ScalarFunction) -> bool {
+        match Self::kernel_of(function) {
+            Some(ScalarKernel::Arithmetic(Operator::Add | Operator::Subtract | Operator::Multiply, _)) => false,
+            Some(ScalarKernel::Arithmetic(_, mode)) => *mode == Mode::Ansi && function.args[1].any_column_refs(),
+            Some(ScalarKernel::Cast(_, rules)) => rules.ansi && function.name() == "cast_string",
+            Some(ScalarKernel::Run(kernel)) => {
+                kernel.rules.ansi && matches!(function.name(), "element_at" | "array_item" | "parse_time")
+            }
+            _ => false,
+        }
+    }
+
+    /// The same function at the start of a partition.
+    pub(super) fn for_partition(function: &ScalarUDF, partition: usize) -> Option<ScalarUDF> {
+        let Self { name, kernel, returns, signature, .. } = function.inner().downcast_ref::<Self>()?;
+        let state = Mutex::new(PartitionState::new(partition));
+        Some(
+            Self { name, kernel: kernel.clone(), returns: returns.clone(), signature: signature.clone(), state }.into(),
+        )
     }
 
     /// What a function of ours computes, if this is one.
@@ -146,26 +171,30 @@ impl ScalarUDFImpl for SparkFunction {
     fn return_field_from_args(&self, args: ReturnFieldArgs<'_>) -> DataFusionResult<FieldRef> {
         let given = || args.arg_fields.iter().any(|f| f.is_nullable());
         let nullable = match &self.kernel {
-            ScalarKernel::Cast(to, rules) => {
+            ScalarKernel::Cast(to, _) => {
                 let from = args.arg_fields.first();
-                from.is_none_or(|from| from.is_nullable() || (!rules.ansi && may_lose(from.data_type(), to)))
+                from.is_none_or(|from| from.is_nullable() || forces_nullable(from.data_type(), to))
             }
             ScalarKernel::Csv(_) => given(),
             ScalarKernel::Arithmetic(operator, mode) => {
                 let whole = self.returns.is_integer() || self.returns.is_floating();
                 let exact = matches!(operator, Operator::Add | Operator::Subtract | Operator::Multiply);
-                given() || *mode == Mode::Try || (*mode == Mode::Legacy && !(whole && exact))
+                given() || *mode == Mode::Try || !exact || (*mode == Mode::Legacy && !whole)
             }
             ScalarKernel::Run(kernel) => match kernel.nulls {
                 Nulls::Never => false,
                 Nulls::Given => given(),
                 Nulls::First => args.arg_fields.first().is_none_or(|f| f.is_nullable()),
                 Nulls::All => args.arg_fields.iter().all(|f| f.is_nullable()),
+                Nulls::Elements => {
+                    given()
+                        || args.arg_fields.iter().any(|f| matches!(f.data_type(), DataType::List(e) if e.is_nullable()))
+                }
+                Nulls::Failure => given() || Mode::of(self.name, kernel.rules.ansi) != Mode::Ansi,
+                Nulls::Spark4 => given() || kernel.settings.spark_4,
                 Nulls::Always => true,
             },
-            ScalarKernel::Lambda(Kind::Transform | Kind::Filter | Kind::ArraySort, ..) => {
-                args.arg_fields.first().is_none_or(|f| f.is_nullable())
-            }
+            ScalarKernel::Lambda(call) => call.nullable,
             _ => true,
         };
         Ok(Arc::new(Field::new(self.name, self.returns.clone(), nullable)))
@@ -178,22 +207,12 @@ impl ScalarUDFImpl for SparkFunction {
         let constant = !per_row && args.args.iter().all(|a| matches!(a, ColumnarValue::Scalar(_)));
         let rows = if constant { 1 } else { args.number_rows };
         let arrays = args.args.iter().map(|a| a.to_array(rows)).collect::<DataFusionResult<Vec<_>>>()?;
-        let result = self.run(&arrays, rows).map_err(SparkError::into_datafusion)?;
+        let result = super::math::with_one_nan(self.run(&arrays, rows).map_err(SparkError::into_datafusion)?);
         if constant {
             return Ok(ColumnarValue::Scalar(datafusion::common::ScalarValue::try_from_array(&result, 0)?));
         }
         Ok(ColumnarValue::Array(result))
     }
-}
-
-/// Whether a cast outside ANSI mode may turn a value into null.
-fn may_lose(from: &DataType, to: &DataType) -> bool {
-    let to_text = matches!(to, DataType::Utf8View | DataType::Utf8 | DataType::LargeUtf8);
-    let both_whole = from.is_integer() && (to.is_integer() || to.is_floating());
-    // NaN is no whole number, even if Java makes one of it.
-    let from_float = from.is_floating() && to.is_floating();
-    let times = from.is_temporal() && to.is_temporal();
-    !(to_text || both_whole || from_float || times || super::cast::is_plain(from, to))
 }
 
 impl SparkFunction {
@@ -208,14 +227,20 @@ impl SparkFunction {
                 _ => Err(SparkError::internal("arithmetic takes two values")),
             },
             ScalarKernel::Run(kernel) => {
-                let call =
-                    Call { name: self.name, returns: &self.returns, rules: kernel.rules, rows, state: &self.state };
+                let call = Call {
+                    name: self.name,
+                    returns: &self.returns,
+                    rules: kernel.rules,
+                    settings: kernel.settings,
+                    rows,
+                    state: &self.state,
+                };
                 (kernel.run)(&call, args)
             }
             ScalarKernel::Csv(kernel) => kernel.run(first()?),
             ScalarKernel::Job(job) => job.0.run(args, rows),
-            ScalarKernel::Lambda(kind, lambdas) => {
-                super::lambda::Run { kind: *kind, lambdas, returns: &self.returns }.run(args)
+            ScalarKernel::Lambda(LambdaCall { kind, lambdas, settings, .. }) => {
+                super::lambda::Run { kind: *kind, lambdas, settings: *settings, returns: &self.returns }.run(args)
             }
         }
     }

@@ -13,12 +13,13 @@ use Nulls::{Always, Given};
 
 pub(crate) const TABLE: &[Row] = &[
     Row::new("levenshtein", &[Text, Text, Int], Gives::Int, Given, levenshtein).least(2),
+    Row::new("jaro_winkler_similarity", &[Text, Text], Gives::Double, Always, jaro_winkler),
     Row::new("soundex", &[Text], Gives::Text, Given, soundex),
     Row::new("find_in_set", &[Text, Text], Gives::Int, Given, find_in_set),
-    Row::new("mask", &[Text, Text, Text, Text, Text], Gives::Text, Given, mask).least(1),
-    Row::new("luhn_check", &[Text], Gives::Boolean, Given, luhn_check),
-    Row::new("quote", &[Text], Gives::Text, Given, quote),
-    Row::new("sentences", &[Text, Text, Text], Gives::Texts, Always, sentences).least(1),
+    Row::new("mask", &[Text, Text, Text, Text, Text], Gives::Text, Always, mask).least(1),
+    Row::new("luhn_check", &[Text], Gives::Boolean, Always, luhn_check),
+    Row::new("quote", &[Text], Gives::Text, Always, quote),
+    Row::new("sentences", &[Text, Text, Text], Gives::Sentences, Always, sentences).least(1),
 ];
 
 fn levenshtein(_: &Call<'_>, args: &[ArrayRef]) -> Out {
@@ -121,7 +122,7 @@ fn quote(_: &Call<'_>, args: &[ArrayRef]) -> Out {
     })
 }
 
-/// Sentences end at `.`, `!` or `?` before a blank; words are what is made of letters, digits and apostrophes.
+/// Sentences end at `.`, `!` or `?` before a blank; punctuation inside a word or number belongs to it.
 fn sentences(call: &Call<'_>, args: &[ArrayRef]) -> Out {
     let s = text(&args[0])?;
     let nulls = nulls_of(&args[..1]);
@@ -135,7 +136,10 @@ fn sentences(call: &Call<'_>, args: &[ArrayRef]) -> Out {
             let mut chars = s.value(row).chars().peekable();
             let (mut word, mut any) = (String::new(), false);
             while let Some(c) = chars.next() {
-                if c.is_alphanumeric() || (c == '\'' && !word.is_empty()) {
+                let between = |test: fn(char) -> bool| word.ends_with(test) && chars.clone().next().is_some_and(test);
+                let joins = (between(char::is_alphabetic) && "'.-_".contains(c))
+                    || (between(char::is_numeric) && "'.,".contains(c));
+                if c.is_alphanumeric() || joins {
                     word.push(c);
                     if chars.peek().is_some() {
                         continue;
@@ -146,6 +150,8 @@ fn sentences(call: &Call<'_>, args: &[ArrayRef]) -> Out {
                     any = true;
                 }
                 let ends = matches!(c, '.' | '!' | '?') && chars.peek().is_none_or(|next| next.is_whitespace());
+                let ends =
+                    ends && !(c == '.' && chars.clone().find(|c| !c.is_whitespace()).is_some_and(char::is_lowercase));
                 if any && (ends || chars.peek().is_none()) {
                     inner.end(arrow::array::ArrayBuilder::len(&words), true)?;
                     count += 1;
@@ -182,4 +188,31 @@ pub(crate) fn distance(a: &str, b: &str) -> usize {
         }
     }
     row[b.len()]
+}
+
+fn jaro_winkler(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let (a, b) = (text(&args[0])?, text(&args[1])?);
+    Ok(Arc::new(each::<arrow::datatypes::Float64Type>(args, |row| {
+        let [a, b] = [&a, &b].map(|values| values.value(row).chars().collect::<Vec<_>>());
+        let jaro = if a == b { 1.0 } else { jaro(&a, &b) };
+        let prefix = a.iter().zip(&b).take(4).take_while(|(a, b)| a == b).count();
+        Ok(Some(jaro + 0.1 * prefix as f64 * (1.0 - jaro)))
+    })?))
+}
+
+fn jaro(a: &[char], b: &[char]) -> f64 {
+    let reach = (a.len().max(b.len()) / 2).saturating_sub(1);
+    let (mut taken, mut matched) = (vec![false; b.len()], Vec::new());
+    for (i, c) in a.iter().enumerate() {
+        if let Some(j) = (i.saturating_sub(reach)..b.len().min(i + reach + 1)).find(|j| !taken[*j] && b[*j] == *c) {
+            taken[j] = true;
+            matched.push(c);
+        }
+    }
+    if matched.is_empty() {
+        return 0.0;
+    }
+    let count = matched.len() as f64;
+    let swapped = b.iter().zip(taken).filter(|(_, taken)| *taken).zip(matched).filter(|((b, _), a)| a != b).count();
+    (count / a.len() as f64 + count / b.len() as f64 + (count - swapped as f64 / 2.0) / count) / 3.0
 }

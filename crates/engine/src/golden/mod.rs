@@ -152,3 +152,37 @@ fn answers_are_sparks() {
     println!("{}\n{:?}", report.failures.join("\n"), report.counts);
     assert!(report.failures.is_empty(), "{} cases differ from Spark in a new way", report.failures.len());
 }
+
+/// Each function in Spark's own list is either refused by name or called in a case whose values are Spark's.
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn every_function_has_cases_or_is_refused_by_name() {
+    // These need Spark's connectors; their answers are in `testdata/records`.
+    const RECORDED_ELSEWHERE: [&str; 2] = ["_avro", "_protobuf"];
+    let entries: Vec<Entry> = corpus::files().iter().flat_map(|path| corpus::read(path)).collect();
+    let proves = |entry: &&Entry| {
+        entry.answers.iter().any(|(_, answer)| answer.contains('\t'))
+            && !entry.differs.iter().any(|aspect| aspect == "value" || aspect == "refused")
+    };
+    let cases: String =
+        entries.iter().filter(proves).map(|entry| format!(" {}\n", entry.line.to_lowercase())).collect();
+    let is_word = |c: char| c.is_alphanumeric() || c == '_';
+    let called: BTreeSet<&str> = cases.split('(').filter_map(|before| before.rsplit(|c| !is_word(c)).next()).collect();
+    let list = entries.iter().find(|entry| entry.line == "SHOW SYSTEM FUNCTIONS").unwrap();
+    let warehouse = tempfile::tempdir().unwrap();
+    let (session, mut missing) = (session(warehouse.path()), Vec::new());
+    for name in list.answers[0].1.split('\t').skip(2) {
+        let is_operator =
+            !name.starts_with(is_word) || ["and", "or", "not", "in", "between", "case", "when", "div"].contains(&name);
+        if called.contains(name)
+            || (is_operator && cases.contains(&format!(" {name}")))
+            || RECORDED_ELSEWHERE.iter().any(|end| name.ends_with(end))
+        {
+            continue;
+        }
+        let refusal = SparkError::unsupported(format!("the function {name}"));
+        if answer(&session, &format!("SELECT {name}()")).await != Err(refusal) {
+            missing.push(name);
+        }
+    }
+    assert!(missing.is_empty(), "functions without cases: {missing:?}");
+}

@@ -9,8 +9,8 @@ use arrow::array::{
 use arrow::buffer::NullBuffer;
 use arrow::compute::cast;
 use arrow::datatypes::{
-    ArrowPrimitiveType, DataType, Date32Type, Decimal128Type, DurationMicrosecondType, Float32Type, Float64Type,
-    Int8Type, Int16Type, Int32Type, Int64Type, IntervalUnit, TimeUnit, TimestampMicrosecondType,
+    ArrowPrimitiveType, DataType, Date32Type, Decimal128Type, Float32Type, Float64Type, Int8Type, Int16Type, Int32Type,
+    Int64Type, TimeUnit, TimestampMicrosecondType,
 };
 use base64::Engine as _;
 
@@ -65,7 +65,6 @@ enum Encoder {
     Binary(BinaryViewArray),
     Date(PrimitiveArray<Date32Type>),
     Timestamp(PrimitiveArray<TimestampMicrosecondType>, bool),
-    Duration(PrimitiveArray<DurationMicrosecondType>),
     List(GenericListArray<i64>, Box<Encoder>),
     Map(MapArray, StringViewArray, Box<Encoder>),
     Struct(StructArray, Vec<(String, Option<NullBuffer>, Encoder)>),
@@ -105,7 +104,6 @@ impl Encoder {
                 };
                 Self::Timestamp(of(&array), has_zone)
             }
-            DataType::Duration(TimeUnit::Microsecond) => Self::Duration(of(array)),
             DataType::List(field) => {
                 let list = cast(array, &DataType::LargeList(Arc::clone(field)))?;
                 let list = list.as_list::<i64>().clone();
@@ -133,8 +131,8 @@ impl Encoder {
                 Self::Struct(array, children)
             }
             DataType::Dictionary(_, value) => Self::new(&cast(array, value)?)?,
-            DataType::Interval(IntervalUnit::YearMonth | IntervalUnit::DayTime | IntervalUnit::MonthDayNano) => {
-                return Err(SparkError::unsupported("to_json of intervals"));
+            DataType::Interval(_) | DataType::Duration(_) => {
+                Self::Text(crate::functions::cast::to_text(array, crate::datetime::Zone::UTC)?)
             }
             other => return Err(SparkError::unsupported(format!("to_json of {other}"))),
         })
@@ -155,7 +153,6 @@ impl Encoder {
             Self::Binary(a) => a.is_null(row),
             Self::Date(a) => a.is_null(row),
             Self::Timestamp(a, _) => a.is_null(row),
-            Self::Duration(a) => a.is_null(row),
             Self::List(a, _) => a.is_null(row),
             Self::Map(a, ..) => a.is_null(row),
             Self::Struct(a, _) => a.is_null(row),
@@ -175,7 +172,6 @@ impl Encoder {
             Self::Short(a) => whole(i64::from(a.value(row)), out),
             Self::Int(a) => whole(i64::from(a.value(row)), out),
             Self::Long(a) => whole(a.value(row), out),
-            Self::Duration(a) => whole(a.value(row), out),
             Self::Float(a) if a.value(row).is_finite() => write_float(out, a.value(row)),
             Self::Double(a) if a.value(row).is_finite() => write_double(out, a.value(row)),
             Self::Float(a) => quoted(out, |out| write_float(out, a.value(row))),

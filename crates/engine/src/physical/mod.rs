@@ -35,6 +35,7 @@ pub(crate) fn planned(state: SessionStateBuilder) -> SessionStateBuilder {
     let mut rules = PhysicalOptimizer::new().rules;
     let first = rules.iter().position(|rule| rule.name() == "OutputRequirements").map_or(0, |at| at + 1);
     rules.insert(first, Arc::new(order::KeepSorts));
+    rules.insert(first, Arc::new(crate::functions::per_partition::StatePerPartition));
     // The last of DataFusion's changes is to pass on filters that only a running plan knows; they hang on the operators of the final
     // plan.
     let last = rules.iter().position(|rule| rule.name() == "FilterPushdown(Post)").unwrap_or(rules.len());

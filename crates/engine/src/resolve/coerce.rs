@@ -6,8 +6,10 @@ use arrow::datatypes::{DataType, Field, Fields, TimeUnit};
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::{Expr, Operator, binary_expr};
 
+use super::operands::mismatch;
 use super::scope::{Scope, Typed, is_bytes, is_text};
 use crate::functions::cast::{can_cast, is_plain};
+use crate::functions::intervals::is_interval;
 use crate::functions::table::{map_of, pair_of};
 use crate::functions::udf::{ScalarKernel, SparkFunction};
 use crate::{SparkError, types};
@@ -45,9 +47,34 @@ pub(crate) fn as_decimal(data_type: &DataType) -> Option<(u8, i8)> {
 
 /// The type that holds values of both types without looking at text: Spark's tightest common type.
 pub(crate) fn tightest(a: &DataType, b: &DataType) -> Option<DataType> {
-    if a == b {
-        return Some(a.clone());
+    merged(a, b, &tightest_leaf)
+}
+
+/// The common type of nested types, by that of their leaves.
+fn merged(a: &DataType, b: &DataType, leaf: &dyn Fn(&DataType, &DataType) -> Option<DataType>) -> Option<DataType> {
+    let inner = |a: &DataType, b: &DataType| merged(a, b, leaf);
+    match (a, b) {
+        _ if a == b => Some(a.clone()),
+        (DataType::List(x), DataType::List(y)) => Some(DataType::List(Arc::new(Field::new(
+            "element",
+            inner(x.data_type(), y.data_type())?,
+            x.is_nullable() || y.is_nullable(),
+        )))),
+        (DataType::Map(..), DataType::Map(..)) => {
+            let ((k1, v1), (k2, v2)) = (pair_of(a), pair_of(b));
+            Some(map_of(inner(&k1, &k2)?, inner(&v1, &v2)?))
+        }
+        (DataType::Struct(x), DataType::Struct(y)) if x.len() == y.len() => {
+            let fields = x.iter().zip(y).map(|(x, y)| {
+                Some(Field::new(x.name(), inner(x.data_type(), y.data_type())?, x.is_nullable() || y.is_nullable()))
+            });
+            Some(DataType::Struct(fields.collect::<Option<Fields>>()?))
+        }
+        _ => leaf(a, b),
     }
+}
+
+fn tightest_leaf(a: &DataType, b: &DataType) -> Option<DataType> {
     match (a, b) {
         (DataType::Null, other) | (other, DataType::Null) => return Some(other.clone()),
         (a, b) if is_text(a) && is_text(b) => return Some(DataType::Utf8View),
@@ -74,21 +101,6 @@ pub(crate) fn tightest(a: &DataType, b: &DataType) -> Option<DataType> {
         (DataType::Timestamp(..), DataType::Timestamp(..)) => {
             Some(DataType::Timestamp(TimeUnit::Microsecond, Some(types::UTC.into())))
         }
-        (DataType::List(x), DataType::List(y)) => Some(DataType::List(Arc::new(Field::new(
-            "element",
-            tightest(x.data_type(), y.data_type())?,
-            x.is_nullable() || y.is_nullable(),
-        )))),
-        (DataType::Map(..), DataType::Map(..)) => {
-            let ((k1, v1), (k2, v2)) = (pair_of(a), pair_of(b));
-            Some(map_of(tightest(&k1, &k2)?, tightest(&v1, &v2)?))
-        }
-        (DataType::Struct(x), DataType::Struct(y)) if x.len() == y.len() => {
-            let fields = x.iter().zip(y).map(|(x, y)| {
-                Some(Field::new(x.name(), tightest(x.data_type(), y.data_type())?, x.is_nullable() || y.is_nullable()))
-            });
-            Some(DataType::Struct(fields.collect::<Option<Fields>>()?))
-        }
         _ => None,
     }
 }
@@ -99,6 +111,42 @@ pub(crate) fn common(a: &DataType, b: &DataType) -> Option<DataType> {
         (a, b) if (is_text(a) && !b.is_nested()) || (is_text(b) && !a.is_nested()) => Some(DataType::Utf8View),
         _ => None,
     })
+}
+
+/// The decimal to which Spark casts a value where it needs any decimal.
+pub(super) fn decimal_for(data_type: &DataType) -> DataType {
+    let (precision, scale) = as_decimal(data_type).unwrap_or(match data_type {
+        DataType::Float32 => (14, 7),
+        DataType::Float64 => (30, 15),
+        _ => (38, 18),
+    });
+    DataType::Decimal128(precision, scale)
+}
+
+pub(super) fn operand_mismatch(sql: &str, left: &DataType, right: &DataType) -> SparkError {
+    let [left, right] = [left, right].map(|own| format!("\"{}\"", sql_name(own)));
+    if left == right {
+        return mismatch("BINARY_OP_WRONG_TYPE", sql, format!("the binary operator does not take the type {left}"));
+    }
+    let why =
+        format!("the left and right operands of the binary operator have incompatible types ({left} and {right})");
+    mismatch("BINARY_OP_DIFF_TYPES", sql, why).with("left", left).with("right", right)
+}
+
+pub(super) fn cannot_cast(kind: &str, from: &DataType, to: &DataType) -> SparkError {
+    let [from, to] = [from, to].map(|own| format!("\"{}\"", sql_name(own)));
+    let mode = if kind == "CAST_WITH_CONF_SUGGESTION" { " with ANSI mode on" } else { "" };
+    mismatch(kind, "CAST", format!("cannot cast {from} to {to}{mode}")).with("srcType", from).with("targetType", to)
+}
+
+/// Refuses a type whose values cannot be compared.
+pub(super) fn check_ordered(data_type: &DataType, sql: &str) -> Result<(), SparkError> {
+    match crate::keys::has_map(data_type) {
+        true => {
+            Err(mismatch("INVALID_ORDERING_TYPE", sql, format!("the type \"{}\" has no ordering", sql_name(data_type))))
+        }
+        false => Ok(()),
+    }
 }
 
 impl Scope<'_> {
@@ -114,14 +162,7 @@ impl Scope<'_> {
             return Ok(value);
         }
         if !can_cast(from, to) {
-            let (from, to) = (sql_name(from), sql_name(to));
-            return Err(SparkError::analysis(
-                "DATATYPE_MISMATCH.CAST_WITHOUT_SUGGESTION",
-                "42K09",
-                format!("Cannot resolve \"CAST\" due to data type mismatch: cannot cast \"{from}\" to \"{to}\"."),
-            )
-            .with("srcType", format!("\"{from}\""))
-            .with("targetType", format!("\"{to}\"")));
+            return Err(cannot_cast("CAST_WITHOUT_SUGGESTION", from, to));
         }
         if let (DataType::Null, Expr::Literal(..)) = (from, &value.expr) {
             return Ok(Typed::literal(ScalarValue::try_new_null(to)?));
@@ -131,7 +172,8 @@ impl Scope<'_> {
             return Ok(Typed { expr, data_type: to.clone() });
         }
         let rules = crate::functions::cast::CastRules { ansi, zone: self.rules.zone };
-        let expr = SparkFunction::call("cast", ScalarKernel::Cast(to.clone(), rules), to.clone(), vec![value.expr]);
+        let name = if value.is_text() && !is_bytes(to) { "cast_string" } else { "cast" };
+        let expr = SparkFunction::call(name, ScalarKernel::Cast(to.clone(), rules), to.clone(), vec![value.expr]);
         Ok(Typed { expr, data_type: to.clone() })
     }
 
@@ -151,43 +193,75 @@ impl Scope<'_> {
 
     /// Brings values to one type.
     pub(crate) fn unify(&self, values: Vec<Typed>, sql: &str) -> Result<Vec<Typed>, SparkError> {
+        self.unify_by(values, true, sql)
+    }
+
+    pub(super) fn unify_by(&self, values: Vec<Typed>, with_text: bool, sql: &str) -> Result<Vec<Typed>, SparkError> {
+        // Types that have no common one may each have one with text.
+        let text = values.iter().find(|value| value.is_text() && !self.rules.ansi);
         let mut target = DataType::Null;
-        for value in &values {
-            target = common(&target, &value.data_type).ok_or_else(|| self.differing(sql, &target, &value.data_type))?;
+        for value in text.into_iter().chain(&values) {
+            target = self.wider_type(&target, &value.data_type, with_text).ok_or_else(|| {
+                let (a, b) = (sql_name(&target), sql_name(&value.data_type));
+                mismatch(
+                    "DATA_DIFF_TYPES",
+                    sql,
+                    format!("Input to `{sql}` should all be the same type, but it's (\"{a}\" or \"{b}\")"),
+                )
+            })?;
         }
         values.into_iter().map(|value| self.cast(value, &target)).collect()
     }
 
-    fn differing(&self, sql: &str, a: &DataType, b: &DataType) -> SparkError {
-        let (a, b) = (sql_name(a), sql_name(b));
-        SparkError::analysis(
-            "DATATYPE_MISMATCH.DATA_DIFF_TYPES",
-            "42K09",
-            format!(
-                "Cannot resolve \"{sql}\" due to data type mismatch: Input to `{sql}` should all be the same type, but it's (\"{a}\" or \"{b}\")."
-            ),
-        )
+    /// The common type in the session's mode. `with_text`: text and another type have one too.
+    pub(crate) fn wider_type(&self, a: &DataType, b: &DataType, with_text: bool) -> Option<DataType> {
+        merged(a, b, &|a, b| {
+            let other = if is_text(a) { b } else { a };
+            match tightest(a, b) {
+                Some(DataType::Float32) if self.rules.ansi && (a.is_integer() || b.is_integer()) => {
+                    Some(DataType::Float64)
+                }
+                // Spark 4 gives up fractional digits rather than integral ones.
+                Some(DataType::Decimal128(38, scale)) if self.settings().spark_4 => {
+                    let room = [a, b].into_iter().filter_map(as_decimal).map(|(p, s)| 38 - p as i8 + s);
+                    Some(DataType::Decimal128(38, room.fold(scale, i8::min)))
+                }
+                Some(common) => Some(common),
+                None if !with_text || !(is_text(a) || is_text(b)) || other.is_nested() => None,
+                None if !self.rules.ansi => {
+                    (other != &DataType::Boolean && !is_bytes(other)).then_some(DataType::Utf8View)
+                }
+                None if other.is_integer() => Some(DataType::Int64),
+                None if other.is_numeric() => Some(DataType::Float64),
+                None => (!is_interval(other)).then(|| other.clone()),
+            }
+        })
+    }
+
+    /// The value as a literal, if it is constant.
+    pub(crate) fn folded(&self, value: &Typed) -> Result<Option<Typed>, SparkError> {
+        Ok(self.evaluated(&value.expr)?.map(Typed::literal))
+    }
+
+    /// Whether the value is nullable. Beside aggregates every column is, since a rollup makes its keys null.
+    pub(super) fn is_nullable(&self, value: &Typed) -> bool {
+        (self.aggregates.is_some() && value.expr.any_column_refs()) || self.may_be_null(value)
     }
 
     pub(crate) fn compare(&self, left: Typed, op: Operator, right: Typed, sql: &str) -> Result<Typed, SparkError> {
-        let target = self.comparison_type(&left.data_type, &right.data_type).ok_or_else(|| {
-            let (l, r) = (sql_name(&left.data_type), sql_name(&right.data_type));
-            SparkError::analysis(
-                "DATATYPE_MISMATCH.BINARY_OP_DIFF_TYPES",
-                "42K09",
-                format!(
-                    "Cannot resolve \"{sql}\" due to data type mismatch: the left and right operands of the binary operator have incompatible types (\"{l}\" and \"{r}\")."
-                ),
-            )
-            .with("left", format!("\"{l}\""))
-            .with("right", format!("\"{r}\""))
-        })?;
+        let (l, r) = (&left.data_type, &right.data_type);
+        let is_equality = matches!(op, Operator::Eq | Operator::NotEq | Operator::IsNotDistinctFrom);
+        let target = self
+            .comparison_type(l, r)
+            .filter(|to| is_equality || !to.is_numeric() || ![l, r].contains(&&DataType::Boolean));
+        let target = target.ok_or_else(|| operand_mismatch(sql, l, r))?;
+        check_ordered(&target, sql)?;
         let (left, right) = (self.cast(left, &target)?, self.cast(right, &target)?);
         Ok(Typed { expr: binary_expr(left.expr, op, right.expr), data_type: DataType::Boolean })
     }
 
     pub(crate) fn comparison_type(&self, a: &DataType, b: &DataType) -> Option<DataType> {
-        if let Some(common) = tightest(a, b) {
+        if let Some(common) = self.wider_type(a, b, false) {
             return Some(common);
         }
         let (text, other) = if is_text(a) { (a, b) } else { (b, a) };
@@ -205,7 +279,7 @@ impl Scope<'_> {
             o if o.is_integer() || o.is_floating() => Some(if self.rules.ansi { DataType::Float64 } else { o.clone() }),
             DataType::Decimal128(..) => Some(DataType::Float64),
             DataType::Date32 | DataType::Timestamp(..) | DataType::Boolean => Some(other.clone()),
-            o if is_bytes(o) => Some(o.clone()),
+            o if is_bytes(o) || is_interval(o) => Some(o.clone()),
             _ => None,
         }
     }

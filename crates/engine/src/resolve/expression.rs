@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 use std::sync::Arc;
 
-use andiron_plan::spec::{self, CastMode, Literal};
+use andiron_plan::spec::{self, Literal};
 use arrow::array::{Array, ArrayRef, new_empty_array};
 use arrow::datatypes::{DataType, Field, TimeUnit};
 use datafusion::common::ScalarValue;
@@ -11,7 +11,7 @@ use datafusion::logical_expr::expr::{Case, Sort};
 use datafusion::logical_expr::{Expr, ExprSchemable, Operator};
 
 use super::names::pretty;
-use super::scope::{Aggregates, Scope, Typed, column, is_text};
+use super::scope::{Aggregates, Scope, Typed, column};
 use crate::functions::cast::cast_array;
 use crate::functions::table::{Nulls, pair_of};
 use crate::functions::{lists, maps, new_lists};
@@ -30,20 +30,7 @@ impl Scope<'_> {
                 Ok(self.attribute(name, *plan_id)?.0)
             }
             E::Function(function) => self.function(function, expr),
-            E::Cast { expr, data_type, mode } => {
-                let value = self.expr(expr)?;
-                let to = types::to_arrow(data_type)?;
-                let ansi = match mode {
-                    CastMode::Session => self.rules.ansi,
-                    CastMode::Ansi => true,
-                    CastMode::Legacy | CastMode::Try => false,
-                };
-                // Any text is text: what a column holds already need not become the engine's favourite kind.
-                if is_text(&to) && value.is_text() {
-                    return Ok(value);
-                }
-                self.cast_by(value, &to, ansi)
-            }
+            E::Cast { expr, data_type, mode } => self.written_cast(expr, data_type, *mode),
             E::Alias { expr, .. } => self.expr(expr),
             E::ExtractValue { child, extraction } => self.extract(self.expr(child)?, extraction),
             E::Case { operand, branches, otherwise } => {
@@ -76,13 +63,27 @@ impl Scope<'_> {
                 None => Err(SparkError::unresolved_column(name, &[])),
             },
             E::Subquery { kind, .. } => self.subquery(expr, kind),
-            other @ (E::Lambda { .. } | E::Extension(_)) => Err(SparkError::unsupported(other.name())),
+            E::Lambda { .. } => Err(SparkError::analysis(
+                "INVALID_LAMBDA_FUNCTION_CALL.NON_HIGHER_ORDER_FUNCTION",
+                "42K0D",
+                "Invalid lambda function call. Only a higher order function takes a lambda function.",
+            )),
+            other @ E::Extension(_) => Err(SparkError::unsupported(other.name())),
         }
     }
 
     /// CASE over conditions; one value more than conditions is ELSE.
     pub(crate) fn case(&self, conditions: Vec<Expr>, values: Vec<Typed>, sql: &str) -> Result<Typed, SparkError> {
         let mut values = self.unify(values, sql)?;
+        // DataFusion turns a short CASE of truth values into AND and OR.
+        for (i, value) in
+            values.iter_mut().enumerate().filter(|(_, v)| v.data_type == DataType::Boolean && conditions.len() < 3)
+        {
+            let reached = conditions[..i].iter().map(|c| c.clone().is_not_true()).chain(conditions.get(i).cloned());
+            value.expr = super::calls::guards::guarded(std::mem::take(&mut value.expr), || {
+                reached.fold(datafusion::logical_expr::lit(true), Expr::and)
+            })?;
+        }
         let otherwise = if values.len() > conditions.len() { values.pop() } else { None };
         let data_type = values.first().map_or(DataType::Null, |v| v.data_type.clone());
         let branches = conditions.into_iter().zip(values).map(|(c, v)| (Box::new(c), Box::new(v.expr))).collect();
@@ -169,7 +170,12 @@ impl Scope<'_> {
         if let (false, Some(value)) = (replaced, value) {
             members.push((field.to_owned(), value));
         }
-        self.named_struct(members)
+        let changed = self.named_struct(members)?;
+        if self.is_nullable(&of) {
+            self.case(vec![of.expr.is_not_null()], vec![changed], "update_fields")
+        } else {
+            Ok(changed)
+        }
     }
 
     /// A struct of named values.
@@ -272,14 +278,5 @@ impl Scope<'_> {
     /// Microseconds of the instant of a value, as engine timestamps are.
     pub(crate) fn timestamp(&self, value: Typed) -> Result<Typed, SparkError> {
         self.cast(value, &DataType::Timestamp(TimeUnit::Microsecond, Some(types::UTC.into())))
-    }
-
-    /// The wall-clock time of a value in the session's zone.
-    pub(crate) fn wall_clock(&self, value: Typed) -> Result<Typed, SparkError> {
-        if value.data_type == DataType::Date32 {
-            return Ok(value);
-        }
-        let instant = if matches!(value.data_type, DataType::Timestamp(..)) { value } else { self.timestamp(value)? };
-        self.cast(instant, &DataType::Timestamp(TimeUnit::Microsecond, None))
     }
 }

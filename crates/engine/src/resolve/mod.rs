@@ -24,6 +24,7 @@ mod sorting;
 mod statistics;
 mod subqueries;
 mod time_windows;
+mod typed_names;
 mod walk;
 mod windows;
 
@@ -233,6 +234,9 @@ impl<'a> Resolver<'a> {
                 })
             }
             Node::Values { rows } => self.values(rows),
+            Node::Range { start, end, step, num_partitions: Some(parts @ 2..=64) } if *step != 0 => {
+                self.partitioned_range(*start, *end, *step, *parts)
+            }
             Node::Range { start, end, step, .. } => self.range(*start, *end, *step),
             Node::TableFunction { name, arguments } => self.table_function(name, arguments),
             Node::Catalog(operation) => {

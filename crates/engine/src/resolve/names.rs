@@ -1,9 +1,12 @@
 //! The name that Spark gives to a column without one: the expression, printed in its way.
 
+use std::borrow::Cow;
+
 use andiron_plan::spec::{DataType, Expr, FrameBound, Function, Literal, SortOrder, Window};
 use andiron_plan::types::sql_string;
 
-use crate::datetime::SECOND_US;
+use crate::SparkError;
+use crate::functions::interval_cast::interval_text;
 
 /// The name of a select list's element.
 pub(crate) fn column_name(expr: &Expr) -> String {
@@ -30,6 +33,15 @@ pub(crate) fn defaults(name: &str, count: usize) -> Vec<Expr> {
         "regexp_instr" | "round" | "bround" => vec![whole(0)],
         "months_between" | "sort_array" => vec![Expr::Literal(Literal::Boolean(true))],
         "replace" => vec![text("")],
+        "instr" if count == 3 => return vec![whole(1)],
+        "hmac" => vec![text("SHA-256")],
+        "vector_norm" | "vector_normalize" if count == 1 => return vec![Expr::Literal(Literal::Float(2.0))],
+        "make_ym_interval" => return (count..2).map(|_| whole(0)).collect(),
+        "make_interval" | "try_make_interval" | "make_dt_interval" => {
+            let seconds = Expr::Literal(Literal::Decimal { unscaled: 0, precision: 18, scale: 6 });
+            let fields = if name == "make_dt_interval" { 3 } else { 6 };
+            return std::iter::repeat_n(whole(0), fields).chain([seconds]).skip(count).collect();
+        }
         "str_to_map" => vec![text(","), text(":")],
         "sentences" => vec![text(""), text("")],
         "mask" => vec![text("X"), text("x"), text("n"), Expr::Literal(Literal::Null(DataType::Null))],
@@ -46,8 +58,32 @@ pub(crate) fn defaults(name: &str, count: usize) -> Vec<Expr> {
         "mask" => 5,
         _ => 3,
     };
-    let missing = if count == 0 { 0 } else { usize::min(full - usize::min(full, count), all.len()) };
+    let missing = if count + all.len() < full { 0 } else { usize::min(full - usize::min(full, count), all.len()) };
     all[all.len() - missing..].to_vec()
+}
+
+pub(super) const MASK_PARAMETERS: [&str; 5] = ["str", "upperChar", "lowerChar", "digitChar", "otherChar"];
+
+/// The arguments of a scalar function with the named ones in their places.
+pub(super) fn positional<'a>(function: &str, arguments: &'a [Expr]) -> Result<Cow<'a, [Expr]>, SparkError> {
+    if function != "mask" || arguments.len() > MASK_PARAMETERS.len() || arguments.is_empty() {
+        return Ok(arguments.into());
+    }
+    let mut all = [vec![Expr::Literal(Literal::Null(DataType::Null))], defaults(function, 1)].concat();
+    for (mut at, argument) in arguments.iter().enumerate() {
+        if let Expr::NamedArgument { name, .. } = argument {
+            let unknown = || {
+                SparkError::analysis(
+                    "UNRECOGNIZED_PARAMETER_NAME",
+                    "4274K",
+                    format!("`{function}` has no parameter `{name}`."),
+                )
+            };
+            at = MASK_PARAMETERS.iter().position(|known| known.eq_ignore_ascii_case(name)).ok_or_else(unknown)?;
+        }
+        all[at] = argument.clone();
+    }
+    Ok(all.into())
 }
 
 /// A function's name in the name of a column, where it is not the one that was written.
@@ -75,7 +111,7 @@ fn infix(name: &str) -> Option<&'static str> {
         "-" => "-",
         "*" => "*",
         "/" => "/",
-        "%" | "mod" => "%",
+        "%" => "%",
         "div" => "div",
         "==" | "=" => "=",
         "<=>" => "<=>",
@@ -88,6 +124,9 @@ fn infix(name: &str) -> Option<&'static str> {
         "&" => "&",
         "|" => "|",
         "^" => "^",
+        "<<" => "<<",
+        ">>" => ">>",
+        ">>>" => ">>>",
         _ => return None,
     })
 }
@@ -106,9 +145,16 @@ pub(crate) fn pretty(expr: &Expr) -> String {
         Expr::Function(function) => function_text(function),
         // `DATE '2024-01-02'`, as it was written.
         Expr::Cast { expr, data_type, mode: andiron_plan::spec::CastMode::Ansi }
-            if matches!(expr.as_ref(), Expr::Literal(Literal::String(_))) =>
+            if matches!(**expr, Expr::Literal(_)) =>
         {
-            format!("{} '{}'", cast_type(data_type), pretty(expr))
+            match **expr {
+                Expr::Literal(Literal::YearMonthInterval(months)) => interval_text(months.into(), data_type),
+                Expr::Literal(Literal::DayTimeInterval(us)) => interval_text(us, data_type),
+                _ => format!("{} '{}'", cast_type(data_type), pretty(expr)),
+            }
+        }
+        Expr::Cast { expr, data_type: DataType::Array { .. } | DataType::Map { .. } | DataType::Struct(_), .. } => {
+            pretty(expr)
         }
         Expr::Cast { expr, data_type, mode } => {
             let name = if *mode == andiron_plan::spec::CastMode::Try { "TRY_CAST" } else { "CAST" };
@@ -222,15 +268,14 @@ fn function_text(function: &Function) -> String {
         return name;
     }
     let name = function.name.to_lowercase();
-    let arguments = &function.arguments;
-    match (name.as_str(), arguments.as_slice()) {
+    let arguments = &*positional(&name, &function.arguments).unwrap_or(Cow::Borrowed(&function.arguments));
+    match (name.as_str(), arguments) {
         ("-", [one]) => format!("(- {})", pretty(one)),
         ("positive" | "+", [one]) => format!("(+ {})", pretty(one)),
         ("if", [condition, a, b]) => format!("(IF({}, {}, {}))", pretty(condition), pretty(a), pretty(b)),
-        ("log", [one]) => format!("ln({})", pretty(one)),
+        ("log", [one]) => format!("LOG(E(), {})", pretty(one)),
         ("extract", [field, source]) => format!("extract({} FROM {})", pretty(field), pretty(source)),
         ("datepart", [field, source]) => format!("datepart({} FROM {})", pretty(field), pretty(source)),
-        ("+" | "-", [a, b]) if is_interval(b) && !is_interval(a) => format!("{} {name} {}", pretty(a), pretty(b)),
         ("trim", [what, of]) => format!("TRIM(BOTH {} FROM {})", pretty(what), pretty(of)),
         ("ltrim", [what, of]) => format!("TRIM(LEADING {} FROM {})", pretty(what), pretty(of)),
         ("rtrim", [what, of]) => format!("TRIM(TRAILING {} FROM {})", pretty(what), pretty(of)),
@@ -291,21 +336,6 @@ fn function_text(function: &Function) -> String {
     }
 }
 
-fn is_interval(expr: &Expr) -> bool {
-    use Literal as L;
-    matches!(expr, Expr::Literal(L::YearMonthInterval(_) | L::DayTimeInterval(_) | L::CalendarInterval { .. }))
-}
-
-/// `INTERVAL '1' DAY`: in the largest unit of which there is a whole number.
-fn interval_text(value: i64, units: &[(i64, &str)]) -> String {
-    let unit = units.iter().find(|(size, _)| value % size == 0 && value != 0).or(units.last());
-    let (size, unit) = unit.copied().unwrap_or((1, ""));
-    let (sign, number) = (if value < 0 { "-" } else { "" }, (value / size).unsigned_abs());
-    // Hours and less have two digits.
-    let digits = if matches!(unit, "HOUR" | "MINUTE" | "SECOND") { 2 } else { 1 };
-    format!("INTERVAL '{sign}{number:0digits$}' {unit}")
-}
-
 fn literal_text(literal: &Literal) -> String {
     match literal {
         Literal::Null(_) => "NULL".to_owned(),
@@ -326,7 +356,7 @@ fn literal_text(literal: &Literal) -> String {
         }
         Literal::Decimal { unscaled, scale, .. } => {
             let mut text = String::new();
-            crate::number::write_decimal(&mut text, *unscaled, *scale);
+            crate::number::write_java_decimal(&mut text, *unscaled, *scale);
             text
         }
         Literal::String(text) | Literal::TimestampText(text) => text.clone(),
@@ -346,10 +376,8 @@ fn literal_text(literal: &Literal) -> String {
             text.push('\'');
             text
         }
-        Literal::YearMonthInterval(months) => interval_text(i64::from(*months), &[(12, "YEAR"), (1, "MONTH")]),
-        Literal::DayTimeInterval(us) if us % SECOND_US == 0 => {
-            interval_text(us / SECOND_US, &[(86_400, "DAY"), (3_600, "HOUR"), (60, "MINUTE"), (1, "SECOND")])
-        }
+        Literal::YearMonthInterval(months) => interval_text((*months).into(), &literal.data_type()),
+        Literal::DayTimeInterval(us) => interval_text(*us, &literal.data_type()),
         Literal::Array { elements, .. } => {
             format!("array({})", elements.iter().map(literal_text).collect::<Vec<_>>().join(", "))
         }

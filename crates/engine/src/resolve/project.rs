@@ -183,33 +183,9 @@ impl Resolver<'_> {
                 }
                 Ok(vec![item])
             }
-            spec::Expr::Cast { expr, .. } if matches!(expr.as_ref(), spec::Expr::Attribute { .. }) => {
-                let value = scope.expr(expression)?;
-                let name =
-                    self.items(scope, expr)?.into_iter().next().map_or_else(|| pretty(expression), |item| item.name);
-                Ok(vec![Item::new(name, value)])
-            }
-            // A value of a map is shown by its key, a field by its name.
-            spec::Expr::ExtractValue { child, extraction }
-                if matches!(scope.expr(child)?.data_type, DataType::Map(..)) =>
-            {
-                let name = format!("{}[{}]", pretty(child), pretty(extraction));
-                Ok(vec![Item::new(name, scope.expr(expression)?)])
-            }
             other => {
                 let value = scope.expr(other)?;
-                // Days that are added to a date are so in the name too.
-                let name = match other {
-                    spec::Expr::Function(f) if value.data_type == DataType::Date32 => match (&*f.name, &*f.arguments) {
-                        (sign @ ("+" | "-"), [date, days]) if scope.expr(days)?.data_type.is_integer() => {
-                            let name = if sign == "+" { "date_add" } else { "date_sub" };
-                            format!("{name}({}, {})", pretty(date), pretty(days))
-                        }
-                        _ => column_name(other),
-                    },
-                    other => column_name(other),
-                };
-                Ok(vec![Item::new(name, value)])
+                Ok(vec![Item::new(scope.name_of(other), value)])
             }
         }
     }

@@ -287,6 +287,23 @@ impl Resolver<'_> {
         self.projection(values.clone(), items)
     }
 
+    /// A range in Spark's partitions, which `spark_partition_id` and `rand` show.
+    pub(super) fn partitioned_range(
+        &self,
+        start: i64,
+        end: i64,
+        step: i64,
+        parts: i32,
+    ) -> Result<Resolved, SparkError> {
+        let (first, by) = (i128::from(start), i128::from(step));
+        let count = ((i128::from(end) - first + by - by.signum()) / by).max(0);
+        let bound = |part: i32| i64::try_from(first + count * i128::from(part) / i128::from(parts) * by).unwrap_or(end);
+        (1..parts).try_fold(self.range(start, bound(1), step)?, |rows, part| {
+            let next = self.range(bound(part), bound(part + 1), step)?;
+            self.set_operation(rows, next, spec::SetOperationKind::Union, true, false, false)
+        })
+    }
+
     pub(super) fn range(&self, start: i64, end: i64, step: i64) -> Result<Resolved, SparkError> {
         if step == 0 {
             return Err(SparkError::illegal_argument("requirement failed: step (0) cannot be 0"));
@@ -349,6 +366,9 @@ impl Resolver<'_> {
         match numbers.as_slice() {
             [end] => self.range(0, *end, 1),
             [start, end] => self.range(*start, *end, 1),
+            [start, end, step, parts @ 2..=64] if *step != 0 => {
+                self.partitioned_range(*start, *end, *step, *parts as i32)
+            }
             [start, end, step, ..] => self.range(*start, *end, *step),
             [] => Err(SparkError::wrong_num_args("range", "1 to 4", 0)),
         }

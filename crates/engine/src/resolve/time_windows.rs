@@ -122,6 +122,7 @@ impl Resolver<'_> {
             let value = scope.expr(argument)?;
             let us = match &value.expr {
                 Expr::Literal(ScalarValue::DurationMicrosecond(us), _) => *us,
+                Expr::Literal(ScalarValue::DurationSecond(seconds), _) => seconds.map(|seconds| seconds * 1_000_000),
                 _ => value.as_text().and_then(andiron_plan::sql::day_time_text),
             };
             us.map(Some).ok_or_else(|| {

@@ -1,9 +1,9 @@
 //! Expressions of SQL text.
 
 use sqlparser::ast::{
-    self, AccessExpr, BinaryOperator, CeilFloorKind, DuplicateTreatment, FunctionArg, FunctionArgExpr,
-    FunctionArgumentClause, FunctionArguments, NullTreatment, SelectItem, SelectItemQualifiedWildcardKind, Subscript,
-    TrimWhereField, UnaryOperator, Value, WildcardAdditionalOptions, WindowFrameBound, WindowFrameUnits, WindowType,
+    self, AccessExpr, BinaryOperator, DuplicateTreatment, FunctionArg, FunctionArgExpr, FunctionArgumentClause,
+    FunctionArguments, NullTreatment, SelectItem, SelectItemQualifiedWildcardKind, Subscript, UnaryOperator, Value,
+    WildcardAdditionalOptions, WindowFrameBound, WindowFrameUnits, WindowType,
 };
 
 use super::{Lower, interval, parse::SUFFIXED};
@@ -102,11 +102,7 @@ impl Lower<'_> {
                 let query = SubqueryRef::Relation(Box::new(self.query(subquery)?));
                 Expr::Subquery { kind: SubqueryKind::In { values, negated: *negated }, query }
             }
-            E::Between { expr, negated, low, high } => {
-                let above = self.call(">=", &[expr, low])?;
-                let below = self.call("<=", &[expr, high])?;
-                not_if(*negated, Expr::function("and", vec![above, below]))
-            }
+            E::Between { expr, negated, low, high } => not_if(*negated, self.call("between", &[expr, low, high])?),
             E::BinaryOp { left, op, right } => self.binary(left, op, right)?,
             E::Like { negated, any, expr, pattern, escape_char } => {
                 self.likes("like", *any, *negated, expr, pattern, escape_char.as_ref())?
@@ -124,26 +120,7 @@ impl Lower<'_> {
                     ast::CastKind::TryCast | ast::CastKind::SafeCast => CastMode::Try,
                 },
             },
-            E::Extract { field, expr, .. } => {
-                Expr::function("extract", vec![string(field.to_string()), self.expr(expr)?])
-            }
-            E::Ceil { expr, field } => self.rounded("ceil", expr, field)?,
-            E::Floor { expr, field } => self.rounded("floor", expr, field)?,
-            E::Position { expr, r#in } => self.call("position", &[expr, r#in])?,
-            E::Substring { expr, substring_from, substring_for, .. } => {
-                let mut arguments = vec![&**expr];
-                arguments.extend(substring_from.as_deref());
-                arguments.extend(substring_for.as_deref());
-                self.call("substring", &arguments)?
-            }
-            E::Trim { trim_where, trim_what, expr, trim_characters } => {
-                self.trim(*trim_where, trim_what.as_deref(), expr, trim_characters.as_deref())?
-            }
-            E::Overlay { expr, overlay_what, overlay_from, overlay_for } => {
-                let mut arguments = vec![&**expr, &**overlay_what, &**overlay_from];
-                arguments.extend(overlay_for.as_deref());
-                self.call("overlay", &arguments)?
-            }
+
             E::Nested(inner) => self.expr(inner)?,
             E::Value(value) => self.value(&value.value)?,
             E::TypedString(typed) => self.typed_string(typed)?,
@@ -229,7 +206,7 @@ impl Lower<'_> {
         Ok(Expr::function("<=>", vec![self.expr(expr)?, Expr::Literal(Literal::Boolean(value))]))
     }
 
-    /// LIKE, or LIKE ANY over patterns in brackets, of which NOT LIKE ANY takes those that do not match.
+    /// LIKE, or LIKE ANY and LIKE ALL over patterns in brackets, of which NOT LIKE ANY takes those that do not match.
     fn likes(
         &mut self,
         name: &str,
@@ -242,13 +219,22 @@ impl Lower<'_> {
         let patterns = match pattern {
             ast::Expr::Tuple(patterns) if any => patterns.iter().collect(),
             ast::Expr::Nested(pattern) if any => vec![&**pattern],
+            ast::Expr::Function(ast::Function { name, args: FunctionArguments::List(list), .. })
+                if name.to_string().eq_ignore_ascii_case("all") =>
+            {
+                let patterns = list.args.iter().filter_map(|pattern| match pattern {
+                    FunctionArg::Unnamed(FunctionArgExpr::Expr(pattern)) => Some(pattern),
+                    _ => None,
+                });
+                patterns.collect()
+            }
             pattern => vec![pattern],
         };
         let mut lowered: Option<Expr> = None;
         for pattern in patterns {
             let one = not_if(negated, self.like(name, expr, pattern, escape)?);
             lowered = Some(match lowered {
-                Some(before) => Expr::function("or", vec![before, one]),
+                Some(before) => Expr::function(if any { "or" } else { "and" }, vec![before, one]),
                 None => one,
             });
         }
@@ -289,8 +275,9 @@ impl Lower<'_> {
             BinaryOperator::BitwiseOr => "|",
             BinaryOperator::BitwiseAnd => "&",
             BinaryOperator::BitwiseXor => "^",
-            BinaryOperator::PGBitwiseShiftLeft => "shiftleft",
-            BinaryOperator::PGBitwiseShiftRight => "shiftright",
+            BinaryOperator::PGBitwiseShiftLeft => "<<",
+            BinaryOperator::PGBitwiseShiftRight => ">>",
+            BinaryOperator::Custom(name) => name,
             BinaryOperator::MyIntegerDivide => "div",
             other => return Err(PlanError::unsupported(format!("the operator {other}"))),
         };
@@ -307,40 +294,14 @@ impl Lower<'_> {
                 ast::Expr::Value(ast::ValueWithSpan { value: Value::Number(text, is_long), .. }) => {
                     number(&format!("-{text}"), *is_long)
                 }
+                ast::Expr::Value(ast::ValueWithSpan { value: Value::Placeholder(text), .. })
+                    if text.starts_with(SUFFIXED) =>
+                {
+                    suffixed(&text.replace(SUFFIXED, "-"))
+                }
                 _ => self.call("-", &[expr]),
             },
             other => Err(PlanError::unsupported(format!("the operator {other}"))),
-        }
-    }
-
-    fn rounded(&mut self, name: &str, expr: &ast::Expr, field: &CeilFloorKind) -> Lowered {
-        let mut arguments = vec![self.expr(expr)?];
-        match field {
-            CeilFloorKind::DateTimeField(ast::DateTimeField::NoDateTime) => {}
-            CeilFloorKind::Scale(scale) => arguments.push(self.value(&scale.value)?),
-            CeilFloorKind::DateTimeField(field) => return Err(PlanError::unsupported(format!("{name} TO {field}"))),
-        }
-        Ok(Expr::function(name, arguments))
-    }
-
-    fn trim(
-        &mut self,
-        place: Option<TrimWhereField>,
-        what: Option<&ast::Expr>,
-        expr: &ast::Expr,
-        characters: Option<&[ast::Expr]>,
-    ) -> Lowered {
-        // As a function, `trim` has the characters in front.
-        if let Some([from]) = characters {
-            return self.call("trim", &[expr, from]);
-        }
-        match (place, what) {
-            (None | Some(TrimWhereField::Both), None) => self.call("trim", &[expr]),
-            (None | Some(TrimWhereField::Both), Some(what)) => self.call("trim", &[what, expr]),
-            (Some(TrimWhereField::Leading), None) => self.call("ltrim", &[expr]),
-            (Some(TrimWhereField::Leading), Some(what)) => self.call("ltrim", &[what, expr]),
-            (Some(TrimWhereField::Trailing), None) => self.call("rtrim", &[expr]),
-            (Some(TrimWhereField::Trailing), Some(what)) => self.call("rtrim", &[what, expr]),
         }
     }
 
@@ -393,18 +354,27 @@ impl Lower<'_> {
                 value: Value::Number(text, _) | Value::SingleQuotedString(text) | Value::DoubleQuotedString(text),
                 ..
             }) => Some(text.clone()),
-            ast::Expr::UnaryOp { op: UnaryOperator::Minus, expr } => Some(format!("-{expr}")),
+
             _ => None,
         };
         let literal = value.and_then(|value| match (&interval.leading_field, &interval.last_field) {
-            (None, _) => interval::literal(&value),
-            (Some(unit), None) => interval::of_unit(&value, &unit.to_string()),
-            (Some(from), Some(to)) => interval::of_range(&value, &from.to_string(), &to.to_string()),
+            (Some(from), Some(to)) => {
+                let data_type = types::ddl::single_type(&format!("interval {from} to {to}")).ok()?;
+                Some((interval::interval_of_type(&value, &data_type)?, data_type))
+            }
+            _ => interval::typed_literal(&value),
         });
-        literal.map(Expr::Literal).ok_or_else(|| PlanError::TypedLiteral {
-            type_name: "\"INTERVAL\"".to_owned(),
-            value: interval.to_string(),
-        })
+        // The cast holds the interval's fields.
+        literal
+            .map(|(literal, data_type)| Expr::Cast {
+                expr: Box::new(Expr::Literal(literal)),
+                data_type,
+                mode: CastMode::Ansi,
+            })
+            .ok_or_else(|| PlanError::TypedLiteral {
+                type_name: "\"INTERVAL\"".to_owned(),
+                value: interval.to_string(),
+            })
     }
 
     fn lambda(&mut self, lambda: &ast::LambdaFunction) -> Lowered {
@@ -458,12 +428,14 @@ impl Lower<'_> {
         lowered
             .arguments
             .extend(self.orders(&function.within_group)?.into_iter().map(|order| Expr::SortOrder(Box::new(order))));
-        if let ("timestampadd" | "timestampdiff" | "dateadd" | "date_add" | "datediff" | "date_diff", [unit, _, _]) =
-            (&*lowered.name, lowered.arguments.as_mut_slice())
+        if let (
+            "timestampadd" | "timestampdiff" | "dateadd" | "date_add" | "datediff" | "date_diff" | "timediff",
+            [unit, _, _],
+        ) = (&*lowered.name, lowered.arguments.as_mut_slice())
         {
             // The unit is a word, not a column.
             if let Expr::Attribute { name, .. } = unit {
-                *unit = string(name.join(".").to_uppercase());
+                *unit = string(name.join("."));
             }
             let name = if lowered.name.ends_with("add") { "timestampadd" } else { "timestampdiff" };
             name.clone_into(&mut lowered.name);
@@ -616,7 +588,7 @@ fn number(text: &str, is_long: bool) -> Lowered {
     } else if let Ok(value) = text.parse::<i64>() {
         Some(Literal::Long(value))
     } else if text.contains(['e', 'E']) {
-        text.parse().ok().map(Literal::Double)
+        text.parse().ok().filter(|value: &f64| value.is_finite()).map(Literal::Double)
     } else {
         parse_decimal(text, None)
     };
@@ -634,6 +606,7 @@ fn suffixed(text: &str) -> Lowered {
         "D" => digits.parse().ok().map(Literal::Double),
         "F" => digits.parse().ok().map(Literal::Float),
         "S" => digits.parse().ok().map(Literal::Short),
+        "L" => digits.parse().ok().map(Literal::Long),
         "Y" => digits.parse().ok().map(Literal::Byte),
         _ => parse_decimal(digits, None),
     };

@@ -1,7 +1,7 @@
 //! Intervals: `INTERVAL 10 MINUTES`, `INTERVAL '1 day 2 hours'`, `INTERVAL '1-2' YEAR TO MONTH`, and the durations of
 //! watermarks, windows and triggers.
 
-use crate::spec::Literal;
+use crate::spec::{DataType, Literal};
 
 const SECOND: i64 = 1_000_000;
 const DAY: i64 = 86_400 * SECOND;
@@ -12,8 +12,8 @@ struct Parts {
     months: i64,
     days: i64,
     microseconds: i64,
-    has_months: bool,
-    has_days: bool,
+    /// A bit for each unit that was given: year, month, day, hour, minute, second.
+    units: u8,
 }
 
 impl Parts {
@@ -22,7 +22,7 @@ impl Parts {
         let unit = unit.strip_suffix('s').unwrap_or(&unit);
         if unit == "second" {
             self.microseconds = self.microseconds.checked_add(seconds(number)?)?;
-            self.has_days = true;
+            self.units |= 1 << 5;
             return Some(());
         }
         let number: i64 = number.trim_start_matches('+').parse().ok()?;
@@ -40,15 +40,21 @@ impl Parts {
             _ => return None,
         };
         *field = field.checked_add(number.checked_mul(factor)?)?;
-        let months = matches!(unit, "year" | "yr" | "quarter" | "month" | "mon");
-        self.has_months |= months;
-        self.has_days |= !months;
+        self.units |= 1
+            << match unit {
+                "year" | "yr" => 0,
+                "quarter" | "month" | "mon" => 1,
+                "week" | "day" => 2,
+                "hour" | "hr" => 3,
+                "minute" | "min" => 4,
+                _ => 5,
+            };
         Some(())
     }
 
     fn literal(self) -> Option<Literal> {
         let total = self.days.checked_mul(DAY)?.checked_add(self.microseconds)?;
-        Some(match (self.has_months, self.has_days) {
+        Some(match (self.units & 3 != 0, self.units > 3) {
             (true, false) => Literal::YearMonthInterval(i32::try_from(self.months).ok()?),
             (false, _) => Literal::DayTimeInterval(total),
             (true, true) => Literal::CalendarInterval {
@@ -101,39 +107,51 @@ pub(super) fn literal(text: &str) -> Option<Literal> {
     of_words(text)?.literal()
 }
 
-/// `INTERVAL value unit`.
-pub(super) fn of_unit(value: &str, unit: &str) -> Option<Literal> {
-    let mut parts = Parts::default();
-    parts.add(value.trim(), unit)?;
-    parts.literal()
+/// The same with its type, whose fields are the units that the text has.
+pub(super) fn typed_literal(text: &str) -> Option<(Literal, DataType)> {
+    let parts = of_words(text)?;
+    let data_type = match (parts.units.trailing_zeros() as u8, parts.units.checked_ilog2()? as u8) {
+        (start, end @ ..2) => DataType::YearMonthInterval { start, end },
+        (start @ 2.., end) => DataType::DayTimeInterval { start: start - 2, end: end - 2 },
+        _ => DataType::CalendarInterval,
+    };
+    Some((parts.literal()?, data_type))
 }
 
-/// `INTERVAL '1 02:03:04.5' DAY TO SECOND` and its likes; units are Spark's numbers of fields, see the data types.
-pub(super) fn of_range(value: &str, from: &str, to: &str) -> Option<Literal> {
-    let value = value.trim();
-    let (sign, value) = match value.strip_prefix('-') {
-        Some(value) => (-1, value),
-        None => (1, value.strip_prefix('+').unwrap_or(value)),
+/// Text as an interval of a type: `1 02:03` or `INTERVAL '1 02:03' DAY TO MINUTE`, and words for a calendar interval.
+#[must_use]
+pub fn interval_of_type(text: &str, data_type: &DataType) -> Option<Literal> {
+    // The separator before each unit, and its limit unless it is the first.
+    const UNITS: [(&str, char, f64); 6] = [
+        ("year", ' ', 0.0),
+        ("month", '-', 12.0),
+        ("day", ' ', 0.0),
+        ("hour", ' ', 24.0),
+        ("minute", ':', 60.0),
+        ("second", ':', 60.0),
+    ];
+    let units = match *data_type {
+        DataType::YearMonthInterval { start, end } => UNITS.get(start.into()..=end.into())?,
+        DataType::DayTimeInterval { start, end } => UNITS[2..].get(start.into()..=end.into())?,
+        _ => return Parts { units: u8::MAX, ..of_words(text)? }.literal(),
     };
-    let (from, to) = (from.to_ascii_lowercase(), to.to_ascii_lowercase());
-    if from == "year" && to == "month" {
-        let (years, months) = value.split_once('-')?;
-        let months = years.parse::<i32>().ok()?.checked_mul(12)?.checked_add(months.parse().ok()?)?;
-        return Some(Literal::YearMonthInterval(sign * months));
+    let value = match text.trim().split('\'').collect::<Vec<_>>()[..] {
+        [value] => value,
+        [before, value, after] if crate::types::ddl::single_type(&[before, after].concat()).ok()? == *data_type => {
+            value
+        }
+        _ => return None,
+    };
+    let ((sign, mut rest), mut parts) = (value.split_at(value.starts_with(['+', '-']).into()), Parts::default());
+    for (i, (unit, separator, limit)) in units.iter().enumerate().rev() {
+        let (before, number) = if i == 0 { ("", rest) } else { rest.rsplit_once(*separator)? };
+        if !number.starts_with(|c: char| c.is_ascii_digit()) || (i > 0 && number.parse::<f64>().ok()? >= *limit) {
+            return None;
+        }
+        parts.add(&format!("{sign}{number}"), unit)?;
+        rest = before;
     }
-    const UNITS: [&str; 4] = ["day", "hour", "minute", "second"];
-    let first = UNITS.iter().position(|unit| *unit == from)?;
-    let last = UNITS.iter().position(|unit| *unit == to)?;
-    let numbers: Vec<&str> = value.split([' ', ':']).filter(|number| !number.is_empty()).collect();
-    if last < first || numbers.len() != last - first + 1 {
-        return None;
-    }
-    let mut parts = Parts::default();
-    for (number, unit) in numbers.iter().zip(&UNITS[first..=last]) {
-        parts.add(number, unit)?;
-    }
-    let total = parts.days.checked_mul(DAY)?.checked_add(parts.microseconds)?;
-    Some(Literal::DayTimeInterval(i64::from(sign) * total))
+    parts.literal()
 }
 
 /// The microseconds of a duration as triggers, watermarks and windows give it (`10 seconds`, `interval 1 minute`); absent

@@ -10,6 +10,7 @@ mod parse;
 mod query;
 mod query_tokens;
 mod statement;
+mod tokens;
 
 use crate::{
     PlanError,
@@ -17,7 +18,7 @@ use crate::{
     spec::{Expr, Statement},
 };
 
-pub use interval::day_time_text;
+pub use interval::{day_time_text, interval_of_type};
 pub use names::name_parts;
 
 /// Values for the parameter markers of a text, `:name` and `?`.

@@ -120,21 +120,39 @@ impl Dialect for Spark {
         true
     }
 
+    fn supports_string_literal_concatenation(&self) -> bool {
+        true
+    }
+
+    fn supports_interval_options(&self) -> bool {
+        true
+    }
+
+    fn parse_prefix(&self, parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
+        super::tokens::interval(parser).map(Ok)
+    }
+
     // sqlparser's own gives DIV the lowest precedence of all and then takes in everything to the right.
     fn get_next_precedence(&self, parser: &Parser) -> Option<Result<u8, ParserError>> {
         match &parser.peek_token_ref().token {
             Token::Word(word) if word.keyword == Keyword::DIV => Some(Ok(self.prec_value(Precedence::MulDivModOp))),
+            Token::StringConcat => Some(Ok(self.prec_value(Precedence::PlusMinus))),
+            Token::ShiftLeft | Token::ShiftRight => Some(Ok(self.prec_value(Precedence::PlusMinus) - 1)),
             _ => None,
         }
     }
 
     fn parse_infix(&self, parser: &mut Parser, left: &Expr, precedence: u8) -> Option<Result<Expr, ParserError>> {
-        if !parser.parse_keyword(Keyword::DIV) {
+        let op = if parser.parse_keyword(Keyword::DIV) {
+            sqlparser::ast::BinaryOperator::MyIntegerDivide
+        } else if parser.consume_tokens(&[Token::ShiftRight, Token::Gt]) {
+            sqlparser::ast::BinaryOperator::Custom(">>>".to_owned())
+        } else {
             return None;
-        }
+        };
         Some(parser.parse_subexpr(precedence).map(|right| Expr::BinaryOp {
             left: Box::new(left.clone()),
-            op: sqlparser::ast::BinaryOperator::MyIntegerDivide,
+            op,
             right: Box::new(right),
         }))
     }
@@ -148,9 +166,11 @@ pub(super) fn on_deep_stack<T>(
     if text.len() > SQL_BYTES_MAX {
         return Err(PlanError::unsupported(format!("SQL text of more than {SQL_BYTES_MAX} bytes")));
     }
-    let tokens =
-        Tokenizer::new(&Spark, text).tokenize_with_location().map_err(|error| tokenizer_error(text, &error))?;
-    let tokens = as_spark(raw_strings(text, tokens));
+    let tokens = Tokenizer::new(&Spark, text)
+        .with_unescape(false)
+        .tokenize_with_location()
+        .map_err(|error| tokenizer_error(text, &error))?;
+    let tokens = as_spark(super::tokens::plain_calls(super::tokens::unescaped(tokens)));
     let operators = tokens.iter().filter(|token| nests(&token.token)).count();
     if operators > SQL_OPERATORS_MAX {
         return Err(PlanError::TooDeep { depth_max: SQL_OPERATORS_MAX });
@@ -172,84 +192,17 @@ fn nests(token: &Token) -> bool {
     }
 }
 
-/// `r'\d+'`: what stands between the quotes, as it stands there.
-fn raw_strings(text: &str, tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
-    let mut out: Vec<TokenWithSpan> = Vec::with_capacity(tokens.len());
-    for mut token in tokens {
-        if let Token::SingleQuotedString(value) | Token::DoubleQuotedString(value) = &mut token.token
-            && let Some(TokenWithSpan { token: Token::Word(word), span }) = out.last()
-            && word.value.eq_ignore_ascii_case("r")
-            && word.quote_style.is_none()
-            && span.end == token.span.start
-            && let Some(raw) = between(text, token.span.start, token.span.end)
-        {
-            *value = raw;
-            out.pop();
-        }
-        out.push(token);
-    }
-    out
-}
-
-/// The text between two places, without its first and last character.
-fn between(text: &str, start: Location, end: Location) -> Option<String> {
-    let at = |place: Location| -> Option<usize> {
-        let line = text.split_inclusive('\n').take(usize::try_from(place.line).ok()?.checked_sub(1)?);
-        let before: usize = line.map(|line| line.chars().count()).sum();
-        Some(before + usize::try_from(place.column).ok()?.checked_sub(1)?)
-    };
-    let (start, end) = (at(start)?, at(end)?);
-    Some(text.chars().skip(start + 1).take(end.checked_sub(start + 2)?).collect())
-}
-
-/// `INTERVAL 1 DAY 2 HOURS` as `INTERVAL '1 DAY 2 HOURS'`, which is what sqlparser reads.
-fn long_interval(tokens: &[TokenWithSpan]) -> Option<(String, usize)> {
-    let mut words = tokens.iter().enumerate().filter(|(_, t)| !matches!(t.token, Token::Whitespace(_)));
-    let (mut text, mut pairs, mut end) = (String::new(), 0, 0);
-    while let (Some((_, number)), Some((last, unit))) = (words.next(), words.next()) {
-        let number = match &number.token {
-            Token::Number(number, false) | Token::SingleQuotedString(number) => number,
-            _ => break,
-        };
-        match &unit.token {
-            Token::Word(unit) if UNITS.contains(&unit.value.to_ascii_lowercase().trim_end_matches('s')) => {
-                text.push_str(&format!("{number} {} ", unit.value));
-            }
-            _ => break,
-        }
-        pairs += 1;
-        end = last + 1;
-    }
-    (pairs > 1).then_some((text, end))
-}
-
-const UNITS: [&str; 10] =
-    ["year", "quarter", "month", "week", "day", "hour", "minute", "second", "millisecond", "microsecond"];
-
 /// Tokens as Spark's lexer would give them.
 fn as_spark(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     let mut out: Vec<TokenWithSpan> = Vec::with_capacity(tokens.len());
-    let mut skipped = 0;
-    for (i, mut token) in tokens.iter().cloned().enumerate() {
-        if i < skipped {
-            continue;
-        }
-        if let Token::Word(word) = &token.token
-            && word.keyword == Keyword::INTERVAL
-            && let Some((text, used)) = long_interval(&tokens[i + 1..])
-        {
-            skipped = i + 1 + used;
-            let value = TokenWithSpan { token: Token::SingleQuotedString(text), span: token.span };
-            out.extend([token, value]);
-            continue;
-        }
+    for mut token in tokens {
         match &mut token.token {
             // `1.5D`, `7S`: the suffix touches the number.
             Token::Word(word) if word.quote_style.is_none() => {
                 let suffix = word.value.to_ascii_uppercase();
                 if let Some(TokenWithSpan { token: Token::Number(number, false), span }) = out.last()
                     && span.end == token.span.start
-                    && matches!(suffix.as_str(), "D" | "F" | "S" | "Y" | "BD")
+                    && matches!(suffix.as_str(), "D" | "F" | "S" | "Y" | "L" | "BD")
                 {
                     token.token = Token::Placeholder(format!("{SUFFIXED}{number}{suffix}"));
                     token.span.start = span.start;
@@ -265,7 +218,7 @@ fn as_spark(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
                     word.keyword = Keyword::NoKeyword;
                 }
             }
-            Token::Mul => star_of_struct(&mut out),
+
             _ => {}
         }
         // `exists(` is a function unless a query follows.
@@ -286,23 +239,6 @@ fn exists_of_array(tokens: &mut [TokenWithSpan]) {
     if matches!(before.next(), Some(Token::LParen))
         && let Some(Token::Word(word)) = before.next()
         && word.keyword == Keyword::EXISTS
-    {
-        word.keyword = Keyword::NoKeyword;
-    }
-}
-
-/// Before the star of `struct(*)` or `struct(a.*)`: as a function it may have one, as a struct literal not.
-fn star_of_struct(tokens: &mut [TokenWithSpan]) {
-    let mut before =
-        tokens.iter_mut().rev().map(|token| &mut token.token).filter(|t| !matches!(t, Token::Whitespace(_)));
-    let mut token = before.next();
-    while matches!(token, Some(Token::Period)) {
-        before.next();
-        token = before.next();
-    }
-    if matches!(token, Some(Token::LParen))
-        && let Some(Token::Word(word)) = before.next()
-        && word.keyword == Keyword::STRUCT
     {
         word.keyword = Keyword::NoKeyword;
     }

@@ -13,6 +13,7 @@ use super::infer::Guess;
 use super::options::CsvReadOptions;
 use super::record::{Cell, RecordEnd, Records};
 use super::write::{CsvWriteOptions, CsvWriter};
+use crate::formats::files::options::{ParseMode, malformed};
 use crate::{SparkError, types};
 
 /// Reads a record out of every text; what does not fit its column is null.
@@ -27,15 +28,23 @@ pub(crate) fn read_texts(
         .map(|field| Column::new(&field.name, &field.data_type, texts.len()))
         .collect::<Result<Vec<_>, _>>()?;
     let mut records = Records::new(&options.format, RecordEnd::Text);
+    let corrupt = fields.fields.iter().position(|field| field.name == options.corrupt_column);
     for text in texts {
-        let read = text.is_some_and(|text| records.line(text).is_ok());
-        for (i, column) in columns.iter_mut().enumerate() {
-            match text.filter(|_| read).and_then(|text| records.cell(text, i)) {
-                Some(cell) => {
-                    column.append(cell, options);
-                }
+        let read = text.filter(|text| records.line(text).is_ok());
+        let mut fits = read.is_some() && records.len() == columns.len() - usize::from(corrupt.is_some());
+        for (i, (_, column)) in columns.iter_mut().enumerate().filter(|(at, _)| Some(*at) != corrupt).enumerate() {
+            match read.and_then(|text| records.cell(text, i)) {
+                Some(cell) => fits &= column.append(cell, options),
                 None => column.append_null(),
             }
+        }
+        match (text.filter(|_| !fits), corrupt) {
+            (Some(text), _) if matches!(options.mode, ParseMode::FailFast) => return Err(malformed(text)),
+            (Some(text), Some(at)) => {
+                columns[at].append(Cell::Text(text), options);
+            }
+            (None, Some(at)) => columns[at].append_null(),
+            _ => {}
         }
     }
     let values = columns.iter_mut().map(Column::finish).collect();

@@ -1,208 +1,207 @@
 //! Functions of arrays, maps and structs whose type depends on their arguments.
 
-use std::sync::Arc;
-
 use andiron_plan::spec;
-use arrow::datatypes::{DataType, Field, Fields};
-use datafusion::common::ScalarValue;
+use arrow::datatypes::{DataType, Field};
 
-use super::super::coerce::sql_name;
+use super::super::coerce::check_ordered;
 use super::super::names::column_name;
 use super::super::scope::{Scope, Typed};
-use super::Args;
+use super::arguments::type_of_first;
+use super::{Args, MANY, Resolution, Rule, rule};
 use crate::SparkError;
-use crate::functions::new_lists;
-use crate::functions::table::{Nulls, element_of, full_list_of, list_of, map_of, pair_of};
-use crate::functions::{lists, maps};
+use crate::functions::intervals::is_interval;
+use crate::functions::table::{Arg, Nulls, element_of, full_list_of, list_of, map_of, pair_of};
+use crate::functions::{lists, maps, new_lists};
 
-impl Scope<'_> {
-    pub(super) fn of_collections(&self, args: &mut Args<'_>) -> Result<Option<Typed>, SparkError> {
-        let first = args.values.as_slice().first().map_or(DataType::Null, |v| v.data_type.clone());
-        let (is_list, is_map) = (matches!(first, DataType::List(_)), matches!(first, DataType::Map(..)));
-        Ok(Some(match (args.name, args.count) {
-            ("named_struct", _) => {
-                let values = args.rest();
-                let members = values
-                    .chunks(2)
-                    .map(|pair| match pair {
-                        [name, value] => match name.as_text() {
-                            Some(name) => Ok((name.to_owned(), value.clone())),
-                            None => Err(args.refuse("first", "\"STRING\"", &name.data_type)),
-                        },
-                        _ => Err(SparkError::wrong_num_args("named_struct", "2n (n > 0)", args.count)),
-                    })
-                    .collect::<Result<Vec<_>, _>>()?;
-                self.named_struct(members)?
-            }
-            ("array", _) => {
-                let values = self.unify(args.rest(), &args.sql())?;
-                let element = values.first().map_or(DataType::Null, |v| v.data_type.clone());
-                let exprs = values.into_iter().map(|v| v.expr).collect();
-                self.run("array", new_lists::array, Nulls::Never, list_of(element), exprs)
-            }
-            ("map", _) => self.new_map(args)?,
-            ("concat", 1..) if is_list => {
-                let values = self.unify(args.rest(), &args.sql())?;
-                let returns = values.first().map_or(DataType::Null, |v| v.data_type.clone());
-                let exprs = values.into_iter().map(|v| v.expr).collect();
-                self.run("array_concat", new_lists::array_concat, Nulls::Given, returns, exprs)
-            }
-            ("reverse", 1) if is_list => {
-                self.run("array_reverse", lists::array_reverse, Nulls::Given, first, vec![args.next()?.expr])
-            }
-            ("size", 1) if is_list || is_map => {
-                if self.rules.ansi && is_list {
-                    return self.call("array_size", args.rest(), args.whole).map(Some);
-                }
-                return self.tabled(&lists::SIZE, args).map(Some);
-            }
-            // Nothing has a size too: -1 as long as ANSI mode is off.
-            ("size", 1) if first == DataType::Null => {
-                Typed::literal(ScalarValue::Int32(if self.rules.ansi { None } else { Some(-1) }))
-            }
-            ("size", 1) => return Err(args.refuse("first", "(\"ARRAY\" or \"MAP\")", &first)),
-            ("element_at" | "try_element_at", 2) if is_map => {
-                let (map, key) = (args.next()?, args.next()?);
-                self.map_value(map, key)?
-            }
-            ("element_at", 2) => return self.tabled(&lists::ELEMENT_AT, args).map(Some),
-            ("try_element_at", 2) if is_list => {
-                let (list, index) = (args.next()?, self.cast(args.next()?, &DataType::Int32)?);
-                self.run("try_element_at", lists::get, Nulls::Always, element_of(&first), vec![list.expr, index.expr])
-            }
-            ("array_repeat", 2) => {
-                let (value, times) = (args.next()?, self.cast(args.next()?, &DataType::Int32)?);
-                let exprs = vec![value.expr, times.expr.clone()];
-                let nulls = if matches!(times.expr, datafusion::logical_expr::Expr::Literal(..)) {
-                    Nulls::Never
-                } else {
-                    Nulls::Always
-                };
-                self.run("array_repeat", new_lists::array_repeat, nulls, list_of(value.data_type), exprs)
-            }
-            ("sequence", 2 | 3) => self.sequence(args)?,
-            ("map_keys" | "map_values", 1) if is_map => {
-                let (key, value) = pair_of(&first);
-                let (name, element) = if args.name == "map_keys" { ("map_keys", key) } else { ("map_values", value) };
-                self.run(name, maps::map_side, Nulls::Given, list_of(element), vec![args.next()?.expr])
-            }
-            ("map_entries", 1) if is_map => {
-                let (key, value) = pair_of(&first);
-                let fields = vec![Field::new("key", key, false), Field::new("value", value, true)];
-                let returns = full_list_of(DataType::Struct(fields.into()));
-                self.run("map_entries", maps::map_entries, Nulls::Given, returns, vec![args.next()?.expr])
-            }
-            ("map_concat", 1..) if is_map => {
-                let values = self.unify(args.rest(), &args.sql())?;
-                let returns = values.first().map_or(DataType::Null, |v| v.data_type.clone());
-                let exprs = values.into_iter().map(|v| v.expr).collect();
-                self.run("map_concat", maps::map_concat, Nulls::Given, returns, exprs)
-            }
-            ("map_from_arrays", 2) if is_list => {
-                let (keys, values) = (args.next()?, args.next()?);
-                let returns = map_of(element_of(&keys.data_type), element_of(&values.data_type));
-                self.run("map_from_arrays", maps::map_from_arrays, Nulls::Given, returns, vec![keys.expr, values.expr])
-            }
-            ("map_from_entries", 1) if is_list => {
-                let DataType::Struct(pair) = element_of(&first) else {
-                    return Err(args.refuse("first", "\"ARRAY\" of pair \"STRUCT\"", &first));
-                };
-                let [key, value] = pair.as_ref() else {
-                    return Err(args.refuse("first", "\"ARRAY\" of pair \"STRUCT\"", &first));
-                };
-                let returns = map_of(key.data_type().clone(), value.data_type().clone());
-                self.run("map_from_entries", maps::map_from_entries, Nulls::Always, returns, vec![args.next()?.expr])
-            }
-            ("str_to_map", 3) => {
-                let exprs =
-                    args.rest().into_iter().map(|v| Ok(self.to_text(v)?.expr)).collect::<Result<_, SparkError>>()?;
-                let returns = map_of(DataType::Utf8View, DataType::Utf8View);
-                self.run("str_to_map", maps::str_to_map, Nulls::Given, returns, exprs)
-            }
-            ("map_contains_key", 2) if is_map => {
-                let (map, key) = (args.next()?, args.next()?);
-                let key = self.cast(key, &pair_of(&first).0)?;
-                self.run(
-                    "map_contains_key",
-                    maps::map_contains_key,
-                    Nulls::Given,
-                    DataType::Boolean,
-                    vec![map.expr, key.expr],
-                )
-            }
-            (
-                "map_keys" | "map_values" | "map_entries" | "map_concat" | "map_from_arrays" | "map_from_entries"
-                | "map_contains_key",
-                1..,
-            ) => {
-                return Err(args.refuse(
-                    "first",
-                    if args.name.contains("from") { "\"ARRAY\"" } else { "\"MAP\"" },
-                    &first,
-                ));
-            }
-            _ => return Ok(None),
-        }))
-    }
+pub(super) const RULES: &[Rule] = &[
+    rule(&["named_struct"], 0..=MANY, named_struct),
+    rule(&["array"], 0..=MANY, array),
+    rule(&["array_repeat"], 2..=2, array_repeat),
+    rule(&["arrays_zip"], 0..=MANY, arrays_zip),
+    rule(&["sequence"], 2..=3, sequence),
+    rule(&["reverse"], 1..=1, reverse),
+    rule(&["size"], 1..=1, size),
+    rule(&["element_at", "try_element_at"], 2..=2, element_at),
+    rule(&["map"], 0..=MANY, map),
+    rule(&["map_keys", "map_values", "map_entries"], 1..=1, map_parts),
+    rule(&["map_concat"], 0..=MANY, map_concat),
+    rule(&["map_from_arrays"], 2..=2, map_from_arrays),
+    rule(&["map_from_entries"], 1..=1, map_from_entries),
+    rule(&["map_contains_key"], 2..=2, map_lookup),
+    rule(&["str_to_map"], 1..=3, str_to_map),
+    rule(&["hash", "xxhash64"], 1..=MANY, hash),
+];
 
-    fn new_map(&self, args: &mut Args<'_>) -> Result<Typed, SparkError> {
-        let (mut keys, mut items) = (Vec::new(), Vec::new());
-        for (i, value) in args.rest().into_iter().enumerate() {
-            if i % 2 == 0 { keys.push(value) } else { items.push(value) }
-        }
-        if keys.len() != items.len() {
-            return Err(SparkError::wrong_num_args("map", "2n (n > 0)", args.count));
-        }
-        let (keys, items) = (self.unify(keys, &args.sql())?, self.unify(items, &args.sql())?);
-        let of = |values: &[Typed]| values.first().map_or(DataType::Null, |v| v.data_type.clone());
-        let returns = map_of(of(&keys), of(&items));
-        let exprs = keys.into_iter().zip(items).flat_map(|(key, item)| [key.expr, item.expr]).collect();
-        Ok(self.run("map", maps::map_new, Nulls::Never, returns, exprs))
+/// The arguments at even and at odd places.
+fn pairs(args: &mut Args<'_>) -> Result<(Vec<Typed>, Vec<Typed>), SparkError> {
+    if args.count % 2 == 1 {
+        return Err(SparkError::wrong_num_args(args.name, "2n (n > 0)", args.count));
     }
+    (0..args.count / 2).map(|_| Ok((args.next()?, args.next()?))).collect()
+}
 
-    fn sequence(&self, args: &mut Args<'_>) -> Result<Typed, SparkError> {
-        let (start, stop) = (args.next()?, args.next()?);
-        let step = if args.count == 3 { Some(args.next()?) } else { None };
-        let Some(common) = super::super::coerce::tightest(&start.data_type, &stop.data_type) else {
-            return Err(args.refuse("second", &sql_name(&start.data_type), &stop.data_type));
-        };
-        if matches!(common, DataType::Date32 | DataType::Timestamp(..)) {
-            // Without a step it is a day.
-            let step = match step {
-                Some(step) if matches!(step.data_type, DataType::Interval(_) | DataType::Duration(_)) => step,
-                Some(step) => return Err(args.refuse("third", "\"INTERVAL\"", &step.data_type)),
-                None => Typed::literal(ScalarValue::new_interval_mdn(0, 1, 0)),
-            };
-            let exprs = vec![self.cast(start, &common)?.expr, self.cast(stop, &common)?.expr, step.expr];
-            return Ok(self.run("sequence", new_lists::sequence_of_times, Nulls::Given, list_of(common), exprs));
-        }
-        if !common.is_integer() {
-            return Err(args.refuse("first", "(\"INTEGRAL\" or \"DATE\" or \"TIMESTAMP\")", &common));
-        }
-        let mut exprs = vec![self.cast(start, &common)?.expr, self.cast(stop, &common)?.expr];
-        if let Some(step) = step {
-            exprs.push(self.cast(step, &common)?.expr);
-        }
-        Ok(self.run("sequence", new_lists::sequence, Nulls::Given, list_of(common), exprs))
-    }
+fn named_struct(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
+    let (names, values) = pairs(args)?;
+    let members =
+        names.iter().zip(values).map(|(name, value)| match scope.folded(name)?.as_ref().and_then(Typed::as_text) {
+            Some(name) => Ok((name.to_owned(), value)),
+            None => {
+                Err(args.mismatch("CREATE_NAMED_STRUCT_WITHOUT_FOLDABLE_STRING", "the names must be constant strings"))
+            }
+        });
+    scope.named_struct(members.collect::<Result<_, _>>()?)
+}
 
-    /// Structs whose fields are called like the columns that the arrays are, others by their place.
-    pub(super) fn arrays_zip(&self, arguments: &[spec::Expr], whole: &spec::Expr) -> Result<Typed, SparkError> {
-        let (mut fields, mut exprs) = (Vec::new(), Vec::new());
-        for (i, argument) in arguments.iter().enumerate() {
-            let value = self.expr(argument)?;
-            let DataType::List(element) = &value.data_type else {
-                return Err(Args::new("arrays_zip", Vec::new(), whole).refuse("first", "\"ARRAY\"", &value.data_type));
-            };
-            let name = match argument {
-                spec::Expr::Attribute { .. } | spec::Expr::Alias { .. } => column_name(argument),
-                _ => i.to_string(),
-            };
-            fields.push(Field::new(name, element.data_type().clone(), true));
-            exprs.push(value.expr);
-        }
-        let returns =
-            full_list_of(DataType::Struct(Fields::from(fields.into_iter().map(Arc::new).collect::<Vec<_>>())));
-        Ok(self.run("arrays_zip", new_lists::arrays_zip, Nulls::Given, returns, exprs))
+fn list_type(scope: &Scope<'_>, elements: &[Typed]) -> DataType {
+    let list = if elements.iter().any(|value| scope.is_nullable(value)) { list_of } else { full_list_of };
+    list(type_of_first(elements))
+}
+
+fn array(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
+    let values = scope.unify(args.rest(), &args.sql())?;
+    scope.apply("array", new_lists::array, Nulls::Never, list_type(scope, &values), values)
+}
+
+fn array_repeat(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
+    let values = scope.take_all(args, &[Arg::Any, Arg::Int])?;
+    let nulls = if scope.is_nullable(&values[1]) { Nulls::Always } else { Nulls::Never };
+    scope.apply(args.name, new_lists::array_repeat, nulls, list_type(scope, &values[..1]), values)
+}
+
+/// The fields are named after the columns that the arrays are, others after their place.
+fn arrays_zip(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
+    let values = scope.take_all(args, &[Arg::List])?;
+    let fields = values.iter().enumerate().map(|(i, value)| {
+        let is_named = matches!(args.written(i), spec::Expr::Attribute { .. } | spec::Expr::Alias { .. });
+        Field::new(
+            if is_named { column_name(args.written(i)) } else { i.to_string() },
+            element_of(&value.data_type),
+            true,
+        )
+    });
+    let returns = full_list_of(DataType::Struct(fields.collect()));
+    scope.apply(args.name, new_lists::arrays_zip, Nulls::Given, returns, values)
+}
+
+fn sequence(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
+    let wrong = args
+        .mismatch("SEQUENCE_WRONG_INPUT_TYPES", "`sequence` takes integers, or dates or timestamps and an interval");
+    let mut values = args.rest();
+    let interval = values.pop_if(|step| args.count == 3 && is_interval(&step.data_type));
+    let Ok(mut values) = scope.unify(values, "") else { return Err(wrong) };
+    let common = type_of_first(&values);
+    let run = match common {
+        DataType::Date32 | DataType::Timestamp(..) if values.len() == 2 => new_lists::sequence_of_times,
+        _ if common.is_integer() && interval.is_none() => new_lists::sequence,
+        _ => return Err(wrong),
+    };
+    values.extend(interval);
+    scope.apply(args.name, run, Nulls::Given, full_list_of(common), values)
+}
+
+fn reverse(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
+    match args.peek() {
+        own if super::super::scope::is_bytes(&own) && scope.settings().spark_4 => scope.apply(
+            "reverse_bytes",
+            crate::functions::text::reverse_bytes,
+            Nulls::Given,
+            DataType::BinaryView,
+            args.rest(),
+        ),
+        list @ DataType::List(_) => scope.apply("array_reverse", lists::array_reverse, Nulls::Given, list, args.rest()),
+        _ => scope.tabled(args),
     }
+}
+
+fn size(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
+    let value = match args.peek() {
+        DataType::Map(..) => args.next()?,
+
+        _ => scope.take(args, Arg::List)?,
+    };
+    let nulls = if scope.rules.ansi { Nulls::Given } else { Nulls::Never };
+    scope.apply(args.name, lists::size, nulls, DataType::Int32, vec![value])
+}
+
+fn element_at(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
+    if matches!(args.peek(), DataType::Map(..)) { map_lookup(scope, args) } else { scope.tabled(args) }
+}
+
+fn map_lookup(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
+    let (map, key) = (scope.take(args, Arg::Map)?, args.next()?);
+    let (key_type, value_type) = pair_of(&map.data_type);
+    let Some(common) = scope.wider_type(&key_type, &key.data_type, false) else {
+        return Err(args.mismatch("MAP_FUNCTION_DIFF_TYPES", "the key must have the type of the map's keys"));
+    };
+    let (map, key) = (scope.cast(map, &map_of(common.clone(), value_type))?, scope.cast(key, &common)?);
+    match args.name {
+        "map_contains_key" => {
+            scope.apply(args.name, maps::map_contains_key, Nulls::Always, DataType::Boolean, vec![map, key])
+        }
+        _ => scope.map_value(map, key),
+    }
+}
+
+fn map(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
+    let (keys, items) = pairs(args)?;
+    let (keys, items) = (scope.unify(keys, &args.sql())?, scope.unify(items, &args.sql())?);
+    check_ordered(&type_of_first(&keys), "")
+        .map_err(|_| args.mismatch("INVALID_MAP_KEY_TYPE", "a key cannot contain a map"))?;
+    let returns = map_of(type_of_first(&keys), type_of_first(&items));
+    let values = keys.into_iter().zip(items).flat_map(<[Typed; 2]>::from).collect();
+    scope.apply(args.name, maps::map_new, Nulls::Never, returns, values)
+}
+
+fn map_parts(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
+    let (key, value) = pair_of(&args.peek());
+    let values = scope.take_all(args, &[Arg::Map])?;
+    if args.name == "map_entries" {
+        let entry = DataType::Struct(vec![Field::new("key", key, false), Field::new("value", value, true)].into());
+        return scope.apply(args.name, maps::map_entries, Nulls::Given, full_list_of(entry), values);
+    }
+    scope.apply(
+        args.name,
+        maps::map_side,
+        Nulls::Given,
+        list_of(if args.name == "map_keys" { key } else { value }),
+        values,
+    )
+}
+
+fn map_concat(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
+    if !args.all(|own| matches!(own, DataType::Map(..))) {
+        return Err(args.mismatch("MAP_CONCAT_DIFF_TYPES", "all arguments must be maps"));
+    }
+    let values = scope.unify(args.rest(), &args.sql())?;
+    let returns =
+        if values.is_empty() { map_of(DataType::Utf8View, DataType::Utf8View) } else { type_of_first(&values) };
+    scope.apply(args.name, maps::map_concat, Nulls::Given, returns, values)
+}
+
+fn map_from_arrays(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
+    let values = scope.take_all(args, &[Arg::List])?;
+    let returns = map_of(element_of(&values[0].data_type), element_of(&values[1].data_type));
+    scope.apply(args.name, maps::map_from_arrays, Nulls::Given, returns, values)
+}
+
+fn map_from_entries(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
+    let returns = match element_of(&args.peek()) {
+        DataType::Struct(pair) if pair.len() == 2 => map_of(pair[0].data_type().clone(), pair[1].data_type().clone()),
+        _ => return Err(args.refuse("ARRAY<STRUCT<key, value>>", &args.peek())),
+    };
+    scope.apply(args.name, maps::map_from_entries, Nulls::Elements, returns, args.rest())
+}
+
+fn str_to_map(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
+    let returns = map_of(DataType::Utf8View, DataType::Utf8View);
+    scope.apply(args.name, maps::str_to_map, Nulls::Given, returns, scope.take_all(args, &[Arg::Text])?)
+}
+
+fn hash(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
+    const SETTING: &str = "spark.sql.legacy.allowHashOnMapType";
+    if !args.all(|own| !crate::keys::has_map(own)) && !scope.session.conf().bool(SETTING, false) {
+        return Err(args
+            .mismatch("HASH_MAP_TYPE", &format!("equal maps can have different hashes; set {SETTING} to allow them")));
+    }
+    scope.tabled(args)
 }

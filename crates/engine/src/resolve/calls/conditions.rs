@@ -1,85 +1,67 @@
 //! Functions that choose among their arguments, and those that ask about nulls.
 
-use arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
-use datafusion::logical_expr::{Expr, Operator};
+use datafusion::logical_expr::Operator;
 
+use super::super::coerce::check_ordered;
 use super::super::scope::{Scope, Typed};
-use super::Args;
-use crate::SparkError;
+use super::arguments::type_of_first;
+use super::operators::truth;
+use super::{Args, MANY, Resolution, Rule, rule};
+use crate::functions::new_lists;
 use crate::functions::table::Nulls;
-use crate::functions::{math, new_lists};
 
-fn truth(expr: Expr) -> Typed {
-    Typed { expr, data_type: DataType::Boolean }
+pub(super) const RULES: &[Rule] = &[
+    rule(&["isnull"], 1..=1, |_, args| Ok(truth(args.next()?.expr.is_null()))),
+    rule(&["isnotnull"], 1..=1, |_, args| Ok(truth(args.next()?.expr.is_not_null()))),
+    rule(&["coalesce"], 1..=MANY, coalesce),
+    rule(&["nvl"], 2..=2, coalesce),
+    rule(&["nvl2"], 3..=3, |scope, args| scope.case(vec![args.next()?.expr.is_not_null()], args.rest(), &args.sql())),
+    rule(&["if"], 3..=3, |scope, args| {
+        scope.case(vec![scope.boolean(args.next()?, &args.sql())?], args.rest(), &args.sql())
+    }),
+    rule(&["nullif"], 2..=2, nullif),
+    rule(&["nullifzero", "zeroifnull"], 1..=1, with_zero),
+    rule(&["decode"], 2..=MANY, decode),
+    rule(&["greatest", "least"], 2..=MANY, greatest),
+];
+
+fn coalesce(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
+    let values = scope.unify(args.rest(), &args.sql())?;
+    let data_type = type_of_first(&values);
+    Ok(Typed {
+        expr: datafusion::functions::core::expr_fn::coalesce(values.into_iter().map(|v| v.expr).collect()),
+        data_type,
+    })
 }
 
-impl Scope<'_> {
-    pub(super) fn condition(&self, args: &mut Args<'_>) -> Result<Option<Typed>, SparkError> {
-        Ok(Some(match (args.name, args.count) {
-            ("isnull", 1) => truth(Expr::IsNull(Box::new(args.next()?.expr))),
-            ("isnotnull", 1) => truth(Expr::IsNotNull(Box::new(args.next()?.expr))),
-            ("isnan", 1) => {
-                let value = self.cast(args.next()?, &DataType::Float64)?;
-                self.run("isnan", math::isnan, Nulls::Never, DataType::Boolean, vec![value.expr])
-            }
-            ("coalesce", 1..) | ("nvl", 2) => {
-                let values = self.unify(args.rest(), &args.sql())?;
-                let data_type = values.first().map_or(DataType::Null, |v| v.data_type.clone());
-                let expr = datafusion::functions::core::expr_fn::coalesce(values.into_iter().map(|v| v.expr).collect());
-                Typed { expr, data_type }
-            }
-            ("nvl2", 3) => {
-                let given = Expr::IsNotNull(Box::new(args.next()?.expr));
-                self.case(vec![given], args.rest(), &args.sql())?
-            }
-            ("if", 3) => {
-                let condition = self.boolean(args.next()?, &args.sql())?;
-                self.case(vec![condition], args.rest(), &args.sql())?
-            }
-            ("nullif", 2) => {
-                let (value, other) = (args.next()?, args.next()?);
-                let same = self.compare(value.clone(), Operator::Eq, other, &args.sql())?;
-                self.null_where(same.expr, value, &args.sql())?
-            }
-            ("nullifzero", 1) => {
-                let value = args.next()?;
-                let zero = Typed::literal(ScalarValue::Int32(Some(0)));
-                let same = self.compare(value.clone(), Operator::Eq, zero, &args.sql())?;
-                self.null_where(same.expr, value, &args.sql())?
-            }
-            ("zeroifnull", 1) => {
-                let zero = Typed::literal(ScalarValue::Int32(Some(0)));
-                return self.call("coalesce", vec![args.next()?, zero], args.whole).map(Some);
-            }
-            // With two arguments it is about character sets.
-            ("decode", 3..) => {
-                let value = args.next()?;
-                let mut rest = args.rest();
-                let otherwise = if rest.len() % 2 == 1 { rest.pop() } else { None };
-                let (mut conditions, mut values) = (Vec::new(), Vec::new());
-                let mut rest = rest.into_iter();
-                while let (Some(search), Some(result)) = (rest.next(), rest.next()) {
-                    conditions
-                        .push(self.compare(value.clone(), Operator::IsNotDistinctFrom, search, &args.sql())?.expr);
-                    values.push(result);
-                }
-                values.extend(otherwise);
-                self.case(conditions, values, &args.sql())?
-            }
-            ("greatest" | "least", 2..) => {
-                let name = if args.name == "greatest" { "greatest" } else { "least" };
-                let values = self.unify(args.rest(), &args.sql())?;
-                let data_type = values.first().map_or(DataType::Null, |v| v.data_type.clone());
-                let exprs = values.into_iter().map(|v| v.expr).collect();
-                self.run(name, new_lists::greatest, Nulls::All, data_type, exprs)
-            }
-            _ => return Ok(None),
-        }))
-    }
+fn nullif(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
+    let value = args.next()?;
+    let same = scope.compare(value.clone(), Operator::Eq, args.next()?, &args.sql())?;
+    Ok(scope.declared(scope.case(vec![same.expr], vec![Typed::literal(ScalarValue::Null), value], &args.sql())?, true))
+}
 
-    fn null_where(&self, condition: Expr, value: Typed, sql: &str) -> Result<Typed, SparkError> {
-        let null = Typed::literal(ScalarValue::try_new_null(&value.data_type)?);
-        self.case(vec![condition], vec![null, value], sql)
+fn with_zero(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
+    let name = if args.name == "nullifzero" { "nullif" } else { "coalesce" };
+    scope.call(name, vec![args.next()?, Typed::literal(0i32.into())], args.whole)
+}
+
+/// With two arguments it decodes a character set.
+fn decode(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
+    if args.count == 2 {
+        return scope.tabled(args);
     }
+    let (value, mut conditions, mut values) = (args.next()?, Vec::new(), Vec::new());
+    for _ in 0..(args.count - 1) / 2 {
+        conditions.push(scope.compare(value.clone(), Operator::IsNotDistinctFrom, args.next()?, &args.sql())?.expr);
+        values.push(args.next()?);
+    }
+    values.extend(args.rest());
+    scope.case(conditions, values, &args.sql())
+}
+
+fn greatest(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
+    let values = scope.unify_by(args.rest(), false, &args.sql())?;
+    check_ordered(&type_of_first(&values), &args.sql())?;
+    scope.apply(args.name, new_lists::greatest, Nulls::All, type_of_first(&values), values)
 }

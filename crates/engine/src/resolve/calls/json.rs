@@ -10,7 +10,8 @@ use super::super::names::pretty;
 use super::super::scope::{Scope, Typed, is_bytes};
 use crate::formats::csv::options::CsvReadOptions;
 use crate::formats::csv::{CsvWriteOptions, texts};
-use crate::functions::csv::CsvKernel;
+use crate::functions::csv::{CsvKernel, printed_fields};
+use crate::functions::table::Nulls;
 use crate::functions::udf::{ScalarKernel, SparkFunction};
 use crate::json::{InferRules, JsonReadOptions, JsonReader, JsonWriteOptions, JsonWriter, type_of};
 use crate::{Options, SparkError, types};
@@ -63,6 +64,7 @@ impl Scope<'_> {
                         &shown,
                     ));
                 }
+                let value = if self.settings().spark_4 { self.with_printed_fields(value) } else { value };
                 let kernel = ScalarKernel::Csv(CsvKernel::write(CsvWriteOptions::parse(
                     &self.option_map(options)?,
                     self.rules.zone,
@@ -78,14 +80,23 @@ impl Scope<'_> {
         }))
     }
 
+    /// Spark 4 writes nested and binary fields to CSV as `show` prints them.
+    fn with_printed_fields(&self, value: Typed) -> Typed {
+        let DataType::Struct(fields) = &value.data_type else { return value };
+        let printed = |own: &DataType| if own.is_nested() || is_bytes(own) { DataType::Utf8View } else { own.clone() };
+        let fields =
+            fields.iter().map(|field| arrow::datatypes::Field::new(field.name(), printed(field.data_type()), true));
+        self.run("csv_fields", printed_fields, Nulls::Always, DataType::Struct(fields.collect()), vec![value.expr])
+    }
+
     fn csv_options(&self, options: &[spec::Expr]) -> Result<CsvReadOptions, SparkError> {
         CsvReadOptions::parse(&self.option_map(options)?, "_corrupt_record", self.rules.zone)
     }
 
     /// Text that must be constant, as schemas are.
     pub(super) fn constant_text(&self, expr: &spec::Expr) -> Result<String, SparkError> {
-        let value = self.expr(expr)?;
-        value.as_text().map(str::to_owned).ok_or_else(|| {
+        let value = self.folded(&self.expr(expr)?)?;
+        value.as_ref().and_then(Typed::as_text).map(str::to_owned).ok_or_else(|| {
             SparkError::analysis(
                 "DATATYPE_MISMATCH.NON_FOLDABLE_INPUT",
                 "42K09",
@@ -128,8 +139,8 @@ impl Scope<'_> {
         options: &[spec::Expr],
     ) -> Result<Typed, SparkError> {
         let value = self.expr(value)?;
-        let schema = self.expr(schema)?;
-        let Some(text) = schema.as_text() else {
+        let schema = self.folded(&self.expr(schema)?)?;
+        let Some(text) = schema.as_ref().and_then(Typed::as_text) else {
             return Err(SparkError::analysis(
                 "INVALID_SCHEMA.NON_STRING_LITERAL",
                 "42K07",

@@ -7,18 +7,35 @@ use andiron_plan::spec;
 use arrow::datatypes::{DataType, Field};
 use datafusion::common::DFSchema;
 
-use super::super::coerce::{sql_name, tightest};
+use super::super::coerce::sql_name;
 use super::super::names::pretty;
 use super::super::scope::{Scope, Typed, Variable, fresh, is_text};
+use super::Args;
 use crate::SparkError;
-use crate::functions::lambda::{Kind, Lambda};
-use crate::functions::table::{list_of, map_of, pair_of};
+use crate::functions::lambda::{Kind, Lambda, LambdaCall};
+use crate::functions::table::{Arg, element_of, full_list_of, list_of, map_of, pair_of};
 use crate::functions::udf::{ScalarKernel, SparkFunction};
+
+/// The name, the kernel, and the arguments before the functions.
+const FUNCTIONS: &[(&str, Kind, &[Arg])] = &[
+    ("transform", Kind::Transform, &[Arg::List]),
+    ("filter", Kind::Filter, &[Arg::List]),
+    ("exists", Kind::Exists, &[Arg::List]),
+    ("forall", Kind::ForAll, &[Arg::List]),
+    ("aggregate", Kind::Aggregate, &[Arg::List, Arg::Any]),
+    ("zip_with", Kind::ZipWith, &[Arg::List, Arg::List]),
+    ("array_sort", Kind::ArraySort, &[Arg::List]),
+    ("map_filter", Kind::MapFilter, &[Arg::Map]),
+    ("transform_keys", Kind::TransformKeys, &[Arg::Map]),
+    ("transform_values", Kind::TransformValues, &[Arg::Map]),
+    ("map_zip_with", Kind::MapZipWith, &[Arg::Map, Arg::Map]),
+];
 
 /// A resolved function: its body's type beside it.
 struct Body {
     lambda: Lambda,
     data_type: DataType,
+    nullable: bool,
 }
 
 impl Scope<'_> {
@@ -29,117 +46,108 @@ impl Scope<'_> {
         arguments: &[spec::Expr],
         whole: &spec::Expr,
     ) -> Result<Option<Typed>, SparkError> {
-        use spec::Expr::Lambda as L;
-        let refuse = |wanted: &str, got: &DataType| {
-            SparkError::unexpected_input_type(&pretty(whole), "first", wanted, &pretty(&arguments[0]), &sql_name(got))
-        };
-        let list = |value: &Typed| match &value.data_type {
-            DataType::List(element) => Ok(element.data_type().clone()),
-            other => Err(refuse("\"ARRAY\"", other)),
-        };
-        let pair = |value: &Typed| match &value.data_type {
-            DataType::Map(..) => Ok(pair_of(&value.data_type)),
-            other => Err(refuse("\"MAP\"", other)),
-        };
-        let (kind, name, own, bodies, returns) = match (name, arguments) {
-            ("transform", [of, L { body, arguments }]) => {
-                let of = self.expr(of)?;
-                let body = self.body(body, arguments, &[list(&of)?, DataType::Int32])?;
-                let returns = list_of(body.data_type.clone());
-                (Kind::Transform, "transform", vec![of], vec![body], returns)
-            }
-            ("filter" | "exists" | "forall", [of, L { body, arguments }]) => {
-                let of = self.expr(of)?;
-                let body = self.body(body, arguments, &[list(&of)?, DataType::Int32])?;
-                let body = truth(body, whole)?;
-                let (kind, name, returns) = match name {
-                    "filter" => (Kind::Filter, "filter", of.data_type.clone()),
-                    "exists" => (Kind::Exists, "exists", DataType::Boolean),
-                    _ => (Kind::ForAll, "forall", DataType::Boolean),
-                };
-                (kind, name, vec![of], vec![body], returns)
-            }
-            ("aggregate", [of, zero, L { body, arguments }, rest @ ..]) => {
-                let (of, zero) = (self.expr(of)?, self.expr(zero)?);
-                let gathered = loosened(&zero.data_type);
-                let merge = self.body(body, arguments, &[gathered.clone(), list(&of)?])?;
-                if !same_shape(&merge.data_type, &gathered) {
-                    let shown = sql_name(&merge.data_type);
-                    return Err(SparkError::unexpected_input_type(
-                        &pretty(whole),
-                        "third",
-                        &format!("\"{}\"", sql_name(&gathered)),
-                        &pretty(&arguments_of(whole)[2]),
-                        &shown,
-                    ));
-                }
-                let mut bodies = vec![merge];
-                let mut returns = gathered.clone();
-                if let [L { body, arguments }] = rest {
-                    let finish = self.body(body, arguments, &[gathered])?;
-                    returns.clone_from(&finish.data_type);
-                    bodies.push(finish);
-                }
-                (Kind::Aggregate, "aggregate", vec![of, zero], bodies, returns)
-            }
-            ("zip_with", [a, b, L { body, arguments }]) => {
-                let (a, b) = (self.expr(a)?, self.expr(b)?);
-                let body = self.body(body, arguments, &[list(&a)?, list(&b)?])?;
-                let returns = list_of(body.data_type.clone());
-                (Kind::ZipWith, "zip_with", vec![a, b], vec![body], returns)
-            }
-            ("array_sort", [of, L { body, arguments }]) => {
-                let of = self.expr(of)?;
-                let element = list(&of)?;
-                let body = self.body(body, arguments, &[element.clone(), element])?;
-                let returns = of.data_type.clone();
-                (Kind::ArraySort, "array_sort", vec![of], vec![body], returns)
-            }
-            ("map_filter" | "transform_keys" | "transform_values", [of, L { body, arguments }]) => {
-                let of = self.expr(of)?;
-                let (key, value) = pair(&of)?;
-                let body = self.body(body, arguments, &[key.clone(), value.clone()])?;
-                let (kind, name, body, returns) = match name {
-                    "map_filter" => (Kind::MapFilter, "map_filter", truth(body, whole)?, of.data_type.clone()),
-                    "transform_keys" => {
-                        let returns = map_of(body.data_type.clone(), value);
-                        (Kind::TransformKeys, "transform_keys", body, returns)
-                    }
-                    _ => {
-                        let returns = map_of(key, body.data_type.clone());
-                        (Kind::TransformValues, "transform_values", body, returns)
-                    }
-                };
-                (kind, name, vec![of], vec![body], returns)
-            }
-            ("map_zip_with", [a, b, L { body, arguments }]) => {
-                let (a, b) = (self.expr(a)?, self.expr(b)?);
-                let ((key, x), (other, y)) = (pair(&a)?, pair(&b)?);
-                let Some(common) = tightest(&key, &other) else {
-                    return Err(refuse(&sql_name(&a.data_type), &b.data_type));
-                };
-                let (a, b) = (
-                    self.cast(a, &map_of(common.clone(), x.clone()))?,
-                    self.cast(b, &map_of(common.clone(), y.clone()))?,
-                );
-                let body = self.body(body, arguments, &[common.clone(), x, y])?;
-                let returns = map_of(common, body.data_type.clone());
-                (Kind::MapZipWith, "map_zip_with", vec![a, b], vec![body], returns)
-            }
-            _ => return Ok(None),
-        };
-        let mut args: Vec<_> = own.into_iter().map(|value| value.expr).collect();
-        let lambdas: Vec<Lambda> = bodies.into_iter().map(|body| body.lambda).collect();
-        for lambda in &lambdas {
-            args.extend(lambda.captured.iter().map(|(name, _)| super::column(name)));
+        let found = FUNCTIONS.iter().find(|(known, ..)| *known == name && (name, arguments.len()) != ("array_sort", 1));
+        let Some(&(name, kind, kinds)) = found else { return Ok(None) };
+        let (values, functions) = arguments.split_at(kinds.len().min(arguments.len()));
+        if !(1..=1 + usize::from(kind == Kind::Aggregate)).contains(&functions.len()) {
+            return Err(SparkError::wrong_num_args(name, &(kinds.len() + 1).to_string(), arguments.len()));
         }
-        let expr = SparkFunction::call(name, ScalarKernel::Lambda(kind, lambdas), returns.clone(), args);
-        Ok(Some(Typed { expr, data_type: returns }))
+        let mut args = Args::new(name, values.iter().map(|value| self.expr(value)).collect::<Result<_, _>>()?, whole);
+        if args.peek() == DataType::Null {
+            return Err(args.refuse("ARRAY", &DataType::Null));
+        }
+        let mut values = self.take_all(&mut args, kinds)?;
+        if let (Kind::MapZipWith, [a, b]) = (kind, values.as_mut_slice()) {
+            let key = self.wider_type(&pair_of(&a.data_type).0, &pair_of(&b.data_type).0, true);
+            let key =
+                key.ok_or_else(|| args.mismatch("MAP_ZIP_WITH_DIFF_TYPES", "the maps' keys have no common type"))?;
+            for map in [a, b] {
+                *map = self.cast(map.clone(), &map_of(key.clone(), pair_of(&map.data_type).1))?;
+            }
+        }
+        let (bodies, returns) = self.bodies(kind, &values, functions, &args)?;
+        let nullable = values.iter().any(|value| self.is_nullable(value))
+            || (matches!(kind, Kind::Exists | Kind::ForAll | Kind::Aggregate)
+                && bodies.iter().any(|body| body.nullable));
+        let lambdas: Vec<Lambda> = bodies.into_iter().map(|body| body.lambda).collect();
+        let captured = lambdas.iter().flat_map(|lambda| &lambda.captured).map(|(name, _)| super::column(name));
+        let exprs = values.into_iter().map(|value| value.expr).chain(captured).collect();
+        let kernel = ScalarKernel::Lambda(LambdaCall { kind, lambdas, settings: self.settings(), nullable });
+        Ok(Some(Typed { expr: SparkFunction::call(name, kernel, returns.clone(), exprs), data_type: returns }))
     }
 
-    /// Resolves a function's body with variables of the given types; a function may name fewer than there are.
-    fn body(&self, body: &spec::Expr, names: &[String], types: &[DataType]) -> Result<Body, SparkError> {
-        if names.len() > types.len() {
+    /// The functions of a call, and the type of its result.
+    fn bodies(
+        &self,
+        kind: Kind,
+        values: &[Typed],
+        functions: &[spec::Expr],
+        args: &Args<'_>,
+    ) -> Result<(Vec<Body>, DataType), SparkError> {
+        let (first, last) = (&values[0].data_type, &values[values.len() - 1].data_type);
+        let element = (element_of(first), matches!(first, DataType::List(field) if field.is_nullable()));
+        let (key, value) = pair_of(first);
+        let has_index = matches!(&functions[0], spec::Expr::Lambda { arguments, .. } if arguments.len() == 2);
+        let variables = match kind {
+            Kind::Transform | Kind::Filter if has_index => vec![element, (DataType::Int32, false)],
+            Kind::Transform | Kind::Filter | Kind::Exists | Kind::ForAll => vec![element],
+            Kind::Aggregate => vec![(loosened(last), true), element],
+            Kind::ZipWith => vec![(element.0, true), (element_of(last), true)],
+            Kind::ArraySort => vec![element.clone(), element],
+            Kind::MapZipWith => vec![(key.clone(), false), (value.clone(), true), (pair_of(last).1, true)],
+            Kind::MapFilter | Kind::TransformKeys | Kind::TransformValues => {
+                vec![(key.clone(), false), (value.clone(), true)]
+            }
+        };
+        let mut body = self.body(&functions[0], &variables)?;
+        let own = body.data_type.clone();
+        let (wanted, returns) = match kind {
+            Kind::Transform | Kind::ZipWith => (None, if body.nullable { list_of(own) } else { full_list_of(own) }),
+            Kind::Filter | Kind::MapFilter => (Some(DataType::Boolean), first.clone()),
+            Kind::Exists | Kind::ForAll => (Some(DataType::Boolean), DataType::Boolean),
+            Kind::Aggregate => (Some(loosened(last)), loosened(last)),
+            Kind::ArraySort if !own.is_integer() => {
+                return Err(args.mismatch("UNEXPECTED_RETURN_TYPE", "the comparator must return an \"INT\""));
+            }
+            Kind::ArraySort => (None, first.clone()),
+            Kind::TransformKeys => (None, map_of(own, value)),
+            Kind::TransformValues | Kind::MapZipWith => (None, map_of(key, own)),
+        };
+        match wanted {
+            Some(wanted) if body.data_type == DataType::Null => {
+                body.lambda.body = datafusion::logical_expr::cast(body.lambda.body, wanted)
+            }
+            Some(wanted) if !same_shape(&body.data_type, &wanted) => {
+                let (ordinal, wanted) =
+                    (if values.len() == 1 { "second" } else { "third" }, format!("\"{}\"", sql_name(&wanted)));
+                return Err(SparkError::unexpected_input_type(
+                    &args.sql(),
+                    ordinal,
+                    &wanted,
+                    &pretty(&functions[0]),
+                    &sql_name(&body.data_type),
+                ));
+            }
+            _ => {}
+        }
+        let Some(finish) = functions.get(1) else { return Ok((vec![body], returns)) };
+        let finish = self.body(finish, &variables[..1])?;
+        let returns = finish.data_type.clone();
+        Ok((vec![body, finish], returns))
+    }
+
+    /// Resolves a function's body with variables of the given types and nullabilities.
+    fn body(&self, function: &spec::Expr, types: &[(DataType, bool)]) -> Result<Body, SparkError> {
+        let (body, names) = match function {
+            spec::Expr::Lambda { body, arguments } => (&**body, arguments.clone()),
+            other => (other, types.iter().map(|_| fresh()).collect()),
+        };
+        if names.iter().enumerate().any(|(i, name)| names[..i].iter().any(|other| self.same_name(name, other))) {
+            let message =
+                format!("Invalid lambda function call. The lambda function has duplicate arguments {names:?}.");
+            return Err(SparkError::analysis("INVALID_LAMBDA_FUNCTION_CALL.DUPLICATE_ARG_NAMES", "42K0D", message));
+        }
+        if names.len() != types.len() {
             return Err(SparkError::analysis(
                 "INVALID_LAMBDA_FUNCTION_CALL.NUM_ARGS_MISMATCH",
                 "42K0D",
@@ -153,9 +161,16 @@ impl Scope<'_> {
         let own: Vec<Variable> = names
             .iter()
             .zip(types)
-            .map(|(name, data_type)| Variable { name: name.clone(), internal: fresh(), data_type: data_type.clone() })
+            .map(|(name, (data_type, _))| Variable {
+                name: name.clone(),
+                internal: fresh(),
+                data_type: data_type.clone(),
+            })
             .collect();
-        let fields = own.iter().map(|v| Arc::new(Field::new(&v.internal, v.data_type.clone(), true)));
+        let fields = own
+            .iter()
+            .zip(types)
+            .map(|(v, (_, nullable))| Arc::new(Field::new(&v.internal, v.data_type.clone(), *nullable)));
         let all = self.schema.fields().iter().cloned().chain(fields).collect();
         let schema = DFSchema::from_unqualified_fields(all, HashMap::new())?;
         let variables: Vec<Variable> = own.iter().chain(self.variables).cloned().collect();
@@ -171,7 +186,11 @@ impl Scope<'_> {
             }
         }
         let variables = own.into_iter().map(|v| (v.internal, v.data_type)).collect();
-        Ok(Body { lambda: Lambda { body: value.expr, variables, captured }, data_type: value.data_type })
+        Ok(Body {
+            nullable: within.is_nullable(&value),
+            lambda: Lambda { body: value.expr, variables, captured },
+            data_type: value.data_type,
+        })
     }
 }
 
@@ -198,25 +217,5 @@ fn same_shape(a: &DataType, b: &DataType) -> bool {
             a.len() == b.len() && a.iter().zip(b).all(|(a, b)| same_shape(a.data_type(), b.data_type()))
         }
         _ => a == b || (is_text(a) && is_text(b)),
-    }
-}
-
-fn arguments_of(call: &spec::Expr) -> &[spec::Expr] {
-    match call {
-        spec::Expr::Function(function) => &function.arguments,
-        _ => &[],
-    }
-}
-
-fn truth(body: Body, whole: &spec::Expr) -> Result<Body, SparkError> {
-    match body.data_type {
-        DataType::Boolean => Ok(body),
-        ref other => Err(SparkError::unexpected_input_type(
-            &pretty(whole),
-            "second",
-            "\"BOOLEAN\"",
-            &pretty(whole),
-            &sql_name(other),
-        )),
     }
 }

@@ -1,8 +1,12 @@
 //! Calls of functions, operators included. Most functions are rows of the tables in `functions`; those whose type depends on more
-//! than that have an arm in the file of their family here.
+//! than that have a rule in the file of their family here.
 
+mod arguments;
+mod arithmetic;
+mod casts;
 mod collections;
 mod conditions;
+pub(super) mod guards;
 mod json;
 mod lambdas;
 mod numbers;
@@ -13,74 +17,64 @@ mod texts;
 mod times;
 
 use std::collections::HashMap;
+use std::ops::RangeInclusive;
 use std::sync::LazyLock;
 
 use andiron_plan::spec::{self, Function};
 use arrow::datatypes::DataType;
 use datafusion::logical_expr::Expr;
-use datafusion::logical_expr::expr::ScalarFunction;
 
 use super::aggregates::is_aggregate;
-use super::coerce::{sql_name, tightest};
 use super::names::{column_name, defaults, pretty};
-use super::scope::{Scope, Typed, column, is_bytes, is_shown, is_text};
-use crate::functions::cast::CastRules;
-use crate::functions::table::{self, Arg, Gives, Nulls, Row, Run, element_of, list_of};
+use super::scope::{Scope, Typed, column, is_shown};
+use crate::SparkError;
+use crate::functions::table::{Nulls, Row, Run, Settings};
 use crate::functions::udf::{ScalarKernel, SparkFunction, TableKernel};
-use crate::functions::{calendar, codes, hash, intervals, json_path, lists, math, regex, text, text_format, words};
-use crate::{SparkError, types};
+use crate::functions::{
+    calendar, codes, digests, hash, intervals, json_path, lists, math, random, regex, text, text_format, urls, vectors,
+    words,
+};
+use arguments::Args;
 
-/// Functions of datafusion-spark and DataFusion that were found to give what Spark gives.
-const OTHERS: &[&str] = &[
-    "bitmap_bit_position",
-    "bitmap_bucket_number",
-    "bitmap_count",
-    "crc32",
-    "md5",
-    "parse_url",
-    "sha1",
-    "sha2",
-    "try_parse_url",
-];
+/// Whether a name that no table has is one of Spark's functions, which is then refused by name.
+fn is_unsupported(name: &str) -> bool {
+    const FAMILIES: [&str; 12] =
+        ["aes", "hll", "kll", "nanos", "reflect", "sketch", "st", "theta", "tuple", "variant", "xml", "xpath"];
+    const OTHERS: &str = "approx_top_k collate collation current_time input_file_ java_method localtime make_time measure parse_json \
+        python_worker_logs sql_keywords time_diff time_from_ time_to_ time_trunc to_time unwrap_udt";
+    name.split('_').any(|word| FAMILIES.contains(&word))
+        || OTHERS.split(' ').any(|start| name.trim_start_matches("try_").starts_with(start))
+}
 
-/// Functions that Spark has and this engine has not.
-const MISSING: &[&str] = &[
-    "aes_decrypt",
-    "aes_encrypt",
-    "approx_top_k",
-    "collate",
-    "collation",
-    "count_min_sketch",
-    "from_xml",
-    "hll_sketch_agg",
-    "hll_sketch_estimate",
-    "hll_union",
-    "hll_union_agg",
-    "input_file_block_length",
-    "input_file_block_start",
-    "input_file_name",
-    "java_method",
-    "parse_json",
-    "reflect",
-    "schema_of_variant",
-    "schema_of_xml",
-    "to_variant_object",
-    "to_xml",
-    "try_aes_decrypt",
-    "try_parse_json",
-    "try_reflect",
-    "try_variant_get",
-    "variant_get",
-    "xpath",
-    "xpath_boolean",
-    "xpath_double",
-    "xpath_float",
-    "xpath_int",
-    "xpath_long",
-    "xpath_number",
-    "xpath_short",
-    "xpath_string",
-];
+/// A function whose types depend on more than a [`Row`] can say. It takes precedence over a row of the same name.
+struct Rule {
+    names: &'static [&'static str],
+    arity: RangeInclusive<usize>,
+    resolve: Resolve,
+}
+
+type Resolve = fn(&Scope<'_>, &mut Args<'_>) -> Resolution;
+type Resolution = Result<Typed, SparkError>;
+
+/// The end of an arity without a limit.
+const MANY: usize = usize::MAX;
+
+const fn rule(names: &'static [&'static str], arity: RangeInclusive<usize>, resolve: Resolve) -> Rule {
+    Rule { names, arity, resolve }
+}
+
+static RULES: LazyLock<HashMap<&'static str, &'static Rule>> = LazyLock::new(|| {
+    let tables = [
+        arithmetic::RULES,
+        collections::RULES,
+        conditions::RULES,
+        numbers::RULES,
+        operators::RULES,
+        texts::RULES,
+        times::RULES,
+    ];
+    tables.into_iter().flatten().flat_map(|rule| rule.names.iter().map(move |name| (*name, rule))).collect()
+});
 
 /// All tables by the functions' names.
 static ROWS: LazyLock<HashMap<&'static str, &'static Row>> = LazyLock::new(|| {
@@ -96,6 +90,10 @@ static ROWS: LazyLock<HashMap<&'static str, &'static Row>> = LazyLock::new(|| {
         json_path::TABLE,
         intervals::TABLE,
         words::TABLE,
+        digests::TABLE,
+        random::TABLE,
+        urls::TABLE,
+        vectors::TABLE,
     ];
     TABLES.iter().flat_map(|table| table.iter()).map(|row| (row.name, row)).collect()
 });
@@ -141,41 +139,6 @@ pub(super) fn canonical(name: &str) -> &str {
     }
 }
 
-/// The arguments of a call on their way into it.
-pub(super) struct Args<'a> {
-    name: &'a str,
-    count: usize,
-    values: std::vec::IntoIter<Typed>,
-    whole: &'a spec::Expr,
-}
-
-impl<'a> Args<'a> {
-    fn new(name: &'a str, values: Vec<Typed>, whole: &'a spec::Expr) -> Self {
-        Self { name, count: values.len(), values: values.into_iter(), whole }
-    }
-
-    fn next(&mut self) -> Result<Typed, SparkError> {
-        self.values
-            .next()
-            .ok_or_else(|| SparkError::wrong_num_args(self.name, &(self.count + 1).to_string(), self.count))
-    }
-
-    fn rest(&mut self) -> Vec<Typed> {
-        self.values.by_ref().collect()
-    }
-
-    /// The call in Spark's words.
-    fn sql(&self) -> String {
-        pretty(self.whole)
-    }
-
-    /// The error for an argument of a type that the function does not take.
-    fn refuse(&self, ordinal: &str, wanted: &str, got: &DataType) -> SparkError {
-        let sql = self.sql();
-        SparkError::unexpected_input_type(&sql, ordinal, wanted, &sql, &sql_name(got))
-    }
-}
-
 impl Scope<'_> {
     pub(crate) fn function(&self, call: &Function, whole: &spec::Expr) -> Result<Typed, SparkError> {
         let lower = call.name.to_lowercase();
@@ -195,19 +158,30 @@ impl Scope<'_> {
         if super::generators::is_generator(name) {
             return Err(super::generators::nested(&pretty(whole)));
         }
+        match (super::typed_names::cast_by_name(name), call.arguments.as_slice()) {
+            (Some(target), [value]) => return self.written_cast(value, &target, spec::CastMode::Session),
+            (Some(_), arguments) => return Err(SparkError::wrong_num_args(name, "1", arguments.len())),
+            _ => {}
+        }
         if let Some(special) = self.unevaluated(name, call, whole)? {
             return Ok(special);
         }
         let mut args = Vec::with_capacity(call.arguments.len());
-        for argument in &call.arguments {
+        let arguments = super::names::positional(name, &call.arguments)?;
+        for argument in arguments.iter() {
             match argument {
-                spec::Expr::Star { .. } if matches!(name, "array" | "concat" | "coalesce" | "hash" | "xxhash64") => {
+                spec::Expr::Star { .. } => {
                     args.extend(self.star(argument)?.into_iter().map(|(_, value)| value));
                 }
                 other => args.push(self.expr(other)?),
             }
         }
-        for default in defaults(name, call.arguments.len()) {
+        if let ("lpad" | "rpad", [value, _]) = (name, args.as_slice())
+            && super::scope::is_bytes(&value.data_type)
+        {
+            args.push(Typed::literal(datafusion::common::ScalarValue::Binary(Some(vec![0]))));
+        }
+        for default in defaults(name, args.len()) {
             args.push(self.expr(&default)?);
         }
         self.call(name, args, whole)
@@ -221,6 +195,7 @@ impl Scope<'_> {
                 for (i, argument) in arguments.iter().enumerate() {
                     match argument {
                         spec::Expr::Star { .. } => members.extend(self.star(argument)?),
+                        spec::Expr::LambdaVariable { name } => members.push((name.clone(), self.expr(argument)?)),
                         spec::Expr::Attribute { .. } | spec::Expr::Alias { .. } => {
                             members.push((column_name(argument), self.expr(argument)?));
                         }
@@ -251,7 +226,7 @@ impl Scope<'_> {
                 values.extend(otherwise);
                 self.case(conditions, values, &pretty(whole))?
             }
-            ("arrays_zip", arguments) => self.arrays_zip(arguments, whole)?,
+
             ("assert_true", [condition]) => {
                 let message = Typed::text(&format!("'{}' is not true!", pretty(condition)));
                 return self.call(name, vec![self.expr(condition)?, message], whole).map(Some);
@@ -313,193 +288,41 @@ impl Scope<'_> {
     }
 
     /// A call over values.
-    pub(super) fn call(&self, name: &str, values: Vec<Typed>, whole: &spec::Expr) -> Result<Typed, SparkError> {
-        let mut args = Args::new(name, values, whole);
-        for family in
-            [Self::operator, Self::condition, Self::of_numbers, Self::of_times, Self::of_collections, Self::of_texts]
-        {
-            if let Some(done) = family(self, &mut args)? {
-                return Ok(done);
-            }
+    pub(super) fn call(&self, name: &str, values: Vec<Typed>, whole: &spec::Expr) -> Resolution {
+        if let Some((name, rule)) = RULES.get_key_value(name) {
+            let mut args = Args::new(name, values, whole);
+            args.check_arity(&rule.arity)?;
+            return (rule.resolve)(self, &mut args);
         }
         match ROWS.get(name) {
-            Some(row) => self.tabled(row, &mut args),
-            None => self.registered(name, args.rest()),
+            Some(row) => self.tabled(&mut Args::new(row.name, values, whole)),
+            None if is_unsupported(name) => Err(SparkError::unsupported(format!("the function {name}"))),
+            None => Err(SparkError::unresolved_routine(name)),
         }
     }
 
-    /// A function of a table: its arguments are brought to the types that its row says.
-    pub(super) fn tabled(&self, row: &'static Row, args: &mut Args<'_>) -> Result<Typed, SparkError> {
-        let most = row.args.len();
-        if args.count < row.least || (args.count > most && row.more.is_none()) {
-            let expected = if row.least == most || row.more.is_some() {
-                row.least.to_string()
-            } else {
-                format!("[{}]", (row.least..=most).map(|n| n.to_string()).collect::<Vec<_>>().join(", "))
-            };
-            return Err(SparkError::wrong_num_args(args.name, &expected, args.count));
+    /// A call that the user did not write.
+    pub(crate) fn call_named(&self, name: &str, values: Vec<Typed>) -> Resolution {
+        self.call(name, values, &spec::Expr::function(name, Vec::new()))
+    }
+
+    pub(super) fn settings(&self) -> Settings {
+        let conf = self.session.conf();
+        let policy = conf.get("spark.sql.mapKeyDedupPolicy");
+        Settings {
+            spark_4: conf.version().major >= 4,
+            last_key_wins: policy.is_some_and(|policy| policy.eq_ignore_ascii_case("LAST_WIN")),
         }
-        let mut values = args.rest();
-        let kinds: Vec<Arg> =
-            (0..values.len()).map(|i| row.args.get(i).copied().or(row.more).unwrap_or(Arg::Any)).collect();
-        self.bring_together(&kinds, &mut values, args)?;
-        let mut exprs = Vec::with_capacity(values.len());
-        let mut first = DataType::Null;
-        for (i, (value, kind)) in values.into_iter().zip(&kinds).enumerate() {
-            let value = self.conform(value, *kind, i, args)?;
-            if i == 0 {
-                first = value.data_type.clone();
-            }
-            exprs.push(value.expr);
-        }
-        let returns = match row.gives {
-            Gives::Text => DataType::Utf8View,
-            Gives::Bytes => DataType::BinaryView,
-            Gives::Boolean => DataType::Boolean,
-            Gives::Int => DataType::Int32,
-            Gives::Long => DataType::Int64,
-            Gives::Double => DataType::Float64,
-            Gives::Date => DataType::Date32,
-            Gives::Timestamp => table::instant(),
-            Gives::Same if is_text(&first) => DataType::Utf8View,
-            Gives::Same if is_bytes(&first) => DataType::BinaryView,
-            Gives::Same => first,
-            Gives::Element => element_of(&first),
-            Gives::Texts if row.name == "sentences" => list_of(list_of(DataType::Utf8View)),
-            Gives::Texts => list_of(DataType::Utf8View),
-            Gives::Null => DataType::Null,
-        };
-        Ok(self.run(row.name, row.run, row.nulls, returns, exprs))
+    }
+
+    /// [`Self::run`] over typed values.
+    fn apply(&self, name: &'static str, run: Run, nulls: Nulls, returns: DataType, args: Vec<Typed>) -> Resolution {
+        Ok(self.run(name, run, nulls, returns, args.into_iter().map(|value| value.expr).collect()))
     }
 
     /// A call of a function of ours.
     pub(super) fn run(&self, name: &'static str, run: Run, nulls: Nulls, returns: DataType, args: Vec<Expr>) -> Typed {
-        self.run_by(self.rules, name, run, nulls, returns, args)
-    }
-
-    fn run_by(
-        &self,
-        rules: CastRules,
-        name: &'static str,
-        run: Run,
-        nulls: Nulls,
-        returns: DataType,
-        args: Vec<Expr>,
-    ) -> Typed {
-        let kernel = ScalarKernel::Run(TableKernel { run, nulls, rules });
+        let kernel = ScalarKernel::Run(TableKernel { run, nulls, rules: self.rules, settings: self.settings() });
         Typed { expr: SparkFunction::call(name, kernel, returns.clone(), args), data_type: returns }
     }
-
-    /// Arguments that must have one type get the common one: two values, or a list and what might be in it.
-    fn bring_together(&self, kinds: &[Arg], values: &mut [Typed], args: &Args<'_>) -> Result<(), SparkError> {
-        for i in 1..values.len() {
-            let (own, first) = (values[i].data_type.clone(), values[0].data_type.clone());
-            let common = match (kinds[i], &first) {
-                (Arg::Same, _) => tightest(&first, &own),
-                (Arg::Element, DataType::List(element)) => tightest(element.data_type(), &own).map(list_of),
-                _ => continue,
-            };
-            let Some(common) = common else { return Err(args.refuse("second", &sql_name(&first), &own)) };
-            let target = if kinds[i] == Arg::Same { common.clone() } else { element_of(&common) };
-            if common != first && !(is_text(&common) && is_text(&first)) {
-                values[0] = self.cast(values[0].clone(), &common)?;
-            }
-            if target != own && !(is_text(&target) && is_text(&own)) {
-                values[i] = self.cast(values[i].clone(), &target)?;
-            }
-        }
-        Ok(())
-    }
-
-    fn conform(&self, value: Typed, kind: Arg, at: usize, args: &Args<'_>) -> Result<Typed, SparkError> {
-        const ORDINALS: [&str; 5] = ["first", "second", "third", "fourth", "fifth"];
-        let ordinal = ORDINALS.get(at).copied().unwrap_or("last");
-        let nested = value.data_type.is_nested();
-        let refuse = |wanted: &str| Err(args.refuse(ordinal, wanted, &value.data_type));
-        match kind {
-            Arg::Any | Arg::Same | Arg::Element => Ok(value),
-            Arg::Text if nested => refuse("\"STRING\""),
-            Arg::Text => self.to_text(value),
-            Arg::Bytes | Arg::TextOrBytes if nested => refuse("(\"STRING\" or \"BINARY\")"),
-            Arg::Bytes if is_text(&value.data_type) => self.cast(value, &DataType::BinaryView),
-            Arg::Bytes | Arg::TextOrBytes if is_bytes(&value.data_type) => Ok(value),
-            Arg::Bytes | Arg::TextOrBytes => self.to_text(value),
-            Arg::Boolean if matches!(value.data_type, DataType::Boolean | DataType::Null) || value.is_text() => {
-                self.cast(value, &DataType::Boolean)
-            }
-            Arg::Boolean => refuse("\"BOOLEAN\""),
-            Arg::Int if nested => refuse("\"INT\""),
-            Arg::Int => self.cast(value, &DataType::Int32),
-            Arg::Long if nested => refuse("\"BIGINT\""),
-            Arg::Long => self.cast(value, &DataType::Int64),
-            Arg::Double if nested => refuse("\"DOUBLE\""),
-            Arg::Double => self.cast(value, &DataType::Float64),
-            Arg::Date if nested || value.data_type.is_numeric() => refuse("\"DATE\""),
-            Arg::Date => self.cast(value, &DataType::Date32),
-            Arg::Timestamp if nested || value.data_type.is_numeric() => refuse("\"TIMESTAMP\""),
-            Arg::Timestamp => self.timestamp(value),
-            Arg::List if matches!(value.data_type, DataType::List(_)) => Ok(value),
-            Arg::Texts | Arg::TextOrTexts if matches!(value.data_type, DataType::List(_)) => {
-                match element_of(&value.data_type) {
-                    element if is_text(&element) => Ok(value),
-                    _ => self.cast(value, &list_of(DataType::Utf8View)),
-                }
-            }
-            Arg::TextOrTexts if nested => refuse("(\"ARRAY<STRING>\" or \"STRING\")"),
-            Arg::TextOrTexts => self.to_text(value),
-            Arg::List | Arg::Texts => refuse("\"ARRAY\""),
-        }
-    }
-
-    /// A function of another library that gives what Spark gives.
-    pub(crate) fn registered(&self, name: &str, args: Vec<Typed>) -> Result<Typed, SparkError> {
-        if MISSING.contains(&name) {
-            return Err(SparkError::unsupported(format!("the function {name}")));
-        }
-        let found = if OTHERS.contains(&name) { self.state.scalar_functions().get(name).cloned() } else { None };
-        let Some(udf) = found else { return Err(SparkError::unresolved_routine(name)) };
-        let call = Expr::ScalarFunction(ScalarFunction::new_udf(udf, args.iter().map(|a| a.expr.clone()).collect()));
-        let typed = self.typed(call).map_err(|error| {
-            let shown = args.iter().map(|a| sql_name(&a.data_type)).collect::<Vec<_>>().join(", ");
-            SparkError::analysis(
-                "DATATYPE_MISMATCH.UNEXPECTED_INPUT_TYPE",
-                "42K09",
-                format!(
-                    "Cannot resolve \"{name}\" due to data type mismatch: it does not take ({shown}): {}",
-                    error.message()
-                ),
-            )
-        })?;
-        // What DataFusion counts without a sign, Spark counts with one.
-        match typed.data_type {
-            DataType::UInt8 | DataType::UInt16 => self.cast_by(typed, &DataType::Int32, false),
-            DataType::UInt32 | DataType::UInt64 => self.cast_by(typed, &DataType::Int64, false),
-            _ => Ok(typed),
-        }
-    }
-}
-
-/// The type that a function's name casts to: `int(x)`, `string(x)`.
-fn cast_by_name(name: &str) -> Option<spec::DataType> {
-    let known = matches!(
-        name,
-        "binary"
-            | "string"
-            | "int"
-            | "bigint"
-            | "double"
-            | "float"
-            | "boolean"
-            | "smallint"
-            | "tinyint"
-            | "date"
-            | "timestamp"
-            | "decimal"
-    );
-    if known { andiron_plan::types::from_ddl(name).ok() } else { None }
-}
-
-/// The Arrow type of [`cast_by_name`].
-fn cast_target(name: &str) -> Result<Option<DataType>, SparkError> {
-    cast_by_name(name).map(|spark| types::to_arrow(&spark)).transpose()
 }

@@ -1,14 +1,36 @@
-//! Functions of numbers whose type depends on their arguments.
+//! Functions of numbers whose type depends on their arguments, and those that take a seed.
 
 use arrow::datatypes::DataType;
-use datafusion::common::ScalarValue;
 
-use super::super::coerce::as_decimal;
+use super::super::coerce::decimal_for;
 use super::super::scope::{Scope, Typed};
-use super::Args;
-use crate::SparkError;
+use super::arguments::type_of_first;
+use super::{Args, Resolution, Rule, rule};
+use crate::functions::intervals::{is_ansi_interval, is_interval};
 use crate::functions::math;
-use crate::functions::table::Nulls;
+use crate::functions::table::{Arg, Nulls};
+
+pub(super) const RULES: &[Rule] = &[
+    rule(&["e"], 0..=0, |_, _| Ok(Typed::literal(std::f64::consts::E.into()))),
+    rule(&["pi"], 0..=0, |_, _| Ok(Typed::literal(std::f64::consts::PI.into()))),
+    rule(&["log"], 1..=2, log),
+    rule(&["round", "bround"], 1..=2, round),
+    rule(&["ceil", "floor"], 1..=2, ceil),
+    rule(&["abs", "negative", "positive"], 1..=1, sign),
+    rule(&["signum", "width_bucket"], 1..=4, of_amounts),
+    rule(&["nanvl"], 2..=2, nanvl),
+    rule(&["hex"], 1..=1, hex),
+    rule(&["bit_count"], 1..=1, bit_count),
+    rule(&["bit_get"], 2..=2, bit_get),
+    rule(&["shiftleft", "shiftright", "shiftrightunsigned"], 2..=2, shift),
+    rule(&["rand", "randn", "uuid"], 0..=1, seeded),
+    rule(&["randstr", "shuffle"], 1..=2, seeded),
+    rule(&["uniform"], 2..=3, uniform),
+];
+
+fn log(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
+    if args.count == 1 { scope.call("ln", args.rest(), args.whole) } else { scope.tabled(args) }
+}
 
 /// The type of a decimal rounded to a scale: rounding up may take one more digit.
 fn rounded_type(precision: u8, scale: i8, places: i64) -> DataType {
@@ -19,114 +41,100 @@ fn rounded_type(precision: u8, scale: i8, places: i64) -> DataType {
     DataType::Decimal128(u8::try_from(precision.min(38)).unwrap_or(38), i8::try_from(scale).unwrap_or(38))
 }
 
-impl Scope<'_> {
-    pub(super) fn of_numbers(&self, args: &mut Args<'_>) -> Result<Option<Typed>, SparkError> {
-        Ok(Some(match (args.name, args.count) {
-            ("e", 0) => Typed::literal(ScalarValue::Float64(Some(std::f64::consts::E))),
-            ("pi", 0) => Typed::literal(ScalarValue::Float64(Some(std::f64::consts::PI))),
-            ("log", 1) => return self.call("ln", args.rest(), args.whole).map(Some),
-            ("round" | "bround", 2) => {
-                let name = if args.name == "round" { "round" } else { "bround" };
-                let value = self.number(args.next()?, args)?;
-                let places = self.places(args)?;
-                let returns = match value.data_type {
-                    DataType::Decimal128(precision, scale) => rounded_type(precision, scale, places),
-                    ref other => other.clone(),
-                };
-                let places = Typed::literal(ScalarValue::Int32(Some(i32::try_from(places).unwrap_or(0))));
-                self.run(name, math::round, Nulls::Given, returns, vec![value.expr, places.expr])
-            }
-            ("ceil" | "floor", 1 | 2) => {
-                let name = if args.name == "ceil" { "ceil" } else { "floor" };
-                let mut value = self.number(args.next()?, args)?;
-                if args.count == 2 && !matches!(value.data_type, DataType::Decimal128(..)) {
-                    // With a scale only decimals are taken, others are cast to one.
-                    let (precision, scale) = as_decimal(&value.data_type).unwrap_or(match value.data_type {
-                        DataType::Float32 => (14, 7),
-                        _ => (30, 15),
-                    });
-                    value = self.cast(value, &DataType::Decimal128(precision, scale))?;
-                }
-                if value.data_type.is_integer() {
-                    return self.cast(value, &DataType::Int64).map(Some);
-                }
-                let places = if args.count == 2 { Some(self.places(args)?) } else { None };
-                let returns = match (&value.data_type, places) {
-                    (DataType::Decimal128(precision, scale), places) => {
-                        rounded_type(*precision, *scale, places.unwrap_or(0))
-                    }
-                    _ => DataType::Int64,
-                };
-                let mut exprs = vec![value.expr];
-                exprs.extend(
-                    places.map(|p| Typed::literal(ScalarValue::Int32(Some(i32::try_from(p).unwrap_or(0)))).expr),
-                );
-                self.run(name, math::ceil, Nulls::Given, returns, exprs)
-            }
-            ("bit_get", 2) => {
-                let shifted = self.call("shiftright", args.rest(), args.whole)?;
-                let one = Typed::literal(ScalarValue::Int32(Some(1)));
-                let bit = self.call("&", vec![shifted, one], args.whole)?;
-                self.cast_by(bit, &DataType::Int8, false)?
-            }
-            ("shiftleft" | "shiftright" | "shiftrightunsigned", 2) => {
-                let (value, by) = (args.next()?, self.cast(args.next()?, &DataType::Int32)?);
-                let value =
-                    if value.data_type == DataType::Int64 { value } else { self.cast(value, &DataType::Int32)? };
-                let name = match args.name {
-                    "shiftleft" => "shiftleft",
-                    "shiftright" => "shiftright",
-                    _ => "shiftrightunsigned",
-                };
-                self.run(name, math::shift, Nulls::Given, value.data_type.clone(), vec![value.expr, by.expr])
-            }
-            ("abs", 1) => {
-                let value = args.next()?;
-                let value = if value.is_text() { self.cast(value, &DataType::Float64)? } else { value };
-                self.run("abs", math::abs, Nulls::Given, value.data_type.clone(), vec![value.expr])
-            }
-            ("nanvl", 2) => {
-                let float = |t: &DataType| t == &DataType::Float32;
-                let (value, other) = (args.next()?, args.next()?);
-                let to = if float(&value.data_type) && float(&other.data_type) {
-                    DataType::Float32
-                } else {
-                    DataType::Float64
-                };
-                let exprs = vec![self.cast(value, &to)?.expr, self.cast(other, &to)?.expr];
-                self.run("nanvl", math::nanvl, Nulls::Given, to, exprs)
-            }
-            ("rand" | "randn", 0) => {
-                #[allow(clippy::cast_possible_truncation, reason = "any bits will do")]
-                let seed = uuid::Uuid::new_v4().as_u128() as i64;
-                return self
-                    .call(args.name, vec![Typed::literal(ScalarValue::Int64(Some(seed)))], args.whole)
-                    .map(Some);
-            }
-            ("spark_partition_id", 0) => Typed::literal(ScalarValue::Int32(Some(0))),
-            _ => return Ok(None),
-        }))
+fn round(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
+    let decimal = decimal_for(&args.peek());
+    let (mut value, places) = (scope.take(args, Arg::Number)?, scope.take_constant(args, Arg::Int, "scale")?);
+    let is_round = args.name.ends_with("round");
+    if !is_round {
+        value = scope.cast(value, &decimal)?;
     }
+    let returns = match value.data_type {
+        DataType::Decimal128(precision, scale) => rounded_type(precision, scale, places.as_integer().unwrap_or(0)),
+        ref other => other.clone(),
+    };
+    scope.apply(args.name, if is_round { math::round } else { math::ceil }, Nulls::Always, returns, vec![value, places])
+}
 
-    /// The argument as a number of whichever kind it is; text as a DOUBLE.
-    fn number(&self, value: Typed, args: &Args<'_>) -> Result<Typed, SparkError> {
-        match &value.data_type {
-            t if t.is_numeric() => Ok(value),
-            DataType::Null => self.cast(value, &DataType::Float64),
-            _ if value.is_text() => self.cast(value, &DataType::Float64),
-            other => Err(args.refuse("first", "\"NUMERIC\"", other)),
-        }
+fn ceil(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
+    if args.count == 2 {
+        return round(scope, args);
     }
+    let value = scope.take(args, Arg::Number)?;
+    let returns = match value.data_type {
+        DataType::Decimal128(_, 0) => value.data_type.clone(),
+        DataType::Decimal128(precision, scale) => rounded_type(precision, scale, 0),
+        _ => DataType::Int64,
+    };
+    scope.apply(args.name, math::ceil, Nulls::Always, returns, vec![value])
+}
 
-    /// The number of places after the point, which must be constant since the type depends on it.
-    fn places(&self, args: &mut Args<'_>) -> Result<i64, SparkError> {
-        let places = args.next()?;
-        places.as_integer().ok_or_else(|| {
-            SparkError::analysis(
-                "DATATYPE_MISMATCH.NON_FOLDABLE_INPUT",
-                "42K09",
-                format!("Cannot resolve \"{}\" due to data type mismatch: the input `scale` should be a foldable \"INT\" expression.", args.sql()),
-            )
-        })
+fn sign(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
+    let takes = if args.name == "abs" { is_ansi_interval } else { is_interval };
+    let value = if args.all(takes) { args.next()? } else { scope.take(args, Arg::Number)? };
+    if args.name == "positive" {
+        return Ok(value);
     }
+    scope.apply(args.name, math::abs, Nulls::Given, value.data_type.clone(), vec![value])
+}
+
+/// A function of numbers that also takes intervals.
+fn of_amounts(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
+    let values = args.rest().into_iter().map(|value| scope.amount(value)).collect();
+    scope.tabled(&mut args.with(values))
+}
+
+fn nanvl(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
+    let kind = if args.all(|own| own == &DataType::Float32) { Arg::Any } else { Arg::Double };
+    let values = scope.take_all(args, &[kind])?;
+    scope.apply(args.name, math::nanvl, Nulls::Given, type_of_first(&values), values)
+}
+
+fn hex(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
+    let values = scope.take_all(args, &[if args.peek().is_numeric() { Arg::Long } else { Arg::TextOrBytes }])?;
+    scope.tabled(&mut args.with(values))
+}
+
+fn bit_count(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
+    if args.peek() == DataType::Boolean { scope.cast(args.next()?, &DataType::Int32) } else { scope.tabled(args) }
+}
+
+fn bit_get(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
+    scope.apply(
+        args.name,
+        math::bit_get,
+        Nulls::Given,
+        DataType::Int8,
+        scope.take_all(args, &[Arg::Integral, Arg::Int])?,
+    )
+}
+
+fn shift(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
+    let values =
+        scope.take_all(args, &[if args.peek() == DataType::Int64 { Arg::Long } else { Arg::Int }, Arg::Int])?;
+    scope.apply(args.name, math::shift, Nulls::Given, type_of_first(&values), values)
+}
+
+/// The last argument is a constant seed; without it the seed is random.
+fn seeded(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
+    let mut values = match args.name {
+        "randstr" => vec![scope.take_constant(args, Arg::Int, "length")?],
+        "shuffle" => vec![args.next()?],
+        _ => Vec::new(),
+    };
+    let seed = match args.count > values.len() {
+        true => Some(scope.take_constant(args, Arg::Integral, "seed")?.as_integer().unwrap_or(0)),
+        false => None,
+    };
+    values.push(Typed::literal(seed.into()));
+    scope.tabled(&mut args.with(values))
+}
+
+fn uniform(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
+    let (min, max) = (scope.take_constant(args, Arg::Number, "min")?, scope.take_constant(args, Arg::Number, "max")?);
+    let returns = scope.wider_type(&min.data_type, &max.data_type, false).unwrap_or(DataType::Float64);
+    let (min, max) = (scope.cast(min, &DataType::Float64)?, scope.cast(max, &DataType::Float64)?);
+    let width = scope.call_named("-", vec![max, min.clone()])?;
+    let offset = scope.call_named("*", vec![width, scope.call("rand", args.rest(), args.whole)?])?;
+    let nullable = scope.may_be_null(&offset);
+    Ok(scope.declared(scope.cast(scope.call_named("+", vec![min, offset])?, &returns)?, nullable))
 }

@@ -1,84 +1,110 @@
 //! Functions of text whose type depends on their arguments, and what a session says of itself.
 
 use arrow::datatypes::DataType;
+use datafusion::logical_expr::Expr;
 
-use super::super::coerce::as_decimal;
-use super::super::scope::{Scope, Typed, is_bytes};
-use super::{Args, cast_target};
-use crate::functions::table::Nulls;
-use crate::functions::text_format::NumberFormat;
-use crate::functions::{codes, text, text_format};
-use crate::{SparkError, types};
+use super::super::coerce::decimal_for;
+use super::super::scope::{Scope, Typed, is_bytes, is_text};
+use super::arguments::type_of_first;
+use super::{Args, MANY, Resolution, Rule, rule};
+use crate::functions::number_format::{self, NumberFormat};
+use crate::functions::table::{Arg, Nulls};
+use crate::functions::{codes, new_lists, text};
+use crate::types;
 
-impl Scope<'_> {
-    pub(super) fn of_texts(&self, args: &mut Args<'_>) -> Result<Option<Typed>, SparkError> {
-        Ok(Some(match (args.name, args.count) {
-            ("concat", 0) => Typed::text(""),
-            ("concat", _) => {
-                let values = args.rest();
-                if values.iter().all(|v| is_bytes(&v.data_type)) {
-                    let exprs = values.into_iter().map(|v| v.expr).collect();
-                    return Ok(Some(self.run("concat", text::concat, Nulls::Given, DataType::BinaryView, exprs)));
-                }
-                let exprs = values.into_iter().map(|v| Ok(self.to_text(v)?.expr)).collect::<Result<_, SparkError>>()?;
-                self.run("concat", text::concat, Nulls::Given, DataType::Utf8View, exprs)
-            }
-            ("reverse", 1) => {
-                let value = self.to_text(args.next()?)?;
-                self.run("reverse", text::reverse, Nulls::Given, DataType::Utf8View, vec![value.expr])
-            }
-            ("to_char", 2) => {
-                let (value, format) = (args.next()?, args.next()?);
-                match &value.data_type {
-                    DataType::Date32 | DataType::Timestamp(..) => {
-                        return self.call("date_format", vec![value, format], args.whole).map(Some);
-                    }
-                    t if is_bytes(t) => {
-                        let exprs = vec![value.expr, format.expr];
-                        self.run("to_char", codes::bytes_to_char, Nulls::Given, DataType::Utf8View, exprs)
-                    }
-                    t => {
-                        let (precision, scale) = as_decimal(t).unwrap_or((30, 15));
-                        let value = self.cast(value, &DataType::Decimal128(precision, scale))?;
-                        let exprs = vec![value.expr, self.to_text(format)?.expr];
-                        self.run("to_char", text_format::to_char, Nulls::Given, DataType::Utf8View, exprs)
-                    }
-                }
-            }
-            ("to_number" | "try_to_number", 2) => {
-                let (value, format) = (self.to_text(args.next()?)?, args.next()?);
-                let Some(pattern) = format.as_text() else {
-                    return Err(SparkError::unsupported(format!("{} with a format that is not constant", args.name)));
-                };
-                let (precision, scale) = NumberFormat::parse(pattern)?.decimal();
-                let (name, nulls) = if args.name == "to_number" {
-                    ("to_number", Nulls::Given)
-                } else {
-                    ("try_to_number", Nulls::Always)
-                };
-                let exprs = vec![value.expr, format.expr];
-                self.run(name, text_format::to_number, nulls, DataType::Decimal128(precision, scale), exprs)
-            }
-            ("raise_error", 1) => {
-                let value = self.to_text(args.next()?)?;
-                self.run("raise_error", text::raise_error, Nulls::Always, DataType::Null, vec![value.expr])
-            }
-            ("typeof", 1) => {
-                let shown = types::from_arrow_type(&args.next()?.data_type)?;
-                Typed::text(&andiron_plan::types::simple_string(&shown))
-            }
-            ("version", 0) => {
-                let version = self.session.conf().version();
-                Typed::text(&format!("{}.{}.0 andiron", version.major, version.minor))
-            }
-            ("user" | "current_user" | "session_user", 0) => Typed::text(self.session.user()),
-            ("current_database", 0) => Typed::text(&self.session.catalog().database()),
-            ("current_catalog", 0) => Typed::text("spark_catalog"),
-            (name, 1) => match cast_target(name)? {
-                Some(target) => self.cast(args.next()?, &target)?,
-                None => return Ok(None),
-            },
-            _ => return Ok(None),
-        }))
+pub(super) const RULES: &[Rule] = &[
+    rule(&["concat"], 0..=MANY, concat),
+    rule(&["mask"], 1..=5, mask),
+    rule(&["regexp_replace"], 3..=4, regexp_replace),
+    rule(&["is_valid_utf8", "validate_utf8", "try_validate_utf8"], 1..=1, utf8),
+    rule(&["format_number"], 2..=2, format_number),
+    rule(&["to_char"], 2..=2, to_char),
+    rule(&["to_number", "try_to_number"], 2..=2, to_number),
+    rule(&["typeof"], 1..=1, |_, args| {
+        Ok(Typed::text(&andiron_plan::types::simple_string(&types::from_arrow_type(&args.peek())?)))
+    }),
+    rule(&["version"], 0..=0, |scope, _| {
+        let version = scope.session.conf().version();
+        Ok(Typed::text(&format!("{}.{}.0 andiron", version.major, version.minor)))
+    }),
+    rule(&["user", "current_user", "session_user"], 0..=0, |scope, _| Ok(Typed::text(scope.session.user()))),
+    rule(&["current_database"], 0..=0, |scope, _| Ok(Typed::text(&scope.session.catalog().database()))),
+    rule(&["current_path"], 0..=0, |scope, _| {
+        Ok(Typed::text(&format!("system.builtin,system.session,spark_catalog.{}", scope.session.catalog().database())))
+    }),
+    rule(&["current_catalog"], 0..=0, |_, _| Ok(Typed::text("spark_catalog"))),
+];
+
+fn concat(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
+    if args.count == 0 {
+        return Ok(Typed::text(""));
     }
+    if !args.all(|own| !matches!(own, DataType::List(_))) {
+        let values = scope.unify(args.rest(), &args.sql())?;
+        return scope.apply("array_concat", new_lists::array_concat, Nulls::Given, type_of_first(&values), values);
+    }
+    let (kind, returns) =
+        if args.all(is_bytes) { (Arg::Bytes, DataType::BinaryView) } else { (Arg::Text, DataType::Utf8View) };
+    scope.apply(args.name, text::concat, Nulls::Given, returns, scope.take_all(args, &[kind])?)
+}
+
+fn mask(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
+    let mut values = vec![args.next()?];
+    for parameter in &super::super::names::MASK_PARAMETERS[1..] {
+        let value = scope.take_constant(args, Arg::Text, parameter)?;
+        if value.as_text().is_some_and(|text| text.chars().count() != 1) {
+            return Err(args.mismatch("INPUT_SIZE_NOT_ONE", &format!("the length of `{parameter}` should be 1")));
+        }
+        values.push(value);
+    }
+    scope.tabled(&mut args.with(values))
+}
+
+fn regexp_replace(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
+    let values = vec![args.next()?, args.next()?, args.next()?, scope.take_constant(args, Arg::Int, "position")?];
+    if values[3].as_integer().is_some_and(|position| position <= 0) {
+        return Err(args.mismatch("VALUE_OUT_OF_RANGE", "the `position` must be positive"));
+    }
+    scope.tabled(&mut args.with(values))
+}
+
+/// A cast to STRING repairs invalid UTF-8, so these functions look at the bytes before it.
+fn utf8(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
+    let mut value = args.next()?;
+    if let Expr::ScalarFunction(call) = &value.expr
+        && call.name() == "cast"
+        && let source = scope.typed(call.args[0].clone())?
+        && is_bytes(&source.data_type)
+    {
+        value = source;
+    }
+    scope.tabled(&mut args.with(vec![value]))
+}
+
+fn format_number(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
+    let value = scope.take(args, Arg::Number)?;
+    let format = scope.take(args, if is_text(&args.peek()) { Arg::Text } else { Arg::Int })?;
+    scope.apply(args.name, number_format::format_number, Nulls::Always, DataType::Utf8View, vec![value, format])
+}
+
+fn to_char(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
+    match args.peek() {
+        DataType::Date32 | DataType::Timestamp(..) => scope.call("date_format", args.rest(), args.whole),
+        own if is_bytes(&own) => {
+            let values = scope.take_all(args, &[Arg::Bytes, Arg::Text])?;
+            scope.apply(args.name, codes::bytes_to_char, Nulls::Given, DataType::Utf8View, values)
+        }
+        own => {
+            let values = vec![scope.cast(args.next()?, &decimal_for(&own))?, scope.take(args, Arg::Text)?];
+            scope.apply(args.name, number_format::to_char, Nulls::Given, DataType::Utf8View, values)
+        }
+    }
+}
+
+fn to_number(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
+    let (value, format) = (scope.take(args, Arg::Text)?, scope.take_constant(args, Arg::Text, "fmt")?);
+    let (precision, scale) =
+        format.as_text().map(NumberFormat::parse).transpose()?.map_or((10, 0), |format| format.decimal());
+    let nulls = if args.name == "to_number" { Nulls::Given } else { Nulls::Always };
+    scope.apply(args.name, number_format::to_number, nulls, DataType::Decimal128(precision, scale), vec![value, format])
 }

@@ -1,17 +1,137 @@
-//! Functions of dates and timestamps that are more than a row of a table.
+//! Functions of dates, timestamps and intervals that are more than a row of a table.
 
-use arrow::datatypes::{DataType, IntervalUnit, TimeUnit};
+use arrow::datatypes::{DataType, TimeUnit};
 use datafusion::common::ScalarValue;
-use datafusion::logical_expr::Expr;
+use datafusion::logical_expr::cast;
 
-use super::super::coerce::sql_name;
 use super::super::names::pretty;
 use super::super::scope::{Scope, Typed};
-use super::Args;
+use super::{Args, Resolution, Rule, rule};
 use crate::SparkError;
 use crate::functions::calendar;
-use crate::functions::intervals;
+use crate::functions::intervals::{self, CALENDAR, DAY_TIME, YEAR_MONTH, is_ansi_interval, is_interval};
+use crate::functions::table::Arg::{self, Int, Seconds, Text};
 use crate::functions::table::{Nulls, instant};
+
+/// TIMESTAMP_NTZ.
+pub(super) const WALL_CLOCK: DataType = DataType::Timestamp(TimeUnit::Microsecond, None);
+
+pub(super) const RULES: &[Rule] = &[
+    rule(&["current_timestamp"], 0..=0, |_, _| Ok(now())),
+    rule(&["localtimestamp"], 0..=0, |scope, _| scope.cast(now(), &WALL_CLOCK)),
+    rule(&["current_date"], 0..=0, |scope, _| scope.cast(now(), &DataType::Date32)),
+    rule(&["current_timezone"], 0..=0, |scope, _| Ok(Typed::text(&scope.session.conf().time_zone_name()))),
+    rule(&["unix_timestamp"], 0..=2, unix_timestamp),
+    rule(&["to_unix_timestamp"], 1..=2, unix_timestamp),
+    rule(&["to_timestamp", "to_timestamp_ltz", "to_timestamp_ntz", "try_to_timestamp"], 1..=2, to_timestamp),
+    rule(&["to_date", "try_to_date"], 1..=2, to_timestamp),
+    rule(&["timestamp_seconds"], 1..=1, timestamp_seconds),
+    rule(&["date_part"], 2..=2, date_part),
+    rule(&["make_timestamp", "try_make_timestamp"], 1..=7, make_timestamp),
+    rule(&["make_timestamp_ltz", "try_make_timestamp_ltz"], 6..=7, make_timestamp),
+    rule(&["make_timestamp_ntz", "try_make_timestamp_ntz"], 6..=6, make_timestamp),
+    rule(&["make_interval", "try_make_interval"], 0..=7, make_interval),
+    rule(&["make_dt_interval"], 0..=4, make_interval),
+    rule(&["make_ym_interval"], 0..=2, make_interval),
+    rule(&["convert_timezone"], 2..=3, convert_timezone),
+    rule(&["time_bucket"], 2..=3, time_bucket),
+    rule(&["window_time"], 1..=1, window_time),
+];
+
+/// The time at which the query began, the same for all rows.
+fn now() -> Typed {
+    Typed { expr: cast(datafusion::functions::datetime::expr_fn::now(), instant()), data_type: instant() }
+}
+
+fn result_type(function: &str) -> DataType {
+    match function.rsplit('_').next() {
+        Some("date") => DataType::Date32,
+        Some("ntz") => WALL_CLOCK,
+        _ => instant(),
+    }
+}
+
+fn unix_timestamp(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
+    match args.peek() {
+        _ if args.count == 0 => scope.cast(now(), &DataType::Int64),
+        DataType::Date32 | DataType::Timestamp(..) => {
+            let value = scope.take(args, Arg::AnyTimestamp)?;
+            scope.apply("unix_timestamp", calendar::unix, Nulls::Failure, DataType::Int64, vec![value])
+        }
+        _ => parsed(scope, args, DataType::Int64),
+    }
+}
+
+fn to_timestamp(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
+    let returns = result_type(args.name);
+    let value = match args.peek() {
+        DataType::Date32 | DataType::Timestamp(..) => args.next()?,
+        _ if args.count == 2 => return parsed(scope, args, returns),
+        own if own.is_numeric() && returns == instant() => args.next()?,
+        _ => scope.take(args, Text)?,
+    };
+    scope.cast_by(value, &returns, scope.rules.ansi && !args.name.starts_with("try_"))
+}
+
+/// Text read by a pattern.
+fn parsed(scope: &Scope<'_>, args: &mut Args<'_>, returns: DataType) -> Resolution {
+    let policy = scope.session.conf().get("spark.sql.legacy.timeParserPolicy");
+    let default = if scope.settings().spark_4 { "CORRECTED" } else { "EXCEPTION" };
+    let mut values = scope.take_all(args, &[Text])?;
+    values.push(Typed::text(&policy.as_deref().unwrap_or(default).to_uppercase()));
+    let name = if args.name.starts_with("try_") { "try_parse_time" } else { "parse_time" };
+    scope.apply(name, calendar::parse_time, Nulls::Failure, returns, values)
+}
+
+/// NaN and the infinities give null.
+fn timestamp_seconds(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
+    if args.peek().is_floating() { scope.cast_by(args.next()?, &instant(), false) } else { scope.tabled(args) }
+}
+
+fn make_timestamp(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
+    if args.count == 1 {
+        return scope.timestamp(scope.take(args, Arg::Date)?);
+    }
+    args.check_arity(&(6..=7))?;
+    let values = scope.take_all(args, &[Int, Int, Int, Int, Int, Seconds, Text])?;
+    scope.apply(args.name, calendar::make_timestamp, Nulls::Failure, result_type(args.name), values)
+}
+
+fn make_interval(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
+    let (kinds, nulls, returns): (&[Arg], _, _) = match args.name {
+        "make_ym_interval" => (&[Int], Nulls::Given, YEAR_MONTH),
+        "make_dt_interval" => (&[Int, Int, Int, Seconds], Nulls::Given, DAY_TIME),
+        _ => (&[Int, Int, Int, Int, Int, Int, Seconds], Nulls::Failure, CALENDAR),
+    };
+    scope.apply(args.name, intervals::make_interval, nulls, returns, scope.take_all(args, kinds)?)
+}
+
+fn convert_timezone(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
+    let from =
+        if args.count == 3 { scope.take(args, Text)? } else { Typed::text(&scope.session.conf().time_zone_name()) };
+    let values = vec![from, scope.take(args, Text)?, scope.cast(args.next()?, &WALL_CLOCK)?];
+    scope.apply(args.name, calendar::convert_timezone, Nulls::Given, WALL_CLOCK, values)
+}
+
+fn time_bucket(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
+    let size = scope.take_constant(args, Arg::Any, "bucketSize")?;
+    if !is_ansi_interval(&size.data_type) {
+        return Err(args.refuse("INTERVAL", &size.data_type));
+    }
+    if scope.folded(&scope.amount(size.clone()))?.and_then(|size| size.as_integer()).is_some_and(|size| size <= 0) {
+        return Err(args.mismatch("VALUE_OUT_OF_RANGE", "the `bucketSize` must be positive"));
+    }
+    let time = scope.take(args, Arg::AnyTimestamp)?;
+    let origin =
+        if args.count == 3 { args.next()? } else { Typed::literal(ScalarValue::TimestampMicrosecond(Some(0), None)) };
+    let origin = scope.cast(origin, &time.data_type)?;
+    scope.apply(args.name, intervals::time_bucket, Nulls::Given, time.data_type.clone(), vec![size, time, origin])
+}
+
+fn window_time(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
+    let end = scope.field(args.next()?, "end")?;
+    scope.call("-", vec![end, Typed::literal(ScalarValue::DurationMicrosecond(Some(1)))], args.whole)
+}
 
 /// What `extract` and `date_part` call their fields, as functions.
 fn field_function(field: &str) -> Option<&'static str> {
@@ -32,145 +152,32 @@ fn field_function(field: &str) -> Option<&'static str> {
     })
 }
 
-fn wall_clock_type() -> DataType {
-    DataType::Timestamp(TimeUnit::Microsecond, None)
-}
-
-impl Scope<'_> {
-    pub(super) fn of_times(&self, args: &mut Args<'_>) -> Result<Option<Typed>, SparkError> {
-        Ok(Some(match (args.name, args.count) {
-            ("current_timestamp", 0) => self.now()?,
-            ("localtimestamp", 0) => self.wall_clock(self.now()?)?,
-            ("current_date", 0) => self.cast(self.now()?, &DataType::Date32)?,
-            ("current_timezone", 0) => Typed::text(&self.session.conf().time_zone_name()),
-            ("unix_timestamp", 0) => self.cast_by(self.now()?, &DataType::Int64, false)?,
-            ("unix_timestamp" | "to_unix_timestamp", 1 | 2) => {
-                let value = args.next()?;
-                if !value.is_text() {
-                    return Ok(Some(self.cast_by(self.timestamp(value)?, &DataType::Int64, false)?));
-                }
-                let format = if args.count == 2 { args.next()? } else { Typed::text("yyyy-MM-dd HH:mm:ss") };
-                self.parsed(value, format, DataType::Int64, self.rules.ansi)?
-            }
-            (
-                "to_timestamp" | "to_timestamp_ltz" | "try_to_timestamp" | "to_timestamp_ntz" | "to_date"
-                | "try_to_date",
-                1 | 2,
-            ) => {
-                let ansi = self.rules.ansi && !args.name.starts_with("try_");
-                let returns = match args.name {
-                    "to_date" | "try_to_date" => DataType::Date32,
-                    "to_timestamp_ntz" => wall_clock_type(),
-                    _ => instant(),
-                };
-                let value = args.next()?;
-                if args.count == 1 || !value.is_text() {
-                    return self.cast_by(value, &returns, ansi).map(Some);
-                }
-                self.parsed(value, args.next()?, returns, ansi)?
-            }
-            ("timestamp_seconds", 1) => self.timestamp(args.next()?)?,
-            ("date_part", 2) => self.date_part(args)?,
-            ("make_timestamp" | "make_timestamp_ltz" | "make_timestamp_ntz" | "try_make_timestamp", 6 | 7) => {
-                let returns = if args.name == "make_timestamp_ntz" { wall_clock_type() } else { instant() };
-                let name = if args.name.starts_with("try_") { "try_make_timestamp" } else { "make_timestamp" };
-                let exprs = self.fields(args, 5)?;
-                self.run(name, calendar::make_timestamp, Nulls::Always, returns, exprs)
-            }
-            ("make_interval" | "try_make_interval", ..=7) => {
-                let exprs = self.fields(args, 6)?;
-                let returns = DataType::Interval(IntervalUnit::MonthDayNano);
-                if exprs.is_empty() {
-                    return Ok(Some(Typed::literal(ScalarValue::new_interval_mdn(0, 0, 0))));
-                }
-                self.run("make_interval", intervals::make_interval, Nulls::Always, returns, exprs)
-            }
-            ("make_dt_interval", 1..=4) => {
-                let exprs = self.fields(args, 3)?;
-                let returns = DataType::Duration(TimeUnit::Microsecond);
-                self.run("make_dt_interval", intervals::make_interval, Nulls::Given, returns, exprs)
-            }
-            ("make_ym_interval", 1 | 2) => {
-                let exprs = self.fields(args, 2)?;
-                let returns = DataType::Interval(IntervalUnit::YearMonth);
-                self.run("make_ym_interval", intervals::make_interval, Nulls::Given, returns, exprs)
-            }
-            ("convert_timezone", 2 | 3) => {
-                let from =
-                    if args.count == 3 { args.next()? } else { Typed::text(&self.session.conf().time_zone_name()) };
-                let (to, value) = (args.next()?, args.next()?);
-                let value = self.cast(value, &wall_clock_type())?;
-                let exprs = vec![self.to_text(from)?.expr, self.to_text(to)?.expr, value.expr];
-                self.run("convert_timezone", calendar::convert_timezone, Nulls::Given, wall_clock_type(), exprs)
-            }
-            ("window_time", 1) => {
-                let end = self.field(args.next()?, "end")?;
-                let least = Typed::literal(ScalarValue::DurationMicrosecond(Some(1)));
-                return self.call("-", vec![end, least], args.whole).map(Some);
-            }
-            _ => return Ok(None),
-        }))
-    }
-
-    /// The time at which the query began, the same for all rows.
-    fn now(&self) -> Result<Typed, SparkError> {
-        let now = self.typed(datafusion::functions::datetime::expr_fn::now())?;
-        let cast = Expr::Cast(datafusion::logical_expr::Cast::new(Box::new(now.expr), instant()));
-        Ok(Typed { expr: cast, data_type: instant() })
-    }
-
-    /// Text read by a pattern.
-    fn parsed(&self, value: Typed, format: Typed, returns: DataType, ansi: bool) -> Result<Typed, SparkError> {
-        let policy = self.session.conf().get("spark.sql.legacy.timeParserPolicy");
-        let spark_4 = self.session.conf().version().major >= 4;
-        let as_legacy = policy.map_or(!spark_4, |policy| policy.eq_ignore_ascii_case("EXCEPTION"));
-        let as_legacy = Typed::literal(ScalarValue::Boolean(Some(as_legacy)));
-        let exprs = vec![self.to_text(value)?.expr, self.to_text(format)?.expr, as_legacy.expr];
-        let rules = crate::functions::cast::CastRules { ansi, zone: self.rules.zone };
-        Ok(self.run_by(rules, "parse_time", calendar::parse_time, Nulls::Always, returns, exprs))
-    }
-
-    /// Whole fields, then, in the place `seconds`, a number of seconds with six places; anything behind it is text.
-    fn fields(&self, args: &mut Args<'_>, seconds: usize) -> Result<Vec<Expr>, SparkError> {
-        let values = args.rest().into_iter().enumerate().map(|(i, value)| {
-            let value = match i {
-                i if i < seconds => self.cast(value, &DataType::Int32)?,
-                i if i == seconds => self.cast(value, &DataType::Decimal128(16, 6))?,
-                _ => self.to_text(value)?,
-            };
-            Ok(value.expr)
-        });
-        values.collect()
-    }
-
-    fn date_part(&self, args: &mut Args<'_>) -> Result<Typed, SparkError> {
-        let (field, value) = (args.next()?, args.next()?);
-        let Some(name) = field.as_text() else {
-            return Err(SparkError::unsupported("date_part with a field that is not constant"));
-        };
-        if matches!(value.data_type, DataType::Interval(_) | DataType::Duration(_)) {
-            return Err(SparkError::unsupported(format!("extract from {}", sql_name(&value.data_type))));
+fn date_part(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
+    let field = scope.take_constant(args, Text, "field")?;
+    let Some(field) = field.as_text() else { return Ok(Typed::literal(ScalarValue::Float64(None))) };
+    let (quoted, source) = (format!("`{field}`"), format!("\"{}\"", pretty(args.written(1))));
+    let invalid =
+        SparkError::analysis("INVALID_EXTRACT_FIELD", "42601", format!("Cannot extract {quoted} from {source}."))
+            .with("field", quoted)
+            .with("expr", source);
+    let (Some(function), of) = (field_function(field), args.peek()) else { return Err(invalid) };
+    let returns = match function {
+        "seconds_with_fraction" if !is_interval(&of) => {
+            let values = scope.take_all(args, &[Arg::AnyTimestamp])?;
+            return scope.apply(
+                function,
+                calendar::seconds_with_fraction,
+                Nulls::Given,
+                DataType::Decimal128(8, 6),
+                values,
+            );
         }
-        match field_function(name) {
-            Some("seconds_with_fraction") => {
-                let value = self.timestamp(value)?;
-                let returns = DataType::Decimal128(8, 6);
-                Ok(self.run("seconds", calendar::seconds_with_fraction, Nulls::Given, returns, vec![value.expr]))
-            }
-            Some(function) => self.call(function, vec![value], args.whole),
-            None => {
-                let source = match args.whole {
-                    andiron_plan::spec::Expr::Function(call) => call.arguments.get(1).map_or_else(String::new, pretty),
-                    other => pretty(other),
-                };
-                Err(SparkError::analysis(
-                    "INVALID_EXTRACT_FIELD",
-                    "42601",
-                    format!("Cannot extract `{name}` from \"{source}\"."),
-                )
-                .with("field", format!("`{name}`"))
-                .with("expr", format!("\"{source}\"")))
-            }
-        }
-    }
+        _ if !is_interval(&of) => return scope.call(function, args.rest(), args.whole),
+        _ if of != CALENDAR && (of == YEAR_MONTH) != matches!(function, "year" | "month") => return Err(invalid),
+        "year" | "dayofmonth" => DataType::Int32,
+        "month" | "hour" | "minute" => DataType::Int8,
+        "seconds_with_fraction" => DataType::Decimal128(8, 6),
+        _ => return Err(invalid),
+    };
+    scope.apply(function, intervals::interval_field, Nulls::Given, returns, args.rest())
 }

@@ -1,0 +1,169 @@
+//! The parts of a column's name that depend on types, on the session or on Spark's version. They are printed here, and
+//! [`pretty`] prints the rest.
+
+use andiron_plan::spec::{CastMode, Expr, Function, Literal};
+use arrow::datatypes::DataType;
+
+use super::coerce::sql_name;
+use super::names::{column_name, pretty};
+use super::scope::{Scope, is_bytes};
+use super::walk::with_parts;
+use crate::functions::intervals::{CALENDAR, WHOLE_DAYS, is_interval};
+
+const DEFAULT_COMPARATOR: &str = "lambdafunction((IF(((x IS NULL) AND (x IS NULL)), 0, (IF((x IS NULL), 1, (IF((x IS NULL), -1, \
+    (IF((x < x), -1, (IF((x > x), 1, 0)))))))))), x, x)";
+
+/// The type that a function's name casts to.
+pub(super) fn cast_by_name(name: &str) -> Option<andiron_plan::spec::DataType> {
+    const NAMES: &[&str] = &[
+        "binary",
+        "string",
+        "int",
+        "bigint",
+        "double",
+        "float",
+        "boolean",
+        "smallint",
+        "tinyint",
+        "date",
+        "timestamp",
+        "decimal",
+    ];
+    NAMES.contains(&name).then(|| andiron_plan::types::from_ddl(name).ok()).flatten()
+}
+
+impl Scope<'_> {
+    /// The name of a select list's element.
+    pub(super) fn name_of(&self, expr: &Expr) -> String {
+        let mut inner = expr;
+        loop {
+            inner = match inner {
+                Expr::Cast { expr, .. } => expr,
+                Expr::Function(f) if f.arguments.len() == 1 && cast_by_name(&f.name).is_some() => &f.arguments[0],
+                Expr::Attribute { .. } | Expr::Alias { .. } => return column_name(inner),
+                _ => return self.printed(expr),
+            };
+        }
+    }
+
+    fn printed(&self, expr: &Expr) -> String {
+        pretty(&self.with_printed_parts(expr))
+    }
+
+    fn with_printed_parts(&self, expr: &Expr) -> Expr {
+        match self.special_name(expr) {
+            Some(text) => Expr::attribute(vec![text]),
+            None => with_parts(expr, &|part| self.with_printed_parts(part)),
+        }
+    }
+
+    fn type_or_null(&self, expr: &Expr) -> DataType {
+        self.expr(expr).map_or(DataType::Null, |value| value.data_type)
+    }
+
+    /// Whether a sum has an operand that is no number. This spares resolving every prefix of a long sum.
+    fn has_time(&self, expr: &Expr) -> bool {
+        match expr {
+            Expr::Function(f) if matches!(&*f.name, "+" | "-") => f.arguments.iter().any(|part| self.has_time(part)),
+            other => self.type_or_null(other).is_temporal(),
+        }
+    }
+
+    fn special_name(&self, expr: &Expr) -> Option<String> {
+        match expr {
+            Expr::Attribute { name, plan_id, .. } if name.len() > 1 => {
+                // Without the table's name.
+                let column = (1..=name.len()).find(|end| self.attribute(&name[..*end], *plan_id).is_ok())?;
+                Some(name[column - 1..].join("."))
+            }
+            Expr::ExtractValue { child, extraction } if matches!(self.type_or_null(child), DataType::Map(..)) => {
+                Some(format!("{}[{}]", self.printed(child), self.printed(extraction)))
+            }
+            Expr::Cast { mode: CastMode::Ansi, .. }
+            | Expr::Literal(Literal::Timestamp(_) | Literal::TimestampNtz(_)) => {
+                let value = self
+                    .expr(expr)
+                    .ok()
+                    .filter(|value| matches!(value.data_type, DataType::Date32 | DataType::Timestamp(..)))?;
+                let datafusion::logical_expr::Expr::Literal(literal, _) = &value.expr else { return None };
+                let text = crate::functions::cast::to_text(&literal.to_array().ok()?, self.rules.zone).ok()?;
+                Some(format!("{} '{}'", sql_name(&value.data_type), text.value(0)))
+            }
+            Expr::Function(call) => self.call_name(call),
+            _ => None,
+        }
+    }
+
+    fn call_name(&self, call: &Function) -> Option<String> {
+        let name = call.name.to_lowercase();
+        let all = || call.arguments.iter().map(|part| self.printed(part)).collect::<Vec<_>>().join(", ");
+        Some(match (name.as_str(), call.arguments.as_slice()) {
+            ("+" | "-", [a, b]) if self.has_time(a) || self.has_time(b) => return self.time_sum_name(&name, a, b),
+            ("*", [a, b]) if is_interval(&self.type_or_null(b)) => {
+                format!("({} * {})", self.printed(b), self.printed(a))
+            }
+            ("between", _) if self.settings().spark_4 => format!("between({})", all()),
+            ("lpad" | "rpad", [value, _]) if is_bytes(&self.type_or_null(value)) => format!("{name}({}, X'00')", all()),
+            ("convert_timezone", [_, _]) => format!("{name}(current_timezone(), {})", all()),
+            ("count", _) => return None,
+            ("*" | "/", [a, _])
+                if !matches!(a, Expr::Function(f) if matches!(&*f.name, "*" | "/"))
+                    && self.type_or_null(a) == CALENDAR =>
+            {
+                format!("{}_interval({})", if name == "*" { "multiply" } else { "divide" }, all())
+            }
+            ("uuid", _) => "uuid()".to_owned(),
+            ("shuffle", [list, _]) => format!("shuffle({})", self.printed(list)),
+            ("unix_timestamp", []) => format!("{name}(current_timestamp(), yyyy-MM-dd HH:mm:ss)"),
+            ("assert_true", [_]) => format!("{name}({0}, '{0}' is not true!)", all()),
+            ("raise_error", [_]) if self.settings().spark_4 => {
+                format!("{name}(USER_RAISED_EXCEPTION, map(errorMessage, {}))", all())
+            }
+            ("current_database" | "current_schema", []) if !self.settings().spark_4 => "current_database()".to_owned(),
+            ("like", [a, b, escape]) => {
+                format!("{} LIKE {} ESCAPE '{}'", self.printed(a), self.printed(b), pretty(escape))
+            }
+            ("time_bucket", [_, time]) => {
+                format!("{name}({}, {} '1970-01-01 00:00:00')", all(), sql_name(&self.type_or_null(time)))
+            }
+            ("to_char" | "to_varchar", [value, _]) if self.type_or_null(value).is_temporal() => {
+                format!("date_format({})", all())
+            }
+            ("from_json", _) if matches!(self.type_or_null(&Expr::Function(call.clone())), DataType::Map(..)) => {
+                "entries".to_owned()
+            }
+            ("array_sort", [_]) => {
+                format!("{name}({}, {})", all(), DEFAULT_COMPARATOR.replace('x', "namedlambdavariable()"))
+            }
+            (_, [_]) if cast_by_name(&name).is_some() => all(),
+            (_, arguments) if arguments.iter().any(|part| matches!(part, Expr::Star { .. })) => {
+                let expanded = arguments.iter().flat_map(|part| match part {
+                    Expr::Star { .. } => {
+                        self.star(part).unwrap_or_default().into_iter().map(|(name, _)| name).collect()
+                    }
+                    other => vec![self.printed(other)],
+                });
+                format!("{name}({})", expanded.collect::<Vec<_>>().join(", "))
+            }
+            _ => return None,
+        })
+    }
+
+    fn time_sum_name(&self, sign: &str, a: &Expr, b: &Expr) -> Option<String> {
+        let (l, r) = (self.type_or_null(a), self.type_or_null(b));
+        let is_time = |own: &DataType| matches!(own, DataType::Date32 | DataType::Timestamp(..));
+        if sign == "+" && is_time(&r) && !is_time(&l) {
+            return self.time_sum_name(sign, b, a);
+        }
+        let (a, b) = (self.printed(a), self.printed(b));
+        Some(match l {
+            DataType::Date32 if r == WHOLE_DAYS && sign == "+" => {
+                format!("date_add({a}, extractansiintervaldays({b}))")
+            }
+            DataType::Date32 if r == WHOLE_DAYS => format!("date_add({a}, (- extractansiintervaldays({b})))"),
+            DataType::Date32 if r.is_integer() => format!("date_{}({a}, {b})", if sign == "+" { "add" } else { "sub" }),
+            _ if is_interval(&r) && !is_interval(&l) => format!("{a} {sign} {b}"),
+            _ => format!("({a} {sign} {b})"),
+        })
+    }
+}
