@@ -105,14 +105,6 @@ fn tightest_leaf(a: &DataType, b: &DataType) -> Option<DataType> {
     }
 }
 
-/// The type of `coalesce`, CASE, union: where nothing else fits, text.
-pub(crate) fn common(a: &DataType, b: &DataType) -> Option<DataType> {
-    tightest(a, b).or_else(|| match (a, b) {
-        (a, b) if (is_text(a) && !b.is_nested()) || (is_text(b) && !a.is_nested()) => Some(DataType::Utf8View),
-        _ => None,
-    })
-}
-
 /// The decimal to which Spark casts a value where it needs any decimal.
 pub(super) fn decimal_for(data_type: &DataType) -> DataType {
     let (precision, scale) = as_decimal(data_type).unwrap_or(match data_type {

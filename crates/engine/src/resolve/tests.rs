@@ -198,7 +198,7 @@ async fn what_cannot_be_resolved_is_refused_by_name() {
     for (text, class) in [
         ("select * from nowhere", "TABLE_OR_VIEW_NOT_FOUND"),
         ("select no_such_function(1)", "UNRESOLVED_ROUTINE"),
-        ("select array(1) + 1", "DATATYPE_MISMATCH.UNEXPECTED_INPUT_TYPE"),
+        ("select array(1) + 1", "DATATYPE_MISMATCH.BINARY_OP_DIFF_TYPES"),
         ("select cast(array(1) as int)", "DATATYPE_MISMATCH.CAST_WITHOUT_SUGGESTION"),
         ("select named_struct('a', 1).b", "FIELD_NOT_FOUND"),
         ("select 1 where 1", "DATATYPE_MISMATCH.FILTER_NOT_BOOLEAN"),

@@ -112,7 +112,7 @@ order = make(
 )  # fmt: skip
 shown = {
     "id": "o-1", "color": "BLUE", "lines": [{"sku": "a", "amount": 2}, {}], "counts": [1, 0, -1], "names": ["x", ""],
-    "prices": {"a": 1.5}, "cash": False, "at": "1969-12-31T23:59:59.500Z", "takes": 90_000_000,
+    "prices": {"a": 1.5}, "cash": False, "at": "1969-12-31T23:59:59.500Z", "takes": "INTERVAL '0 00:01:30' DAY TO SECOND",
     "maybe": 0, "wrapped": {"value": 7}, "gift": {"sku": "g"},
 }  # fmt: skip
 line(order, shown)

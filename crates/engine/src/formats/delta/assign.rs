@@ -127,7 +127,12 @@ pub(super) fn fitted(input: &ArrayRef, to: &DataType, rules: CastRules) -> Resul
             let nulls = map.nulls().cloned();
             Ok(Arc::new(MapArray::try_new(Arc::clone(field), map.offsets().clone(), entries, nulls, *sorted)?))
         }
-        _ => cast_array(input, to, rules),
+        _ => cast_array(input, to, rules).map_err(|error| match error.exception() {
+            crate::Exception::Arithmetic => {
+                SparkError::new(error.exception(), "CAST_OVERFLOW_IN_TABLE_INSERT", "22003", error.message())
+            }
+            _ => error,
+        }),
     }
 }
 

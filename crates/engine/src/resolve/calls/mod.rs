@@ -42,7 +42,8 @@ fn is_unsupported(name: &str) -> bool {
         ["aes", "hll", "kll", "nanos", "reflect", "sketch", "st", "theta", "tuple", "variant", "xml", "xpath"];
     const OTHERS: &str = "approx_top_k collate collation current_time input_file_ java_method localtime make_time measure parse_json \
         python_worker_logs sql_keywords time_diff time_from_ time_to_ time_trunc to_time unwrap_udt";
-    name.split('_').any(|word| FAMILIES.contains(&word))
+    name == "time"
+        || name.split('_').any(|word| FAMILIES.contains(&word))
         || OTHERS.split(' ').any(|start| name.trim_start_matches("try_").starts_with(start))
 }
 
