@@ -235,9 +235,10 @@ impl Scope<'_> {
         Ok(self.evaluated(&value.expr)?.map(Typed::literal))
     }
 
-    /// Whether the value is nullable. Beside aggregates every column is, since a rollup makes its keys null.
+    /// Whether a part of a nested value must be nullable. One with a column is: a rollup makes its keys null afterwards.
     pub(super) fn is_nullable(&self, value: &Typed) -> bool {
-        (self.aggregates.is_some() && value.expr.any_column_refs()) || self.may_be_null(value)
+        let is_variable = |name: &str| self.variables.iter().any(|variable| variable.internal == name);
+        self.may_be_null(value) || value.expr.column_refs().iter().any(|column| !is_variable(&column.name))
     }
 
     pub(crate) fn compare(&self, left: Typed, op: Operator, right: Typed, sql: &str) -> Result<Typed, SparkError> {

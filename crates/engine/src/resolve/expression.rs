@@ -171,7 +171,7 @@ impl Scope<'_> {
             members.push((field.to_owned(), value));
         }
         let changed = self.named_struct(members)?;
-        if self.is_nullable(&of) {
+        if self.may_be_null(&of) {
             self.case(vec![of.expr.is_not_null()], vec![changed], "update_fields")
         } else {
             Ok(changed)

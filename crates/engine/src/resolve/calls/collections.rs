@@ -64,7 +64,7 @@ fn array(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
 
 fn array_repeat(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
     let values = scope.take_all(args, &[Arg::Any, Arg::Int])?;
-    let nulls = if scope.is_nullable(&values[1]) { Nulls::Always } else { Nulls::Never };
+    let nulls = if scope.may_be_null(&values[1]) { Nulls::Always } else { Nulls::Never };
     scope.apply(args.name, new_lists::array_repeat, nulls, list_type(scope, &values[..1]), values)
 }
 

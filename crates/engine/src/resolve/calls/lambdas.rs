@@ -66,7 +66,7 @@ impl Scope<'_> {
             }
         }
         let (bodies, returns) = self.bodies(kind, &values, functions, &args)?;
-        let nullable = values.iter().any(|value| self.is_nullable(value))
+        let nullable = values.iter().any(|value| self.may_be_null(value))
             || (matches!(kind, Kind::Exists | Kind::ForAll | Kind::Aggregate)
                 && bodies.iter().any(|body| body.nullable));
         let lambdas: Vec<Lambda> = bodies.into_iter().map(|body| body.lambda).collect();
@@ -161,9 +161,11 @@ impl Scope<'_> {
         let own: Vec<Variable> = names
             .iter()
             .zip(types)
-            .map(|(name, (data_type, _))| Variable {
+            .zip(self.variables.len()..)
+            .map(|((name, (data_type, _)), depth)| Variable {
                 name: name.clone(),
-                internal: fresh(),
+                // Equal functions must be equal expressions, for GROUP BY.
+                internal: format!("#variable{depth}"),
                 data_type: data_type.clone(),
             })
             .collect();
