@@ -5,7 +5,7 @@ use andiron_protocol::messages::describe_configs_response::{DescribeConfigsResou
 use andiron_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use andiron_protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest, ListConfigResourcesRequest};
 
-use super::routing::{call_any_broker, call_node, refuse, text, words};
+use super::routing::{call_any_broker, call_node, refuse, require_version, text, words};
 use super::{Admin, Refusal};
 use crate::error::AdminError;
 use crate::wire::error_code;
@@ -149,6 +149,9 @@ impl Admin {
     /// The names of resources of a kind that have configs of their own.
     pub async fn list_config_resources(&self, kind: ConfigKind) -> Result<Vec<String>, AdminError> {
         const KINDS_VERSION: i16 = 1;
+        if !matches!(kind, ConfigKind::ClientMetrics) {
+            require_version::<ListConfigResourcesRequest>(self, "listConfigResources", KINDS_VERSION).await?;
+        }
         let answer = call_any_broker(&self.client, "listConfigResources", false, |version| {
             let request = ListConfigResourcesRequest::default();
             if version >= KINDS_VERSION { request.with_resource_types(vec![kind as i8]) } else { request }

@@ -14,7 +14,7 @@ use andiron_protocol::messages::{
     OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest, TopicName,
 };
 
-use super::routing::{call_node, call_node_up_to, refuse, text, words};
+use super::routing::{call_node, call_node_up_to, refuse, require_version, text, words};
 use super::{Admin, Refusal};
 use crate::cluster::{BrokerInfo, TopicPartition};
 use crate::coordinator::CoordinatorType;
@@ -98,6 +98,9 @@ pub struct CommittedOffset {
 impl Admin {
     /// The groups of all brokers, of the given states and types where any are given.
     pub async fn list_groups(&self, states: &[String], types: &[String]) -> Result<Vec<GroupListing>, AdminError> {
+        if !states.is_empty() {
+            require_version::<ListGroupsRequest>(self, "listGroups by state", LIST_GROUPS_STATES_VERSION).await?;
+        }
         let mut groups: Vec<GroupListing> = Vec::new();
         for broker in self.brokers("findAllBrokers").await? {
             let asked = call_node(&self.client, "listGroups", &broker.address, |version| {
@@ -123,7 +126,11 @@ impl Admin {
         let wanted = |filter: &[String], value: &str| {
             filter.is_empty() || filter.iter().any(|each| each.eq_ignore_ascii_case(value))
         };
-        groups.retain(|group| wanted(states, &group.state) && wanted(types, &group.group_type));
+        groups.retain(|group| {
+            // Brokers before Kafka 3.8 report no type: all their groups are classic.
+            let group_type = if group.group_type.is_empty() { "classic" } else { &group.group_type };
+            wanted(states, &group.state) && wanted(types, group_type)
+        });
         Ok(groups)
     }
 

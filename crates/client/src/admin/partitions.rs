@@ -8,7 +8,7 @@ use andiron_protocol::messages::{
     AlterPartitionReassignmentsRequest, AlterReplicaLogDirsRequest, BrokerId, ElectLeadersRequest, TopicName,
 };
 
-use super::routing::{call_controller, call_node, refuse, text, words};
+use super::routing::{call_controller, call_node, codes, refuse, require_version, text, words};
 use super::{Admin, Outcome};
 use crate::cluster::TopicPartition;
 use crate::error::AdminError;
@@ -45,7 +45,10 @@ impl Admin {
                     .with_timeout_ms(self.client.config().request_timeout_ms);
                 if version >= 1 { request.with_election_type(i8::from(election == Election::Unclean)) } else { request }
             },
-            |answer| [answer.error_code],
+            |answer| {
+                let partitions = answer.replica_election_results.iter().flat_map(|topic| &topic.partition_result);
+                codes(partitions.map(|partition| partition.error_code).chain([answer.error_code]))
+            },
         )
         .await?;
         refuse(answer.error_code, None)?;
@@ -69,6 +72,10 @@ impl Admin {
         may_change_factor: bool,
     ) -> Result<Vec<Outcome<TopicPartition>>, AdminError> {
         const FACTOR_VERSION: i16 = 1;
+        if !may_change_factor {
+            require_version::<AlterPartitionReassignmentsRequest>(self, "allowReplicationFactorChange", FACTOR_VERSION)
+                .await?;
+        }
         let topic = |(partition, replicas): &(TopicPartition, Option<Vec<i32>>)| {
             let nodes = replicas.as_ref().map(|nodes| nodes.iter().map(|node| BrokerId(*node)).collect());
             let of_partition =

@@ -67,6 +67,18 @@ pub(super) async fn call_any_broker<R: Call>(
     }
 }
 
+/// Fails if a broker lacks the version that an option of the call needs; an older request would silently drop the option.
+pub(super) async fn require_version<R: Call>(admin: &Admin, call: &'static str, least: i16) -> Result<(), AdminError> {
+    for broker in admin.brokers(call).await? {
+        if let Ok(connection) = admin.client.pool().shared(&broker.address, Purpose::Control).await
+            && connection.version::<R>().is_ok_and(|version| version < least)
+        {
+            return Err(AdminError::Unsupported { call });
+        }
+    }
+    Ok(())
+}
+
 /// The error codes of a response's parts, for [`call_controller`].
 pub(super) fn codes(each: impl Iterator<Item = i16>) -> Vec<i16> {
     each.collect()

@@ -7,7 +7,7 @@ use andiron_protocol::messages::{
     TopicName, TransactionalId, WriteTxnMarkersRequest,
 };
 
-use super::routing::{call_node, refuse, text, words};
+use super::routing::{call_node, refuse, require_version, text, words};
 use super::{Admin, Refusal};
 use crate::cluster::TopicPartition;
 use crate::coordinator::CoordinatorType;
@@ -81,6 +81,11 @@ impl Admin {
         const DURATION_VERSION: i16 = 1;
         const PATTERN_VERSION: i16 = 2;
         let call = "listTransactions";
+        if filter.id_pattern.as_ref().is_some_and(|pattern| !pattern.is_empty()) {
+            require_version::<ListTransactionsRequest>(self, "listTransactions by pattern", PATTERN_VERSION).await?;
+        } else if filter.duration_ms.is_some_and(|duration| duration >= 0) {
+            require_version::<ListTransactionsRequest>(self, "listTransactions by duration", DURATION_VERSION).await?;
+        }
         let mut all = Vec::new();
         for broker in self.brokers("findAllBrokers").await? {
             let answer = call_node(&self.client, call, &broker.address, |version| {
