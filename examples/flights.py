@@ -1,7 +1,7 @@
 """Flights from a Kafka topic into a Delta table, the unusable ones into a dead-letter topic.
 
 Plain PySpark: the same file runs on Apache Spark. Start it with `andiron run examples/flights.py`, or point
-SPARK_REMOTE at any Spark Connect server.
+SPARK_REMOTE at any Spark Connect server. `@FILE` reads arguments from a file, one a line, which keeps passwords off the command line.
 """
 import argparse
 import time
@@ -10,14 +10,19 @@ from pyspark.sql import SparkSession
 from pyspark.sql.functions import col, current_timestamp, expr, from_json, lit, struct, to_json
 from pyspark.sql.types import IntegerType, StringType, StructField, StructType
 
-arguments = argparse.ArgumentParser(description=__doc__)
+arguments = argparse.ArgumentParser(description=__doc__, fromfile_prefix_chars="@")
 arguments.add_argument("--bootstrap", default="localhost:9092", help="Kafka's address")
+arguments.add_argument("--kafka-option", action="append", default=[], metavar="NAME=VALUE",
+                       help="a setting of the Kafka client, such as security.protocol=SASL_SSL; can be repeated")
 arguments.add_argument("--topic", default="flights", help="topic to read; TOPIC.DLT takes what cannot be used")
 arguments.add_argument("--table", default="andiron-data/delta/flights", help="folder of the Delta table")
 arguments.add_argument("--checkpoint", default="andiron-data/checkpoints/flights", help="folder of the checkpoint")
 arguments.add_argument("--max-offsets-per-trigger", type=int, default=100_000)
 arguments.add_argument("--available-now", action="store_true", help="stop when everything that is there has been read")
 args = arguments.parse_args()
+if not all("=" in option for option in args.kafka_option):
+    arguments.error("--kafka-option takes NAME=VALUE")
+kafka_options = dict(f"kafka.{option}".split("=", 1) for option in args.kafka_option)
 
 spark = SparkSession.builder \
     .appName("Flights") \
@@ -29,6 +34,7 @@ spark = SparkSession.builder \
 raw_df = spark.readStream \
     .format("kafka") \
     .option("kafka.bootstrap.servers", args.bootstrap) \
+    .options(**kafka_options) \
     .option("subscribe", args.topic) \
     .option("startingOffsets", "earliest") \
     .option("maxOffsetsPerTrigger", args.max_offsets_per_trigger) \
@@ -99,6 +105,7 @@ def process_batch(batch_df, batch_id):
         .write \
         .format("kafka") \
         .option("kafka.bootstrap.servers", args.bootstrap) \
+        .options(**kafka_options) \
         .option("topic", f"{args.topic}.DLT") \
         .save()
 

@@ -7,13 +7,18 @@ import os
 import pathlib
 import re
 import subprocess
+import sys
 import threading
 import time
 
 import pytest
+from confluent_kafka import Producer
+from deltalake import DeltaTable
+from demo import HERE
 from peers import ApacheKafka, wait_for_port
 from pyspark.sql import SparkSession
 from server import free_port
+from test_flights import read_all
 
 pytestmark = [pytest.mark.kafka, pytest.mark.usefixtures("java")]
 
@@ -124,6 +129,28 @@ def test_a_topic_is_made_in_every_way(binary, kafka, tokens, tmp_path):
         done = tool(binary, tmp_path, "kafka-topics", kafka.at[protocol], {"security.protocol": protocol, **properties},
                     "--create", "--topic", f"way-{number}")
         assert (done.returncode, done.stdout) == (0, f"Created topic way-{number}.\n"), f"{way}: {done.stderr}"
+
+
+@pytest.mark.wide
+@pytest.mark.parametrize("way", ways(""))
+def test_the_flights_example_runs_in_every_way(andiron, kafka, tokens, tmp_path, way):
+    protocol, properties = ways(tokens)[way]
+    topic = f"flights-{way.replace(' ', '-')}"
+    producer = Producer({"bootstrap.servers": kafka.bootstrap})
+    for number in range(1000):
+        producer.produce(topic, json.dumps({"flight": number, "dep_time": 500 if number % 10 else None}))
+    assert producer.flush(60) == 0
+    options = tmp_path / "options"
+    options.write_text("".join(f"--kafka-option={name}={value}\n" for name, value in {"security.protocol": protocol, **properties}.items()))
+    done = subprocess.run(
+        [sys.executable, HERE / "flights.py", "--bootstrap", kafka.at[protocol], f"@{options}", "--topic", topic, "--available-now",
+         "--table", tmp_path / "table", "--checkpoint", tmp_path / "checkpoint"],
+        env={**os.environ, "SPARK_REMOTE": andiron.remote}, capture_output=True, text=True, timeout=180)
+    assert done.returncode == 0, done.stdout + done.stderr
+    flights = DeltaTable(str(tmp_path / "table")).to_pyarrow_table()["flight"].to_pylist()
+    assert sorted(flights) == [number for number in range(1000) if number % 10]
+    assert len(read_all(kafka.bootstrap, f"{topic}.DLT")) == 100
+    assert PASSWORD not in done.stdout + done.stderr + andiron.said()
 
 
 def test_what_is_wrong_ends_at_once_and_is_named(binary, kafka, tokens, tmp_path):
