@@ -17,6 +17,7 @@ mod delete_topics;
 mod describe_producers;
 mod describe_quorum;
 mod describe_transactions;
+mod duplicates;
 mod elect_leaders;
 mod end_txn;
 mod fetch;
@@ -27,6 +28,7 @@ mod list_config_resources;
 mod list_offsets;
 mod list_transactions;
 mod log_dirs;
+mod malformed;
 mod metadata;
 mod named;
 mod offset_for_leader_epoch;
@@ -197,6 +199,14 @@ fn decoded<R: Request>(call: &Call<'_>, body: Bytes) -> Result<R, FrameError> {
     frame::decode::<R>(call.version, body)
 }
 
+fn validated<R: Request + malformed::Validate>(key: ApiKey, call: &Call<'_>, body: Bytes) -> Result<R, FrameError> {
+    let request: R = decoded(call, body)?;
+    match request.defect(call.version) {
+        Some(reason) => Err(FrameError::Body { key, version: call.version, reason: reason.to_owned() }),
+        None => Ok(request),
+    }
+}
+
 fn dispatch(
     key: ApiKey,
     call: &Call<'_>,
@@ -208,9 +218,9 @@ fn dispatch(
         ApiKey::Produce => produce::handle(call, decoded(call, body)?, responder),
         ApiKey::Fetch => fetch::handle(call, decoded(call, body)?, responder),
         ApiKey::ListOffsets => list_offsets::handle(call, decoded(call, body)?, responder),
-        ApiKey::Metadata => metadata::handle(call, decoded(call, body)?, responder),
+        ApiKey::Metadata => metadata::handle(call, validated(key, call, body)?, responder),
         ApiKey::OffsetCommit => groups::offset_commit(call, decoded(call, body)?, responder),
-        ApiKey::OffsetFetch => groups::offset_fetch(call, decoded(call, body)?, responder),
+        ApiKey::OffsetFetch => groups::offset_fetch(call, validated(key, call, body)?, responder),
         ApiKey::FindCoordinator => find_coordinator::handle(call, decoded(call, body)?, responder),
         ApiKey::JoinGroup => groups::join(call, decoded(call, body)?, responder),
         ApiKey::Heartbeat => groups::heartbeat(call, decoded(call, body)?, responder),
@@ -250,9 +260,9 @@ fn dispatch(
 fn dispatch_admin(key: ApiKey, call: &Call<'_>, body: Bytes, responder: Responder) -> Result<(), Refusal> {
     match key {
         ApiKey::OffsetForLeaderEpoch => offset_for_leader_epoch::handle(call, decoded(call, body)?, responder),
-        ApiKey::DescribeAcls => acls::describe(call, decoded(call, body)?, responder),
-        ApiKey::CreateAcls => acls::create(call, decoded(call, body)?, responder),
-        ApiKey::DeleteAcls => acls::delete(call, decoded(call, body)?, responder),
+        ApiKey::DescribeAcls => acls::describe(call, validated(key, call, body)?, responder),
+        ApiKey::CreateAcls => acls::create(call, validated(key, call, body)?, responder),
+        ApiKey::DeleteAcls => acls::delete(call, validated(key, call, body)?, responder),
         ApiKey::AlterReplicaLogDirs => log_dirs::alter(call, decoded(call, body)?, responder),
         ApiKey::DescribeLogDirs => log_dirs::describe(call, decoded(call, body)?, responder),
         ApiKey::ElectLeaders => elect_leaders::handle(call, decoded(call, body)?, responder),

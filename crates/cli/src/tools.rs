@@ -18,7 +18,6 @@ mod consuming;
 mod delete_records;
 mod dump_log;
 mod end_to_end;
-mod exceptions;
 mod failure;
 mod features;
 mod get_offsets;

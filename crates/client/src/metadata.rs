@@ -80,8 +80,23 @@ impl Metadata {
         addresses
     }
 
-    /// One round of asking for `topics` (`None` for all of them): the first broker that answers is believed.
+    /// Fetches the metadata of `topics`. The response to the request that creates a topic still reports it as unknown, so
+    /// that request is repeated once without a backoff.
     pub(crate) async fn ask(
+        &self,
+        pool: &Pool,
+        topics: Option<&[String]>,
+        auto_create: bool,
+    ) -> Result<ClusterView, CallError> {
+        let view = self.ask_once(pool, topics, auto_create).await?;
+        if auto_create && view.topics.values().any(|topic| matches!(topic, Err(ErrorCode::UnknownTopicOrPartition))) {
+            return self.ask_once(pool, topics, auto_create).await;
+        }
+        Ok(view)
+    }
+
+    /// One round of asking for `topics` (`None` for all of them): the first broker that answers is believed.
+    async fn ask_once(
         &self,
         pool: &Pool,
         topics: Option<&[String]>,

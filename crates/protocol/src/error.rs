@@ -1,6 +1,8 @@
 //! Kafka's error codes: number, name, and whether a client may simply ask again. One table, so that a code, its
 //! name in a log line and its retriability cannot drift apart.
 
+pub mod exceptions;
+
 macro_rules! error_codes {
     ($($code:literal $variant:ident $name:literal $retriable:literal;)*) => {
         /// An error code of the Kafka protocol.
@@ -188,9 +190,9 @@ impl ErrorCode {
         matches!(self, ErrorCode::None)
     }
 
-    /// What to say when nothing more exact is known: the name in plain words.
+    /// Kafka's default message for this error.
     pub fn message(self) -> String {
-        self.name().to_ascii_lowercase().replace('_', " ")
+        if self.is_none() { self.name() } else { exceptions::message(self) }.to_owned()
     }
 }
 

@@ -13,6 +13,7 @@ pub mod consumer_protocol;
 pub mod error;
 pub mod frame;
 pub mod guard;
+pub mod iso_duration;
 pub mod java;
 mod kafka_uuid;
 pub mod limits;

@@ -62,10 +62,11 @@ pub(super) fn replace(call: &Call<'_>, mut request: AlterConfigsRequest, respond
     let mut refused = Vec::new();
     request.resources.retain(|resource| {
         let kind = resource.resource_type;
-        let objection = objection(call, kind, &resource.resource_name).or_else(|| {
-            let logger = ResourceKind(kind) == ResourceKind::BROKER_LOGGER;
-            logger.then(|| (ErrorCode::InvalidRequest, Some(format!("Unknown resource type {kind}"))))
-        });
+        let objection = if ResourceKind(kind) == ResourceKind::BROKER_LOGGER {
+            Some((ErrorCode::InvalidRequest, Some(format!("Unknown resource type {kind}"))))
+        } else {
+            objection(call, kind, &resource.resource_name)
+        };
         match objection {
             None => true,
             Some(objection) => {

@@ -20,7 +20,7 @@ const DEFAULT: i8 = 1;
 const ANY: i8 = 2;
 
 pub(super) fn describe(call: &Call<'_>, request: DescribeClientQuotasRequest, responder: Responder) {
-    let answer = DescribeClientQuotasResponse::default().with_error_message(None);
+    let answer = DescribeClientQuotasResponse::default();
     let filter = if authorize(&call.session.principal, Operation::DescribeConfigs, Resource::Cluster) {
         Filter::read(&request)
     } else {

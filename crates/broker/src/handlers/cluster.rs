@@ -17,13 +17,17 @@ pub(super) fn handle(call: &Call<'_>, request: DescribeClusterRequest, responder
     let asked = if call.version >= 1 { request.endpoint_type } else { BROKERS };
     if asked != here {
         let (error, message) = if matches!(asked, BROKERS | CONTROLLERS) {
-            (ErrorCode::MismatchedEndpointType, "The request was sent to an endpoint of the wrong type.")
+            let [here, asked] = [here, asked].map(|kind| if kind == BROKERS { "BROKER" } else { "CONTROLLER" });
+            let message = format!(
+                "The request was sent to an endpoint of type {here}, but we wanted an endpoint of type {asked}"
+            );
+            (ErrorCode::MismatchedEndpointType, message)
         } else {
-            (ErrorCode::UnsupportedEndpointType, "The request was sent to an endpoint of an unsupported type.")
+            (ErrorCode::UnsupportedEndpointType, format!("Unsupported endpoint type {asked}"))
         };
         let answer = DescribeClusterResponse::default()
             .with_error_code(error.code())
-            .with_error_message(Some(StrBytes::from_static_str(message)));
+            .with_error_message(Some(StrBytes::from_string(message)));
         responder.send(&if call.version >= 1 { answer.with_endpoint_type(here) } else { answer });
         return;
     }

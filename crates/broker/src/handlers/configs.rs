@@ -15,14 +15,25 @@ use crate::authorize::{self, Operation, authorize};
 use crate::loggers::Level;
 use crate::topics::MetadataCache;
 
+/// A resource of any other kind fails the whole request.
+const KINDS: [ResourceKind; 5] = [
+    ResourceKind::TOPIC,
+    ResourceKind::BROKER,
+    ResourceKind::BROKER_LOGGER,
+    ResourceKind::CLIENT_METRICS,
+    ResourceKind::GROUP,
+];
+
 pub(super) fn handle(call: &Call<'_>, request: DescribeConfigsRequest, responder: Responder) {
     let snapshot = call.node.snapshot();
     let documentation = call.version >= 3 && request.include_documentation;
+    let all_known = request.resources.iter().all(|asked| KINDS.contains(&ResourceKind(asked.resource_type)));
     let results = request.resources.iter().map(|asked| {
         let blank = DescribeConfigsResult::default()
             .with_resource_type(asked.resource_type)
             .with_resource_name(asked.resource_name.clone());
-        match entries(call, &snapshot, asked) {
+        let entries = if all_known { entries(call, &snapshot, asked) } else { Err(unknown_kind()) };
+        match entries {
             Ok(entries) => {
                 let wanted = |entry: &Entry| match &asked.configuration_keys {
                     // No names are all names, as those of null are.
@@ -44,6 +55,10 @@ pub(super) fn handle(call: &Call<'_>, request: DescribeConfigsRequest, responder
 }
 
 type ApiError = (ErrorCode, Option<String>);
+
+fn unknown_kind() -> ApiError {
+    (ErrorCode::InvalidRequest, Some(ErrorCode::InvalidRequest.message()))
+}
 
 fn entries(call: &Call<'_>, snapshot: &MetadataCache, asked: &DescribeConfigsResource) -> Result<Vec<Entry>, ApiError> {
     let name = asked.resource_name.as_str();
@@ -80,9 +95,7 @@ fn entries(call: &Call<'_>, snapshot: &MetadataCache, asked: &DescribeConfigsRes
         _ => {}
     }
     let effective = Effective::new(&config.settings, &snapshot.image);
-    let unsupported =
-        || (ErrorCode::InvalidRequest, Some(format!("Unsupported resource type: {}", asked.resource_type)));
-    let mut described = effective.describe(&resource).ok_or_else(unsupported)?;
+    let mut described = effective.describe(&resource).ok_or_else(unknown_kind)?;
     if resource.kind == ResourceKind::BROKER && !name.is_empty() {
         let by_name = asked.configuration_keys.iter().flatten();
         described.extend(by_name.filter_map(|key| effective.describe_own(key)));
@@ -138,9 +151,7 @@ fn told(entry: Entry, synonyms: bool, documentation: bool, version: i16) -> Desc
     }
     if version >= 3 {
         answer = answer.with_config_type(kind(entry.kind));
-        if documentation {
-            answer = answer.with_documentation(Some(StrBytes::from_static_str(entry.doc)));
-        }
+        answer.documentation = documentation.then(|| StrBytes::from_static_str(entry.doc));
     }
     answer
 }

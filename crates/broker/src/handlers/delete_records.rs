@@ -5,7 +5,7 @@ use andiron_protocol::messages::delete_records_response::{DeleteRecordsPartition
 use andiron_protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
 use andiron_protocol::topic::is_internal;
 
-use super::{Call, Responder};
+use super::{Call, Responder, duplicates};
 use crate::authorize::{Operation, Resource, authorize};
 use crate::errors;
 use crate::topics::TopicEntry;
@@ -13,7 +13,8 @@ use crate::topics::TopicEntry;
 /// Stands for the high watermark.
 const HIGH_WATERMARK: i64 = -1;
 
-pub(super) fn handle(call: &Call<'_>, request: DeleteRecordsRequest, responder: Responder) {
+pub(super) fn handle(call: &Call<'_>, mut request: DeleteRecordsRequest, responder: Responder) {
+    duplicates::keep_last(&mut request.topics, |t| (t.name.clone(), &mut t.partitions), |p| p.partition_index);
     let snapshot = call.node.snapshot();
     let topics = request.topics.into_iter().map(|topic| {
         let entry = snapshot.topic(&topic.name);

@@ -13,13 +13,15 @@ use crate::authorize::{Operation, Resource, authorize};
 pub(super) fn handle(call: &Call<'_>, request: DescribeProducersRequest, responder: Responder) {
     let snapshot = call.node.snapshot();
     let topics = request.topics.into_iter().map(|topic| {
-        let entry = if invalid_topic_name(&topic.name).is_some() {
+        let invalid = invalid_topic_name(&topic.name);
+        let entry = if invalid.is_some() {
             Err(ErrorCode::InvalidTopicException)
         } else if authorize(&call.session.principal, Operation::Read, Resource::Topic(&topic.name)) {
             snapshot.topic(&topic.name).ok_or(ErrorCode::UnknownTopicOrPartition)
         } else {
             Err(ErrorCode::TopicAuthorizationFailed)
         };
+        let message = invalid.or_else(|| entry.err().map(ErrorCode::message)).map(StrBytes::from_string);
         let partitions = topic.partition_indexes.into_iter().map(|index| {
             let answer = PartitionResponse::default().with_partition_index(index);
             let producers = entry.and_then(|entry| {
@@ -28,9 +30,7 @@ pub(super) fn handle(call: &Call<'_>, request: DescribeProducersRequest, respond
             });
             match producers {
                 Ok(producers) => answer.with_active_producers(producers.iter().map(shown).collect()),
-                Err(error) => answer
-                    .with_error_code(error.code())
-                    .with_error_message(Some(StrBytes::from_string(error.message()))),
+                Err(error) => answer.with_error_code(error.code()).with_error_message(message.clone()),
             }
         });
         TopicResponse::default().with_name(topic.name.clone()).with_partitions(partitions.collect())

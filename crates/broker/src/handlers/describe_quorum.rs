@@ -52,14 +52,13 @@ pub(super) fn handle(call: &Call<'_>, request: DescribeQuorumRequest, responder:
     };
     let partition = PartitionData::default()
         .with_partition_index(0)
-        .with_error_message(None)
         .with_leader_id(BrokerId(quorum.leader))
         .with_leader_epoch(quorum.epoch)
         .with_high_watermark(quorum.high_watermark)
         .with_current_voters(quorum.voters.iter().copied().map(voter).collect());
     let topic = request.topics.into_iter().next().unwrap_or_default();
     let topic = TopicData::default().with_topic_name(topic.topic_name).with_partitions(vec![partition]);
-    let mut answer = answer.with_error_message(None).with_topics(vec![topic]);
+    let mut answer = answer.with_topics(vec![topic]);
     if call.version >= 2 {
         let listener = |l: crate::config::Listener| {
             Listener::default()

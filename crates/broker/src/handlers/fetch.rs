@@ -11,7 +11,8 @@ use andiron_protocol::kafka::protocol::StrBytes;
 use andiron_protocol::messages::FetchRequest;
 use andiron_storage::DiskFile;
 
-use super::{Call, Responder};
+use super::offset_for_leader_epoch::epoch_end;
+use super::{Call, Responder, duplicates};
 use crate::authorize::{Operation, Resource, authorize};
 use crate::errors;
 use crate::fetch_session::{FetchContext, FetchSessionRequest, PartitionFetch};
@@ -29,8 +30,6 @@ type PartitionResponse = FetchPartition<Arc<dyn DiskFile>>;
 const TOPIC_IDS_FROM: i16 = 13;
 /// The first version whose clients know KAFKA_STORAGE_ERROR.
 const STORAGE_ERROR_FROM: i16 = 6;
-/// The first version in which a reader says the epoch of its last record.
-const DIVERGENCE_FROM: i16 = 12;
 
 /// One partition of a fetch, found or not.
 struct Item {
@@ -46,6 +45,7 @@ struct DelayedFetch {
     bytes_max: usize,
     bytes_min: usize,
     isolation: Isolation,
+    from_follower: bool,
     version: i16,
     /// The user and the client that read.
     reader: (Arc<str>, StrBytes),
@@ -90,10 +90,13 @@ impl DelayedFetch {
         let wanted = &item.wanted;
         let partition = match &item.partition {
             Ok(partition) => partition,
-            Err(error) => return PartitionResponse::refused(wanted.partition, *error),
+            Err(error) => return not_read(wanted.partition, *error),
         };
-        if self.version >= DIVERGENCE_FROM
-            && let Some(diverging) = diverging(partition, wanted)
+        let diverging = match self.validate(wanted).and_then(|()| diverging(partition, wanted)) {
+            Ok(diverging) => diverging,
+            Err(error) => return PartitionResponse::refused(wanted.partition, error),
+        };
+        if let Some(diverging) = diverging
             && let Some(bounds) = partition.bounds()
         {
             return PartitionResponse {
@@ -122,6 +125,15 @@ impl DelayedFetch {
                 };
                 PartitionResponse::refused(wanted.partition, error)
             }
+        }
+    }
+
+    /// No other broker is a follower of a partition here.
+    fn validate(&self, wanted: &PartitionFetch) -> Result<(), ErrorCode> {
+        match (self.from_follower, wanted.leader_epoch) {
+            (false, _) => Ok(()),
+            (true, ..0) => Err(ErrorCode::NotLeaderOrFollower),
+            (true, _) => Err(ErrorCode::UnknownLeaderEpoch),
         }
     }
 
@@ -209,15 +221,50 @@ impl DelayedOperation for DelayedFetch {
 }
 
 /// Where the reader's log and this one part, if they do.
-fn diverging(partition: &Partition, wanted: &PartitionFetch) -> Option<(i32, i64)> {
+fn diverging(partition: &Partition, wanted: &PartitionFetch) -> Result<Option<(i32, i64)>, ErrorCode> {
     if wanted.last_fetched_epoch < 0 {
-        return None;
+        return Ok(None);
     }
-    let (epoch, end) = partition.end_offset_for_epoch(wanted.last_fetched_epoch)?;
-    (epoch < wanted.last_fetched_epoch || end < wanted.offset).then_some((epoch, end))
+    let (epoch, end) = epoch_end(partition, wanted.leader_epoch, wanted.last_fetched_epoch)?;
+    let bounds = partition.served_bounds()?;
+    if wanted.last_fetched_epoch > bounds.leader_epoch || wanted.offset < bounds.log_start {
+        return Err(ErrorCode::OffsetOutOfRange);
+    }
+    Ok((epoch >= 0 && (epoch < wanted.last_fetched_epoch || end < wanted.offset)).then_some((epoch, end)))
 }
 
-pub(super) fn handle(call: &Call<'_>, request: FetchRequest, responder: Responder) {
+/// The response for a partition whose log was not consulted.
+fn not_read(partition: i32, error: ErrorCode) -> PartitionResponse {
+    PartitionResponse { aborted: Some(Vec::new()), ..PartitionResponse::refused(partition, error) }
+}
+
+/// Fails the whole request. Versions that name topics by name repeat the error for each partition.
+fn refuse(request: &FetchRequest, error: ErrorCode, responder: Responder) {
+    let Responder { correlation_id, version, throttle_ms, reply, .. } = responder;
+    let topics = request.topics.iter().filter(|_| version < TOPIC_IDS_FROM).map(|topic| Topic {
+        name: topic.topic.0.clone(),
+        id: topic.topic_id,
+        partitions: topic.partitions.iter().map(|wanted| not_read(wanted.partition, error)).collect(),
+    });
+    let (session_id, topics) = (request.session_id, topics.collect());
+    let response = FetchResponseData { throttle_time_ms: throttle_ms, error, session_id, topics };
+    reply.send(ResponseFrame::Frame(encode(correlation_id, version, response)));
+}
+
+pub(super) fn handle(call: &Call<'_>, mut request: FetchRequest, responder: Responder) {
+    let isolation = match request.isolation_level {
+        0 => Isolation::Uncommitted,
+        1 => Isolation::Committed,
+        _ => return refuse(&request, ErrorCode::UnknownServerError, responder),
+    };
+    // A session has each partition once already.
+    if request.session_epoch <= 0 {
+        duplicates::keep_last(
+            &mut request.topics,
+            |t| ((t.topic.clone(), t.topic_id), &mut t.partitions),
+            |p| p.partition,
+        );
+    }
     let snapshot = call.node.snapshot();
     if responder.throttle_ms > 0 && (call.version < 7 || request.session_epoch <= 0) {
         // A throttled client gets an empty response; its next request creates the fetch session.
@@ -243,7 +290,8 @@ pub(super) fn handle(call: &Call<'_>, request: FetchRequest, responder: Responde
         items,
         bytes_max,
         bytes_min: usize::try_from(request.min_bytes).unwrap_or(0).min(bytes_max),
-        isolation: if request.isolation_level == 1 { Isolation::Committed } else { Isolation::Uncommitted },
+        isolation,
+        from_follower: request.replica_id.0 >= 0 || request.replica_state.replica_id.0 >= 0,
         version: call.version,
         // Owned on its own: a client's id as it came keeps the whole frame in memory.
         reader: (Arc::clone(&call.session.principal.name), StrBytes::from_string(call.client_id.to_string())),

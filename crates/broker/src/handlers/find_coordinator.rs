@@ -15,6 +15,7 @@ use crate::auto_topics;
 
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
+const SHARE: i8 = 2;
 
 pub(super) fn handle(call: &Call<'_>, request: FindCoordinatorRequest, responder: Responder) {
     let keys = if call.version >= 4 { request.coordinator_keys } else { vec![request.key] };
@@ -34,13 +35,14 @@ pub(super) fn handle(call: &Call<'_>, request: FindCoordinatorRequest, responder
         };
         let found = |key: StrBytes| {
             let error = allowed(&key).and(ready).err().unwrap_or(ErrorCode::None);
+            let message = if (GROUP..=SHARE).contains(&key_type) { String::new() } else { error.message() };
             let known = error.is_none();
             let mut coordinator = Coordinator::default()
                 .with_key(key)
                 .with_node_id(BrokerId(-1))
                 .with_port(-1)
                 .with_error_code(error.code())
-                .with_error_message(Some(StrBytes::default()));
+                .with_error_message(Some(StrBytes::from_string(message)));
             if known {
                 coordinator = coordinator
                     .with_node_id(BrokerId(node.config().node_id))
@@ -62,7 +64,7 @@ pub(super) fn handle(call: &Call<'_>, request: FindCoordinatorRequest, responder
                 // The old form repeats the error in words, and says "NONE" where there is none.
                 let words = one.error_message.filter(|words| !words.is_empty()).or_else(|| {
                     let error = ErrorCode::from_code(one.error_code).unwrap_or(ErrorCode::UnknownServerError);
-                    Some(StrBytes::from_string(if error.is_none() { "NONE".to_owned() } else { error.message() }))
+                    Some(StrBytes::from_string(error.message()))
                 });
                 answer = answer.with_error_message(words);
             }

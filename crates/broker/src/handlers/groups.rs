@@ -1,6 +1,8 @@
 //! The APIs of groups, of both protocols. Each finds the coordinator that keeps the group and hands the request to it; the
 //! answer comes when the coordinator gives it, which for a join may be when the last member has come.
 
+use std::collections::HashSet;
+
 use andiron_coordinator::{Request, Response, routing};
 use andiron_metadata::features;
 use andiron_protocol::ErrorCode;
@@ -19,7 +21,7 @@ use andiron_protocol::messages::{delete_groups_response, describe_groups_respons
 
 use super::named::Order;
 use super::{Call, Responder};
-use crate::authorize::{Operation, Resource, authorize};
+use crate::authorize::{NO_OPERATIONS, Operation, Resource, authorize};
 use crate::gather::Gather;
 use crate::groups::{self, CoordinatorResult};
 
@@ -27,6 +29,12 @@ use crate::groups::{self, CoordinatorResult};
 const NULLABLE_PROTOCOL_NAME_FROM: i16 = 7;
 /// The first version of SyncGroup that must name the protocol.
 const SYNC_NAMES_PROTOCOL_FROM: i16 = 5;
+/// All operations on a group, as bits: read, delete, describe, describe configs, alter configs.
+const GROUP_OPERATIONS: i32 = 1 << 3 | 1 << 6 | 1 << 8 | 1 << 10 | 1 << 11;
+
+fn authorized_operations(requested: bool, error_code: i16) -> i32 {
+    if requested && error_code == 0 { GROUP_OPERATIONS } else { NO_OPERATIONS }
+}
 
 /// Hands a request about one group to its coordinator; `refuse` makes the answer when there is none.
 fn forward<A>(
@@ -184,7 +192,8 @@ pub(super) fn describe(call: &Call<'_>, request: DescribeGroupsRequest, responde
         let answer = move |asked: CoordinatorResult| match asked {
             Ok(Response::DescribeGroups(mut answer)) => {
                 let described = answer.groups.pop().unwrap_or_else(|| refused(ErrorCode::UnknownServerError));
-                gather.put(place, described);
+                let operations = authorized_operations(operations, described.error_code);
+                gather.put(place, described.with_authorized_operations(operations));
             }
             Ok(_) => gather.put(place, refused(ErrorCode::UnknownServerError)),
             Err(error) => gather.put(place, refused(error)),
@@ -196,7 +205,9 @@ pub(super) fn describe(call: &Call<'_>, request: DescribeGroupsRequest, responde
     }
 }
 
-pub(super) fn delete(call: &Call<'_>, request: DeleteGroupsRequest, responder: Responder) {
+pub(super) fn delete(call: &Call<'_>, mut request: DeleteGroupsRequest, responder: Responder) {
+    let mut seen = HashSet::new();
+    request.groups_names.retain(|group| seen.insert(group.clone()));
     let gather =
         Gather::new(request.groups_names.len(), move |results: Vec<delete_groups_response::DeletableGroupResult>| {
             responder.send(&DeleteGroupsResponse::default().with_results(results));
@@ -248,7 +259,7 @@ pub(super) fn consumer_heartbeat(call: &Call<'_>, request: ConsumerGroupHeartbea
 
 pub(super) fn consumer_describe(call: &Call<'_>, request: ConsumerGroupDescribeRequest, responder: Responder) {
     type ConsumerGroupDescription = consumer_group_describe_response::DescribedGroup;
-    let on = consumer_groups_on(call);
+    let (on, operations) = (consumer_groups_on(call), request.include_authorized_operations);
     let gather = Gather::new(request.group_ids.len(), move |groups: Vec<ConsumerGroupDescription>| {
         responder.send(&ConsumerGroupDescribeResponse::default().with_groups(groups));
     });
@@ -257,8 +268,8 @@ pub(super) fn consumer_describe(call: &Call<'_>, request: ConsumerGroupDescribeR
         let refused = move |error: ErrorCode| {
             ConsumerGroupDescription::default().with_group_id(name).with_error_code(error.code())
         };
-        if !on {
-            gather.put(place, refused(ErrorCode::UnsupportedVersion));
+        if !on || group.is_empty() {
+            gather.put(place, refused(if on { ErrorCode::InvalidGroupId } else { ErrorCode::UnsupportedVersion }));
             continue;
         }
         if !authorize(&call.session.principal, Operation::Describe, Resource::Group(&group)) {
@@ -268,7 +279,8 @@ pub(super) fn consumer_describe(call: &Call<'_>, request: ConsumerGroupDescribeR
         let answer = move |asked: CoordinatorResult| match asked {
             Ok(Response::ConsumerGroupDescribe(mut answer)) => {
                 let described = answer.groups.pop().unwrap_or_else(|| refused(ErrorCode::UnknownServerError));
-                gather.put(place, described);
+                let operations = authorized_operations(operations, described.error_code);
+                gather.put(place, described.with_authorized_operations(operations));
             }
             Ok(_) => gather.put(place, refused(ErrorCode::UnknownServerError)),
             Err(error) => gather.put(place, refused(error)),

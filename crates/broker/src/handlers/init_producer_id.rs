@@ -24,6 +24,14 @@ pub(super) fn handle(call: &Call<'_>, request: InitProducerIdRequest, responder:
     let given = |id: i64, epoch: i16| {
         InitProducerIdResponse::default().with_producer_id(ProducerId(id)).with_producer_epoch(epoch)
     };
+    let expected = match (request.producer_id.0, request.producer_epoch) {
+        (-1, -1) => None,
+        (-1, _) | (_, -1) => {
+            responder.send(&refused(ErrorCode::InvalidRequest));
+            return;
+        }
+        (id, epoch) => Some(Producer { id, epoch }),
+    };
     let Some(transactional_id) = request.transactional_id else {
         if !authorize(&call.session.principal, Operation::IdempotentWrite, Resource::Cluster) {
             responder.send(&refused(ErrorCode::ClusterAuthorizationFailed));
@@ -43,14 +51,6 @@ pub(super) fn handle(call: &Call<'_>, request: InitProducerIdRequest, responder:
         responder.send(&refused(ErrorCode::TransactionalIdAuthorizationFailed));
         return;
     }
-    let expected = match (request.producer_id.0, request.producer_epoch) {
-        (-1, -1) => None,
-        (-1, _) | (_, -1) => {
-            responder.send(&refused(ErrorCode::InvalidRequest));
-            return;
-        }
-        (id, epoch) => Some(Producer { id, epoch }),
-    };
     let (version, timeout_ms) = (call.version, request.transaction_timeout_ms);
     let transactional_id: Arc<str> = Arc::from(transactional_id.as_str());
     let id = transactional_id.clone();

@@ -10,7 +10,7 @@ use andiron_protocol::messages::list_offsets_request::{ListOffsetsPartition, Lis
 use andiron_protocol::messages::list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
 use andiron_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
 
-use super::{Call, Responder};
+use super::{Call, Responder, duplicates};
 use crate::authorize::{Operation, Resource, authorize};
 use crate::errors;
 use crate::gather::Gather;
@@ -42,7 +42,7 @@ fn supported_from(timestamp: i64) -> i16 {
 type OffsetResult = (i64, i64, i32);
 const UNKNOWN: OffsetResult = (-1, -1, -1);
 
-pub(super) fn handle(call: &Call<'_>, request: ListOffsetsRequest, responder: Responder) {
+pub(super) fn handle(call: &Call<'_>, mut request: ListOffsetsRequest, responder: Responder) {
     let snapshot = call.node.snapshot();
     let end = match (request.replica_id.0, request.isolation_level) {
         (DEBUGGING, _) => End::Written,
@@ -50,12 +50,15 @@ pub(super) fn handle(call: &Call<'_>, request: ListOffsetsRequest, responder: Re
         _ => End::Committed,
     };
     let twice = named_twice(&request.topics);
+    duplicates::keep_last(&mut request.topics, |t| (t.name.clone(), &mut t.partitions), |p| p.partition_index);
     let topics = request.topics.iter().map(|topic| {
         let entry = snapshot.topic(&topic.name);
         let allowed = authorize(&call.session.principal, Operation::Describe, Resource::Topic(&topic.name));
         let partitions = topic.partitions.iter().map(|asked| {
             let found = if !allowed {
                 Err(ErrorCode::TopicAuthorizationFailed)
+            } else if !matches!(request.isolation_level, 0 | 1) {
+                Err(ErrorCode::UnknownServerError)
             } else if twice.contains(&(topic.name.to_string(), asked.partition_index)) {
                 Err(ErrorCode::InvalidRequest)
             } else if call.version < supported_from(asked.timestamp) {

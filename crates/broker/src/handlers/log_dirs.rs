@@ -17,6 +17,9 @@ use andiron_protocol::messages::{
 use super::{Call, Responder};
 use crate::authorize::{Operation, Resource, authorize};
 
+/// A file name has at most 255 bytes, and the copy's directory ends in a dot, 32 digits and `-future`.
+const MOVABLE_NAME_BYTES_MAX: usize = 255 - 40;
+
 pub(super) fn describe(call: &Call<'_>, request: DescribeLogDirsRequest, responder: Responder) {
     let answer = DescribeLogDirsResponse::default();
     if !authorize(&call.session.principal, Operation::Describe, Resource::Cluster) {
@@ -68,24 +71,19 @@ pub(super) fn describe(call: &Call<'_>, request: DescribeLogDirsRequest, respond
 
 pub(super) fn alter(call: &Call<'_>, request: AlterReplicaLogDirsRequest, responder: Responder) {
     let allowed = authorize(&call.session.principal, Operation::Alter, Resource::Cluster);
-    let mut results: BTreeMap<&str, Vec<AlterReplicaLogDirPartitionResult>> = BTreeMap::new();
+    // Of several destinations for a partition the last one counts.
+    let mut destinations = BTreeMap::new();
     for dir in &request.dirs {
         for topic in &dir.topics {
-            for number in &topic.partitions {
-                let error = if !allowed {
-                    ErrorCode::ClusterAuthorizationFailed
-                } else {
-                    match call.node.begin_move(&topic.name, *number, &dir.path) {
-                        Ok(()) => ErrorCode::None,
-                        Err(error) => error,
-                    }
-                };
-                let result = AlterReplicaLogDirPartitionResult::default()
-                    .with_partition_index(*number)
-                    .with_error_code(error.code());
-                results.entry(&topic.name).or_default().push(result);
-            }
+            destinations.extend(topic.partitions.iter().map(|number| ((topic.name.as_str(), *number), &dir.path)));
         }
+    }
+    let mut results: BTreeMap<&str, Vec<AlterReplicaLogDirPartitionResult>> = BTreeMap::new();
+    for ((topic, number), path) in destinations {
+        let error = if allowed { begin_move(call, topic, number, path) } else { ErrorCode::ClusterAuthorizationFailed };
+        let result =
+            AlterReplicaLogDirPartitionResult::default().with_partition_index(number).with_error_code(error.code());
+        results.entry(topic).or_default().push(result);
     }
     let results = results.into_iter().map(|(name, partitions)| {
         AlterReplicaLogDirTopicResult::default()
@@ -93,4 +91,16 @@ pub(super) fn alter(call: &Call<'_>, request: AlterReplicaLogDirsRequest, respon
             .with_partitions(partitions)
     });
     responder.send(&AlterReplicaLogDirsResponse::default().with_results(results.collect()));
+}
+
+fn begin_move(call: &Call<'_>, topic: &str, number: i32, path: &str) -> ErrorCode {
+    if format!("{topic}-{number}").len() > MOVABLE_NAME_BYTES_MAX {
+        return ErrorCode::InvalidTopicException;
+    }
+    let exists = call.node.snapshot().image.topic(topic).is_some_and(|topic| topic.partition(number).is_some());
+    match call.node.begin_move(topic, number, path) {
+        Ok(()) => ErrorCode::None,
+        Err(ErrorCode::ReplicaNotAvailable) if !exists => ErrorCode::UnknownTopicOrPartition,
+        Err(error) => error,
+    }
 }

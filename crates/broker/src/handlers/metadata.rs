@@ -1,8 +1,7 @@
-//! Metadata: brokers, topics, leaders. A topic that is asked for and missing is created on the way, if the broker and the
-//! client both want that; the answer then waits for the topic, so that the client need not ask again.
+//! Metadata: brokers, topics, leaders. A missing topic is created if the broker and the client both allow it. As in Apache
+//! Kafka the response still reports it as unknown; it is sent once the topic exists, so that the first retry succeeds.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use andiron_metadata::controller::invalid_topic_name;
 use andiron_metadata::image::{NO_LEADER, Partition};
@@ -18,7 +17,7 @@ use andiron_protocol::topic::is_internal;
 use super::{Call, Responder};
 use crate::authorize::{self, NO_OPERATIONS, Operation, Resource, authorize};
 use crate::auto_topics;
-use crate::node::{METADATA_TOPIC, Node};
+use crate::node::METADATA_TOPIC;
 use crate::session::Principal;
 use crate::topics::MetadataCache;
 
@@ -46,6 +45,8 @@ pub(super) fn handle(call: &Call<'_>, mut request: MetadataRequest, responder: R
             asked.retain(has_id);
             asked.iter_mut().for_each(|topic| topic.name = None);
         }
+        let mut seen = BTreeSet::new();
+        asked.retain(|topic| seen.insert((topic.name.clone(), topic.topic_id)));
     }
     let create =
         call.node.config().auto_create_topics_enable && (call.version < 4 || request.allow_auto_topic_creation);
@@ -69,12 +70,11 @@ pub(super) fn handle(call: &Call<'_>, mut request: MetadataRequest, responder: R
         responder.send(&answer(&snapshot, &question, &BTreeMap::new()));
         return;
     }
-    let node = Arc::clone(call.node);
     auto_topics::create(
         call.node,
         missing.into_iter().collect(),
         call.now,
-        Box::new(move |errors| responder.send(&answer(&Node::snapshot(&node), &question, &errors))),
+        Box::new(move |errors| responder.send(&answer(&snapshot, &question, &errors))),
     );
 }
 

@@ -78,7 +78,7 @@ pub(super) struct Order<T> {
 
 impl<T: RequestTopic> Order<T> {
     pub(super) fn of(topics: &[T]) -> Order<T> {
-        Order { topics: topics.to_vec(), codes: BTreeMap::new() }
+        Order { topics: topics.iter().filter(|topic| !topic.is_empty()).cloned().collect(), codes: BTreeMap::new() }
     }
 
     /// Takes out of `topics` what no coordinator is to be asked for.

@@ -7,7 +7,7 @@ use andiron_protocol::messages::{OffsetForLeaderEpochRequest, OffsetForLeaderEpo
 
 use super::{Call, Responder};
 use crate::authorize::{Operation, Resource, authorize};
-use crate::partition::check_epoch;
+use crate::partition::{Partition, check_epoch};
 use crate::topics::TopicEntry;
 
 /// No epoch, and no offset.
@@ -42,16 +42,21 @@ pub(super) fn handle(call: &Call<'_>, request: OffsetForLeaderEpochRequest, resp
 
 fn end_of(entry: Option<&TopicEntry>, asked: &OffsetForLeaderPartition) -> Result<(i32, i64), ErrorCode> {
     let partition = entry.ok_or(ErrorCode::UnknownTopicOrPartition)?.served(asked.partition)?;
+    epoch_end(partition, asked.current_leader_epoch, asked.leader_epoch)
+}
+
+/// Returns the last epoch up to `epoch` and its end offset, for a client that takes `current_epoch` for the leader's.
+pub(super) fn epoch_end(partition: &Partition, current_epoch: i32, epoch: i32) -> Result<(i32, i64), ErrorCode> {
     let bounds = partition.served_bounds()?;
-    check_epoch(bounds.leader_epoch, Some(asked.current_leader_epoch))?;
+    check_epoch(bounds.leader_epoch, Some(current_epoch))?;
     let (ours, end) = (bounds.leader_epoch, bounds.log_end);
-    if asked.leader_epoch < 0 || asked.leader_epoch > ours {
+    if epoch < 0 || epoch > ours {
         return Ok(UNDEFINED);
     }
-    if asked.leader_epoch == ours {
+    if epoch == ours {
         return Ok((ours, end));
     }
-    let found = partition.end_offset_for_epoch(asked.leader_epoch);
+    let found = partition.end_offset_for_epoch(epoch);
     // The log learns of an epoch with its first record: those after its last, up to ours, have none.
     Ok(found.or_else(|| partition.end_offset_for_epoch(partition.epoch_for_offset(end)?)).unwrap_or(UNDEFINED))
 }

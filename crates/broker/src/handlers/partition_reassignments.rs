@@ -25,6 +25,9 @@ pub(super) fn alter(call: &Call<'_>, request: AlterPartitionReassignmentsRequest
         responder.send(&failed(ErrorCode::ClusterAuthorizationFailed));
         return;
     }
+    if request.topics.is_empty() {
+        return responder.send(&AlterPartitionReassignmentsResponse::default());
+    }
     let version = call.version;
     let answer = move |answered| match answered {
         Response::AlterPartitionReassignments(answer) => Some(if version >= 1 {

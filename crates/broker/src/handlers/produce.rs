@@ -100,11 +100,10 @@ impl DelayedProduce {
     ) {
         let mut state = self.state.lock();
         state.fail(at.topic, at.partition, error);
-        if let Some(answer) = state.answer_at(at.topic, at.partition)
-            && self.version >= 8
-        {
+        let Some(answer) = state.answer_at(at.topic, at.partition) else { return };
+        answer.log_start_offset = log_start.unwrap_or(-1);
+        if self.version >= 8 {
             answer.error_message = message.map(StrBytes::from_string);
-            answer.log_start_offset = log_start.unwrap_or(-1);
             answer.record_errors = records
                 .into_iter()
                 .map(|record| {
@@ -189,9 +188,11 @@ fn transactional_producer(header: &BatchHeader) -> Option<Producer> {
 /// What is wrong with the whole request, and else the producer of its transaction, if it is part of one.
 fn check(call: &Call<'_>, request: &ProduceRequest) -> Result<Option<Producer>, ErrorCode> {
     let data = request.topic_data.iter().flat_map(|topic| &topic.partition_data);
-    let mut producers =
-        data.filter_map(|partition| transactional_producer(&BatchHeader::read(partition.records.as_ref()?).ok()?));
-    let Some(first) = producers.next() else { return Ok(None) };
+    let headers = data.filter_map(|partition| BatchHeader::read(partition.records.as_ref()?).ok());
+    let mut transactional = headers.filter(|header| header.attributes.is_transactional()).peekable();
+    if transactional.peek().is_none() {
+        return Ok(None);
+    }
     let allowed = request
         .transactional_id
         .as_ref()
@@ -199,11 +200,14 @@ fn check(call: &Call<'_>, request: &ProduceRequest) -> Result<Option<Producer>, 
     if !allowed {
         return Err(ErrorCode::TransactionalIdAuthorizationFailed);
     }
+    let mut producers = transactional.filter_map(|header| transactional_producer(&header));
+    let Some(first) = producers.next() else { return Ok(None) };
     // One request is of one producer.
     if producers.all(|producer| producer == first) { Ok(Some(first)) } else { Err(ErrorCode::InvalidProducerIdMapping) }
 }
 
-pub(super) fn handle(call: &Call<'_>, request: ProduceRequest, responder: Responder) {
+pub(super) fn handle(call: &Call<'_>, mut request: ProduceRequest, responder: Responder) {
+    request.topic_data.retain(|topic| !topic.partition_data.is_empty());
     let acks = request.acks;
     let checked = check(call, &request);
     let transactional_id = request.transactional_id.clone();
@@ -246,7 +250,10 @@ pub(super) fn handle(call: &Call<'_>, request: ProduceRequest, responder: Respon
                         append(&delayed, call.now, &batch, TransactionProof::None);
                     }
                 }
-                Err(error) => delayed.state.lock().fail(t, p, error),
+                Err(error) => {
+                    let corrupt = data.records.filter(|_| error == ErrorCode::CorruptMessage);
+                    delayed.note(at, error, corrupt.and_then(|records| batch_size(&records).err()), Vec::new(), None);
+                }
             }
         }
     }
@@ -361,7 +368,7 @@ fn may_write(call: &Call<'_>, entry: &TopicEntry) -> Result<(), ErrorCode> {
 /// Apache Kafka (ProduceRequest.validateRecords).
 fn only_batch(version: i16, records: Option<&Bytes>) -> Result<(BatchHeader, Bytes), ErrorCode> {
     let records = records.ok_or(ErrorCode::InvalidRecord)?;
-    let size = batch_size(records)?.ok_or(ErrorCode::InvalidRecord)?;
+    let size = batch_size(records).map_err(|_| ErrorCode::CorruptMessage)?.ok_or(ErrorCode::InvalidRecord)?;
     if records.get(MAGIC_AT) != Some(&MAGIC) {
         return Err(ErrorCode::InvalidRecord);
     }
@@ -369,23 +376,26 @@ fn only_batch(version: i16, records: Option<&Bytes>) -> Result<(BatchHeader, Byt
     if version < ZSTD_FROM && matches!(header.attributes.codec(), Ok(Codec::Zstd)) {
         return Err(ErrorCode::UnsupportedCompressionType);
     }
-    match batch_size(records.get(size..).unwrap_or_default())? {
+    match batch_size(records.get(size..).unwrap_or_default()).map_err(|_| ErrorCode::CorruptMessage)? {
         Some(_) => Err(ErrorCode::InvalidRecord),
         None => Ok((header, records.slice(..size))),
     }
 }
 
 /// Bytes of the first batch, of any format; none when it is not whole (ByteBufferLogInputStream).
-fn batch_size(bytes: &[u8]) -> Result<Option<usize>, ErrorCode> {
+fn batch_size(bytes: &[u8]) -> Result<Option<usize>, String> {
     let Some(length) = bytes.get(LENGTH_AT..LOG_OVERHEAD_BYTES).and_then(|b| b.try_into().ok()) else {
         return Ok(None);
     };
-    let length = usize::try_from(i32::from_be_bytes(length)).unwrap_or(0);
+    let claimed = i32::from_be_bytes(length);
+    let length = usize::try_from(claimed).unwrap_or(0);
     if length < OLDEST_BATCH_LENGTH_MIN {
-        return Err(ErrorCode::CorruptMessage);
+        return Err(format!(
+            "Record size {claimed} is less than the minimum record overhead ({OLDEST_BATCH_LENGTH_MIN})"
+        ));
     }
     match bytes.get(MAGIC_AT) {
-        Some(magic) if *magic > MAGIC => Err(ErrorCode::CorruptMessage),
+        Some(magic) if *magic > MAGIC => Err(format!("Invalid magic found in record: {}", *magic as i8)),
         Some(_) => Ok(Some(length + LOG_OVERHEAD_BYTES).filter(|size| *size <= bytes.len())),
         None => Ok(None),
     }

@@ -19,7 +19,7 @@ use super::{Call, Responder, forward};
 use crate::authorize::{Operation, Resource, authorize};
 
 pub(super) fn describe(call: &Call<'_>, request: DescribeUserScramCredentialsRequest, responder: Responder) {
-    let answer = DescribeUserScramCredentialsResponse::default().with_error_message(None);
+    let answer = DescribeUserScramCredentialsResponse::default();
     if !authorize(&call.session.principal, Operation::Describe, Resource::Cluster) {
         responder.send(&answer.with_error_code(ErrorCode::ClusterAuthorizationFailed.code()));
         return;
@@ -36,9 +36,7 @@ pub(super) fn describe(call: &Call<'_>, request: DescribeUserScramCredentialsReq
         }
     }
     let results = asked.into_iter().map(|(user, times)| {
-        let result = DescribeUserScramCredentialsResult::default()
-            .with_user(StrBytes::from_string(user.clone()))
-            .with_error_message(None);
+        let result = DescribeUserScramCredentialsResult::default().with_user(StrBytes::from_string(user.clone()));
         let refused = |result: DescribeUserScramCredentialsResult, error: ErrorCode, message: String| {
             result.with_error_code(error.code()).with_error_message(Some(StrBytes::from_string(message)))
         };

@@ -1,5 +1,6 @@
 //! DescribeTopicPartitions: topics and their partitions page by page, in the order of names.
 
+use andiron_metadata::controller::invalid_topic_name;
 use andiron_protocol::ErrorCode;
 use andiron_protocol::kafka::protocol::StrBytes;
 use andiron_protocol::messages::describe_topic_partitions_response::{
@@ -20,9 +21,14 @@ pub(super) fn handle(call: &Call<'_>, request: DescribeTopicPartitionsRequest, r
     let snapshot = call.node.snapshot();
     let limit = usize::try_from(request.response_partition_limit).unwrap_or(0).clamp(1, DESCRIBE_PARTITIONS_MAX);
     let (first_name, first_partition) = match &request.cursor {
-        Some(cursor) => (cursor.topic_name.to_string(), cursor.partition_index.max(0)),
+        Some(cursor) => (cursor.topic_name.to_string(), cursor.partition_index),
         None => (String::new(), 0),
     };
+    let is_listed = request.topics.is_empty() || request.topics.iter().any(|topic| topic.name.as_str() == first_name);
+    if request.cursor.is_some() && (first_partition < 0 || !is_listed) {
+        let topics = request.topics.iter().map(|topic| refused(&topic.name, ErrorCode::InvalidRequest));
+        return responder.send(&DescribeTopicPartitionsResponse::default().with_topics(topics.collect()));
+    }
     let mut names: Vec<String> = if request.topics.is_empty() {
         snapshot.image.topics().map(|topic| topic.name.to_string()).collect()
     } else {
@@ -44,7 +50,9 @@ pub(super) fn handle(call: &Call<'_>, request: DescribeTopicPartitionsRequest, r
         }
         let from = if name == first_name { first_partition } else { 0 };
         let Some((topic, rest)) = described(&snapshot, &name, from, left) else {
-            answer.topics.push(refused(&name, ErrorCode::UnknownTopicOrPartition));
+            let error = invalid_topic_name(&name)
+                .map_or(ErrorCode::UnknownTopicOrPartition, |_| ErrorCode::InvalidTopicException);
+            answer.topics.push(refused(&name, error).with_topic_authorized_operations(TOPIC_OPERATIONS));
             continue;
         };
         left -= topic.partitions.len();

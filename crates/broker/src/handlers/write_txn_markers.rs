@@ -12,7 +12,7 @@ use andiron_protocol::messages::write_txn_markers_response::{
 };
 use andiron_protocol::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 
-use super::{Call, Responder};
+use super::{Call, Responder, duplicates};
 use crate::authorize::{Operation, Resource, authorize};
 use crate::gather::Gather;
 use crate::transactions::markers::{self, Marker};
@@ -20,7 +20,11 @@ use crate::transactions::markers::{self, Marker};
 /// The supported request version carries no transaction version, so markers are validated as version 0.
 const TRANSACTION_VERSION: i16 = 0;
 
-pub(super) fn handle(call: &Call<'_>, request: WriteTxnMarkersRequest, responder: Responder) {
+pub(super) fn handle(call: &Call<'_>, mut request: WriteTxnMarkersRequest, responder: Responder) {
+    request.markers.retain_mut(|marker| {
+        duplicates::keep_last(&mut marker.topics, |t| (t.name.clone(), &mut t.partition_indexes), |index| *index);
+        !marker.topics.is_empty()
+    });
     let allowed = [Operation::ClusterAction, Operation::Alter]
         .into_iter()
         .any(|operation| authorize(&call.session.principal, operation, Resource::Cluster));
@@ -30,8 +34,9 @@ pub(super) fn handle(call: &Call<'_>, request: WriteTxnMarkersRequest, responder
     for (place, marker) in request.markers.into_iter().enumerate() {
         let gather = gather.clone();
         let partitions = partitions(&marker);
-        if !allowed {
-            let codes = vec![ErrorCode::ClusterAuthorizationFailed; partitions.len()];
+        if !allowed || marker.producer_id.0 == -1 || marker.producer_epoch == -1 {
+            let error = if allowed { ErrorCode::UnknownServerError } else { ErrorCode::ClusterAuthorizationFailed };
+            let codes = vec![error; partitions.len()];
             gather.put(place, result(&marker, codes));
             continue;
         }

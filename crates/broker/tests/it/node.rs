@@ -103,12 +103,13 @@ impl Fixture {
         decode::<R>(version, answer)
     }
 
-    /// Asks for topics by name, which creates them.
+    /// Asks for topics by name, which creates them; only the second response describes them.
     pub(crate) fn metadata(&self, names: &[&str]) -> MetadataResponse {
         let topic = |name: &&str| MetadataRequestTopic::default().with_name(Some(name_of(name)));
         let request = MetadataRequest::default()
             .with_topics(Some(names.iter().map(topic).collect()))
             .with_allow_auto_topic_creation(true);
+        self.ask(12, &request);
         self.ask(12, &request)
     }
 }

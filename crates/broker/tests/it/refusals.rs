@@ -103,7 +103,12 @@ fn produce_refuses_what_apache_kafka_refuses() {
     for (what, version, topic, partition, acks, records, error, log_start) in rows {
         let answer = produce(&f, *version, topic, *partition, *acks, records);
         assert_eq!(code(answer.error_code), *error, "{what}");
-        assert_eq!(answer.error_message, None, "{what}");
+        let message = match *what {
+            "a format of the future" => Some("Invalid magic found in record: 3"),
+            "a length that no batch has" => Some("Record size 3 is less than the minimum record overhead (14)"),
+            _ => None,
+        };
+        assert_eq!(answer.error_message.as_deref(), message, "{what}");
         if *version >= 5 && *version != 6 {
             assert_eq!(answer.log_start_offset, if *log_start { 0 } else { -1 }, "{what}");
         }
@@ -230,6 +235,7 @@ fn metadata_answers_by_name_or_by_id() {
     };
     let some = |name: &str| Some(name.to_owned());
     let there = vec![(some("t"), E::None, 1)];
+    assert_eq!(ask(12, Some(vec![named("t")])), [(some("t"), E::UnknownTopicOrPartition, 0)], "it is created now");
     assert_eq!(ask(12, Some(vec![named("t")])), there);
     assert_eq!(ask(12, None), there, "null is all");
     assert_eq!(ask(1, None), there);

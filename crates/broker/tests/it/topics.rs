@@ -33,7 +33,7 @@ fn a_topic_is_created_on_the_way_if_both_sides_want_it() {
         f.ask(12, &request).topics[0].error_code
     };
     assert_eq!(asked(false), ErrorCode::UnknownTopicOrPartition.code());
-    assert_eq!(asked(true), 0);
+    assert_eq!(asked(true), ErrorCode::UnknownTopicOrPartition.code());
     assert_eq!(asked(false), 0);
     let invalid = f.metadata(&["bad name"]);
     assert_eq!(invalid.topics[0].error_code, ErrorCode::InvalidTopicException.code());

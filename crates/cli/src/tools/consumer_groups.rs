@@ -12,9 +12,9 @@ use std::collections::BTreeSet;
 use andiron_client::admin::GroupListing;
 use andiron_client::{Admin, TopicPartition};
 use andiron_protocol::error::ErrorCode;
+use andiron_protocol::error::exceptions;
 use serde_json::json;
 
-use super::exceptions;
 use super::failure::{ILLEGAL_ARGUMENT, JavaException, ToolExit};
 use super::java::{hash_order, in_hash_order, string_hash};
 use super::options::{ParsedArgs, ToolSpec, flag, maybe_value, value};

@@ -5,8 +5,8 @@ use std::fmt;
 
 use andiron_client::{AdminError, AuthenticationError, ConfigError, ListOffsetsError, MetadataError};
 use andiron_protocol::error::ErrorCode;
+use andiron_protocol::error::exceptions;
 
-use super::exceptions;
 use super::print::complain;
 
 /// Why a tool stops before its end.

@@ -195,39 +195,12 @@ fn offset_reset(given: &mut Properties<'_>) -> Result<OffsetReset, ConfigError> 
         _ => {}
     }
     if let Some(duration) = lower.strip_prefix("by_duration:") {
-        return iso_duration(duration)
+        return andiron_protocol::iso_duration::parse(duration)
             .map(OffsetReset::ByDuration)
             .ok_or_else(|| invalid(name, text, "Unable to parse duration string in by_duration strategy."));
     }
     let reason = "Invalid value `{text}` for configuration auto.offset.reset. The value must be either 'earliest', 'latest', 'none' or of the format 'by_duration:<PnDTnHnMn.nS.>'.";
     Err(invalid(name, text, reason.replace("{text}", text)))
-}
-
-/// `PnDTnHnMn.nS` of ISO 8601, in small letters, as far as Java's `Duration` reads it; not negative.
-fn iso_duration(text: &str) -> Option<Duration> {
-    let rest = text.strip_prefix('p')?;
-    let (days, time) = rest.split_once('t').map_or((rest, None), |(days, time)| (days, Some(time)));
-    let mut seconds = 0_f64;
-    let mut parts = 0;
-    if !days.is_empty() {
-        seconds += days.strip_suffix('d')?.parse::<u32>().ok()? as f64 * 86_400.0;
-        parts += 1;
-    }
-    if let Some(mut time) = time {
-        for (unit, factor) in [('h', 3_600.0), ('m', 60.0), ('s', 1.0)] {
-            let Some((number, after)) = time.split_once(unit) else { continue };
-            if number.contains(|c: char| !c.is_ascii_digit() && (unit != 's' || c != '.')) {
-                return None;
-            }
-            seconds += number.parse::<f64>().ok()? * factor;
-            time = after;
-            parts += 1;
-        }
-        if !time.is_empty() {
-            return None;
-        }
-    }
-    (parts > 0).then(|| Duration::try_from_secs_f64(seconds).ok()).flatten()
 }
 
 #[cfg(test)]

@@ -69,8 +69,9 @@ impl GroupCoordinator {
         let among = |filter: &[andiron_protocol::kafka::protocol::StrBytes], name: &str| {
             filter.is_empty() || filter.iter().any(|wanted| wanted.eq_ignore_ascii_case(name))
         };
+        let states: Vec<_> = request.states_filter.iter().map(|state| text(state.trim())).collect();
         let list = |id: &str, protocol_type: &str, state: &str, kind: &str| {
-            if !among(&request.states_filter, state) || !among(&request.types_filter, kind) {
+            if !among(&states, state) || !among(&request.types_filter, kind) {
                 return None;
             }
             let mut listed =

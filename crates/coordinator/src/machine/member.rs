@@ -49,7 +49,9 @@ impl GroupCoordinator {
             return Err(JoinError::InvalidSessionTimeout);
         }
         if let Some(outcome) = self.join_consumer_group(now, &request.group_id, joiner, context, out) {
-            return outcome;
+            // The errors of a consumer group do not repeat the member id.
+            out.replies.extend(outcome.err().map(|error| join_error(joiner.to, "", error.code().code())));
+            return Ok(());
         }
         out.records.append(&mut self.tombstone_empty_consumer_group(&request.group_id));
         let deletions = out.records.len();

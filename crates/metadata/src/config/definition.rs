@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
+use andiron_protocol::iso_duration;
+
 /// The type of a config. The number is the one in DescribeConfigs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs)] // each is Kafka's type of its name
@@ -67,6 +69,7 @@ enum Check {
     OneOf(Vec<&'static str>),
     OneOfAnyCase(Vec<&'static str>),
     NonEmpty,
+    OffsetReset,
     ThrottledReplicas,
 }
 
@@ -97,8 +100,7 @@ pub struct Definition {
 impl Definition {
     /// The value as Kafka prints it, or Kafka's complaint.
     pub fn parse(&self, value: &str) -> Result<String, String> {
-        let complain =
-            |value: &str, why: &str| Err(format!("Invalid value {value} for configuration {}: {why}", self.name));
+        let complain = |value: &str, why: &str| Err(self.invalid(value, why));
         let text = value.trim();
         let parsed = match self.kind {
             Kind::Boolean => match text.to_ascii_lowercase().as_str() {
@@ -121,10 +123,24 @@ impl Definition {
                 Ok(number) => java_double(number),
                 Err(_) => return complain(value, "Not a number of type DOUBLE"),
             },
-            Kind::List => elements(text).collect::<Vec<_>>().join(","),
+            Kind::List => {
+                let mut seen = std::collections::BTreeSet::new();
+                let is_set = matches!(self.check, Check::OneOf(_));
+                elements(text).filter(|element| !is_set || seen.insert(*element)).collect::<Vec<_>>().join(",")
+            }
             Kind::Password => value.to_string(),
             Kind::String | Kind::Class | Kind::Unknown => text.to_string(),
         };
+        self.validate(parsed)
+    }
+
+    fn invalid(&self, value: &str, why: &str) -> String {
+        format!("Invalid value {value} for configuration {}: {why}", self.name)
+    }
+
+    /// Checks a value of the right type against what the config allows.
+    fn validate(&self, parsed: String) -> Result<String, String> {
+        let complain = |value: &str, why: &str| Err(self.invalid(value, why));
         match &self.check {
             Check::Anything => {}
             Check::Range { min, max, text } => {
@@ -152,6 +168,9 @@ impl Definition {
                 let one_by_one: Vec<&str> =
                     if self.kind == Kind::List { elements(&parsed).collect() } else { vec![&parsed] };
                 if let Some(wrong) = one_by_one.iter().find(|element| !allowed.contains(element)) {
+                    if wrong.is_empty() && self.kind == Kind::List {
+                        return Err(format!("Configuration '{}' values must not be empty.", self.name));
+                    }
                     return complain(wrong, &format!("String must be one of: {}", allowed.join(", ")));
                 }
             }
@@ -161,20 +180,22 @@ impl Definition {
                     return complain(&parsed, &format!("String must be one of (case insensitive): {allowed}"));
                 }
             }
-            Check::NonEmpty => {
-                if parsed.is_empty() {
-                    return complain(
-                        "",
-                        if self.kind == Kind::List { "List must not be empty" } else { "String must be non-empty" },
-                    );
-                }
+            Check::NonEmpty if !parsed.is_empty() => {}
+            Check::NonEmpty if self.kind == Kind::List => return complain("", "List must not be empty"),
+            Check::NonEmpty => return complain("", "String must be non-empty"),
+            Check::OffsetReset if is_offset_reset(&parsed) => {}
+            Check::OffsetReset => {
+                let forms = "either 'earliest', 'latest' or of the format 'by_duration:<PnDTnHnMn.nS>'";
+                let why =
+                    format!("Invalid value `{parsed}` for configuration {}. The value must be {forms}.", self.name);
+                return complain(&parsed, &why);
             }
             Check::ThrottledReplicas => {
                 let pair = |element: &str| {
                     let digits = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
                     element.split_once(':').is_some_and(|(partition, broker)| digits(partition) && digits(broker))
                 };
-                if parsed != "*" && !elements(&parsed).all(pair) {
+                if parsed != "*" && !elements(&parsed).all(|element| element.is_empty() || pair(element)) {
                     let list = elements(&parsed).collect::<Vec<_>>().join(", ");
                     let why = format!(
                         "{} must be the literal '*' or a list of replicas in the following format: [partitionId]:[brokerId],[partitionId]:[brokerId],...",
@@ -186,6 +207,10 @@ impl Definition {
         }
         Ok(parsed)
     }
+}
+
+fn is_offset_reset(value: &str) -> bool {
+    matches!(value, "earliest" | "latest") || value.strip_prefix("by_duration:").and_then(iso_duration::parse).is_some()
 }
 
 /// The elements of a list.
@@ -262,6 +287,7 @@ fn check(allowed: &'static str) -> Option<Check> {
     let list = |text: &'static str| text.trim_matches(['[', ']']).split(", ").collect();
     Some(match allowed {
         "" => Check::Anything,
+        "reset" => Check::OffsetReset,
         "nonempty" => Check::NonEmpty,
         "replicas" => Check::ThrottledReplicas,
         "[1,...,9] or -1" => Check::OneToNineOrMinusOne,

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use andiron_protocol::ErrorCode;
+use andiron_protocol::messages::alter_configs_request::AlterConfigsResource;
 use andiron_protocol::messages::alter_configs_response::AlterConfigsResourceResponse as Replaced;
 use andiron_protocol::messages::incremental_alter_configs_request::AlterableConfig;
 use andiron_protocol::messages::incremental_alter_configs_response::AlterConfigsResourceResponse as Altered;
@@ -20,6 +21,9 @@ const DELETE: i8 = 1;
 const APPEND: i8 = 2;
 const SUBTRACT: i8 = 3;
 
+const DUPLICATE_RESOURCE: &str = "Each resource must appear at most once.";
+const DUPLICATE_KEY: &str = "Error due to duplicate config keys";
+
 pub(super) fn alter_incrementally(
     image: &Image,
     config: &BrokerConfig,
@@ -28,12 +32,11 @@ pub(super) fn alter_incrementally(
     let mut records = Vec::new();
     let mut responses = Vec::new();
     let keys = request.resources.iter().map(|r| (r.resource_type, r.resource_name.as_str()));
-    let mut repeated = Duplicates::of(keys);
+    let repeated = duplicates(keys);
     for asked in &request.resources {
         let key = (asked.resource_type, asked.resource_name.as_str());
-        let outcome = if let Some(answer) = repeated.answer(key) {
-            let Some(refusal) = answer else { continue };
-            Err(refusal)
+        let outcome = if repeated.contains(&key) {
+            Err(invalid_request(DUPLICATE_RESOURCE))
         } else {
             let resource = Resource::new(ResourceKind(key.0), key.1);
             change_one(image, config, &resource, &asked.configs)
@@ -60,29 +63,14 @@ pub(super) fn alter(
     let mut records = Vec::new();
     let mut responses = Vec::new();
     let keys = request.resources.iter().map(|r| (r.resource_type, r.resource_name.as_str()));
-    let mut repeated = Duplicates::of(keys);
+    let repeated = duplicates(keys);
     for asked in &request.resources {
         let key = (asked.resource_type, asked.resource_name.as_str());
-        let outcome = if let Some(answer) = repeated.answer(key) {
-            let Some(refusal) = answer else { continue };
-            Err(refusal)
+        let outcome = if repeated.contains(&key) {
+            Err(invalid_request(DUPLICATE_RESOURCE))
         } else {
             let resource = Resource::new(ResourceKind(key.0), key.1);
-            let wanted = asked.configs.iter().map(|c| (c.name.to_string(), c.value.as_ref().map(ToString::to_string)));
-            let mut wanted: BTreeMap<String, Option<String>> = wanted.collect();
-            // What is not named goes.
-            if let Some(set) = image.configs(&resource) {
-                let nulls = wanted.iter().filter(|(_, value)| value.is_none()).map(|(name, _)| name.clone());
-                match nulls.collect::<Vec<_>>().as_slice() {
-                    [] => {
-                        set.keys().for_each(|name| _ = wanted.entry(name.clone()).or_default());
-                        write(image, config, &resource, wanted)
-                    }
-                    nulls => Err(null_values(nulls)),
-                }
-            } else {
-                write(image, config, &resource, wanted)
-            }
+            replace_one(image, config, &resource, asked)
         };
         let (code, message) = settle(outcome, &mut records);
         let response = Replaced::default()
@@ -98,25 +86,33 @@ pub(super) fn alter(
     (records, AlterConfigsResponse::default().with_responses(responses))
 }
 
-/// The resources that a request names more than once: each is refused, and answered a single time.
-struct Duplicates<'a> {
-    twice: BTreeSet<(i8, &'a str)>,
-    told: BTreeSet<(i8, &'a str)>,
+fn duplicates<K: Ord + Copy>(keys: impl Iterator<Item = K>) -> BTreeSet<K> {
+    let mut seen = BTreeSet::new();
+    keys.filter(|key| !seen.insert(*key)).collect()
 }
 
-impl<'a> Duplicates<'a> {
-    fn of(keys: impl Iterator<Item = (i8, &'a str)>) -> Duplicates<'a> {
-        let mut seen = BTreeSet::new();
-        Duplicates { twice: keys.filter(|key| !seen.insert(*key)).collect(), told: BTreeSet::new() }
-    }
+fn invalid_request(message: &str) -> Refusal {
+    (ErrorCode::InvalidRequest, Some(message.to_owned()))
+}
 
-    /// `None` for a resource that is named once; else its refusal, or nothing where it was answered before.
-    fn answer(&mut self, key: (i8, &'a str)) -> Option<Option<Refusal>> {
-        self.twice.contains(&key).then(|| {
-            let first = self.told.insert(key);
-            first.then(|| (ErrorCode::InvalidRequest, Some("Each resource must appear at most once.".to_string())))
-        })
+/// Sets the given configs and removes all others.
+fn replace_one(
+    image: &Image,
+    config: &BrokerConfig,
+    resource: &Resource,
+    asked: &AlterConfigsResource,
+) -> Result<Vec<Record>, Refusal> {
+    if !duplicates(asked.configs.iter().map(|c| c.name.as_str())).is_empty() {
+        return Err(invalid_request(DUPLICATE_KEY));
     }
+    let nulls: Vec<String> = asked.configs.iter().filter(|c| c.value.is_none()).map(|c| c.name.to_string()).collect();
+    if !nulls.is_empty() {
+        return Err(null_values(&nulls));
+    }
+    let mut wanted: BTreeMap<String, Option<String>> =
+        image.configs(resource).into_iter().flat_map(|set| set.keys()).map(|name| (name.clone(), None)).collect();
+    wanted.extend(asked.configs.iter().map(|c| (c.name.to_string(), c.value.as_ref().map(ToString::to_string))));
+    write(image, config, resource, wanted)
 }
 
 fn settle(outcome: Result<Vec<Record>, Refusal>, records: &mut Vec<Record>) -> Refusal {
@@ -153,8 +149,7 @@ fn change_one(
     for change in changes {
         let name = change.name.to_string();
         if wanted.contains_key(&name) {
-            let message = "Error due to duplicate config keys".to_string();
-            return Err((ErrorCode::InvalidRequest, Some(message)));
+            return Err(invalid_request(DUPLICATE_KEY));
         }
         let value = match (change.config_operation, &change.value) {
             (DELETE, _) => None,
@@ -167,7 +162,11 @@ fn change_one(
                 let is_list = definition(resource.kind, &name).is_some_and(|d| d.kind == Kind::List);
                 if !is_list {
                     let verb = if operation == APPEND { "APPEND" } else { "SUBTRACT" };
-                    let message = format!("Can't {verb} to key {name} because its type is not LIST.");
+                    let message = if resource.kind == ResourceKind::BROKER {
+                        format!("Config value {} is not allowed for config key: {name}", verb.to_lowercase())
+                    } else {
+                        format!("Can't {verb} to key {name} because its type is not LIST.")
+                    };
                     return Err((ErrorCode::InvalidConfig, Some(message)));
                 }
                 let list = current(image, config, resource, &name);
@@ -182,7 +181,7 @@ fn change_one(
                 Some(elements.join(","))
             }
             (operation, _) => {
-                let message = format!("Unknown operation type {operation} is not supported.");
+                let message = format!("Unknown operations type {operation}");
                 return Err((ErrorCode::InvalidRequest, Some(message)));
             }
         };
@@ -223,6 +222,9 @@ fn write(
     }
     match resource.kind {
         ResourceKind::TOPIC => {
+            if resource.name.is_empty() {
+                return Err(invalid_request("Default topic resources are not allowed."));
+            }
             if let Some(message) = super::topics::invalid_topic_name(&resource.name) {
                 return Err((ErrorCode::InvalidTopicException, Some(message)));
             }
@@ -232,6 +234,7 @@ fn write(
             }
             check_values(config::topic(), "topic", &after)?;
             check_lags(&after)?;
+            check_remote_storage(&wanted)?;
         }
         ResourceKind::GROUP => {
             if resource.name.is_empty() {
@@ -248,8 +251,7 @@ fn write(
         }
         ResourceKind::CLIENT_METRICS => {
             if resource.name.is_empty() {
-                let message = "Default client metrics resource name is not allowed.".to_string();
-                return Err((ErrorCode::InvalidRequest, Some(message)));
+                return Err(invalid_request("Subscription name can't be empty"));
             }
             check_client_metrics(&after)?;
         }
@@ -297,7 +299,7 @@ fn check_group(effective: &Effective<'_>, values: &Configs) -> Result<(), Refusa
         let Some((kind, rest)) = name.split_once('.') else { continue };
         let Ok(value) = value.trim().parse::<i64>() else { continue };
         let bound = |which: &str| {
-            let bound = format!("group.{kind}.{which}.{rest}");
+            let bound = format!("group.{kind}.{which}.{}", rest.trim_start_matches("num."));
             let limit = effective.broker(&bound)?.parse::<i64>().ok()?;
             Some((bound, limit))
         };
@@ -307,6 +309,15 @@ fn check_group(effective: &Effective<'_>, values: &Configs) -> Result<(), Refusa
             _ => continue,
         };
         return Err((ErrorCode::InvalidConfig, Some(complaint)));
+    }
+    for kind in ["consumer", "share", "streams"] {
+        let [session, heartbeat] = ["session.timeout.ms", "heartbeat.interval.ms"].map(|key| format!("{kind}.{key}"));
+        let millis = |name: &String| {
+            values.get(name).cloned().or_else(|| effective.broker(&format!("group.{name}")))?.trim().parse::<i64>().ok()
+        };
+        if millis(&session).zip(millis(&heartbeat)).is_some_and(|(session, heartbeat)| session <= heartbeat) {
+            return Err((ErrorCode::InvalidConfig, Some(format!("{session} must be greater than {heartbeat}"))));
+        }
     }
     Ok(())
 }
@@ -319,7 +330,19 @@ pub(super) fn check_topic_config(asked: &BTreeMap<String, Option<String>>, set: 
         return Err((ErrorCode::InvalidConfig, Some(message)));
     }
     check_values(config::topic(), "topic", set)?;
-    check_lags(set)
+    check_lags(set)?;
+    check_remote_storage(asked)
+}
+
+/// Looks only at the changes, so that a topic which has the setting already can still be altered.
+fn check_remote_storage(changes: &BTreeMap<String, Option<String>>) -> Result<(), Refusal> {
+    match changes.get("remote.storage.enable") {
+        Some(Some(value)) if value.trim().eq_ignore_ascii_case("true") => {
+            let message = "Tiered Storage functionality is disabled in the broker. Topic cannot be configured with remote log storage.";
+            Err((ErrorCode::InvalidConfig, Some(message.to_owned())))
+        }
+        _ => Ok(()),
+    }
 }
 
 fn of_broker(name: &str) -> Option<&'static Definition> {

@@ -15,17 +15,15 @@ const UNCLEAN: i8 = 1;
 pub(super) fn elect(image: &Image, request: &ElectLeadersRequest) -> (Vec<Record>, ElectLeadersResponse) {
     let mut records = Vec::new();
     let mut results = Vec::new();
-    if !matches!(request.election_type, PREFERRED | UNCLEAN) {
-        let response = ElectLeadersResponse::default().with_error_code(ErrorCode::InvalidRequest.code());
-        return (records, response);
-    }
+    let is_known = matches!(request.election_type, PREFERRED | UNCLEAN);
+    let error = if is_known { ErrorCode::None } else { ErrorCode::InvalidRequest };
     let mut ask = |topic: &str, number: i32| {
         let (code, message) = match elect_one(image, topic, number, request.election_type) {
             Ok(change) => {
                 records.push(change.into());
                 (ErrorCode::None, None)
             }
-            Err(refusal) => refusal,
+            Err((code, message)) => (code, message.or_else(|| Some(code.message()))),
         };
         (
             code,
@@ -45,6 +43,7 @@ pub(super) fn elect(image: &Image, request: &ElectLeadersRequest) -> (Vec<Record
                 results.push(result(topic.topic.clone(), partitions));
             }
         }
+        None if !is_known => {}
         // Asked for all, nothing is said of those that have whom they should.
         None => {
             for topic in image.topics() {
@@ -58,10 +57,13 @@ pub(super) fn elect(image: &Image, request: &ElectLeadersRequest) -> (Vec<Record
             }
         }
     }
-    (records, ElectLeadersResponse::default().with_replica_election_results(results))
+    (records, ElectLeadersResponse::default().with_error_code(error.code()).with_replica_election_results(results))
 }
 
 fn elect_one(image: &Image, name: &str, number: i32, kind: i8) -> Result<PartitionChangeRecord, Refusal> {
+    if !matches!(kind, PREFERRED | UNCLEAN) {
+        return Err((ErrorCode::InvalidRequest, Some(format!("Unknown election type {kind}"))));
+    }
     let unknown = |message: String| (ErrorCode::UnknownTopicOrPartition, Some(message));
     let topic = image.topic(name).ok_or_else(|| unknown(format!("No such topic as {name}")))?;
     let partition = topic.partition(number).ok_or_else(|| unknown(format!("No such partition as {name}-{number}")))?;

@@ -1,7 +1,6 @@
 //! Finalised features, and the records with which the log begins.
 
 use andiron_protocol::ErrorCode;
-use andiron_protocol::kafka::protocol::StrBytes;
 use andiron_protocol::messages::update_features_response::UpdatableFeatureResult;
 use andiron_protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 
@@ -46,16 +45,14 @@ pub(super) fn update(
 ) -> (Vec<Record>, UpdateFeaturesResponse) {
     let mut records = Vec::new();
     let mut results = Vec::new();
-    let mut failed = None;
     for update in &request.feature_updates {
         // Version 0 of the request says it with a flag.
         let kind = match update.upgrade_type {
             UPGRADE if update.allow_downgrade => SAFE_DOWNGRADE,
             kind => kind,
         };
-        let outcome = check(image, &update.feature, update.max_version_level, kind);
-        let (code, message) = match outcome {
-            Ok(false) => (ErrorCode::None, None),
+        match check(image, &update.feature, update.max_version_level, kind) {
+            Ok(false) => {}
             Ok(true) => {
                 let record =
                     FeatureLevelRecord { name: update.feature.to_string(), feature_level: update.max_version_level };
@@ -63,34 +60,22 @@ pub(super) fn update(
                 if *update.feature == *ELR_VERSION && update.max_version_level > 0 {
                     min_isr_of_the_cluster(image, config, &mut records);
                 }
-                (ErrorCode::None, None)
             }
-            Err(refusal) => {
-                failed.get_or_insert(refusal.clone());
-                refusal
+            Err((code, message)) => {
+                let why = message.unwrap_or_else(|| code.message());
+                let message =
+                    format!("The update failed for all features since the following feature had an error: {why}");
+                let response = UpdateFeaturesResponse::default().with_error_code(code.code());
+                return (Vec::new(), response.with_error_message(words(Some(message))));
             }
-        };
-        let result = UpdatableFeatureResult::default()
-            .with_feature(update.feature.clone())
-            .with_error_code(code.code())
-            .with_error_message(words(message));
-        results.push(result);
-    }
-    let mut response = UpdateFeaturesResponse::default();
-    // All or nothing: version 2 of the answer says it once, the older ones beside each feature.
-    match failed {
-        Some((code, message)) => {
-            records.clear();
-            let why = message.unwrap_or_else(|| code.message());
-            let message = format!("The update failed for all features since the following feature had an error: {why}");
-            response = response.with_error_code(code.code()).with_error_message(words(Some(message)));
         }
-        None => response = response.with_error_message(Some(StrBytes::new())),
+        let result = UpdatableFeatureResult::default().with_feature(update.feature.clone());
+        results.push(result.with_error_message(words(Some(ErrorCode::None.message()))));
     }
     if request.validate_only {
         records.clear();
     }
-    (records, response.with_results(results))
+    (records, UpdateFeaturesResponse::default().with_error_message(None).with_results(results))
 }
 
 /// Eligible leader replicas are counted by one min.insync.replicas for all brokers: it is written down, and what single
@@ -115,6 +100,9 @@ fn check(image: &Image, name: &str, level: i16, kind: i8) -> Result<bool, Refusa
     let invalid = |message: String| {
         (ErrorCode::InvalidUpdateVersion, Some(format!("Invalid update version {level} for feature {name}. {message}")))
     };
+    if !(UPGRADE..=UNSAFE_DOWNGRADE).contains(&kind) {
+        return Err(invalid("The controller does not support the given upgrade type.".into()));
+    }
     let current = image.feature(name);
     if level < 0 {
         return Err(invalid("A feature version cannot be less than 0.".into()));

@@ -1,6 +1,6 @@
 //! AlterUserScramCredentials: stores and deletes users' SCRAM keys.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use andiron_protocol::ErrorCode;
 use andiron_protocol::messages::alter_user_scram_credentials_request::ScramCredentialUpsertion;
@@ -17,7 +17,15 @@ pub(super) fn alter(
     request: &AlterUserScramCredentialsRequest,
 ) -> (Vec<Record>, AlterUserScramCredentialsResponse) {
     let mut outcomes: BTreeMap<&str, Result<Record, Refusal>> = BTreeMap::new();
-    let mut twice = BTreeSet::new();
+    // A user's first error stands.
+    let mut note = |user, outcome| match outcomes.get(user) {
+        None => _ = outcomes.insert(user, outcome),
+        Some(Ok(_)) => {
+            let message = "A user credential cannot be altered twice in the same request".to_string();
+            outcomes.insert(user, Err((ErrorCode::DuplicateResource, Some(message))));
+        }
+        Some(Err(_)) => {}
+    };
     for deletion in &request.deletions {
         let outcome = check_name(&deletion.name, deletion.mechanism).and_then(|_| {
             if image.scram_credential(deletion.mechanism, &deletion.name).is_none() {
@@ -27,24 +35,14 @@ pub(super) fn alter(
             let (name, mechanism) = (deletion.name.to_string(), deletion.mechanism);
             Ok(RemoveUserScramCredentialRecord { name, mechanism }.into())
         });
-        if outcomes.insert(&deletion.name, outcome).is_some() {
-            twice.insert(deletion.name.as_str());
-        }
+        note(deletion.name.as_str(), outcome);
     }
     for upsertion in &request.upsertions {
-        if outcomes.insert(&upsertion.name, credential(upsertion)).is_some() {
-            twice.insert(upsertion.name.as_str());
-        }
+        note(upsertion.name.as_str(), credential(upsertion));
     }
     let mut records = Vec::new();
     let mut results = Vec::new();
     for (user, outcome) in outcomes {
-        let outcome = if twice.contains(user) {
-            let message = "A user credential cannot be altered twice in the same request".to_string();
-            Err((ErrorCode::DuplicateResource, Some(message)))
-        } else {
-            outcome
-        };
         let (code, message) = match outcome {
             Ok(record) => {
                 records.push(record);
@@ -77,6 +75,9 @@ fn credential(asked: &ScramCredentialUpsertion) -> Result<Record, Refusal> {
     }
     if asked.iterations > ITERATIONS_MAX {
         return unacceptable("Too many iterations");
+    }
+    if asked.salted_password.is_empty() {
+        return unacceptable("Salted password must not be empty");
     }
     let keys = mechanism.keys(&asked.salted_password);
     let record = UserScramCredentialRecord {

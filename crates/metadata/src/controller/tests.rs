@@ -324,7 +324,7 @@ fn a_request_that_only_validates_changes_nothing() {
     match cluster.ask(Request::CreateTopics { request, ids: vec![Uuid::from_u128(9)] }) {
         Response::CreateTopics(response) => {
             let result = &response.topics[0];
-            assert_eq!((result.error_code, result.num_partitions, result.topic_id), (0, 2, Uuid::nil()));
+            assert_eq!((result.error_code, result.num_partitions, result.topic_id), (0, 2, Uuid::from_u128(9)));
         }
         other => panic!("{other:?}"),
     }
@@ -423,7 +423,7 @@ fn configs_are_set_appended_subtracted_and_removed() {
         ),
         (&[("foo", 0, Some("1"))], 40, "Unknown topic config name: foo", Some("compact")),
         (&[("retention.ms", 0, None)], 42, "Null value not supported for : retention.ms", Some("compact")),
-        (&[("retention.ms", 9, Some("1"))], 42, "Unknown operation type 9 is not supported.", Some("compact")),
+        (&[("retention.ms", 9, Some("1"))], 42, "Unknown operations type 9", Some("compact")),
         (&[("foo", 1, None)], 0, "", Some("compact")),
         (&[("cleanup.policy", 1, None)], 0, "", None),
     ];

@@ -73,12 +73,11 @@ pub(super) fn create(
                 if name.contains(['.', '_']) {
                     colliding.insert(name.replace('.', "_"), name.into());
                 }
-                let id = if request.validate_only { Uuid::nil() } else { new.id };
                 if !request.validate_only {
                     records.extend(new.records);
                 }
                 result
-                    .with_topic_id(id)
+                    .with_topic_id(new.id)
                     .with_num_partitions(new.partitions as i32)
                     .with_replication_factor(new.replication_factor as i16)
                     .with_configs(Some(new.configs))
@@ -331,10 +330,10 @@ pub(super) fn delete(
         *count.entry((name.as_ref().map(|name| name.as_str()), *id)).or_default() += 1;
     }
     let mut told = BTreeSet::new();
-    let mut gone = BTreeSet::new();
     for (name, id) in &wanted {
         let key = (name.as_ref().map(|name| name.as_str()), *id);
         let invalid = |message: &str| Err((ErrorCode::InvalidRequest, Some(message.to_string())));
+        let unknown = |code: ErrorCode| (code, Some(code.message()));
         let found = if !config.bool("delete.topic.enable") {
             Err((ErrorCode::TopicDeletionDisabled, None))
         } else if count.get(&key).is_some_and(|n| *n > 1) {
@@ -346,15 +345,21 @@ pub(super) fn delete(
             match (name, id.is_nil()) {
                 (Some(_), false) => invalid("You may not specify both topic name and topic id."),
                 (None, true) => invalid("Neither topic name nor id were specified."),
-                (Some(name), true) => image.topic(name).ok_or((ErrorCode::UnknownTopicOrPartition, None)),
-                (None, false) => image.topic_by_id(*id).ok_or((ErrorCode::UnknownTopicId, None)),
+                (Some(name), true) => image.topic(name).ok_or_else(|| unknown(ErrorCode::UnknownTopicOrPartition)),
+                (None, false) => image.topic_by_id(*id).ok_or_else(|| unknown(ErrorCode::UnknownTopicId)),
             }
         };
-        let found = found.and_then(|topic| match gone.insert(topic.id) {
-            true => Ok(topic),
-            false => invalid("The provided topic name maps to an ID that was already supplied."),
-        });
         responses.push(match found {
+            // A topic that is named both ways is kept, and has one result.
+            Ok(topic) if name.is_none() && count.get(&(Some(&*topic.name), Uuid::nil())) == Some(&1) => continue,
+            Ok(topic) if name.is_some() && count.contains_key(&(None, topic.id)) => {
+                let message = "The provided topic name maps to an ID that was already supplied.";
+                DeletableTopicResult::default()
+                    .with_name(name.clone())
+                    .with_topic_id(topic.id)
+                    .with_error_code(ErrorCode::InvalidRequest.code())
+                    .with_error_message(Some(StrBytes::from_static_str(message)))
+            }
             Ok(topic) => {
                 records.push(RemoveTopicRecord { topic_id: topic.id }.into());
                 let name = TopicName(StrBytes::from_string(topic.name.to_string()));

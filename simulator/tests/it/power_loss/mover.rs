@@ -45,8 +45,8 @@ impl Client for Mover {
         self.waiting = false;
         let code = decode::<AlterReplicaLogDirsRequest>(2, frame).results[0].partitions[0].error_code;
         let error = ErrorCode::from_code(code).unwrap();
-        // The topic may be gone.
-        assert!(error.is_none() || error == ErrorCode::ReplicaNotAvailable, "{}", error.name());
+        let is_gone = matches!(error, ErrorCode::UnknownTopicOrPartition | ErrorCode::ReplicaNotAvailable);
+        assert!(error.is_none() || is_gone, "{}", error.name());
     }
 
     fn cut_off(&mut self, _wire: &mut Wire, _truth: &mut Truth) {

@@ -1,12 +1,11 @@
-//! What Java's tools call the errors of the protocol: the class of the exception, and what it says when the broker says
-//! nothing. Scripts find both in what the tools print (`org.apache.kafka.common.protocol.Errors`).
+//! The Java exception class and the default message of each error code. Responses and the shell tools' output contain them.
 
-use andiron_protocol::error::ErrorCode;
+use super::ErrorCode;
 
 macro_rules! exceptions {
     ($($code:ident $class:literal $message:literal;)*) => {
         /// The class of a code's exception, with its package.
-        pub(super) fn class(code: ErrorCode) -> String {
+        pub fn class(code: ErrorCode) -> String {
             let class = match code {
                 $(ErrorCode::$code => $class,)*
                 _ => "UnknownServerException",
@@ -15,7 +14,7 @@ macro_rules! exceptions {
         }
 
         /// What the exception says when the broker has no words of its own.
-        pub(crate) fn message(code: ErrorCode) -> &'static str {
+        pub fn message(code: ErrorCode) -> &'static str {
             match code {
                 $(ErrorCode::$code => $message,)*
                 _ => "The server experienced an unexpected error when processing the request.",

@@ -1,0 +1,76 @@
+"""Every API and version, with ordinary, odd and impossible values: Andiron's responses are Apache Kafka's. See docs/differential.md."""
+import json
+import lzma
+import os
+import pathlib
+
+import pytest
+from differential.compare import LISTED, unlisted
+from differential.suite import COMPAT, SETTINGS, VERSIONS, Runner, cases_of
+from peers import ApacheKafka
+from server import Andiron
+
+pytestmark = [pytest.mark.kafka, pytest.mark.usefixtures("java")]
+
+RECORDING = pathlib.Path(__file__).parent / "differential/kafka-4.3.1.json.xz"
+
+
+@pytest.fixture(scope="module")
+def recorded():
+    """API -> label of the case -> Apache Kafka's result."""
+    results = json.loads(lzma.decompress(RECORDING.read_bytes()))
+    yield results
+    if os.environ.get("UPDATE"):
+        RECORDING.write_bytes(lzma.compress(json.dumps(results).encode()))
+
+
+@pytest.fixture(scope="module")
+def ours(binary, tmp_path_factory):
+    settings = {**SETTINGS, "andiron.fsync": "false", "schema.registry.listeners": ""}
+    server = Andiron(binary, tmp_path_factory.mktemp("andiron"), overrides=[f"{name}={value}" for name, value in settings.items()]).start()
+    try:
+        yield Runner(server)
+    finally:
+        server.kill()
+    assert "panicked" not in server.said()
+
+
+@pytest.fixture(scope="module")
+def theirs(tmp_path_factory):
+    server = ApacheKafka(tmp_path_factory.mktemp("kafka"), overrides=SETTINGS).start()
+    try:
+        yield Runner(server)
+    finally:
+        server.kill()
+
+
+def assert_equal(api, expected, actual):
+    assert expected.keys() == actual.keys(), "the cases have changed: record Apache Kafka's responses again"
+    found = [f"{label}: {text[:500]}" for label in expected for text in unlisted(api, label, expected[label], actual[label])]
+    assert not found, f"{len(found)} differences (recorded -> now):\n" + "\n".join(found[:30])
+
+
+@pytest.mark.wide
+@pytest.mark.parametrize("api", VERSIONS)
+def test_apache_kafka_responds_as_recorded(api, theirs, recorded):
+    results = theirs.results(api)
+    if os.environ.get("UPDATE"):
+        recorded[api] = results
+    assert_equal(api, recorded[api], results)
+
+
+@pytest.mark.parametrize("api", VERSIONS)
+def test_andiron_responds_as_apache_kafka(api, ours, recorded):
+    assert_equal(api, recorded[api], ours.results(api))
+
+
+def test_every_version_has_cases():
+    cases = {api: cases_of(api) for api in VERSIONS}
+    for api, (first, last) in VERSIONS.items():
+        assert {case.version for case in cases[api]} == set(range(first, last + 1)), api
+        assert len({case.label for case in cases[api]}) == len(cases[api]), f"two cases of {api} have the same label"
+    assert sum(map(len, cases.values())) >= 3000
+
+
+def test_accepted_differences_are_documented():
+    assert [words for words, _, _ in LISTED if words not in COMPAT] == []
