@@ -125,7 +125,7 @@ rows, batches, began = 0, set(), time.monotonic()
 def show_progress():
     global rows
     for progress in query.recentProgress:
-        if progress["batchId"] not in batches:
+        if "addBatch" in progress["durationMs"] and progress["batchId"] not in batches:
             batches.add(progress["batchId"])
             rows += sum(source["numInputRows"] for source in progress["sources"])
             print(f"batch {progress['batchId']:>3}: {rows:>9,} rows after {time.monotonic() - began:5.1f} s", flush=True)

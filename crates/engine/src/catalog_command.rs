@@ -2,7 +2,7 @@
 
 use andiron_plan::spec::{
     CatalogOperation as Op, CreateTable, DataType, Expr, Literal, LocalRelation, NameParts, Relation, RelationNode,
-    SaveMode, StructField,
+    SaveMode, StructField, StructType,
 };
 use andiron_plan::sql::name_parts;
 use andiron_plan::types::{schema_from_text, simple_string};
@@ -103,10 +103,18 @@ pub(crate) async fn run(session: &Session, operation: &Op) -> Rows {
             flag(catalog.cached.read().contains(&tables::parts(session, table)?))
         }
         Op::CreateTable { table, path, source, description, schema, options } => {
+            let provider = source.clone().unwrap_or_else(|| session.conf().default_format());
+            let is_delta = provider.eq_ignore_ascii_case("delta");
             let create = CreateTable {
                 name: table.clone(),
-                schema: schema.clone(),
-                provider: Some(source.clone().unwrap_or_else(|| session.conf().default_format())),
+                schema: schema.clone().map(|own| {
+                    StructType::new(
+                        own.fields
+                            .into_iter()
+                            .map(|field| StructField { nullable: field.nullable || !is_delta, ..field }),
+                    )
+                }),
+                provider: Some(provider),
                 location: path.clone(),
                 options: options.clone(),
                 properties: Vec::new(),

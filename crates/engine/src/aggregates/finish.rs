@@ -169,6 +169,43 @@ pub(crate) fn mode(_: &Call<'_>, args: &[ArrayRef]) -> Out {
     Ok(compute::take(lists.values(), &places.collect::<UInt32Array>(), None)?)
 }
 
+/// With this seed Spark chooses among bins that are equally close.
+const HISTOGRAM_SEED: u64 = 31183;
+
+/// The linear congruential generator that `java.util.Random` specifies.
+struct JavaRandom(u64);
+
+impl JavaRandom {
+    const MULTIPLIER: u64 = 0x5_DEEC_E66D;
+
+    fn new(seed: u64) -> Self {
+        Self(seed ^ Self::MULTIPLIER)
+    }
+
+    fn double(&mut self) -> f64 {
+        let [high, low] = [26, 27].map(|bits| {
+            self.0 = self.0.wrapping_mul(Self::MULTIPLIER).wrapping_add(11) % (1 << 48);
+            self.0 >> (48 - bits)
+        });
+        ((high << 27) + low) as f64 / (1u64 << 53) as f64
+    }
+}
+
+/// The bin that is closest to the one before it.
+fn closest(bins: &[(f64, f64)], random: &mut JavaRandom) -> usize {
+    let gap = |at: usize| bins[at].0 - bins[at - 1].0;
+    let (mut best, mut ties) = (1, 1.0);
+    for at in 2..bins.len() {
+        if gap(at) < gap(best) {
+            (best, ties) = (at, 1.0);
+        } else if gap(at) == gap(best) {
+            ties += 1.0;
+            best = if random.double() <= 1.0 / ties { at } else { best };
+        }
+    }
+    best
+}
+
 /// The streaming histogram of Ben-Haim and Tom-Tov: when there is one bin too many, the two closest are merged.
 pub(crate) fn histogram(call: &Call<'_>, args: &[ArrayRef]) -> Out {
     let (lists, sizes) = (list(&args[0])?, numbers::<Int64Type>(&args[1])?);
@@ -178,15 +215,14 @@ pub(crate) fn histogram(call: &Call<'_>, args: &[ArrayRef]) -> Out {
     let (values, mut out, mut all) = (numbers::<Float64Type>(lists.values())?, Lists::new(), Vec::new());
     for row in 0..lists.len() {
         let mut bins: Vec<(f64, f64)> = Vec::new();
+        let mut random = JavaRandom::new(HISTOGRAM_SEED);
         for value in &values.values()[range(lists.value_offsets(), row)] {
             match bins.binary_search_by(|bin| bin.0.total_cmp(value)) {
                 Ok(at) => bins[at].1 += 1.0,
                 Err(at) => bins.insert(at, (*value, 1.0)),
             }
-            let gap = |at: &usize| bins[*at].0 - bins[at - 1].0;
-            if bins.len() as i64 > sizes.value(row)
-                && let Some(at) = (1..bins.len()).min_by(|a, b| gap(a).total_cmp(&gap(b)))
-            {
+            if bins.len() as i64 > sizes.value(row) {
+                let at = closest(&bins, &mut random);
                 let ((a, n), (b, m)) = (bins[at - 1], bins.remove(at));
                 bins[at - 1] = (a * (n / (n + m)) + b / (n + m) * m, n + m);
             }

@@ -175,7 +175,7 @@ impl Driver {
                 self.progress.time("commitOffsets", self.store.write_commit(batch, &CommitMetadata::default())).await?;
                 let session = self.session()?;
                 let sources = self.sources.iter().map(|planned| &*planned.source as &dyn MicroBatchSource);
-                self.progress.finish_trigger(batch, sources, session.queries().listeners());
+                self.progress.finish_trigger(batch, sources, Some(session.queries().listeners()));
                 Outcome::CommitWritten
             }
             Action::Sleep { until } => {
@@ -190,9 +190,21 @@ impl Driver {
         if let Some(poll) = poll.filter(|_| machine.nothing_new()) {
             let session = self.session()?;
             self.progress.no_data(session.queries().listeners());
+            if !self.progress.has_reported() {
+                self.report_no_rows(machine);
+            }
             self.query.drained(poll);
         }
         Ok(ControlFlow::Continue(()))
+    }
+
+    /// As in Spark, a run that finds no new data still has a `lastProgress`, with the number of the next batch.
+    fn report_no_rows(&mut self, machine: &MicroBatch) {
+        let (start, input_rows) = (machine.committed().to_vec(), vec![0; self.sources.len()]);
+        let sink = SinkProgress { description: self.sink.description(), num_output_rows: 0 };
+        self.progress.record_batch(BatchStats { end: start.clone(), start, input_rows, sink });
+        let sources = self.sources.iter().map(|planned| &*planned.source as &dyn MicroBatchSource);
+        self.progress.finish_trigger(machine.batch(), sources, None);
     }
 
     fn offset_metadata(&self) -> Result<OffsetSeqMetadata, SparkError> {

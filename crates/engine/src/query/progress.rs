@@ -31,7 +31,7 @@ pub(super) struct ProgressReporter {
     trigger_clock: Instant,
     durations_ms: IndexMap<&'static str, i64>,
     stats: BatchStats,
-    /// The start of the last trigger that ran a batch.
+    /// The start of the last trigger that was reported.
     last_trigger_ms: Option<i64>,
     last_event_ms: i64,
 }
@@ -110,12 +110,17 @@ impl ProgressReporter {
         self.stats = stats;
     }
 
-    /// Ends a trigger whose batch is committed, and publishes its progress.
+    /// Whether the run has reported any progress.
+    pub fn has_reported(&self) -> bool {
+        self.last_trigger_ms.is_some()
+    }
+
+    /// Ends a trigger and publishes its progress; to the listeners only if it ran a batch.
     pub fn finish_trigger<'a>(
         &mut self,
         batch_id: i64,
         sources: impl Iterator<Item = &'a dyn MicroBatchSource>,
-        listeners: &ListenerBus,
+        listeners: Option<&ListenerBus>,
     ) {
         let took = self.trigger_clock.elapsed().as_millis() as i64;
         self.durations_ms.insert("triggerExecution", took);
@@ -143,7 +148,7 @@ impl ProgressReporter {
             sources: sources.collect(),
             sink,
         };
-        if listeners.is_open() {
+        if let Some(listeners) = listeners.filter(|listeners| listeners.is_open()) {
             listeners.post(events::progress(&progress));
         }
         self.query.report(progress);

@@ -202,7 +202,8 @@ async fn available_now_ends_by_itself_and_the_next_run_goes_on() {
     assert_eq!(second.id(), first.id());
     assert_ne!(second.run_id(), first.run_id());
     assert_eq!(written(&out), all([105, 10, 1]));
-    assert_eq!(run().await.recent_progress().len(), 0, "nothing new, no batch");
+    let idle: serde_json::Value = serde_json::from_str(&run().await.recent_progress().concat()).unwrap();
+    assert_eq!((idle["batchId"].as_i64(), idle["numInputRows"].as_i64()), (Some(5), Some(0)), "nothing new, no batch");
 }
 
 #[tokio::test]

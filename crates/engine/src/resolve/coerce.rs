@@ -250,7 +250,7 @@ impl Scope<'_> {
         let target = target.ok_or_else(|| operand_mismatch(sql, l, r))?;
         check_ordered(&target, sql)?;
         let (left, right) = (self.cast(left, &target)?, self.cast(right, &target)?);
-        Ok(Typed { expr: binary_expr(left.expr, op, right.expr), data_type: DataType::Boolean })
+        Ok(Typed { expr: binary_expr(self.key(left).expr, op, self.key(right).expr), data_type: DataType::Boolean })
     }
 
     pub(crate) fn comparison_type(&self, a: &DataType, b: &DataType) -> Option<DataType> {

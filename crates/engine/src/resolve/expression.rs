@@ -84,11 +84,14 @@ impl Scope<'_> {
                 reached.fold(datafusion::logical_expr::lit(true), Expr::and)
             })?;
         }
+        let nullable = values.iter().any(|value| self.may_be_null(value));
         let otherwise = if values.len() > conditions.len() { values.pop() } else { None };
         let data_type = values.first().map_or(DataType::Null, |v| v.data_type.clone());
         let branches = conditions.into_iter().zip(values).map(|(c, v)| (Box::new(c), Box::new(v.expr))).collect();
         let case = Case { expr: None, when_then_expr: branches, else_expr: otherwise.map(|v| Box::new(v.expr)) };
-        Ok(Typed { expr: Expr::Case(case), data_type })
+        let case = Typed { expr: Expr::Case(case), data_type };
+        // Spark does not conclude from the conditions that a value is not null.
+        Ok(if nullable && !self.may_be_null(&case) { self.declared(case, true) } else { case })
     }
 
     fn extract(&self, child: Typed, extraction: &spec::Expr) -> Result<Typed, SparkError> {

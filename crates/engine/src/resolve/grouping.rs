@@ -81,11 +81,9 @@ impl Resolver<'_> {
         let keyed = projected(subqueries::computed(input.plan.clone(), exprs.iter_mut())?, exprs)?;
         let keyed = subqueries::computed(keyed, calls.iter_mut())?;
         let groups = if is_plain { key_columns(&keys) } else { vec![grouping_sets(aggregate, &of_expressions)] };
-        let mut plan = LogicalPlan::Aggregate(Aggregate::try_new(Arc::new(keyed), groups, calls)?);
-        if !is_plain {
-            // In Spark not even the empty grouping set has a row for no input.
-            plan = LogicalPlan::Filter(Filter::try_new(column(&rows).gt(lit(0i64)), Arc::new(plan))?);
-        }
+        let grouped = Aggregate::try_new(Arc::new(keyed), groups, calls)?;
+        let mut plan =
+            if is_plain { LogicalPlan::Aggregate(grouped) } else { self.of_grouping_sets(grouped, &keys, &rows)? };
         if let Some(having) = having {
             let (groups, condition) =
                 subqueries::in_condition(plan, self.over_groups(having, &keys, &input, "HAVING")?)?;
@@ -100,6 +98,40 @@ impl Resolver<'_> {
             output.push(item);
         }
         self.projection(plan, output)
+    }
+
+    /// In Spark not even the empty set has a row for no input, and a key that is in every set does not become nullable.
+    fn of_grouping_sets(&self, grouped: Aggregate, keys: &[Key], count: &str) -> Result<LogicalPlan, SparkError> {
+        let scope = self.scope_of(&[], &grouped.schema);
+        let is_required = |name: &str| match grouped.group_expr.as_slice() {
+            [Expr::GroupingSet(GroupingSet::GroupingSets(sets))] => {
+                sets.iter().all(|set| set.contains(&column(name)))
+                    && grouped.input.schema().field_with_unqualified_name(name).is_ok_and(|field| !field.is_nullable())
+            }
+            _ => false,
+        };
+        let mut exprs = Vec::new();
+        for name in grouped
+            .schema
+            .fields()
+            .iter()
+            .map(|field| field.name())
+            .filter(|name| *name != Aggregate::INTERNAL_GROUPING_ID)
+        {
+            exprs.push(if is_required(name) {
+                scope.declared(scope.typed(column(name))?, false).expr.alias(name)
+            } else {
+                column(name)
+            });
+        }
+        for (_, unused) in
+            keys.iter().filter(|(_, own)| !grouped.schema.has_column_with_unqualified_name(&own.internal))
+        {
+            let field = grouped.input.schema().field_with_unqualified_name(&unused.internal)?;
+            exprs.push(lit(datafusion::common::ScalarValue::try_new_null(field.data_type())?).alias(&unused.internal));
+        }
+        let found = Filter::try_new(column(count).gt(lit(0i64)), Arc::new(LogicalPlan::Aggregate(grouped)))?;
+        projected(LogicalPlan::Filter(found), exprs)
     }
 
     /// The keys of each grouping expression. Equal keys share a column.

@@ -155,15 +155,6 @@ impl Resolver<'_> {
             }
             conditions.extend(split_conjunction_owned(scope.boolean(value, &sql)?));
         }
-        for condition in &mut conditions {
-            if let Expr::BinaryExpr(equal) = condition
-                && matches!(equal.op, Operator::Eq | Operator::IsNotDistinctFrom)
-            {
-                for side in [&mut *equal.left, &mut *equal.right] {
-                    *side = scope.key(scope.typed(side.clone())?).expr;
-                }
-            }
-        }
         Ok(conjunction(conditions))
     }
 

@@ -48,6 +48,8 @@ impl Resolver<'_> {
                     if data_type.is_floating() {
                         item.value = scope.call_named("nanvl", vec![item.value, value.clone()])?;
                     }
+                    // `df.column` still means the values before they were filled.
+                    item.plan_ids.clear();
                     let filled = datafusion::functions::core::expr_fn::coalesce(vec![item.value.expr, value.expr]);
                     item.value = Typed { expr: filled, data_type };
                 }

@@ -75,7 +75,10 @@ impl Resolver<'_> {
         let scope = self.scope(&rows);
         let mut items = scope.kept_items()?;
         for (item, _) in items.iter_mut().zip(&right_fields).filter(|(_, field)| !field.is_nullable()) {
-            item.value = scope.declared(item.value.clone(), false);
+            // Not merely declared: the optimiser may move this expression below the join, where there are still nulls.
+            let unused = Typed::literal(ScalarValue::new_default(&item.value.data_type)?);
+            item.value.expr =
+                datafusion::functions::core::expr_fn::coalesce(vec![item.value.expr.clone(), unused.expr]);
         }
         self.projection(rows.plan.clone(), items)
     }

@@ -40,9 +40,9 @@ impl Lower<'_> {
             CommandType::GetResourcesCommand(proto::GetResourcesCommand {}) => Ok(Command::GetResources),
             CommandType::CheckpointCommand(m) => self.checkpoint_command(m),
             CommandType::RemoveCachedRemoteRelationCommand(proto::RemoveCachedRemoteRelationCommand { relation }) => {
-                Ok(Command::RemoveCachedRemoteRelation {
-                    relation_id: required(relation.as_ref(), "which relation is removed")?.relation_id.clone(),
-                })
+                let proto::CachedRemoteRelation { relation_id } =
+                    required(relation.as_ref(), "which relation is removed")?;
+                Ok(Command::RemoveCachedRemoteRelation { relation_id: relation_id.clone() })
             }
             CommandType::MergeIntoTableCommand(m) => self.merge_into_table_command(m),
             CommandType::MlCommand(ml) => match ml.command {

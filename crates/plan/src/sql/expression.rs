@@ -324,9 +324,8 @@ impl Lower<'_> {
     }
 
     fn parameter(&mut self, text: &str) -> Lowered {
-        let found = if text == "?" {
-            self.positions += 1;
-            self.parameters.positional.get(self.positions - 1)
+        let found = if let Some(number) = text.strip_prefix('?') {
+            number.parse::<usize>().ok().and_then(|at| self.parameters.positional.get(at))
         } else {
             let name = text.trim_start_matches([':', '$', '@']);
             self.parameters.named.iter().find(|(key, _)| key == name).map(|(_, value)| value)

@@ -41,6 +41,7 @@ pub fn expression(text: &str) -> Result<Expr, PlanError> {
 /// The text of `spark.sql(..)`.
 pub fn statement(text: &str, parameters: &Parameters) -> Result<Statement, PlanError> {
     parse::on_deep_stack(text, |tokens| {
+        let tokens = query_tokens::with_numbered_markers(tokens);
         if let Some(statement) = statement::without_parser(text, &tokens) {
             return statement;
         }
@@ -58,8 +59,6 @@ pub fn statement(text: &str, parameters: &Parameters) -> Result<Statement, PlanE
 struct Lower<'a> {
     depth: Depth,
     parameters: &'a Parameters,
-    /// How many `?` were met.
-    positions: usize,
     /// The names bound by the lambdas around an expression.
     lambda_names: Vec<String>,
     /// `WINDOW name AS (..)` of the SELECT around an expression.
@@ -70,14 +69,7 @@ struct Lower<'a> {
 
 impl<'a> Lower<'a> {
     fn new(parameters: &'a Parameters) -> Self {
-        Self {
-            depth: Depth::default(),
-            parameters,
-            positions: 0,
-            lambda_names: Vec::new(),
-            windows: Vec::new(),
-            tables: Vec::new(),
-        }
+        Self { depth: Depth::default(), parameters, lambda_names: Vec::new(), windows: Vec::new(), tables: Vec::new() }
     }
 }
 

@@ -47,6 +47,15 @@ pub(super) fn rewritten(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     out
 }
 
+/// Numbers each `?` in the order of the text, which is not the order in which clauses are lowered.
+pub(super) fn with_numbered_markers(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
+    let markers = tokens.iter_mut().filter(|token| matches!(&token.token, Token::Placeholder(text) if text == "?"));
+    for (number, marker) in markers.enumerate() {
+        marker.token = Token::Placeholder(format!("?{number}"));
+    }
+    tokens
+}
+
 /// The number of tokens of a literal at the start.
 fn bare_row(tokens: &[TokenWithSpan]) -> Option<usize> {
     let first = keyword(tokens.first());

@@ -1,0 +1,59 @@
+"""The DataFrame and catalog API against the answers of Apache Spark 4.3 in dataframes.txt.
+
+A case there is a Python expression, followed by its answer on a line that begins with a tab. The cases run in order in one
+session. `python test_dataframes.py sc://HOST:PORT` records all answers from a running Spark.
+"""
+
+import pathlib
+import sys
+
+import pytest
+
+pytestmark = pytest.mark.spark
+
+CASES = pathlib.Path(__file__).with_name("dataframes.txt")
+ONLY_4 = "# Only PySpark 4"
+
+
+def answered(text, remote):
+    """The lines of the file, with the answers of the server at `remote`."""
+    from pyspark.errors import PySparkException
+    from pyspark.sql import Observation, SparkSession, Window, functions
+
+    spark = SparkSession.builder.remote(remote).create()
+    spark.conf.set("spark.sql.session.timeZone", "UTC")
+    rows = [(1, "a", 1.5), (2, "a", float("nan")), (3, None, None), (4, "b", -2.0)]
+    names = {"spark": spark, "sql": spark.sql, "catalog": spark.catalog, "F": functions}
+    names |= {"Window": Window, "Observation": Observation}
+    names["t"] = spark.createDataFrame(rows, "id int, g string, d double").coalesce(1)
+    names["u"] = spark.createDataFrame([(1, "one"), (1, "one"), (5, "five")], "id int, w string").coalesce(1)
+    for line in text.splitlines():
+        if line.startswith("#"):
+            yield line
+        elif not line.startswith("\t"):
+            try:
+                answer = eval(line, names)
+                if hasattr(answer, "collect"):
+                    found = [str(tuple(row)) for row in answer.collect()]
+                    answer = " ".join([answer.schema.simpleString(), *(found if "orderBy" in line else sorted(found))])
+            except PySparkException as error:
+                answer = str(error).split()[0] if str(error).startswith("[") else type(error).__name__
+            yield f"{line}\n\t{answer}"
+    spark.stop()
+
+
+def test_answers_are_sparks(tmp_path, monkeypatch, start):
+    import pyspark
+
+    monkeypatch.chdir(tmp_path)
+    text = CASES.read_text(encoding="utf-8")
+    if pyspark.__version__.startswith("3"):
+        text = text[: text.index(ONLY_4)]
+    wanted = text.replace("\n\t", "\t").splitlines()
+    got = [case.replace("\n\t", "\t") for case in answered(text, start().remote)]
+    differences = [f"Spark: {wanted[at]}\nhere:  {case}" for at, case in enumerate(got) if case != wanted[at]]
+    assert not differences, "\n".join(differences)
+
+
+if __name__ == "__main__":
+    CASES.write_text("\n".join([*answered(CASES.read_text(encoding="utf-8"), sys.argv[1]), ""]), encoding="utf-8")
