@@ -12,6 +12,7 @@ mod databases;
 pub mod datetime;
 pub mod engine;
 pub mod error;
+mod filter_pushdown;
 pub mod formats;
 pub mod functions;
 #[cfg(test)]

@@ -383,6 +383,11 @@ pub(super) fn computed<'e>(
                 && Expr::from(call.clone()).column_refs().iter().all(|c| !pending.contains(&c.name))
         };
         let node = calls.extract_if(.., fits).map(|(call, name)| Expr::from(call).alias(name)).collect();
+        if let LogicalPlan::Window(below) = &plan {
+            // DataFusion would compute the common parts of adjacent nodes below both, where the first one's results are missing.
+            let columns = below.schema.columns().into_iter().map(Expr::Column);
+            plan = super::hidden::projected(plan, columns)?;
+        }
         plan = LogicalPlan::Window(Window::try_new(node, Arc::new(plan))?);
     }
     Ok(plan)
