@@ -74,7 +74,15 @@ fn is_in(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
     for value in scope.unify(args.rest(), &sql)? {
         list.push(scope.ordered_key(value, &sql)?.expr);
     }
-    Ok(truth(list.remove(0).in_list(list, false)))
+    // DataFusion combines the lists of two conditions as sets, which is wrong for columns and nulls in them.
+    let value = list.remove(0);
+    let is_constant = |item: &Expr| matches!(scope.evaluated(item), Ok(Some(own)) if !own.is_null());
+    let (listed, mut others): (Vec<_>, Vec<_>) =
+        list.into_iter().partition(|item| value.is_volatile() || is_constant(item));
+    others.dedup();
+    let listed = (!listed.is_empty()).then(|| value.clone().in_list(listed, false));
+    let any = listed.into_iter().chain(others.into_iter().map(|item| value.clone().eq(item))).reduce(Expr::or);
+    Ok(truth(any.unwrap_or_else(|| value.in_list(Vec::new(), false))))
 }
 
 fn bitwise(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
