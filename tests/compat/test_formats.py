@@ -1,20 +1,18 @@
 """Avro, Protobuf and Python functions in the engine: PySpark beside Confluent's serializers, fastavro and Google's Protobuf."""
 
-import base64
 import datetime
 import decimal
-import http.server
 import io
+import itertools
 import json
-import pathlib
-import ssl
 import sys
-import threading
 
+import demo
 import pytest
+import schema_samples as samples
 from pyspark.sql import SparkSession
 from pyspark.sql.avro.functions import from_avro, to_avro
-from pyspark.sql.functions import call_udf, col, create_map, expr, lit, pandas_udf, struct, udf
+from pyspark.sql.functions import call_udf, col, create_map, expr, from_json, lit, pandas_udf, struct, to_json, udf
 from pyspark.sql.protobuf.functions import from_protobuf, to_protobuf
 
 pytestmark = pytest.mark.spark
@@ -214,52 +212,130 @@ def test_avro_files_are_those_of_other_libraries(spark, tmp_path):
         spark.read.format("avro").load(str(file)).collect()
 
 
-class Guarded(http.server.BaseHTTPRequestHandler):
-    """A registry with one schema that asks for a password or a token."""
-
-    allowed = ("Basic " + base64.b64encode(b"me:secret").decode(), "Bearer t0ken")
-
-    def do_GET(self):
-        allowed = self.headers["Authorization"] in self.allowed
-        known = allowed and self.path in ("/base/schemas/ids/7", "/base/subjects/a%2Fb/versions/latest")
-        answer = {"id": 7, "schema": json.dumps(ORDER)} if known else {"error_code": 40101 if not allowed else 40403, "message": "User cannot"}
-        body = json.dumps(answer).encode()
-        self.send_response(200 if known else 404 if allowed else 401)
-        self.send_header("Content-Length", str(len(body)))
-        self.end_headers()
-        self.wfile.write(body)
-
-    def log_message(self, *_):
-        pass
+def subject(andiron, name, **more):
+    return {"schema.registry.url": andiron.registry, "schema.registry.subject": name, **more}
 
 
-def test_a_registry_that_asks_for_credentials_is_reached_by_tls(spark):
-    stores = pathlib.Path(__file__).resolve().parents[2] / "crates/client/testdata/stores"
-    server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Guarded)
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    context.load_cert_chain(stores / "broker.pem")
-    server.socket = context.wrap_socket(server.socket, server_side=True)
-    threading.Thread(target=server.serve_forever, daemon=True).start()
-    rows = spark.createDataFrame([(b"\x00\x00\x00\x00\x07\x02a" + bytes(8),)], "value binary")
+@pytest.mark.parametrize("credentials", samples.CREDENTIALS)
+def test_a_registry_that_asks_for_credentials_is_reached_by_tls(andiron, spark, credentials):
+    def round_trip(registry):
+        written = spark.range(7, 8).select(call_udf("to_avro", struct("id"), lit(""), options(**registry)))
+        read = spark.createDataFrame(written.collect(), "value binary").select(from_avro("value", "", registry))
+        shown = str([written.columns, read.columns, written._explain_string(True), read._explain_string(True)])
+        assert "secret" not in shown and "t0ken" not in shown
+        return read.first()[0]
 
-    def read(**given):
-        registry = {
-            "schema.registry.url": f"https://localhost:{server.server_port}/base", "schema.registry.subject": "a/b",
-            "schema.registry.ssl.truststore.type": "PEM", "schema.registry.ssl.truststore.location": str(stores / "ca.pem"),
-            **{key.replace("__", "."): value for key, value in given.items()},
-        }  # fmt: skip
-        return rows.select(from_avro("value", "", registry).alias("r")).select("r.*").first()
-
-    try:
-        assert read(basic__auth__user__info="me:secret") == ("a", 0.0)
-        assert read(schema__registry__bearer__auth__token="t0ken") == ("a", 0.0)
-        with pytest.raises(Exception, match="User cannot") as refused:
-            read(basic__auth__user__info="me:wr0ng")
+    with samples.secured(andiron.registry) as tls:
+        tls["schema.registry.subject"] = ":.team:a/b"
+        assert round_trip(tls | credentials) == (7,)
+        with pytest.raises(Exception, match="Unauthorized") as refused:
+            round_trip(tls | {"basic.auth.user.info": "me:wr0ng"})
         assert "wr0ng" not in str(refused.value)
         with pytest.raises(Exception, match="SSL handshake failed"):
-            read(schema__registry__ssl__truststore__location=str(stores / "version-1.pem"))
-    finally:
-        server.shutdown()
+            round_trip(tls | {"schema.registry.ssl.truststore.location": str(samples.STORES / "version-1.pem")})
+
+
+def through_topics(andiron, spark, topic, language, schema, values):
+    """Confluent's serializer, a topic, columns, another topic, Confluent's deserializer: the values must be the same. Returns the columns."""
+    pytest.importorskip("fastavro")
+    from confluent_kafka.schema_registry import SchemaRegistryClient, avro, protobuf
+    from confluent_kafka.serialization import SerializationContext
+    from google.protobuf import json_format
+
+    writer, reader = (SchemaRegistryClient({"url": andiron.registry}) for _ in range(2))
+    source, target = subject(andiron, f"{topic}-value"), subject(andiron, f"{topic}-out-value")
+    if language == "avro":
+        serialize, deserialize = avro.AvroSerializer(writer, json.dumps(schema)), avro.AvroDeserializer(reader)
+        decoded, encoded = from_avro("value", "", source), call_udf("to_avro", col("r"), lit(json.dumps(schema)), options(**target))
+    else:
+        kind = samples.message_class(andiron.registry, f"{topic}-out-value", schema)
+        values = [json_format.ParseDict(value, kind(), descriptor_pool=kind.DESCRIPTOR.file.pool) for value in values]
+        serialize, deserialize = protobuf.ProtobufSerializer(kind, writer), protobuf.ProtobufDeserializer(kind, {}, reader)
+        decoded, encoded = from_protobuf("value", "", options=source | {"recursive.fields.max.depth": "2"}), to_protobuf("r", "", options=target)
+    samples.produce(andiron, topic, (serialize(value, SerializationContext(topic, "value")) for value in values))
+    kafka = {"kafka.bootstrap.servers": andiron.bootstrap}
+    rows = spark.read.format("kafka").options(**kafka, subscribe=topic).load().select("offset", decoded.alias("r"))
+    rows.coalesce(1).sortWithinPartitions("offset").select(encoded.alias("value")).write.format("kafka").options(**kafka, topic=f"{topic}-out").save()
+    for value, data in zip(values, samples.consume(andiron, f"{topic}-out", len(values))):
+        assert deserialize(data, SerializationContext(f"{topic}-out", "value")) == value
+    return rows.select("r.*")
+
+
+def test_every_type_goes_through_topics_and_confluents_serializers(andiron, spark):
+    rows = through_topics(andiron, spark, "all-avro", "avro", samples.AVRO, [samples.AVRO_VALUE])
+    assert rows.select("price", "day", "either.member1").first() == (decimal.Decimal("-19.99"), datetime.date(2024, 2, 29), "x")
+    rows = through_topics(andiron, spark, "all-protobuf", "protobuf", samples.PROTOBUF, [samples.PROTOBUF_VALUE])
+    assert rows.select("price.units", "color", "word").first() == (3, "BLUE", None)
+
+
+@pytest.mark.parametrize("language", ["avro", "protobuf"])
+@pytest.mark.parametrize("count", [2_000, pytest.param(336_776, marks=pytest.mark.wide)])
+def test_flights_go_through_topics_and_confluents_serializers(andiron, spark, language, count):
+    values = [json.loads(text) for _, text in itertools.islice(demo.flights(), count)]
+    schema = samples.record("Flight", **{name: ["null", "int" if name in demo.NUMBERS else "string"] for name in values[0]})
+    if language == "protobuf":
+        fields = [f"optional {'sint32' if name in demo.NUMBERS else 'string'} {name} = {n};" for n, name in enumerate(values[0], 1)]
+        schema = f'syntax = "proto3"; message Flight {{ {" ".join(fields)} }}'
+    rows = through_topics(andiron, spark, f"flights-{language}-{count}", language, schema, values)
+    delays = [value["arr_delay"] for value in values if value["arr_delay"] is not None]
+    assert rows.selectExpr("count(*)", "count(arr_delay)", "sum(arr_delay)").first() == (count, len(delays), sum(delays))
+
+
+def test_to_protobuf_registers_a_descriptor_with_its_imports(andiron, spark):
+    from google.protobuf.descriptor_pb2 import FileDescriptorSet
+
+    money = {"name": "Money", "field": [{"name": "units", "number": 1, "type": "TYPE_INT64"}]}
+    order = {"name": "Order", "field": [{"name": "price", "number": 1, "type": "TYPE_MESSAGE", "type_name": ".Money"}]}
+    files = [{"name": "money.proto", "message_type": [money]},
+             {"name": "order.proto", "dependency": ["money.proto"], "message_type": [{"name": "First"}, order]},
+             {"name": "unrelated.proto"}]  # fmt: skip
+    described = FileDescriptorSet(file=[{**file, "syntax": "proto3"} for file in files]).SerializeToString()
+    rows, registry = spark.sql("SELECT named_struct('price', named_struct('units', 7L)) AS r"), subject(andiron, "described-value")
+    data = bytes(rows.select(to_protobuf("r", "Order", binaryDescriptorSet=described, options=registry)).first()[0])
+    latest = samples.rest(andiron.registry, "/subjects/described-value/versions/latest")
+    assert latest["references"] == [{"name": "money.proto", "subject": "money.proto", "version": 1}]
+    assert data == latest["id"].to_bytes(5, "big") + bytes([2, 2, 10, 2, 8, 7])
+
+    # Another message, one that is not there, a schema of another type and an unknown id are faults of single records.
+    avro = samples.rest(andiron.registry, "/subjects/number/versions", {"schema": '"int"'})["id"]
+    bad = [data[:5] + b"\0", data[:5] + b"\2\x40", avro.to_bytes(5, "big") + b"\0", b"\0\xff\0\0\0\0"]
+    records = spark.createDataFrame([(value,) for value in [*bad, data]], "value binary")
+    read = records.select(from_protobuf("value", "Order", options=registry | {"mode": "PERMISSIVE"}).alias("r"))
+    assert [row[0] for row in read.select("r.price.units").collect()] == [None, None, None, None, 7]
+
+
+def test_json_schema_records_are_written_and_read(andiron, spark):
+    registry = subject(andiron, "events-value")
+    old = spark.sql("SELECT 1L AS n, DATE'2024-02-29' AS day, TIMESTAMP'2024-02-29 12:00:00' AS at, array(1.5D, NULL) AS xs, map('k', true) AS m")
+    new = old.withColumn("note", lit("é"))
+    written = [bytes(rows.select(to_json(struct("*"), registry)).first()[0]) for rows in (old, new)]
+    assert samples.rest(andiron.registry, "/subjects/events-value/versions") == [1, 2]
+    records = spark.createDataFrame([(value,) for value in [*written, b'\0\0\1\0\0{"n":3}']], "value binary")
+    read = records.select(from_json("value", "", registry).alias("r")).select("r.*")
+    assert read.dtypes == new.dtypes and read.collect() == [(*old.first(), None), new.first(), (None,) * 6]
+    assert records.select(from_json(col("value").cast("string"), "n int", registry).n).collect() == [(1,), (1,), (None,)]
+    with pytest.raises(Exception, match="does not know the schema id 65536"):
+        records.select(from_json("value", "", registry | {"mode": "FAILFAST"})).collect()
+    latest = to_json(struct("*"), registry | {"use.latest.version": "true"})
+    assert spark.sql("SELECT 2 AS n").select(latest).first()[0] == written[1][:5] + b'{"n":2}'
+    with pytest.raises(Exception, match="/n: expected integer or null"):
+        spark.sql("SELECT 'x' AS n").select(latest).collect()
+
+
+def test_json_schema_records_are_those_of_confluents_serializers(andiron, spark):
+    pytest.importorskip("jsonschema")
+    from confluent_kafka.schema_registry import Schema, SchemaReference, SchemaRegistryClient, json_schema
+    from confluent_kafka.serialization import SerializationContext
+
+    client = SchemaRegistryClient({"url": andiron.registry})
+    client.register_schema("price", Schema(json.dumps({"type": "object", "properties": {"units": {"type": "integer"}}}), "JSON"))
+    order = {"title": "Order", "type": "object", "properties": {"price": {"$ref": "price.json"}, "extra": {}}}
+    serializer = json_schema.JSONSerializer(Schema(json.dumps(order), "JSON", [SchemaReference("price.json", "price", 1)]), client)
+    data = serializer({"price": {"units": 7}, "extra": [1]}, SerializationContext("priced", "value"))
+    read = spark.createDataFrame([(data,)], "value binary").select(from_json("value", "", subject(andiron, "priced-value")).alias("r"))
+    written = bytes(read.select(to_json("r", subject(andiron, "repriced-value"))).first()[0])
+    deserializer = json_schema.JSONDeserializer(None, schema_registry_client=client)
+    assert deserializer(written, SerializationContext("repriced", "value")) == {"price": {"units": 7}, "extra": "[1]"}
 
 
 def test_functions_import_the_files_of_their_session(spark, tmp_path):

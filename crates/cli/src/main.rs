@@ -6,6 +6,7 @@ mod logging;
 #[cfg(feature = "spark")]
 mod queries;
 mod run;
+mod schema;
 mod serve;
 mod status;
 mod takeover;
@@ -31,6 +32,7 @@ enum Command {
     Status(status::Status),
     #[cfg(feature = "spark")]
     Queries(queries::Queries),
+    Schema(schema::SchemaTool),
     Tools(tools::Links),
     Completions(tools::Completions),
     /// Any of Kafka's shell tools by its name: kafka-topics, kafka-configs, kafka-consumer-groups, ...
@@ -65,6 +67,7 @@ fn main() -> std::process::ExitCode {
         Command::Status(status) => status.run(),
         #[cfg(feature = "spark")]
         Command::Queries(queries) => queries.run(),
+        Command::Schema(schema) => Ok(schema.run()),
         Command::Tools(links) => links.run(),
         Command::Completions(completions) => completions.run(),
         Command::Tool(words) => Err(unknown(words.first().map_or("", String::as_str))),

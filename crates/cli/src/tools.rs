@@ -40,6 +40,7 @@ pub(crate) mod print;
 mod producer_perf;
 mod properties;
 mod reassign_partitions;
+mod schema_records;
 mod sending;
 mod server_start;
 mod server_stop;

@@ -40,6 +40,7 @@ pub struct HttpServer {
     tls: Option<Tls>,
     authorization: Option<Secret>,
     media_type: &'static str,
+    headers: Vec<(&'static str, String)>,
 }
 
 impl HttpServer {
@@ -77,7 +78,13 @@ impl HttpServer {
             tls,
             authorization,
             media_type,
+            headers: Vec::new(),
         })
+    }
+
+    /// The same server with headers for every request.
+    pub(crate) fn with_headers(self, headers: Vec<(&'static str, String)>) -> HttpServer {
+        HttpServer { headers, ..self }
     }
 
     /// Host and port, for messages.
@@ -87,12 +94,22 @@ impl HttpServer {
 
     /// Asks for a path with its query, or posts a body to it: the status and the body of the answer.
     pub async fn ask(&self, path: &str, body: Option<String>) -> Result<(u16, Bytes), String> {
+        self.request(if body.is_some() { Method::POST } else { Method::GET }, path, body).await
+    }
+
+    /// The same with any method.
+    pub(crate) async fn request(
+        &self,
+        method: Method,
+        path: &str,
+        body: Option<String>,
+    ) -> Result<(u16, Bytes), String> {
         let exchange = async {
             let stream =
                 TcpStream::connect((self.host.as_str(), self.port)).await.map_err(|error| error.to_string())?;
-            let Some(tls) = &self.tls else { return self.exchange(stream, path, body).await };
+            let Some(tls) = &self.tls else { return self.exchange(stream, method, path, body).await };
             match tls.connect(&self.host, stream).await {
-                Ok(stream) => self.exchange(stream, path, body).await,
+                Ok(stream) => self.exchange(stream, method, path, body).await,
                 Err(TlsFailure::Refused(reason)) => Err(format!("SSL handshake failed: {reason}")),
                 Err(TlsFailure::Ended(reason)) => Err(reason),
             }
@@ -104,6 +121,7 @@ impl HttpServer {
     async fn exchange<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
         &self,
         stream: S,
+        method: Method,
         path: &str,
         body: Option<String>,
     ) -> Result<(u16, Bytes), String> {
@@ -115,7 +133,6 @@ impl HttpServer {
                 tracing::debug!("the connection to an HTTP server ended: {error}");
             }
         });
-        let method = if body.is_some() { Method::POST } else { Method::GET };
         let mut request = Request::builder()
             .method(method)
             .uri(format!("{}{path}", self.base))
@@ -126,6 +143,9 @@ impl HttpServer {
         }
         if let Some(authorization) = &self.authorization {
             request = request.header(AUTHORIZATION, authorization.expose());
+        }
+        for (name, value) in &self.headers {
+            request = request.header(*name, value);
         }
         let body = Full::new(Bytes::from(body.unwrap_or_default()));
         let request = request.body(body).map_err(|error| error.to_string())?;

@@ -26,6 +26,7 @@ mod pool;
 pub mod producer;
 mod reader;
 mod sasl;
+pub mod schema_registry;
 pub mod secret;
 mod security;
 mod session;

@@ -3,10 +3,12 @@
 
 mod compatible;
 mod data;
+mod from_json;
 mod normal;
 mod parse;
 #[cfg(test)]
 mod tests;
+mod to_json;
 mod write;
 
 use std::collections::HashMap;
@@ -17,6 +19,8 @@ use crate::json::{Json, Members};
 
 pub(crate) use compatible::incompatibilities;
 pub use data::{DataField, DataKind, DataSchema, DataType, Logical};
+pub(crate) use from_json::encode;
+pub(crate) use to_json::decode;
 
 /// A type's place among those of its schema; types refer to one another by it, in circles too.
 pub(crate) type TypeId = usize;

@@ -12,16 +12,16 @@ pub const VALUE_HEADER: &[u8] = b"__value_schema_id";
 
 /// What data begins with, or a header holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Named {
+enum SchemaKey {
     Id(i32),
     Guid(Guid),
 }
 
-impl Named {
-    fn read(bytes: &[u8]) -> Option<Named> {
+impl SchemaKey {
+    fn read(bytes: &[u8]) -> Option<SchemaKey> {
         match bytes.split_first()? {
-            (0, rest) => Some(Named::Id(i32::from_be_bytes(*rest.first_chunk()?))),
-            (1, rest) => Some(Named::Guid(Guid::from_bytes(*rest.first_chunk()?))),
+            (0, rest) => Some(SchemaKey::Id(i32::from_be_bytes(*rest.first_chunk()?))),
+            (1, rest) => Some(SchemaKey::Guid(Guid::from_bytes(*rest.first_chunk()?))),
             _ => None,
         }
     }
@@ -33,7 +33,7 @@ pub struct Framing<'s> {
     state: &'s State,
     subject: &'s str,
     /// What was right last: the records of a batch seldom differ.
-    last: Option<Named>,
+    last: Option<SchemaKey>,
 }
 
 impl<'s> Framing<'s> {
@@ -48,18 +48,20 @@ impl<'s> Framing<'s> {
     }
 
     /// Whether the data, or else the header that `header` looks for, names a schema of the subject.
+    #[inline]
     pub fn accepts<'d>(&mut self, data: &[u8], header: impl FnOnce() -> Option<&'d [u8]>) -> bool {
-        self.is_registered(data) || header().is_some_and(|bytes| self.is_registered(bytes))
+        let is_last = matches!((data, self.last), ([0, a, b, c, d, ..], Some(SchemaKey::Id(id))) if id.to_be_bytes() == [*a, *b, *c, *d]);
+        is_last || self.is_registered(data) || header().is_some_and(|bytes| self.is_registered(bytes))
     }
 
     fn is_registered(&mut self, bytes: &[u8]) -> bool {
-        let Some(named) = Named::read(bytes) else { return false };
+        let Some(named) = SchemaKey::read(bytes) else { return false };
         if self.last == Some(named) {
             return true;
         }
         let is_registered = match named {
-            Named::Id(id) => self.state.version_by_id(id, self.subject).is_some(),
-            Named::Guid(guid) => {
+            SchemaKey::Id(id) => self.state.version_by_id(id, self.subject).is_some(),
+            SchemaKey::Guid(guid) => {
                 let found = self.state.by_guid(Subject::parse(self.subject).context, guid);
                 found.is_some_and(|(_, places)| places.contains_key(&*Subject::parse(self.subject).qualified()))
             }

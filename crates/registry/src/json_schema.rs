@@ -7,8 +7,10 @@ mod diff;
 mod difference;
 mod locate;
 mod matching;
+mod shape;
 #[cfg(test)]
 mod tests;
+mod validate;
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
@@ -18,6 +20,8 @@ use crate::json::{Json, Members};
 use crate::limits::recurse;
 
 pub(crate) use diff::incompatibilities;
+pub use shape::Shape;
+pub use validate::{DataSchema, Validator};
 
 /// The place of a schema among those of its document; schemas refer to one another by it, in circles too.
 type SchemaId = usize;

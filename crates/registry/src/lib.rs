@@ -3,15 +3,16 @@
 //! the REST API to answers; sockets, clocks and the log are others' matter.
 
 pub mod avro;
+mod codec;
 mod config;
 mod error;
 mod framed;
 mod json;
-mod json_schema;
+pub mod json_schema;
 pub mod limits;
 mod machine;
 mod parsed;
-mod protobuf;
+pub mod protobuf;
 mod record;
 mod register;
 mod request;
@@ -20,10 +21,13 @@ mod schema;
 mod sides;
 mod state;
 mod subject;
+mod wire;
 
+pub use codec::{JsonCodec, canonical_text};
 pub use error::RegistryError;
 pub use framed::{Framing, KEY_HEADER, VALUE_HEADER};
 pub use machine::Registry;
 pub use record::{Record, TOPIC};
 pub use request::{Change, Reply, SchemaRequest};
+pub use schema::SchemaType;
 pub use state::State;

@@ -27,6 +27,15 @@ pub(crate) const DIFFERENCES_MAX: usize = 10_000;
 /// Characters of an earlier schema that the message about an incompatible one quotes.
 pub(crate) const QUOTED_SCHEMA_MAX: usize = 10 * 1024;
 
+/// Levels of a record that is converted from or to JSON.
+pub(crate) const VALUE_DEPTH_MAX: usize = 200;
+
+/// Bytes that such a record may grow to: a few bytes of Avro can stand for any number of nulls.
+pub(crate) const VALUE_BYTES_MAX: usize = 64 * 1024 * 1024;
+
+/// Values that are tried against a type for one record: unions within unions multiply them.
+pub(crate) const VALUE_STEPS_MAX: usize = 2_000_000;
+
 /// Stack that must be left before a recursive step, and what is added if it is not.
 const RED_ZONE: usize = 128 * 1024;
 const STACK_STEP: usize = 2 * 1024 * 1024;

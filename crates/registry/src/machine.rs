@@ -19,7 +19,7 @@ pub struct Registry {
     state: State,
 }
 
-type Decided = Result<(Vec<Record>, Reply), RegistryError>;
+type DecisionResult = Result<(Vec<Record>, Reply), RegistryError>;
 
 impl StateMachine for Registry {
     type Request = Change;
@@ -52,7 +52,7 @@ impl Registry {
         self.state.apply(record)
     }
 
-    fn decide(&self, now: i64, change: Change) -> Decided {
+    fn decide(&self, now: i64, change: Change) -> DecisionResult {
         let state = &self.state;
         match change {
             Change::Register { subject, request, normalize, force } => {
@@ -113,7 +113,7 @@ fn forget_settings(state: &State, now: i64, subject: &Arc<str>, records: &mut Ve
     }
 }
 
-fn delete_version(state: &State, now: i64, subject: &Arc<str>, number: Option<i32>, permanent: bool) -> Decided {
+fn delete_version(state: &State, now: i64, subject: &Arc<str>, number: Option<i32>, permanent: bool) -> DecisionResult {
     let name = || subject.to_string();
     let Some(version) = state.version(subject, number, true) else {
         return Err(match number {
@@ -143,7 +143,7 @@ fn delete_version(state: &State, now: i64, subject: &Arc<str>, number: Option<i3
     Ok((records, Reply::Version(version.number)))
 }
 
-fn delete_subject(state: &State, now: i64, subject: &Arc<str>, permanent: bool) -> Decided {
+fn delete_subject(state: &State, now: i64, subject: &Arc<str>, permanent: bool) -> DecisionResult {
     let name = || subject.to_string();
     if !state.has_subject(subject, true) {
         return Err(RegistryError::SubjectNotFound(name()));
@@ -175,7 +175,7 @@ fn delete_subject(state: &State, now: i64, subject: &Arc<str>, permanent: bool) 
     Ok((records, Reply::Versions(numbers)))
 }
 
-fn set_mode(state: &State, now: i64, subject: &Arc<str>, mode: Option<Mode>, force: bool) -> Decided {
+fn set_mode(state: &State, now: i64, subject: &Arc<str>, mode: Option<Mode>, force: bool) -> DecisionResult {
     let mut records = Vec::new();
     if mode == Some(Mode::Import) && state.mode_in_scope(subject) != Mode::Import && !force {
         if state.has_subject(subject, false) {
@@ -197,7 +197,7 @@ fn set_mode(state: &State, now: i64, subject: &Arc<str>, mode: Option<Mode>, for
     Ok((records, Reply::Mode(mode)))
 }
 
-fn delete_mode(state: &State, now: i64, subject: &Arc<str>, recursive: bool) -> Decided {
+fn delete_mode(state: &State, now: i64, subject: &Arc<str>, recursive: bool) -> DecisionResult {
     let old = state.mode(subject);
     if old.is_none() && !recursive {
         return Err(RegistryError::SubjectNotFound(subject.to_string()));

@@ -159,14 +159,14 @@ pub(crate) fn resolve(
 }
 
 /// An earlier schema to compare with.
-pub(crate) struct Earlier {
+pub(crate) struct EarlierVersion {
     pub(crate) number: i32,
     pub(crate) schema: Result<Parsed, String>,
     pub(crate) text: String,
 }
 
 /// Why a new schema does not get on with earlier ones, the latest of which comes first. They are parsed as they are needed.
-pub(crate) fn check(new: &Parsed, earlier: impl Iterator<Item = Earlier>, config: &Config) -> Vec<String> {
+pub(crate) fn check(new: &Parsed, earlier: impl Iterator<Item = EarlierVersion>, config: &Config) -> Vec<String> {
     let level = config.level();
     if level == Level::None {
         return Vec::new();
@@ -181,7 +181,7 @@ pub(crate) fn check(new: &Parsed, earlier: impl Iterator<Item = Earlier>, config
     Vec::new()
 }
 
-fn check_one(new: &Parsed, earlier: &Earlier, is_lenient: bool, level: Level) -> Vec<String> {
+fn check_one(new: &Parsed, earlier: &EarlierVersion, is_lenient: bool, level: Level) -> Vec<String> {
     let old = match &earlier.schema {
         Ok(old) => old,
         Err(reason) => return vec![format!("Version {} cannot be parsed: {reason}", earlier.number)],

@@ -1,8 +1,10 @@
 //! Protobuf schemas by the rules of Confluent's registry: what is a schema, how it is written, and which schema reads the data
 //! of which. They come as text or as a file descriptor in Base64.
 
+pub mod data;
 mod descriptor;
 mod diff;
+mod from_json;
 mod known;
 mod normal;
 mod parse;
@@ -10,11 +12,16 @@ mod print;
 mod read;
 #[cfg(test)]
 mod tests;
+mod time;
+mod to_json;
 mod types;
 
 use indexmap::IndexMap;
 
+pub use descriptor::{SourceFile, source_files};
 pub(crate) use diff::incompatibilities;
+pub(crate) use from_json::encode;
+pub(crate) use to_json::decode;
 
 /// The highest number of a field.
 const TAG_MAX: i32 = 536_870_911;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crate::config::{Config, Mode};
 use crate::error::RegistryError;
 use crate::limits::RECORD_BYTES_MAX;
-use crate::parsed::{Earlier, Parsed, Strictness, check, resolve};
+use crate::parsed::{EarlierVersion, Parsed, Strictness, check, resolve};
 use crate::record::{Key, Record, SchemaValue};
 use crate::request::{Reply, SchemaRequest};
 use crate::schema::{Metadata, Reference, RuleSet, Schema};
@@ -227,7 +227,7 @@ pub(crate) fn incompatibilities<'s>(
     if validates_fields {
         problems = reserved_fields(new, earlier.peek().map(|latest| &*latest.schema));
     }
-    let earlier = earlier.filter(|version| group(&version.schema) == own).map(|version| Earlier {
+    let earlier = earlier.filter(|version| group(&version.schema) == own).map(|version| EarlierVersion {
         number: version.number,
         schema: Parsed::of(state, &version.subject, &version.schema),
         text: version.schema.text.clone(),

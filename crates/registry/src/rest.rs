@@ -62,17 +62,17 @@ const MEDIA_TYPES: [&str; 3] =
 const UNTYPED: &str = "application/octet-stream";
 
 /// What an endpoint says.
-enum Said {
+enum Outcome {
     Json(Json),
     Text(String),
     Change(Change),
 }
 
-type Handled = Result<Said, RegistryError>;
+type HandlerResult = Result<Outcome, RegistryError>;
 
 /// What the registry knows when it answers.
 #[derive(Clone, Copy)]
-struct Known<'a> {
+struct View<'a> {
     state: &'a State,
     cluster_id: &'a str,
 }
@@ -83,30 +83,30 @@ pub fn route(request: &HttpRequest<'_>, state: &State, cluster_id: &str) -> Next
         Ok(media) => media,
         Err(error) => return Next::Answer(Media::default().answer(Err(error))),
     };
-    match handle(request, Known { state, cluster_id }) {
-        Ok(Said::Change(change)) => Next::Change(change, media),
-        Ok(Said::Json(json)) => Next::Answer(media.body(200, json.to_string())),
-        Ok(Said::Text(text)) => Next::Answer(media.body(200, text)),
+    match handle(request, View { state, cluster_id }) {
+        Ok(Outcome::Change(change)) => Next::Change(change, media),
+        Ok(Outcome::Json(json)) => Next::Answer(media.body(200, json.to_string())),
+        Ok(Outcome::Text(text)) => Next::Answer(media.body(200, text)),
         Err(error) => Next::Answer(media.answer(Err(error))),
     }
 }
 
-fn handle(request: &HttpRequest<'_>, known: Known<'_>) -> Handled {
+fn handle(request: &HttpRequest<'_>, view: View<'_>) -> HandlerResult {
     let query = Query::parse(request.query);
-    let (endpoint, query) = path::find(request.path, query, known.state).ok_or(RegistryError::NotFound)?;
+    let (endpoint, query) = path::find(request.path, query, view.state).ok_or(RegistryError::NotFound)?;
     let method = if request.method == "HEAD" { "GET" } else { request.method };
     if !endpoint.methods().contains(&method) {
         return Err(RegistryError::MethodNotAllowed);
     }
     match method {
-        "GET" => read::get(&endpoint, &query, known),
+        "GET" => read::get(&endpoint, &query, view),
         "DELETE" => write::delete(&endpoint, &query),
         _ => {
             let body = body(request, &endpoint)?;
             if method == "PUT" {
                 write::put(&endpoint, &query, &body)
             } else {
-                write::post(&endpoint, &query, &body, known)
+                write::post(&endpoint, &query, &body, view)
             }
         }
     }

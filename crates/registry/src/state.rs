@@ -32,7 +32,7 @@ pub struct Version {
 
 /// A schema that has an id.
 #[derive(Clone, Debug)]
-struct Identified {
+struct IdEntry {
     guid: Guid,
     schema: Arc<Schema>,
     /// The subjects that have it, each with the last version that does.
@@ -55,7 +55,7 @@ type Ids = Arc<BTreeSet<(Context, i32)>>;
 #[derive(Clone, Debug, Default)]
 pub struct State {
     subjects: RedBlackTreeMapSync<Arc<str>, Versions>,
-    ids: HashTrieMapSync<(Context, i32), Identified>,
+    ids: HashTrieMapSync<(Context, i32), IdEntry>,
     guids: HashTrieMapSync<(Context, Guid), i32>,
     last_ids: HashTrieMapSync<Context, i32>,
     referenced_by: HashTrieMapSync<(Arc<str>, i32), Ids>,
@@ -138,7 +138,7 @@ impl State {
             Arc::make_mut(&mut ids).insert((Arc::clone(&context), id));
             self.referenced_by.insert_mut(place, ids);
         }
-        let identified = Identified { guid, schema: Arc::clone(&schema), places };
+        let identified = IdEntry { guid, schema: Arc::clone(&schema), places };
         self.ids.insert_mut((Arc::clone(&context), id), identified);
         self.guids.insert_mut((Arc::clone(&context), guid), id);
         let last = self.last_ids.get(&context).copied().unwrap_or_default();

@@ -224,8 +224,8 @@ async fn answer(request: Request<Incoming>, context: &Arc<Context>) -> HttpAnswe
         }
     };
     match decided {
-        Decided::Answer(answer) => answer,
-        Decided::Changing(media, answer) => {
+        Routing::Answer(answer) => answer,
+        Routing::Changing(media, answer) => {
             let answered = tokio::time::timeout(Duration::from_millis(REGISTRY_ANSWER_MS_MAX), answer).await;
             media.answer(match answered {
                 Ok(Ok(answer)) => answer,
@@ -240,23 +240,23 @@ fn failed(error: RegistryError) -> HttpAnswer {
     Media::default().answer(Err(error))
 }
 
-enum Decided {
+enum Routing {
     Answer(HttpAnswer),
     /// The change is under way.
     Changing(Media, oneshot::Receiver<RegistryAnswer>),
 }
 
-fn decide(request: &HttpRequest<'_>, context: &Context) -> Decided {
+fn decide(request: &HttpRequest<'_>, context: &Context) -> Routing {
     let state = match context.node.schemas() {
         Ok(state) => state,
-        Err(error) => return Decided::Answer(failed(error)),
+        Err(error) => return Routing::Answer(failed(error)),
     };
     match rest::route(request, &state, &context.cluster_id) {
-        Next::Answer(answer) => Decided::Answer(answer),
+        Next::Answer(answer) => Routing::Answer(answer),
         Next::Change(change, media) => {
             let (answered, answer) = oneshot::channel();
             context.node.change_schemas(now_ms(), change, move |reply| drop(answered.send(reply)));
-            Decided::Changing(media, answer)
+            Routing::Changing(media, answer)
         }
     }
 }

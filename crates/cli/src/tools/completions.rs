@@ -59,7 +59,7 @@ fn bash() -> String {
   tool=${{tool%.sh}}
   if [ "$tool" = andiron ]; then
     if [ "$COMP_CWORD" = 1 ]; then
-      COMPREPLY=($(compgen -W "serve run status queries tools completions help {names}" -- "$current"))
+      COMPREPLY=($(compgen -W "serve run status queries schema tools completions help {names}" -- "$current"))
       return
     fi
     tool=${{COMP_WORDS[1]}}

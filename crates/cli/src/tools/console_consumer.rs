@@ -14,6 +14,7 @@ use super::failure::{JavaException, ToolExit};
 use super::options::{ParsedArgs, ToolSpec, flag, value};
 use super::pairs::{key_values, merge};
 use super::print::{complain, log_error, say};
+use super::schema_records::RecordDecoder;
 use super::session::{block_on, load_properties, with};
 use super::signals::stopped;
 use formatter::Formatter;
@@ -54,6 +55,11 @@ pub(super) const SPEC: ToolSpec = ToolSpec {
         flag("enable-systest-events", "Print when the consumer has shut down."),
         value("isolation-level", "level", "read_committed or read_uncommitted (read_uncommitted)."),
         value("group", "id", "The consumer group."),
+        value(
+            "schema-registry",
+            "url",
+            "Print Avro, Protobuf and JSON Schema records as JSON, by the schemas of this registry.",
+        ),
     ],
 };
 
@@ -141,7 +147,7 @@ fn prepare(args: &[String]) -> Result<Settings, ToolExit> {
     let from = offset(&given)?;
     let timeout = given.long("timeout-ms")?.filter(|ms| *ms >= 0);
     let timeout = timeout.map_or(FOREVER, |ms| Duration::from_millis(ms.unsigned_abs()).min(FOREVER));
-    let formatter = formatter(&given)?;
+    let formatter = formatter(&given, &properties)?;
     let topic = given.one("topic")?.unwrap_or_default().to_owned();
     let what = match (partition, given.one("include")?) {
         (Some(partition), _) => Subscription::Partition(TopicPartition::new(topic, partition), from),
@@ -232,7 +238,7 @@ fn offset(given: &ParsedArgs) -> Result<Start, ToolExit> {
     }
 }
 
-fn formatter(given: &ParsedArgs) -> Result<Formatter, ToolExit> {
+fn formatter(given: &ParsedArgs, consumer: &[(String, String)]) -> Result<Formatter, ToolExit> {
     let class = given.one("formatter")?.unwrap_or(FORMATTER);
     // Whether the class is there is asked before anything else.
     Formatter::new(class, &BTreeMap::new()).map_err(ToolExit::Usage)?;
@@ -257,7 +263,11 @@ fn formatter(given: &ParsedArgs) -> Result<Formatter, ToolExit> {
         }
     }
     properties.extend(key_values(given.all(if given.has("property") { "property" } else { "formatter-property" })));
-    Formatter::new(class, &properties).map_err(ToolExit::Usage)
+    let mut formatter = Formatter::new(class, &properties).map_err(ToolExit::Usage)?;
+    if let (Some(url), Formatter::Columns(columns)) = (given.one("schema-registry")?, &mut formatter) {
+        columns.registry = Some(RecordDecoder::new(url, &consumer.iter().cloned().chain(properties).collect())?);
+    }
+    Ok(formatter)
 }
 
 async fn consume(settings: Settings) -> Result<u8, JavaException> {

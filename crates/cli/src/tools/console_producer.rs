@@ -1,6 +1,7 @@
 //! `kafka-console-producer`: a record for each line of standard input (`org.apache.kafka.tools.ConsoleProducer`).
 
 mod line_reader;
+mod serializer;
 
 use std::collections::BTreeMap;
 use std::io::{IsTerminal as _, Write as _};
@@ -15,7 +16,8 @@ use super::pairs::{key_values, merge};
 use super::print::{complain, log_error, say};
 use super::sending::{InFlight, producer};
 use super::session::{block_on, load_properties, with};
-use line_reader::{Line, LineReader};
+use line_reader::LineReader;
+use serializer::{Record, Serializer};
 
 const LOGGER: &str = "org.apache.kafka.clients.producer.internals.ErrorLoggingCallback";
 const READER: &str = "org.apache.kafka.tools.LineMessageReader";
@@ -45,13 +47,18 @@ pub(super) const SPEC: ToolSpec = ToolSpec {
         value(
             "reader-property",
             "name=value",
-            "parse.key, key.separator, parse.headers, headers.delimiter, headers.separator, headers.key.separator, ignore.error, null.marker.",
+            "parse.key, key.separator, parse.headers, headers.delimiter, headers.separator, headers.key.separator, ignore.error, null.marker; with --schema-registry also value.schema, value.schema.file, value.schema.id, value.subject, and the same for key.",
         ),
         value("reader-config", "file", "A file with properties of the formatter."),
         value("producer-property", "name=value", "Deprecated: --command-property."),
         value("command-property", "name=value", "A property of the producer."),
         value("producer.config", "file", "Deprecated: --command-config."),
         value("command-config", "file", "A file with properties of the producer."),
+        value(
+            "schema-registry",
+            "url",
+            "Read JSON and write Avro, Protobuf or JSON Schema records, by default with the latest schema of TOPIC-value.",
+        ),
     ],
 };
 
@@ -80,6 +87,7 @@ pub(super) fn run(args: &[String]) -> u8 {
 struct Settings {
     topic: String,
     sync: bool,
+    registry: Option<String>,
     reader: BTreeMap<String, String>,
     producer: Vec<(String, String)>,
 }
@@ -131,7 +139,8 @@ fn settings(given: &ParsedArgs) -> Result<Settings, JavaException> {
     reader.insert("topic".to_owned(), topic.clone());
     reader.extend(key_values(either(given, "reader-property", "property")));
     LineReader::new(&reader)?;
-    Ok(Settings { topic, sync: given.has("sync"), reader, producer: producer_properties(given)? })
+    let registry = given.one("schema-registry")?.map(str::to_owned);
+    Ok(Settings { topic, registry, sync: given.has("sync"), reader, producer: producer_properties(given)? })
 }
 
 fn either<'g>(given: &'g ParsedArgs, new: &str, old: &str) -> &'g [String] {
@@ -174,7 +183,7 @@ fn producer_properties(given: &ParsedArgs) -> Result<Vec<(String, String)>, Java
 }
 
 async fn produce(settings: Settings) -> Result<(), JavaException> {
-    let mut reader = LineReader::new(&settings.reader)?;
+    let mut serializer = Serializer::new(&settings)?;
     let producer = producer(settings.producer)?;
     let mut lines = lines::read_ahead(std::io::stdin(), prompt);
     let mut in_flight = InFlight::default();
@@ -182,14 +191,15 @@ async fn produce(settings: Settings) -> Result<(), JavaException> {
     while let Some(line) = lines.recv().await {
         let line =
             line.map_err(|error| JavaException::new("org.apache.kafka.common.KafkaException", error.to_string()));
-        let line = match line.and_then(|line| reader.read(&line)) {
-            Ok(line) => line,
+        let line = match line.and_then(|line| serializer.record(&line)) {
+            Ok(Some(record)) => record,
+            Ok(None) => continue,
             Err(thrown) => {
                 outcome = Err(thrown);
                 break;
             }
         };
-        let sizes = (line.key.as_ref().map(String::len), line.value.as_ref().map(String::len));
+        let sizes = (line.key.as_ref().map(Vec::len), line.value.as_ref().map(Vec::len));
         let sent = send(&producer, &settings.topic, &line).await;
         match sent {
             Ok(delivery) if settings.sync => {
@@ -218,14 +228,14 @@ async fn produce(settings: Settings) -> Result<(), JavaException> {
 async fn send(
     producer: &andiron_client::Producer,
     topic: &str,
-    line: &Line,
+    line: &Record,
 ) -> Result<andiron_client::Delivery, JavaException> {
     let headers: Vec<Header<'_>> =
         line.headers.iter().map(|(key, value)| Header { key, value: value.as_deref().map(str::as_bytes) }).collect();
     let record = ProducerRecord {
         topic,
-        key: line.key.as_deref().map(str::as_bytes),
-        value: line.value.as_deref().map(str::as_bytes),
+        key: line.key.as_deref(),
+        value: line.value.as_deref(),
         headers: &headers,
         ..ProducerRecord::default()
     };

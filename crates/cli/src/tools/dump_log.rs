@@ -14,6 +14,7 @@ use andiron_storage::inspect;
 
 use super::failure::{JavaException, ToolExit};
 use super::options::{ParsedArgs, ToolSpec, flag, maybe_value, value};
+use super::schema_records::RecordDecoder;
 use decoder::{Decoder, Plain};
 use findings::Findings;
 
@@ -43,6 +44,12 @@ pub(super) const SPEC: ToolSpec = ToolSpec {
         flag("remote-log-metadata-decoder", "Not supported: Andiron has no tiered storage."),
         flag("share-group-state-decoder", "Show records of __share_group_state."),
         flag("skip-record-metadata", "Show keys and values only, and nothing of control records."),
+        value(
+            "schema-registry",
+            "url",
+            "Show Avro, Protobuf and JSON Schema records as JSON, by the schemas of this registry.",
+        ),
+        value("command-config", "file", "A file with the credentials and TLS settings for the registry."),
     ],
     json: false,
 };
@@ -95,6 +102,7 @@ impl Options<'_> {
     fn print_data_log(&self) -> bool {
         self.given.any(&[
             "print-data-log",
+            "schema-registry",
             "offsets-decoder",
             "transaction-log-decoder",
             "cluster-metadata-decoder",
@@ -111,6 +119,11 @@ impl Options<'_> {
 
     fn max_bytes(&self) -> Result<i32, JavaException> {
         Ok(self.given.int("max-bytes")?.unwrap_or(i32::MAX))
+    }
+
+    fn registry(&self) -> Result<Option<RecordDecoder>, JavaException> {
+        let Some(url) = self.given.one("schema-registry")? else { return Ok(None) };
+        RecordDecoder::new(url, &super::session::command_config(self.given)?.into_iter().collect()).map(Some)
     }
 
     fn decoder(&self) -> Result<Decoder, JavaException> {

@@ -6,22 +6,22 @@ use arrow::array::{BinaryViewArray, ByteView, MAX_INLINE_VIEW_LEN};
 
 /// Why a record cannot be read.
 #[derive(Debug)]
-pub(crate) struct Bad(Box<str>);
+pub(crate) struct DecodeError(Box<str>);
 
-impl Bad {
+impl DecodeError {
     #[cold]
     pub(crate) fn new(why: impl Into<String>) -> Self {
         Self(why.into().into_boxed_str())
     }
 }
 
-impl fmt::Display for Bad {
+impl fmt::Display for DecodeError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.0)
     }
 }
 
-pub(crate) type Read<T> = Result<T, Bad>;
+pub(crate) type Read<T> = Result<T, DecodeError>;
 
 /// The bytes are in no buffer of the column: they have to be copied to be kept.
 const NOWHERE: u32 = u32::MAX;
@@ -116,8 +116,8 @@ impl<'a> Input<'a> {
     }
 
     #[cold]
-    fn short(&self, count: usize) -> Bad {
-        Bad::new(format!("{count} bytes are wanted where {} are left", self.rest.len()))
+    fn short(&self, count: usize) -> DecodeError {
+        DecodeError::new(format!("{count} bytes are wanted where {} are left", self.rest.len()))
     }
 
     #[inline]
@@ -152,7 +152,11 @@ impl<'a> Input<'a> {
                 return Ok(value);
             }
         }
-        Err(if self.rest.len() < 10 { self.short(self.rest.len() + 1) } else { Bad::new("a number is too long") })
+        Err(if self.rest.len() < 10 {
+            self.short(self.rest.len() + 1)
+        } else {
+            DecodeError::new("a number is too long")
+        })
     }
 
     /// A varint with its sign in the lowest bit.
@@ -164,7 +168,7 @@ impl<'a> Input<'a> {
 
     /// Counts an element that took no byte.
     pub(crate) fn free_element(&mut self) -> Read<()> {
-        self.free = self.free.checked_sub(1).ok_or_else(|| Bad::new("too many elements without data"))?;
+        self.free = self.free.checked_sub(1).ok_or_else(|| DecodeError::new("too many elements without data"))?;
         Ok(())
     }
 }

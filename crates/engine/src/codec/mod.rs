@@ -3,14 +3,17 @@
 
 pub(crate) mod avro;
 mod columns;
+#[cfg(test)]
+mod fuzz;
 mod input;
+pub(crate) mod json_schema;
 pub(crate) mod protobuf;
 pub(crate) mod registry;
 #[cfg(test)]
 mod testing;
 
 pub(crate) use columns::Column;
-pub(crate) use input::{Bad, Input, Read, Slice};
+pub(crate) use input::{DecodeError, Input, Read, Slice};
 
 use std::sync::Arc;
 
@@ -24,6 +27,9 @@ pub(crate) const TYPE_DEPTH_MAX: usize = 100;
 
 /// Columns that one schema makes, those within columns included: types that are used by name can double at every level.
 pub(crate) const COLUMNS_MAX: usize = 20_000;
+
+/// List elements without data that each record may have before it draws on the limit of its batch.
+const FREE_ELEMENTS_PER_RECORD: usize = 64;
 
 /// What happens to a record that cannot be read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -71,7 +77,7 @@ pub(crate) fn read_each(
     values: &ArrayRef,
     returns: &DataType,
     mut read: impl FnMut(&mut Input<'_>, &mut Column) -> Read<()>,
-    corrupt: impl Fn(Bad, &mut Column) -> Result<(), SparkError>,
+    corrupt: impl Fn(DecodeError, &mut Column) -> Result<(), SparkError>,
 ) -> Result<ArrayRef, SparkError> {
     let records = records(values)?;
     let mut column = Column::new(returns)?;
@@ -82,12 +88,13 @@ pub(crate) fn read_each(
             column.append_null();
             continue;
         }
-        let mut input = Input::of_row(&records, row, free);
+        let mut input = Input::of_row(&records, row, free + FREE_ELEMENTS_PER_RECORD);
         if let Err(bad) = read(&mut input, &mut column) {
             column.truncate(row);
             corrupt(bad, &mut column)?;
+        } else {
+            free = free.min(input.free);
         }
-        free = input.free;
     }
     column.finish(records.data_buffers())
 }
@@ -98,7 +105,7 @@ pub(crate) fn corrupt_row(
     class: &'static str,
     state: &'static str,
     what: &'static str,
-) -> impl Fn(Bad, &mut Column) -> Result<(), SparkError> {
+) -> impl Fn(DecodeError, &mut Column) -> Result<(), SparkError> {
     move |bad, column| {
         if mode == Mode::Permissive {
             column.append_corrupt();

@@ -1,80 +1,104 @@
-//! A schema registry as Confluent's, asked for the schemas of records and told those of new ones.
+//! The schema registry of a function's options, with the parsed schemas that came from it.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
-use std::sync::{Arc, LazyLock};
-use std::time::{Duration, Instant};
+use std::sync::{Arc, LazyLock, OnceLock};
 
-use andiron_client::Secret;
-use andiron_client::http::{Credentials, HttpServer};
-use andiron_registry::avro::DataSchema;
+use andiron_client::schema_registry::{Reference, RegistryClient, RegistryError, Schema, SchemaId, context_of, frame};
+use andiron_registry::protobuf::SourceFile;
+use andiron_registry::{avro, json_schema, protobuf};
 use parking_lot::Mutex;
-use serde_json::{Value, json};
 
+use super::{DecodeError, Input, Read};
 use crate::{Exception, Options, SparkError};
 
-const MEDIA_TYPE: &str = "application/vnd.schemaregistry.v1+json";
-
-/// How long an id that the registry did not know is believed to be none.
-const ABSENT_FOR: Duration = Duration::from_secs(5);
-
-/// Ids that were not known, and registries, before the oldest are forgotten.
-const ABSENT_MAX: usize = 10_000;
+/// Registries whose schemas are cached, before all are forgotten.
 const REGISTRIES_MAX: usize = 64;
 
-/// Schemas that one schema refers to, directly and through others.
-const REFERENCES_MAX: usize = 1_000;
+/// The registries in use, by their keys: the schema of an id never changes.
+static REGISTRIES: LazyLock<Mutex<HashMap<String, Arc<SchemaRegistry>>>> = LazyLock::new(Mutex::default);
 
-/// The registries that were asked, by what tells them apart: their schemas never change.
-static KNOWN: LazyLock<Mutex<HashMap<String, Arc<SchemaRegistry>>>> = LazyLock::new(Mutex::default);
+/// The schema of a record, or why its id is a fault of the record.
+pub(crate) type Lookup<T> = Result<Arc<T>, String>;
 
-/// A registry and the schemas that it gave.
+type Cache<T> = Mutex<HashMap<i32, Lookup<T>>>;
+
+/// One context of a registry.
 #[derive(Debug)]
 pub(crate) struct SchemaRegistry {
-    servers: Vec<HttpServer>,
+    client: RegistryClient,
     key: String,
-    avro: Mutex<HashMap<i32, Arc<DataSchema>>>,
-    protobuf: Mutex<HashMap<i32, Arc<Vec<Vec<u8>>>>>,
-    absent: Mutex<HashMap<i32, Instant>>,
+    context: String,
+    avro: Cache<avro::DataSchema>,
+    protobuf: Cache<protobuf::data::Schema>,
+    json: Cache<json_schema::DataSchema>,
 }
 
-/// A schema as the registry has it.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Registered {
-    pub(crate) text: String,
-    pub(crate) kind: String,
-    pub(crate) id: i32,
-    references: Vec<(String, String, i64)>,
+/// A parsed schema of one language.
+pub(crate) trait Language: Sized {
+    /// Its `schemaType`.
+    const KIND: &str;
+
+    fn from_text(text: &str, references: &[(String, String)]) -> Result<Self, String>;
+
+    fn cache(registry: &SchemaRegistry) -> &Cache<Self>;
+}
+
+impl Language for avro::DataSchema {
+    const KIND: &str = "AVRO";
+
+    fn from_text(text: &str, references: &[(String, String)]) -> Result<Self, String> {
+        Self::parse(text, references)
+    }
+
+    fn cache(registry: &SchemaRegistry) -> &Cache<Self> {
+        &registry.avro
+    }
+}
+
+impl Language for protobuf::data::Schema {
+    const KIND: &str = "PROTOBUF";
+
+    fn from_text(text: &str, references: &[(String, String)]) -> Result<Self, String> {
+        Self::parse(text, references).map_err(|error| error.to_string())
+    }
+
+    fn cache(registry: &SchemaRegistry) -> &Cache<Self> {
+        &registry.protobuf
+    }
+}
+
+impl Language for json_schema::DataSchema {
+    const KIND: &str = "JSON";
+
+    fn from_text(text: &str, references: &[(String, String)]) -> Result<Self, String> {
+        Self::parse(text, references)
+    }
+
+    fn cache(registry: &SchemaRegistry) -> &Cache<Self> {
+        &registry.json
+    }
+}
+
+impl From<RegistryError> for SparkError {
+    fn from(error: RegistryError) -> Self {
+        SparkError::plain(Exception::Spark, error.to_string())
+    }
+}
+
+fn setting<'a>(options: &'a Options, name: &str) -> Option<&'a str> {
+    ["schema.registry.", "confluent.schema.registry.", ""]
+        .into_iter()
+        .find_map(|prefix| options.get(&format!("{prefix}{name}")))
 }
 
 /// An option of the registry, with or without the prefixes under which it is known.
 pub(crate) fn option<'a>(options: &'a Options, name: &str) -> Option<&'a str> {
-    ["schema.registry.", "confluent.schema.registry.", ""]
-        .into_iter()
-        .find_map(|prefix| options.get(&format!("{prefix}{name}")))
-        .filter(|value| !value.is_empty())
+    setting(options, name).filter(|value| !value.is_empty())
 }
 
-/// Runs a request to its end, also where no request may wait: on a thread of its own.
-fn wait<T: Send>(request: impl Future<Output = T> + Send) -> Result<T, SparkError> {
-    let run = || {
-        std::thread::scope(|scope| {
-            let thread = scope.spawn(|| {
-                let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-                Ok::<T, std::io::Error>(runtime.block_on(request))
-            });
-            thread
-                .join()
-                .map_err(|_| SparkError::internal("a request to the schema registry"))?
-                .map_err(SparkError::from)
-        })
-    };
-    // The registry may be served by the very threads that would wait here.
-    let flavor = tokio::runtime::Handle::try_current().map(|handle| handle.runtime_flavor());
-    if matches!(flavor, Ok(tokio::runtime::RuntimeFlavor::MultiThread)) {
-        return tokio::task::block_in_place(run);
-    }
-    run()
+fn flag(options: &Options, name: &str) -> Result<Option<bool>, SparkError> {
+    Options::new(option(options, name).map(|value| (name, value))).bool(name)
 }
 
 impl SchemaRegistry {
@@ -91,25 +115,16 @@ impl SchemaRegistry {
         urls.hash(&mut hasher);
         // Without user and password.
         let shown: Vec<&str> = urls.split(',').map(|url| url.rsplit('@').next().unwrap_or_default().trim()).collect();
-        let key = format!("{} {:x}", shown.join(","), hasher.finish());
-        if let Some(known) = KNOWN.lock().get(&key) {
+        let context = context_of(option(options, "subject").unwrap_or_default()).to_owned();
+        let key = format!("{} {context} {:x}", shown.join(","), hasher.finish());
+        if let Some(known) = REGISTRIES.lock().get(&key) {
             return Ok(Some(Arc::clone(known)));
         }
-        let token = option(options, "bearer.auth.token").map(|token| Credentials::Bearer(Secret::new(token)));
-        let user = option(options, "basic.auth.user.info").map(|user| Credentials::Basic(Secret::new(user)));
-        let credentials = token.or(user);
-        let servers = urls.split(',').filter(|url| !url.trim().is_empty()).map(|url| {
-            HttpServer::new(url, MEDIA_TYPE, credentials.clone(), |name| option(options, name).map(str::to_owned))
-                .map_err(|why| SparkError::illegal_argument(format!("option `schema.registry.url`: {why}")))
-        });
-        let registry = Arc::new(Self {
-            servers: servers.collect::<Result<_, _>>()?,
-            key: key.clone(),
-            avro: Mutex::default(),
-            protobuf: Mutex::default(),
-            absent: Mutex::default(),
-        });
-        let mut known = KNOWN.lock();
+        let client = RegistryClient::new(urls, |name| setting(options, name).map(str::to_owned))
+            .map_err(|why| SparkError::illegal_argument(format!("option `schema.registry.url`: {why}")))?;
+        let (avro, protobuf, json) = Default::default();
+        let registry = Arc::new(Self { client, key: key.clone(), context, avro, protobuf, json });
+        let mut known = REGISTRIES.lock();
         if known.len() >= REGISTRIES_MAX {
             known.clear();
         }
@@ -122,207 +137,163 @@ impl SchemaRegistry {
         self.key.clone()
     }
 
-    /// Asks one server after the other until one answers.
-    fn ask(&self, path: &str, body: Option<&Value>) -> Result<Result<Value, (i64, String)>, SparkError> {
-        let mut failures = Vec::new();
-        for server in &self.servers {
-            match wait(server.ask(path, body.map(Value::to_string)))? {
-                Ok((status, bytes)) if status < 500 || self.servers.len() == 1 => {
-                    let answer: Value = serde_json::from_slice(&bytes).unwrap_or_default();
-                    if status < 300 {
-                        return Ok(Ok(answer));
-                    }
-                    let code = answer["error_code"].as_i64().unwrap_or(i64::from(status));
-                    let why = answer["message"].as_str().map_or_else(|| format!("HTTP status {status}"), str::to_owned);
-                    return Ok(Err((code, why)));
-                }
-                Ok((status, _)) => failures.push(format!("{}: HTTP status {status}", server.authority())),
-                Err(why) => failures.push(format!("{}: {why}", server.authority())),
-            }
+    fn parse<T: Language>(&self, id: i32, schema: &Schema) -> Result<Lookup<T>, SparkError> {
+        if schema.kind != T::KIND {
+            return Ok(Err(format!("the schema with the id {id} is of the type {}, not {}", schema.kind, T::KIND)));
         }
-        Err(SparkError::plain(
-            Exception::Spark,
-            format!("the schema registry cannot be reached: {}", failures.join("; ")),
-        ))
+        let parsed = T::from_text(&schema.text, &self.client.resolve(&self.context, schema)?);
+        let unusable =
+            |why| SparkError::plain(Exception::Spark, format!("the schema with the id {id} cannot be used: {why}"));
+        Ok(Ok(Arc::new(parsed.map_err(unusable)?)))
     }
 
-    fn get(&self, path: &str) -> Result<Registered, (i64, SparkError)> {
-        let answer = self.ask(path, None).map_err(|error| (0, error))?.map_err(|(code, why)| {
-            (code, SparkError::plain(Exception::Spark, format!("the schema registry refuses {path}: {why}")))
-        })?;
-        let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-        let references = answer["references"].as_array().map(Vec::as_slice).unwrap_or_default();
-        Ok(Registered {
-            text: text(&answer["schema"]),
-            id: answer["id"].as_i64().and_then(|id| i32::try_from(id).ok()).unwrap_or_default(),
-            kind: answer["schemaType"].as_str().unwrap_or("AVRO").to_owned(),
-            references: references
+    fn by_id<T: Language>(&self, id: i32) -> Result<Lookup<T>, SparkError> {
+        if let Some(known) = T::cache(self).lock().get(&id) {
+            return Ok(known.clone());
+        }
+        let Some(schema) = self.client.by_id(SchemaId::Number(id), &self.context)? else {
+            return Ok(Err(format!("the schema registry does not know the schema id {id}")));
+        };
+        let parsed = self.parse(id, &schema)?;
+        T::cache(self).lock().insert(id, parsed.clone());
+        Ok(parsed)
+    }
+
+    /// The latest schema of a subject, with its id.
+    pub(crate) fn latest<T: Language>(&self, subject: &str) -> Result<(i32, Arc<T>), SparkError> {
+        let latest = self.client.version(subject, -1)?;
+        let other_type = |why| SparkError::plain(Exception::Analysis, format!("the subject {subject}: {why}"));
+        Ok((latest.id, self.parse(latest.id, &latest.schema)?.map_err(other_type)?))
+    }
+}
+
+/// The id with which a record of Confluent's serializers begins.
+#[inline]
+pub(crate) fn framed_id(input: &mut Input<'_>) -> Read<i32> {
+    match input.array::<5>() {
+        Ok([0, id @ ..]) => Ok(i32::from_be_bytes(id)),
+        Ok([first, ..]) => {
+            Err(DecodeError::new(format!("the record begins with {first}, not with 0 and the id of its schema")))
+        }
+        Err(_) => Err(DecodeError::new("the record is too short to begin with the id of its schema")),
+    }
+}
+
+/// What a decoder made of the schemas in one batch, of which there are few.
+pub(crate) struct BatchSchemas<'a, P> {
+    registry: &'a SchemaRegistry,
+    prepared: Vec<(i32, P)>,
+    /// A registry that fails is no fault of a record: it ends the query in every mode.
+    failure: Option<SparkError>,
+}
+
+impl<'a, P> BatchSchemas<'a, P> {
+    pub(crate) fn new(registry: &'a SchemaRegistry) -> Self {
+        Self { registry, prepared: Vec::new(), failure: None }
+    }
+
+    /// What `prepare` made of the schema with this id.
+    #[inline]
+    pub(crate) fn get<T: Language>(&mut self, id: i32, prepare: impl FnOnce(Arc<T>) -> Read<P>) -> Read<&P> {
+        let index = self.prepared.iter().position(|(known, _)| *known == id).unwrap_or(self.prepared.len());
+        if index == self.prepared.len() {
+            let prepared = prepare(self.fetch(id)?)?;
+            self.prepared.push((id, prepared));
+        }
+        Ok(&self.prepared[index].1)
+    }
+
+    #[cold]
+    fn fetch<T: Language>(&mut self, id: i32) -> Read<Arc<T>> {
+        if self.failure.is_none() {
+            match self.registry.by_id(id) {
+                Ok(lookup) => return lookup.map_err(DecodeError::new),
+                Err(error) => self.failure = Some(error),
+            }
+        }
+        Err(DecodeError::new("the schema registry failed"))
+    }
+
+    /// The result of the batch, unless the registry failed.
+    pub(crate) fn finish<T>(self, result: Result<T, SparkError>) -> Result<T, SparkError> {
+        self.failure.map_or(result, Err)
+    }
+}
+
+/// The subject of the records that a function writes.
+pub(crate) struct Subject {
+    registry: Arc<SchemaRegistry>,
+    name: String,
+    /// Whether a schema that is not there yet is added.
+    registers: bool,
+    /// Whether the subject's latest schema is used, not one that is derived from the columns.
+    pub(crate) uses_latest: bool,
+    /// Set with the first rows, so that a plan that never runs registers nothing.
+    id: OnceLock<i32>,
+}
+
+impl Subject {
+    /// The subject that the options name, if they name a registry.
+    pub(crate) fn of(options: &Options, function: &str) -> Result<Option<Self>, SparkError> {
+        let Some(registry) = SchemaRegistry::of(options)? else { return Ok(None) };
+        let Some(name) = option(options, "subject") else {
+            return Err(SparkError::illegal_argument(format!(
+                "{function} with `schema.registry.url` needs the option `schema.registry.subject`, such as `orders-value`"
+            )));
+        };
+        Ok(Some(Self {
+            registry,
+            name: name.to_owned(),
+            registers: flag(options, "auto.register.schemas")?.unwrap_or(true),
+            uses_latest: flag(options, "use.latest.version")?.unwrap_or(false),
+            id: OnceLock::new(),
+        }))
+    }
+
+    /// What tells it from others.
+    pub(crate) fn key(&self) -> String {
+        format!("{} {} {} {:?}", self.registry.key, self.name, self.registers, self.id.get())
+    }
+
+    /// The latest schema, whose id the records then carry.
+    pub(crate) fn pin_latest<T: Language>(&mut self) -> Result<Arc<T>, SparkError> {
+        let (id, schema) = self.registry.latest(&self.name)?;
+        self.id = OnceLock::from(id);
+        Ok(schema)
+    }
+
+    /// What the records begin with. Unless a schema is pinned, the first call registers `schema` or looks it up.
+    pub(crate) fn prefix(&self, schema: impl FnOnce() -> Result<Schema, SparkError>) -> Result<Vec<u8>, SparkError> {
+        let id = match self.id.get() {
+            Some(id) => *id,
+            None if self.registers => self.registry.client.register(&self.name, &schema()?, false)?,
+            None => self.registry.client.look_up(&self.name, &schema()?, false)?.id,
+        };
+        Ok(frame(*self.id.get_or_init(|| id), &[]))
+    }
+
+    /// The last of some Protobuf files as a schema. The others are registered under their paths, as Confluent's serializers do.
+    pub(crate) fn with_imports(&self, files: &[SourceFile]) -> Result<Schema, SparkError> {
+        let (main, imports) =
+            files.split_last().ok_or_else(|| SparkError::internal("a Protobuf schema without files"))?;
+        let schema_of = |file: &SourceFile, done: &[Reference]| Schema {
+            references: file
+                .imports
                 .iter()
-                .map(|of| (text(&of["name"]), text(&of["subject"]), of["version"].as_i64().unwrap_or(-1)))
+                .filter_map(|path| done.iter().find(|of| of.name == *path))
+                .cloned()
                 .collect(),
-        })
-    }
-
-    /// The texts of what a schema refers to, by the names that it gives them; what these need comes before them.
-    fn references(&self, of: &Registered, query: &str) -> Result<Vec<(String, String)>, SparkError> {
-        let (mut found, mut seen, mut asked) = (Vec::new(), HashSet::new(), 0);
-        // Depth first without recursion: a schema is taken when what it needs has been.
-        let mut steps: Vec<(String, String, i64, Option<String>)> = of
-            .references
-            .iter()
-            .rev()
-            .map(|(name, subject, version)| (name.clone(), subject.clone(), *version, None))
-            .collect();
-        while let Some((name, subject, version, text)) = steps.pop() {
-            if let Some(text) = text {
-                found.push((name, text));
-                continue;
-            }
-            if !seen.insert(name.clone()) {
-                continue;
-            }
-            asked += 1;
-            if asked > REFERENCES_MAX {
-                return Err(SparkError::unsupported(format!("a schema with more than {REFERENCES_MAX} references")));
-            }
-            let version = if version < 0 { "latest".to_owned() } else { version.to_string() };
-            let path = format!("/subjects/{}/versions/{version}{query}", encoded(&subject));
-            let schema = self.get(&path).map_err(|(_, error)| error)?;
-            steps.push((name, subject, 0, Some(schema.text)));
-            steps.extend(
-                schema.references.into_iter().rev().map(|(name, subject, version)| (name, subject, version, None)),
-            );
-        }
-        Ok(found)
-    }
-
-    fn by_id(&self, id: i32, kind: &str, query: &str) -> Result<Registered, SparkError> {
-        if self.is_absent(id) {
-            return Err(absent(id));
-        }
-        let schema = match self.get(&format!("/schemas/ids/{id}{query}")) {
-            Ok(schema) => schema,
-            Err((40403 | 404, _)) => {
-                let mut known = self.absent.lock();
-                if known.len() >= ABSENT_MAX {
-                    known.clear();
-                }
-                known.insert(id, Instant::now());
-                return Err(absent(id));
-            }
-            Err((_, error)) => return Err(error),
+            ..Schema::new("PROTOBUF", &file.text)
         };
-        if schema.kind != kind {
-            return Err(SparkError::plain(
-                Exception::Spark,
-                format!("the schema with the id {id} is of the type {}, not {kind}", schema.kind),
-            ));
+        let (client, mut done) = (&self.registry.client, Vec::new());
+        for file in imports {
+            let (subject, schema) = (format!("{}{}", self.registry.context, file.path), schema_of(file, &done));
+            if self.registers {
+                client.register(&subject, &schema, false)?;
+            }
+            let version = client.look_up(&subject, &schema, false)?.version;
+            done.push(Reference { name: file.path.clone(), subject: file.path.clone(), version });
         }
-        Ok(schema)
+        Ok(schema_of(main, &done))
     }
-
-    /// Whether the registry said lately that it does not know an id.
-    pub(crate) fn is_absent(&self, id: i32) -> bool {
-        self.absent.lock().get(&id).is_some_and(|since| since.elapsed() < ABSENT_FOR)
-    }
-
-    /// The Avro schema that has an id.
-    pub(crate) fn avro_by_id(&self, id: i32) -> Result<Arc<DataSchema>, SparkError> {
-        if let Some(known) = self.avro.lock().get(&id) {
-            return Ok(Arc::clone(known));
-        }
-        let schema = self.avro_of(&self.by_id(id, "AVRO", "")?)?;
-        self.avro.lock().insert(id, Arc::clone(&schema));
-        Ok(schema)
-    }
-
-    fn avro_of(&self, schema: &Registered) -> Result<Arc<DataSchema>, SparkError> {
-        let parsed = DataSchema::parse(&schema.text, &self.references(schema, "")?);
-        let refused = |why| SparkError::plain(Exception::Spark, format!("a schema of the registry is none: {why}"));
-        Ok(Arc::new(parsed.map_err(refused)?))
-    }
-
-    /// The latest Avro schema of a subject.
-    pub(crate) fn latest_avro(&self, subject: &str) -> Result<Arc<DataSchema>, SparkError> {
-        let path = format!("/subjects/{}/versions/latest", encoded(subject));
-        let schema = self.get(&path).map_err(|(_, error)| error)?;
-        if schema.kind != "AVRO" {
-            return Err(SparkError::plain(
-                Exception::Analysis,
-                format!("the subject {subject} has schemas of the type {}, not AVRO", schema.kind),
-            ));
-        }
-        self.avro_of(&schema)
-    }
-
-    /// The file descriptors of the Protobuf schema that has an id: what it imports, then itself.
-    pub(crate) fn protobuf_by_id(&self, id: i32) -> Result<Arc<Vec<Vec<u8>>>, SparkError> {
-        if let Some(known) = self.protobuf.lock().get(&id) {
-            return Ok(Arc::clone(known));
-        }
-        let files = Arc::new(self.files(&self.by_id(id, "PROTOBUF", "?format=serialized")?)?);
-        self.protobuf.lock().insert(id, Arc::clone(&files));
-        Ok(files)
-    }
-
-    /// The same for the latest schema of a subject, with its id.
-    pub(crate) fn latest_protobuf(&self, subject: &str) -> Result<(i32, Vec<Vec<u8>>), SparkError> {
-        let path = format!("/subjects/{}/versions/latest?format=serialized", encoded(subject));
-        let schema = self.get(&path).map_err(|(_, error)| error)?;
-        if schema.kind != "PROTOBUF" {
-            return Err(SparkError::plain(
-                Exception::Analysis,
-                format!("the subject {subject} has schemas of the type {}, not PROTOBUF", schema.kind),
-            ));
-        }
-        Ok((schema.id, self.files(&schema)?))
-    }
-
-    fn files(&self, schema: &Registered) -> Result<Vec<Vec<u8>>, SparkError> {
-        use base64::Engine as _;
-        let decode = |text: &str| {
-            base64::engine::general_purpose::STANDARD.decode(text.trim()).map_err(|_| {
-                SparkError::plain(
-                    Exception::Spark,
-                    "the schema registry does not write Protobuf schemas as descriptors",
-                )
-            })
-        };
-        let mut files = Vec::new();
-        for (_, text) in self.references(schema, "?format=serialized")? {
-            files.push(decode(&text)?);
-        }
-        files.push(decode(&schema.text)?);
-        Ok(files)
-    }
-
-    /// Registers a schema under a subject, or only looks it up: its id.
-    pub(crate) fn id_of(&self, subject: &str, kind: &str, text: &str, registers: bool) -> Result<i32, SparkError> {
-        let versions = if registers { "/versions" } else { "" };
-        let path = format!("/subjects/{}{versions}", encoded(subject));
-        let body = if kind == "AVRO" { json!({"schema": text}) } else { json!({"schema": text, "schemaType": kind}) };
-        match self.ask(&path, Some(&body))? {
-            Ok(answer) => answer["id"]
-                .as_i64()
-                .and_then(|id| i32::try_from(id).ok())
-                .ok_or_else(|| SparkError::plain(Exception::Spark, "the schema registry gave no id")),
-            Err((_, why)) => Err(SparkError::plain(
-                Exception::Spark,
-                format!("the schema registry refuses the schema for the subject {subject}: {why}"),
-            )),
-        }
-    }
-}
-
-fn absent(id: i32) -> SparkError {
-    SparkError::plain(Exception::Spark, format!("the schema registry does not know the schema id {id}"))
-}
-
-/// A name as a part of a path.
-fn encoded(name: &str) -> String {
-    let encode = |byte: u8| match byte {
-        b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'.' | b'-' | b'~' | b'_' => char::from(byte).to_string(),
-        other => format!("%{other:02X}"),
-    };
-    name.bytes().map(encode).collect()
 }

@@ -151,7 +151,7 @@ struct Worker {
 struct Idle {
     /// The last one used is at the end.
     workers: Vec<(Worker, Instant)>,
-    /// Whether a thread ends those that nobody needs.
+    /// Whether a thread ends the unused ones.
     is_watched: bool,
 }
 
@@ -322,7 +322,7 @@ impl Worker {
     }
 }
 
-/// Ends workers that nobody needed for a while; returns when there are none.
+/// Ends workers that were idle for a while; returns when there are none.
 fn retire() {
     let limit = Duration::from_secs(WORKERS_IDLE_SECONDS);
     loop {

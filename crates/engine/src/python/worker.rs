@@ -265,7 +265,7 @@ async fn keep(mut pipe: impl AsyncRead + Unpin, into: Arc<Mutex<Tail>>) {
     }
 }
 
-/// Waits for the worker to call back; whoever calls without the secret is turned away.
+/// Waits for the worker to call back; a connection without the secret is refused.
 async fn accept(listener: &TcpListener, secret: &str) -> std::io::Result<BufStream<TcpStream>> {
     loop {
         let (socket, _) = listener.accept().await?;

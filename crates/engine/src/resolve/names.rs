@@ -306,7 +306,8 @@ fn function_text(function: &Function) -> String {
             text
         }
         // The schema and the options of the format functions are not among what is printed.
-        ("from_json" | "to_json" | "from_csv" | "to_csv" | "schema_of_json" | "schema_of_csv", [value, ..]) => {
+        ("from_avro" | "to_avro" | "from_protobuf" | "to_protobuf", [value, ..])
+        | ("from_json" | "to_json" | "from_csv" | "to_csv" | "schema_of_json" | "schema_of_csv", [value, ..]) => {
             format!("{name}({})", pretty(value))
         }
         ("struct", fields) => {

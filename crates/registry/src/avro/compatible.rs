@@ -29,7 +29,7 @@ struct Incompatibility {
 type Problems = Vec<Rc<Incompatibility>>;
 
 /// A comparison that cannot be finished, and why.
-type Compared<T> = Result<T, String>;
+type CompareResult<T> = Result<T, String>;
 
 struct Checker<'a> {
     reader: &'a AvroSchema,
@@ -92,18 +92,24 @@ impl Incompatibility {
 
 impl Checker<'_> {
     /// As if the two types were whole schemas, with paths that begin at them.
-    fn compare_apart(&mut self, reader: TypeId, writer: TypeId) -> Compared<Rc<Problems>> {
+    fn compare_apart(&mut self, reader: TypeId, writer: TypeId) -> CompareResult<Rc<Problems>> {
         self.pair(reader, writer, &mut Vec::new())
     }
 
-    fn at(&mut self, step: &str, reader: TypeId, writer: TypeId, path: &mut Vec<String>) -> Compared<Rc<Problems>> {
+    fn at(
+        &mut self,
+        step: &str,
+        reader: TypeId,
+        writer: TypeId,
+        path: &mut Vec<String>,
+    ) -> CompareResult<Rc<Problems>> {
         path.push(step.to_owned());
         let compared = self.pair(reader, writer, path);
         path.pop();
         compared
     }
 
-    fn pair(&mut self, reader: TypeId, writer: TypeId, path: &mut Vec<String>) -> Compared<Rc<Problems>> {
+    fn pair(&mut self, reader: TypeId, writer: TypeId, path: &mut Vec<String>) -> CompareResult<Rc<Problems>> {
         if let Some(known) = self.seen.get(&(reader, writer)) {
             // A pair within itself is compatible unless the rest of it is not.
             return Ok(known.clone().unwrap_or_default());
@@ -127,7 +133,7 @@ impl Checker<'_> {
         self.room = self.room.saturating_sub(taken);
     }
 
-    fn compare(&mut self, reader: TypeId, writer: TypeId, path: &mut Vec<String>) -> Compared<Problems> {
+    fn compare(&mut self, reader: TypeId, writer: TypeId, path: &mut Vec<String>) -> CompareResult<Problems> {
         let (ours, theirs) = (self.reader.kind(reader), self.writer.kind(writer));
         let mut problems = Problems::new();
         match (ours, theirs) {
@@ -197,7 +203,7 @@ impl Checker<'_> {
         writer: TypeId,
         path: &mut Vec<String>,
         problems: &mut Problems,
-    ) -> Compared<()> {
+    ) -> CompareResult<()> {
         let (our_schema, their_schema) = (self.reader, self.writer);
         let (Kind::Record { fields, .. }, Kind::Record { fields: theirs, .. }) =
             (our_schema.kind(reader), their_schema.kind(writer))
@@ -234,7 +240,7 @@ fn written_field<'f>(
     name: &str,
     field: &Field,
     written: &'f indexmap::IndexMap<String, Field>,
-) -> Compared<Option<&'f Field>> {
+) -> CompareResult<Option<&'f Field>> {
     let names = std::iter::once(name).chain(field.aliases.iter().map(String::as_str));
     let mut found = names.filter_map(|name| written.get(name));
     let first = found.next();

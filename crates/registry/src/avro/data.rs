@@ -1,14 +1,8 @@
 //! A schema as those see it who read and write data: every type with its place, defaults as data, and nothing of the text.
 
+use super::from_json::Encoder;
 use super::{AvroSchema, Field, Kind, Primitive, TypeId};
 use crate::json::{Json, Members};
-use crate::limits::recurse;
-
-/// Levels of a default value; a record whose default lacks a field of its own type has no end.
-const DEFAULT_DEPTH_MAX: usize = 200;
-
-/// Bytes of a default value as data.
-const DEFAULT_BYTES_MAX: usize = 1 << 20;
 
 /// A schema. Types refer to one another by their place in `types`, in circles too.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -129,7 +123,8 @@ impl DataSchema {
     /// Parses a schema after those that it refers to, given with their names.
     pub fn parse(text: &str, references: &[(String, String)]) -> Result<DataSchema, String> {
         let schema = AvroSchema::parse(text, references, false)?;
-        let types = (0..schema.types.len()).map(|id| data_type(&schema, id)).collect();
+        let mut defaults = Encoder::new(&schema);
+        let types = (0..schema.types.len()).map(|id| data_type(&schema, id, &mut defaults)).collect();
         Ok(DataSchema { types, root: schema.root, text: schema.resolved() })
     }
 
@@ -139,7 +134,7 @@ impl DataSchema {
     }
 }
 
-fn data_type(schema: &AvroSchema, id: TypeId) -> DataType {
+fn data_type(schema: &AvroSchema, id: TypeId, defaults: &mut Encoder<'_>) -> DataType {
     let of = &schema.types[id];
     let aliases = |named: &super::Named| named.aliases.iter().map(super::Name::full).collect();
     let kind = match &of.kind {
@@ -161,7 +156,7 @@ fn data_type(schema: &AvroSchema, id: TypeId) -> DataType {
         Kind::Record { named, fields, .. } => DataKind::Record {
             name: named.name.full(),
             aliases: aliases(named),
-            fields: fields.iter().map(|(name, field)| data_field(schema, name, field)).collect(),
+            fields: fields.iter().map(|(name, field)| data_field(defaults, name, field)).collect(),
         },
         Kind::Enum { named, symbols, default } => DataKind::Enum {
             name: named.name.full(),
@@ -179,11 +174,8 @@ fn data_type(schema: &AvroSchema, id: TypeId) -> DataType {
     DataType { kind, logical }
 }
 
-fn data_field(schema: &AvroSchema, name: &str, field: &Field) -> DataField {
-    let default = field.default.as_ref().and_then(|default| {
-        let mut out = Vec::new();
-        put(schema, field.of, default, &mut out, DEFAULT_DEPTH_MAX).then_some(out)
-    });
+fn data_field(defaults: &mut Encoder<'_>, name: &str, field: &Field) -> DataField {
+    let default = field.default.as_ref().and_then(|default| defaults.default_of(field.of, default));
     DataField { name: name.to_owned(), aliases: field.aliases.clone(), of: field.of, default }
 }
 
@@ -217,107 +209,6 @@ fn digits_of(size: usize) -> u32 {
     digits
 }
 
-fn put_long(value: i64, out: &mut Vec<u8>) {
-    let mut rest = ((value << 1) ^ (value >> 63)).cast_unsigned();
-    while rest >= 0x80 {
-        out.push(u8::try_from(rest & 0x7F).unwrap_or_default() | 0x80);
-        rest >>= 7;
-    }
-    out.push(u8::try_from(rest).unwrap_or_default());
-}
-
-fn put_bytes(bytes: &[u8], out: &mut Vec<u8>) {
-    put_long(i64::try_from(bytes.len()).unwrap_or_default(), out);
-    out.extend_from_slice(bytes);
-}
-
-/// Writes a default as data; false if it is no value of the type.
-fn put(schema: &AvroSchema, id: TypeId, value: &Json, out: &mut Vec<u8>, depth_left: usize) -> bool {
-    use Primitive::{Boolean, Bytes, Double, Float, Int, Long, Null, String};
-    if depth_left == 0 || out.len() > DEFAULT_BYTES_MAX {
-        return false;
-    }
-    // Bytes are written as text whose characters are their numbers.
-    let latin = |text: &str| text.chars().map(|c| u8::try_from(c).ok()).collect::<Option<Vec<u8>>>();
-    match (schema.kind(id), value) {
-        (Kind::Primitive(Null), Json::Null) => true,
-        (Kind::Primitive(Boolean), Json::Bool(value)) => {
-            out.push(u8::from(*value));
-            true
-        }
-        (Kind::Primitive(Int), _) => value.as_int::<i32>().is_some_and(|value| {
-            put_long(i64::from(value), out);
-            true
-        }),
-        (Kind::Primitive(Long), _) => value.as_int::<i64>().is_some_and(|value| {
-            put_long(value, out);
-            true
-        }),
-        #[allow(clippy::cast_possible_truncation, reason = "the field is that wide")]
-        (Kind::Primitive(Float), _) => value.as_f64().is_some_and(|value| {
-            out.extend_from_slice(&(value as f32).to_le_bytes());
-            true
-        }),
-        (Kind::Primitive(Double), _) => value.as_f64().is_some_and(|value| {
-            out.extend_from_slice(&value.to_le_bytes());
-            true
-        }),
-        (Kind::Primitive(String), Json::String(text)) => {
-            put_bytes(text.as_bytes(), out);
-            true
-        }
-        (Kind::Primitive(Bytes), Json::String(text)) => latin(text).is_some_and(|bytes| {
-            put_bytes(&bytes, out);
-            true
-        }),
-        (Kind::Fixed { size, .. }, Json::String(text)) => {
-            latin(text).filter(|bytes| usize::try_from(*size) == Ok(bytes.len())).is_some_and(|bytes| {
-                out.extend_from_slice(&bytes);
-                true
-            })
-        }
-        (Kind::Enum { symbols, .. }, Json::String(text)) => symbols.get_index_of(text).is_some_and(|at| {
-            put_long(i64::try_from(at).unwrap_or_default(), out);
-            true
-        }),
-        (Kind::Array(inner), Json::Array(elements)) => recurse(|| {
-            if !elements.is_empty() {
-                put_long(i64::try_from(elements.len()).unwrap_or_default(), out);
-            }
-            let all = elements.iter().all(|element| put(schema, *inner, element, out, depth_left - 1));
-            put_long(0, out);
-            all
-        }),
-        (Kind::Map(inner), Json::Object(members)) => recurse(|| {
-            if !members.is_empty() {
-                put_long(i64::try_from(members.len()).unwrap_or_default(), out);
-            }
-            let all = members.iter().all(|(key, value)| {
-                put_bytes(key.as_bytes(), out);
-                put(schema, *inner, value, out, depth_left - 1)
-            });
-            put_long(0, out);
-            all
-        }),
-        (Kind::Union(branches), _) => branches.iter().enumerate().any(|(at, branch)| {
-            let start = out.len();
-            put_long(i64::try_from(at).unwrap_or_default(), out);
-            let fits = put(schema, *branch, value, out, depth_left - 1);
-            if !fits {
-                out.truncate(start);
-            }
-            fits
-        }),
-        (Kind::Record { fields, .. }, Json::Object(members)) => recurse(|| {
-            fields.iter().all(|(name, field)| match members.get(name).or(field.default.as_ref()) {
-                Some(value) => put(schema, field.of, value, out, depth_left - 1),
-                None => false,
-            })
-        }),
-        _ => false,
-    }
-}
-
 #[cfg(test)]
 #[allow(clippy::unwrap_used, clippy::panic)]
 mod tests {
@@ -349,6 +240,9 @@ mod tests {
         assert_eq!(defaults("\"int\"", "\"x\""), None);
         // A record whose default needs itself has none.
         assert_eq!(defaults("\"R\"", "{}"), None);
+        // The same with two ways to go on at every level.
+        let two = r#"["R",{"type":"record","name":"S","fields":[{"name":"f","type":["R","S"],"default":{}}]}]"#;
+        assert_eq!(defaults(two, "{}"), None);
     }
 
     #[test]

@@ -13,7 +13,7 @@ use crate::limits::recurse;
 /// More schemas than this in one `anyOf` are not looked through for equal ones.
 const DISTINCT_MAX: usize = 500;
 
-type Compiling<T> = Result<T, String>;
+type CompileResult<T> = Result<T, String>;
 
 struct Compiler<'a> {
     documents: Documents<'a>,
@@ -26,12 +26,12 @@ struct Compiler<'a> {
     is_first: bool,
 }
 
-pub(super) fn compile(json: &Json, references: &[(String, String)]) -> Compiling<Compiled> {
+pub(super) fn compile(json: &Json, references: &[(String, String)]) -> CompileResult<Compiled> {
     let parsed = references.iter().map(|(name, text)| {
         let json = Json::parse(text).map_err(|error| format!("reference '{name}': {error}"))?;
         Ok((name.clone(), json))
     });
-    let parsed: Vec<(String, Json)> = parsed.collect::<Compiling<_>>()?;
+    let parsed: Vec<(String, Json)> = parsed.collect::<CompileResult<_>>()?;
     let draft = json.get("$schema").and_then(Json::as_str).unwrap_or_default();
     let mut compiler = Compiler {
         documents: Documents::new(json, &parsed),
@@ -82,29 +82,29 @@ fn wrong(name: &str, expected: &str, found: &Json) -> String {
     format!("{name}: expected {expected}, found {found}")
 }
 
-fn whole(members: &Members, name: &str) -> Compiling<Option<i64>> {
+fn whole(members: &Members, name: &str) -> CompileResult<Option<i64>> {
     let Some(value) = members.get(name) else { return Ok(None) };
     let number = value.as_f64().filter(|number| number.fract() == 0.0 && number.abs() < 9e15);
     #[expect(clippy::cast_possible_truncation, reason = "within 2^53")]
     number.map(|number| Some(number as i64)).ok_or_else(|| wrong(name, "a whole number", value))
 }
 
-fn text(members: &Members, name: &str) -> Compiling<Option<String>> {
+fn text(members: &Members, name: &str) -> CompileResult<Option<String>> {
     let Some(value) = members.get(name) else { return Ok(None) };
     value.as_str().map(|text| Some(text.to_owned())).ok_or_else(|| wrong(name, "a string", value))
 }
 
-fn object<'j>(members: &'j Members, name: &str) -> Compiling<Option<&'j Members>> {
+fn object<'j>(members: &'j Members, name: &str) -> CompileResult<Option<&'j Members>> {
     let Some(value) = members.get(name) else { return Ok(None) };
     value.as_object().map(Some).ok_or_else(|| wrong(name, "an object", value))
 }
 
-fn array<'j>(members: &'j Members, name: &str) -> Compiling<Option<&'j [Json]>> {
+fn array<'j>(members: &'j Members, name: &str) -> CompileResult<Option<&'j [Json]>> {
     let Some(value) = members.get(name) else { return Ok(None) };
     value.as_array().map(Some).ok_or_else(|| wrong(name, "an array", value))
 }
 
-fn texts(value: &Json, name: &str) -> Compiling<Vec<String>> {
+fn texts(value: &Json, name: &str) -> CompileResult<Vec<String>> {
     let elements = value.as_array().ok_or_else(|| wrong(name, "an array", value))?;
     elements.iter().map(|e| e.as_str().map(str::to_owned).ok_or_else(|| wrong(name, "strings", e))).collect()
 }
@@ -120,7 +120,7 @@ impl<'a> Compiler<'a> {
         self.schemas.len() - 1
     }
 
-    fn schema(&mut self, place: Place<'a>) -> Compiling<SchemaId> {
+    fn schema(&mut self, place: Place<'a>) -> CompileResult<SchemaId> {
         match place.json {
             Json::Bool(true) => Ok(self.add(Kind::Empty)),
             Json::Bool(false) => Ok(self.add(Kind::False)),
@@ -129,11 +129,11 @@ impl<'a> Compiler<'a> {
         }
     }
 
-    fn child(&mut self, place: Place<'a>, json: &'a Json) -> Compiling<SchemaId> {
+    fn child(&mut self, place: Place<'a>, json: &'a Json) -> CompileResult<SchemaId> {
         self.schema(Place { json, ..place })
     }
 
-    fn members(&mut self, place: Place<'a>, members: &'a Members) -> Compiling<SchemaId> {
+    fn members(&mut self, place: Place<'a>, members: &'a Members) -> CompileResult<SchemaId> {
         let mut parts = Vec::new();
         if let Some(reference) = text(members, "$ref")? {
             parts.push(Kind::Reference(self.refer(&reference, place)?));
@@ -157,7 +157,7 @@ impl<'a> Compiler<'a> {
         Ok(id)
     }
 
-    fn refer(&mut self, reference: &str, place: Place<'a>) -> Compiling<SchemaId> {
+    fn refer(&mut self, reference: &str, place: Place<'a>) -> CompileResult<SchemaId> {
         let (uri, target) = match self.documents.find(reference, place.document) {
             Ok(found) => found,
             Err(_) if is_meta_schema(reference) => return Ok(self.add(Kind::Empty)),
@@ -183,10 +183,10 @@ impl<'a> Compiler<'a> {
         }
     }
 
-    fn combinations(&mut self, place: Place<'a>, members: &'a Members, parts: &mut Vec<Kind>) -> Compiling<()> {
+    fn combinations(&mut self, place: Place<'a>, members: &'a Members, parts: &mut Vec<Kind>) -> CompileResult<()> {
         for criterion in [Criterion::All, Criterion::Any, Criterion::One] {
             let Some(schemas) = array(members, criterion.word())? else { continue };
-            let ids = schemas.iter().map(|schema| self.child(place, schema)).collect::<Compiling<Vec<_>>>()?;
+            let ids = schemas.iter().map(|schema| self.child(place, schema)).collect::<CompileResult<Vec<_>>>()?;
             let mut seen = HashSet::new();
             let distinct = ids
                 .iter()
@@ -208,7 +208,7 @@ impl<'a> Compiler<'a> {
     }
 
     /// The schemas that come of `type`, and of keywords about types that it does not name.
-    fn types(&mut self, place: Place<'a>, members: &'a Members, parts: &mut Vec<Kind>) -> Compiling<()> {
+    fn types(&mut self, place: Place<'a>, members: &'a Members, parts: &mut Vec<Kind>) -> CompileResult<()> {
         let mut told = Vec::new();
         match members.get("type") {
             None => {}
@@ -251,7 +251,7 @@ impl<'a> Compiler<'a> {
         place: Place<'a>,
         members: &'a Members,
         told: &mut Vec<Group>,
-    ) -> Compiling<Kind> {
+    ) -> CompileResult<Kind> {
         let group = match word {
             "boolean" => return Ok(Kind::Boolean),
             "null" => return Ok(Kind::Null),
@@ -269,7 +269,7 @@ impl<'a> Compiler<'a> {
         Ok(kind)
     }
 
-    fn group(&mut self, group: Group, place: Place<'a>, members: &'a Members) -> Compiling<Kind> {
+    fn group(&mut self, group: Group, place: Place<'a>, members: &'a Members) -> CompileResult<Kind> {
         Ok(match group {
             Group::String => Kind::String(StringRules {
                 max_length: whole(members, "maxLength")?,
@@ -282,7 +282,7 @@ impl<'a> Compiler<'a> {
         })
     }
 
-    fn others(&mut self, place: Place<'a>, value: Option<&'a Json>) -> Compiling<Others> {
+    fn others(&mut self, place: Place<'a>, value: Option<&'a Json>) -> CompileResult<Others> {
         Ok(match value {
             None | Some(Json::Bool(true)) => Others::Allowed,
             Some(Json::Bool(false)) => Others::Refused,
@@ -291,12 +291,12 @@ impl<'a> Compiler<'a> {
     }
 
     /// A keyword of the later drafts whose value is a schema.
-    fn later(&mut self, place: Place<'a>, members: &'a Members, name: &str) -> Compiling<Option<SchemaId>> {
+    fn later(&mut self, place: Place<'a>, members: &'a Members, name: &str) -> CompileResult<Option<SchemaId>> {
         let schema = members.get(name).filter(|_| self.is_modern);
         schema.map(|schema| self.child(place, schema)).transpose()
     }
 
-    fn object_rules(&mut self, place: Place<'a>, members: &'a Members) -> Compiling<ObjectRules> {
+    fn object_rules(&mut self, place: Place<'a>, members: &'a Members) -> CompileResult<ObjectRules> {
         let mut rules = ObjectRules {
             additional: self.others(place, members.get("additionalProperties"))?,
             unevaluated: self.later(place, members, "unevaluatedProperties")?,
@@ -335,7 +335,7 @@ impl<'a> Compiler<'a> {
         Ok(rules)
     }
 
-    fn array_rules(&mut self, place: Place<'a>, members: &'a Members) -> Compiling<ArrayRules> {
+    fn array_rules(&mut self, place: Place<'a>, members: &'a Members) -> CompileResult<ArrayRules> {
         let unique = members.get("uniqueItems");
         let mut rules = ArrayRules {
             additional: self.others(place, members.get("additionalItems"))?,
@@ -372,7 +372,7 @@ impl<'a> Compiler<'a> {
     }
 }
 
-fn number_rules(members: &Members) -> Compiling<NumberRules> {
+fn number_rules(members: &Members) -> CompileResult<NumberRules> {
     let number = |name: &str| match members.get(name) {
         None => Ok(None),
         // Draft 4 only says whether the limit itself is left out.

@@ -62,7 +62,7 @@ pub(super) fn is_multiple(number: &str, of: &str) -> Option<bool> {
     let scale = places(&number)?.max(places(&of)?);
     let unscaled = |decimal: &Decimal<'_>| {
         let digits: i128 = format!("{}{}", decimal.whole, decimal.fraction).parse().ok()?;
-        digits.checked_mul(10i128.checked_pow(u32::try_from(scale - places(decimal)?).ok()?)?)
+        digits.checked_mul(10i128.checked_pow(u32::try_from(scale.checked_sub(places(decimal)?)?).ok()?)?)
     };
     let (number, of) = (unscaled(&number)?, unscaled(&of)?);
     Some(of != 0 && number % of == 0)

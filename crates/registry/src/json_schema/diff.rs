@@ -14,19 +14,19 @@ use super::{
 use crate::limits::{COMPARE_DEPTH_MAX, DIFFERENCES_MAX, PAIRS_MAX, recurse};
 use crate::sides::Sides;
 
-/// How often a comparison of schemas that contain themselves begins anew.
+/// How often a comparison of schemas that contain themselves starts again.
 const PASSES_MAX: usize = 20;
 
 /// A schema of one of the two documents.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-struct At {
+struct SchemaRef {
     is_reader: bool,
     id: SchemaId,
 }
 
-type Pair = (At, At);
+type Pair = (SchemaRef, SchemaRef);
 type Differences = Vec<Difference>;
-type Compared<T> = Result<T, String>;
+type CompareResult<T> = Result<T, String>;
 
 struct Comparison<'a> {
     writer: &'a Compiled,
@@ -77,8 +77,9 @@ fn steps<const N: usize>(names: [&str; N]) -> [Rc<str>; N] {
 
 impl<'a> Comparison<'a> {
     /// Within itself a pair is taken for compatible. Where that was wrong, another pass knows better.
-    fn passes(&mut self) -> Compared<Rc<Differences>> {
-        let roots = (At { is_reader: false, id: self.writer.root }, At { is_reader: true, id: self.reader.root });
+    fn passes(&mut self) -> CompareResult<Rc<Differences>> {
+        let roots =
+            (SchemaRef { is_reader: false, id: self.writer.root }, SchemaRef { is_reader: true, id: self.reader.root });
         for _ in 0..PASSES_MAX {
             let differences = self.pair(roots.0, roots.1)?;
             let found = std::mem::take(&mut self.seen).into_iter();
@@ -94,13 +95,13 @@ impl<'a> Comparison<'a> {
         Err("the schemas are too complex to compare".to_owned())
     }
 
-    fn schema(&self, at: At) -> &'a Schema {
+    fn schema(&self, at: SchemaRef) -> &'a Schema {
         let compiled = if at.is_reader { self.reader } else { self.writer };
         &compiled.schemas[at.id]
     }
 
     /// What a reference leads to. One that leads only to itself allows everything.
-    fn followed(&self, mut at: At) -> At {
+    fn followed(&self, mut at: SchemaRef) -> SchemaRef {
         let mut passed = HashSet::new();
         while let Kind::Reference(id) = self.schema(at).kind {
             if !passed.insert(id) {
@@ -111,7 +112,7 @@ impl<'a> Comparison<'a> {
         at
     }
 
-    fn pair(&mut self, old: At, new: At) -> Compared<Rc<Differences>> {
+    fn pair(&mut self, old: SchemaRef, new: SchemaRef) -> CompareResult<Rc<Differences>> {
         let pair = (self.followed(old), self.followed(new));
         match self.seen.get(&pair) {
             Some(Some(known)) => return Ok(Rc::clone(known)),
@@ -136,7 +137,7 @@ impl<'a> Comparison<'a> {
         Ok(differences)
     }
 
-    fn is_compatible(&mut self, old: At, new: At) -> Compared<bool> {
+    fn is_compatible(&mut self, old: SchemaRef, new: SchemaRef) -> CompareResult<bool> {
         Ok(self.pair(old, new)?.is_empty())
     }
 
@@ -147,7 +148,7 @@ impl<'a> Comparison<'a> {
     }
 
     /// Compares two schemas at a path below those that are being compared.
-    fn below(&mut self, out: &mut Differences, path: &[Rc<str>], old: At, new: At) -> Compared<()> {
+    fn below(&mut self, out: &mut Differences, path: &[Rc<str>], old: SchemaRef, new: SchemaRef) -> CompareResult<()> {
         let found = self.pair(old, new)?;
         // Never less than one, so that what is incompatible stays so.
         let taken = found.len().min(self.room.max(usize::from(out.is_empty())));
@@ -161,9 +162,9 @@ impl<'a> Comparison<'a> {
         &mut self,
         out: &mut Differences,
         path: &[Rc<str>],
-        old: Option<At>,
-        new: Option<At>,
-    ) -> Compared<()> {
+        old: Option<SchemaRef>,
+        new: Option<SchemaRef>,
+    ) -> CompareResult<()> {
         match (old, new) {
             (Some(old), Some(new)) => self.below(out, path, old, new)?,
             (None, Some(_)) => self.push(out, SchemaAdded, path),
@@ -172,7 +173,7 @@ impl<'a> Comparison<'a> {
         Ok(())
     }
 
-    fn compare(&mut self, old: At, new: At) -> Compared<Differences> {
+    fn compare(&mut self, old: SchemaRef, new: SchemaRef) -> CompareResult<Differences> {
         let (writer, reader) = (self.schema(old), self.schema(new));
         let mut out = Differences::new();
         match (&writer.kind, &reader.kind) {
@@ -183,7 +184,7 @@ impl<'a> Comparison<'a> {
             (_, Kind::Combined(theirs)) => {
                 let any = theirs.schemas.len() == 1 || theirs.criterion != Criterion::All;
                 for id in theirs.schemas.iter().filter(|_| any) {
-                    if self.is_compatible(old, At { id: *id, ..new })? {
+                    if self.is_compatible(old, SchemaRef { id: *id, ..new })? {
                         return Ok(out);
                     }
                 }
@@ -191,7 +192,7 @@ impl<'a> Comparison<'a> {
             (Kind::Combined(ours), _) => {
                 let any = ours.schemas.len() == 1 || ours.criterion == Criterion::All;
                 for id in ours.schemas.iter().filter(|_| any) {
-                    if self.is_compatible(At { id: *id, ..old }, new)? {
+                    if self.is_compatible(SchemaRef { id: *id, ..old }, new)? {
                         return Ok(out);
                     }
                 }
@@ -210,7 +211,7 @@ impl<'a> Comparison<'a> {
             }
             (Kind::Not(ours), Kind::Not(theirs)) => {
                 // What is excluded may only become less.
-                if !self.is_compatible(At { id: *theirs, ..new }, At { id: *ours, ..old })? {
+                if !self.is_compatible(SchemaRef { id: *theirs, ..new }, SchemaRef { id: *ours, ..old })? {
                     self.push(&mut out, NotTypeExtended, &steps(["not"]));
                 }
             }
@@ -282,9 +283,9 @@ impl<'a> Comparison<'a> {
     fn combined(
         &mut self,
         out: &mut Differences,
-        (old, ours): (At, &Combined),
-        (new, theirs): (At, &Combined),
-    ) -> Compared<()> {
+        (old, ours): (SchemaRef, &Combined),
+        (new, theirs): (SchemaRef, &Combined),
+    ) -> CompareResult<()> {
         let (our_one, their_one) = (ours.schemas.len() == 1, theirs.schemas.len() == 1);
         let keeps_meaning = ours.criterion == theirs.criterion
             || theirs.criterion == Criterion::Any
@@ -304,7 +305,7 @@ impl<'a> Comparison<'a> {
         for our_id in &ours.distinct {
             let mut partners = Vec::new();
             for (place, their_id) in theirs.distinct.iter().enumerate() {
-                if self.is_compatible(At { id: *our_id, ..old }, At { id: *their_id, ..new })? {
+                if self.is_compatible(SchemaRef { id: *our_id, ..old }, SchemaRef { id: *their_id, ..new })? {
                     partners.push(place);
                 }
             }

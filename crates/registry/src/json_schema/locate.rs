@@ -19,6 +19,29 @@ pub(super) struct Place<'a> {
     pub(super) json: &'a Json,
 }
 
+impl<'a> Place<'a> {
+    /// The value of a keyword.
+    pub(super) fn child(self, keyword: &str) -> Option<Place<'a>> {
+        Some(Place { json: self.json.get(keyword)?, ..self })
+    }
+
+    /// The elements of a keyword whose value is an array.
+    pub(super) fn elements(self, keyword: &str) -> impl Iterator<Item = Place<'a>> + use<'a> {
+        self.json
+            .get(keyword)
+            .and_then(Json::as_array)
+            .unwrap_or_default()
+            .iter()
+            .map(move |json| Place { json, ..self })
+    }
+
+    /// The members of a keyword whose value is an object.
+    pub(super) fn members(self, keyword: &str) -> impl Iterator<Item = (&'a str, Place<'a>)> + use<'a> {
+        let members = self.json.get(keyword).and_then(Json::as_object).into_iter().flatten();
+        members.map(move |(name, json)| (name.as_str(), Place { json, ..self }))
+    }
+}
+
 /// All documents of a schema: its own is the first.
 pub(super) struct Documents<'a> {
     documents: Vec<Document<'a>>,

@@ -1,14 +1,17 @@
 //! File descriptors, in which compilers put schemas: Python's clients send and want them in Base64.
 
 mod from;
-mod messages;
+pub(super) mod messages;
 mod to;
+
+use std::collections::HashSet;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use prost::Message as _;
 
-use super::{DEPTH_MAX, File, ProtobufSchema};
+use super::{DEPTH_MAX, File, ProtobufSchema, known};
+use crate::wire::{Cursor, WireValue};
 
 use messages::FileDescriptorProto;
 
@@ -18,12 +21,79 @@ const NAME: &str = "default";
 /// Reads a descriptor; none if the text is no Base64 at all.
 pub(super) fn read(text: &str) -> Option<Result<File, String>> {
     let bytes = BASE64.decode(text.trim()).ok().filter(|bytes| !bytes.is_empty())?;
-    // Messages are the fourth field of a file and the third of a message.
-    if !is_flat(&bytes, 4, DEPTH_MAX) {
-        return Some(Err("a file descriptor that is nested too deeply or cut off".to_owned()));
+    Some(decode(&bytes).map(|file| from::file(&file)))
+}
+
+fn decode(bytes: &[u8]) -> Result<FileDescriptorProto, String> {
+    check_nesting(bytes, Part::File, DEPTH_MAX)
+        .map_err(|_| "a file descriptor that is nested too deeply or cut off".to_owned())?;
+    FileDescriptorProto::decode(bytes).map_err(|error| format!("Could not parse Protobuf - {error}"))
+}
+
+/// The files of a file descriptor set.
+pub(super) fn decode_set(bytes: &[u8]) -> Result<Vec<FileDescriptorProto>, String> {
+    split_set(bytes)?.into_iter().map(decode).collect()
+}
+
+fn split_set(bytes: &[u8]) -> Result<Vec<&[u8]>, String> {
+    let (mut input, mut files) = (Cursor(bytes), Vec::new());
+    while let Some(field) = input.field()? {
+        if let (1, WireValue::Bytes(file)) = field {
+            files.push(file);
+        }
     }
-    let decoded = FileDescriptorProto::decode(bytes.as_slice());
-    Some(decoded.map(|file| from::file(&file)).map_err(|error| format!("Could not parse Protobuf - {error}")))
+    Ok(files)
+}
+
+/// A file of a descriptor set, ready to be registered.
+#[derive(Debug, Clone)]
+pub struct SourceFile {
+    /// The path by which other files import it.
+    pub path: String,
+    /// Its descriptor in Base64.
+    pub text: String,
+    /// The imports that need a reference: not those that every registry knows.
+    pub imports: Vec<String>,
+}
+
+/// The file of a descriptor set that defines a message, after the files that it imports.
+pub fn source_files(set: &[u8], message: &str) -> Result<Vec<SourceFile>, String> {
+    let (encoded, files) = (split_set(set)?, decode_set(set)?);
+    let defines = |file: &FileDescriptorProto| {
+        let name = message.strip_prefix(file.package()).and_then(|name| name.trim_start_matches('.').split('.').next());
+        file.message_type.iter().any(|outer| Some(outer.name()) == name)
+    };
+    let main = files.iter().rposition(defines).ok_or_else(|| format!("no file of the descriptor defines {message}"))?;
+    // Depth first: a file is visited once to find its imports, and again when they are done.
+    let (mut steps, mut seen, mut ordered) = (vec![(main, false)], HashSet::new(), Vec::new());
+    while let Some((index, is_ready)) = steps.pop() {
+        let file = &files[index];
+        let imports = file.dependency.iter().filter(|path| known::FILES.iter().all(|known| known.path != *path));
+        if is_ready {
+            let (path, text) = (file.name().to_owned(), BASE64.encode(encoded[index]));
+            ordered.push(SourceFile { path, text, imports: imports.cloned().collect() });
+        } else if seen.insert(index) {
+            steps.push((index, true));
+            for path in imports {
+                let found = files.iter().position(|file| file.name() == path);
+                let missing = || format!("the descriptor lacks {path}: make it with protoc --include_imports");
+                steps.push((found.ok_or_else(missing)?, false));
+            }
+        }
+    }
+    Ok(ordered)
+}
+
+/// The descriptors of the files that a schema refers to, then its own.
+pub(super) fn files_of(mut schema: ProtobufSchema) -> Result<Vec<FileDescriptorProto>, String> {
+    let own = to::file(&schema, NAME)?;
+    let mut files = Vec::new();
+    for index in 0..schema.dependencies.len() {
+        schema.file = schema.dependencies[index].1.clone();
+        files.push(to::file(&schema, &schema.dependencies[index].0)?);
+    }
+    files.push(own);
+    Ok(files)
 }
 
 /// Writes a schema as a descriptor in Base64.
@@ -31,38 +101,45 @@ pub(super) fn write(schema: &ProtobufSchema) -> Result<String, String> {
     Ok(BASE64.encode(to::file(schema, NAME)?.encode_to_vec()))
 }
 
-/// Whether messages within messages go no deeper than allowed, in a file whose messages are in this field.
-fn is_flat(mut bytes: &[u8], messages: u64, depth_left: usize) -> bool {
-    while !bytes.is_empty() {
-        let Some(key) = varint(&mut bytes) else { return false };
-        let length = match key & 7 {
-            0 => match varint(&mut bytes) {
-                Some(_) => continue,
-                None => return false,
-            },
-            1 => Some(8),
-            2 => varint(&mut bytes).and_then(|length| usize::try_from(length).ok()),
-            5 => Some(4),
-            _ => None,
-        };
-        let Some((field, rest)) = length.and_then(|length| bytes.split_at_checked(length)) else { return false };
-        bytes = rest;
-        if key >> 3 == messages && key & 7 == 2 && (depth_left == 0 || !is_flat(field, 3, depth_left - 1)) {
-            return false;
-        }
-    }
-    true
+/// The messages of a descriptor that hold other messages.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Part {
+    File,
+    Message,
+    Field,
+    Enum,
+    EnumValue,
+    Service,
+    Options,
+    Meta,
+    Leaf,
 }
 
-fn varint(bytes: &mut &[u8]) -> Option<u64> {
-    let mut value = 0;
-    for place in 0..10 {
-        let (byte, rest) = bytes.split_first()?;
-        *bytes = rest;
-        value |= u64::from(byte & 0x7F) << (7 * place).min(63);
-        if byte & 0x80 == 0 {
-            return Some(value);
+impl Part {
+    /// The message in a field, as `messages.rs` declares it.
+    fn child(self, number: u32) -> Option<Part> {
+        Some(match (self, number) {
+            (Part::File, 4) | (Part::Message, 3) => Part::Message,
+            (Part::File, 5) | (Part::Message, 4) => Part::Enum,
+            (Part::File, 6) => Part::Service,
+            (Part::File, 7) | (Part::Message, 2 | 6) => Part::Field,
+            (Part::File | Part::Field, 8) | (Part::Message, 7) | (Part::Enum | Part::EnumValue, 3) => Part::Options,
+            (Part::Enum, 2) => Part::EnumValue,
+            (Part::Options, 1088) => Part::Meta,
+            (Part::Message, 5 | 8 | 9) | (Part::Enum, 4) | (Part::Service, 2) | (Part::Meta, 2 | 4) => Part::Leaf,
+            _ => return None,
+        })
+    }
+}
+
+/// Bounds the nesting of messages and of groups in unknown fields: prost follows both by recursion, without a limit.
+fn check_nesting(bytes: &[u8], part: Part, depth_left: usize) -> Result<(), String> {
+    let mut input = Cursor(bytes);
+    while let Some((number, value)) = input.field()? {
+        if let (WireValue::Bytes(inner), Some(child)) = (value, part.child(number)) {
+            let depth_left = depth_left.checked_sub(usize::from(child == Part::Message)).ok_or("nested too deeply")?;
+            check_nesting(inner, child, depth_left)?;
         }
     }
-    None
+    Ok(())
 }

@@ -6,10 +6,10 @@ use indexmap::IndexMap;
 use super::types::{Types, is_scalar, map_parts};
 use super::{Enum, Extend, Field, File, Message, ProtobufSchema, Range, Setting, Value};
 
-type Normalized<T> = Result<T, String>;
+type NormalizeResult<T> = Result<T, String>;
 
 /// A normalized copy of a schema's file. Fails if a type is not there, which is how new schemas are checked.
-pub(super) fn normalize(schema: &ProtobufSchema) -> Normalized<File> {
+pub(super) fn normalize(schema: &ProtobufSchema) -> NormalizeResult<File> {
     let types = Types::new(schema);
     let mut file = schema.file.clone();
     file.is_proto3 = file.is_proto3.filter(|is_proto3| *is_proto3);
@@ -34,12 +34,12 @@ pub(super) fn normalize(schema: &ProtobufSchema) -> Normalized<File> {
     Ok(file)
 }
 
-fn full_name(types: &Types<'_>, scope: &[String], name: &str) -> Normalized<String> {
+fn full_name(types: &Types<'_>, scope: &[String], name: &str) -> NormalizeResult<String> {
     let full = types.resolve(name, scope);
     full.map(|full| format!(".{full}")).ok_or_else(|| format!("Could not resolve type: {name}"))
 }
 
-fn message(types: &Types<'_>, scope: &mut Vec<String>, message: &mut Message) -> Normalized<()> {
+fn message(types: &Types<'_>, scope: &mut Vec<String>, message: &mut Message) -> NormalizeResult<()> {
     scope.push(message.name.clone());
     message.reserved = singles(&message.reserved);
     options(types, scope, &mut message.options);
@@ -76,7 +76,7 @@ fn enumeration(types: &Types<'_>, scope: &mut Vec<String>, of: &mut Enum) {
     scope.pop();
 }
 
-fn fields(types: &Types<'_>, scope: &[String], fields: &mut [Field]) -> Normalized<()> {
+fn fields(types: &Types<'_>, scope: &[String], fields: &mut [Field]) -> NormalizeResult<()> {
     fields.sort_by_key(|field| field.tag);
     for field in fields {
         options(types, scope, &mut field.options);
@@ -103,7 +103,7 @@ fn fields(types: &Types<'_>, scope: &[String], fields: &mut [Field]) -> Normaliz
 }
 
 /// Extensions of one type stand together.
-fn extends(types: &Types<'_>, scope: &[String], extends: &[Extend]) -> Normalized<Vec<Extend>> {
+fn extends(types: &Types<'_>, scope: &[String], extends: &[Extend]) -> NormalizeResult<Vec<Extend>> {
     let mut by_name: IndexMap<String, Vec<Field>> = IndexMap::new();
     for extend in extends {
         by_name.entry(full_name(types, scope, &extend.name)?).or_default().extend(extend.fields.iter().cloned());

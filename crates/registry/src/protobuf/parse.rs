@@ -2,7 +2,7 @@
 
 use indexmap::IndexMap;
 
-use super::read::{Reader, Reading};
+use super::read::{ParseResult, Reader};
 use super::{
     Constant, DEPTH_MAX, Enum, Extend, Field, File, Group, Label, Message, OneOf, Range, Rpc, Service, Setting,
     TAG_MAX, Value,
@@ -14,7 +14,7 @@ struct Parser<'a> {
     depth: usize,
 }
 
-pub(super) fn parse(text: &str) -> Reading<File> {
+pub(super) fn parse(text: &str) -> ParseResult<File> {
     let mut parser = Parser { reader: Reader::new(text), is_proto3: false, depth: 0 };
     let mut file = File::default();
     let mut is_first = true;
@@ -31,7 +31,7 @@ pub(super) fn parse(text: &str) -> Reading<File> {
 }
 
 impl Parser<'_> {
-    fn declaration(&mut self, file: &mut File, is_first: bool) -> Reading<()> {
+    fn declaration(&mut self, file: &mut File, is_first: bool) -> ParseResult<()> {
         let word = self.reader.word()?;
         match word.as_str() {
             "syntax" => {
@@ -93,7 +93,7 @@ impl Parser<'_> {
         }
     }
 
-    fn refuse_twin(&self, name: &str, file: &File) -> Reading<()> {
+    fn refuse_twin(&self, name: &str, file: &File) -> ParseResult<()> {
         let mut names = file.messages.iter().map(|m| &m.name).chain(file.enums.iter().map(|e| &e.name));
         if names.any(|known| known == name) {
             return Err(self.reader.error(&format!("{name} is already defined")));
@@ -101,7 +101,7 @@ impl Parser<'_> {
         Ok(())
     }
 
-    fn deeper<T>(&mut self, inner: impl FnOnce(&mut Self) -> Reading<T>) -> Reading<T> {
+    fn deeper<T>(&mut self, inner: impl FnOnce(&mut Self) -> ParseResult<T>) -> ParseResult<T> {
         if self.depth >= DEPTH_MAX {
             return Err(self.reader.error("nested too deeply"));
         }
@@ -112,7 +112,7 @@ impl Parser<'_> {
     }
 
     /// Whatever stands in braces, one declaration after the other.
-    fn block(&mut self, mut each: impl FnMut(&mut Self) -> Reading<()>) -> Reading<()> {
+    fn block(&mut self, mut each: impl FnMut(&mut Self) -> ParseResult<()>) -> ParseResult<()> {
         self.reader.require('{')?;
         while !self.reader.take('}')? {
             if !self.reader.take(';')? {
@@ -122,13 +122,13 @@ impl Parser<'_> {
         Ok(())
     }
 
-    fn message(&mut self) -> Reading<Message> {
+    fn message(&mut self) -> ParseResult<Message> {
         let mut message = Message { name: self.reader.word()?, ..Message::default() };
         self.deeper(|parser| parser.block(|parser| parser.member(&mut message)))?;
         Ok(message)
     }
 
-    fn member(&mut self, message: &mut Message) -> Reading<()> {
+    fn member(&mut self, message: &mut Message) -> ParseResult<()> {
         let word = self.reader.word()?;
         match word.as_str() {
             "option" => message.options.push(self.option()?),
@@ -146,7 +146,7 @@ impl Parser<'_> {
         Ok(())
     }
 
-    fn field_or_group(&mut self, word: String) -> Reading<Member> {
+    fn field_or_group(&mut self, word: String) -> ParseResult<Member> {
         let label = match word.as_str() {
             "required" if self.is_proto3 => {
                 return Err(self.reader.error("'required' label forbidden in proto3 field declarations"));
@@ -172,7 +172,7 @@ impl Parser<'_> {
         }
     }
 
-    fn field(&mut self, label: Option<Label>, of_type: String) -> Reading<Field> {
+    fn field(&mut self, label: Option<Label>, of_type: String) -> ParseResult<Field> {
         let name = self.reader.name()?;
         self.reader.require('=')?;
         let tag = self.reader.int()?;
@@ -189,7 +189,7 @@ impl Parser<'_> {
         Ok(Field { label, of_type, name, tag, default, json_name, options })
     }
 
-    fn group(&mut self, label: Option<Label>) -> Reading<Group> {
+    fn group(&mut self, label: Option<Label>) -> ParseResult<Group> {
         let name = self.reader.word()?;
         self.reader.require('=')?;
         let tag = self.reader.int()?;
@@ -207,7 +207,7 @@ impl Parser<'_> {
         Ok(Group { label, name, tag, fields })
     }
 
-    fn oneof(&mut self) -> Reading<OneOf> {
+    fn oneof(&mut self) -> ParseResult<OneOf> {
         let mut oneof =
             OneOf { name: self.reader.word()?, options: Vec::new(), fields: Vec::new(), groups: Vec::new() };
         self.block(|parser| {
@@ -225,7 +225,7 @@ impl Parser<'_> {
         Ok(oneof)
     }
 
-    fn extend(&mut self) -> Reading<Extend> {
+    fn extend(&mut self) -> ParseResult<Extend> {
         let mut extend = Extend { name: self.reader.word()?, fields: Vec::new() };
         self.block(|parser| {
             let word = parser.reader.word()?;
@@ -237,7 +237,7 @@ impl Parser<'_> {
         Ok(extend)
     }
 
-    fn enumeration(&mut self) -> Reading<Enum> {
+    fn enumeration(&mut self) -> ParseResult<Enum> {
         let mut of = Enum { name: self.reader.word()?, ..Enum::default() };
         self.block(|parser| {
             let word = parser.reader.name()?;
@@ -257,7 +257,7 @@ impl Parser<'_> {
         Ok(of)
     }
 
-    fn service(&mut self) -> Reading<Service> {
+    fn service(&mut self) -> ParseResult<Service> {
         let mut service = Service { name: self.reader.word()?, options: Vec::new(), rpcs: Vec::new() };
         self.block(|parser| {
             match parser.reader.word()?.as_str() {
@@ -270,7 +270,7 @@ impl Parser<'_> {
         Ok(service)
     }
 
-    fn rpc(&mut self) -> Reading<Rpc> {
+    fn rpc(&mut self) -> ParseResult<Rpc> {
         let name = self.reader.word()?;
         let request = self.streamed()?;
         if self.reader.word()? != "returns" {
@@ -293,7 +293,7 @@ impl Parser<'_> {
     }
 
     /// A message of a call, and whether there may be many.
-    fn streamed(&mut self) -> Reading<(bool, String)> {
+    fn streamed(&mut self) -> ParseResult<(bool, String)> {
         self.reader.require('(')?;
         let word = self.reader.word()?;
         let is_stream = word == "stream";
@@ -302,7 +302,7 @@ impl Parser<'_> {
         Ok((is_stream, of_type))
     }
 
-    fn range(&mut self) -> Reading<Range> {
+    fn range(&mut self) -> ParseResult<Range> {
         let start = self.reader.int()?;
         if matches!(self.reader.peek()?, Some(',' | ';' | '[')) {
             return Ok(Range::One(start));
@@ -315,7 +315,7 @@ impl Parser<'_> {
         last.map(|last| Range::Many(start, last)).ok_or_else(|| self.reader.error("expected an integer"))
     }
 
-    fn reserved(&mut self) -> Reading<Vec<Range>> {
+    fn reserved(&mut self) -> ParseResult<Vec<Range>> {
         let mut ranges = Vec::new();
         loop {
             ranges.push(match self.reader.peek()? {
@@ -329,7 +329,7 @@ impl Parser<'_> {
         }
     }
 
-    fn extensions(&mut self) -> Reading<(Vec<Range>, Vec<Setting>)> {
+    fn extensions(&mut self) -> ParseResult<(Vec<Range>, Vec<Setting>)> {
         let mut ranges = vec![self.range()?];
         while self.reader.take(',')? {
             ranges.push(self.range()?);
@@ -340,14 +340,14 @@ impl Parser<'_> {
     }
 
     /// An option in a declaration of its own.
-    fn option(&mut self) -> Reading<Setting> {
+    fn option(&mut self) -> ParseResult<Setting> {
         let option = self.setting('=')?;
         self.reader.require(';')?;
         Ok(option)
     }
 
     /// Options in brackets, if there are any.
-    fn options(&mut self) -> Reading<Vec<Setting>> {
+    fn options(&mut self) -> ParseResult<Vec<Setting>> {
         let mut options = Vec::new();
         if !self.reader.take('[')? {
             return Ok(options);
@@ -361,7 +361,7 @@ impl Parser<'_> {
         }
     }
 
-    fn setting(&mut self, separator: char) -> Reading<Setting> {
+    fn setting(&mut self, separator: char) -> ParseResult<Setting> {
         let mut names = vec![self.reader.option_name(true)?];
         while self.reader.take('.')? {
             names.push(self.reader.option_name(false)?);
@@ -381,7 +381,7 @@ impl Parser<'_> {
         Ok(Setting { name, is_custom, value })
     }
 
-    fn value(&mut self) -> Reading<Value> {
+    fn value(&mut self) -> ParseResult<Value> {
         match self.reader.peek()? {
             Some('{') => self.map(),
             Some('[') => {
@@ -400,7 +400,7 @@ impl Parser<'_> {
         }
     }
 
-    fn map(&mut self) -> Reading<Value> {
+    fn map(&mut self) -> ParseResult<Value> {
         self.reader.require('{')?;
         let mut map: IndexMap<String, Value> = IndexMap::new();
         while !self.reader.take('}')? {

@@ -5,7 +5,7 @@ pub(super) struct Reader<'a> {
     at: usize,
 }
 
-pub(super) type Reading<T> = Result<T, String>;
+pub(super) type ParseResult<T> = Result<T, String>;
 
 impl<'a> Reader<'a> {
     pub(super) fn new(text: &'a str) -> Self {
@@ -20,7 +20,7 @@ impl<'a> Reader<'a> {
     }
 
     /// The next character that is neither space nor comment.
-    pub(super) fn peek(&mut self) -> Reading<Option<char>> {
+    pub(super) fn peek(&mut self) -> ParseResult<Option<char>> {
         let bytes = self.text.as_bytes();
         loop {
             match bytes.get(self.at) {
@@ -41,7 +41,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    pub(super) fn take(&mut self, wanted: char) -> Reading<bool> {
+    pub(super) fn take(&mut self, wanted: char) -> ParseResult<bool> {
         let is_next = self.peek()? == Some(wanted);
         if is_next {
             self.at += wanted.len_utf8();
@@ -49,7 +49,7 @@ impl<'a> Reader<'a> {
         Ok(is_next)
     }
 
-    pub(super) fn require(&mut self, wanted: char) -> Reading<()> {
+    pub(super) fn require(&mut self, wanted: char) -> ParseResult<()> {
         if self.take(wanted)? {
             return Ok(());
         }
@@ -58,7 +58,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Letters, digits, `_`, `-` and, if they are wanted, points.
-    fn word_with(&mut self, dots: bool) -> Reading<String> {
+    fn word_with(&mut self, dots: bool) -> ParseResult<String> {
         self.peek()?;
         let rest = &self.text[self.at..];
         let is_part = |c: char| c.is_ascii_alphanumeric() || c == '_' || c == '-' || (dots && c == '.');
@@ -70,12 +70,12 @@ impl<'a> Reader<'a> {
         Ok(rest[..end].to_owned())
     }
 
-    pub(super) fn word(&mut self) -> Reading<String> {
+    pub(super) fn word(&mut self) -> ParseResult<String> {
         self.word_with(true)
     }
 
     /// A name of a field or constant.
-    pub(super) fn name(&mut self) -> Reading<String> {
+    pub(super) fn name(&mut self) -> ParseResult<String> {
         let word = self.word()?;
         if word.starts_with(|c: char| c.is_ascii_digit()) {
             return Err(self.error("field and constant names cannot start with a digit"));
@@ -84,7 +84,7 @@ impl<'a> Reader<'a> {
     }
 
     /// A part of an option's name, and whether it stood in parentheses.
-    pub(super) fn option_name(&mut self, dots: bool) -> Reading<(String, bool)> {
+    pub(super) fn option_name(&mut self, dots: bool) -> ParseResult<(String, bool)> {
         if self.take('(')? {
             let name = self.word()?;
             self.require(')')?;
@@ -98,7 +98,7 @@ impl<'a> Reader<'a> {
         Ok((self.word_with(dots)?, false))
     }
 
-    pub(super) fn int(&mut self) -> Reading<i32> {
+    pub(super) fn int(&mut self) -> ParseResult<i32> {
         let word = self.word()?;
         let hex = word.strip_prefix("0x").or_else(|| word.strip_prefix("0X"));
         let number = hex.map_or_else(|| word.parse().ok(), |digits| i32::from_str_radix(digits, 16).ok());
@@ -106,7 +106,7 @@ impl<'a> Reader<'a> {
     }
 
     /// A type as it is written, with its parts if it is a map.
-    pub(super) fn data_type(&mut self, word: String) -> Reading<String> {
+    pub(super) fn data_type(&mut self, word: String) -> ParseResult<String> {
         if word != "map" || !self.take('<')? {
             return Ok(word);
         }
@@ -118,7 +118,7 @@ impl<'a> Reader<'a> {
     }
 
     /// One string, or several that follow one another.
-    pub(super) fn string(&mut self) -> Reading<String> {
+    pub(super) fn string(&mut self) -> ParseResult<String> {
         let mut bytes = Vec::new();
         let mut is_first = true;
         loop {
@@ -143,7 +143,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn escape(&mut self, bytes: &mut Vec<u8>) -> Reading<()> {
+    fn escape(&mut self, bytes: &mut Vec<u8>) -> ParseResult<()> {
         let Some(letter) = self.text[self.at..].chars().next() else { return Err(self.error("unterminated string")) };
         let code = match letter {
             'a' => 0x07,

@@ -132,7 +132,8 @@ fn a_change_in_a_referenced_file_is_found() {
     assert!(problems[1].contains("FIELD_NAMED_TYPE_CHANGED") && problems[1].contains("#/Order/1"), "{problems:?}");
 }
 
-/// Which types a field may be exchanged for: those of one row and of the same letter.
+/// Which types a field may be exchanged for: those of the same group. This table and the next follow Confluent's
+/// `protobuf.diff.SchemaDiff` and `FieldSchemaDiff`.
 #[test]
 fn field_types_are_exchanged_as_in_the_java_registry() {
     const TYPES: [(&str, &str); 19] = [

@@ -17,7 +17,7 @@ pub(super) struct Types<'a> {
 }
 
 #[derive(Default)]
-struct Collected<'a> {
+struct TypeTable<'a> {
     by_name: HashMap<String, Type<'a>>,
     extensions: HashSet<String>,
 }
@@ -59,7 +59,7 @@ fn join(outer: &str, name: &str) -> String {
 
 impl<'a> Types<'a> {
     pub(super) fn new(schema: &'a ProtobufSchema) -> Types<'a> {
-        let mut types = Collected::default();
+        let mut types = TypeTable::default();
         for file in &known::FILES {
             let mut add = |name: &str, element| {
                 types.by_name.insert(join(file.package, name), Type { element, package: file.package, file: None });
@@ -124,7 +124,7 @@ impl<'a> Types<'a> {
     }
 }
 
-impl<'a> Collected<'a> {
+impl<'a> TypeTable<'a> {
     fn add_file(&mut self, file: &'a File) {
         let package = file.package.as_deref().unwrap_or_default();
         self.add(file, package, package, &file.messages, &file.enums);

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::path::{Endpoint, Query};
-use super::{Handled, Known, Said};
+use super::{HandlerResult, Outcome, View};
 use crate::error::RegistryError;
 use crate::json::{Json, ObjectBuilder};
 use crate::parsed::Parsed;
@@ -17,8 +17,8 @@ const API_VERSION: &str = "8.3.1";
 /// How many schemas `GET /schemas` shows at once.
 const SCHEMAS_MAX: usize = 1000;
 
-pub(super) fn get(endpoint: &Endpoint, query: &Query, known: Known<'_>) -> Handled {
-    let state = known.state;
+pub(super) fn get(endpoint: &Endpoint, query: &Query, view: View<'_>) -> HandlerResult {
+    let state = view.state;
     let json = match endpoint {
         Endpoint::Root => ObjectBuilder::default().build(),
         Endpoint::Types => Json::Array(["JSON", "PROTOBUF", "AVRO"].map(Json::string).into()),
@@ -31,7 +31,7 @@ pub(super) fn get(endpoint: &Endpoint, query: &Query, known: Known<'_>) -> Handl
         }
         Endpoint::VersionSchema(subject, number) => {
             let version = version(state, subject, number, query.flag("deleted"))?;
-            return Ok(Said::Text(text(state, version, query)?));
+            return Ok(Outcome::Text(text(state, version, query)?));
         }
         Endpoint::ReferencedBy(subject, number) => {
             let version = version(state, subject, number, true)?;
@@ -46,7 +46,7 @@ pub(super) fn get(endpoint: &Endpoint, query: &Query, known: Known<'_>) -> Handl
             let last = query.flag("fetchMaxId").then(|| Json::number(state.last_id(context)));
             with_references(object.maybe("maxId", last), version, query)
         }
-        Endpoint::IdSchema(id) => return Ok(Said::Text(text(state, by_id(state, *id, query)?, query)?)),
+        Endpoint::IdSchema(id) => return Ok(Outcome::Text(text(state, by_id(state, *id, query)?, query)?)),
         Endpoint::IdSubjects(id) => {
             Json::Array(query.page(places(state, *id, query)?.map(|v| Json::string(&*v.subject)), usize::MAX))
         }
@@ -72,7 +72,7 @@ pub(super) fn get(endpoint: &Endpoint, query: &Query, known: Known<'_>) -> Handl
         Endpoint::Config(subject) => config(state, subject, query)?,
         Endpoint::Mode(subject) => mode(state, subject, query)?,
         Endpoint::Contexts => contexts(state, query),
-        Endpoint::ClusterId => cluster_id(known.cluster_id),
+        Endpoint::ClusterId => cluster_id(view.cluster_id),
         Endpoint::ServerVersion => ObjectBuilder::default()
             .with("version", Json::string(API_VERSION))
             .with("commitId", Json::string(concat!("andiron-", env!("CARGO_PKG_VERSION"))))
@@ -83,7 +83,7 @@ pub(super) fn get(endpoint: &Endpoint, query: &Query, known: Known<'_>) -> Handl
         | Endpoint::CompatibilityWithOne(..)
         | Endpoint::Context(_) => return Err(RegistryError::MethodNotAllowed),
     };
-    Ok(Said::Json(json))
+    Ok(Outcome::Json(json))
 }
 
 /// The number in a path; none for the latest version.

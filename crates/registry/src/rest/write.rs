@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::path::{Endpoint, Query};
 use super::read::{self, number};
-use super::{Handled, Known, Said};
+use super::{HandlerResult, Outcome, View};
 use crate::config::Mode;
 use crate::error::RegistryError;
 use crate::json::{Json, ObjectBuilder};
@@ -14,9 +14,9 @@ use crate::request::{Change, Reply, SchemaRequest};
 use crate::state::State;
 use crate::subject::{GLOBAL_CONTEXT, Subject, is_valid};
 
-pub(super) fn delete(endpoint: &Endpoint, query: &Query) -> Handled {
+pub(super) fn delete(endpoint: &Endpoint, query: &Query) -> HandlerResult {
     let permanent = query.flag("permanent");
-    Ok(Said::Change(match endpoint {
+    Ok(Outcome::Change(match endpoint {
         Endpoint::Subject(subject) => Change::DeleteSubject { subject: Arc::clone(subject), permanent },
         Endpoint::Version(subject, version) => {
             Change::DeleteVersion { subject: Arc::clone(subject), number: number(version)?, permanent }
@@ -34,14 +34,14 @@ fn check_subject(subject: &str, settings: bool) -> Result<(), RegistryError> {
     if is_valid(subject, settings) { Ok(()) } else { Err(RegistryError::InvalidSubject(subject.to_owned())) }
 }
 
-pub(super) fn put(endpoint: &Endpoint, query: &Query, body: &Json) -> Handled {
+pub(super) fn put(endpoint: &Endpoint, query: &Query, body: &Json) -> HandlerResult {
     let Some(members) = body.as_object() else {
         return Err(RegistryError::BadRequest("the body is not an object".to_owned()));
     };
     match endpoint {
         Endpoint::Config(subject) => {
             check_subject(subject, true)?;
-            Ok(Said::Change(Change::SetConfig { subject: Arc::clone(subject), settings: members.clone() }))
+            Ok(Outcome::Change(Change::SetConfig { subject: Arc::clone(subject), settings: members.clone() }))
         }
         Endpoint::Mode(subject) => {
             check_subject(subject, true)?;
@@ -53,21 +53,21 @@ pub(super) fn put(endpoint: &Endpoint, query: &Query, body: &Json) -> Handled {
             if mode == Some(Mode::Forward) && !(parsed.is_context() && parsed.context == GLOBAL_CONTEXT) {
                 return Err(RegistryError::ForwardModeOfSubject);
             }
-            Ok(Said::Change(Change::SetMode { subject: Arc::clone(subject), mode, force: query.flag("force") }))
+            Ok(Outcome::Change(Change::SetMode { subject: Arc::clone(subject), mode, force: query.flag("force") }))
         }
         _ => Err(RegistryError::MethodNotAllowed),
     }
 }
 
-pub(super) fn post(endpoint: &Endpoint, query: &Query, body: &Json, known: Known<'_>) -> Handled {
-    let state = known.state;
+pub(super) fn post(endpoint: &Endpoint, query: &Query, body: &Json, view: View<'_>) -> HandlerResult {
+    let state = view.state;
     match endpoint {
-        Endpoint::Root => Ok(Said::Json(ObjectBuilder::default().build())),
-        Endpoint::Subject(subject) => look_up(state, subject, query, body).map(Said::Json),
+        Endpoint::Root => Ok(Outcome::Json(ObjectBuilder::default().build())),
+        Endpoint::Subject(subject) => look_up(state, subject, query, body).map(Outcome::Json),
         Endpoint::Versions(subject) => register(state, subject, query, body),
-        Endpoint::CompatibilityWithAll(subject) => compatibility(state, subject, None, query, body).map(Said::Json),
+        Endpoint::CompatibilityWithAll(subject) => compatibility(state, subject, None, query, body).map(Outcome::Json),
         Endpoint::CompatibilityWithOne(subject, version) => {
-            compatibility(state, subject, Some(version), query, body).map(Said::Json)
+            compatibility(state, subject, Some(version), query, body).map(Outcome::Json)
         }
         Endpoint::Tags(..) => Err(RegistryError::NotPermitted("Modifying tags is not supported".to_owned())),
         _ => Err(RegistryError::MethodNotAllowed),
@@ -79,7 +79,7 @@ fn normalizes(state: &State, subject: &str, query: &Query) -> bool {
     query.flag("normalize") || state.config_in_scope(subject).flag("normalize").unwrap_or_default()
 }
 
-fn register(state: &State, subject: &Arc<str>, query: &Query, body: &Json) -> Handled {
+fn register(state: &State, subject: &Arc<str>, query: &Query, body: &Json) -> HandlerResult {
     for member in ["schemaTagsToAdd", "schemaTagsToRemove"] {
         if body.get(member).and_then(Json::as_array).is_some_and(|tags| !tags.is_empty()) {
             return Err(RegistryError::NotPermitted(format!("{member} is not supported")));
@@ -97,10 +97,10 @@ fn register(state: &State, subject: &Arc<str>, query: &Query, body: &Json) -> Ha
     {
         let (schema, number, guid) = (Arc::clone(&version.schema), version.number, version.guid);
         let reply = Reply::Registered { schema, number, id, guid };
-        return Ok(Said::Json(reply.json().unwrap_or_default()));
+        return Ok(Outcome::Json(reply.json().unwrap_or_default()));
     }
     let force = query.flag("force");
-    Ok(Said::Change(Change::Register { subject: Arc::clone(subject), request: Box::new(request), normalize, force }))
+    Ok(Outcome::Change(Change::Register { subject: Arc::clone(subject), request: Box::new(request), normalize, force }))
 }
 
 fn look_up(state: &State, subject: &str, query: &Query, body: &Json) -> Result<Json, RegistryError> {

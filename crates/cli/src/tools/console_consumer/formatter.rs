@@ -13,6 +13,7 @@ use bytes::Bytes;
 use super::deserializer::Deserializer;
 use crate::tools::failure::JavaException;
 use crate::tools::print::log_error;
+use crate::tools::schema_records::{Part, RecordDecoder, serialization_error};
 
 const LOGGER: &str = "org.apache.kafka.tools.consumer.DefaultMessageFormatter";
 
@@ -100,6 +101,8 @@ pub(super) struct Columns {
     key_deserializer: Option<Deserializer>,
     value_deserializer: Option<Deserializer>,
     headers_deserializer: Option<Deserializer>,
+    /// For keys and values that have no deserializer.
+    pub(super) registry: Option<RecordDecoder>,
 }
 
 impl Columns {
@@ -132,10 +135,14 @@ impl Columns {
             key_deserializer: deserializer("key.deserializer"),
             value_deserializer: deserializer("value.deserializer"),
             headers_deserializer: deserializer("headers.deserializer"),
+            registry: None,
         }
     }
 
     fn write(&self, row: &ConsumerRecord, out: &mut dyn Write) -> Result<(), JavaException> {
+        // First, so that a record that is skipped leaves no half of a line.
+        let key = self.decoded(row, Part::Key, self.key && self.key_deserializer.is_none())?;
+        let value = self.decoded(row, Part::Value, self.value && self.value_deserializer.is_none())?;
         let columns: [(bool, Column<'_>); 8] = [
             (self.timestamp, &|out| {
                 let kind = if row.log_append_time { "LogAppendTime" } else { "CreateTime" };
@@ -147,8 +154,8 @@ impl Columns {
             (self.delivery, &|out| put(out, b"Delivery:NOT_PRESENT")),
             (self.epoch, &|out| put(out, b"Epoch:NOT_PRESENT")),
             (self.headers, &|out| self.write_headers(row, out)),
-            (self.key, &|out| self.write_bytes(row.key.as_ref(), self.key_deserializer, out)),
-            (self.value, &|out| self.write_bytes(row.value.as_ref(), self.value_deserializer, out)),
+            (self.key, &|out| self.write_bytes(key.as_ref().or(row.key.as_ref()), self.key_deserializer, out)),
+            (self.value, &|out| self.write_bytes(value.as_ref().or(row.value.as_ref()), self.value_deserializer, out)),
         ];
         for (at, (_, column)) in columns.iter().enumerate().filter(|(_, (wanted, _))| *wanted) {
             column(out)?;
@@ -156,6 +163,17 @@ impl Columns {
             put(out, if more { self.key_separator.as_bytes() } else { self.line_separator.as_bytes() })?;
         }
         Ok(())
+    }
+
+    /// The JSON of a key or value that names a schema of the registry.
+    fn decoded(&self, row: &ConsumerRecord, part: Part, is_needed: bool) -> Result<Option<Bytes>, JavaException> {
+        let data = if part == Part::Key { &row.key } else { &row.value };
+        let (Some(registry), Some(data), true) = (&self.registry, data, is_needed) else { return Ok(None) };
+        let headers = row.headers.iter().map(|(name, value)| (name.as_ref(), value.as_deref()));
+        let located = |error: anyhow::Error| {
+            serialization_error(error.context(format!("{} at offset {}", row.partition, row.offset)))
+        };
+        Ok(registry.decode(part, data, headers).map_err(located)?.map(Bytes::from))
     }
 
     fn write_headers(&self, row: &ConsumerRecord, out: &mut dyn Write) -> Result<(), JavaException> {

@@ -19,7 +19,7 @@ pub(super) struct Line {
 /// How lines are cut.
 #[derive(Debug)]
 pub(super) struct LineReader {
-    parse_key: bool,
+    pub(super) parse_key: bool,
     key_separator: String,
     parse_headers: bool,
     headers_delimiter: String,
@@ -27,7 +27,8 @@ pub(super) struct LineReader {
     headers_key_separator: String,
     ignore_error: bool,
     null_marker: Option<String>,
-    number: u64,
+    /// Lines so far.
+    pub(super) number: u64,
 }
 
 impl LineReader {

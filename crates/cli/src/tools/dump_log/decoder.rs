@@ -1,5 +1,6 @@
 //! What `--value-decoder-class`, `--offsets-decoder` and their like make of keys and values.
 
+use andiron_client::schema_registry::RegistryError;
 use andiron_coordinator::record::json::{PrintError, PrintedRecord};
 use andiron_coordinator::record::{self, share_state};
 use andiron_metadata::records::{Record as MetadataRecord, RecordError};
@@ -8,6 +9,7 @@ use andiron_protocol::consumer_protocol::{Assignment, Subscription};
 use andiron_protocol::schema::{Json, Message};
 
 use super::JavaException;
+use crate::tools::schema_records::{Part, RecordDecoder, serialization_error};
 
 /// How plain bytes are shown, by the class that does it in Apache Kafka.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,6 +34,26 @@ impl Plain {
                 let failed = JavaException::new("java.lang.RuntimeException", "Failed to load decoder class");
                 Err(JavaException { cause: Some(Box::new(cause)), ..failed })
             }
+        }
+    }
+
+    /// A key or value. One that does not fit the schema that it names is reported in its place.
+    fn show_part(
+        self,
+        record: &Record<'_>,
+        part: Part,
+        registry: Option<&RecordDecoder>,
+    ) -> Result<Option<String>, JavaException> {
+        let Some(bytes) = (if part == Part::Key { record.key } else { record.value }) else { return Ok(None) };
+        let headers = record.headers.clone().map_while(Result::ok);
+        match registry
+            .filter(|_| self == Plain::Text)
+            .map_or(Ok(None), |registry| registry.decode(part, bytes, headers))
+        {
+            Ok(None) => self.show(bytes).map(Some),
+            Ok(json) => Ok(json),
+            Err(error) if error.is::<RegistryError>() => Err(serialization_error(error)),
+            Err(error) => Ok(Some(format!("Error at offset {}, skipping. {error:#}", record.offset))),
         }
     }
 
@@ -70,12 +92,15 @@ pub(crate) type DecodedRecord = (Option<String>, Option<String>);
 
 impl Decoder {
     /// Key and value as they are shown.
-    pub(crate) fn show(self, record: &Record<'_>) -> Result<DecodedRecord, JavaException> {
+    pub(crate) fn show(
+        self,
+        record: &Record<'_>,
+        registry: Option<&RecordDecoder>,
+    ) -> Result<DecodedRecord, JavaException> {
         match self {
-            Decoder::Plain { key, value } => Ok((
-                record.key.map(|bytes| key.show(bytes)).transpose()?,
-                record.value.map(|bytes| value.show(bytes)).transpose()?,
-            )),
+            Decoder::Plain { key, value } => {
+                Ok((key.show_part(record, Part::Key, registry)?, value.show_part(record, Part::Value, registry)?))
+            }
             Decoder::Offsets => coordinator(record, offsets),
             Decoder::TransactionLog => coordinator(record, record::transaction_to_json),
             Decoder::ShareGroupState => coordinator(record, share_state::to_json),

@@ -11,6 +11,7 @@ use andiron_replication::quorum::ControlRecord;
 use super::batches::{Batches, refused};
 use super::decoder::Decoder;
 use super::{Findings, JavaException, Options, base_offset, not_a_number, written};
+use crate::tools::schema_records::RecordDecoder;
 
 /// `.log` and `.checkpoint`
 pub(super) fn dump(
@@ -20,6 +21,7 @@ pub(super) fn dump(
     findings: &mut Findings,
 ) -> Result<(), JavaException> {
     let decoder = options.decoder()?;
+    let registry = options.registry()?;
     let max_bytes = options.max_bytes()?;
     let print = options.print_data_log();
     let deep = options.has("deep-iteration") || print;
@@ -32,7 +34,14 @@ pub(super) fn dump(
         valid = at.position + at.batch.bytes.len() as u64;
         if deep {
             let skip_metadata = options.has("skip-record-metadata");
-            let mut records = Records { path, decoder, print, skip_metadata, last_offset: &mut last_offset };
+            let mut records = Records {
+                path,
+                decoder,
+                registry: registry.as_ref(),
+                print,
+                skip_metadata,
+                last_offset: &mut last_offset,
+            };
             records.dump(&at.batch, &mut scratch, out, findings)?;
         }
     }
@@ -113,6 +122,7 @@ fn batch_line(batch: &Batch<'_>, position: u64, out: &mut dyn Write) -> Result<(
 struct Records<'a> {
     path: &'a Path,
     decoder: Decoder,
+    registry: Option<&'a RecordDecoder>,
     print: bool,
     skip_metadata: bool,
     last_offset: &'a mut i64,
@@ -151,7 +161,7 @@ impl Records<'_> {
     }
 
     fn contents(&self, record: &Record<'_>, out: &mut dyn Write) -> Result<(), JavaException> {
-        let (key, value) = self.decoder.show(record)?;
+        let (key, value) = self.decoder.show(record, self.registry)?;
         let mut prefix = if self.skip_metadata { "| " } else { " " };
         if let Some(key) = key {
             written(write!(out, "{prefix}key: {key}"))?;

@@ -8,15 +8,16 @@ mod tests;
 mod types;
 mod write;
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
+use andiron_client::schema_registry::Schema;
 use andiron_plan::spec::{DataType as SparkType, StructType};
 use andiron_registry::avro::DataSchema;
 use arrow::array::ArrayRef;
 use arrow::datatypes::DataType;
 
-use super::registry::SchemaRegistry;
-use super::{Bad, Column, Input, Mode, Read, corrupt_row, nullable, read_each};
+use super::registry::{BatchSchemas, SchemaRegistry, Subject, framed_id};
+use super::{Column, DecodeError, Input, Mode, Read, corrupt_row, nullable, read_each};
 use crate::functions::job::Job;
 use crate::{Exception, SparkError};
 
@@ -46,7 +47,7 @@ pub(crate) struct Reader {
     returns: DataType,
     from: Origin,
     /// How all records are read, if they have one schema.
-    way: Option<Way>,
+    resolution: Option<Resolution>,
     key: String,
 }
 
@@ -59,8 +60,7 @@ pub(crate) enum Origin {
 }
 
 /// How records of one schema are read.
-struct Way {
-    id: i32,
+struct Resolution {
     writer: Arc<DataSchema>,
     step: Step,
 }
@@ -86,9 +86,9 @@ impl Reader {
             Origin::Registry(registry) => registry.key(),
         };
         let key = format!("{mode:?} {shape:?} {returns} {written} {}", schema.text);
-        let mut reader = Self { schema, shape, mode, target, returns, from, way: None, key };
+        let mut reader = Self { schema, shape, mode, target, returns, from, resolution: None, key };
         if let Origin::One(writer) = &reader.from {
-            reader.way = Some(reader.way_of(0, Arc::clone(writer))?);
+            reader.resolution = Some(reader.resolve(Arc::clone(writer))?);
         }
         Ok(reader)
     }
@@ -98,53 +98,30 @@ impl Reader {
         &self.returns
     }
 
-    fn way_of(&self, id: i32, writer: Arc<DataSchema>) -> Result<Way, SparkError> {
+    fn resolve(&self, writer: Arc<DataSchema>) -> Result<Resolution, SparkError> {
         let step = Step::new(&writer, &self.schema, self.shape, &self.target)?;
-        Ok(Way { id, writer, step })
+        Ok(Resolution { writer, step })
     }
 
     /// The values of a column of records.
     pub(crate) fn read(&self, values: &ArrayRef) -> Result<ArrayRef, SparkError> {
         let corrupt = corrupt_row(self.mode, "MALFORMED_AVRO_MESSAGE", "KD000", "Avro");
-        let follow = |way: &Way, input: &mut Input<'_>, column: &mut Column| {
-            way.step.read(Schemas { writer: &way.writer, reader: &self.schema }, input, column)
+        let follow = |resolution: &Resolution, input: &mut Input<'_>, column: &mut Column| {
+            resolution.step.read(Schemas { writer: &resolution.writer, reader: &self.schema }, input, column)
         };
-        match (&self.way, &self.from) {
-            (Some(way), _) => read_each(values, &self.returns, |input, column| follow(way, input, column), corrupt),
-            (None, Origin::One(_)) => Err(SparkError::internal("a reader without a way to read")),
+        match (&self.resolution, &self.from) {
+            (Some(resolution), _) => {
+                read_each(values, &self.returns, |input, column| follow(resolution, input, column), corrupt)
+            }
+            (None, Origin::One(_)) => Err(SparkError::internal("a reader without a resolution")),
             (None, Origin::Registry(registry)) => {
-                // Most records of a batch have one schema, or one of a few.
-                let mut ways: Vec<Way> = Vec::new();
-                // A registry that cannot be reached is no fault of the record.
-                let mut failed = None;
+                let mut schemas = BatchSchemas::new(registry);
                 let read = |input: &mut Input<'_>, column: &mut Column| -> Read<()> {
-                    let id = framed_id(input)?;
-                    if let Some(way) = ways.iter().find(|way| way.id == id) {
-                        return follow(way, input, column);
-                    }
-                    if failed.is_some() {
-                        return Err(Bad::new("the schema registry cannot be asked"));
-                    }
-                    match registry.avro_by_id(id).and_then(|writer| self.way_of(id, writer)) {
-                        Ok(way) => {
-                            let done = follow(&way, input, column);
-                            ways.push(way);
-                            done
-                        }
-                        Err(error) => {
-                            let bad = Bad::new(error.message());
-                            if !registry.is_absent(id) {
-                                failed.get_or_insert(error);
-                            }
-                            Err(bad)
-                        }
-                    }
+                    let resolve = |writer| self.resolve(writer).map_err(|error| DecodeError::new(error.message()));
+                    follow(schemas.get(framed_id(input)?, resolve)?, input, column)
                 };
-                let done = read_each(values, &self.returns, read, corrupt);
-                match failed {
-                    Some(error) => Err(error),
-                    None => done,
-                }
+                let result = read_each(values, &self.returns, read, corrupt);
+                schemas.finish(result)
             }
         }
     }
@@ -184,31 +161,10 @@ impl Job for Reader {
     }
 }
 
-/// The id with which a record of Confluent's serializers begins.
-pub(crate) fn framed_id(input: &mut Input<'_>) -> Read<i32> {
-    match input.array::<5>() {
-        Ok([0, id @ ..]) => Ok(i32::from_be_bytes(id)),
-        Ok([first, ..]) => {
-            Err(Bad::new(format!("the record begins with {first}, not with 0 and the id of its schema")))
-        }
-        Err(_) => Err(Bad::new("the record is too short to begin with the id of its schema")),
-    }
-}
-
-/// Where a written schema is registered.
-pub(crate) struct Subject {
-    pub(crate) registry: Arc<SchemaRegistry>,
-    pub(crate) name: String,
-    /// Whether a schema that is not there yet is added.
-    pub(crate) registers: bool,
-}
-
 /// Writes values as records: `to_avro`.
 pub(crate) struct ToAvro {
     schema: Arc<DataSchema>,
     subject: Option<Subject>,
-    /// What a record begins with, known from the first rows on: a plan that never runs registers nothing.
-    prefix: OnceLock<Vec<u8>>,
     key: String,
 }
 
@@ -220,9 +176,9 @@ impl ToAvro {
         subject: Option<Subject>,
     ) -> Result<Self, SparkError> {
         Writer::new(&schema).check(values)?;
-        let framed = subject.as_ref().map(|subject| format!("{} {}", subject.registry.key(), subject.name));
+        let framed = subject.as_ref().map(Subject::key);
         let key = format!("{} {framed:?}", schema.text);
-        Ok(Self { schema, subject, prefix: OnceLock::new(), key })
+        Ok(Self { schema, subject, key })
     }
 }
 
@@ -237,15 +193,9 @@ impl Job for ToAvro {
 
     fn run(&self, args: &[ArrayRef], _rows: usize) -> Result<ArrayRef, SparkError> {
         let values = args.first().ok_or_else(|| SparkError::internal("to_avro without a column"))?;
-        let prefix = match (self.prefix.get(), &self.subject) {
-            (Some(prefix), _) => prefix.as_slice(),
-            (None, None) => &[],
-            (None, Some(subject)) => {
-                let id = subject.registry.id_of(&subject.name, "AVRO", &self.schema.text, subject.registers)?;
-                self.prefix.get_or_init(|| [&[0], id.to_be_bytes().as_slice()].concat())
-            }
-        };
-        Ok(Arc::new(Writer::new(&self.schema).write(values, prefix)?))
+        let prefix = self.subject.as_ref().map(|subject| subject.prefix(|| Ok(Schema::new("AVRO", &self.schema.text))));
+        let prefix = prefix.transpose()?.unwrap_or_default();
+        Ok(Arc::new(Writer::new(&self.schema).write(values, &prefix)?))
     }
 }
 

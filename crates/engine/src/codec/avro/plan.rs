@@ -4,7 +4,7 @@ use andiron_plan::spec::{DataType as SparkType, StructType};
 use andiron_registry::avro::{DataField, DataKind, DataSchema, Logical};
 
 use super::super::TYPE_DEPTH_MAX;
-use super::types::{Joined, Shape, joined, member_name, name_of};
+use super::types::{Shape, UnionShape, joined, member_name, name_of};
 use crate::SparkError;
 
 /// Steps for one pair of schemas; unions on both sides multiply.
@@ -42,7 +42,7 @@ pub(crate) enum Step {
 pub(crate) enum Part {
     /// It goes to a column.
     Read(usize, Step),
-    /// Nobody wants it; the writer's type says how long it is.
+    /// It is not read; the writer's type says how long it is.
     Skip(usize),
     /// The record has it not: the column gets the default.
     Default(usize, Box<[u8]>, Step),
@@ -245,7 +245,7 @@ impl Planner<'_> {
         if self.reader.of(branch).kind == DataKind::Null {
             return Ok(Step::Null);
         }
-        let Joined::Members(members) = joined(self.reader, branches) else {
+        let UnionShape::Members(members) = joined(self.reader, branches) else {
             return self.step(writer, branch, target);
         };
         let SparkType::Struct(of) = target else { return Err(SparkError::internal("a union that is no struct")) };

@@ -2,7 +2,7 @@
 
 use andiron_registry::avro::{DataKind, DataSchema};
 
-use super::super::{Bad, Column, Input, Read, Slice};
+use super::super::{Column, DecodeError, Input, Read, Slice};
 use super::plan::{Part, Step};
 
 /// Levels that a field may have which is read past: schemas that refer to themselves have no bound of their own.
@@ -12,7 +12,7 @@ const SKIP_DEPTH_MAX: usize = 500;
 #[inline]
 fn length(input: &mut Input<'_>) -> Read<usize> {
     let length = input.zigzag()?;
-    usize::try_from(length).map_err(|_| Bad::new(format!("Malformed data. Length is negative: {length}")))
+    usize::try_from(length).map_err(|_| DecodeError::new(format!("Malformed data. Length is negative: {length}")))
 }
 
 /// Reads a list's or map's elements, block by block.
@@ -25,7 +25,7 @@ fn blocks<'a>(input: &mut Input<'a>, mut element: impl FnMut(&mut Input<'a>) -> 
         if count < 0 {
             // The bytes of the block follow, for those who want to read past it.
             input.zigzag()?;
-            count = count.checked_neg().ok_or_else(|| Bad::new("a block of too many elements"))?;
+            count = count.checked_neg().ok_or_else(|| DecodeError::new("a block of too many elements"))?;
         }
         for _ in 0..count {
             let before = input.left();
@@ -38,12 +38,12 @@ fn blocks<'a>(input: &mut Input<'a>, mut element: impl FnMut(&mut Input<'a>) -> 
 }
 
 #[cold]
-fn misplaced() -> Bad {
-    Bad::new("a value that does not fit its column")
+fn misplaced() -> DecodeError {
+    DecodeError::new("a value that does not fit its column")
 }
 
-fn not_there(index: i64, what: &str, count: usize) -> Bad {
-    Bad::new(format!("{index} is none of the {count} {what}"))
+fn not_there(index: i64, what: &str, count: usize) -> DecodeError {
+    DecodeError::new(format!("{index} is none of the {count} {what}"))
 }
 
 /// A number of so many bytes, the most significant one first, with its sign.
@@ -53,7 +53,7 @@ fn big_endian(bytes: &[u8]) -> Read<i128> {
     let is_small =
         bytes[..spare].iter().all(|byte| *byte == fill) && (spare == 0 || (bytes[spare] & 0x80 != 0) == (fill != 0));
     if !is_small {
-        return Err(Bad::new("a decimal of more than 38 digits"));
+        return Err(DecodeError::new("a decimal of more than 38 digits"));
     }
     let mut whole = [fill; 16];
     let own = &bytes[spare..];
@@ -83,10 +83,10 @@ impl Step {
                 #[allow(clippy::cast_precision_loss, reason = "Avro allows it")]
                 match column {
                     Column::Long(flat, _) => {
-                        flat.push(value.checked_mul(*unit).ok_or_else(|| Bad::new("long overflow"))?);
+                        flat.push(value.checked_mul(*unit).ok_or_else(|| DecodeError::new("long overflow"))?);
                     }
                     Column::Int(flat, _) => {
-                        flat.push(i32::try_from(value).map_err(|_| Bad::new("Invalid int encoding"))?);
+                        flat.push(i32::try_from(value).map_err(|_| DecodeError::new("Invalid int encoding"))?);
                     }
                     Column::Double(flat) => flat.push(value as f64),
                     Column::Float(flat) => flat.push(value as f32),
@@ -118,7 +118,7 @@ impl Step {
                 let value = big_endian(input.take(size)?.bytes)?;
                 let Column::Decimal(flat, precision, _) = column else { return Err(misplaced()) };
                 if value.unsigned_abs() >= 10u128.saturating_pow(u32::from(*precision)) {
-                    return Err(Bad::new(format!("a decimal of more than {precision} digits")));
+                    return Err(DecodeError::new(format!("a decimal of more than {precision} digits")));
                 }
                 flat.push(value);
             }
@@ -126,7 +126,7 @@ impl Step {
                 let index = input.zigzag()?;
                 match usize::try_from(index).ok().and_then(|index| symbols.get(index)) {
                     Some(Ok(text)) => push(column, Slice::elsewhere(text))?,
-                    Some(Err(why)) => return Err(Bad::new(&**why)),
+                    Some(Err(why)) => return Err(DecodeError::new(&**why)),
                     None => return Err(not_there(index, "symbols", symbols.len())),
                 }
             }
@@ -178,7 +178,7 @@ impl Step {
                 }
                 of.end_row();
             }
-            Step::Refuse(why) => return Err(Bad::new(&**why)),
+            Step::Refuse(why) => return Err(DecodeError::new(&**why)),
         }
         Ok(())
     }
@@ -194,7 +194,7 @@ fn push(column: &mut Column, slice: Slice<'_>) -> Read<()> {
 /// Reads past a value.
 fn skip(schema: &DataSchema, id: usize, input: &mut Input<'_>, depth_left: usize) -> Read<()> {
     if depth_left == 0 {
-        return Err(Bad::new("a field nested too deeply"));
+        return Err(DecodeError::new("a field nested too deeply"));
     }
     match &schema.of(id).kind {
         DataKind::Null => {}

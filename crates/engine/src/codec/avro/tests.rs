@@ -95,7 +95,7 @@ fn lengths_that_lie_cost_nothing() {
     assert!(refused(r#"{"type":"array","items":"long"}"#, &most).contains("wanted"));
     // Elements without data: a few bytes ask for more than there is memory.
     assert!(refused(r#"{"type":"array","items":"null"}"#, &most).contains("without data"));
-    // The same where nobody wants the field.
+    // The same where the field is not read.
     let both = |fields: &str| parse(&format!(r#"{{"type":"record","name":"R","fields":[{fields}]}}"#)).unwrap();
     let writer = both(r#"{"name":"a","type":{"type":"array","items":"null"}}"#);
     let nothing = reader(&writer, &both(""), Mode::FailFast).read(&records(&[&most])).unwrap_err();

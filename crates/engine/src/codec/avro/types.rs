@@ -31,7 +31,7 @@ impl Shape {
 
 /// What a union becomes.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Joined {
+pub(super) enum UnionShape {
     /// Nothing but null.
     Null,
     /// The only branch that is not null.
@@ -45,31 +45,31 @@ pub(super) enum Joined {
 }
 
 /// How Spark sees the branches of a union, null apart.
-pub(super) fn joined(schema: &DataSchema, branches: &[usize]) -> Joined {
+pub(super) fn joined(schema: &DataSchema, branches: &[usize]) -> UnionShape {
     let values: Vec<usize> =
         branches.iter().copied().filter(|branch| schema.of(*branch).kind != DataKind::Null).collect();
     let kind = |place: usize| &schema.of(values[place]).kind;
     match values.len() {
-        0 => Joined::Null,
-        1 => Joined::One(values[0]),
+        0 => UnionShape::Null,
+        1 => UnionShape::One(values[0]),
         2 if matches!((kind(0), kind(1)), (DataKind::Int, DataKind::Long) | (DataKind::Long, DataKind::Int)) => {
-            Joined::Long
+            UnionShape::Long
         }
         2 if matches!(
             (kind(0), kind(1)),
             (DataKind::Float, DataKind::Double) | (DataKind::Double, DataKind::Float)
         ) =>
         {
-            Joined::Double
+            UnionShape::Double
         }
-        _ => Joined::Members(values),
+        _ => UnionShape::Members(values),
     }
 }
 
 /// Whether the whole schema is a union that is shown as a struct.
 pub(super) fn is_struct_of_branches(schema: &DataSchema) -> bool {
     match &schema.of(schema.root).kind {
-        DataKind::Union(branches) => matches!(joined(schema, branches), Joined::Members(_)),
+        DataKind::Union(branches) => matches!(joined(schema, branches), UnionShape::Members(_)),
         _ => false,
     }
 }
@@ -198,14 +198,14 @@ impl Types<'_> {
     fn union(&mut self, branches: &[usize]) -> Result<Option<(SparkType, bool)>, SparkError> {
         let has_null = branches.iter().any(|branch| self.schema.of(*branch).kind == DataKind::Null);
         let found = match joined(self.schema, branches) {
-            Joined::Null => SparkType::Null,
-            Joined::One(id) => match self.of(id)? {
+            UnionShape::Null => SparkType::Null,
+            UnionShape::One(id) => match self.of(id)? {
                 Some((data_type, _)) => data_type,
                 None => return Ok(None),
             },
-            Joined::Long => SparkType::Long,
-            Joined::Double => SparkType::Double,
-            Joined::Members(ids) => {
+            UnionShape::Long => SparkType::Long,
+            UnionShape::Double => SparkType::Double,
+            UnionShape::Members(ids) => {
                 let mut members: Vec<StructField> = Vec::with_capacity(ids.len());
                 for (place, id) in ids.into_iter().enumerate() {
                     let Some((data_type, _)) = self.of(id)? else { continue };

@@ -24,10 +24,10 @@ struct Node {
     nulls: Option<NullBuffer>,
     /// The branches of a union for null and for values.
     union: Option<(Option<usize>, usize)>,
-    put: Put,
+    put: Encoding,
 }
 
-enum Put {
+enum Encoding {
     /// The schema's null, which takes no bytes.
     Null,
     /// Nothing but nulls where the schema wants a value.
@@ -139,7 +139,7 @@ impl<'a> Writer<'a> {
         let valued: Vec<(usize, usize)> =
             branches.iter().copied().enumerate().filter(|(at, _)| Some(*at) != null).collect();
         match valued.as_slice() {
-            [] => Ok(node(Some((null, 0)), Put::Null)),
+            [] => Ok(node(Some((null, 0)), Encoding::Null)),
             [(at, branch)] => Ok(node(Some((null, *at)), self.put(*branch, values, name)?)),
             several => {
                 // A struct with a field for each branch is what reading a union gives; anything else takes the first
@@ -156,7 +156,7 @@ impl<'a> Writer<'a> {
                     });
                     return Ok(node(
                         Some((null, usize::MAX)),
-                        Put::Members(members.collect::<Result<_, SparkError>>()?),
+                        Encoding::Members(members.collect::<Result<_, SparkError>>()?),
                     ));
                 }
                 let mut last = None;
@@ -171,7 +171,7 @@ impl<'a> Writer<'a> {
         }
     }
 
-    fn put(&self, id: usize, values: &ArrayRef, name: &str) -> Result<Put, SparkError> {
+    fn put(&self, id: usize, values: &ArrayRef, name: &str) -> Result<Encoding, SparkError> {
         let of = self.schema.of(id);
         let data_type = values.data_type();
         let refuse = || Err(incompatible(self.schema, id, name, data_type));
@@ -187,13 +187,13 @@ impl<'a> Writer<'a> {
             Ok(cast(values, &DataType::BinaryView)?.as_binary_view().clone())
         };
         Ok(match (&of.kind, data_type) {
-            (DataKind::Null, DataType::Null) => Put::Null,
-            (_, DataType::Null) => Put::Missing,
-            (DataKind::Boolean, DataType::Boolean) => Put::Boolean(values.as_boolean().clone()),
-            (DataKind::Int, DataType::Int8 | DataType::Int16 | DataType::Int32) => Put::Whole(as_long(values)?, 1),
-            (DataKind::Int, DataType::Date32) => Put::Whole(as_long(&cast(values, &DataType::Int32)?)?, 1),
+            (DataKind::Null, DataType::Null) => Encoding::Null,
+            (_, DataType::Null) => Encoding::Missing,
+            (DataKind::Boolean, DataType::Boolean) => Encoding::Boolean(values.as_boolean().clone()),
+            (DataKind::Int, DataType::Int8 | DataType::Int16 | DataType::Int32) => Encoding::Whole(as_long(values)?, 1),
+            (DataKind::Int, DataType::Date32) => Encoding::Whole(as_long(&cast(values, &DataType::Int32)?)?, 1),
             (DataKind::Long, DataType::Int8 | DataType::Int16 | DataType::Int32 | DataType::Int64) => {
-                Put::Whole(as_long(values)?, 1)
+                Encoding::Whole(as_long(values)?, 1)
             }
             (DataKind::Long, DataType::Timestamp(_, zone)) => {
                 let micros = cast(values, &DataType::Timestamp(TimeUnit::Microsecond, zone.clone()))?;
@@ -202,11 +202,11 @@ impl<'a> Writer<'a> {
                     // Without a logical type too: so Spark 2 wrote them.
                     _ => 1000,
                 };
-                Put::Whole(as_long(&micros)?, unit)
+                Encoding::Whole(as_long(&micros)?, unit)
             }
-            (DataKind::Float, DataType::Float32) => Put::Float(values.as_primitive::<Float32Type>().clone()),
+            (DataKind::Float, DataType::Float32) => Encoding::Float(values.as_primitive::<Float32Type>().clone()),
             (DataKind::Double, DataType::Float32 | DataType::Float64) => {
-                Put::Double(cast(values, &DataType::Float64)?.as_primitive::<Float64Type>().clone())
+                Encoding::Double(cast(values, &DataType::Float64)?.as_primitive::<Float64Type>().clone())
             }
             (DataKind::Bytes | DataKind::Fixed { .. }, DataType::Decimal128(precision, scale)) => {
                 let Some(Logical::Decimal { precision: digits, scale: after }) = of.logical else { return refuse() };
@@ -214,17 +214,17 @@ impl<'a> Writer<'a> {
                     return refuse();
                 }
                 let size = if let DataKind::Fixed { size, .. } = &of.kind { Some(*size) } else { None };
-                Put::Decimal(values.as_primitive::<Decimal128Type>().clone(), size)
+                Encoding::Decimal(values.as_primitive::<Decimal128Type>().clone(), size)
             }
-            (DataKind::String, _) if is_text => Put::Text(text()?),
+            (DataKind::String, _) if is_text => Encoding::Text(text()?),
             (DataKind::Enum { symbols, .. }, _) if is_text => {
-                Put::Enum(text()?, symbols.iter().enumerate().map(|(at, symbol)| (symbol.clone(), at)).collect())
+                Encoding::Enum(text()?, symbols.iter().enumerate().map(|(at, symbol)| (symbol.clone(), at)).collect())
             }
-            (DataKind::Bytes, _) if is_bytes => Put::Bytes(bytes()?),
-            (DataKind::Fixed { size, .. }, _) if is_bytes => Put::Fixed(bytes()?, *size),
+            (DataKind::Bytes, _) if is_bytes => Encoding::Bytes(bytes()?),
+            (DataKind::Fixed { size, .. }, _) if is_bytes => Encoding::Fixed(bytes()?, *size),
             (DataKind::Array(inner), DataType::List(_)) => {
                 let list = values.as_list::<i32>();
-                Put::Array(list.offsets().clone(), Box::new(self.node(*inner, list.values(), name)?))
+                Encoding::Array(list.offsets().clone(), Box::new(self.node(*inner, list.values(), name)?))
             }
             (DataKind::Map(inner), DataType::Map(..)) => {
                 let map = values.as_map();
@@ -232,9 +232,9 @@ impl<'a> Writer<'a> {
                     return refuse();
                 }
                 let keys = cast(map.keys(), &DataType::Utf8View)?.as_string_view().clone();
-                Put::Map(map.offsets().clone(), keys, Box::new(self.node(*inner, map.values(), name)?))
+                Encoding::Map(map.offsets().clone(), keys, Box::new(self.node(*inner, map.values(), name)?))
             }
-            (DataKind::Record { fields, .. }, DataType::Struct(_)) => Put::Record(self.record(fields, values)?),
+            (DataKind::Record { fields, .. }, DataType::Struct(_)) => Encoding::Record(self.record(fields, values)?),
             _ => return refuse(),
         })
     }
@@ -284,7 +284,7 @@ impl Node {
                 put_count(null, out);
                 return Ok(());
             }
-            _ if matches!(self.put, Put::Null) && self.union.is_none() => return Ok(()),
+            _ if matches!(self.put, Encoding::Null) && self.union.is_none() => return Ok(()),
             _ if is_null => {
                 return Err(wrong_value(format!("the field '{}' is null, and its Avro schema has no null", self.name)));
             }
@@ -292,15 +292,15 @@ impl Node {
             _ => {}
         }
         match &self.put {
-            Put::Null | Put::Missing => {}
-            Put::Boolean(values) => out.push(u8::from(values.value(row))),
-            Put::Whole(values, 1) => put_long(values.value(row), out),
-            Put::Whole(values, unit) => put_long(values.value(row).div_euclid(*unit), out),
-            Put::Float(values) => out.extend_from_slice(&values.value(row).to_le_bytes()),
-            Put::Double(values) => out.extend_from_slice(&values.value(row).to_le_bytes()),
-            Put::Bytes(values) => put_bytes(values.value(row), out),
-            Put::Text(values) => put_bytes(values.value(row).as_bytes(), out),
-            Put::Fixed(values, size) => {
+            Encoding::Null | Encoding::Missing => {}
+            Encoding::Boolean(values) => out.push(u8::from(values.value(row))),
+            Encoding::Whole(values, 1) => put_long(values.value(row), out),
+            Encoding::Whole(values, unit) => put_long(values.value(row).div_euclid(*unit), out),
+            Encoding::Float(values) => out.extend_from_slice(&values.value(row).to_le_bytes()),
+            Encoding::Double(values) => out.extend_from_slice(&values.value(row).to_le_bytes()),
+            Encoding::Bytes(values) => put_bytes(values.value(row), out),
+            Encoding::Text(values) => put_bytes(values.value(row).as_bytes(), out),
+            Encoding::Fixed(values, size) => {
                 let value = values.value(row);
                 if value.len() != *size {
                     return Err(wrong_value(format!(
@@ -311,8 +311,8 @@ impl Node {
                 }
                 out.extend_from_slice(value);
             }
-            Put::Decimal(values, size) => self.decimal(values.value(row), *size, out)?,
-            Put::Enum(values, symbols) => {
+            Encoding::Decimal(values, size) => self.decimal(values.value(row), *size, out)?,
+            Encoding::Enum(values, symbols) => {
                 let value = values.value(row);
                 let Some(at) = symbols.get(value) else {
                     return Err(wrong_value(format!(
@@ -322,7 +322,7 @@ impl Node {
                 };
                 put_count(*at, out);
             }
-            Put::Array(offsets, element) => {
+            Encoding::Array(offsets, element) => {
                 let (from, to) = range(offsets, row);
                 if to > from {
                     put_count(to - from, out);
@@ -330,7 +330,7 @@ impl Node {
                 }
                 out.push(0);
             }
-            Put::Map(offsets, keys, value) => {
+            Encoding::Map(offsets, keys, value) => {
                 let (from, to) = range(offsets, row);
                 if to > from {
                     put_count(to - from, out);
@@ -341,8 +341,8 @@ impl Node {
                 }
                 out.push(0);
             }
-            Put::Record(fields) => fields.iter().try_for_each(|field| field.write(row, out))?,
-            Put::Members(members) => {
+            Encoding::Record(fields) => fields.iter().try_for_each(|field| field.write(row, out))?,
+            Encoding::Members(members) => {
                 let is_there = |node: &&(usize, Node)| node.1.nulls.as_ref().is_none_or(|nulls| nulls.is_valid(row));
                 match (members.iter().find(is_there), self.union) {
                     (Some((at, node)), _) => {

@@ -1,7 +1,6 @@
 //! Protobuf as Spark reads and writes it: `from_protobuf` and `to_protobuf`.
 
 mod read;
-mod schema;
 #[cfg(test)]
 mod tests;
 mod types;
@@ -10,22 +9,53 @@ mod write;
 use std::sync::Arc;
 
 use andiron_plan::spec::{DataType as SparkType, StructType};
+use andiron_registry::protobuf::data::SchemaError;
+use andiron_registry::protobuf::{SourceFile, source_files};
 use arrow::array::ArrayRef;
 use arrow::datatypes::DataType;
 
-use super::avro::framed_id;
-use super::registry::SchemaRegistry;
-use super::{Bad, Column, Input, Mode, Read, corrupt_row, nullable, read_each};
-use crate::SparkError;
+use super::registry::{BatchSchemas, SchemaRegistry, Subject, framed_id};
+use super::{Column, DecodeError, Input, Mode, Read, corrupt_row, nullable, read_each};
 use crate::functions::job::Job;
+use crate::{Exception, SparkError};
 
+pub(crate) use andiron_registry::protobuf::data::Schema;
 use read::Plan;
-pub(crate) use schema::Schema;
 pub(crate) use types::{Choices, spark_type};
 use write::Writer;
 
 /// Messages within messages of which a record of a registry may be one.
 const PLACES_MAX: u64 = 64;
+
+impl From<SchemaError> for SparkError {
+    fn from(error: SchemaError) -> Self {
+        let message = error.to_string();
+        match error {
+            SchemaError::Invalid(_) => SparkError::analysis(
+                "CANNOT_PARSE_PROTOBUF_DESCRIPTOR",
+                "22018",
+                "Error parsing descriptor bytes into Protobuf FileDescriptorSet.",
+            ),
+            SchemaError::MissingType(name) => {
+                SparkError::analysis("PROTOBUF_DEPENDENCY_NOT_FOUND", "42K0G", message).with("dependencyName", name)
+            }
+            SchemaError::Group(_) => SparkError::analysis("PROTOBUF_TYPE_NOT_SUPPORT", "42K0G", message),
+        }
+    }
+}
+
+/// A message by its name; without a name the first of the schema's file.
+pub(crate) fn find_message(schema: &Schema, name: &str) -> Result<usize, SparkError> {
+    let found = if name.is_empty() { schema.message_at(&[0]) } else { schema.message(name) };
+    found.ok_or_else(|| {
+        SparkError::analysis(
+            "PROTOBUF_MESSAGE_NOT_FOUND",
+            "42K0G",
+            format!("Unable to locate Message {name} in Descriptor."),
+        )
+        .with("messageName", name)
+    })
+}
 
 /// Reads the messages of a column: `from_protobuf`.
 pub(crate) struct Reader {
@@ -68,81 +98,47 @@ impl Reader {
         let corrupt = corrupt_row(self.mode, "MALFORMED_PROTOBUF_MESSAGE", "XX000", "Protobuf");
         let follow = |plan: &mut Plan, input: &mut Input<'_>, column: &mut Column| -> Read<()> {
             let message = input.take(input.left())?;
-            let Column::Struct(of) = column else { return Err(Bad::new("a message without a struct")) };
+            let Column::Struct(of) = column else { return Err(DecodeError::new("a message without a struct")) };
             plan.read(message, &mut of.columns)?;
             of.end_row();
             Ok(())
         };
+        let mut plan = self.plan.clone();
         let Some(registry) = &self.registry else {
-            let mut plan = self.plan.clone();
             return read_each(values, &self.returns, |input, column| follow(&mut plan, input, column), corrupt);
         };
-        let mut plans: Vec<(i32, Vec<usize>, Plan)> = Vec::new();
-        let mut failed = None;
+        let (mut schemas, mut places) = (BatchSchemas::new(registry), Vec::new());
+        let name = self.schema.name(self.message);
         let read = |input: &mut Input<'_>, column: &mut Column| -> Read<()> {
             let id = framed_id(input)?;
-            let places = places(input)?;
-            if let Some((.., plan)) = plans.iter_mut().find(|(known, at, _)| *known == id && *at == places) {
-                return follow(plan, input, column);
-            }
-            if failed.is_some() {
-                return Err(Bad::new("the schema registry cannot be asked"));
-            }
-            match self.plan_of(registry, id, &places) {
-                Ok(mut plan) => {
-                    let done = follow(&mut plan, input, column);
-                    plans.push((id, places, plan));
-                    done
+            let (expected, schema) = schemas.get(id, |schema: Arc<Schema>| Ok((schema.message(name), schema)))?;
+            read_places(input, &mut places)?;
+            match schema.message_at(&places) {
+                // Fields go by their numbers, so one plan reads all versions.
+                Some(found) if Some(found) == *expected => follow(&mut plan, input, column),
+                Some(found) => {
+                    Err(DecodeError::new(format!("a record is a message {}, not {name}", schema.name(found))))
                 }
-                Err(error) => {
-                    let bad = Bad::new(error.message());
-                    if !registry.is_absent(id) {
-                        failed.get_or_insert(error);
-                    }
-                    Err(bad)
-                }
+                None => Err(DecodeError::new(format!("the schema with the id {id} has no message at {places:?}"))),
             }
         };
-        let done = read_each(values, &self.returns, read, corrupt);
-        match failed {
-            Some(error) => Err(error),
-            None => done,
-        }
-    }
-
-    /// How messages of another version of the schema are read.
-    fn plan_of(&self, registry: &SchemaRegistry, id: i32, places: &[usize]) -> Result<Plan, SparkError> {
-        let schema = Schema::of_files(&registry.protobuf_by_id(id)?)?;
-        let Some(message) = schema.message_at(places) else {
-            return Err(SparkError::plain(
-                crate::Exception::Spark,
-                format!("the schema with the id {id} has no message at {places:?}"),
-            ));
-        };
-        let (found, wanted) = (schema.name(message), self.schema.name(self.message));
-        if found != wanted {
-            return Err(SparkError::plain(
-                crate::Exception::Spark,
-                format!("a record is a message {found}, not {wanted}"),
-            ));
-        }
-        // Numbers tell fields, so that one plan reads all versions: what another one calls otherwise is the same field.
-        Ok(self.plan.clone())
+        let result = read_each(values, &self.returns, read, corrupt);
+        schemas.finish(result)
     }
 }
 
 /// Which message of its file a record is: the places of the messages around it and its own.
-fn places(input: &mut Input<'_>) -> Read<Vec<usize>> {
+fn read_places(input: &mut Input<'_>, places: &mut Vec<usize>) -> Read<()> {
     let count = input.zigzag()?.cast_unsigned();
     if count > PLACES_MAX {
-        return Err(Bad::new("the record does not say which message it is"));
+        return Err(DecodeError::new("the record does not say which message it is"));
     }
-    if count == 0 {
-        return Ok(vec![0]);
+    places.clear();
+    places.extend((count == 0).then_some(0));
+    for _ in 0..count {
+        places.push(usize::try_from(input.zigzag()?).map_err(|_| DecodeError::new("a message with a negative place"))?);
     }
-    (0..count)
-        .map(|_| usize::try_from(input.zigzag()?).map_err(|_| Bad::new("a message with a negative place")))
-        .collect()
+    Ok(())
 }
 
 impl Job for Reader {
@@ -181,42 +177,43 @@ impl Job for Reader {
 
 /// Writes structs as messages: `to_protobuf`.
 pub(crate) struct ToProtobuf {
-    schema: Schema,
+    schema: Arc<Schema>,
     message: usize,
-    /// What a record begins with: the id of its schema and its message's place there.
-    prefix: Vec<u8>,
+    subject: Option<Subject>,
+    /// What is registered, if the schema came as a descriptor.
+    files: Vec<SourceFile>,
+    /// The message's place in its file, which follows the schema id.
+    indexes: Vec<u8>,
     key: String,
 }
 
 impl ToProtobuf {
-    /// A writer of messages of a type, against which the values' type is checked; `id` is that of the schema in a registry.
+    /// A writer of messages of a type, against which the values' type is checked. `descriptor` is the source of the schema, unless
+    /// that is the subject's latest.
     pub(crate) fn new(
-        schema: Schema,
+        schema: Arc<Schema>,
         message: usize,
         values: &DataType,
-        id: Option<i32>,
+        subject: Option<Subject>,
+        descriptor: Option<&[u8]>,
         key: String,
     ) -> Result<Self, SparkError> {
         Writer::new(&schema).check(message, values)?;
-        let mut prefix = Vec::new();
-        if let Some(id) = id {
-            prefix.push(0);
-            prefix.extend_from_slice(&id.to_be_bytes());
-            match schema.places_of(message).as_deref() {
-                Some([0]) => prefix.push(0),
-                Some(places) => {
-                    let numbers = std::iter::once(places.len()).chain(places.iter().copied());
-                    numbers.for_each(|number| prost::encoding::encode_varint((number as u64) << 1, &mut prefix));
-                }
-                None => {
-                    return Err(SparkError::plain(
-                        crate::Exception::Analysis,
-                        format!("{} is not in the file of the schema {id}", schema.name(message)),
-                    ));
-                }
+        let (name, refused) = (schema.name(message), |why: String| SparkError::plain(Exception::Analysis, why));
+        let files = descriptor.filter(|_| subject.is_some()).map(|set| source_files(set, name));
+        let files = files.transpose().map_err(refused)?.unwrap_or_default();
+        let indexes = match files.split_last() {
+            _ if subject.is_none() => Some(Vec::new()),
+            None => schema.indexes_of(message),
+            Some((main, imports)) => {
+                let imports: Vec<_> = imports.iter().map(|file| (file.path.clone(), file.text.clone())).collect();
+                let registered = Schema::parse(&main.text, &imports)?;
+                registered.indexes_of(find_message(&registered, name)?)
             }
-        }
-        Ok(Self { schema, message, prefix, key })
+        };
+        let indexes =
+            indexes.ok_or_else(|| refused(format!("{name} is imported by the subject's schema, not defined in it")))?;
+        Ok(Self { schema, message, subject, files, indexes, key })
     }
 }
 
@@ -231,6 +228,9 @@ impl Job for ToProtobuf {
 
     fn run(&self, args: &[ArrayRef], _rows: usize) -> Result<ArrayRef, SparkError> {
         let values = args.first().ok_or_else(|| SparkError::internal("to_protobuf without a column"))?;
-        Writer::new(&self.schema).write(self.message, values, &self.prefix)
+        let prefix = self.subject.as_ref().map(|subject| subject.prefix(|| subject.with_imports(&self.files)));
+        let mut prefix = prefix.transpose()?.unwrap_or_default();
+        prefix.extend(&self.indexes);
+        Writer::new(&self.schema).write(self.message, values, &prefix)
     }
 }

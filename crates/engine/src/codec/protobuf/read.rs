@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use andiron_plan::spec::{DataType as SparkType, StructType};
 
-use super::super::{Bad, Column, Input, Read, Slice};
-use super::schema::{Field, Kind, Schema};
-use super::types::{Choices, Known, known};
+use super::super::{Column, DecodeError, Input, Read, Slice};
+use super::types::{Choices, WellKnownType, known};
 use crate::SparkError;
+use andiron_registry::protobuf::data::{Field, Kind, Schema};
 
 /// Groups within groups that are read past.
 const GROUPS_MAX: usize = 100;
@@ -26,13 +26,17 @@ pub(super) struct Plan {
     /// The place of each field's number, sorted by number.
     by_number: Vec<(u32, usize)>,
     /// What was found of each part in the message that is read.
-    found: Vec<Found>,
+    found: Vec<Occurrence>,
     /// Further occurrences of single messages, which are merged.
     again: Vec<(usize, usize, usize)>,
+    /// The members of all oneofs, read or not: field number and oneof, sorted.
+    oneofs: Vec<(u32, i32)>,
+    /// The member of each oneof that was seen last in the message.
+    chosen: Vec<(u32, i32)>,
 }
 
 #[derive(Debug, Clone, Copy, Default)]
-struct Found {
+struct Occurrence {
     is_there: bool,
     /// The number's bits, or where the bytes begin.
     value: u64,
@@ -45,7 +49,7 @@ struct Part {
     column: usize,
     store: Store,
     is_repeated: bool,
-    absent: Absent,
+    absent: Fallback,
     /// The default is as if nothing were there.
     hides_default: bool,
 }
@@ -72,7 +76,7 @@ struct Names {
 
 /// What stands for a single value that is not there.
 #[derive(Debug, Clone)]
-enum Absent {
+enum Fallback {
     Null,
     Number(u64),
     Bytes(Arc<[u8]>),
@@ -92,24 +96,24 @@ impl Store {
 }
 
 /// A default as a schema's text has it.
-fn default_of(schema: &Schema, kind: Kind, text: &str) -> Option<Absent> {
+fn default_of(schema: &Schema, kind: Kind, text: &str) -> Option<Fallback> {
     #[allow(clippy::cast_possible_truncation, reason = "the field is that wide")]
     Some(match kind {
-        Kind::Double => Absent::Number(text.parse::<f64>().ok()?.to_bits()),
-        Kind::Float => Absent::Number(u64::from((text.parse::<f64>().ok()? as f32).to_bits())),
-        Kind::Bool => Absent::Number(u64::from(text == "true")),
-        Kind::String => Absent::Bytes(text.as_bytes().into()),
-        Kind::Bytes => Absent::Bytes(unescaped(text).into()),
+        Kind::Double => Fallback::Number(text.parse::<f64>().ok()?.to_bits()),
+        Kind::Float => Fallback::Number(u64::from((text.parse::<f64>().ok()? as f32).to_bits())),
+        Kind::Bool => Fallback::Number(u64::from(text == "true")),
+        Kind::String => Fallback::Bytes(text.as_bytes().into()),
+        Kind::Bytes => Fallback::Bytes(unescaped(text).into()),
         Kind::Enum(id) => {
             let (_, number) = schema.enums[id].values.iter().find(|(name, _)| name == text)?;
-            Absent::Number(i64::from(*number).cast_unsigned())
+            Fallback::Number(i64::from(*number).cast_unsigned())
         }
         Kind::Sint32 | Kind::Sint64 => {
             let value = text.parse::<i64>().ok()?;
-            Absent::Number(((value << 1) ^ (value >> 63)).cast_unsigned())
+            Fallback::Number(((value << 1) ^ (value >> 63)).cast_unsigned())
         }
         Kind::Message(_) => return None,
-        _ => Absent::Number(text.parse::<i64>().map(i64::cast_unsigned).or_else(|_| text.parse::<u64>()).ok()?),
+        _ => Fallback::Number(text.parse::<i64>().map(i64::cast_unsigned).or_else(|_| text.parse::<u64>()).ok()?),
     })
 }
 
@@ -156,7 +160,9 @@ impl Plan {
                 parts.push((field.number, Self::part(schema, field, column, &wanted.data_type, choices)?));
             }
         }
-        Ok(Self::of(parts))
+        let mut oneofs: Vec<_> = fields.iter().filter_map(|field| Some((field.number, field.oneof?))).collect();
+        oneofs.sort_unstable();
+        Ok(Self { oneofs, ..Self::of(parts) })
     }
 
     fn of(parts: Vec<(u32, Part)>) -> Self {
@@ -164,7 +170,14 @@ impl Plan {
             parts.iter().enumerate().map(|(at, (number, _))| (*number, at)).collect();
         by_number.sort_unstable();
         let parts: Vec<Part> = parts.into_iter().map(|(_, part)| part).collect();
-        Self { found: vec![Found::default(); parts.len()], parts, by_number, again: Vec::new() }
+        Self {
+            found: vec![Occurrence::default(); parts.len()],
+            parts,
+            by_number,
+            again: Vec::new(),
+            oneofs: Vec::new(),
+            chosen: Vec::new(),
+        }
     }
 
     /// Key and value of a map, which are always there, or the value of a wrapper.
@@ -177,12 +190,12 @@ impl Plan {
     ) -> Result<Self, SparkError> {
         let fields = schema.messages[message].fields.iter().zip(targets).enumerate();
         let parts = fields.map(|(column, (field, target))| {
-            let mut part = Self::part(schema, field, column, target, choices)?;
+            let mut part = Self::part(schema, &Field { is_required: emits, ..field.clone() }, column, target, choices)?;
             if emits {
                 part.hides_default = false;
                 part.absent = match part.store.wire() {
-                    LENGTH => Absent::Bytes([].into()),
-                    _ => Absent::Number(0),
+                    LENGTH => Fallback::Bytes([].into()),
+                    _ => Fallback::Number(0),
                 };
             }
             Ok((field.number, part))
@@ -211,9 +224,11 @@ impl Plan {
                 Store::Enum(Arc::new(Names { of: of.name.clone(), names, is_closed: of.is_closed }))
             }
             Kind::Message(id) => match (known(schema, id, choices), one) {
-                (Some(Known::Timestamp | Known::Duration), _) => Store::Time,
-                (Some(Known::Wrapper), _) => {
-                    Store::Wrapped(Box::new(Self::always(schema, id, &[one], choices, choices.emits_defaults)?))
+                (Some(WellKnownType::Timestamp | WellKnownType::Duration), _) => Store::Time,
+                (Some(WellKnownType::Wrapper), _) => {
+                    // Where a null is not allowed, an empty wrapper is its default.
+                    let emits = choices.emits_defaults || field.is_repeated || field.is_required;
+                    Store::Wrapped(Box::new(Self::always(schema, id, &[one], choices, emits)?))
                 }
                 (None, SparkType::Map { key, value, .. }) => {
                     Store::Map(Box::new(Self::always(schema, id, &[key, value], choices, true)?))
@@ -225,13 +240,13 @@ impl Plan {
         };
         let is_message = matches!(field.kind, Kind::Message(_));
         let absent = match &field.default {
-            _ if field.is_required => Absent::Refused,
-            Some(text) => default_of(schema, field.kind, text).unwrap_or(Absent::Null),
+            _ if field.is_required => Fallback::Refused,
+            Some(text) => default_of(schema, field.kind, text).unwrap_or(Fallback::Null),
             None if choices.emits_defaults && !field.has_presence && !is_message => match store {
-                Store::Bytes => Absent::Bytes([].into()),
-                _ => Absent::Number(0),
+                Store::Bytes => Fallback::Bytes([].into()),
+                _ => Fallback::Number(0),
             },
-            None => Absent::Null,
+            None => Fallback::Null,
         };
         Ok(Part {
             name: field.name.as_str().into(),
@@ -245,8 +260,9 @@ impl Plan {
 
     /// Appends one message: a value to each column.
     pub(super) fn read(&mut self, message: Slice<'_>, columns: &mut [Column]) -> Read<()> {
-        self.found.fill(Found::default());
+        self.found.fill(Occurrence::default());
         self.again.clear();
+        self.chosen.clear();
         let mut input = Input::of_slice(message);
         // Fields usually come in the order of their numbers.
         let mut next = 0;
@@ -254,7 +270,10 @@ impl Plan {
             let key = input.varint()?;
             let (number, wire) = (u32::try_from(key >> 3).unwrap_or(u32::MAX), key & 7);
             if number == 0 {
-                return Err(Bad::new("Protocol message contained an invalid tag (zero)."));
+                return Err(DecodeError::new("Protocol message contained an invalid tag (zero)."));
+            }
+            if !self.oneofs.is_empty() {
+                self.choose(number);
             }
             let is_next = self.by_number.get(next).is_some_and(|(known, _)| *known == number);
             let at = if is_next { Ok(next) } else { self.by_number.binary_search_by_key(&number, |(known, _)| *known) };
@@ -268,20 +287,20 @@ impl Plan {
             if wire != part.store.wire() {
                 let is_packed = part.is_repeated && wire == LENGTH;
                 if !is_packed {
-                    return Err(Bad::new(format!("Type mismatch encountered for field: {}", part.name)));
+                    return Err(DecodeError::new(format!("Type mismatch encountered for field: {}", part.name)));
                 }
                 packed(&mut input, part, columns)?;
                 continue;
             }
             let found = match wire {
-                VARINT => Found { is_there: true, value: input.varint()?, len: 0 },
-                EIGHT => Found { is_there: true, value: u64::from_le_bytes(input.array()?), len: 0 },
-                FOUR => Found { is_there: true, value: u64::from(u32::from_le_bytes(input.array()?)), len: 0 },
+                VARINT => Occurrence { is_there: true, value: input.varint()?, len: 0 },
+                EIGHT => Occurrence { is_there: true, value: u64::from_le_bytes(input.array()?), len: 0 },
+                FOUR => Occurrence { is_there: true, value: u64::from(u32::from_le_bytes(input.array()?)), len: 0 },
                 _ => {
                     let len = usize::try_from(input.varint()?).unwrap_or(usize::MAX);
                     let start = input.at();
                     input.take(len)?;
-                    Found { is_there: true, value: start as u64, len }
+                    Occurrence { is_there: true, value: start as u64, len }
                 }
             };
             if part.is_repeated {
@@ -293,6 +312,26 @@ impl Plan {
                 }
             }
         }
+        self.append(message, columns)
+    }
+
+    /// Notes a field if it is in a oneof, and forgets the member that it replaces.
+    fn choose(&mut self, number: u32) {
+        let Ok(at) = self.oneofs.binary_search_by_key(&number, |(member, _)| *member) else { return };
+        let oneof = self.oneofs[at].1;
+        let Some((last, _)) = self.chosen.iter_mut().find(|(_, of)| *of == oneof) else {
+            return self.chosen.push((number, oneof));
+        };
+        let replaced = std::mem::replace(last, number);
+        if let Some((_, part)) = self.by_number.iter().find(|(known, _)| *known == replaced && replaced != number) {
+            self.found[*part] = Occurrence::default();
+            self.again.retain(|(of, ..)| of != part);
+        }
+    }
+
+    /// Ends the row of each column with what was found.
+    #[inline]
+    fn append(&mut self, message: Slice<'_>, columns: &mut [Column]) -> Read<()> {
         for (at, part) in self.parts.iter_mut().enumerate() {
             let column = &mut columns[part.column];
             match column {
@@ -314,7 +353,7 @@ impl Plan {
                     whole.extend_from_slice(&message.bytes[*start..*start + *len]);
                 }
                 whole.extend_from_slice(&message.bytes[found.start()..found.start() + found.len]);
-                let all = Found { is_there: true, value: 0, len: whole.len() };
+                let all = Occurrence { is_there: true, value: 0, len: whole.len() };
                 part.store(Slice::elsewhere(&whole), all, column)?;
                 continue;
             }
@@ -324,7 +363,7 @@ impl Plan {
     }
 }
 
-impl Found {
+impl Occurrence {
     fn start(&self) -> usize {
         usize::try_from(self.value).unwrap_or_default()
     }
@@ -340,27 +379,26 @@ fn packed(input: &mut Input<'_>, part: &mut Part, columns: &mut [Column]) -> Rea
             VARINT => elements.varint()?,
             EIGHT => u64::from_le_bytes(elements.array()?),
             FOUR => u64::from(u32::from_le_bytes(elements.array()?)),
-            _ => return Err(Bad::new(format!("Type mismatch encountered for field: {}", part.name))),
+            _ => return Err(DecodeError::new(format!("Type mismatch encountered for field: {}", part.name))),
         };
-        part.element(bytes, Found { is_there: true, value, len: 0 }, columns)?;
+        part.element(bytes, Occurrence { is_there: true, value, len: 0 }, columns)?;
     }
     Ok(())
 }
 
-fn misplaced() -> Bad {
-    Bad::new("a value that does not fit its column")
+fn misplaced() -> DecodeError {
+    DecodeError::new("a value that does not fit its column")
 }
 
 impl Part {
     /// Appends an element of a list, or an entry of a map.
-    fn element(&mut self, message: Slice<'_>, found: Found, columns: &mut [Column]) -> Read<()> {
+    fn element(&mut self, message: Slice<'_>, found: Occurrence, columns: &mut [Column]) -> Read<()> {
         match (&mut columns[self.column], &mut self.store) {
             (Column::Map(map), Store::Map(entry)) => {
                 entry.read(message.part(found.start(), found.len), map.columns.as_mut_slice())
             }
-            (Column::List(list), Store::Enum(names)) if names.is_closed && !names.knows(found.value) => {
-                // It counts as a field that nobody knows.
-                let _ = list;
+            (Column::List(_), Store::Enum(names)) if names.is_closed && !names.knows(found.value) => {
+                // It counts as an unknown field.
                 Ok(())
             }
             (Column::List(list), _) => self.store(message, found, &mut list.child),
@@ -368,7 +406,7 @@ impl Part {
         }
     }
 
-    fn single(&mut self, message: Slice<'_>, mut found: Found, column: &mut Column) -> Read<()> {
+    fn single(&mut self, message: Slice<'_>, mut found: Occurrence, column: &mut Column) -> Read<()> {
         if let Store::Enum(names) = &self.store {
             found.is_there &= !names.is_closed || names.knows(found.value);
         }
@@ -377,18 +415,18 @@ impl Part {
             return self.store(message, found, column);
         }
         match &self.absent {
-            Absent::Null => column.append_null(),
-            Absent::Number(value) => {
-                let found = Found { is_there: true, value: *value, len: 0 };
+            Fallback::Null => column.append_null(),
+            Fallback::Number(value) => {
+                let found = Occurrence { is_there: true, value: *value, len: 0 };
                 return self.store(message, found, column);
             }
-            Absent::Bytes(bytes) => {
+            Fallback::Bytes(bytes) => {
                 let bytes = Arc::clone(bytes);
-                let found = Found { is_there: true, value: 0, len: bytes.len() };
+                let found = Occurrence { is_there: true, value: 0, len: bytes.len() };
                 return self.store(Slice::elsewhere(&bytes), found, column);
             }
-            Absent::Refused => {
-                return Err(Bad::new(format!("Message missing required fields: {}", self.name)));
+            Fallback::Refused => {
+                return Err(DecodeError::new(format!("Message missing required fields: {}", self.name)));
             }
         }
         Ok(())
@@ -396,7 +434,7 @@ impl Part {
 
     /// Appends a value to its column.
     #[allow(clippy::cast_possible_truncation, reason = "numbers of 32 bits are the lower half of what is written")]
-    fn store(&mut self, message: Slice<'_>, found: Found, column: &mut Column) -> Read<()> {
+    fn store(&mut self, message: Slice<'_>, found: Occurrence, column: &mut Column) -> Read<()> {
         let raw = found.value;
         let bytes = || message.part(found.start(), found.len);
         match (&mut self.store, column) {
@@ -468,7 +506,7 @@ fn time(message: Slice<'_>) -> Read<i64> {
         }
     }
     let micros = seconds.checked_mul(1_000_000).and_then(|micros| micros.checked_add(nanos / 1000));
-    micros.ok_or_else(|| Bad::new("long overflow"))
+    micros.ok_or_else(|| DecodeError::new("long overflow"))
 }
 
 /// Reads past a field.
@@ -491,13 +529,13 @@ fn skip(input: &mut Input<'_>, number: u32, wire: u64, depth_left: usize) -> Rea
             let key = input.varint()?;
             if key & 7 == 4 {
                 if key >> 3 != u64::from(number) {
-                    return Err(Bad::new("Protocol message end-group tag did not match expected tag."));
+                    return Err(DecodeError::new("Protocol message end-group tag did not match expected tag."));
                 }
                 break;
             }
             skip(input, u32::try_from(key >> 3).unwrap_or(u32::MAX), key & 7, depth_left - 1)?;
         },
-        _ => return Err(Bad::new("Protocol message tag had invalid wire type.")),
+        _ => return Err(DecodeError::new("Protocol message tag had invalid wire type.")),
     }
     Ok(())
 }

@@ -35,7 +35,7 @@ fn cases() -> impl Iterator<Item = Case> {
 
 fn reader(name: &str, options: &Options, mode: Mode) -> Result<Reader, SparkError> {
     let schema = schema();
-    let message = schema.message(name)?;
+    let message = find_message(&schema, name)?;
     Reader::new(Arc::new(schema), message, Choices::parse(options)?, mode, None, String::new())
 }
 
@@ -91,9 +91,9 @@ fn schemas_are_refused_with_sparks_classes() {
     let class = |error: SparkError| error.class().map(str::to_owned).unwrap_or_default();
     let refused = |name: &str| class(reader(name, &none, Mode::FailFast).err().unwrap());
     assert_eq!(refused("shop.Node"), "RECURSIVE_PROTOBUF_SCHEMA");
-    assert_eq!(refused("shop.Nobody"), "PROTOBUF_MESSAGE_NOT_FOUND");
+    assert_eq!(refused("shop.Missing"), "PROTOBUF_MESSAGE_NOT_FOUND");
     assert!(reader("Order", &none, Mode::FailFast).is_ok());
-    assert_eq!(class(Schema::of_set(b"\x0a\x05abc").unwrap_err()), "CANNOT_PARSE_PROTOBUF_DESCRIPTOR");
+    assert_eq!(class(Schema::of_set(b"\x0a\x05abc").unwrap_err().into()), "CANNOT_PARSE_PROTOBUF_DESCRIPTOR");
     // Messages within messages, as deep as the bytes go.
     let mut deep = Vec::new();
     for level in 0..2_000u32 {
@@ -108,7 +108,7 @@ fn schemas_are_refused_with_sparks_classes() {
         outer.append(&mut deep);
         deep = outer;
     }
-    assert_eq!(class(Schema::of_set(&deep).unwrap_err()), "CANNOT_PARSE_PROTOBUF_DESCRIPTOR");
+    assert_eq!(class(Schema::of_set(&deep).unwrap_err().into()), "CANNOT_PARSE_PROTOBUF_DESCRIPTOR");
     let order = reader("shop.Order", &none, Mode::FailFast).unwrap();
     let values = order.read(&records(&[&[]])).unwrap();
     let schema = schema();
@@ -137,4 +137,26 @@ fn a_changed_message_is_read_or_refused() {
             }
         }
     }
+}
+
+fn reader_of_text(text: &str) -> Result<Reader, SparkError> {
+    let schema = Schema::parse(&format!("syntax = \"proto3\"; {text}"), &[])?;
+    let message = find_message(&schema, "")?;
+    Reader::new(Arc::new(schema), message, Choices::default(), Mode::FailFast, None, String::new())
+}
+
+#[test]
+fn the_last_member_of_a_oneof_counts() {
+    let whole = reader_of_text("message M { oneof o { int32 a = 1; int32 b = 2; } }").unwrap();
+    let both = records(&[&[8, 1, 16, 2], &[16, 2, 8, 1]]);
+    let texts = |values: ArrayRef| shown(&values).into_iter().flatten().collect::<String>();
+    assert_eq!(texts(whole.read(&both).unwrap()), r#"{"b":2}{"a":1}"#);
+    let (narrow, _) = whole.with_fields(&|field| field == "a").unwrap();
+    assert_eq!(texts(narrow.run(&[both], 2).unwrap()), r#"{}{"a":1}"#);
+}
+
+#[test]
+fn a_map_entry_that_contains_itself_is_a_recursive_message() {
+    let text = "message M { repeated E e = 1; } message E { option map_entry = true; string key = 1; E value = 2; }";
+    assert_eq!(reader_of_text(text).err().unwrap().class(), Some("RECURSIVE_PROTOBUF_SCHEMA"));
 }

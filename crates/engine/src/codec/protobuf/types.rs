@@ -3,8 +3,8 @@
 use andiron_plan::spec::{DataType as SparkType, StructField, StructType};
 
 use super::super::{COLUMNS_MAX, TYPE_DEPTH_MAX};
-use super::schema::{Field, Kind, Schema};
 use crate::{Exception, Options, SparkError};
+use andiron_registry::protobuf::data::{Field, Kind, Schema};
 
 /// What the options choose.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
@@ -48,24 +48,29 @@ impl Choices {
 
 /// What Google's messages are in Spark.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Known {
+pub(super) enum WellKnownType {
     Timestamp,
     Duration,
     Wrapper,
 }
 
-pub(super) fn known(schema: &Schema, id: usize, choices: Choices) -> Option<Known> {
+pub(super) fn known(schema: &Schema, id: usize, choices: Choices) -> Option<WellKnownType> {
     match schema.name(id).strip_prefix("google.protobuf.")? {
-        "Timestamp" => Some(Known::Timestamp),
-        "Duration" => Some(Known::Duration),
+        "Timestamp" => Some(WellKnownType::Timestamp),
+        "Duration" => Some(WellKnownType::Duration),
         "DoubleValue" | "FloatValue" | "Int64Value" | "UInt64Value" | "Int32Value" | "UInt32Value" | "BoolValue"
         | "StringValue" | "BytesValue"
-            if choices.unwraps =>
+            if choices.unwraps && is_wrapper(schema, id) =>
         {
-            Some(Known::Wrapper)
+            Some(WellKnownType::Wrapper)
         }
         _ => None,
     }
+}
+
+/// Whether a message has a single scalar and nothing else.
+pub(super) fn is_wrapper(schema: &Schema, id: usize) -> bool {
+    matches!(schema.messages[id].fields.as_slice(), [only] if !only.is_repeated && !matches!(only.kind, Kind::Message(_)))
 }
 
 struct Types<'a> {
@@ -126,15 +131,15 @@ impl Types<'_> {
     fn message(&mut self, field: &Field, id: usize, around: usize) -> Result<Option<SparkType>, SparkError> {
         let schema = self.schema;
         match known(schema, id, self.choices) {
-            Some(Known::Timestamp) => return Ok(Some(SparkType::Timestamp)),
-            Some(Known::Duration) => return Ok(Some(SparkType::DayTimeInterval { start: 0, end: 3 })),
-            Some(Known::Wrapper) => {
+            Some(WellKnownType::Timestamp) => return Ok(Some(SparkType::Timestamp)),
+            Some(WellKnownType::Duration) => return Ok(Some(SparkType::DayTimeInterval { start: 0, end: 3 })),
+            Some(WellKnownType::Wrapper) => {
                 let Some(value) = schema.messages[id].fields.first() else { return Ok(None) };
                 return self.of(value, id);
             }
             None => {}
         }
-        if schema.messages[id].is_map_entry {
+        if schema.messages[id].is_map_entry && field.is_repeated {
             let [key, value] = schema.messages[id].fields.as_slice() else {
                 return Err(SparkError::internal("the entries of a map without key and value"));
             };

@@ -10,9 +10,9 @@ use arrow::buffer::{NullBuffer, OffsetBuffer};
 use arrow::compute::cast;
 use arrow::datatypes::{DataType, Decimal128Type, Float32Type, Float64Type, Int64Type, TimeUnit};
 
-use super::schema::{Field, Kind, Schema};
 use crate::functions::cast::{is_bytes, is_text};
 use crate::{Exception, SparkError, types};
+use andiron_registry::protobuf::data::{Field, Kind, Schema};
 
 /// A column with all that is needed to write any of its rows as a field.
 struct Node {
@@ -22,10 +22,10 @@ struct Node {
     is_required: bool,
     /// A default need not be written.
     hides_default: bool,
-    put: Put,
+    put: Encoding,
 }
 
-enum Put {
+enum Encoding {
     Varint(Int64Array),
     /// With the sign in the lowest bit.
     Zigzag(Int64Array),
@@ -39,7 +39,8 @@ enum Put {
     Enum(StringViewArray, HashMap<String, i32>, String),
     Message(Vec<Node>),
     /// Microseconds as seconds and nanoseconds.
-    Time(Int64Array),
+    Timestamp(Int64Array),
+    Duration(Int64Array),
     List(OffsetBuffer<i32>, Box<Node>, bool),
     Map(OffsetBuffer<i32>, Box<[Node; 2]>),
 }
@@ -147,12 +148,12 @@ impl<'a> Writer<'a> {
                     return Err(SparkError::internal("the entries of a map without key and value"));
                 };
                 let entry = [self.one(key, map.keys(), path)?, self.one(value, map.values(), path)?];
-                Put::Map(map.offsets().clone(), Box::new(entry))
+                Encoding::Map(map.offsets().clone(), Box::new(entry))
             }
             (_, DataType::List(_)) if field.is_repeated => {
                 let list = values.as_list::<i32>();
                 let element = self.one(field, list.values(), path)?;
-                Put::List(list.offsets().clone(), Box::new(element), field.is_packed)
+                Encoding::List(list.offsets().clone(), Box::new(element), field.is_packed)
             }
             _ if field.is_repeated && values.data_type() != &DataType::Null => {
                 return Err(self.incompatible(field, values, path));
@@ -169,7 +170,7 @@ impl<'a> Writer<'a> {
             nulls: values.logical_nulls().filter(|nulls| nulls.null_count() > 0),
             is_required: field.is_required,
             hides_default: !field.has_presence && !field.is_repeated,
-            put: Put::Message(Vec::new()),
+            put: Encoding::Message(Vec::new()),
         }
     }
 
@@ -200,51 +201,54 @@ impl<'a> Writer<'a> {
         let is_small = matches!(of, DataType::Int8 | DataType::Int16 | DataType::Int32);
         let is_whole = is_small || of == &DataType::Int64;
         let put = match field.kind {
-            _ if of == &DataType::Null => Put::Message(Vec::new()),
-            Kind::Int32 if is_small => Put::Varint(long(values)?),
-            Kind::Sint32 if is_small => Put::Zigzag(long(values)?),
-            Kind::Sfixed32 if is_small => Put::Four(long(values)?),
+            _ if of == &DataType::Null => Encoding::Message(Vec::new()),
+            Kind::Int32 if is_small => Encoding::Varint(long(values)?),
+            Kind::Sint32 if is_small => Encoding::Zigzag(long(values)?),
+            Kind::Sfixed32 if is_small => Encoding::Four(long(values)?),
             // Written without a sign; Spark's INT has the same 32 bits.
             Kind::Uint32 if is_whole => {
                 let bits = long(values)?.unary::<_, Int64Type>(|value| value & i64::from(u32::MAX));
-                Put::Varint(bits)
+                Encoding::Varint(bits)
             }
-            Kind::Fixed32 if is_whole => Put::Four(long(values)?),
-            Kind::Int64 | Kind::Uint64 if is_whole => Put::Varint(long(values)?),
-            Kind::Sint64 if is_whole => Put::Zigzag(long(values)?),
-            Kind::Fixed64 | Kind::Sfixed64 if is_whole => Put::Eight(long(values)?),
+            Kind::Fixed32 if is_whole => Encoding::Four(long(values)?),
+            Kind::Int64 | Kind::Uint64 if is_whole => Encoding::Varint(long(values)?),
+            Kind::Sint64 if is_whole => Encoding::Zigzag(long(values)?),
+            Kind::Fixed64 | Kind::Sfixed64 if is_whole => Encoding::Eight(long(values)?),
             Kind::Uint64 | Kind::Fixed64 if matches!(of, DataType::Decimal128(_, 0)) => {
                 #[allow(clippy::cast_possible_truncation, reason = "the field has 64 bits")]
                 let bits = values.as_primitive::<Decimal128Type>().unary::<_, Int64Type>(|value| value as i64);
-                if field.kind == Kind::Uint64 { Put::Varint(bits) } else { Put::Eight(bits) }
+                if field.kind == Kind::Uint64 { Encoding::Varint(bits) } else { Encoding::Eight(bits) }
             }
-            Kind::Float if of == &DataType::Float32 => Put::Float(values.as_primitive::<Float32Type>().clone()),
+            Kind::Float if of == &DataType::Float32 => Encoding::Float(values.as_primitive::<Float32Type>().clone()),
             Kind::Double if of.is_floating() => {
-                Put::Double(cast(values, &DataType::Float64)?.as_primitive::<Float64Type>().clone())
+                Encoding::Double(cast(values, &DataType::Float64)?.as_primitive::<Float64Type>().clone())
             }
-            Kind::Bool if of == &DataType::Boolean => Put::Boolean(values.as_boolean().clone()),
-            Kind::String if is_text(of) => Put::Text(cast(values, &DataType::Utf8View)?.as_string_view().clone()),
-            Kind::Bytes if is_bytes(of) => Put::Bytes(cast(values, &DataType::BinaryView)?.as_binary_view().clone()),
-            Kind::Enum(_) if is_small => Put::Varint(long(values)?),
+            Kind::Bool if of == &DataType::Boolean => Encoding::Boolean(values.as_boolean().clone()),
+            Kind::String if is_text(of) => Encoding::Text(cast(values, &DataType::Utf8View)?.as_string_view().clone()),
+            Kind::Bytes if is_bytes(of) => {
+                Encoding::Bytes(cast(values, &DataType::BinaryView)?.as_binary_view().clone())
+            }
+            Kind::Enum(_) if is_small => Encoding::Varint(long(values)?),
             Kind::Enum(id) if is_text(of) => {
                 let known = &self.schema.enums[id];
                 let names = known.values.iter().cloned().collect();
                 let texts = cast(values, &DataType::Utf8View)?.as_string_view().clone();
-                Put::Enum(texts, names, known.name.clone())
+                Encoding::Enum(texts, names, known.name.clone())
             }
             Kind::Message(id) => match (self.schema.name(id), of) {
-                ("google.protobuf.Timestamp", DataType::Timestamp(_, zone)) => {
-                    Put::Time(long(&cast(values, &DataType::Timestamp(TimeUnit::Microsecond, zone.clone()))?)?)
-                }
+                ("google.protobuf.Timestamp", DataType::Timestamp(_, zone)) => Encoding::Timestamp(long(&cast(
+                    values,
+                    &DataType::Timestamp(TimeUnit::Microsecond, zone.clone()),
+                )?)?),
                 ("google.protobuf.Duration", DataType::Duration(_)) => {
-                    Put::Time(long(&cast(values, &DataType::Duration(TimeUnit::Microsecond))?)?)
+                    Encoding::Duration(long(&cast(values, &DataType::Duration(TimeUnit::Microsecond))?)?)
                 }
-                (_, DataType::Struct(_)) => Put::Message(self.message(id, values, path)?),
+                (_, DataType::Struct(_)) => Encoding::Message(self.message(id, values, path)?),
                 // A wrapper around the value.
-                (name, _) if name.starts_with("google.protobuf.") && self.schema.messages[id].fields.len() == 1 => {
+                (name, _) if name.starts_with("google.protobuf.") && super::types::is_wrapper(self.schema, id) => {
                     let mut value = self.one(&self.schema.messages[id].fields[0], values, path)?;
                     value.hides_default = true;
-                    Put::Message(vec![value])
+                    Encoding::Message(vec![value])
                 }
                 _ => return Err(self.incompatible(field, values, path)),
             },
@@ -279,7 +283,7 @@ impl Node {
             return Ok(());
         }
         match &self.put {
-            Put::List(offsets, element, is_packed) => {
+            Encoding::List(offsets, element, is_packed) => {
                 let (from, to) = range(offsets, row);
                 if let Some(at) = (from..to).find(|at| element.is_null(*at)) {
                     return Err(SparkError::plain(
@@ -297,7 +301,7 @@ impl Node {
                 }
                 Ok(())
             }
-            Put::Map(offsets, entry) => {
+            Encoding::Map(offsets, entry) => {
                 let (from, to) = range(offsets, row);
                 for at in from..to {
                     self.key(2, out);
@@ -315,24 +319,24 @@ impl Node {
 
     fn is_default(&self, row: usize) -> bool {
         match &self.put {
-            Put::Varint(values) | Put::Zigzag(values) | Put::Four(values) | Put::Eight(values) => {
+            Encoding::Varint(values) | Encoding::Zigzag(values) | Encoding::Four(values) | Encoding::Eight(values) => {
                 values.value(row) == 0
             }
-            Put::Float(values) => values.value(row).to_bits() == 0,
-            Put::Double(values) => values.value(row).to_bits() == 0,
-            Put::Boolean(values) => !values.value(row),
-            Put::Text(values) => values.value(row).is_empty(),
-            Put::Bytes(values) => values.value(row).is_empty(),
-            Put::Enum(values, names, _) => names.get(values.value(row)) == Some(&0),
+            Encoding::Float(values) => values.value(row).to_bits() == 0,
+            Encoding::Double(values) => values.value(row).to_bits() == 0,
+            Encoding::Boolean(values) => !values.value(row),
+            Encoding::Text(values) => values.value(row).is_empty(),
+            Encoding::Bytes(values) => values.value(row).is_empty(),
+            Encoding::Enum(values, names, _) => names.get(values.value(row)) == Some(&0),
             _ => false,
         }
     }
 
     fn wire(&self) -> u64 {
         match &self.put {
-            Put::Varint(_) | Put::Zigzag(_) | Put::Boolean(_) | Put::Enum(..) => 0,
-            Put::Eight(_) | Put::Double(_) => 1,
-            Put::Four(_) | Put::Float(_) => 5,
+            Encoding::Varint(_) | Encoding::Zigzag(_) | Encoding::Boolean(_) | Encoding::Enum(..) => 0,
+            Encoding::Eight(_) | Encoding::Double(_) => 1,
+            Encoding::Four(_) | Encoding::Float(_) => 5,
             _ => 2,
         }
     }
@@ -340,25 +344,25 @@ impl Node {
     /// The value without its key.
     fn value(&self, row: usize, out: &mut Vec<u8>) -> Result<(), SparkError> {
         match &self.put {
-            Put::Varint(values) => varint(values.value(row).cast_unsigned(), out),
-            Put::Zigzag(values) => {
+            Encoding::Varint(values) => varint(values.value(row).cast_unsigned(), out),
+            Encoding::Zigzag(values) => {
                 let value = values.value(row);
                 varint(((value << 1) ^ (value >> 63)).cast_unsigned(), out);
             }
-            Put::Four(values) => out.extend_from_slice(&values.value(row).to_le_bytes()[..4]),
-            Put::Eight(values) => out.extend_from_slice(&values.value(row).to_le_bytes()),
-            Put::Float(values) => out.extend_from_slice(&values.value(row).to_le_bytes()),
-            Put::Double(values) => out.extend_from_slice(&values.value(row).to_le_bytes()),
-            Put::Boolean(values) => out.push(u8::from(values.value(row))),
-            Put::Text(values) => {
+            Encoding::Four(values) => out.extend_from_slice(&values.value(row).to_le_bytes()[..4]),
+            Encoding::Eight(values) => out.extend_from_slice(&values.value(row).to_le_bytes()),
+            Encoding::Float(values) => out.extend_from_slice(&values.value(row).to_le_bytes()),
+            Encoding::Double(values) => out.extend_from_slice(&values.value(row).to_le_bytes()),
+            Encoding::Boolean(values) => out.push(u8::from(values.value(row))),
+            Encoding::Text(values) => {
                 varint(values.value(row).len() as u64, out);
                 out.extend_from_slice(values.value(row).as_bytes());
             }
-            Put::Bytes(values) => {
+            Encoding::Bytes(values) => {
                 varint(values.value(row).len() as u64, out);
                 out.extend_from_slice(values.value(row));
             }
-            Put::Enum(values, names, of) => {
+            Encoding::Enum(values, names, of) => {
                 let value = values.value(row);
                 let Some(number) = names.get(value) else {
                     return Err(SparkError::new(
@@ -373,11 +377,14 @@ impl Node {
                 };
                 varint(i64::from(*number).cast_unsigned(), out);
             }
-            Put::Message(fields) => sized(out, |out| fields.iter().try_for_each(|field| field.write(row, out)))?,
-            Put::Time(values) => {
+            Encoding::Message(fields) => sized(out, |out| fields.iter().try_for_each(|field| field.write(row, out)))?,
+            time @ (Encoding::Timestamp(values) | Encoding::Duration(values)) => {
                 let micros = values.value(row);
-                // A duration's parts have one sign, a timestamp's nanoseconds are never negative: both read the same.
-                let (seconds, nanos) = (micros.div_euclid(1_000_000), micros.rem_euclid(1_000_000) * 1000);
+                // A duration's parts have one sign, a timestamp's nanoseconds are never negative.
+                let (seconds, nanos) = match time {
+                    Encoding::Duration(_) => (micros / 1_000_000, micros % 1_000_000 * 1000),
+                    _ => (micros.div_euclid(1_000_000), micros.rem_euclid(1_000_000) * 1000),
+                };
                 sized(out, |out| {
                     for (key, part) in [(8, seconds), (16, nanos)] {
                         if part != 0 {
@@ -388,7 +395,7 @@ impl Node {
                     Ok(())
                 })?;
             }
-            Put::List(..) | Put::Map(..) => return Err(SparkError::internal("a list within a list")),
+            Encoding::List(..) | Encoding::Map(..) => return Err(SparkError::internal("a list within a list")),
         }
         Ok(())
     }

@@ -233,10 +233,10 @@ impl Scope<'_> {
                 return self.call(name, vec![self.expr(condition)?, message], whole).map(Some);
             }
             (_, arguments) => {
-                if let Some(found) = self.format_call(name, arguments, whole)? {
+                if let Some(found) = self.record_call(name, arguments, whole)? {
                     return Ok(Some(found));
                 }
-                if let Some(found) = self.record_call(name, arguments, whole)? {
+                if let Some(found) = self.format_call(name, arguments, whole)? {
                     return Ok(Some(found));
                 }
                 return self.lambda_call(name, arguments, whole);

@@ -1,10 +1,12 @@
-//! Functions of binary records: `from_avro`, `to_avro`, `from_protobuf`, `to_protobuf`.
+//! Functions of binary records: `from_avro`, `to_avro`, `from_protobuf`, `to_protobuf`, and `from_json` and `to_json` with a
+//! schema registry.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
 use andiron_plan::spec;
 use andiron_plan::types::sql_string;
+use andiron_registry::json_schema::DataSchema;
 use arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::{Expr, ExprSchemable};
@@ -12,11 +14,12 @@ use datafusion::logical_expr::{Expr, ExprSchemable};
 use super::super::coerce::sql_name;
 use super::super::names::pretty;
 use super::super::scope::{Scope, Typed, is_bytes};
-use crate::codec::Mode;
-use crate::codec::avro::{self, Origin, Reader, Shape, Subject, ToAvro};
+use crate::codec::avro::{self, Origin, Reader, Shape, ToAvro};
 use crate::codec::protobuf::{self, Choices, ToProtobuf};
-use crate::codec::registry::{SchemaRegistry, option};
+use crate::codec::registry::{SchemaRegistry, Subject, option};
+use crate::codec::{Mode, json_schema};
 use crate::functions::job::Keyed;
+use crate::json::{JsonReadOptions, JsonReader};
 use crate::{Options, SparkError, types};
 
 impl Scope<'_> {
@@ -36,8 +39,71 @@ impl Scope<'_> {
             }
             ("from_protobuf", [value, message, rest @ ..]) => self.read_protobuf(value, message, rest, whole)?,
             ("to_protobuf", [value, message, rest @ ..]) => self.write_protobuf(value, message, rest)?,
+            ("from_json", [value, schema, options @ ..]) if self.names_registry(options) => {
+                self.read_framed_json(value, schema, options, whole)?
+            }
+            ("to_json", [value, options @ ..]) if self.names_registry(options) => {
+                let options = self.option_map(options)?;
+                let (Some(texts), Some(subject)) =
+                    (self.format_call(name, arguments, whole)?, Subject::of(&options, name)?)
+                else {
+                    return Ok(None);
+                };
+                let framer = json_schema::Framer::new(
+                    subject,
+                    &types::from_arrow_type(&self.expr(value)?.data_type)?,
+                    &options,
+                )?;
+                let returns = DataType::BinaryView;
+                Typed { expr: Keyed::call(Arc::new(framer), returns.clone(), vec![texts.expr]), data_type: returns }
+            }
             _ => return Ok(None),
         }))
+    }
+
+    fn names_registry(&self, options: &[spec::Expr]) -> bool {
+        let keys = ["schema.registry.url", "confluent.schema.registry.url"];
+        self.option_map(options).is_ok_and(|options| keys.iter().any(|key| options.get(key).is_some()))
+    }
+
+    fn read_framed_json(
+        &self,
+        value: &spec::Expr,
+        schema: &spec::Expr,
+        options: &[spec::Expr],
+        whole: &spec::Expr,
+    ) -> Result<Typed, SparkError> {
+        // A cast to text, as is usual before `from_json`, would damage the id.
+        let uncast = match value {
+            spec::Expr::Cast { expr, .. } => self.bytes_argument(expr, whole).ok(),
+            _ => None,
+        };
+        let value = uncast.map_or_else(|| self.bytes_argument(value, whole), Ok)?;
+        let (text, mut options) = (self.constant_text(schema)?, self.option_map(options)?);
+        let registry = SchemaRegistry::of(&options)?
+            .ok_or_else(|| SparkError::illegal_argument("the option `schema.registry.url` is empty"))?;
+        let schema = match option(&options, "subject") {
+            _ if !text.is_empty() => andiron_plan::types::schema_from_text(&text)?,
+            Some(subject) => {
+                let (_, latest) = registry.latest::<DataSchema>(subject)?;
+                json_schema::spark_type(&latest.shape().map_err(SparkError::illegal_argument)?)
+            }
+            None => {
+                return Err(SparkError::illegal_argument(
+                    "from_json with `schema.registry.url` needs a schema or the option `schema.registry.subject`",
+                ));
+            }
+        };
+        if let Some(name) = self.session.conf().get("spark.sql.columnNameOfCorruptRecord")
+            && options.get("columnNameOfCorruptRecord").is_none()
+        {
+            options.set("columnNameOfCorruptRecord", name);
+        }
+        let read = JsonReadOptions::parse(&options, self.rules.zone)?;
+        let (mode, json) = (read.mode, JsonReader::new(&schema, read)?);
+        let (returns, key) = (json.arrow_type()?, format!("{} {json:?}", registry.key()));
+        let reader = json_schema::Reader { json, mode, registry, key };
+        Ok(Typed { expr: Keyed::call(Arc::new(reader), returns.clone(), vec![value.expr]), data_type: returns })
     }
 
     /// A column of bytes.
@@ -71,7 +137,7 @@ impl Scope<'_> {
                 let schema = match (wanted, option(&options, "subject")) {
                     (Some(wanted), _) => wanted,
                     (None, _) if !text.is_empty() => avro::parse(&text)?,
-                    (None, Some(subject)) => registry.latest_avro(subject)?,
+                    (None, Some(subject)) => registry.latest(subject)?.1,
                     (None, None) => {
                         return Err(SparkError::illegal_argument(
                             "from_avro with `schema.registry.url` needs the type of its result: the option `schema.registry.subject`, whose latest schema it then has, or `avroSchema`",
@@ -97,24 +163,14 @@ impl Scope<'_> {
             [schema, options @ ..] => (Some(schema), self.option_map(options)?),
         };
         let text = schema.map(|schema| self.constant_text(schema)).transpose()?.unwrap_or_default();
-        let registry = SchemaRegistry::of(&options)?;
-        let schema = if text.is_empty() {
-            // A record of a topic is a record by itself, not the branch of a union with null.
-            let nullable = registry.is_none() && value.expr.nullable(self.schema).unwrap_or(true);
-            avro::parse(&avro::avro_type(&types::from_arrow_type(&value.data_type)?, nullable)?)?
-        } else {
-            avro::parse(&text)?
-        };
-        let subject = match (registry, option(&options, "subject")) {
-            (None, _) => None,
-            (Some(registry), Some(name)) => {
-                let registers = options.bool("auto.register.schemas")?.unwrap_or(true);
-                Some(Subject { registry, name: name.to_owned(), registers })
-            }
-            (Some(_), None) => {
-                return Err(SparkError::illegal_argument(
-                    "to_avro with `schema.registry.url` needs the option `schema.registry.subject`, such as `orders-value`",
-                ));
+        let mut subject = Subject::of(&options, "to_avro")?;
+        let schema = match &mut subject {
+            Some(subject) if subject.uses_latest => subject.pin_latest()?,
+            _ if !text.is_empty() => avro::parse(&text)?,
+            subject => {
+                // A record of a topic is a record by itself, not the branch of a union with null.
+                let nullable = subject.is_none() && value.expr.nullable(self.schema).unwrap_or(true);
+                avro::parse(&avro::avro_type(&types::from_arrow_type(&value.data_type)?, nullable)?)?
             }
         };
         let writer = ToAvro::new(schema, &value.data_type, subject)?;
@@ -163,18 +219,17 @@ impl Scope<'_> {
         let (mode, choices) = (Mode::parse(&options, "from_protobuf")?, Choices::parse(&options)?);
         let registry = SchemaRegistry::of(&options)?;
         let (schema, source) = match (&descriptor, &registry, option(&options, "subject")) {
-            (Some(bytes), ..) => (protobuf::Schema::of_set(bytes)?, hash(bytes)),
+            (Some(bytes), ..) => (Arc::new(protobuf::Schema::of_set(bytes)?), hash(bytes)),
             (None, Some(registry), Some(subject)) => {
-                let (id, files) = registry.latest_protobuf(subject)?;
-                (protobuf::Schema::of_files(&files)?, u64::from(id.cast_unsigned()))
+                let (id, schema) = registry.latest(subject)?;
+                (schema, u64::from(id.cast_unsigned()))
             }
             _ => return Err(no_class(&name)),
         };
-        let message = if name.is_empty() { schema.message_at(&[0]) } else { Some(schema.message(&name)?) };
-        let message = message.ok_or_else(|| no_class(&name))?;
+        let message = protobuf::find_message(&schema, &name)?;
         let framed = registry.as_ref().map(|registry| registry.key());
         let key = format!("{name} {source:x} {choices:?} {mode:?} {framed:?}");
-        let reader = protobuf::Reader::new(Arc::new(schema), message, choices, mode, registry, key)?;
+        let reader = protobuf::Reader::new(schema, message, choices, mode, registry, key)?;
         let returns = reader.returns().clone();
         Ok(Typed { expr: Keyed::call(Arc::new(reader), returns.clone(), vec![value.expr]), data_type: returns })
     }
@@ -188,24 +243,17 @@ impl Scope<'_> {
         let value = self.expr(value)?;
         let name = self.constant_text(message)?;
         let (descriptor, options) = self.descriptor(rest)?;
-        let registry = SchemaRegistry::of(&options)?;
-        let (schema, id, source) = match (&descriptor, &registry, option(&options, "subject")) {
-            (Some(bytes), None, _) => (protobuf::Schema::of_set(bytes)?, None, hash(bytes)),
-            (None, Some(registry), Some(subject)) => {
-                let (id, files) = registry.latest_protobuf(subject)?;
-                (protobuf::Schema::of_files(&files)?, Some(id), u64::from(id.cast_unsigned()))
-            }
-            (_, Some(_), _) => {
-                return Err(SparkError::illegal_argument(
-                    "to_protobuf with `schema.registry.url` writes by the latest schema of the option `schema.registry.subject`, and takes no descriptor",
-                ));
-            }
-            _ => return Err(no_class(&name)),
+        let mut subject = Subject::of(&options, "to_protobuf")?;
+        let descriptor = descriptor.as_deref().filter(|_| subject.as_ref().is_none_or(|subject| !subject.uses_latest));
+        let schema = match (descriptor, &mut subject) {
+            (Some(bytes), _) => Arc::new(protobuf::Schema::of_set(bytes)?),
+            (None, Some(subject)) => subject.pin_latest()?,
+            (None, None) => return Err(no_class(&name)),
         };
-        let message = if name.is_empty() { schema.message_at(&[0]) } else { Some(schema.message(&name)?) };
-        let message = message.ok_or_else(|| no_class(&name))?;
-        let key = format!("{name} {source:x} {id:?} {}", value.data_type);
-        let writer = ToProtobuf::new(schema, message, &value.data_type, id, key)?;
+        let message = protobuf::find_message(&schema, &name)?;
+        let key =
+            format!("{name} {:?} {:?} {}", descriptor.map(hash), subject.as_ref().map(Subject::key), value.data_type);
+        let writer = ToProtobuf::new(schema, message, &value.data_type, subject, descriptor, key)?;
         let returns = DataType::BinaryView;
         Ok(Typed { expr: Keyed::call(Arc::new(writer), returns.clone(), vec![value.expr]), data_type: returns })
     }

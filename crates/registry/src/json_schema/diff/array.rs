@@ -2,16 +2,16 @@
 
 use super::super::difference::Change::{self, *};
 use super::super::{ArrayRules, Kind, Others, SchemaId};
-use super::{At, Compared, Comparison, Differences, steps};
+use super::{CompareResult, Comparison, Differences, SchemaRef, steps};
 
 impl Comparison<'_> {
     pub(super) fn arrays(
         &mut self,
         out: &mut Differences,
-        (old, ours): (At, &ArrayRules),
-        (new, theirs): (At, &ArrayRules),
-    ) -> Compared<()> {
-        let at = |at: At, id: Option<SchemaId>| id.map(|id| At { id, ..at });
+        (old, ours): (SchemaRef, &ArrayRules),
+        (new, theirs): (SchemaRef, &ArrayRules),
+    ) -> CompareResult<()> {
+        let at = |at: SchemaRef, id: Option<SchemaId>| id.map(|id| SchemaRef { id, ..at });
         self.maybe_below(out, &steps(["items"]), at(old, ours.items), at(new, theirs.items))?;
         self.tuples(out, (old, ours), (new, theirs))?;
         self.others(
@@ -43,19 +43,19 @@ impl Comparison<'_> {
     fn tuples(
         &mut self,
         out: &mut Differences,
-        (old, ours): (At, &ArrayRules),
-        (new, theirs): (At, &ArrayRules),
-    ) -> Compared<()> {
+        (old, ours): (SchemaRef, &ArrayRules),
+        (new, theirs): (SchemaRef, &ArrayRules),
+    ) -> CompareResult<()> {
         for place in 0..ours.tuple.len().max(theirs.tuple.len()) {
             let path = steps([&format!("items/{place}")]);
-            let before = ours.tuple.get(place).map(|id| At { id: *id, ..old });
-            let after = theirs.tuple.get(place).map(|id| At { id: *id, ..new });
+            let before = ours.tuple.get(place).map(|id| SchemaRef { id: *id, ..old });
+            let after = theirs.tuple.get(place).map(|id| SchemaRef { id: *id, ..new });
             match (before, after) {
                 (Some(before), Some(after)) => self.below(out, &path, before, after)?,
                 (Some(removed), None) if !self.is_open_array(new, theirs) => {
                     match self.covering_rest(new, theirs.additional, theirs.unevaluated) {
                         Some(id) => {
-                            let covering = At { id, ..new };
+                            let covering = SchemaRef { id, ..new };
                             self.below(out, &path, removed, covering)?;
                             if !self.is_compatible(removed, covering)? {
                                 self.push(out, ItemRemovedNotCoveredByPartiallyOpenContentModel, &path);
@@ -71,7 +71,7 @@ impl Comparison<'_> {
                 }
                 (None, Some(added)) => {
                     if let Some(id) = self.covering_rest(old, ours.additional, ours.unevaluated) {
-                        let covering = At { id, ..old };
+                        let covering = SchemaRef { id, ..old };
                         self.below(out, &path, covering, added)?;
                         if !self.is_compatible(covering, added)? {
                             self.push(out, ItemAddedNotCoveredByPartiallyOpenContentModel, &path);
@@ -84,7 +84,7 @@ impl Comparison<'_> {
         Ok(())
     }
 
-    fn is_open_array(&self, at: At, rules: &ArrayRules) -> bool {
+    fn is_open_array(&self, at: SchemaRef, rules: &ArrayRules) -> bool {
         rules.additional == Others::Allowed && self.allows_all(at, rules.unevaluated)
     }
 
@@ -93,16 +93,16 @@ impl Comparison<'_> {
         &mut self,
         out: &mut Differences,
         name: &str,
-        (old, ours): (At, Others),
-        (new, theirs): (At, Others),
+        (old, ours): (SchemaRef, Others),
+        (new, theirs): (SchemaRef, Others),
         (removed, narrowed): (Change, Change),
-    ) -> Compared<()> {
+    ) -> CompareResult<()> {
         let path = steps([name]);
         match (ours, theirs) {
             (Others::Allowed | Others::Like(_), Others::Refused) => self.push(out, removed, &path),
             (Others::Allowed, Others::Like(_)) => self.push(out, narrowed, &path),
             (Others::Like(before), Others::Like(after)) => {
-                self.below(out, &path, At { id: before, ..old }, At { id: after, ..new })?;
+                self.below(out, &path, SchemaRef { id: before, ..old }, SchemaRef { id: after, ..new })?;
             }
             (Others::Refused, _) | (_, Others::Allowed) => {}
         }
@@ -114,14 +114,14 @@ impl Comparison<'_> {
         &mut self,
         out: &mut Differences,
         name: &str,
-        (old, ours): (At, Option<SchemaId>),
-        (new, theirs): (At, Option<SchemaId>),
+        (old, ours): (SchemaRef, Option<SchemaId>),
+        (new, theirs): (SchemaRef, Option<SchemaId>),
         (removed, narrowed): (Change, Change),
-    ) -> Compared<()> {
+    ) -> CompareResult<()> {
         let path = steps([name]);
-        let Some(after) = theirs.map(|id| At { id, ..new }) else { return Ok(()) };
-        let before = ours.map(|id| At { id, ..old });
-        let kind = |at: At| &self.schema(at).kind;
+        let Some(after) = theirs.map(|id| SchemaRef { id, ..new }) else { return Ok(()) };
+        let before = ours.map(|id| SchemaRef { id, ..old });
+        let kind = |at: SchemaRef| &self.schema(at).kind;
         match (before.map(kind), kind(after)) {
             (Some(Kind::False), _) | (Some(_), Kind::Empty) => {}
             (_, Kind::False) => self.push(out, removed, &path),

@@ -5,26 +5,28 @@ use std::rc::Rc;
 
 use super::super::difference::Change::*;
 use super::super::{Kind, ObjectRules, Others, SchemaId};
-use super::{At, Compared, Comparison, Differences, steps};
+use super::{CompareResult, Comparison, Differences, SchemaRef, steps};
 
 impl Comparison<'_> {
     pub(super) fn objects(
         &mut self,
         out: &mut Differences,
-        (old, ours): (At, &ObjectRules),
-        (new, theirs): (At, &ObjectRules),
-    ) -> Compared<()> {
+        (old, ours): (SchemaRef, &ObjectRules),
+        (new, theirs): (SchemaRef, &ObjectRules),
+    ) -> CompareResult<()> {
         self.required(out, ours, (new, theirs));
         for (name, our_id) in &ours.properties {
             let path = steps(["properties", name]);
             match theirs.properties.get(name) {
-                Some(their_id) => self.below(out, &path, At { id: *our_id, ..old }, At { id: *their_id, ..new })?,
-                None => self.property_removed(out, &path, At { id: *our_id, ..old }, (new, theirs))?,
+                Some(their_id) => {
+                    self.below(out, &path, SchemaRef { id: *our_id, ..old }, SchemaRef { id: *their_id, ..new })?
+                }
+                None => self.property_removed(out, &path, SchemaRef { id: *our_id, ..old }, (new, theirs))?,
             }
         }
         for (name, their_id) in theirs.properties.iter().filter(|(name, _)| !ours.properties.contains_key(*name)) {
             let is_required = theirs.required.contains(name);
-            self.property_added(out, name, (old, ours), At { id: *their_id, ..new }, is_required)?;
+            self.property_added(out, name, (old, ours), SchemaRef { id: *their_id, ..new }, is_required)?;
         }
         self.dependencies(out, (old, ours), (new, theirs))?;
         self.others(
@@ -48,11 +50,11 @@ impl Comparison<'_> {
         Ok(())
     }
 
-    fn required(&self, out: &mut Differences, ours: &ObjectRules, (new, theirs): (At, &ObjectRules)) {
+    fn required(&self, out: &mut Differences, ours: &ObjectRules, (new, theirs): (SchemaRef, &ObjectRules)) {
         for name in ours.properties.keys() {
             let Some(id) = theirs.properties.get(name) else { continue };
             let is_new = theirs.required.contains(name) && !ours.required.contains(name);
-            if is_new && !self.schema(At { id: *id, ..new }).has_default {
+            if is_new && !self.schema(SchemaRef { id: *id, ..new }).has_default {
                 self.push(out, RequiredAttributeAdded, &steps(["required", name]));
             }
         }
@@ -62,16 +64,16 @@ impl Comparison<'_> {
         &mut self,
         out: &mut Differences,
         path: &[Rc<str>],
-        removed: At,
-        (new, theirs): (At, &ObjectRules),
-    ) -> Compared<()> {
+        removed: SchemaRef,
+        (new, theirs): (SchemaRef, &ObjectRules),
+    ) -> CompareResult<()> {
         if self.is_open(new, theirs) {
             return Ok(());
         }
         let name = path.last().map(|name| &**name).unwrap_or_default();
         match self.covering(new, theirs, name) {
             Some(covering) => {
-                let covering = At { id: covering, ..new };
+                let covering = SchemaRef { id: covering, ..new };
                 self.below(out, path, removed, covering)?;
                 if !self.is_compatible(removed, covering)? {
                     self.push(out, PropertyRemovedNotCoveredByPartiallyOpenContentModel, path);
@@ -87,10 +89,10 @@ impl Comparison<'_> {
         &mut self,
         out: &mut Differences,
         name: &str,
-        (old, ours): (At, &ObjectRules),
-        added: At,
+        (old, ours): (SchemaRef, &ObjectRules),
+        added: SchemaRef,
         is_required: bool,
-    ) -> Compared<()> {
+    ) -> CompareResult<()> {
         let path = steps(["properties", name]);
         let (has_default, is_empty) = (self.schema(added).has_default, matches!(self.schema(added).kind, Kind::Empty));
         if self.is_open(old, ours) {
@@ -104,7 +106,7 @@ impl Comparison<'_> {
             return Ok(());
         }
         if let Some(covering) = self.covering(old, ours, name) {
-            let covering = At { id: covering, ..old };
+            let covering = SchemaRef { id: covering, ..old };
             self.below(out, &path, covering, added)?;
             if !self.is_compatible(covering, added)? {
                 self.push(out, PropertyAddedNotCoveredByPartiallyOpenContentModel, &path);
@@ -116,17 +118,17 @@ impl Comparison<'_> {
         Ok(())
     }
 
-    fn is_open(&self, at: At, rules: &ObjectRules) -> bool {
+    fn is_open(&self, at: SchemaRef, rules: &ObjectRules) -> bool {
         rules.additional == Others::Allowed && rules.patterns.is_empty() && self.allows_all(at, rules.unevaluated)
     }
 
     /// Whether a schema for what is left over says nothing.
-    pub(super) fn allows_all(&self, at: At, unevaluated: Option<SchemaId>) -> bool {
-        unevaluated.is_none_or(|id| matches!(self.schema(At { id, ..at }).kind, Kind::Empty))
+    pub(super) fn allows_all(&self, at: SchemaRef, unevaluated: Option<SchemaId>) -> bool {
+        unevaluated.is_none_or(|id| matches!(self.schema(SchemaRef { id, ..at }).kind, Kind::Empty))
     }
 
     /// The schema that holds for a property that is not named.
-    fn covering(&self, at: At, rules: &ObjectRules, name: &str) -> Option<SchemaId> {
+    fn covering(&self, at: SchemaRef, rules: &ObjectRules, name: &str) -> Option<SchemaId> {
         let matches = |pattern: &str| {
             fancy_regex::Regex::new(pattern).ok().and_then(|pattern| pattern.is_match(name).ok()).unwrap_or_default()
         };
@@ -135,22 +137,26 @@ impl Comparison<'_> {
     }
 
     /// The schema of what no other keyword speaks of, if it is one that allows something and not all.
-    pub(super) fn covering_rest(&self, at: At, additional: Others, unevaluated: Option<SchemaId>) -> Option<SchemaId> {
+    pub(super) fn covering_rest(
+        &self,
+        at: SchemaRef,
+        additional: Others,
+        unevaluated: Option<SchemaId>,
+    ) -> Option<SchemaId> {
         match additional {
             Others::Like(id) => Some(id),
             Others::Refused => None,
-            Others::Allowed => {
-                unevaluated.filter(|id| !matches!(self.schema(At { id: *id, ..at }).kind, Kind::Empty | Kind::False))
-            }
+            Others::Allowed => unevaluated
+                .filter(|id| !matches!(self.schema(SchemaRef { id: *id, ..at }).kind, Kind::Empty | Kind::False)),
         }
     }
 
     fn dependencies(
         &mut self,
         out: &mut Differences,
-        (old, ours): (At, &ObjectRules),
-        (new, theirs): (At, &ObjectRules),
-    ) -> Compared<()> {
+        (old, ours): (SchemaRef, &ObjectRules),
+        (new, theirs): (SchemaRef, &ObjectRules),
+    ) -> CompareResult<()> {
         for (name, needed) in &theirs.dependencies {
             let change = match ours.dependencies.get(name) {
                 None => DependencyArrayAdded,
@@ -164,7 +170,9 @@ impl Comparison<'_> {
             let path = steps(["dependencies", name]);
             match ours.schema_dependencies.get(name) {
                 None => self.push(out, DependencySchemaAdded, &path),
-                Some(before) => self.below(out, &path, At { id: *before, ..old }, At { id: *id, ..new })?,
+                Some(before) => {
+                    self.below(out, &path, SchemaRef { id: *before, ..old }, SchemaRef { id: *id, ..new })?
+                }
             }
         }
         Ok(())

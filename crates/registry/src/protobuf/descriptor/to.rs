@@ -8,7 +8,7 @@ use super::super::{
 };
 use super::messages::*;
 
-type Written<T> = Result<T, String>;
+type WriteResult<T> = Result<T, String>;
 
 struct Writer<'a> {
     types: Types<'a>,
@@ -17,10 +17,10 @@ struct Writer<'a> {
     scope: Vec<String>,
 }
 
-pub(super) fn file(schema: &ProtobufSchema, name: &str) -> Written<FileDescriptorProto> {
+pub(super) fn file(schema: &ProtobufSchema, name: &str) -> WriteResult<FileDescriptorProto> {
     let file = &schema.file;
     let mut writer = Writer { types: Types::new(schema), is_proto3: file.is_proto3 == Some(true), scope: Vec::new() };
-    // Files that nobody has are left out, as their types are not used.
+    // Unknown files are left out, as their types are not used.
     let is_there = |path: &&String| {
         schema.dependencies.iter().any(|(name, _)| name == *path)
             || known::FILES.iter().any(|file| file.path == path.as_str())
@@ -34,9 +34,9 @@ pub(super) fn file(schema: &ProtobufSchema, name: &str) -> Written<FileDescripto
         package: file.package.clone(),
         public_dependency: public.collect(),
         dependency,
-        message_type: file.messages.iter().map(|inner| writer.message(inner)).collect::<Written<_>>()?,
+        message_type: file.messages.iter().map(|inner| writer.message(inner)).collect::<WriteResult<_>>()?,
         enum_type: file.enums.iter().map(enumeration).collect(),
-        service: file.services.iter().map(|service| writer.service(service)).collect::<Written<_>>()?,
+        service: file.services.iter().map(|service| writer.service(service)).collect::<WriteResult<_>>()?,
         extension: writer.extensions(&file.extends)?,
         options: file_options(&file.options),
         weak_dependency: Vec::new(),
@@ -169,20 +169,20 @@ fn entry_name(field: &str) -> String {
 }
 
 impl Writer<'_> {
-    fn message(&mut self, of: &Message) -> Written<DescriptorProto> {
+    fn message(&mut self, of: &Message) -> WriteResult<DescriptorProto> {
         self.scope.push(of.name.clone());
         let written = self.members(of);
         self.scope.pop();
         written
     }
 
-    fn members(&mut self, of: &Message) -> Written<DescriptorProto> {
+    fn members(&mut self, of: &Message) -> WriteResult<DescriptorProto> {
         if !of.groups.is_empty() {
             return Err(format!("{}: groups are not supported", of.name));
         }
         let mut message = DescriptorProto {
             name: Some(of.name.clone()),
-            nested_type: of.messages.iter().map(|inner| self.message(inner)).collect::<Written<_>>()?,
+            nested_type: of.messages.iter().map(|inner| self.message(inner)).collect::<WriteResult<_>>()?,
             enum_type: of.enums.iter().map(enumeration).collect(),
             extension: self.extensions(&of.extends)?,
             extension_range: of.extensions.iter().flat_map(|(ranges, _)| numbers(ranges, false)).collect(),
@@ -217,7 +217,7 @@ impl Writer<'_> {
         Ok(message)
     }
 
-    fn field(&self, of: &Field, nested: &mut Vec<DescriptorProto>) -> Written<FieldDescriptorProto> {
+    fn field(&self, of: &Field, nested: &mut Vec<DescriptorProto>) -> WriteResult<FieldDescriptorProto> {
         let options = FieldOptions {
             ctype: constant(&of.options, "ctype", &CTYPE),
             packed: flag(&of.options, "packed"),
@@ -247,7 +247,7 @@ impl Writer<'_> {
         let part = |name: &str, number, of_type: &str| {
             let (r#type, type_name) = self.of_type(of_type)?;
             let (name, label) = (Some(name.to_owned()), Some(LABEL_OPTIONAL));
-            Written::Ok(FieldDescriptorProto {
+            WriteResult::Ok(FieldDescriptorProto {
                 name,
                 number: Some(number),
                 label,
@@ -271,7 +271,7 @@ impl Writer<'_> {
     }
 
     /// A type's number, and its name if it has one.
-    fn of_type(&self, name: &str) -> Written<(Option<i32>, Option<String>)> {
+    fn of_type(&self, name: &str) -> WriteResult<(Option<i32>, Option<String>)> {
         if let Some((number, _)) = TYPES.iter().find(|(_, scalar)| *scalar == name) {
             return Ok((Some(*number), None));
         }
@@ -280,7 +280,7 @@ impl Writer<'_> {
         Ok((Some(if is_enum { TYPE_ENUM } else { TYPE_MESSAGE }), Some(format!(".{full}"))))
     }
 
-    fn extensions(&self, extends: &[Extend]) -> Written<Vec<FieldDescriptorProto>> {
+    fn extensions(&self, extends: &[Extend]) -> WriteResult<Vec<FieldDescriptorProto>> {
         let mut fields = Vec::new();
         for extend in extends {
             let (_, extendee) = self.of_type(&extend.name)?;
@@ -293,7 +293,7 @@ impl Writer<'_> {
         Ok(fields)
     }
 
-    fn service(&self, of: &Service) -> Written<ServiceDescriptorProto> {
+    fn service(&self, of: &Service) -> WriteResult<ServiceDescriptorProto> {
         let methods = of.rpcs.iter().map(|rpc| {
             Ok(MethodDescriptorProto {
                 name: Some(rpc.name.clone()),
@@ -303,7 +303,7 @@ impl Writer<'_> {
                 server_streaming: rpc.response.0.then_some(true),
             })
         });
-        Ok(ServiceDescriptorProto { name: Some(of.name.clone()), method: methods.collect::<Written<_>>()? })
+        Ok(ServiceDescriptorProto { name: Some(of.name.clone()), method: methods.collect::<WriteResult<_>>()? })
     }
 }
 

@@ -1,0 +1,384 @@
+//! A client of Confluent's schema registry API, for the engine and the tools. It fetches and registers the texts of schemas and
+//! does not parse them. Calls block, also inside a runtime: decoders need a schema rarely and in the middle of a batch.
+
+use std::collections::{HashMap, HashSet};
+use std::fmt;
+use std::time::{Duration, Instant};
+
+pub use hyper::Method;
+use parking_lot::Mutex;
+use serde_json::{Value, json};
+
+use crate::Secret;
+use crate::http::{Credentials, HttpServer};
+
+const MEDIA_TYPE: &str = "application/vnd.schemaregistry.v1+json";
+
+/// How long an unknown id is not looked up again, and how many such ids are remembered.
+const UNKNOWN_FOR: Duration = Duration::from_secs(5);
+const UNKNOWN_MAX: usize = 10_000;
+
+/// Schemas that one schema refers to, directly and through others.
+const REFERENCES_MAX: usize = 1_000;
+
+/// Why a call failed.
+#[derive(Debug, Clone, thiserror::Error)]
+pub enum RegistryError {
+    /// The address or a property is invalid.
+    #[error("{0}")]
+    Config(String),
+    /// No server responded.
+    #[error("the schema registry cannot be reached: {0}")]
+    Unreachable(String),
+    /// The registry returned an error.
+    #[error("{message} (schema registry error {code})")]
+    Refused {
+        /// The HTTP status.
+        status: u16,
+        /// Confluent's `error_code`, or else the status.
+        code: i64,
+        /// The registry's text.
+        message: String,
+    },
+    /// The response cannot be used.
+    #[error("unexpected response, is this the address of a schema registry? {0}")]
+    Response(String),
+}
+
+/// Turns "no such subject, version, schema or setting" into `None`. A bare 404, as from a wrong address, stays an error.
+pub fn optional<T>(result: Result<T, RegistryError>) -> Result<Option<T>, RegistryError> {
+    match result {
+        Err(RegistryError::Refused { code: 40400..40500, .. }) => Ok(None),
+        other => other.map(Some),
+    }
+}
+
+/// How a record names its schema.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum SchemaId {
+    /// The magic byte 0 and four bytes.
+    Number(i32),
+    /// The magic byte 1 and sixteen bytes.
+    Guid(uuid::Uuid),
+}
+
+impl SchemaId {
+    /// The id at the front of a record or header, and what follows it.
+    pub fn split(bytes: &[u8]) -> Option<(SchemaId, &[u8])> {
+        match bytes.split_first()? {
+            (0, rest) => rest.split_first_chunk().map(|(id, rest)| (Self::Number(i32::from_be_bytes(*id)), rest)),
+            (1, rest) => rest.split_first_chunk().map(|(id, rest)| (Self::Guid(uuid::Uuid::from_bytes(*id)), rest)),
+            _ => None,
+        }
+    }
+}
+
+impl fmt::Display for SchemaId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Number(id) => id.fmt(f),
+            Self::Guid(guid) => guid.fmt(f),
+        }
+    }
+}
+
+/// Data with the id of its schema in front.
+pub fn frame(id: i32, data: &[u8]) -> Vec<u8> {
+    [&[0], id.to_be_bytes().as_slice(), data].concat()
+}
+
+/// A schema that another one uses.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Reference {
+    /// A type's name in Avro, the path of an import in Protobuf, a URI in JSON Schema.
+    pub name: String,
+    /// Where it is registered.
+    pub subject: String,
+    /// -1 is the latest.
+    pub version: i32,
+}
+
+impl Reference {
+    /// Reads an array of references in the API's form; null is an empty one.
+    pub fn list_from_json(json: &Value) -> Option<Vec<Reference>> {
+        let one = |json: &Value| {
+            let (name, subject) = (json["name"].as_str()?.to_owned(), json["subject"].as_str()?.to_owned());
+            Some(Reference { name, subject, version: integer(&json["version"]).unwrap_or(-1) })
+        };
+        if json.is_null() { Some(Vec::new()) } else { json.as_array()?.iter().map(one).collect() }
+    }
+
+    /// Its subject as seen from outside: one without a context is in the context of the subject that refers to it.
+    pub fn qualified_subject(&self, referrer: &str) -> String {
+        let context = if context_of(&self.subject).is_empty() { context_of(referrer) } else { "" };
+        format!("{context}{}", self.subject)
+    }
+}
+
+/// A schema's text with its language and references.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Schema {
+    /// `AVRO`, `PROTOBUF` or `JSON`.
+    pub kind: String,
+    /// The text.
+    pub text: String,
+    /// The schemas that it uses directly.
+    pub references: Vec<Reference>,
+}
+
+impl Schema {
+    /// A schema without references.
+    pub fn new(kind: &str, text: impl Into<String>) -> Schema {
+        Schema { kind: kind.to_owned(), text: text.into(), references: Vec::new() }
+    }
+
+    /// Reads the API's form.
+    pub fn from_json(json: &Value) -> Option<Schema> {
+        let schema = Schema::new(json["schemaType"].as_str().unwrap_or("AVRO"), json["schema"].as_str()?);
+        Some(Schema { references: Reference::list_from_json(&json["references"])?, ..schema })
+    }
+
+    /// The API's form, without the members that have their defaults: old registries refuse them.
+    pub fn to_json(&self) -> Value {
+        let mut json = json!({"schema": self.text});
+        if self.kind != "AVRO" {
+            json["schemaType"] = json!(self.kind);
+        }
+        if !self.references.is_empty() {
+            let one = |of: &Reference| json!({"name": of.name, "subject": of.subject, "version": of.version});
+            json["references"] = self.references.iter().map(one).collect();
+        }
+        json
+    }
+}
+
+/// A version of a subject.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SchemaVersion {
+    /// The id of its schema.
+    pub id: i32,
+    /// Counted from 1.
+    pub version: i32,
+    /// The schema.
+    pub schema: Schema,
+}
+
+impl SchemaVersion {
+    /// Reads the API's form.
+    pub fn from_json(json: &Value) -> Option<SchemaVersion> {
+        Some(Self { id: integer(&json["id"])?, version: integer(&json["version"])?, schema: Schema::from_json(json)? })
+    }
+}
+
+/// The servers of one registry.
+#[derive(Debug)]
+pub struct RegistryClient {
+    servers: Vec<HttpServer>,
+    /// Ids that were not found, by context, and when.
+    unknown: Mutex<HashMap<(String, SchemaId), Instant>>,
+}
+
+impl RegistryClient {
+    /// A client for addresses with commas between them. `property` gives `basic.auth.user.info`, `bearer.auth.*` and `ssl.*`.
+    pub fn new(urls: &str, property: impl Fn(&str) -> Option<String>) -> Result<RegistryClient, RegistryError> {
+        let given = |name| property(name).map(|value| value.trim().to_owned()).filter(|value| !value.is_empty());
+        let token = given("bearer.auth.token").map(|token| Credentials::Bearer(Secret::new(&token)));
+        let credentials = token.or(given("basic.auth.user.info").map(|user| Credentials::Basic(Secret::new(&user))));
+        // Confluent Cloud needs them next to a token.
+        let headers = [
+            ("target-sr-cluster", given("bearer.auth.logical.cluster")),
+            ("confluent-identity-pool-id", given("bearer.auth.identity.pool.id")),
+        ];
+        let headers: Vec<_> = headers.into_iter().filter_map(|(name, value)| Some((name, value?))).collect();
+        let mut servers = Vec::new();
+        for url in urls.split(',').map(str::trim).filter(|url| !url.is_empty()) {
+            if !url.contains("://") {
+                let reason = "the address of a schema registry begins with http:// or https://";
+                return Err(RegistryError::Config(reason.to_owned()));
+            }
+            let server = HttpServer::new(url, MEDIA_TYPE, credentials.clone(), &property);
+            servers.push(server.map_err(RegistryError::Config)?.with_headers(headers.clone()));
+        }
+        if servers.is_empty() {
+            return Err(RegistryError::Config("the address of the schema registry is empty".to_owned()));
+        }
+        Ok(RegistryClient { servers, unknown: Mutex::default() })
+    }
+
+    /// Any request of the API. The servers are tried in turn until one responds.
+    pub fn request(&self, method: Method, path: &str, body: Option<&Value>) -> Result<Value, RegistryError> {
+        let mut failures = Vec::new();
+        for server in &self.servers {
+            let place = server.authority();
+            match wait(server.request(method.clone(), path, body.map(Value::to_string))) {
+                Ok((status, bytes)) if status < 500 || self.servers.len() == 1 => {
+                    return response(place, status, &bytes);
+                }
+                Ok((status, _)) => failures.push(format!("{place}: HTTP status {status}")),
+                Err(reason) => failures.push(format!("{place}: {reason}")),
+            }
+        }
+        Err(RegistryError::Unreachable(failures.join("; ")))
+    }
+
+    /// A GET request.
+    pub fn get(&self, path: &str) -> Result<Value, RegistryError> {
+        self.request(Method::GET, path, None)
+    }
+
+    /// The names of all subjects, with or without the soft-deleted ones.
+    pub fn subjects(&self, deleted: bool) -> Result<Vec<String>, RegistryError> {
+        expect(serde_json::from_value(self.get(&format!("/subjects?deleted={deleted}"))?).ok(), "subjects")
+    }
+
+    /// The numbers of a subject's versions.
+    pub fn versions(&self, subject: &str, deleted: bool) -> Result<Vec<i32>, RegistryError> {
+        let json = self.get(&format!("/subjects/{}/versions?deleted={deleted}", escape(subject)))?;
+        expect(serde_json::from_value(json).ok(), "versions")
+    }
+
+    /// A version by its number, even if it is soft-deleted; for -1 the latest that is not.
+    pub fn version(&self, subject: &str, version: i32) -> Result<SchemaVersion, RegistryError> {
+        expect(SchemaVersion::from_json(&self.version_json(subject, version)?), "schema")
+    }
+
+    /// The same as the registry returns it, with metadata and rules.
+    pub fn version_json(&self, subject: &str, version: i32) -> Result<Value, RegistryError> {
+        let version = if version < 0 { "latest".to_owned() } else { format!("{version}?deleted=true") };
+        self.get(&format!("/subjects/{}/versions/{version}", escape(subject)))
+    }
+
+    /// The schema that has an id in the context of `subject`, which may be empty.
+    pub fn by_id(&self, id: SchemaId, subject: &str) -> Result<Option<Schema>, RegistryError> {
+        let key = (context_of(subject).to_owned(), id);
+        if self.unknown.lock().get(&key).is_some_and(|since| since.elapsed() < UNKNOWN_FOR) {
+            return Ok(None);
+        }
+        let path = match id {
+            SchemaId::Number(..0) => return Ok(None),
+            SchemaId::Number(_) if key.0.is_empty() => format!("/schemas/ids/{id}"),
+            SchemaId::Number(_) => format!("/schemas/ids/{id}?subject={}", escape(&key.0)),
+            SchemaId::Guid(_) => format!("/schemas/guids/{id}"),
+        };
+        if let Some(json) = optional(self.get(&path))? {
+            return expect(Schema::from_json(&json), "schema").map(Some);
+        }
+        let mut unknown = self.unknown.lock();
+        if unknown.len() >= UNKNOWN_MAX {
+            unknown.clear();
+        }
+        unknown.insert(key, Instant::now());
+        Ok(None)
+    }
+
+    /// Names and texts of all that a schema of `subject` refers to, each after the schemas that it needs.
+    pub fn resolve(&self, subject: &str, schema: &Schema) -> Result<Vec<(String, String)>, RegistryError> {
+        let visits = |subject: &str, schema: &Schema| -> Vec<(Reference, Option<String>)> {
+            let qualified = |of: &Reference| (Reference { subject: of.qualified_subject(subject), ..of.clone() }, None);
+            schema.references.iter().rev().map(qualified).collect()
+        };
+        // Depth first without recursion: a reference comes back with its text when what it needs is done.
+        let (mut steps, mut resolved, mut seen) = (visits(subject, schema), Vec::new(), HashSet::new());
+        while let Some((reference, text)) = steps.pop() {
+            if let Some(text) = text {
+                resolved.push((reference.name, text));
+            } else if seen.insert(reference.name.clone()) {
+                if seen.len() > REFERENCES_MAX {
+                    return Err(RegistryError::Config(format!("a schema has more than {REFERENCES_MAX} references")));
+                }
+                let schema = self.version(&reference.subject, reference.version)?.schema;
+                let next = visits(&reference.subject, &schema);
+                steps.push((reference, Some(schema.text)));
+                steps.extend(next);
+            }
+        }
+        Ok(resolved)
+    }
+
+    /// Registers a schema, unless the subject has it already, and returns its id.
+    pub fn register(&self, subject: &str, schema: &Schema, normalize: bool) -> Result<i32, RegistryError> {
+        let path = format!("/subjects/{}/versions?normalize={normalize}", escape(subject));
+        expect(integer(&self.request(Method::POST, &path, Some(&schema.to_json()))?["id"]), "id")
+    }
+
+    /// The version of a subject that has this schema.
+    pub fn look_up(&self, subject: &str, schema: &Schema, normalize: bool) -> Result<SchemaVersion, RegistryError> {
+        let path = format!("/subjects/{}?normalize={normalize}", escape(subject));
+        expect(SchemaVersion::from_json(&self.request(Method::POST, &path, Some(&schema.to_json()))?), "schema")
+    }
+
+    /// Why a schema is incompatible with one version, or with those that the subject's level asks for; empty if it is not.
+    pub fn incompatibilities(
+        &self,
+        subject: &str,
+        version: Option<i32>,
+        schema: &Schema,
+        normalize: bool,
+    ) -> Result<Vec<String>, RegistryError> {
+        let version = version.map(|version| format!("/{version}")).unwrap_or_default();
+        let path = format!("/compatibility/subjects/{}/versions{version}?normalize={normalize}", escape(subject));
+        // A verbose check would report an invalid schema as an incompatible one.
+        let json = self.request(Method::POST, &path, Some(&schema.to_json()))?;
+        if expect(json["is_compatible"].as_bool(), "verdict")? {
+            return Ok(Vec::new());
+        }
+        let json = self.request(Method::POST, &format!("{path}&verbose=true"), Some(&schema.to_json()))?;
+        let reasons = serde_json::from_value(json["messages"].clone()).ok().filter(|all: &Vec<String>| !all.is_empty());
+        Ok(reasons.unwrap_or_else(|| vec!["the registry gives no reason".to_owned()]))
+    }
+}
+
+fn response(place: &str, status: u16, body: &[u8]) -> Result<Value, RegistryError> {
+    let json = serde_json::from_slice::<Value>(body);
+    if status < 300 {
+        return json.map_err(|_| RegistryError::Response(format!("{place} does not return JSON")));
+    }
+    let json = json.unwrap_or_default();
+    let mut message =
+        json["message"].as_str().map_or_else(|| format!("{place} returns HTTP status {status}"), str::to_owned);
+    if status == 401 {
+        message.push_str("; check basic.auth.user.info or bearer.auth.token");
+    }
+    Err(RegistryError::Refused { status, code: json["error_code"].as_i64().unwrap_or(i64::from(status)), message })
+}
+
+fn expect<T>(found: Option<T>, what: &str) -> Result<T, RegistryError> {
+    found.ok_or_else(|| RegistryError::Response(format!("It has no {what}")))
+}
+
+fn integer(json: &Value) -> Option<i32> {
+    json.as_i64()?.try_into().ok()
+}
+
+/// `:.context:` at the front of a subject; empty without one.
+pub fn context_of(subject: &str) -> &str {
+    let end = subject.strip_prefix(":.").and_then(|rest| rest.find(':')).map_or(0, |at| at + 3);
+    &subject[..end]
+}
+
+/// A name as a segment of a path.
+pub fn escape(name: &str) -> String {
+    let escape = |byte: u8| match byte {
+        b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'.' | b'-' | b'~' | b'_' => char::from(byte).to_string(),
+        other => format!("%{other:02X}"),
+    };
+    name.bytes().map(escape).collect()
+}
+
+/// Runs a request on a thread of its own, as the caller's thread may belong to a runtime.
+fn wait<T: Send>(request: impl Future<Output = Result<T, String>> + Send) -> Result<T, String> {
+    let run = || {
+        std::thread::scope(|scope| {
+            let thread = scope.spawn(|| {
+                let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+                runtime.map_err(|error| error.to_string())?.block_on(request)
+            });
+            thread.join().map_err(|_| "the request's thread failed".to_owned())?
+        })
+    };
+    // The registry may be served by the very threads that would wait here.
+    match tokio::runtime::Handle::try_current().map(|handle| handle.runtime_flavor()) {
+        Ok(tokio::runtime::RuntimeFlavor::MultiThread) => tokio::task::block_in_place(run),
+        _ => run(),
+    }
+}
