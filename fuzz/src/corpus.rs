@@ -129,6 +129,11 @@ fn compaction() {
 }
 
 #[test]
+fn records() {
+    replay("records", crate::records::records);
+}
+
+#[test]
 fn schemas() {
     replay("schemas", crate::schemas::schemas);
 }

@@ -5,6 +5,7 @@ pub mod compaction;
 pub mod frame;
 pub mod groups;
 mod memory;
+pub mod records;
 pub mod recovery;
 pub mod schemas;
 pub mod transactions;
