@@ -31,6 +31,8 @@ enum Benchmark {
     Scale,
     /// The schema registry: schemas registered and read a second, memory with 10,000 of them
     Registry,
+    /// Avro and Protobuf records decoded per second from a topic, beside Apache Spark 3.5
+    Formats,
     /// Sort, join, aggregation and distinct over up to 50 million rows in 2 GB, while a producer and a consumer go on
     Memory,
 }

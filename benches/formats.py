@@ -1,0 +1,106 @@
+"""Small Avro and Protobuf records from a topic into an aggregate of all their five fields, beside Apache Spark 3.5 on the same topics.
+
+Andiron's CPU includes serving the records; Spark's does not. The first run of each query warms up, the median of the others counts.
+"""
+
+import contextlib
+import json
+import os
+import pathlib
+import statistics
+import subprocess
+import sys
+import tempfile
+import time
+import urllib.request
+from base64 import b64encode
+from typing import Any
+
+import measure
+from google.protobuf.descriptor_pb2 import FileDescriptorSet
+from peers import ApacheSpark, Missing, jars
+from pyspark.sql import SparkSession
+from pyspark.sql.avro.functions import from_avro, to_avro
+from pyspark.sql.functions import concat, expr, lit, struct
+from pyspark.sql.protobuf.functions import from_protobuf, to_protobuf
+from server import Andiron
+
+ROWS, PARTITIONS, RUNS = 3_000_000, 4, 3
+# Name, Avro type, Protobuf type, value.
+FIELDS = [
+    ("order_id", "long", "TYPE_INT64", "id + 1"),
+    ("customer", "string", "TYPE_STRING", "concat('customer-', 1000 + id % 1000)"),
+    ("quantity", "int", "TYPE_INT32", "cast(id % 10 + 1 AS int)"),
+    ("amount", "double", "TYPE_DOUBLE", "id % 100 + 0.5D"),
+    ("status", "string", "TYPE_STRING", "if(id % 2 = 0, 'new', 'paid')"),
+]
+TOTALS = {"sum(r.order_id)": ROWS * (ROWS + 1) // 2, "max(r.customer)": "customer-1999", "sum(r.quantity)": ROWS * 5.5,
+          "sum(r.amount)": ROWS * 50, "min(r.status)": "new"}  # fmt: skip
+AVRO = json.dumps({"type": "record", "name": "Order", "fields": [{"name": name, "type": of} for name, of, _, _ in FIELDS]})
+MESSAGE = {"name": "Order", "field": [{"name": name, "number": n, "type": of} for n, (name, _, of, _) in enumerate(FIELDS, 1)]}
+FILES = FileDescriptorSet(file=[{"name": "order.proto", "syntax": "proto3", "message_type": [MESSAGE]}])
+
+
+def fill(spark: Any, server: Andiron) -> None:
+    """Writes both topics as Confluent's serializers would."""
+    row = struct(*(expr(value).alias(name) for name, _, _, value in FIELDS))
+    protobuf = concat(lit(b"\0"), to_protobuf(row, "Order", binaryDescriptorSet=FILES.SerializeToString()))
+    for topic, schema, data in [("Avro", AVRO, to_avro(row, AVRO)), ("Protobuf", b64encode(FILES.file[0].SerializeToString()).decode(), protobuf)]:
+        body = json.dumps({"schemaType": topic.upper(), "schema": schema}).encode()
+        request = urllib.request.Request(f"{server.registry}/subjects/{topic}-value/versions", body, {"Content-Type": "application/json"})
+        with urllib.request.urlopen(request) as response:
+            prefix = json.load(response)["id"].to_bytes(5, "big")
+        create = ["kafka-topics", "--bootstrap-server", server.bootstrap, "--create", "--topic", topic, f"--partitions={PARTITIONS}"]
+        subprocess.run([server.binary, *create], check=True, capture_output=True)
+        records = spark.range(ROWS).select(concat(lit(prefix), data).alias("value"), expr(f"cast(id % {PARTITIONS} AS int)").alias("partition"))
+        records.write.format("kafka").option("kafka.bootstrap.servers", server.bootstrap).option("topic", topic).save()
+
+
+def decoder(topic: str, registry: str = "") -> Any:
+    """By the registry, or as in Spark by one schema after the id is cut off."""
+    if registry:
+        options = {"schema.registry.url": registry, "schema.registry.subject": f"{topic}-value"}
+        return from_avro("value", "", options) if topic == "Avro" else from_protobuf("value", "Order", options=options)
+    if topic == "Avro":
+        return from_avro(expr("substring(value, 6)"), AVRO)
+    return from_protobuf(expr("substring(value, 7)"), "Order", binaryDescriptorSet=FILES.SerializeToString())
+
+
+def rates(spark: Any, pid: int, bootstrap: str, topic: str, decoded: Any) -> list[str]:
+    """Rows per second and per CPU second."""
+    runs = []
+    for _ in range(1 + RUNS):
+        began, cpu = time.perf_counter(), measure.cpu_seconds(pid)
+        records = spark.read.format("kafka").option("kafka.bootstrap.servers", bootstrap).option("subscribe", topic).load()
+        totals = records.select(decoded.alias("r")).selectExpr(*TOTALS).collect()
+        runs.append((time.perf_counter() - began, measure.cpu_seconds(pid) - cpu))
+        assert totals == [tuple(TOTALS.values())], totals
+    return [f"{ROWS / statistics.median(seconds):,.0f}" for seconds in zip(*runs[1:])]
+
+
+def main(binary: str) -> None:
+    rows = []
+    with tempfile.TemporaryDirectory() as folder, contextlib.ExitStack() as running:
+        server = Andiron(binary, pathlib.Path(folder, "andiron")).start()
+        running.callback(server.stop)
+        spark = SparkSession.builder.remote(server.remote).getOrCreate()
+        fill(spark, server)
+        for topic in ("Avro", "Protobuf"):
+            for how, registry in [("registry", server.registry), ("one schema", "")]:
+                rows.append([f"{topic}, Andiron, {how}", *rates(spark, server.process.pid, server.bootstrap, topic, decoder(topic, registry))])
+        spark.stop()
+        try:
+            os.environ["SPARK_DIST_CLASSPATH"] = os.pathsep.join(map(str, (jars("spark-formats") / "jars").glob("spark-*.jar")))
+            peer = ApacheSpark(pathlib.Path(folder, "spark"))
+            running.callback(peer.stop)
+            spark = SparkSession.builder.remote(peer.start().remote).getOrCreate()
+            for topic in ("Avro", "Protobuf"):
+                rows.append([f"{topic}, Apache Spark, one schema", *rates(spark, peer.process.pid, server.bootstrap, topic, decoder(topic))])
+            spark.stop()
+        except Missing as why:
+            print(f"without Apache Spark: {why}", file=sys.stderr)
+    measure.table(f"Decoding {ROWS:,} records of five fields from {PARTITIONS} partitions", ["rows/s", "rows per CPU second"], sorted(rows))
+
+
+if __name__ == "__main__":
+    main(sys.argv[1])
