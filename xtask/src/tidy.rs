@@ -1,12 +1,13 @@
 //! What the compiler does not check: which crate may use which, where tokio and DataFusion may be, how long a file may
-//! get, and under which licences the dependencies come. The rules are pure functions over what was read, so that each
-//! refusal has a test that shows it refusing.
+//! get, which words are refused, and the licences of the dependencies. The rules are pure functions, so that each
+//! has a test that shows it refusing.
 
 mod dependencies;
 mod files;
 mod licences;
 #[cfg(test)]
 mod tests;
+mod wording;
 
 use std::path::{Path, PathBuf};
 
@@ -40,7 +41,9 @@ pub fn run() -> anyhow::Result<()> {
 
     let mut refusals = dependencies::check(&members);
     refusals.extend(licences::check(&licensed));
-    refusals.extend(files::check(&files::read(&root)?));
+    let sources = files::read(&root)?;
+    refusals.extend(files::check(&sources));
+    refusals.extend(wording::check(&sources));
     for refusal in &refusals {
         eprintln!("tidy: {refusal}");
     }

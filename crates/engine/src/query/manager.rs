@@ -113,7 +113,7 @@ impl QueryManager {
     pub(crate) fn ended(&self, query: &Arc<StreamingQuery>) {
         let failed = query.exception().is_some();
         self.terminated.send_if_modified(|last| {
-            // A failure is kept until somebody has seen it.
+            // A query that stops normally does not replace a recorded failure.
             let replace = failed || last.as_ref().is_none_or(|q| q.exception().is_none());
             if replace {
                 *last = Some(Arc::clone(query));

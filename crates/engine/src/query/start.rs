@@ -139,7 +139,7 @@ enum CheckpointLocation {
     Temporary(PathBuf),
 }
 
-/// The option, else a folder of the session's setting, else a temporary one for sinks that nobody goes on with.
+/// Uses the option, else a directory under the session's setting, else a temporary one for sinks that need no recovery.
 fn checkpoint_place(
     session: &Session,
     start: &WriteStreamStart,

@@ -146,7 +146,7 @@ async fn a_running_query_takes_in_what_comes_and_says_so() {
     let session = world.session();
     let started = start_resolved(&session, &write("memory", "t", "", Trigger::Default), kafka(&[])).await.unwrap();
     let query = started.query;
-    assert!(started.event_json.is_none(), "nobody listens");
+    assert!(started.event_json.is_none(), "no listener is registered");
     query.process_all_available().await.unwrap();
     assert!(rows_of(&session, "t").await.is_empty(), "startingOffsets is latest");
     world.kafka.append("orders", 1, ["x".to_owned(), "y".to_owned()]);

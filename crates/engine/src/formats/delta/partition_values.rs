@@ -88,7 +88,7 @@ mod tests {
     use crate::datetime::Zone;
 
     #[test]
-    fn an_instant_is_the_same_partition_whoever_wrote_it() {
+    fn an_instant_is_the_same_partition_for_every_writer() {
         let mut text = String::new();
         write_instant(&mut text, 1_704_106_800_000_250);
         assert_eq!(text, "2024-01-01T11:00:00.000250Z");
