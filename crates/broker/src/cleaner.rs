@@ -1,6 +1,6 @@
-//! The log cleaner of a node: on threads of its own it compacts the dirtiest log there is, then the next (LogCleaner,
-//! LogCleanerManager). The partition's lock is held while the log is measured and while a cleaned segment takes its place, not
-//! while segments are copied. A log that cannot be cleaned is set aside until the next start.
+//! The log cleaner (Kafka's LogCleaner and LogCleanerManager). Dedicated threads repeatedly compact the log with the highest
+//! dirty ratio. The partition lock is held to compute that ratio and to swap in a cleaned segment, but not while segments are
+//! copied. If compaction fails, the partition is marked uncleanable until restart.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,9 +17,9 @@ use crate::node::Node;
 use crate::partition::Partition;
 use crate::sync::SyncedLog as _;
 
-/// What the cleaner threads share.
+/// State shared by the cleaner threads.
 pub(crate) struct Cleaners {
-    /// Of each log directory, up to where its logs are clean: what `cleaner-offset-checkpoint` says.
+    /// The contents of each log directory's `cleaner-offset-checkpoint`: the first dirty offset of each partition.
     checkpoints: Mutex<Vec<BTreeMap<TopicPartition, i64>>>,
     throttle: Mutex<Throttle>,
 }
@@ -30,7 +30,7 @@ impl Cleaners {
     }
 }
 
-/// Holds work to so many bytes a second (Throttler): what came too fast is slept off every now and then.
+/// Limits the I/O rate by sleeping periodically, like Kafka's Throttler.
 #[derive(Debug, Default)]
 struct Throttle {
     began: i64,
@@ -38,7 +38,7 @@ struct Throttle {
 }
 
 impl Throttle {
-    /// So many bytes were read or written by `now`. How many milliseconds to sleep so that it is `per_second`.
+    /// Records `bytes` of I/O. Returns the milliseconds to sleep to stay within `per_second` bytes per second.
     fn observe(&mut self, now: i64, bytes: u64, per_second: f64) -> i64 {
         if self.bytes == 0.0 {
             self.began = now;
@@ -55,7 +55,8 @@ impl Throttle {
 }
 
 impl Node {
-    /// How many threads are to call [`Node::run_cleaner`]: `log.cleaner.threads`, none without `log.cleaner.enable`.
+    /// The number of threads that should call [`Node::run_cleaner`]: `log.cleaner.threads`, or 0 if `log.cleaner.enable` is
+    /// false.
     pub fn cleaner_threads(&self) -> usize {
         let settings = &self.config().settings;
         if !settings.bool("log.cleaner.enable") {
@@ -64,14 +65,14 @@ impl Node {
         usize::try_from(settings.int("log.cleaner.threads")).unwrap_or(0)
     }
 
-    /// Compacts logs until the node stops; to be called on threads of its own.
+    /// Compacts logs until the node stops. Call this on a dedicated thread.
     pub fn run_cleaner(&self, now: &dyn Fn() -> i64) {
         while self.is_running() {
             if self.clean_dirtiest(now) {
                 continue;
             }
             let backoff = self.cleaner_setting("log.cleaner.backoff.ms");
-            // Not even a backoff of 0 may keep a processor busy.
+            // Sleep at least 1 ms, so that a backoff of 0 does not spin.
             self.sleep_until_stopped(Duration::from_millis((backoff.max(1.0) as u64).max(1)));
         }
     }
@@ -82,8 +83,8 @@ impl Node {
         effective.broker(name).and_then(|value| value.parse().ok()).unwrap_or(0.0)
     }
 
-    /// Compacts the log with the largest dirty part of those that are due, and does the retention of compacted logs. False when
-    /// there was nothing to compact.
+    /// Compacts the eligible log with the highest dirty ratio, then applies retention to compacted logs. Returns whether a log
+    /// was compacted.
     pub fn clean_dirtiest(&self, now: &dyn Fn() -> i64) -> bool {
         let mut due: Vec<(f64, Arc<Partition>)> = Vec::new();
         for partition in self.snapshot().partitions() {
@@ -91,7 +92,7 @@ impl Node {
                 continue;
             }
             if !self.config().fsync {
-                // Only what is durable is cleaned, and nothing else would see to that here.
+                // Only durable data is compacted, and with fsync disabled nothing else syncs it.
                 partition.sync(now);
             }
             match partition.cleanable(self.cleaned_to(partition), now()) {
@@ -112,7 +113,7 @@ impl Node {
         cleaned
     }
 
-    /// Compacts one log, unless it is being compacted.
+    /// Compacts one log, unless another thread holds its maintenance lock.
     fn clean(&self, partition: &Arc<Partition>, now: &dyn Fn() -> i64) -> bool {
         let Some(_alone) = partition.try_lock_maintenance() else { return false };
         let from = self.cleaned_to(partition);
@@ -134,9 +135,9 @@ impl Node {
             }
             Ok(None) => false,
             Err(CleanError::Stopped | CleanError::Superseded) => false,
-            // Its files went away under the cleaner.
+            // The partition's files were removed during compaction.
             Err(_) if partition.is_retired() => false,
-            // There may be space the next time.
+            // The disk is full; retry on the next pass.
             Err(CleanError::Log(error)) if error.is_no_space() => false,
             Err(error) => {
                 self.set_aside(partition, &error);
@@ -152,7 +153,7 @@ impl Node {
         now: &dyn Fn() -> i64,
     ) -> Result<Option<(i64, CleanStats)>, CleanError> {
         let began = now();
-        // Another thread may have done it in the meantime.
+        // Recheck: another thread may have compacted the log in the meantime.
         let Some((cleanable, true)) = partition.cleanable(from, began)? else { return Ok(None) };
         if cleanable.checkpoint_was_invalid {
             self.note_cleaned(partition, Some(cleanable.first_dirty));
@@ -194,14 +195,14 @@ impl Node {
         partition.set_uncleanable();
     }
 
-    /// Up to where a log is clean, if it ever was cleaned.
+    /// The partition's cleaner checkpoint, if it has one.
     fn cleaned_to(&self, partition: &Partition) -> Option<i64> {
         let name = TopicPartition::new(&partition.topic, partition.index);
         let dir = self.home_of(&name)?;
         self.cleaners().checkpoints.lock().get(dir)?.get(&name).copied()
     }
 
-    /// Of the logs of a directory only those that are `here` have been cleaned.
+    /// Drops a log directory's checkpoint entries for which `here` returns false.
     pub(crate) fn forget_cleaned(&self, dir: usize, here: impl Fn(&TopicPartition) -> bool) {
         let mut all = self.cleaners().checkpoints.lock();
         let Some(offsets) = all.get_mut(dir) else { return };
@@ -212,7 +213,7 @@ impl Node {
         }
     }
 
-    /// A log now lies in another directory.
+    /// Moves a partition's checkpoint entry to log directory `to`.
     pub(crate) fn move_cleaned(&self, name: &TopicPartition, to: usize) {
         let mut all = self.cleaners().checkpoints.lock();
         for at in 0..all.len() {
@@ -229,7 +230,7 @@ impl Node {
         }
     }
 
-    /// A log is clean up to there, or is no more.
+    /// Sets a partition's checkpoint entry, or removes it if `end` is `None`.
     pub(crate) fn note_cleaned(&self, partition: &Partition, end: Option<i64>) {
         let name = TopicPartition::new(&partition.topic, partition.index);
         let Some(at) = self.home_of(&name) else { return };

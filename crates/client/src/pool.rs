@@ -1,7 +1,7 @@
 //! The connection pool of a client, with reconnect backoff.
 //!
-//! A broker answers a connection in order, so a fetch that waits for data must not stand before a produce: fetches lease
-//! connections of their own, which go back to the pool when the reader ends.
+//! A broker responds in order on each connection, so a long-polling fetch would block a later produce request. Readers
+//! therefore lease dedicated connections and return them to the pool when they finish.
 
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
@@ -23,9 +23,10 @@ use crate::wire::{BrokerConnection, CallError};
 pub(crate) enum Purpose {
     /// Metadata, offsets, admin.
     Control,
-    /// One producer's requests; the number tells producers apart, whose order must not depend on one another.
+    /// One producer's requests. The id gives each producer its own connection, so their request ordering is independent.
     Produce(u64),
-    /// One consumer's JoinGroup, SyncGroup and heartbeats: the coordinator answers a join when all have joined.
+    /// One consumer's JoinGroup, SyncGroup and Heartbeat requests. JoinGroup blocks the connection until all members have
+    /// joined.
     Group(u64),
 }
 
@@ -50,7 +51,7 @@ pub(crate) struct Pool {
     peers: Mutex<HashMap<Address, Peer>>,
     /// Node ids for log messages: those of the brokers, and -1, -2 and so on for the bootstrap addresses, as in Java.
     nodes: Mutex<HashMap<Address, i32>>,
-    /// Which client speaks, for log messages.
+    /// The log message prefix that identifies this client.
     log_context: OnceLock<String>,
 }
 
@@ -70,23 +71,23 @@ impl Pool {
         }
     }
 
-    /// Log messages begin with these words from now on, unless others were chosen before.
+    /// Sets the log message prefix, unless it is already set.
     pub(crate) fn set_log_context(&self, context: impl FnOnce() -> String) {
         self.log_context.get_or_init(context);
     }
 
-    /// Logs a warning of a client's network layer, as Java's client words it.
+    /// Logs a network warning in the Java client's format.
     pub(crate) fn warn(&self, text: impl std::fmt::Display) {
         let context = self.log_context.get().map_or("", String::as_str);
         tracing::warn!(target: crate::NETWORK_LOG, "{context}{text}");
     }
 
-    /// The cluster has told where its brokers are.
+    /// Records the brokers' node ids from cluster metadata.
     pub(crate) fn learn<'a>(&self, brokers: impl Iterator<Item = &'a BrokerInfo>) {
         self.nodes.lock().extend(brokers.map(|broker| (broker.address.clone(), broker.id)));
     }
 
-    /// The shared connection for a purpose; made if there is none. Who comes while it is being made waits for it.
+    /// Returns the shared connection for `purpose`, connecting if needed. Concurrent callers wait for the attempt in progress.
     pub(crate) async fn shared(&self, address: &Address, purpose: Purpose) -> Result<Arc<BrokerConnection>, CallError> {
         let slot = self.slots.lock().entry((address.clone(), purpose)).or_default().clone();
         let mut slot = slot.lock().await;
@@ -98,12 +99,12 @@ impl Pool {
         Ok(connection)
     }
 
-    /// Forgets a purpose's connections: its producer has ended.
+    /// Drops the connections for `purpose` after their owner has closed.
     pub(crate) fn forget(&self, purpose: Purpose) {
         self.slots.lock().retain(|(_, of), _| *of != purpose);
     }
 
-    /// A connection for one reader alone.
+    /// Leases a connection for exclusive use by one reader.
     pub(crate) async fn lease(&self, address: &Address) -> Result<Arc<BrokerConnection>, CallError> {
         loop {
             let idle = self.peers.lock().get_mut(address).and_then(|peer| peer.idle.pop());
@@ -115,7 +116,7 @@ impl Pool {
         }
     }
 
-    /// Takes a leased connection back. Only one with nothing unanswered may come back.
+    /// Returns a leased connection to the pool. It must have no in-flight requests.
     pub(crate) fn give_back(&self, address: &Address, connection: Arc<BrokerConnection>) {
         let mut peers = self.peers.lock();
         let peer = peers.entry(address.clone()).or_default();
@@ -124,7 +125,8 @@ impl Pool {
         }
     }
 
-    /// Brokers close what is idle for ten minutes; one that is about to be closed is not taken for a request.
+    /// Whether the connection is open and within `connections.max.idle.ms`. This avoids using one that the broker is about to
+    /// close (by default after ten idle minutes).
     pub(crate) fn usable(&self, connection: &BrokerConnection) -> bool {
         !connection.is_closed() && self.idle_max.is_none_or(|most| connection.idle() < most)
     }
@@ -159,7 +161,8 @@ impl Pool {
         connected
     }
 
-    /// Says at once, in the words of Java's client, that a broker is not there: the call itself goes on trying for a minute.
+    /// Logs a connection failure immediately, with the Java client's message, because the call itself keeps retrying for a
+    /// minute.
     async fn warn_unreached(&self, address: &Address, error: &CallError) {
         let node = self.nodes.lock().get(address).copied().unwrap_or(-1);
         match error {
@@ -186,7 +189,7 @@ impl Pool {
         }
     }
 
-    /// `InetSocketAddress.toString`: the name, if there is one, and the address.
+    /// Formats an address like Java's `InetSocketAddress.toString`: the host name, if any, and the resolved address.
     async fn place(&self, address: &Address) -> String {
         let name = if address.host.parse::<std::net::IpAddr>().is_ok() { "" } else { &address.host };
         match self.transport.resolve(address).await {
@@ -195,7 +198,8 @@ impl Pool {
         }
     }
 
-    /// Says that a bootstrap broker was reached and has not told of its cluster. The setting to look at comes with it.
+    /// Warns that a bootstrap broker disconnected before returning metadata, with a hint if `security.protocol` is the likely
+    /// cause.
     pub(crate) fn warn_disconnected(&self, address: &Address, error: &CallError) {
         let node = self.nodes.lock().get(address).copied().unwrap_or(-1);
         if node < 0 {

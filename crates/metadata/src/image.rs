@@ -23,14 +23,14 @@ use crate::records::{
     UserScramCredentialRecord,
 };
 
-/// A kind of resource that has configs, by Kafka's number.
+/// A config resource type, with Kafka's numeric id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ResourceKind(pub i8);
 
 impl ResourceKind {
     /// A topic.
     pub const TOPIC: Self = Self(2);
-    /// A broker, or all of them where the name is empty.
+    /// A broker, or the cluster-wide default if the name is empty.
     pub const BROKER: Self = Self(4);
     /// The loggers of a broker.
     pub const BROKER_LOGGER: Self = Self(8);
@@ -43,14 +43,14 @@ impl ResourceKind {
 /// A resource that has configs.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Resource {
-    /// Its kind.
+    /// The resource type.
     pub kind: ResourceKind,
-    /// Its name.
+    /// The resource name.
     pub name: Arc<str>,
 }
 
 impl Resource {
-    /// The resource of this name.
+    /// Creates a config resource.
     pub fn new(kind: ResourceKind, name: &str) -> Self {
         Self { kind, name: name.into() }
     }
@@ -59,31 +59,31 @@ impl Resource {
 /// Configs that were set on one resource.
 pub type Configs = BTreeMap<String, String>;
 
-/// Whom a quota is for: pairs of `user`, `client-id` or `ip` and a name, none for the default.
+/// A client quota entity: maps `user`, `client-id` or `ip` to a name, or to `None` for the default.
 pub type QuotaEntity = BTreeMap<String, Option<String>>;
 
-/// A broker as it registered and as the controller sees it now.
+/// A broker's registration and current state.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Broker {
-    /// Its id.
+    /// The broker id.
     pub id: i32,
-    /// The offset at which it registered.
+    /// The broker epoch: the offset of its registration record.
     pub epoch: i64,
-    /// One run of its process.
+    /// Identifies one run of the broker process.
     pub incarnation_id: Uuid,
-    /// Where it listens.
+    /// The listener endpoints.
     pub endpoints: Vec<Endpoint>,
-    /// What it supports.
+    /// The supported feature ranges.
     pub features: Vec<SupportedFeature>,
     /// Its rack.
     pub rack: Option<String>,
-    /// Whether it is fenced: known, but not to be led by or shown to clients.
+    /// A fenced broker is registered, but cannot lead partitions and is hidden from clients.
     pub fenced: bool,
-    /// Whether it is shutting down.
+    /// Whether the broker is in controlled shutdown.
     pub in_controlled_shutdown: bool,
     /// Its log directories.
     pub log_dirs: Vec<Uuid>,
-    /// Those that take no new partitions.
+    /// The log directories that accept no new partitions.
     pub cordoned_log_dirs: Option<Vec<Uuid>>,
 }
 
@@ -99,7 +99,7 @@ impl Broker {
     }
 }
 
-/// The image. The loader supplies what is not in the log: the cluster id and the quorum leader.
+/// The metadata image. The cluster id and the quorum leader are not in the log; the loader supplies them.
 #[derive(Clone, Debug)]
 pub struct Image {
     cluster_id: Arc<str>,
@@ -146,38 +146,38 @@ impl Image {
         &self.cluster_id
     }
 
-    /// Who leads the quorum.
+    /// The node id of the active controller (the quorum leader).
     pub fn controller_id(&self) -> Option<i32> {
         self.controller_id
     }
 
-    /// Says who leads the quorum.
+    /// Sets the active controller.
     pub fn set_controller_id(&mut self, id: Option<i32>) {
         self.controller_id = id;
     }
 
-    /// The offset of the last record in it; -1 if there is none.
+    /// The offset of the last applied record, or -1.
     pub fn offset(&self) -> i64 {
         self.offset
     }
 
-    /// The epoch of the last record in it.
+    /// The leader epoch of the last applied record.
     pub fn epoch(&self) -> i32 {
         self.epoch
     }
 
-    /// Says that the log goes on to here, by records that are no metadata (control records), and in which epoch.
+    /// Advances the offset and epoch past control records, which carry no metadata.
     pub fn advance(&mut self, offset: i64, epoch: i32) {
         self.offset = self.offset.max(offset);
         self.epoch = epoch;
     }
 
-    /// The topic of this name.
+    /// Looks up a topic by name.
     pub fn topic(&self, name: &str) -> Option<&Arc<Topic>> {
         self.topics.get(name)
     }
 
-    /// The topic of this id.
+    /// Looks up a topic by id.
     pub fn topic_by_id(&self, id: Uuid) -> Option<&Arc<Topic>> {
         self.topics.get(self.names.get(&id)?)
     }
@@ -187,7 +187,7 @@ impl Image {
         self.topics.values()
     }
 
-    /// The topics behind this name, which need not exist.
+    /// The topics whose names sort after `name`, which need not exist.
     pub fn topics_after<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a Arc<Topic>> {
         let bounds = (std::ops::Bound::Excluded(name), std::ops::Bound::Unbounded);
         self.topics.range::<str, _>(bounds).map(|(_, topic)| topic)
@@ -203,7 +203,7 @@ impl Image {
         self.topic(topic)?.partition(partition)
     }
 
-    /// The broker of this id, fenced or not.
+    /// Looks up a broker by id, fenced or not.
     pub fn broker(&self, id: i32) -> Option<&Arc<Broker>> {
         self.brokers.get(&id)
     }
@@ -213,7 +213,7 @@ impl Image {
         self.brokers.values()
     }
 
-    /// The brokers that clients may be told of.
+    /// The unfenced brokers, which are visible to clients.
     pub fn live_brokers(&self) -> impl Iterator<Item = &Arc<Broker>> {
         self.brokers().filter(|broker| !broker.fenced)
     }
@@ -223,7 +223,7 @@ impl Image {
         self.controllers.values()
     }
 
-    /// What was set on a resource.
+    /// The dynamic configs of a resource.
     pub fn configs(&self, resource: &Resource) -> Option<&Arc<Configs>> {
         self.configs.get(resource)
     }
@@ -233,12 +233,12 @@ impl Image {
         self.configs(resource)?.get(name).map(String::as_str)
     }
 
-    /// All resources of this kind on which something was set.
+    /// All resources of this type that have dynamic configs.
     pub fn resources(&self, kind: ResourceKind) -> impl Iterator<Item = &Resource> {
         self.configs.keys().filter(move |resource| resource.kind == kind)
     }
 
-    /// Everything that was set, by resource.
+    /// All dynamic configs, by resource.
     pub fn all_configs(&self) -> impl Iterator<Item = (&Resource, &Arc<Configs>)> {
         self.configs.iter()
     }
@@ -253,7 +253,7 @@ impl Image {
         &self.features
     }
 
-    /// The first producer id that was never given away.
+    /// The first unallocated producer id.
     pub fn next_producer_id(&self) -> i64 {
         self.next_producer_id
     }
@@ -263,17 +263,17 @@ impl Image {
         self.acls.values()
     }
 
-    /// The quotas by whom they are for.
+    /// All client quotas, by entity.
     pub fn quotas(&self) -> impl Iterator<Item = (&QuotaEntity, &Arc<BTreeMap<String, f64>>)> {
         self.quotas.iter()
     }
 
-    /// The quotas of one of those.
+    /// The client quotas of one entity.
     pub fn quota(&self, entity: &QuotaEntity) -> Option<&BTreeMap<String, f64>> {
         self.quotas.get(entity).map(AsRef::as_ref)
     }
 
-    /// What is kept of a user's password for a mechanism.
+    /// A user's SCRAM credential for a mechanism.
     pub fn scram_credential(&self, mechanism: i8, user: &str) -> Option<&Arc<UserScramCredentialRecord>> {
         self.scram.get(&(mechanism, user.to_string()))
     }
@@ -288,7 +288,7 @@ impl Image {
         self.tokens.values()
     }
 
-    /// Whether eligible leader replicas are kept.
+    /// Whether eligible leader replicas (ELR) are enabled.
     pub fn elr_enabled(&self) -> bool {
         self.feature("eligible.leader.replicas.version") > 0
     }

@@ -1,6 +1,5 @@
-//! Frames of the Kafka protocol: a size, a header, a body. Requests are bounded before they are decoded; an answer is a
-//! list of parts, bytes or a range of a file, so that records go from the disk to the socket without passing through
-//! this program's memory.
+//! Kafka protocol framing: size prefix, header and body. Request lengths are validated before decoding. A response is a list of
+//! buffers and file ranges, so that records can be sent from disk to socket with zero-copy I/O.
 
 pub mod fetch;
 
@@ -11,44 +10,44 @@ use crate::kafka::protocol::{Decodable, Encodable, HeaderVersion, Request, StrBy
 use crate::limits::REQUEST_BYTES_MIN;
 use crate::messages::{ApiKey, RequestHeader};
 
-/// Why a frame is no request that can be answered.
+/// An error in decoding a request or encoding a response.
 #[derive(Debug, thiserror::Error)]
 pub enum FrameError {
-    /// The size before the frame is negative or too small for a header.
+    /// The size prefix is negative or too small for a header.
     #[error("a frame of {0} bytes cannot hold a request")]
     Size(i32),
-    /// The size before the frame is above `socket.request.max.bytes`.
+    /// The size prefix exceeds `socket.request.max.bytes`.
     #[error("a frame of {size} bytes is larger than socket.request.max.bytes={max}")]
     TooLarge {
-        /// What the wire claims.
+        /// The declared size.
         size: i32,
-        /// What is allowed.
+        /// The configured limit.
         max: usize,
     },
     /// The frame ends within its header.
     #[error("the frame ends within the request header")]
     Header,
-    /// A length in the request is a lie or beyond its limit.
+    /// A length field is inconsistent with the data or exceeds its limit.
     #[error("{key:?} version {version}: {source}")]
     Length {
         /// The API.
         key: ApiKey,
         /// The version of the request.
         version: i16,
-        /// What is wrong with it.
+        /// The validation error.
         source: GuardError,
     },
-    /// The request has sound lengths and still cannot be decoded.
+    /// The request passed length validation but could not be decoded.
     #[error("{key:?} version {version}: {reason}")]
     Body {
         /// The API.
         key: ApiKey,
         /// The version of the request.
         version: i16,
-        /// What the decoder said.
+        /// The decoder's error message.
         reason: String,
     },
-    /// The answer does not fit the version it is to be written in.
+    /// The response cannot be encoded in the requested version.
     #[error("an answer that its version cannot carry: {0}")]
     Answer(String),
 }
@@ -60,13 +59,13 @@ pub struct Header {
     pub key: i16,
     /// The version of the request.
     pub version: i16,
-    /// What the answer must repeat.
+    /// The correlation id, echoed in the response.
     pub correlation_id: i32,
-    /// What the client calls itself.
+    /// The client's `client.id`.
     pub client_id: Option<StrBytes>,
 }
 
-/// One part of an answer: `F` is a handle of a file, which only the storage below and the socket above look into.
+/// One part of a response. `F` is a file handle, opaque to all but the storage and network layers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum FramePart<F> {
     /// Bytes to send as they are.
@@ -75,9 +74,9 @@ pub enum FramePart<F> {
     File {
         /// The file.
         file: F,
-        /// Where the range begins.
+        /// The start position in the file.
         position: u64,
-        /// How long it is.
+        /// The length in bytes.
         len: usize,
     },
 }
@@ -91,13 +90,13 @@ impl<F> FramePart<F> {
         }
     }
 
-    /// Whether it puts none.
+    /// Whether the part is empty.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 }
 
-/// The length of the frame that this size announces.
+/// Parses and validates a frame's size prefix.
 pub fn length(prefix: [u8; 4], max: usize) -> Result<usize, FrameError> {
     let size = i32::from_be_bytes(prefix);
     match usize::try_from(size) {
@@ -107,7 +106,7 @@ pub fn length(prefix: [u8; 4], max: usize) -> Result<usize, FrameError> {
     }
 }
 
-/// Takes a frame apart into header and body. For an unknown API only the fixed header fields are read.
+/// Splits a frame into header and body. For an unknown API only the fixed header fields are read.
 pub fn read(frame: Bytes) -> Result<(Header, Bytes), FrameError> {
     let &[k0, k1, v0, v1, c0, c1, c2, c3, ..] = &frame[..] else {
         return Err(FrameError::Header);
@@ -121,7 +120,7 @@ pub fn read(frame: Bytes) -> Result<(Header, Bytes), FrameError> {
     let Ok(key) = ApiKey::try_from(header.key) else {
         return Ok((header, Bytes::new()));
     };
-    // An ApiVersions of the future has a header that can still be read: flexible ones have stayed the same.
+    // The flexible header format is stable, so it can be decoded even for an ApiVersions request newer than we support.
     let header_version = key.request_header_version(header.version);
     if header_version >= 2 {
         bound_tagged_fields(&frame)?;
@@ -132,26 +131,26 @@ pub fn read(frame: Bytes) -> Result<(Header, Bytes), FrameError> {
     Ok((header, rest))
 }
 
-/// The tagged fields of a flexible header go into a map one by one, each at least two bytes: no lie about their number
-/// survives, but a frame full of empty ones would make a map far larger than itself.
+/// Limits the number of tagged fields in a flexible header. The decoder inserts them into a map one at a time, so an inflated
+/// count is harmless, but a frame full of empty fields (two bytes each) would produce a map far larger than the frame.
 fn bound_tagged_fields(frame: &[u8]) -> Result<(), FrameError> {
     let client_id = frame.get(8..10).map(|b| i16::from_be_bytes([b[0], b[1]])).ok_or(FrameError::Header)?;
     let at = 10 + usize::try_from(client_id).unwrap_or(0);
     match frame.get(at..) {
-        // One byte of count: at most 127 fields.
+        // A single-byte varint count allows at most 127 fields.
         Some([count, ..]) if count & 0x80 == 0 => Ok(()),
         _ => Err(FrameError::Header),
     }
 }
 
-/// Decodes the body of a request after bounding every length in it.
+/// Validates every length in a request body, then decodes it.
 pub fn decode<R: Request + Decodable>(version: i16, mut body: Bytes) -> Result<R, FrameError> {
     let key = ApiKey::try_from(R::KEY).map_err(|_| FrameError::Header)?;
     guard::check(key, version, &body).map_err(|source| FrameError::Length { key, version, source })?;
     R::decode(&mut body, version).map_err(|e| FrameError::Body { key, version, reason: e.to_string() })
 }
 
-/// Encodes an answer as one frame, size included.
+/// Encodes a response as one frame, including the size prefix.
 pub fn encode<A: Encodable + HeaderVersion>(
     correlation_id: i32,
     version: i16,

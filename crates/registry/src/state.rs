@@ -1,4 +1,4 @@
-//! What is registered: the result of the records of `_schemas`. Copies are cheap, since they share what did not change.
+//! The registry state, materialized from the `_schemas` topic. Structural sharing makes clones cheap.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,17 +14,17 @@ use crate::subject::{GLOBAL_CONTEXT, Subject};
 /// A version of a subject.
 #[derive(Clone, Debug)]
 pub struct Version {
-    /// Its qualified name.
+    /// The context-qualified subject name.
     pub subject: Arc<str>,
-    /// From 1 on.
+    /// The version number, starting at 1.
     pub number: i32,
     /// The schema's id in the subject's context.
     pub id: i32,
-    /// The schema's identity.
+    /// The schema's GUID.
     pub guid: Guid,
     /// The schema itself.
     pub schema: Arc<Schema>,
-    /// Deleted, but not for good.
+    /// Whether the version is soft-deleted.
     pub deleted: bool,
     /// When it was written, in milliseconds.
     pub timestamp: i64,
@@ -35,12 +35,12 @@ pub struct Version {
 struct IdEntry {
     guid: Guid,
     schema: Arc<Schema>,
-    /// The subjects that have it, each with the last version that does.
+    /// Maps each subject that uses the schema to its latest version that does.
     places: Arc<BTreeMap<Arc<str>, i32>>,
 }
 
 impl Version {
-    /// As it is kept, or as it would be if it were deleted or not.
+    /// The `_schemas` record value for this version, with the given soft-delete flag.
     pub(crate) fn value(&self, deleted: bool) -> SchemaValue {
         SchemaValue { id: self.id, guid: self.guid, schema: (*self.schema).clone(), deleted }
     }
@@ -51,7 +51,7 @@ type Versions = Arc<BTreeMap<i32, Version>>;
 /// The ids of schemas, each with its context.
 type Ids = Arc<BTreeSet<(Context, i32)>>;
 
-/// Everything that is registered.
+/// All subjects, schemas, configs, modes and contexts.
 #[derive(Clone, Debug, Default)]
 pub struct State {
     subjects: RedBlackTreeMapSync<Arc<str>, Versions>,
@@ -69,8 +69,8 @@ fn context_of(subject: &str) -> Context {
 }
 
 impl State {
-    /// Applies a record. What is not known or cannot be read has no effect, as in Confluent's registry; the reason is
-    /// returned for the log.
+    /// Applies a record. Unknown and malformed records have no effect, as in Confluent's registry; malformed ones return an
+    /// error for the caller to log.
     pub fn apply(&mut self, record: &Record) -> Result<(), String> {
         let key = Key::read(&record.key).map_err(|error| error.to_string())?;
         let value = record.value.as_deref().map(Json::parse).transpose().map_err(|error| error.to_string())?;
@@ -193,7 +193,7 @@ impl State {
         }
     }
 
-    /// What is deleted in a subject or context goes for good.
+    /// Permanently deletes the soft-deleted versions in a subject or context.
     fn clear(&mut self, subject: &Arc<str>) {
         let deleted: Vec<(Arc<str>, i32)> = self
             .versions_in(subject)
@@ -205,7 +205,7 @@ impl State {
         }
     }
 
-    /// All versions of a subject, or of every subject in a context that is named instead.
+    /// All versions of a subject or, if `subject` names a context, of all subjects in it.
     pub(crate) fn versions_in<'s>(&'s self, subject: &str) -> impl Iterator<Item = &'s Version> + use<'s> {
         let parsed = Subject::parse(subject);
         let everywhere = parsed.is_default_context() || (parsed.is_context() && parsed.context == GLOBAL_CONTEXT);
@@ -223,7 +223,7 @@ impl State {
         self.subjects.get(subject).into_iter().flat_map(|versions| versions.values())
     }
 
-    /// Whether a subject, or a context named instead, has versions.
+    /// Whether a subject or context has any versions.
     pub(crate) fn has_subject(&self, subject: &str, deleted_too: bool) -> bool {
         self.versions_in(subject).any(|version| deleted_too || !version.deleted)
     }
@@ -233,7 +233,7 @@ impl State {
         self.subjects.iter().map(|(name, versions)| (name, &**versions))
     }
 
-    /// One version; the latest that is not deleted if there is no number.
+    /// Looks up a version, or the latest non-deleted one if `number` is `None`.
     pub(crate) fn version(&self, subject: &str, number: Option<i32>, deleted_too: bool) -> Option<&Version> {
         match number {
             Some(number) => {
@@ -244,7 +244,7 @@ impl State {
         }
     }
 
-    /// The version by which a subject has an id; any subject of its context if only that is named.
+    /// The subject's latest version with schema id `id`. If `subject` names a context, any subject in it matches.
     pub(crate) fn version_by_id(&self, id: i32, subject: &str) -> Option<&Version> {
         let parsed = Subject::parse(subject);
         let identified = self.ids.get(&(Arc::from(parsed.context), id))?;
@@ -256,14 +256,14 @@ impl State {
         self.subjects.get(subject)?.get(number)
     }
 
-    /// The id and the places of a schema in a context.
+    /// Looks up a GUID in a context. Returns the schema id and the subject versions that use it.
     pub(crate) fn by_guid(&self, context: &str, guid: Guid) -> Option<(i32, &BTreeMap<Arc<str>, i32>)> {
         let context: Context = Arc::from(context);
         let id = *self.guids.get(&(Arc::clone(&context), guid))?;
         Some((id, &*self.ids.get(&(context, id))?.places))
     }
 
-    /// The places of an id in a context.
+    /// For each subject in the context that uses schema `id`, its latest version that does.
     pub(crate) fn places(&self, context: &str, id: i32) -> impl Iterator<Item = &Version> {
         let identified = self.ids.get(&(Arc::from(context), id));
         let places = identified.into_iter().flat_map(|identified| identified.places.iter());
@@ -277,7 +277,7 @@ impl State {
         ids.into_iter().flat_map(|ids| ids.iter()).filter(is_live).cloned().collect()
     }
 
-    /// The highest id that a context has given.
+    /// The highest schema id assigned in a context.
     pub(crate) fn last_id(&self, context: &str) -> i32 {
         self.last_ids.get(context).copied().unwrap_or_default()
     }
@@ -291,7 +291,7 @@ impl State {
         self.contexts.contains_key(context)
     }
 
-    /// A subject's own settings.
+    /// The subject-level config, without inheritance.
     pub(crate) fn config(&self, subject: &str) -> Option<Config> {
         match self.configs.get(subject) {
             Some(config) => Some((**config).clone().with_level()),
@@ -299,7 +299,7 @@ impl State {
         }
     }
 
-    /// The settings that apply to a subject.
+    /// The effective config of a subject.
     pub(crate) fn config_in_scope(&self, subject: &str) -> Config {
         match self.configs.get(subject) {
             Some(own) if !subject.is_empty() => {
@@ -323,7 +323,7 @@ impl State {
         self.modes.contains_key(subject)
     }
 
-    /// Whether settings were made for exactly this subject or context.
+    /// Whether a config was set for exactly this subject or context.
     pub(crate) fn has_own_config(&self, subject: &str) -> bool {
         self.configs.contains_key(subject)
     }
@@ -344,12 +344,12 @@ impl State {
     }
 }
 
-/// Whether something always applies here, even if nothing was set.
+/// Whether this scope has a default config and mode.
 fn has_defaults(subject: &str) -> bool {
     subject.is_empty() || Subject::parse(subject).context == GLOBAL_CONTEXT
 }
 
-/// Where settings of a subject are looked for, in order.
+/// The scopes searched for a config or mode, in order: subject, context, global.
 fn scopes(subject: &str) -> [Arc<str>; 3] {
     let context = Subject::parse(subject).prefix();
     [Arc::from(subject), Arc::from(context), Arc::from(format!(":{GLOBAL_CONTEXT}:"))]

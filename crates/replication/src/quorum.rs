@@ -1,6 +1,6 @@
-//! The facts of the quorum that are kept in Kafka's own bytes: the file `quorum-state`, and the control records that open an
-//! epoch, name the voters, and frame a snapshot. For now the quorum is this one node: it votes for itself, and every
-//! start is a new epoch.
+//! KRaft quorum state in Kafka's on-disk formats: the `quorum-state` file and the control records for leader changes, voter
+//! sets and snapshot headers and footers. Only a single-voter quorum is supported: the node elects itself in a new epoch on
+//! every startup.
 
 mod snapshot;
 mod state;
@@ -24,21 +24,21 @@ message! {
         leader_id: i32 [0..],
         /// All voters.
         voters: Vec<LeaderVoter> [0..],
-        /// Those who voted for the leader.
+        /// The voters that voted for the leader.
         granting_voters: Vec<LeaderVoter> [0..],
     }
-    /// A voter, as a leader's first record names it.
+    /// A voter in a `LeaderChangeMessage`.
     pub struct LeaderVoter(part) {
-        /// Its id.
+        /// The node id.
         voter_id: i32 [0..],
-        /// Its directory.
+        /// The metadata log directory id.
         voter_directory_id: Uuid [1..],
     }
-    /// Which version of its protocol the quorum speaks: 1 lets voters come and go.
+    /// The quorum's `kraft.version`. Level 1 enables dynamic voter changes.
     pub struct KRaftVersionRecord(versions 0..=0, flexible 0..) {
         /// The version of this structure.
         version: i16 [0..],
-        /// The level.
+        /// The `kraft.version` feature level.
         k_raft_version: i16 [0..],
     }
     /// The voters.
@@ -50,16 +50,16 @@ message! {
     }
     /// A voter.
     pub struct Voter(part) {
-        /// Its id.
+        /// The node id.
         voter_id: i32 [0..],
-        /// Its directory.
+        /// The metadata log directory id.
         voter_directory_id: Uuid [0..],
-        /// Where it listens.
+        /// The listener endpoints.
         endpoints: Vec<VoterEndpoint> [0..],
-        /// Which versions of the quorum's protocol it speaks.
+        /// The supported `kraft.version` range.
         k_raft_version_feature: KRaftVersionFeature [0..],
     }
-    /// Where a voter listens.
+    /// A voter's listener endpoint.
     pub struct VoterEndpoint(part) {
         /// The listener.
         name: String [0..],
@@ -68,18 +68,18 @@ message! {
         /// The port.
         port: u16 [0..],
     }
-    /// The versions of the quorum's protocol that a voter speaks.
+    /// The `kraft.version` range that a voter supports.
     pub struct KRaftVersionFeature(part) {
-        /// The lowest.
+        /// The minimum supported version.
         min_supported_version: i16 [0..],
-        /// The highest.
+        /// The maximum supported version.
         max_supported_version: i16 [0..],
     }
     /// The first record of a snapshot.
     pub struct SnapshotHeaderRecord(versions 0..=0, flexible 0..) {
         /// The version of this structure.
         version: i16 [0..],
-        /// The timestamp of the last record that the snapshot stands for.
+        /// The timestamp of the last log record included in the snapshot.
         last_contained_log_timestamp: i64 [0..],
     }
     /// The last record of a snapshot.
@@ -90,20 +90,20 @@ message! {
 }
 
 impl Voter {
-    /// A voter as Kafka 4.3 names itself.
+    /// Creates a voter with the `kraft.version` range that Kafka 4.3 advertises.
     pub fn new(id: i32, directory: Uuid, endpoints: Vec<VoterEndpoint>) -> Self {
         let k_raft_version_feature = KRaftVersionFeature { min_supported_version: 0, max_supported_version: 1 };
         Self { voter_id: id, voter_directory_id: directory, endpoints, k_raft_version_feature }
     }
 }
 
-/// Why a batch of control records could not be made.
+/// An error in building a control batch.
 #[derive(Debug, thiserror::Error)]
 pub enum ControlError {
     /// A record does not fit its schema.
     #[error(transparent)]
     Schema(#[from] SchemaError),
-    /// The batch could not be sealed.
+    /// The batch could not be built.
     #[error("a control batch: {0}")]
     Batch(#[from] BatchError),
 }
@@ -117,12 +117,12 @@ pub enum ControlRecord {
     SnapshotFooter(SnapshotFooterRecord),
     KRaftVersion(KRaftVersionRecord),
     Voters(VotersRecord),
-    /// A kind that has nothing to do with the quorum.
+    /// A control record type that KRaft does not use.
     Other,
 }
 
 impl ControlRecord {
-    /// The key and the value in a control batch.
+    /// Encodes the record's key and value.
     pub fn encode(&self) -> Result<([u8; 4], Vec<u8>), SchemaError> {
         Ok(match self {
             Self::LeaderChange(record) => (control_key(ControlType::LeaderChange), record.to_vec(record.version)?),
@@ -134,7 +134,7 @@ impl ControlRecord {
         })
     }
 
-    /// Its fields as JSON, at the version that it names itself.
+    /// Converts the record to JSON, using the schema version in its `version` field.
     pub fn to_json(&self) -> Json {
         match self {
             Self::LeaderChange(record) => record.to_json(record.version),
@@ -178,8 +178,8 @@ pub fn control_batch(
     Ok(builder.build()?)
 }
 
-/// The first batch of an epoch whose leader is the only voter. `voters` are those of the checkpoint with which a dynamic
-/// quorum was formatted, if the log does not name them yet.
+/// Builds the first batch of an epoch in a single-voter quorum. `voters` is the voter set from a dynamic quorum's bootstrap
+/// checkpoint, if it is not in the log yet.
 pub fn epoch_start(
     base_offset: i64,
     epoch: i32,
@@ -194,7 +194,7 @@ pub fn epoch_start(
     control_batch(base_offset, epoch, timestamp, &records)
 }
 
-/// The records that name the voters of a dynamic quorum.
+/// The control records that define a dynamic quorum's voter set.
 pub fn dynamic_voters(voters: &[Voter]) -> [ControlRecord; 2] {
     let version = KRaftVersionRecord { version: 0, k_raft_version: 1 };
     let voters = VotersRecord { version: 0, voters: voters.to_vec() };

@@ -1,4 +1,4 @@
-//! One segment: a stretch of the log in a file of its own, with its indexes. Files are opened when first used.
+//! A log segment: the `.log` file and its indexes. Files are opened lazily.
 
 use std::hash::{Hash, Hasher};
 use std::io::{self, IoSlice};
@@ -14,11 +14,11 @@ use crate::scan::find_header;
 
 /// The files a segment may consist of.
 pub(crate) const SUFFIXES: [&str; 4] = ["log", "index", "timeindex", "txnindex"];
-/// What a file is called from its removal until it is gone.
+/// Suffix of a file that is scheduled for deletion.
 pub(crate) const DELETED: &str = ".deleted";
-/// What the files of a segment are called while compaction writes them: of no account after a crash.
+/// Suffix of segment files that the cleaner is still writing. Recovery discards them.
 pub(crate) const CLEANED: &str = ".cleaned";
-/// What they are called when they are whole and about to take the place of others: a start finishes that.
+/// Suffix of complete cleaned files that are about to replace the original segments. Recovery completes the swap.
 pub(crate) const SWAP: &str = ".swap";
 
 /// The name of a segment's file.
@@ -46,7 +46,7 @@ pub(crate) fn remove_files(disk: &dyn Disk, dir: &Path, base: i64) -> io::Result
     Ok(())
 }
 
-/// What an empty segment has for its greatest timestamp.
+/// The max timestamp entry of an empty segment.
 const NOTHING: TimeEntry = TimeEntry { timestamp: NO_TIMESTAMP, relative_offset: 0 };
 
 /// A segment.
@@ -54,37 +54,37 @@ const NOTHING: TimeEntry = TimeEntry { timestamp: NO_TIMESTAMP, relative_offset:
 pub(crate) struct Segment {
     disk: Arc<dyn Disk>,
     dir: PathBuf,
-    /// What stands behind the names of its files: nothing, or [`CLEANED`], or [`SWAP`].
+    /// Extra suffix on the file names: empty, [`CLEANED`] or [`SWAP`].
     stage: &'static str,
     pub base: i64,
-    /// Bytes of whole batches in the log file.
+    /// Total size of the complete batches in the log file, in bytes.
     pub size: u32,
     log: OnceLock<Arc<dyn DiskFile>>,
     index: OnceLock<Index<OffsetEntry>>,
     time: OnceLock<Index<TimeEntry>>,
-    /// Greatest timestamp and the last offset of its batch; None when not looked up yet.
+    /// The max timestamp and the last offset of its batch, loaded lazily.
     max_timestamp: OnceLock<TimeEntry>,
     bytes_since_index: u32,
-    /// Max timestamp of the first batch: the age of a segment counts from it.
+    /// Max timestamp of the first batch, the starting point for time-based rolling.
     first_timestamp: Option<i64>,
-    /// When the segment was made (or opened), for one whose batches have no timestamp.
+    /// When the segment was created or opened. Used for time-based rolling if the first batch has no timestamp.
     created: i64,
-    /// `segment.jitter.ms`, drawn for this segment: it is rolled so much earlier.
+    /// This segment's jitter (`segment.jitter.ms`), subtracted from the roll interval.
     jitter_ms: i64,
     /// Bytes of the log file that are durable.
     pub synced: u32,
-    /// The names of its files are durable.
+    /// Whether the directory entries of the segment's files are durable.
     pub names_synced: bool,
     /// The indexes and their lengths are durable.
     pub indexes_synced: bool,
 }
 
 fn relative(base: i64, offset: i64) -> Option<u32> {
-    // Kafka counts relative offsets as signed.
+    // Kafka stores relative offsets as signed 32-bit integers.
     offset.checked_sub(base).and_then(|d| i32::try_from(d).ok()).and_then(|d| u32::try_from(d).ok())
 }
 
-/// Some number below `config.segment_jitter_ms` (and `segment.ms`): logs that were begun together are so not rolled together.
+/// Picks a jitter below both `segment.jitter.ms` and `segment.ms`, so that logs created together do not roll together.
 fn draw_jitter(dir: &Path, base: i64, config: &LogConfig, now: i64) -> i64 {
     let below = config.segment_jitter_ms.min(config.segment_ms);
     if below <= 0 {
@@ -96,7 +96,7 @@ fn draw_jitter(dir: &Path, base: i64, config: &LogConfig, now: i64) -> i64 {
 }
 
 impl Segment {
-    /// A new, empty segment; files of that name are emptied.
+    /// Creates an empty segment, truncating any existing files of the same name.
     pub fn create(disk: Arc<dyn Disk>, dir: &Path, base: i64, config: &LogConfig, now: i64) -> io::Result<Segment> {
         let mut segment = Segment::existing(disk, dir, base, 0, now);
         segment.jitter_ms = draw_jitter(dir, base, config, now);
@@ -104,7 +104,7 @@ impl Segment {
         Ok(segment)
     }
 
-    /// A new, empty segment for compaction to write, in files [`CLEANED`].
+    /// Creates an empty output segment for the cleaner, with the suffix [`CLEANED`].
     pub fn create_cleaned(
         disk: Arc<dyn Disk>,
         dir: &Path,
@@ -115,7 +115,7 @@ impl Segment {
         let mut segment = Segment::existing(disk, dir, base, 0, now);
         segment.stage = CLEANED;
         if let Err(error) = segment.begin(config) {
-            // A start takes any that are left for those of a clean that was cut off, and gives up what is to take their place.
+            // Recovery would treat leftover `.cleaned` files as an interrupted compaction and discard pending swap files.
             let _ = segment.discard();
             return Err(error);
         }
@@ -189,7 +189,7 @@ impl Segment {
         Ok(())
     }
 
-    /// Whether the indexes are there and, looked into when `full`, can be true: Kafka's own checks.
+    /// Checks that both index files exist and have valid sizes. With `full`, also runs Kafka's sanity checks on the entries.
     pub fn indexes_are_sane(&self, full: bool) -> io::Result<bool> {
         for (suffix, bytes) in [("index", OffsetEntry::BYTES), ("timeindex", TimeEntry::BYTES)] {
             match self.disk.file_size(&self.path(suffix)) {
@@ -213,7 +213,7 @@ impl Segment {
         Ok(offsets && times && (self.size > 0 || (index.len() == 0 && time.len() == 0)))
     }
 
-    /// Makes ready for appends: index files extended; timestamps known.
+    /// Prepares the segment for appends: activates the indexes and loads the max timestamp.
     pub fn activate(&mut self, config: &LogConfig) -> io::Result<()> {
         self.jitter_ms = draw_jitter(&self.dir, self.base, config, self.created);
         self.index()?;
@@ -228,7 +228,7 @@ impl Segment {
         Ok(())
     }
 
-    /// Offset behind the last record and position behind the last whole batch, found by walking from the last index entry.
+    /// Returns the next offset and the end position of the last complete batch, scanning from the last index entry.
     pub fn read_next_offset(&self) -> io::Result<(i64, u32)> {
         let mut end = self.index()?.last().map_or(0, |e| e.position);
         let mut next = self.base;
@@ -240,20 +240,20 @@ impl Segment {
         Ok((next, end))
     }
 
-    /// Writes bytes behind the segment's end. [`Segment::note`] must follow for each batch in them.
+    /// Writes at the end of the segment. The caller must then call [`Segment::note`] for each batch written.
     pub fn write(&self, parts: &[IoSlice<'_>]) -> io::Result<()> {
         self.log()?.write_at(parts, u64::from(self.size))
     }
 
-    /// Cuts off what a write that failed has left behind the segment's end, durably: when the next segment has begun, a start may take
-    /// all of this one for whole.
+    /// Truncates the bytes left by a failed write and syncs the file. Once the next segment exists, recovery may assume that
+    /// this one contains only complete batches.
     pub fn cut_failed_write(&self) -> io::Result<()> {
         let log = self.log()?;
         log.set_len(u64::from(self.size))?;
         log.sync_data()
     }
 
-    /// Takes a batch into account that stands at the segment's end: indexes, timestamps, size.
+    /// Updates the indexes, timestamps and size for a batch written at the end of the segment.
     pub fn note(&mut self, header: &BatchHeader, config: &LogConfig) -> io::Result<()> {
         let last = header.last_offset();
         let relative = relative(self.base, last).ok_or_else(|| io::Error::other("offset too large for its segment"))?;
@@ -277,7 +277,7 @@ impl Segment {
         Ok(())
     }
 
-    /// Notes the greatest timestamp in the time index when it is news.
+    /// Appends the max timestamp to the time index if it is greater than the last entry.
     fn push_time(&mut self) -> io::Result<()> {
         let best = self.best()?;
         let Some(time) = self.time.get_mut() else {
@@ -287,13 +287,13 @@ impl Segment {
         if best.timestamp > known { time.push(best) } else { Ok(()) }
     }
 
-    /// Greatest timestamp and the last offset of its batch, for an empty segment -1.
+    /// The max timestamp (-1 for an empty segment) and the last offset of its batch.
     pub fn max_timestamp(&self) -> io::Result<(i64, i64)> {
         let best = self.best()?;
         Ok((best.timestamp, self.base.saturating_add(i64::from(best.relative_offset))))
     }
 
-    /// The greatest timestamp, looked up once.
+    /// The max timestamp entry, cached on first use.
     fn best(&self) -> io::Result<TimeEntry> {
         if let Some(best) = self.max_timestamp.get() {
             return Ok(*best);
@@ -302,11 +302,11 @@ impl Segment {
         Ok(*self.max_timestamp.get_or_init(|| best))
     }
 
-    /// What a roll or a close left in the time index, or what the log says behind it.
+    /// Computes the max timestamp from the last time index entry (written on roll or close) and the unindexed log tail.
     fn read_max_timestamp(&self) -> io::Result<TimeEntry> {
         let mut best = self.time()?.last().unwrap_or(NOTHING);
-        // The last entry covers the whole segment if Kafka closed it; reading the few batches behind the last index entry costs
-        // little and does not rest on it.
+        // The last entry covers the whole segment only if it was closed cleanly. Scanning the few batches after the last offset
+        // index entry is cheap and avoids relying on that.
         let position = self.index()?.last().map_or(0, |e| e.position);
         find_header(&**self.log()?, u64::from(position), u64::from(self.size), |h, _| {
             if h.max_timestamp > best.timestamp
@@ -346,7 +346,7 @@ impl Segment {
             || relative(self.base, last_offset).is_none())
     }
 
-    /// Learns the first batch's timestamp of a segment that was found on disk.
+    /// Loads the first batch's timestamp for a segment opened from disk.
     pub fn load_first_timestamp(&mut self) -> io::Result<()> {
         if self.first_timestamp.is_none() && self.size > 0 {
             let mut first = None;
@@ -359,7 +359,7 @@ impl Segment {
         Ok(())
     }
 
-    /// Nothing more will be appended: the last timestamp is noted, the index files are cut to their entries.
+    /// Makes the segment inactive: writes the final time index entry and trims the index files.
     pub fn deactivate(&mut self) -> io::Result<()> {
         self.best()?;
         self.index()?;
@@ -375,8 +375,8 @@ impl Segment {
         Ok(())
     }
 
-    /// Writes the index entries that wait in memory to their files, so that tools see them while the segment is active. When the
-    /// file system is full they go on waiting: indexes of an active segment are built again after a crash.
+    /// Writes buffered index entries so that tools can see them while the segment is active. If the disk is full they stay
+    /// buffered, which is safe because recovery rebuilds the active segment's indexes.
     pub fn write_out_indexes(&mut self) -> io::Result<()> {
         if let (Some(index), Some(time)) = (self.index.get_mut(), self.time.get_mut()) {
             index.try_write_out()?;
@@ -385,7 +385,7 @@ impl Segment {
         Ok(())
     }
 
-    /// The files whose bytes are not durable yet, with the indexes when asked.
+    /// Adds the files that need a sync to `files`, including the index files if `indexes` is set.
     pub fn dirty_files(&self, indexes: bool, files: &mut Vec<Arc<dyn DiskFile>>) -> io::Result<()> {
         if self.synced < self.size {
             files.push(self.log()?.clone());
@@ -397,8 +397,8 @@ impl Segment {
         Ok(())
     }
 
-    /// Where to begin looking for `offset`: the last index entry at or before it. One that points past the end is damaged, and
-    /// the walk begins at the start.
+    /// The position from which to scan for `offset`: that of the last index entry at or before it. If the entry is corrupt (it
+    /// points past the end of the segment), returns 0.
     pub fn floor_position(&self, offset: i64) -> io::Result<u64> {
         let index = self.index()?;
         let entry = match relative(self.base, offset) {
@@ -418,7 +418,7 @@ impl Segment {
         find_header(&**self.log()?, from, u64::from(self.size), |h, _| h.last_offset() >= offset)
     }
 
-    /// Where to begin looking for a record at or after `timestamp`: no batch before it has one.
+    /// The position from which to scan for `timestamp`. No earlier batch has a record at or after that time.
     pub fn floor_position_of_time(&self, timestamp: i64) -> io::Result<u64> {
         let time = self.time()?;
         let at = time.partition_point(|e| e.timestamp < timestamp)?;
@@ -428,7 +428,7 @@ impl Segment {
         }
     }
 
-    /// Cuts the segment before the batch that holds `offset`. Returns the bytes cut.
+    /// Truncates the segment at the start of the batch that contains `offset`. Returns the number of bytes removed.
     pub fn truncate(&mut self, offset: i64, config: &LogConfig) -> io::Result<u32> {
         let Some((position, _)) = self.find(offset)? else {
             return Ok(0);
@@ -474,7 +474,7 @@ impl Segment {
         }
     }
 
-    /// Gives the files the suffix `.deleted`; those that are there are added to `paths`.
+    /// Renames the segment's existing files to `*.deleted` and adds the new paths to `paths`.
     pub fn mark_deleted(&self, paths: &mut Vec<PathBuf>) -> io::Result<()> {
         for suffix in SUFFIXES {
             let from = self.path(suffix);
@@ -484,7 +484,7 @@ impl Segment {
                 Err(e) if e.kind() == io::ErrorKind::NotFound => continue,
                 Err(e) => return Err(e),
             }
-            // Readers under way keep their handle.
+            // In-flight reads keep their file handle.
             if suffix == "log"
                 && let Some(file) = self.log.get()
             {
@@ -494,7 +494,7 @@ impl Segment {
         Ok(())
     }
 
-    /// Removes the files at once, the log first: a segment without its log is none.
+    /// Removes the files immediately. The `.log` file goes first, because it determines whether the segment exists.
     pub fn remove(&self) -> io::Result<()> {
         remove_files(&*self.disk, &self.dir, self.base)
     }
@@ -504,7 +504,7 @@ impl Segment {
         self.first_timestamp
     }
 
-    /// Gives the files another stage, the log first: only when the last one has it the segment is whole in it.
+    /// Renames the files to the suffix `stage`, the `.log` file first. The transition is complete only after the last rename.
     pub fn restage(&mut self, stage: &'static str) -> io::Result<()> {
         for suffix in SUFFIXES {
             let from = self.path(suffix);
@@ -528,7 +528,7 @@ impl Segment {
         Ok(())
     }
 
-    /// Removes the files of a segment that is not to be after all; what is gone already is no error.
+    /// Removes the files of an abandoned segment, ignoring missing ones.
     pub fn discard(&self) -> io::Result<()> {
         for suffix in SUFFIXES {
             match self.disk.remove_file(&self.path(suffix)) {
@@ -539,7 +539,7 @@ impl Segment {
         Ok(())
     }
 
-    /// The directory was renamed.
+    /// Updates the file paths after the partition directory was renamed.
     pub fn moved(&mut self, dir: &Path) {
         self.dir = dir.to_path_buf();
         if let Some(file) = self.log.get() {

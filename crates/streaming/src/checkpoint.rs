@@ -1,5 +1,5 @@
-//! The texts of a checkpoint directory, byte for byte Spark's: `metadata`, `offsets/N`, `commits/N`, and the Kafka
-//! source's `sources/I/0`. A query without state can move between Spark and Andiron in either direction.
+//! Checkpoint file formats, byte-compatible with Spark's: `metadata`, `offsets/N`, `commits/N` and the Kafka source's
+//! `sources/I/0`. A stateless query can move between Spark and Andiron in either direction.
 
 use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
@@ -7,30 +7,30 @@ use serde::{Deserialize, Serialize};
 use crate::limits::LOG_VERSION;
 use crate::machine::OffsetText;
 
-/// What stands in the offset log for a source that has no position.
+/// The offset log's placeholder for a source without an offset.
 const VOID_OFFSET: &str = "-";
 
-/// Why a file of a checkpoint cannot be read. The texts are Spark's: programs and people search for them.
+/// An error in reading a checkpoint file. The messages match Spark's, because users and tools search for them.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CheckpointError {
-    /// The file ends before what must be in it.
+    /// The file is truncated.
     #[error("Incomplete log file")]
     Incomplete,
-    /// The commit log's own wording of the same.
+    /// A commit log file is truncated.
     #[error("Incomplete log file in the offset commit log")]
     IncompleteCommit,
-    /// The first line is no `v<number>`.
+    /// The first line does not match `v<number>`.
     #[error("Log file was malformed: failed to read correct log version from {0}.")]
     Malformed(String),
-    /// A Spark newer than the format known here wrote it.
+    /// The file has an unsupported log version, written by a newer Spark.
     #[error(
         "UnsupportedLogVersion: maximum supported log version is v{LOG_VERSION}, but encountered v{0}. The log file was produced by a newer version of Spark and cannot be read by this version. Please upgrade."
     )]
     Unsupported(u32),
-    /// A line that should be JSON is not.
+    /// A line is not valid JSON.
     #[error("Log file was malformed: {0}")]
     Json(String),
-    /// `metadata` is not what a stream's metadata is.
+    /// The `metadata` file is invalid.
     #[error("Error reading stream metadata: {0}")]
     Metadata(String),
 }
@@ -50,11 +50,11 @@ fn json<T: serde::de::DeserializeOwned>(line: &str) -> Result<T, CheckpointError
 }
 
 fn text(value: &impl Serialize) -> String {
-    // Maps with text keys and numbers always have a JSON form.
+    // Serializing strings, numbers and string-keyed maps cannot fail.
     serde_json::to_string(value).unwrap_or_default()
 }
 
-/// `metadata`: the query's identity over all its runs.
+/// `metadata`: the query id, which is stable across restarts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Metadata {
     /// The query's id, a UUID.
@@ -81,9 +81,9 @@ impl Metadata {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct OffsetSeqMetadata {
-    /// The watermark that holds during the batch.
+    /// The batch's event-time watermark.
     pub batch_watermark_ms: i64,
-    /// What `current_timestamp()` is in the batch, also when it is run again.
+    /// The value of `current_timestamp()` in the batch, including reruns.
     pub batch_timestamp_ms: i64,
     /// The session's settings that must not change while the query has state.
     pub conf: IndexMap<String, String>,
@@ -106,7 +106,7 @@ pub const PINNED_CONFS: [(&str, &str); 10] = [
     ("spark.sql.shuffle.partitions", "200"),
 ];
 
-/// The pinned settings with the session's values where it has any.
+/// The pinned settings, with session values overriding the defaults.
 pub fn pinned_confs(session: impl Fn(&str) -> Option<String>) -> IndexMap<String, String> {
     PINNED_CONFS
         .iter()
@@ -114,17 +114,17 @@ pub fn pinned_confs(session: impl Fn(&str) -> Option<String>) -> IndexMap<String
         .collect()
 }
 
-/// `offsets/N`: where batch N ends.
+/// `offsets/N`: the end offsets of batch N.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct OffsetSeq {
     /// The batch's watermark, time and settings; Spark before 2.1 left it out.
     pub metadata: Option<OffsetSeqMetadata>,
-    /// One position per source.
+    /// One offset per source.
     pub sources: Vec<OffsetText>,
 }
 
 impl OffsetSeq {
-    /// The file's content, without a newline at its end.
+    /// Encodes the file, without a trailing newline.
     #[must_use]
     pub fn encode(&self) -> String {
         let mut out = format!("v{LOG_VERSION}\n");
@@ -150,11 +150,11 @@ impl OffsetSeq {
     }
 }
 
-/// `commits/N`: batch N is in the sink.
+/// `commits/N`: marks batch N as committed to the sink.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct CommitMetadata {
-    /// The watermark from the next batch on.
+    /// The watermark for the next batch.
     pub next_batch_watermark_ms: i64,
 }
 
@@ -179,8 +179,8 @@ impl CommitMetadata {
     }
 }
 
-/// The Kafka source's `sources/I/0`, its offsets before the first batch: a zero byte (kept since Spark 2.1 read one),
-/// the version, the offsets' JSON.
+/// Encodes the Kafka source's initial offsets file, `sources/I/0`: a zero byte (for compatibility with Spark 2.1), the version
+/// line and the offsets as JSON.
 #[must_use]
 pub fn encode_initial_offset(json: &str) -> Vec<u8> {
     let mut out = vec![0];
@@ -191,11 +191,11 @@ pub fn encode_initial_offset(json: &str) -> Vec<u8> {
 /// Reads `sources/I/0`: the offsets' JSON.
 ///
 /// # Errors
-/// On an unknown version, or text that is none.
+/// On an unknown or missing version, or invalid UTF-8.
 pub fn decode_initial_offset(content: &[u8]) -> Result<String, CheckpointError> {
     let content = content.strip_prefix(&[0]).unwrap_or(content);
     let content = std::str::from_utf8(content).map_err(|e| CheckpointError::Json(e.to_string()))?;
-    // Spark 2.1.0 wrote the JSON alone.
+    // Spark 2.1.0 wrote no version line.
     if content.starts_with('{') {
         return Ok(content.to_owned());
     }

@@ -1,5 +1,5 @@
-//! Joins beyond memory. DataFusion's hash join holds one side in memory whatever its size. Here both sides are parted by their keys
-//! into files when it does not fit, and the parts are joined one after another (a grace hash join).
+//! A grace hash join. DataFusion's hash join always keeps the whole build side in memory. If it does not fit, this operator
+//! hash-partitions both sides into spill files and joins one pair of partitions at a time.
 
 use std::fmt;
 use std::sync::Arc;
@@ -29,10 +29,10 @@ use futures::{StreamExt, TryStreamExt};
 use super::stream_input::StreamInput;
 use crate::limits::{JOIN_LEVELS_MAX, JOIN_PART_BATCH_ROWS, JOIN_PARTS};
 
-/// What the table of a hash join takes for each row, in bytes, beside the row.
+/// Hash table overhead per build row, in bytes.
 const TABLE_ROW_BYTES: usize = 40;
 
-/// A hash join of partitioned inputs that goes on beyond memory.
+/// A partitioned hash join that can spill to disk.
 #[derive(Debug)]
 pub(super) struct SpillingJoinExec {
     join: HashJoinExec,
@@ -40,10 +40,10 @@ pub(super) struct SpillingJoinExec {
 }
 
 impl SpillingJoinExec {
-    /// In the place of a join whose both sides are partitioned by the keys; others keep their plan.
+    /// Replaces a hash join whose inputs are both partitioned by the join keys. Other plans are unchanged.
     pub(super) fn replace(plan: Arc<dyn ExecutionPlan>) -> DataFusionResult<Transformed<Arc<dyn ExecutionPlan>>> {
         let Some(join) = plan.downcast_ref::<HashJoinExec>() else { return Ok(Transformed::no(plan)) };
-        // NOT IN looks at all rows of a side at once. An order that the plan relies on would be lost between the parts.
+        // A null-aware join (NOT IN) must see a whole input at once, and spilling would destroy an output ordering.
         if join.mode != PartitionMode::Partitioned || join.null_aware || plan.output_ordering().is_some() {
             return Ok(Transformed::no(plan));
         }
@@ -94,7 +94,7 @@ impl ExecutionPlan for SpillingJoinExec {
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> DataFusionResult<SendableRecordBatchStream> {
         let left = self.join.left.execute(partition, Arc::clone(&context))?;
         let right = self.join.right.execute(partition, Arc::clone(&context))?;
-        // What the join holds is reserved here; it must not fail on the way.
+        // This operator reserves memory for the wrapped join, which gets an unbounded pool so that it cannot fail midway.
         let unbounded = TaskContext::default().with_session_config(context.session_config().clone());
         let work = Arc::new(Work {
             join: self.join.builder().reset_state().build()?,
@@ -105,7 +105,7 @@ impl ExecutionPlan for SpillingJoinExec {
         });
         let rows = work.joined(Side::Stream(left), Side::Stream(right), 0);
         let rows = Box::pin(RecordBatchStreamAdapter::new(self.schema(), rows));
-        // Each part has ended by itself when it had as many.
+        // The wrapped join applies `fetch` per spill partition, so apply it again to the combined output.
         let limited = BaselineMetrics::new(&self.metrics, partition);
         Ok(Box::pin(LimitStream::new(rows, 0, self.join.fetch(), limited)))
     }
@@ -115,22 +115,22 @@ impl ExecutionPlan for SpillingJoinExec {
     }
 }
 
-/// One side of a join, or a part of it.
+/// A join input or one of its spill partitions.
 enum Side {
     Stream(SendableRecordBatchStream),
     /// None if it has no rows.
     File(Option<Arc<dyn SpillFile>>),
 }
 
-/// The rows of the side that is held.
+/// The buffered build side.
 struct Build {
     batches: Vec<RecordBatch>,
     reservation: MemoryReservation,
-    /// What has not been read, as it did not fit.
+    /// The unread input, if the build side did not fit in memory.
     rest: Option<SendableRecordBatchStream>,
 }
 
-/// The join of one partition.
+/// Execution state for one output partition.
 struct Work {
     join: HashJoinExec,
     context: Arc<TaskContext>,
@@ -154,7 +154,7 @@ impl Work {
         }
     }
 
-    /// The joined rows of two sides that have been parted `level` times.
+    /// Joins two inputs that have already been repartitioned `level` times.
     fn joined(self: Arc<Self>, left: Side, right: Side, level: u32) -> Rows {
         let rows = async move {
             let left = self.open(left, self.join.left.schema())?;
@@ -170,7 +170,7 @@ impl Work {
         futures::stream::once(rows).try_flatten().boxed()
     }
 
-    /// Reads the left side as far as memory allows.
+    /// Buffers the build (left) side until it ends or the reservation cannot grow.
     async fn build(&self, mut left: SendableRecordBatchStream) -> DataFusionResult<Build> {
         let consumer = MemoryConsumer::new(self.name.clone()).with_can_spill(true);
         let reservation = consumer.register(self.context.memory_pool());
@@ -178,7 +178,7 @@ impl Work {
         let mut batches = Vec::new();
         while let Some(batch) = left.next().await {
             let batch = batch?;
-            // The join makes one batch of them all, while they are still there.
+            // Count each batch twice: the join concatenates the batches while the originals are still alive.
             let bytes = 2 * counter.count_batch(&batch) + TABLE_ROW_BYTES * batch.num_rows();
             batches.push(batch);
             if reservation.try_grow(bytes).is_err() {
@@ -195,7 +195,7 @@ impl Work {
         let right = StreamInput::plan(self.open(right, right_schema)?)?;
         let join = self.join.builder().reset_state().with_new_children(vec![left, right])?.recompute_properties();
         let rows = join.build()?.execute(0, Arc::clone(&self.unbounded))?;
-        // The reservation lasts as long as the rows come.
+        // Hold the reservation until the output stream ends.
         let rows = futures::stream::unfold((rows, build.reservation), |(mut rows, reservation)| async move {
             let batch = rows.next().await?;
             Some((batch, (rows, reservation)))
@@ -203,7 +203,7 @@ impl Work {
         Ok(rows.boxed())
     }
 
-    /// Parts both sides by their keys, and joins part by part.
+    /// Hash-partitions both sides into spill files and joins each pair recursively.
     async fn in_parts(self: Arc<Self>, build: Build, right: Side, level: u32) -> DataFusionResult<Rows> {
         let (left_schema, right_schema) = (self.join.left.schema(), self.join.right.schema());
         let (left_keys, right_keys): (Vec<_>, Vec<_>) = self.join.on.iter().cloned().unzip();
@@ -220,7 +220,7 @@ impl Work {
             .boxed())
     }
 
-    /// Writes rows to a file for each part; a part without rows has none.
+    /// Writes one spill file per hash partition; `None` for an empty partition.
     async fn parted(
         &self,
         mut rows: Rows,
@@ -228,7 +228,7 @@ impl Work {
         keys: &[Arc<dyn PhysicalExpr>],
         level: u32,
     ) -> DataFusionResult<Vec<Option<Arc<dyn SpillFile>>>> {
-        // Another hash at each level, or all rows of a part would come into the same part again.
+        // Use a different seed at each level; otherwise all rows would hash to the same partition again.
         let state = RandomState::with_seed(0x9E37_79B9_7F4A_7C15 ^ u64::from(level + 1));
         let spills = self.spills(Arc::clone(&schema));
         let mut parts = Vec::with_capacity(JOIN_PARTS);
@@ -257,8 +257,8 @@ impl Work {
         finished.collect()
     }
 
-    /// Joins a part in which one key has more rows than memory: a piece of the left side after another with the whole right one.
-    /// That is right only where no row of the right side waits for a match.
+    /// Fallback for a skewed key whose rows exceed memory: joins each chunk of the build side with the whole probe side. Valid
+    /// only for join types that do not track whether a probe row was matched.
     fn in_pieces(self: Arc<Self>, first: Build, right: Side) -> DataFusionResult<Rows> {
         use JoinType::{Inner, Left, LeftAnti, LeftMark, LeftSemi};
         let Side::File(right) = right else {
@@ -284,13 +284,13 @@ impl Work {
     }
 }
 
-/// The next rows of the left side for [`Work::in_pieces`].
+/// The next build-side chunk for [`Work::in_pieces`].
 enum Piece {
     Held(Build),
     Unread(SendableRecordBatchStream),
 }
 
-/// The rows of each part, by their numbers in the batch.
+/// Groups the batch's row indices by hash partition.
 fn by_part(
     batch: &RecordBatch,
     keys: &[Arc<dyn PhysicalExpr>],

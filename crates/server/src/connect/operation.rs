@@ -1,5 +1,5 @@
-//! One execution and its answers. They are numbered and kept until the client has released them, so that a stream that was
-//! cut goes on behind the last answer that arrived; a slow client makes the query wait, an absent one ends it.
+//! A Spark Connect operation and its response buffer. Responses are numbered and retained until the client releases them, so it
+//! can reattach after the last one it received. A slow client applies backpressure; an abandoned operation is cancelled.
 
 use std::{
     collections::VecDeque,
@@ -22,7 +22,7 @@ use super::{
     session::ConnectSession,
 };
 
-/// One execution.
+/// The execution of one ExecutePlan request.
 pub(super) struct Operation {
     pub(super) id: String,
     pub(super) tags: Vec<String>,
@@ -38,23 +38,23 @@ pub(super) struct Operation {
 
 #[derive(Default)]
 struct ResponseBuffer {
-    /// The number of the first one kept.
+    /// The index of the first buffered response.
     first: u64,
-    /// The id of the one before it: a client that has released everything up to it goes on behind it.
+    /// The id of the last dropped response, which is still a valid reattach position.
     last_dropped: Option<String>,
     kept: VecDeque<(usize, proto::ExecutePlanResponse)>,
-    /// One more than the number of the last one sent to any client.
+    /// The index of the first response not yet sent to any client.
     sent: u64,
     sent_bytes: usize,
     unsent_bytes: usize,
-    /// How it ended.
+    /// The result, once the operation has finished.
     end: Option<Result<(), SparkError>>,
-    /// Which attachment is the present one: an older one ends when a newer comes.
+    /// The number of the current attachment. A new attachment disconnects the previous one.
     attachment: u64,
     detached_since: Option<Instant>,
 }
 
-/// The operation was ended from outside.
+/// The operation was interrupted.
 #[derive(Debug)]
 pub(super) struct Interruption;
 
@@ -72,8 +72,8 @@ impl ResponseBuffer {
         }
     }
 
-    /// The number of the answer behind this one; none if that is gone. Clients release an answer as soon as they have it, so
-    /// that the one they go on behind is usually the last one dropped.
+    /// The index of the response after `id`, or `None` if that position is no longer available. Clients release responses on
+    /// receipt, so `id` is usually the last one dropped.
     fn number_after(&self, id: &str) -> Option<u64> {
         if self.last_dropped.as_deref() == Some(id) {
             return Some(self.first);
@@ -102,7 +102,7 @@ impl Operation {
         self.changed.send_modify(|changes| *changes += 1);
     }
 
-    /// Remembers the task that runs it.
+    /// Stores the abort handle of the executing task. Aborts the task if the operation has already finished.
     pub(super) fn runs_as(&self, task: AbortHandle) {
         if self.is_over() {
             task.abort();
@@ -110,12 +110,12 @@ impl Operation {
         *self.task.lock() = Some(task);
     }
 
-    /// An answer with a payload.
+    /// Enqueues a response with this payload.
     pub(super) async fn answer(&self, payload: ResponseType) -> Result<(), Interruption> {
         self.push(proto::ExecutePlanResponse { response_type: Some(payload), ..Default::default() }).await
     }
 
-    /// An answer; waits while the client has too much before it.
+    /// Enqueues a response, waiting while too many bytes are unsent.
     pub(super) async fn push(&self, mut response: proto::ExecutePlanResponse) -> Result<(), Interruption> {
         response.session_id = self.session_id.clone();
         response.server_side_session_id = self.server_side_session_id.clone();
@@ -134,7 +134,7 @@ impl Operation {
                     answers.unsent_bytes += bytes;
                     answers.kept.push_back((bytes, response));
                     if is_last {
-                        // With the last answer in one step, so that the end of the stream leaves with it.
+                        // Finish atomically with the last response, so that end-of-stream is sent together with it.
                         answers.end = Some(Ok(()));
                     }
                     break;
@@ -149,7 +149,7 @@ impl Operation {
         Ok(())
     }
 
-    /// The end: after it nothing is added.
+    /// Finishes the operation. No more responses can be added.
     pub(super) async fn finish(&self, result: Result<(), SparkError>) {
         if result.is_ok() && self.is_reattachable {
             let complete = proto::execute_plan_response::ResultComplete {};
@@ -165,17 +165,17 @@ impl Operation {
         self.notify();
     }
 
-    /// Whether it has ended, one way or the other.
+    /// Whether the operation has finished, successfully or not.
     pub(super) fn is_over(&self) -> bool {
         self.answers.lock().end.is_some()
     }
 
-    /// Whether it ended well, badly, or not yet.
+    /// The result, or `None` while the operation is running.
     pub(super) fn outcome(&self) -> Option<Result<(), SparkError>> {
         self.answers.lock().end.clone()
     }
 
-    /// Ends it from outside; whether it was still running.
+    /// Cancels the operation. Returns whether it was still running.
     pub(super) fn cancel(&self) -> bool {
         let running = !self.is_over();
         self.end(Err(canceled(&self.id)));
@@ -189,7 +189,7 @@ impl Operation {
         self.answers.lock().detached_since.is_some_and(|since| since.elapsed() >= time)
     }
 
-    /// The client has these and will not ask again.
+    /// Drops buffered responses up to and including `response_id`, which the client has released.
     pub(super) fn release_until(&self, response_id: &str) {
         let mut answers = self.answers.lock();
         if let Some(at) = answers.kept.iter().position(|(_, answer)| answer.response_id == response_id) {
@@ -199,7 +199,7 @@ impl Operation {
         self.notify();
     }
 
-    /// The answers from the beginning, or behind one.
+    /// Streams responses from the beginning, or from the one following `after`.
     pub(super) fn attach(
         self: &Arc<Self>,
         after: Option<&str>,
@@ -225,14 +225,14 @@ impl Operation {
     }
 }
 
-/// A client that is being answered.
+/// A client's response stream.
 struct Attachment {
     operation: Arc<Operation>,
     number: u64,
 }
 
 enum Next {
-    /// The answer, and the number of the one behind it.
+    /// A response and the index of the next one.
     Answer(Box<proto::ExecutePlanResponse>, u64),
     Failed(Status),
     End,
@@ -263,7 +263,7 @@ impl Attachment {
             drop(answers);
             return Next::Failed(self.operation.status(&error));
         }
-        // What was released while it was on its way is not sent again.
+        // Skip responses that were released in the meantime.
         let position = position.max(answers.first);
         let at = usize::try_from(position - answers.first).unwrap_or(usize::MAX);
         if let Some((bytes, answer)) = answers.kept.get(at) {
