@@ -3,5 +3,5 @@
 /// The maximum number of responses of one machine that wait for a commit; further requests are refused as busy.
 pub const PARKED_ANSWERS_MAX: usize = 100_000;
 
-/// Producers that may wait for the high watermark of one partition; above it appends are refused as busy.
+/// The maximum number of appends per partition that wait for a commit; further appends are rejected as busy.
 pub const WAITING_APPENDS_MAX: usize = 100_000;

@@ -1,14 +1,13 @@
 //! The replicated state machine behind the controller, both coordinators and the schema registry: decide, append,
 //! replay, and respond once the records are committed.
 //!
-//! How an append that fails is undone: there is nothing to undo. A machine has one writer, the holder of its lock, so
-//! no other decision can come between a decision and the append of its records. [`ReplicatedMachine`] therefore replays
-//! a decision's records only after the append succeeded; a decision whose append failed is dropped and the durable
-//! state never saw it. Kafka replays first and needs timeline collections to go back.
+//! A failed append needs no rollback. A machine has a single writer, the holder of its lock, so no other decision can occur
+//! between a decision and its append. [`ReplicatedMachine`] replays records only after the append succeeds and drops the
+//! decision otherwise. Kafka replays first and needs timeline collections to roll back.
 //!
-//! Uncommitted state is never exposed: a parked response, even one without records of its own, waits until the log is
-//! committed up to where it ended at the time of the decision. Others read `view()`, the state as of the high
-//! watermark; it is cheap because a machine that offers one keeps its state in shared (persistent) maps.
+//! Uncommitted state is never exposed: a deferred response, even one without records, waits until the log is committed up to
+//! its end offset at decision time. Other readers use `view()`, a snapshot as of the high watermark. Snapshots are cheap
+//! because the state is kept in persistent maps.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -34,10 +33,10 @@ impl Ticket {
 pub struct Decision<R, A, E = Infallible> {
     /// The changes, in order. All are appended as one batch or none is.
     pub records: Vec<R>,
-    /// Answers that depend on nothing in the log, perhaps to requests that came long ago. They go out at once, whether
-    /// the append succeeds or not.
+    /// Responses that do not depend on the log, possibly to earlier requests. They are sent immediately, even if the append
+    /// fails.
     pub replies: Vec<(Ticket, A)>,
-    /// Answers that must not be given before the records, and everything appended before them, are committed.
+    /// Responses deferred until these records and all earlier ones are committed.
     pub parked: Vec<(Ticket, A)>,
     /// Events for the operator's log. They are dropped if the append fails.
     pub events: Vec<E>,
@@ -50,13 +49,13 @@ impl<R, A, E> Default for Decision<R, A, E> {
 }
 
 impl<R, A, E> Decision<R, A, E> {
-    /// Changes, and the answer once they are committed.
+    /// A decision that appends `records` and responds once they are committed.
     pub fn change(ticket: Ticket, records: Vec<R>, answer: A) -> Self {
         Self { records, parked: vec![(ticket, answer)], ..Self::default() }
     }
 }
 
-/// A state that is the result of a log.
+/// A state machine whose durable state is built by replaying a log.
 pub trait StateMachine {
     /// The machine's input.
     type Request;
@@ -69,8 +68,8 @@ pub trait StateMachine {
     /// An event for the operator's log; `Infallible` if the machine reports none.
     type Event;
 
-    /// Decides. Durable state is only read; soft state, which a restart may forget (who waits, when a session ends), may
-    /// change. `now` is in milliseconds.
+    /// Handles a request. It may change soft state, which is lost on restart (pending requests, session timers), but not
+    /// durable state. `now` is in milliseconds.
     fn handle(
         &mut self,
         now: i64,
@@ -92,10 +91,10 @@ pub trait StateMachine {
         Vec::new()
     }
 
-    /// The state as others may see it once it is committed.
+    /// A snapshot of the current state, published to readers once it is committed.
     fn view(&self) -> Self::View;
 
-    /// The next moment at which `on_deadline` has something to say.
+    /// When the next timer is due.
     fn next_deadline(&self) -> Option<i64> {
         None
     }
@@ -109,33 +108,33 @@ pub trait StateMachine {
 /// The result of carrying out a decision.
 #[derive(Debug, PartialEq)]
 pub struct Outcome<A, E = Infallible> {
-    /// Answers that go out now.
+    /// Responses to send immediately.
     pub replies: Vec<(Ticket, A)>,
-    /// Whether records were appended: `committed` may have something to say.
+    /// Whether records were appended, in which case `committed` may release responses.
     pub appended: bool,
-    /// The append failed, and who is to be told so.
+    /// If the append failed, the error and the requests to fail with it.
     pub failed: Option<(ErrorCode, Vec<Ticket>)>,
     /// The events of the decision, for the caller to log.
     pub events: Vec<E>,
 }
 
 struct PendingCommit<A, V> {
-    /// Given when the high watermark reaches this offset.
+    /// The responses are released when the high watermark reaches this offset.
     until: i64,
     answers: Vec<(Ticket, A)>,
     view: Option<V>,
 }
 
-/// Keeps a machine, the answers that wait, and the committed view.
+/// A state machine with its deferred responses and committed view.
 pub struct ReplicatedMachine<M: StateMachine> {
     machine: M,
-    /// The offset behind the last record replayed.
+    /// The offset after the last replayed record.
     end: i64,
     high_watermark: i64,
     view: M::View,
     parked: VecDeque<PendingCommit<M::Response, M::View>>,
     waiting: usize,
-    /// Records were replayed that the view may not show.
+    /// Whether `replay` applied records that may not be in the view yet.
     followed: bool,
 }
 
@@ -156,17 +155,17 @@ impl<M: StateMachine> ReplicatedMachine<M> {
         &mut self.machine
     }
 
-    /// The committed state as others may read it.
+    /// The committed state.
     pub fn view(&self) -> &M::View {
         &self.view
     }
 
-    /// The offset behind the last record that the state contains.
+    /// The offset after the last replayed record.
     pub fn end(&self) -> i64 {
         self.end
     }
 
-    /// Up to where the log is known to be committed.
+    /// The offset below which the log is known to be committed.
     pub fn high_watermark(&self) -> i64 {
         self.high_watermark
     }
@@ -176,8 +175,8 @@ impl<M: StateMachine> ReplicatedMachine<M> {
         self.waiting
     }
 
-    /// Decides a request, has its records appended (`append` gives the offset of the first one), replays them, and
-    /// parks the answers. The caller must hold the log's lock, and call `committed` with the high watermark afterwards.
+    /// Handles a request, appends and replays its records, and defers the responses. `append` returns the base offset. The
+    /// caller must hold the log's lock and call `committed` with the high watermark afterwards.
     pub fn request(
         &mut self,
         now: i64,
@@ -193,7 +192,7 @@ impl<M: StateMachine> ReplicatedMachine<M> {
         self.carry_out(now, decision, append)
     }
 
-    /// As `request`, for what is due by time; none if nothing is.
+    /// Like `request`, but for due timers. Returns `None` if none is due.
     pub fn deadline(
         &mut self,
         now: i64,
@@ -208,7 +207,7 @@ impl<M: StateMachine> ReplicatedMachine<M> {
         self.machine.next_deadline()
     }
 
-    /// Carries out a decision that was made outside `request`, as machines offer them for events of their own.
+    /// Executes a decision. Call this directly for machine-specific events that do not go through `request`.
     pub fn carry_out(
         &mut self,
         now: i64,
@@ -250,8 +249,8 @@ impl<M: StateMachine> ReplicatedMachine<M> {
         self.followed = true;
     }
 
-    /// The log is committed up to here: the answers that waited for it, in order. Records applied by `replay` become
-    /// visible once all of them are committed.
+    /// Advances the high watermark and returns the released responses in order. Records applied by `replay` become visible once
+    /// all of them are committed.
     pub fn committed(&mut self, high_watermark: i64) -> Vec<(Ticket, M::Response)> {
         let advanced = high_watermark > self.high_watermark || self.followed;
         self.high_watermark = self.high_watermark.max(high_watermark);
@@ -271,8 +270,8 @@ impl<M: StateMachine> ReplicatedMachine<M> {
         answers
     }
 
-    /// Gives up leadership; the records of pending requests may or may not be committed. Returns whom to tell so. The
-    /// machine is to be built again from the log, which may have been truncated.
+    /// Resigns leadership and returns the pending requests, whose records may or may not be committed. The machine must be
+    /// rebuilt from the log, which may have been truncated.
     pub fn resign(self) -> (M, Vec<Ticket>) {
         let tickets = self.parked.into_iter().flat_map(|parked| parked.answers).map(|(ticket, _)| ticket);
         let tickets = tickets.collect();

@@ -1,8 +1,9 @@
 //! The leader's state of a partition: ISR, log end, durable offset and high watermark. It turns events into effects and
 //! has neither a log nor a clock.
 //!
-//! The leader counts for the high watermark with the end of its log, as in Kafka. What is below it can be read. It is committed,
-//! which is what acks=all waits for, when the leader has it on disk too; when durability is relaxed (`andiron.fsync=false`), at once.
+//! As in Kafka, the leader contributes its log end offset to the high watermark, and records below the high watermark are
+//! readable. They are committed, which is what acks=all waits for, once the leader has also synced them, or immediately with
+//! `andiron.fsync=false`.
 
 use std::collections::BTreeMap;
 use std::collections::VecDeque;
@@ -12,44 +13,44 @@ use crate::limits::WAITING_APPENDS_MAX;
 #[cfg(test)]
 mod tests;
 
-/// What the leader's own copy must have for records to be committed.
+/// The durability required on the leader before records are committed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Durability {
-    /// They are on disk.
+    /// Synced to disk.
     Synced,
-    /// They are in the log, as in Kafka.
+    /// Appended to the log, as in Kafka.
     Appended,
 }
 
-/// What a producer waits for.
+/// A producer's `acks` setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Acks {
-    /// Nothing: acks=0 or 1.
+    /// acks=0 or 1: do not wait for the commit.
     Leader,
-    /// That the records are committed: acks=all.
+    /// acks=all: wait until the records are committed.
     All,
 }
 
-/// Why an append is refused before the log is asked.
+/// Why an append is rejected before it reaches the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
-    /// Another node leads, or none.
+    /// This node is not the leader.
     #[error("not the leader")]
     NotLeader,
     /// Fewer in-sync replicas than min.insync.replicas, and acks=all.
     #[error("{isr} in-sync replicas are fewer than the {min} wanted")]
     NotEnoughReplicas {
-        /// How many there are.
+        /// The ISR size.
         isr: usize,
         /// min.insync.replicas.
         min: usize,
     },
-    /// Too many producers wait already.
+    /// Too many appends are waiting for a commit.
     #[error("too many appends wait to be committed")]
     Busy,
 }
 
-/// Who leads and who is in sync, as the metadata image has it.
+/// A partition's epochs, replicas and ISR, from the metadata image.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Leadership {
     /// The leader epoch.
@@ -58,76 +59,76 @@ pub struct Leadership {
     pub partition_epoch: i32,
     /// All replicas.
     pub replicas: Vec<i32>,
-    /// Those in sync.
+    /// The in-sync replicas.
     pub isr: Vec<i32>,
 }
 
-/// What happened.
+/// An input to the partition state machine.
 #[derive(Clone, Debug)]
 pub enum Event<T> {
-    /// This node became leader, or the ISR changed while it is. `log_end` and `durable` say how far its log goes.
+    /// This node became leader, or the ISR changed while it is leader.
     Lead {
         /// Leader, ISR and replicas from the metadata image.
         leadership: Leadership,
         /// The end of the local log.
         log_end: i64,
-        /// Up to where it is on disk.
+        /// The offset below which the local log is durable.
         durable: i64,
-        /// The one known before, from the checkpoint.
+        /// The checkpointed high watermark.
         high_watermark: i64,
     },
-    /// This node leads no more.
+    /// This node is no longer the leader.
     Resign,
-    /// The log grew to `end`; `token` is answered when that is committed.
+    /// The log grew to `end`. `token` gets a reply once that offset is committed.
     Appended {
-        /// The end of the log now.
+        /// The new log end offset.
         end: i64,
-        /// Who waits, with acks=all.
+        /// The waiting request, for acks=all.
         token: Option<T>,
     },
-    /// Everything before `to` is on disk, with all that its writers may have read before.
+    /// All records below `to` are durable, as are all records that their producers could have read before writing them.
     Synced {
         /// The durable end.
         to: i64,
     },
-    /// A follower asks for records from `offset`, so it has all before it.
+    /// A follower fetched from `offset`, so it has replicated all earlier records.
     FollowerFetch {
         /// The follower.
         replica: i32,
-        /// Where it wants to read.
+        /// The fetch offset.
         offset: i64,
     },
-    /// The controller did not take the ISR that it was asked for.
+    /// The controller rejected the proposed ISR.
     IsrRefused,
-    /// Time passed: followers that lag fall out of the ISR.
+    /// A periodic check that removes lagging followers from the ISR.
     Tick {
         /// replica.lag.time.max.ms.
         lag_time_ms_max: i64,
     },
 }
 
-/// What is to be done.
+/// An action for the caller to perform.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect<T> {
-    /// There is more to read for followers.
+    /// Wake waiting follower fetches: new records are available.
     WakeFetchers,
-    /// The high watermark is now this; consumers that wait may go on.
+    /// The high watermark advanced; waiting consumer fetches can proceed.
     HighWatermark(i64),
     /// Everything before this is committed.
     Committed(i64),
     /// The append is committed.
     Reply {
-        /// Who waits.
+        /// The waiting request.
         token: T,
     },
-    /// The append may or may not survive: this node leads no more.
+    /// This node lost leadership, so the append's outcome is unknown.
     Abandon {
-        /// Who waits.
+        /// The waiting request.
         token: T,
     },
     /// Ask the controller for this ISR.
     AlterIsr {
-        /// The one wanted.
+        /// The proposed ISR.
         isr: Vec<i32>,
         /// The partition epoch that it is based on.
         partition_epoch: i32,
@@ -137,9 +138,9 @@ pub enum Effect<T> {
 #[derive(Clone, Debug)]
 struct Follower {
     end: i64,
-    /// When it had last reached the end that the log had at its fetch.
+    /// When the follower was last caught up with the leader's log end offset.
     caught_up_at: i64,
-    /// The end of the log, and when, at its last fetch.
+    /// The time of the last fetch; `end_at_fetch` is the leader's log end offset at that time.
     fetched_at: i64,
     end_at_fetch: i64,
 }
@@ -148,13 +149,14 @@ struct Follower {
 struct Lead {
     leadership: Leadership,
     followers: BTreeMap<i32, Follower>,
-    /// An ISR that the controller was asked for. Until its answer the high watermark waits for both.
+    /// A pending ISR proposal. Until the controller responds, the high watermark uses the union of the current and proposed
+    /// ISR.
     asked: Option<Vec<i32>>,
-    /// Where this epoch began. A replica joins the ISR only when it has come that far.
+    /// The leader epoch's start offset. A replica must reach it to join the ISR.
     start: i64,
 }
 
-/// The machine of one partition.
+/// The replication state machine of one partition.
 #[derive(Clone, Debug)]
 pub struct ReplicaState<T> {
     node: i32,
@@ -168,7 +170,7 @@ pub struct ReplicaState<T> {
 }
 
 impl<T> ReplicaState<T> {
-    /// A partition on this node, of which nothing is known yet.
+    /// Creates the initial state: not the leader, with all offsets at 0.
     pub fn new(node: i32, durability: Durability) -> Self {
         let (log_end, durable, high_watermark, committed) = (0, 0, 0, 0);
         Self { node, durability, lead: None, log_end, durable, high_watermark, committed, waiting: VecDeque::new() }
@@ -179,12 +181,12 @@ impl<T> ReplicaState<T> {
         self.lead.as_ref().map(|lead| lead.leadership.epoch)
     }
 
-    /// Every in-sync replica has everything before it: a consumer may read it.
+    /// The high watermark. Records below it are on all in-sync replicas and visible to consumers.
     pub fn high_watermark(&self) -> i64 {
         self.high_watermark
     }
 
-    /// Everything before it is below the high watermark and survives a loss of power.
+    /// The committed offset: at most the high watermark and, with `Durability::Synced`, at most the durable offset.
     pub fn committed(&self) -> i64 {
         self.committed
     }
@@ -194,16 +196,16 @@ impl<T> ReplicaState<T> {
         self.log_end
     }
 
-    /// How many producers wait.
+    /// The number of appends waiting for a commit.
     pub fn waiting(&self) -> usize {
         self.waiting.len()
     }
 
-    /// Whether an append may be tried: asked before the log is.
+    /// Checks the preconditions of an append and returns the leader epoch.
     pub fn check_append(&self, acks: Acks, min_isr: usize) -> Result<i32, Refusal> {
         let Some(lead) = &self.lead else { return Err(Refusal::NotLeader) };
         let isr = lead.leadership.isr.len();
-        // Kafka counts min.insync.replicas no higher than there are replicas.
+        // Kafka caps min.insync.replicas at the replication factor.
         let min = min_isr.min(lead.leadership.replicas.len());
         if acks == Acks::All && isr < min {
             return Err(Refusal::NotEnoughReplicas { isr, min });
@@ -214,7 +216,7 @@ impl<T> ReplicaState<T> {
         Ok(lead.leadership.epoch)
     }
 
-    /// Takes in what happened and says what is to be done.
+    /// Applies an event and appends the resulting effects.
     pub fn step(&mut self, now: i64, event: Event<T>, effects: &mut Vec<Effect<T>>) {
         match event {
             Event::Lead { leadership, log_end, durable, high_watermark } => {
@@ -270,7 +272,7 @@ impl<T> ReplicaState<T> {
         if offset >= log_end {
             follower.caught_up_at = now;
         } else if offset >= follower.end_at_fetch {
-            // It has what was there when it fetched last: it was caught up then.
+            // The follower has reached the log end offset as of its previous fetch, so it was caught up at that time.
             follower.caught_up_at = follower.caught_up_at.max(follower.fetched_at);
         }
         follower.end = offset.min(log_end);
@@ -301,7 +303,8 @@ impl<T> ReplicaState<T> {
         }
     }
 
-    /// The high watermark is the least that any replica has of those in sync or about to be.
+    /// Advances the high watermark to the minimum log end offset in the current and proposed ISR, and completes committed
+    /// appends.
     fn advance(&mut self, effects: &mut Vec<Effect<T>>) {
         let Some(lead) = &self.lead else { return };
         let in_sync = lead.leadership.isr.iter().chain(lead.asked.iter().flatten());

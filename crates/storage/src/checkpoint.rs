@@ -1,4 +1,4 @@
-//! The text form that Kafka's checkpoint files share: a version, a count, then so many lines.
+//! The text format of Kafka's checkpoint files: a version, an entry count, then one line per entry.
 
 /// Parses a checkpoint of version 0. The error says what is wrong.
 pub(crate) fn parse<T>(bytes: &[u8], line: impl Fn(&str) -> Option<T>) -> Result<Vec<T>, String> {
@@ -7,7 +7,7 @@ pub(crate) fn parse<T>(bytes: &[u8], line: impl Fn(&str) -> Option<T>) -> Result
     match lines.next() {
         Some("0") => {}
         Some(other) => return Err(format!("Unrecognized version of the checkpoint file: {other}")),
-        // Kafka leaves such files for checkpoints that never had an entry.
+        // Kafka leaves an empty file for a checkpoint that never had an entry.
         None => return Ok(Vec::new()),
     }
     let count = lines.next().unwrap_or_default();

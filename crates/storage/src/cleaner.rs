@@ -30,38 +30,38 @@ pub(crate) use filter::LastRecord;
 use offset_map::OffsetMap;
 use transactions::Transactions;
 
-/// What a cleaner may use, and a secret of the process.
+/// Memory limits and the hash key for a cleaner thread.
 #[derive(Clone, Copy, Debug)]
 pub struct CleanerSettings {
-    /// Bytes of the map of keys: `log.cleaner.dedupe.buffer.size` over `log.cleaner.threads`.
+    /// The offset map size in bytes: `log.cleaner.dedupe.buffer.size / log.cleaner.threads`.
     pub map_bytes: usize,
-    /// `log.cleaner.io.buffer.load.factor`: the map is full when so much of it is taken.
+    /// The offset map's maximum load factor (`log.cleaner.io.buffer.load.factor`).
     pub load_factor: f64,
-    /// Bytes that are gathered before they are written: `log.cleaner.io.buffer.size` over twice the threads.
+    /// The write buffer size in bytes: `log.cleaner.io.buffer.size / log.cleaner.threads / 2`.
     pub buffer_bytes: usize,
-    /// Keys are hashed under it.
+    /// The secret SipHash key for hashing record keys.
     pub secret: u128,
 }
 
-/// What of a log is dirty, by Kafka's measures (LogCleanerManager.cleanableOffsets, LogToClean).
+/// A log's cleanable range, computed as in Kafka (LogCleanerManager.cleanableOffsets, LogToClean).
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Cleanable {
-    /// Everything below was compacted before.
+    /// The first offset that has not been compacted.
     pub first_dirty: i64,
-    /// Nothing from here on may be compacted yet: where a segment begins.
+    /// The first offset that may not be compacted yet; always a segment base offset.
     pub first_uncleanable: i64,
     /// Bytes of segments that begin in the clean part.
     pub clean_bytes: u64,
-    /// Bytes of segments that may be compacted and hold something dirty.
+    /// The size of the cleanable segments that contain dirty records.
     pub cleanable_bytes: u64,
-    /// Something in it is older than `max.compaction.lag.ms` allows.
+    /// Whether a dirty segment is older than `max.compaction.lag.ms`.
     pub overdue: bool,
     /// The checkpointed offset is outside the log and must be replaced with `first_dirty`.
     pub checkpoint_was_invalid: bool,
 }
 
 impl Cleanable {
-    /// Dirty bytes over all bytes up to the uncleanable part; 0 for an empty log.
+    /// The dirty ratio, excluding the uncleanable range; 0 for an empty log.
     pub fn ratio(&self) -> f64 {
         match self.clean_bytes + self.cleanable_bytes {
             0 => 0.0,
@@ -75,7 +75,7 @@ impl Cleanable {
     }
 }
 
-/// Why a clean came to no end. The log is as it was, or as the groups before left it.
+/// A compaction error. Segment groups that were already swapped in stay compacted; the rest of the log is unchanged.
 #[derive(Debug, thiserror::Error)]
 pub enum CleanError {
     /// The progress callback cancelled the compaction.
@@ -84,19 +84,19 @@ pub enum CleanError {
     /// The log was truncated, deleted or lost segments to retention meanwhile.
     #[error("the log has changed under the cleaner")]
     Superseded,
-    /// A batch that cannot be read; copying it would hide that.
+    /// A batch is corrupt. Rewriting it would mask the corruption.
     #[error("segment {segment} of {partition} cannot be read at position {position}: {reason}")]
     Corrupt {
-        /// Which log.
+        /// The partition.
         partition: TopicPartition,
         /// Base offset of the segment.
         segment: i64,
-        /// Where in it.
+        /// The byte position in the segment.
         position: u64,
         /// What is wrong.
         reason: String,
     },
-    /// Not even the first dirty batch's keys have room in the map.
+    /// The offset map cannot hold the keys of the first dirty batch.
     #[error(
         "the map of {0} keys is too small for one batch: log.cleaner.dedupe.buffer.size may be increased or log.cleaner.threads decreased"
     )]
@@ -106,14 +106,14 @@ pub enum CleanError {
     Log(#[from] LogError),
 }
 
-/// What a clean did.
+/// Statistics of one compaction.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CleanStats {
     /// Bytes read to build the map.
     pub mapped_bytes: u64,
     /// Keys in the map.
     pub keys: usize,
-    /// Bytes of memory that the map may touch.
+    /// The allocated size of the offset map, in bytes.
     pub map_bytes: usize,
     /// Bytes of segments read to be copied.
     pub read_bytes: u64,
@@ -123,9 +123,9 @@ pub struct CleanStats {
     pub records_read: u64,
     /// Records kept.
     pub records_kept: u64,
-    /// Segments that gave way.
+    /// The number of source segments.
     pub segments_read: usize,
-    /// Segments that took their place.
+    /// The number of cleaned segments that replace them.
     pub segments_written: usize,
 }
 
@@ -133,18 +133,18 @@ pub struct CleanStats {
 #[derive(Debug)]
 pub(crate) struct Source {
     pub base: i64,
-    /// Base offset of the segment behind it.
+    /// The base offset of the next segment.
     pub next_base: i64,
     pub size: u32,
     pub file: Arc<dyn DiskFile>,
-    /// Where the first dirty batch can be found from.
+    /// The position from which to scan for the first dirty batch.
     pub dirty_position: u64,
 }
 
-/// A watcher of the work: told of bytes read or written, it may sleep, and says false to stop it.
+/// A progress callback that receives the bytes read or written. It may sleep to throttle the job, or return false to cancel it.
 pub type Progress<'p> = &'p mut dyn FnMut(u64) -> bool;
 
-/// A log being compacted: everything that is needed of it, so that its lock need not be held.
+/// A compaction job. It captures the log state that it needs, so it can run without the log's lock.
 #[derive(Debug)]
 pub struct CleanJob {
     pub(crate) disk: Arc<dyn Disk>,
@@ -157,13 +157,13 @@ pub struct CleanJob {
     pub(crate) first_uncleanable: i64,
     /// Segments below `first_uncleanable`, ascending.
     pub(crate) sources: Vec<Source>,
-    /// Indexes of aborted transactions of all segments of the log.
+    /// The transaction index paths of all segments.
     pub(crate) transaction_indexes: Vec<PathBuf>,
     pub(crate) producers: HashMap<i64, LastRecord>,
     pub(crate) work: CleanState,
 }
 
-/// How far a job is.
+/// The mutable state of a compaction job.
 #[derive(Default)]
 pub(crate) struct CleanState {
     buffer_bytes: usize,
@@ -181,7 +181,7 @@ impl std::fmt::Debug for CleanState {
     }
 }
 
-/// A segment that is whole and durable, and the ones whose place it is to take.
+/// A complete, synced cleaned segment and the source segments that it will replace.
 #[derive(Debug)]
 pub struct CleanedGroup {
     pub(crate) segment: Segment,
@@ -190,7 +190,7 @@ pub struct CleanedGroup {
 }
 
 impl CleanedGroup {
-    /// Removes its files: it is not wanted.
+    /// Removes the cleaned segment's files instead of swapping it in.
     pub fn discard(self) {
         if let Err(error) = self.segment.discard() {
             tracing::warn!(base = self.segment.base, %error, "cannot remove a discarded cleaned segment");
@@ -199,7 +199,7 @@ impl CleanedGroup {
 }
 
 impl CleanJob {
-    /// Reads the dirty part and learns each key's last offset, as far as the map has room.
+    /// Builds the offset map from the dirty range, stopping early if the map fills up.
     pub fn build_map(&mut self, settings: &CleanerSettings, progress: Progress<'_>) -> Result<(), CleanError> {
         let first = self.sources.partition_point(|s| s.next_base <= self.first_dirty);
         let keys = self.first_uncleanable.saturating_sub(self.first_dirty).max(0).unsigned_abs();
@@ -244,7 +244,7 @@ impl CleanJob {
         self.work.map.as_ref().map_or(self.first_dirty, |map| map.latest.saturating_add(1))
     }
 
-    /// What was done so far.
+    /// The statistics so far.
     pub fn stats(&self) -> CleanStats {
         self.work.stats
     }
@@ -259,7 +259,7 @@ impl CleanJob {
         let cleaned = self.copy(range.clone(), &map, &mut segment, progress);
         self.work.map = Some(map);
         if let Err(error) = cleaned {
-            // What cannot be removed now is removed at the next start.
+            // If this fails, the files are removed on the next startup.
             let _ = segment.discard();
             return Err(error);
         }
@@ -269,7 +269,7 @@ impl CleanJob {
         Ok(Some(CleanedGroup { segment, sources, generation: self.generation }))
     }
 
-    /// Makes the new names durable: before it the checkpoint must not say that the log is clean.
+    /// Syncs the directory to make the renames durable. Must precede the update of the cleaner checkpoint.
     pub fn sync_names(&self) -> Result<(), CleanError> {
         self.io("syncing", unless_gone(self.disk.sync_dir(&self.dir)))
     }
@@ -384,7 +384,7 @@ impl CleanJob {
         Ok(all)
     }
 
-    /// Which segments below `end` become one: as many as together are no larger, in bytes, index bytes and offsets, than one may be.
+    /// Groups consecutive segments below `end` for merging, within one segment's limits on size, index size and offset range.
     fn group(&self, end: i64) -> Result<VecDeque<Range<usize>>, CleanError> {
         let count = self.sources.partition_point(|s| s.base < end);
         let index_bytes = |source: &Source, suffix| {
@@ -418,7 +418,7 @@ impl CleanJob {
     }
 }
 
-/// Takes a batch's keys into the map; false when it is full.
+/// Adds a batch's keys to the offset map. Returns false if the map is full.
 fn map_batch(
     batch: &Batch<'_>,
     first_dirty: i64,
@@ -445,7 +445,7 @@ fn map_batch(
     Ok(true)
 }
 
-/// Tells of work when enough has gathered.
+/// Calls `progress` once enough unreported bytes have accumulated.
 fn report(unreported: &mut u64, bytes: usize, progress: Progress<'_>) -> Result<(), CleanError> {
     *unreported += bytes as u64;
     if *unreported < CLEANER_PROGRESS_BYTES {
@@ -454,7 +454,7 @@ fn report(unreported: &mut u64, bytes: usize, progress: Progress<'_>) -> Result<
     if progress(std::mem::take(unreported)) { Ok(()) } else { Err(CleanError::Stopped) }
 }
 
-/// Brings a cleaned segment to the disk, with the age of what it is made of.
+/// Finalizes and syncs a cleaned segment, preserving the modification time of its last source.
 fn finish(
     disk: &dyn Disk,
     segment: &mut Segment,
@@ -462,7 +462,7 @@ fn finish(
     modified_ms: i64,
 ) -> io::Result<()> {
     segment.deactivate()?;
-    // One of an earlier clean that was stopped may lie there.
+    // A cancelled compaction may have left a transaction index.
     let path = segment.path("txnindex");
     match disk.remove_file(&path) {
         Err(e) if e.kind() != io::ErrorKind::NotFound => return Err(e),

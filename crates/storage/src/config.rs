@@ -3,13 +3,13 @@
 use andiron_protocol::batch::TimestampType;
 use andiron_protocol::compression::Codec;
 
-/// What `compression.type` asks.
+/// The value of `compression.type`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum CompressionType {
     /// Keep what the producer chose.
     #[default]
     Producer,
-    /// This codec (at this level), whatever the producer chose.
+    /// Recompress with this codec and optional level if the producer used another codec.
     Codec(Codec, Option<i32>),
 }
 
@@ -20,7 +20,7 @@ pub struct LogConfig {
     pub segment_bytes: u32,
     /// `segment.ms`
     pub segment_ms: i64,
-    /// `segment.jitter.ms`: each segment is rolled earlier by some number below it.
+    /// `segment.jitter.ms`: the upper bound of the random jitter subtracted from `segment.ms`
     pub segment_jitter_ms: i64,
     /// `segment.index.bytes`
     pub segment_index_bytes: u32,
@@ -40,24 +40,24 @@ pub struct LogConfig {
     pub delete: bool,
     /// `cleanup.policy` contains `compact`
     pub compact: bool,
-    /// `retention.ms`, -1 for ever
+    /// `retention.ms`, -1 for unlimited
     pub retention_ms: i64,
-    /// `retention.bytes`, -1 for no bound
+    /// `retention.bytes`, -1 for unlimited
     pub retention_bytes: i64,
     /// `file.delete.delay.ms`
     pub file_delete_delay_ms: i64,
-    /// `delete.retention.ms`: how long compaction keeps tombstones and transaction markers that nothing needs any more
+    /// `delete.retention.ms`: how long compaction retains tombstones and obsolete transaction markers
     pub delete_retention_ms: i64,
     /// `min.compaction.lag.ms`: younger records are not compacted
     pub min_compaction_lag_ms: i64,
-    /// `max.compaction.lag.ms`: older ones must be
+    /// `max.compaction.lag.ms`: older dirty records force a compaction
     pub max_compaction_lag_ms: i64,
     /// `min.cleanable.dirty.ratio`, 0 to 1
     pub min_cleanable_dirty_ratio: f64,
     /// `producer.id.expiration.ms`
     pub producer_id_expiration_ms: i64,
-    /// `transaction.partition.verification.enable`: whether a transaction that is not under way in the partition must have
-    /// been verified ([`crate::TransactionProof`]).
+    /// `transaction.partition.verification.enable`: whether a transaction's first write to the partition requires verification
+    /// ([`crate::TransactionProof`]).
     pub transaction_verification: bool,
 }
 
@@ -90,8 +90,8 @@ impl Default for LogConfig {
 }
 
 impl LogConfig {
-    /// How long a segment takes records at most, in milliseconds: `segment.ms`, and in a compacted log not longer than
-    /// `max.compaction.lag.ms`, because an active segment is never compacted (KIP-354).
+    /// The roll interval in milliseconds: `segment.ms`, capped at `max.compaction.lag.ms` for a compacted log because the
+    /// active segment is never compacted (KIP-354).
     pub fn roll_ms(&self) -> i64 {
         if self.compact { self.segment_ms.min(self.max_compaction_lag_ms) } else { self.segment_ms }
     }

@@ -1,6 +1,6 @@
-//! All that the log asks of the world: a few files, their names and their durability. The contract: a write is not durable
-//! until `sync_data` returns, a name (created, renamed, removed) not until its directory's `sync_dir` returns; rename is atomic;
-//! after a failed sync nothing is known about the file and its log directory must not be used any more.
+//! The file system abstraction. A write is durable only after `sync_data` returns; a create, rename or remove only after
+//! `sync_dir` on its directory returns. Rename is atomic. After a failed sync the file's state is undefined, and its log
+//! directory must not be used again.
 
 use std::fs::File;
 use std::io::{self, IoSlice};
@@ -16,13 +16,13 @@ pub use real::{OpenFilePool, RealDisk};
 /// How a file is opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OpenMode {
-    /// Must exist; only read.
+    /// Read-only; the file must exist.
     Read,
-    /// Must exist; read and written.
+    /// Read-write; the file must exist.
     Write,
-    /// Created when missing; read and written, contents kept.
+    /// Read-write; creates the file if missing and keeps existing contents.
     Create,
-    /// Created when missing, emptied when there.
+    /// Read-write; creates or truncates the file.
     Truncate,
 }
 
@@ -38,34 +38,34 @@ pub struct DirEntry {
 /// The size of a file system, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Space {
-    /// All of it.
+    /// The total capacity.
     pub total: u64,
-    /// What this process may still use.
+    /// The space available to this process.
     pub usable: u64,
 }
 
-/// Whether an operation failed because the file system, or the quota of this user, is full: a state that passes.
+/// Whether the error is a full disk or an exceeded quota. Both are treated as transient.
 pub fn is_no_space(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
-/// A place for files.
+/// A file system, real or simulated.
 pub trait Disk: Send + Sync + std::fmt::Debug {
-    /// Opens a file. The handle stays good for reading and writing while the disk may close and reopen the descriptor behind it.
+    /// Opens a file. The handle stays valid even if the underlying descriptor is closed and reopened.
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>>;
     /// The entries of a directory, sorted by name.
     fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>>;
-    /// Creates a directory and those above it.
+    /// Creates a directory and its missing parents.
     fn create_dir_all(&self, dir: &Path) -> io::Result<()>;
-    /// Gives a file or directory a new name, replacing a file that has it. Handles of files keep working when told by [`DiskFile::moved`].
+    /// Renames a file or directory, replacing an existing file. Call [`DiskFile::moved`] on open handles to keep them valid.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
     /// Removes a file.
     fn remove_file(&self, path: &Path) -> io::Result<()>;
-    /// Removes a directory and all in it.
+    /// Removes a directory recursively.
     fn remove_dir_all(&self, path: &Path) -> io::Result<()>;
-    /// Makes the names in a directory durable.
+    /// Makes a directory's entries durable (fsync).
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
-    /// Whether something has this name.
+    /// Whether the path exists.
     fn exists(&self, path: &Path) -> bool;
     /// Length of a file, without opening it.
     fn file_size(&self, path: &Path) -> io::Result<u64>;
@@ -75,13 +75,13 @@ pub trait Disk: Send + Sync + std::fmt::Debug {
     fn space(&self, _dir: &Path) -> Option<Space> {
         None
     }
-    /// Says that the file was last written then: compaction leaves the age of what it rewrites.
+    /// Sets the modification time. Compaction uses this to preserve a segment's age.
     fn set_modified_ms(&self, path: &Path, ms: i64) -> io::Result<()>;
-    /// Takes the lock file as Java's `FileChannel.tryLock` does (`fcntl` F_SETLK, exclusive); None when another process holds it.
+    /// Locks the file like Java's `FileChannel.tryLock` (`fcntl` F_SETLK, exclusive); `None` if it is already locked.
     fn try_lock(&self, path: &Path) -> io::Result<Option<Box<dyn DirLock>>>;
 }
 
-/// Copies the files of a directory into a new one, durably but for the new one's own name.
+/// Copies a directory's files into a new directory and syncs them. The new directory's parent is not synced.
 pub fn copy_dir(disk: &dyn Disk, from: &Path, to: &Path) -> io::Result<()> {
     disk.create_dir_all(to)?;
     let mut buffer = vec![0; COPY_STEP_BYTES];
@@ -104,10 +104,10 @@ pub fn copy_dir(disk: &dyn Disk, from: &Path, to: &Path) -> io::Result<()> {
     disk.sync_dir(to)
 }
 
-/// Held as long as the lock is to be held.
+/// A directory lock, released on drop.
 pub trait DirLock: Send + Sync + std::fmt::Debug {}
 
-/// An open file. All methods take the position: handles are shared.
+/// An open file. Reads and writes are positional, so handles can be shared.
 pub trait DiskFile: Send + Sync + std::fmt::Debug {
     /// Reads up to `buf.len()` bytes at `at`; fewer at the end of the file.
     fn read_at(&self, buf: &mut [u8], at: u64) -> io::Result<usize>;
@@ -117,13 +117,13 @@ pub trait DiskFile: Send + Sync + std::fmt::Debug {
     fn sync_data(&self) -> io::Result<()>;
     /// Length in bytes.
     fn size(&self) -> io::Result<u64>;
-    /// Cuts or extends the file.
+    /// Truncates or extends the file.
     fn set_len(&self, len: u64) -> io::Result<()>;
-    /// The file was renamed: a descriptor that must be reopened is reopened there.
+    /// Updates the path used to reopen the file after a rename.
     fn moved(&self, to: &Path);
-    /// Lets go of the descriptor, if any, until the next use.
+    /// Closes the descriptor. The next use reopens it.
     fn close(&self);
-    /// The descriptor behind the handle, for sendfile, where the disk has one. It stays open while it is held.
+    /// The underlying descriptor, if there is one, for sendfile. It stays open while the caller holds it.
     fn lend(&self) -> io::Result<Option<Arc<File>>>;
 
     /// Reads exactly `buf.len()` bytes at `at`.
@@ -141,7 +141,7 @@ pub trait DiskFile: Send + Sync + std::fmt::Debug {
     }
 }
 
-/// A stretch of a file: what a read gives back instead of bytes.
+/// A byte range of a file. Log reads return these instead of copying data.
 #[derive(Clone, Debug)]
 pub struct FileRange {
     /// The file.
@@ -153,7 +153,7 @@ pub struct FileRange {
 }
 
 impl FileRange {
-    /// Appends the bytes to `out`, for those who cannot send from the file.
+    /// Appends the bytes to `out`, for callers that cannot use sendfile.
     pub fn read_into(&self, out: &mut Vec<u8>) -> io::Result<()> {
         let start = out.len();
         out.resize(start + self.len, 0);
@@ -180,14 +180,14 @@ pub fn read_small(disk: &dyn Disk, path: &Path) -> io::Result<Option<Vec<u8>>> {
     Ok(Some(bytes))
 }
 
-/// Replaces a small file whole, durably: written beside it as `.tmp`, synced, renamed, the directory synced.
+/// Replaces a small file atomically and durably: writes a `.tmp` file, syncs it, renames it and syncs the directory.
 pub fn replace_small(disk: &dyn Disk, path: &Path, bytes: &[u8]) -> io::Result<()> {
     let mut name = path.as_os_str().to_owned();
     name.push(".tmp");
     let tmp = Path::new(&name);
     let file = disk.open(tmp, OpenMode::Truncate)?;
     if let Err(error) = file.write_at(&[IoSlice::new(bytes)], 0) {
-        // On a full file system it has taken what was left.
+        // On a full disk the partial file occupies the remaining space.
         let _ = disk.remove_file(tmp);
         return Err(error);
     }

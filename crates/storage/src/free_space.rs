@@ -20,17 +20,17 @@ pub struct FreeSpace {
 }
 
 impl FreeSpace {
-    /// The free space of the file system that has this directory.
+    /// Creates a monitor for the file system that contains `dir`.
     pub fn new(disk: Arc<dyn Disk>, dir: &Path) -> Arc<FreeSpace> {
         let (is_full, next_check, admitted) = Default::default();
         Arc::new(FreeSpace { disk, dir: dir.to_path_buf(), is_full, next_check, admitted })
     }
 
-    /// Whether so many bytes of clients' records may be appended. The file system is asked every now and then.
+    /// Whether a client append of `bytes` is allowed. Polls the file system periodically.
     pub(crate) fn admits(&self, bytes: usize, now: i64) -> bool {
         let admitted = self.admitted.fetch_add(bytes, Ordering::Relaxed);
         let next = self.next_check.load(Ordering::Relaxed);
-        // A clock that was set back does not put the next look off.
+        // A backward clock jump must not delay the next check.
         if now < next && next - now <= FREE_SPACE_CHECK_MS && (admitted < FREE_SPACE_CHECK_BYTES || self.is_full()) {
             return !self.is_full();
         }
@@ -38,7 +38,7 @@ impl FreeSpace {
         self.admitted.store(0, Ordering::Relaxed);
         let Some(space) = self.disk.space(&self.dir) else { return true };
         let least = (space.total / FREE_SPACE_SHARE).min(FREE_SPACE_BYTES_MIN);
-        // Twice as much ends the refusals as began them, lest they come and go with every record.
+        // Hysteresis: resuming requires twice the threshold, so that the state does not flap.
         if space.usable < if self.is_full() { least * 2 } else { least } {
             self.exhausted();
             return false;
@@ -46,12 +46,12 @@ impl FreeSpace {
         true
     }
 
-    /// Whether the last look, or the last write, found too little.
+    /// Whether the last check or write found insufficient space.
     pub fn is_full(&self) -> bool {
         self.is_full.load(Ordering::Relaxed)
     }
 
-    /// A write found no space, or there is too little for clients' records. Says so once.
+    /// Marks the disk as full, logging only the transition.
     pub(crate) fn exhausted(&self) {
         if !self.is_full.swap(true, Ordering::Relaxed) {
             tracing::error!(
@@ -63,7 +63,7 @@ impl FreeSpace {
         }
     }
 
-    /// Clients' records were written.
+    /// Clears the full state after a successful client append.
     pub(crate) fn found(&self) {
         if self.is_full() && self.is_full.swap(false, Ordering::Relaxed) {
             tracing::info!(dir = %self.dir.display(), "there is space again: records of producers are accepted");

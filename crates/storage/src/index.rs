@@ -1,6 +1,6 @@
-//! The sparse indexes of a segment: offset -> position and timestamp -> offset. Entries are of one size and sorted; the
-//! file is preallocated while its segment is active and cut to its entries when it is not. The newest entries are
-//! buffered to save a system call per append; recovery rebuilds lost entries from the log.
+//! A segment's sparse indexes: offset -> position and timestamp -> offset. Entries are fixed-size and sorted. The file is
+//! preallocated while the segment is active and trimmed afterwards. The newest entries are buffered to save a system call per
+//! append; recovery rebuilds lost entries from the log.
 
 use std::io::{self, IoSlice};
 use std::path::Path;
@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use crate::disk::{Disk, DiskFile, OpenMode, is_no_space};
 use crate::limits::INDEX_TAIL_ENTRIES_MAX;
 
-/// So many entries are read at once by a search in a file.
+/// The number of entries per read when searching the file.
 const SEARCH_ENTRIES: usize = 256;
 /// The larger of the two kinds of entries.
 const ENTRY_BYTES_MAX: usize = 12;
@@ -68,18 +68,18 @@ impl Entry for TimeEntry {
     }
 }
 
-/// An index file and the entries that are not in it yet.
+/// An index file and its buffered entries.
 #[derive(Debug)]
 pub(crate) struct Index<E> {
     file: Arc<dyn DiskFile>,
-    /// Bytes to extend the file to with the first entry written while its segment is active; 0 when that is done.
+    /// The size to preallocate on the first write to an active index; 0 once that is done.
     preallocate: u64,
     on_file: usize,
-    /// Written to since it was opened: what was not need not be trimmed or synced.
+    /// Whether the file was modified since it was opened. If not, it needs no trim or sync.
     touched: bool,
     tail: Vec<E>,
     last: Option<E>,
-    /// What the last search of the file found: who reads on finds the next among the entries behind it.
+    /// The result of the last file search. The next search starts there, which helps sequential readers.
     found: AtomicUsize,
 }
 
@@ -98,7 +98,7 @@ impl<E: Entry> Index<E> {
         })
     }
 
-    /// An index as a clean close or a roll left it: every whole entry of the file counts.
+    /// Opens an index that was trimmed by a roll or a clean close, so every complete entry is valid.
     pub fn open(disk: &dyn Disk, path: &Path) -> io::Result<Self> {
         let file = disk.open(path, OpenMode::Write)?;
         let on_file = (file.size()? / E::BYTES as u64) as usize;
@@ -117,7 +117,7 @@ impl<E: Entry> Index<E> {
         Ok(index)
     }
 
-    /// The segment takes appends (again): the file is extended with the next entry.
+    /// Prepares for appends: the next write preallocates the file.
     pub fn activate(&mut self, max_bytes: u32) {
         self.preallocate = whole::<E>(max_bytes);
     }
@@ -150,12 +150,12 @@ impl<E: Entry> Index<E> {
         if self.tail.len() >= INDEX_TAIL_ENTRIES_MAX { self.try_write_out() } else { Ok(()) }
     }
 
-    /// As `write_out`; when the file system is full, the entries go on waiting.
+    /// Like `write_out`, but keeps the entries buffered if the disk is full.
     pub fn try_write_out(&mut self) -> io::Result<()> {
         self.write_out().or_else(|error| if is_no_space(&error) { Ok(()) } else { Err(error) })
     }
 
-    /// Writes the waiting entries to the file.
+    /// Writes the buffered entries to the file.
     pub fn write_out(&mut self) -> io::Result<()> {
         if self.tail.is_empty() {
             return Ok(());
@@ -173,7 +173,7 @@ impl<E: Entry> Index<E> {
         Ok(())
     }
 
-    /// Writes the waiting entries and cuts the file behind them.
+    /// Writes the buffered entries and truncates the file after the last one.
     pub fn trim(&mut self) -> io::Result<()> {
         self.preallocate = 0;
         self.write_out()?;
@@ -219,7 +219,7 @@ impl<E: Entry> Index<E> {
         self.tail.truncate(count.saturating_sub(self.on_file));
         self.touched = true;
         if count < self.on_file {
-            // What is behind must not be taken for entries when the file is opened again.
+            // Zero the removed entries, so that they are not read as valid after reopening.
             let was = self.file.size()?;
             self.file.set_len((count * E::BYTES) as u64)?;
             self.file.set_len(was)?;

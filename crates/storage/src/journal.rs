@@ -1,13 +1,13 @@
 //! The journal of a log directory: a sequential copy of the newest appends to all its logs, so that one fdatasync makes
 //! them durable. Its blocks are overwritten in place, so that the sync writes no file metadata.
 //!
-//! The logs stay whole in themselves: a journal is read only after a crash, by [`crate::Log::open`], which puts behind a log's
-//! last whole batch what the journal has of its next ones. Nothing that stands in a log is ever written over.
+//! The logs are self-contained. The journal is read only after a crash, by [`crate::Log::open`], which appends journaled
+//! batches that follow a log's last complete batch. Valid log data is never overwritten.
 //!
-//! Files: `andiron-journal-N`, N counting up. Each is a row of entries, big-endian: magic (u32), CRC-32C of what follows (u32),
-//! N (u64), topic id (16 bytes), partition (i32), length (u32), and as many bytes of whole batches. A file that is full stays
-//! until the logs themselves are durable; then it gets the next name and is written from its begin again, and whatever of
-//! its old entries is left carries another N. Apache Kafka takes no notice of files beside the partitions' directories.
+//! Files are named `andiron-journal-N`, with increasing N. Each is a sequence of big-endian entries: magic (u32), CRC-32C of
+//! the rest (u32), N (u64), topic id (16 bytes), partition (i32), length (u32), and that many bytes of complete batches. A full
+//! file is kept until its logs are synced, then renamed to the next N and overwritten from the start; stale entries are
+//! recognized by their old N. Apache Kafka ignores these files.
 
 use std::collections::BTreeMap;
 use std::io::{self, IoSlice};
@@ -27,8 +27,8 @@ const HEADER_BYTES: usize = 40;
 const CRC_AT: usize = 4;
 const CRC_FROM: usize = 8;
 
-/// The end of a log that is written and not durable yet. Made under the log's lock by [`crate::Log::unsynced`], written to
-/// the journal without it, told of by [`crate::Log::journaled`].
+/// The written but not yet durable tail of a log. [`crate::Log::unsynced`] creates it under the log's lock; the caller journals
+/// it without the lock and then calls [`crate::Log::journaled`].
 #[derive(Clone, Debug)]
 pub struct Tail {
     pub(crate) file: Arc<dyn DiskFile>,
@@ -59,14 +59,14 @@ impl Tail {
     }
 }
 
-/// What of a log is not durable.
+/// The part of a log that is not yet durable.
 #[derive(Debug)]
 pub enum Unsynced {
     /// Nothing.
     Nothing,
-    /// Only batches at its end, which a journal can take.
+    /// Only batches at the log end, which can be journaled.
     Tail(Tail),
-    /// Names, other files or closed segments: that takes a [`crate::SyncTicket`].
+    /// Directory entries, auxiliary files or inactive segments, which require a [`crate::SyncTicket`].
     NeedsFsync,
 }
 
@@ -78,7 +78,7 @@ struct JournalFile {
     at: u64,
 }
 
-/// The journal that is written.
+/// The journal writer.
 #[derive(Debug)]
 pub struct Journal {
     disk: Arc<dyn Disk>,
@@ -87,13 +87,13 @@ pub struct Journal {
     next: u64,
     current: Option<JournalFile>,
     previous: Option<JournalFile>,
-    /// Entries that wait to be written.
+    /// Encoded entries for the next write.
     entries: Vec<u8>,
 }
 
 impl Journal {
-    /// The journal of a directory, in files of so many bytes, and what the run before has left in its own. After a clean end
-    /// the logs need nothing of it, and it is removed.
+    /// Opens a directory's journal, with files of `file_bytes` each, and loads the previous run's entries for recovery. After a
+    /// clean shutdown the old files are removed instead.
     pub fn open(
         disk: Arc<dyn Disk>,
         dir: &Path,
@@ -130,8 +130,8 @@ impl Journal {
         Ok((journal, left))
     }
 
-    /// Reads a log's tail, to be written with the next [`Journal::write`]. After an error (the file is gone, or was cut) it is
-    /// not among them.
+    /// Buffers a log's tail for the next [`Journal::write`]. On error (the segment was deleted or truncated), nothing is
+    /// buffered.
     pub fn add(&mut self, tail: &Tail) -> io::Result<()> {
         let number = self.current.as_ref().map_or(self.next, |current| current.number);
         let start = self.entries.len();
@@ -151,14 +151,13 @@ impl Journal {
         Ok(())
     }
 
-    /// Whether another `bytes` of tails, in `count` of them, are too much for the file at hand: [`Journal::rotate`] must come first.
+    /// Whether `count` more tails, `bytes` in total, would overflow the current file. If so, call [`Journal::rotate`] first.
     pub fn is_full(&self, count: usize, bytes: usize) -> bool {
         let more = self.entries.len() + count * HEADER_BYTES + bytes;
         self.current.as_ref().is_some_and(|file| file.at > 0 && file.at + more as u64 > self.file_bytes)
     }
 
-    /// Goes on in another file: the one before the last, whose entries are given up. Only to be called when everything that it
-    /// had is durable in the logs.
+    /// Switches files, recycling the older one. All entries in that file must already be durable in their logs.
     pub fn rotate(&mut self) -> io::Result<()> {
         let oldest = self.previous.take();
         self.previous = self.current.take();
@@ -173,8 +172,8 @@ impl Journal {
         Ok(())
     }
 
-    /// Writes what was added, durably. After an error the logs have to be synced themselves, and the journal must not be used any
-    /// more; unless the file system was full ([`crate::disk::is_no_space`]): what that leaves is written over by the next.
+    /// Writes and syncs the buffered entries. After an error the logs must be synced directly. The journal remains usable only
+    /// if the error was a full disk ([`crate::disk::is_no_space`]); the next write then overwrites the partial one.
     pub fn write(&mut self) -> io::Result<()> {
         let written = self.write_entries();
         self.entries.clear();
@@ -201,7 +200,7 @@ impl Journal {
         Ok(())
     }
 
-    /// Removes the files: the logs have been closed.
+    /// Removes the journal files. Call this after closing the logs.
     pub fn remove(&mut self) -> io::Result<()> {
         for file in [self.current.take(), self.previous.take()].into_iter().flatten() {
             file.file.close();
@@ -215,17 +214,17 @@ impl Journal {
     }
 }
 
-/// What a run that did not end cleanly has left in its journal. To be kept until all logs of the directory have been opened.
+/// The journal entries left by an unclean shutdown. Must be kept until all logs in the directory have been opened.
 #[derive(Debug)]
 pub struct JournalRecovery {
     disk: Arc<dyn Disk>,
     paths: Vec<PathBuf>,
-    /// Whole batches, by topic and partition, in the order of their writing.
+    /// File ranges of complete batches, by topic id and partition, in write order.
     entries: BTreeMap<(Uuid, i32), Vec<FileRange>>,
 }
 
 impl JournalRecovery {
-    /// Takes stock of a file, up to where its entries are whole and its own.
+    /// Indexes a journal file up to the first torn, corrupt or stale entry.
     fn read(&mut self, number: u64, path: &Path) -> io::Result<()> {
         let file = self.disk.open(path, OpenMode::Read)?;
         let size = file.size()?;
@@ -255,17 +254,17 @@ impl JournalRecovery {
         Ok(())
     }
 
-    /// Stretches of whole batches of a log, in the order of their writing.
+    /// The file ranges of a partition's journaled batches, in write order.
     pub(crate) fn of(&self, topic_id: Uuid, partition: i32) -> &[FileRange] {
         self.entries.get(&(topic_id, partition)).map_or(&[], Vec::as_slice)
     }
 
-    /// The logs, by topic id and partition, of which there is something.
+    /// The topic id and partition of each log that has entries.
     pub fn logs(&self) -> impl Iterator<Item = (Uuid, i32)> {
         self.entries.keys().copied()
     }
 
-    /// Removes the files: every log has been opened, and has what is its own.
+    /// Removes the journal files. Call this after all logs have been recovered.
     pub fn remove(&self) -> io::Result<()> {
         self.paths.iter().try_for_each(|path| match self.disk.remove_file(path) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),

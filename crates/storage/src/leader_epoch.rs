@@ -1,5 +1,5 @@
-//! `leader-epoch-checkpoint`: at which offset each leader's epoch began. A replica that comes back learns from it where its log
-//! may differ.
+//! `leader-epoch-checkpoint`: the start offset of each leader epoch. A rejoining replica uses it to find where its log
+//! diverges.
 
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
@@ -10,7 +10,7 @@ use crate::disk::{Disk, DiskFile, OpenMode, read_small};
 
 const FILE: &str = "leader-epoch-checkpoint";
 
-/// Epochs and where they begin, both strictly ascending (offsets may repeat for an epoch without records).
+/// Leader epochs and their start offsets, in ascending order.
 #[derive(Clone, Debug)]
 pub(crate) struct LeaderEpochs {
     path: PathBuf,
@@ -18,7 +18,7 @@ pub(crate) struct LeaderEpochs {
 }
 
 impl LeaderEpochs {
-    /// Reads the file of the log in `dir`. The second is false when the file is torn: then the epochs must be gathered from the log.
+    /// Reads the checkpoint in `dir`. The flag is false if the file is torn and the epochs must be rebuilt from the log.
     pub fn open(disk: &dyn Disk, dir: &Path) -> io::Result<(Self, bool)> {
         let path = dir.join(FILE);
         let Some(bytes) = read_small(disk, &path)? else {
@@ -46,7 +46,7 @@ impl LeaderEpochs {
         at.checked_sub(1).map(|i| self.entries[i].0)
     }
 
-    /// Notes that `epoch` began at `start`; true when that is news.
+    /// Records that `epoch` starts at `start`. Returns whether the entries changed.
     pub fn assign(&mut self, epoch: i32, start: i64) -> bool {
         if epoch < 0 {
             return false;
@@ -61,7 +61,7 @@ impl LeaderEpochs {
         true
     }
 
-    /// The greatest epoch not above the asked one, and where it ends.
+    /// The largest epoch at or below `epoch`, and its end offset.
     pub fn end_offset_for(&self, epoch: i32, log_end: i64) -> Option<(i32, i64)> {
         let (latest, _) = self.latest()?;
         if epoch == latest {
@@ -74,19 +74,20 @@ impl LeaderEpochs {
         let (_, end) = *self.entries.get(next)?;
         match next.checked_sub(1) {
             Some(i) => Some((self.entries[i].0, end)),
-            // Older than all that is known: the answer is that epoch, ending where the first known one begins.
+            // An epoch older than all entries ends at the first entry's start offset.
             None => Some((epoch, end)),
         }
     }
 
-    /// Forgets epochs that begin at or behind `end`; true when there were some.
+    /// Removes epochs that start at or after `end`. Returns whether the entries changed.
     pub fn truncate_from_end(&mut self, end: i64) -> bool {
         let before = self.entries.len();
         self.entries.retain(|(_, start)| *start < end);
         before != self.entries.len()
     }
 
-    /// Forgets epochs that end before `start`; the first one left begins there. True when that changed something.
+    /// Removes epochs that end before `start` and moves the first remaining one to `start`. Returns whether the entries
+    /// changed.
     pub fn truncate_from_start(&mut self, start: i64) -> bool {
         let covering = self.entries.partition_point(|(_, s)| *s <= start);
         let Some(keep) = covering.checked_sub(1) else {
@@ -105,8 +106,8 @@ impl LeaderEpochs {
         self.entries.clear();
     }
 
-    /// Rewrites the file and returns it, to be synced (with its directory) before offsets of the new epoch count as
-    /// durable. A file torn by a power loss before that is recognised, and the epochs gathered from the log.
+    /// Rewrites the checkpoint and returns the file. The caller must sync it and its directory before treating offsets of the
+    /// new epoch as durable. If a power loss tears the file first, recovery rebuilds it from the log.
     pub fn write(&self, disk: &dyn Disk) -> io::Result<Arc<dyn DiskFile>> {
         let mut tmp = self.path.clone();
         tmp.set_extension("tmp");

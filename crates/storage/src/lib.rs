@@ -1,5 +1,6 @@
-//! The segmented log in Kafka's own bytes over a small [`Disk`]: append, read as file ranges, truncate, retention, recovery,
-//! producer state, leader epochs, and the files of a log directory. Synchronous; no clock (`now` comes in), no threads.
+//! A segmented log in Kafka's on-disk format, on top of the [`Disk`] trait: appends, zero-copy reads, truncation, retention,
+//! recovery, producer state, leader epochs and log directory files. Synchronous, with no threads; callers pass the time as
+//! `now`.
 
 mod checkpoint;
 pub mod cleaner;

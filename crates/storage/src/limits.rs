@@ -1,40 +1,42 @@
-//! The storage's named limits.
+//! Limits of the storage crate.
 
-/// Files that a [`crate::RealDisk`] holds open at once when nothing else is asked: a machine may allow a process 20,000
-/// descriptors, and connections want most of them.
+/// The default size of the [`crate::RealDisk`] descriptor pool. A process may be limited to 20,000 descriptors, most of which
+/// are needed for connections.
 pub const OPEN_FILES_MAX: usize = 4_000;
 /// Index entries kept in memory before they are written to the index file of the active segment.
 pub const INDEX_TAIL_ENTRIES_MAX: usize = 256;
-/// Bytes read at once when batches are walked on disk (recovery, lookups by timestamp, rebuilding producer state).
+/// The read buffer size for batch scans (recovery, timestamp lookups, rebuilding producer state).
 pub const SCAN_BUFFER_BYTES: usize = 256 << 10;
 /// A batch on disk that claims more than this is corrupt: nothing appended can be larger than a segment.
 pub const BATCH_BYTES_MAX: usize = i32::MAX as usize;
-/// Batches of each idempotent producer that are remembered to answer duplicates.
+/// The number of batches per idempotent producer retained for duplicate detection.
 pub const PRODUCER_BATCHES_RETAINED: usize = 5;
-/// How far before a snapshot of producers their batches before the last one are looked for.
+/// How many offsets before a producer snapshot are scanned to restore recent batch metadata.
 pub const PRODUCER_RECALL_OFFSETS: i64 = 10_000;
-/// And for how long after a producer's last batch: it gives up after `delivery.timeout.ms`, two minutes unless told otherwise.
+/// The scan before a producer snapshot is skipped if all producers have been idle this long. Producers stop retrying after
+/// `delivery.timeout.ms`, two minutes by default.
 pub const PRODUCER_RECALL_MS: i64 = 600_000;
-/// Known (offset, position) pairs of recent syncs, so that a fetch up to the high watermark need not search.
+/// The number of cached (offset, position) pairs from recent syncs. A fetch bounded by one of them saves an index lookup.
 pub const MARKS_MAX: usize = 32;
 /// Bytes that are copied at once when a log moves to another directory.
 pub const COPY_STEP_BYTES: usize = 1 << 20;
-/// Bytes of a checkpoint or metadata text file that will be read.
+/// The maximum size of a checkpoint or metadata text file.
 pub const TEXT_FILE_BYTES_MAX: u64 = 64 << 20;
-/// Producers of which a partition waits to hear whether it belongs to their transaction; the oldest question is forgotten
-/// for a new one, and its records are refused.
+/// The maximum number of pending transaction verifications per partition. Beyond it the oldest is evicted and its records are
+/// rejected.
 pub const VERIFYING_PRODUCERS_MAX: usize = 10_000;
-/// How long after a batch found no space a new producer must begin with its first batch: until it has sent that again.
+/// For this long after a disk-full rejection, a new producer must start at sequence 0. This gives it time to retry its first
+/// batch.
 pub const REFUSED_RETRY_MS: i64 = 10_000;
-/// A cleaner tells of its progress, and may be stopped or slowed, every so many bytes.
+/// Bytes between the cleaner's progress callbacks, at which it can be throttled or cancelled.
 pub const CLEANER_PROGRESS_BYTES: u64 = 64 << 10;
-/// Clients' records are refused when less than this is left on the file system of a log directory, ...
+/// Client appends are rejected when a log directory has less free space than this.
 pub const FREE_SPACE_BYTES_MIN: u64 = 32 << 20;
-/// ... or, of a small file system, less than this part.
+/// On a small file system, the free space threshold is its capacity divided by this value.
 pub const FREE_SPACE_SHARE: u64 = 16;
-/// How often a file system is asked how much is left, ...
+/// The interval between free space checks.
 pub const FREE_SPACE_CHECK_MS: i64 = 100;
-/// ... and after how many bytes of records at the latest. The journal takes as many again.
+/// The number of appended bytes that forces an early free space check. The journal can use the same amount again.
 pub const FREE_SPACE_CHECK_BYTES: usize = 256 << 10;
-/// Records of a refused batch that are named one by one in the answer.
+/// The maximum number of per-record errors reported for a rejected batch.
 pub const RECORD_ERRORS_MAX: usize = 10_000;

@@ -29,7 +29,7 @@ mod tests;
 
 pub use open::OpenLog;
 
-/// A partition's log. Not shared: its owner guards it.
+/// A partition's log. The owner must synchronize access.
 #[derive(Debug)]
 pub struct Log {
     disk: Arc<dyn Disk>,
@@ -42,27 +42,27 @@ pub struct Log {
     start: i64,
     end: i64,
     synced: i64,
-    /// How far the journal has what is not synced.
+    /// The end of the data that is durable in the journal.
     journaled: JournalPosition,
     producers: ProducerState,
-    /// Offsets at which a producer snapshot lies on disk.
+    /// The offsets of the producer snapshots on disk.
     snapshots: BTreeSet<i64>,
     epochs: LeaderEpochs,
     pending: PendingSync,
-    /// Known boundaries of batches: (offset, base of its segment, position), ascending.
+    /// Cached batch boundaries as (offset, segment base offset, position), ascending.
     marks: VecDeque<(i64, i64, u32)>,
-    /// Counts truncations: a sync that began before one says nothing about what came after.
+    /// Incremented by each truncation, which invalidates syncs that started before it.
     generation: u64,
-    /// A roll was begun and found no space: nothing may be appended before it is done.
+    /// A roll failed on a full disk and must be completed before the next append.
     rolling: bool,
-    /// When a client's batch last found no space.
+    /// When a client batch was last rejected because the disk was full.
     refused_at: Option<i64>,
     offline: bool,
-    /// Of the log directory; none for a log by itself.
+    /// The log directory's free space monitor; `None` for a standalone log.
     space: Option<Arc<FreeSpace>>,
 }
 
-/// A place in the log up to which the journal has it.
+/// The log position up to which data has been journaled.
 #[derive(Clone, Copy, Debug, Default)]
 struct JournalPosition {
     offset: i64,
@@ -71,7 +71,7 @@ struct JournalPosition {
     generation: u64,
 }
 
-/// Files and names that must be made durable together with the next batches.
+/// Files and directories to include in the next sync.
 #[derive(Debug, Default)]
 struct PendingSync {
     count: u64,
@@ -129,12 +129,13 @@ impl Log {
         self.config = config;
     }
 
-    /// The free space of the log directory, by which clients' records are refused in time.
+    /// Sets the free space monitor, which rejects client appends before the disk fills up.
     pub fn set_free_space(&mut self, space: Arc<FreeSpace>) {
         self.space = Some(space);
     }
 
-    /// First offset that is served. To be kept in the `log-start-offset-checkpoint` when it is not the first segment's base.
+    /// The log start offset. It must be saved in `log-start-offset-checkpoint` if it differs from the first segment's base
+    /// offset.
     pub fn log_start_offset(&self) -> i64 {
         self.start
     }
@@ -144,7 +145,7 @@ impl Log {
         self.end
     }
 
-    /// Everything below this offset is durable in the log's own files: goes into `recovery-point-offset-checkpoint`.
+    /// The recovery point (`recovery-point-offset-checkpoint`): all records below it are durable in the segment files.
     pub fn synced_offset(&self) -> i64 {
         self.synced
     }
@@ -155,14 +156,14 @@ impl Log {
         if journaled.generation == self.generation { self.synced.max(journaled.offset) } else { self.synced }
     }
 
-    /// Below this no transaction is open, given the high watermark.
+    /// The last stable offset (LSO) for the given high watermark. No transaction is open below it.
     pub fn last_stable_offset(&self, high_watermark: i64) -> i64 {
         let first = self.producers.first_unstable_offset(high_watermark);
-        // Retention does not wait for the end of a transaction: one that began before the log's start is open from there on.
+        // Retention can delete the start of an open transaction, so clamp to the log start offset.
         first.map_or(high_watermark, |first| first.max(self.start).min(high_watermark))
     }
 
-    /// The high watermark moved: transactions that ended below it need not be remembered.
+    /// Drops the state of completed transactions whose markers are below the new high watermark.
     pub fn on_high_watermark(&mut self, high_watermark: i64) {
         self.producers.on_high_watermark(high_watermark);
     }
@@ -177,7 +178,7 @@ impl Log {
         self.segments.len()
     }
 
-    /// What is known of an idempotent producer.
+    /// The state of an idempotent producer.
     pub fn producer(&self, producer_id: i64) -> Option<&ProducerEntry> {
         self.producers.producers().get(&producer_id)
     }
@@ -189,12 +190,12 @@ impl Log {
         all
     }
 
-    /// Forgets producers that wrote nothing for `producer.id.expiration.ms`.
+    /// Expires producers that have been idle for `producer.id.expiration.ms`.
     pub fn expire_producers(&mut self, now: i64) {
         self.producers.expire(now, self.config.producer_id_expiration_ms);
     }
 
-    /// Epoch of the newest batch (or of the leader that began and wrote none yet), if any.
+    /// The latest leader epoch, even if it has no batches yet.
     pub fn latest_epoch(&self) -> Option<i32> {
         self.epochs.latest().map(|(epoch, _)| epoch)
     }
@@ -204,18 +205,18 @@ impl Log {
         self.epochs.epoch_for(offset)
     }
 
-    /// (epoch, end offset) of the greatest epoch not above `epoch`, as OffsetForLeaderEpoch answers it.
+    /// The largest leader epoch at or below `epoch` and its end offset, for OffsetForLeaderEpoch.
     pub fn end_offset_for_epoch(&self, epoch: i32) -> Option<(i32, i64)> {
         self.epochs.end_offset_for(epoch, self.end)
     }
 
-    /// This node became leader in `epoch`: what it appends from the log's end on is of that epoch.
+    /// Records that this node became leader in `epoch`, starting at `start_offset`.
     pub fn assign_epoch(&mut self, epoch: i32, start_offset: i64) -> Result<(), LogError> {
         self.online()?;
         self.begin_epoch(epoch, start_offset)
     }
 
-    /// Notes where a leader's epoch begins. When the file system is full, it has not begun.
+    /// Adds a leader epoch entry. The change is rolled back if the checkpoint cannot be written, as on a full disk.
     fn begin_epoch(&mut self, epoch: i32, start_offset: i64) -> Result<(), LogError> {
         if self.latest_epoch() == Some(epoch) {
             return Ok(());
@@ -230,8 +231,8 @@ impl Log {
         Ok(())
     }
 
-    /// What must be synced so that everything appended is durable; None when it is. The ticket must be run, and its outcome told
-    /// by [`Log::synced`] or [`Log::set_offline`].
+    /// Returns the syncs needed to make all appends durable, or `None` if there are none or the log is offline. The caller must
+    /// run the ticket and report the result with [`Log::synced`] or [`Log::set_offline`].
     pub fn sync_ticket(&mut self) -> Option<SyncTicket> {
         if self.offline || (self.synced >= self.end && self.pending.is_empty()) {
             return None;
@@ -273,7 +274,7 @@ impl Log {
         })
     }
 
-    /// The ticket has run without an error.
+    /// Records that the ticket's syncs succeeded.
     pub fn synced(&mut self, ticket: &SyncTicket) {
         self.pending.done(ticket.pending);
         if ticket.generation != self.generation {
@@ -298,7 +299,7 @@ impl Log {
         }
     }
 
-    /// What is not durable, neither here nor in the journal.
+    /// The data that is not yet durable in either the segment files or the journal.
     pub fn unsynced(&self) -> Unsynced {
         let durable = self.durable_offset();
         if self.offline || (durable >= self.end && self.pending.is_empty()) {
@@ -330,7 +331,7 @@ impl Log {
         }
     }
 
-    /// The journal has the tail, durably.
+    /// Records that the tail is durable in the journal.
     pub fn journaled(&mut self, tail: &Tail) {
         if tail.generation != self.generation || tail.end_offset <= self.durable_offset() {
             return;
@@ -344,7 +345,7 @@ impl Log {
         self.mark(tail.end_offset, tail.segment, tail.to);
     }
 
-    /// A write or sync failed: the log takes nothing more.
+    /// Takes the log offline after a failed write or sync. Further appends are rejected.
     pub fn set_offline(&mut self) {
         self.offline = true;
     }
@@ -368,7 +369,7 @@ impl Log {
         if self.offline { Err(LogError::Offline(self.partition.clone())) } else { Ok(()) }
     }
 
-    /// Turns a failed file operation into an error that closes the log.
+    /// On an I/O error, takes the log offline and returns a `LogError`.
     fn fail<T>(&mut self, what: &'static str, result: io::Result<T>) -> Result<T, LogError> {
         result.map_err(|source| {
             self.offline = true;
@@ -376,7 +377,7 @@ impl Log {
         })
     }
 
-    /// As `fail`, for an operation that leaves everything as it was: when the file system is full, the log goes on later.
+    /// Like `fail`, but a full disk leaves the log online. Only for operations that can safely be retried.
     fn unless_full<T>(&mut self, what: &'static str, result: io::Result<T>) -> Result<T, LogError> {
         match result {
             Err(error) if is_no_space(&error) => {
@@ -403,7 +404,7 @@ impl Log {
         Ok(())
     }
 
-    /// Writes the producers' state to disk unless one of this offset is there.
+    /// Writes a producer snapshot unless one exists for the current offset.
     fn take_snapshot(&mut self) -> Result<(), LogError> {
         let offset = self.producers.map_end_offset;
         if offset <= self.snapshots.last().copied().unwrap_or(self.start) {
@@ -418,13 +419,13 @@ impl Log {
         Ok(())
     }
 
-    /// Place of the segment that holds `offset`: the last one whose base is not above it.
+    /// The index of the last segment whose base offset is at or below `offset`.
     fn floor_segment(&self, offset: i64) -> usize {
         self.segments.partition_point(|s| s.base <= offset).saturating_sub(1)
     }
 }
 
-/// Removes files whose time has come; files already gone are no error.
+/// Removes files whose deletion delay has expired, ignoring missing ones.
 pub fn remove_deleted(disk: &dyn Disk, files: &DeletedFiles) -> Result<(), LogError> {
     for path in &files.paths {
         match disk.remove_file(path) {

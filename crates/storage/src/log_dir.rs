@@ -37,7 +37,7 @@ pub struct MetaProperties {
 /// Why a log directory cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum LogDirError {
-    /// Another process has it.
+    /// Another process holds the directory lock.
     #[error(
         "Failed to acquire lock on file .lock in {0}. A Kafka instance in another process or thread is using this directory."
     )]
@@ -45,15 +45,15 @@ pub enum LogDirError {
     /// Cannot be read or written.
     #[error("{path}: {source}")]
     Io {
-        /// Where.
+        /// The affected path.
         path: PathBuf,
-        /// What the system said.
+        /// The underlying I/O error.
         source: io::Error,
     },
-    /// A file in it is not what it should be.
+    /// A file in the directory is malformed.
     #[error("{path}: {message}")]
     Malformed {
-        /// Where.
+        /// The malformed file.
         path: PathBuf,
         /// What is wrong.
         message: String,
@@ -61,7 +61,7 @@ pub enum LogDirError {
 }
 
 impl LogDirError {
-    /// Whether the file system is full, which passes.
+    /// Whether the disk is full, a transient condition.
     pub fn is_no_space(&self) -> bool {
         matches!(self, LogDirError::Io { source, .. } if is_no_space(source))
     }
@@ -73,19 +73,19 @@ pub struct LogDir {
     disk: Arc<dyn Disk>,
     path: PathBuf,
     _lock: Box<dyn DirLock>,
-    /// The broker epoch that a clean shutdown left.
+    /// The broker epoch from the clean-shutdown marker, if there was one.
     clean: Option<i64>,
     space: Arc<FreeSpace>,
 }
 
 impl LogDir {
-    /// Creates the directory when missing and takes its lock. `.kafka_cleanshutdown` is looked at
-    /// and removed, durably: from here on a crash is a crash.
+    /// Creates the directory if needed and locks it. Reads and durably removes `.kafka_cleanshutdown`, so that any later crash
+    /// triggers recovery.
     pub fn open(disk: Arc<dyn Disk>, path: &Path) -> Result<LogDir, LogDirError> {
         let at = |source| LogDirError::Io { path: path.to_path_buf(), source };
         let missing: Vec<&Path> = path.ancestors().take_while(|dir| !disk.exists(dir)).collect();
         disk.create_dir_all(path).map_err(at)?;
-        // A directory that power loss may take with all that was synced in it would be no place for a log.
+        // Sync the parents of new directories; otherwise a power loss could remove them along with their synced contents.
         for dir in missing.iter().rev().filter_map(|dir| dir.parent()) {
             let dir = if dir.as_os_str().is_empty() { Path::new(".") } else { dir };
             disk.sync_dir(dir).map_err(at)?;
@@ -168,24 +168,24 @@ impl LogDir {
         self.replace(META_PROPERTIES, text.as_bytes())
     }
 
-    /// The partitions that have a directory here; those marked for deletion and those set aside are not among them.
+    /// The partitions in this log directory, excluding `-delete`, `-future` and `-stray` directories.
     pub fn partitions(&self) -> Result<Vec<TopicPartition>, LogDirError> {
         Ok(self.dirs()?.iter().filter_map(|name| TopicPartition::from_dir_name(name)).collect())
     }
 
-    /// Directories marked `-delete` by a deletion that was not finished, and `-future` by a move that was not.
+    /// The `-delete` and `-future` directories left by unfinished deletions and moves.
     pub fn deleted_dirs(&self) -> Result<Vec<PathBuf>, LogDirError> {
         let over = |name: &String| name.ends_with("-delete") || name.ends_with("-future");
         Ok(self.dirs()?.into_iter().filter(over).map(|name| self.path.join(name)).collect())
     }
 
-    /// The partitions that were on their way here when the run before ended.
+    /// The partitions that were being moved to this directory when the previous run ended.
     pub fn coming(&self) -> Result<Vec<TopicPartition>, LogDirError> {
         let coming = |name: &String| TopicPartition::from_dir_name(name.strip_suffix("-future")?.rsplit_once('.')?.0);
         Ok(self.dirs()?.iter().filter_map(coming).collect())
     }
 
-    /// The directory of a partition that is none of the node's gets another name, durably; returns its new path.
+    /// Durably renames the directory of a partition not assigned to this node to `-stray`. Returns the new path.
     pub fn set_aside(&self, partition: &TopicPartition, unique: Uuid) -> Result<PathBuf, LogDirError> {
         let to = self.path.join(partition.dir_name_as("stray", unique));
         let from = self.partition_dir(partition);
@@ -229,7 +229,8 @@ impl LogDir {
         self.write_offsets(LOG_STARTS, offsets)
     }
 
-    /// Removes the checkpoints of recovery points, log starts and high watermarks: logs are then read from their begin after a crash.
+    /// Removes the recovery point, log start offset and high watermark checkpoints. Crash recovery then scans each log from the
+    /// start.
     pub fn remove_checkpoints(&self) -> Result<(), LogDirError> {
         let gone = |name: &str| match self.disk.remove_file(&self.path.join(name)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
@@ -240,7 +241,7 @@ impl LogDir {
         removed.map_err(|source| LogDirError::Io { path: self.path.clone(), source })
     }
 
-    /// Reads `cleaner-offset-checkpoint`: up to where logs are compacted.
+    /// Reads `cleaner-offset-checkpoint`: each log's first dirty offset.
     pub fn cleaner_offsets(&self) -> Result<BTreeMap<TopicPartition, i64>, LogDirError> {
         self.read_offsets(CLEANED_OFFSETS)
     }
@@ -250,7 +251,7 @@ impl LogDir {
         self.write_offsets(CLEANED_OFFSETS, offsets)
     }
 
-    /// Writes `.kafka_cleanshutdown` with the broker's epoch; after everything else.
+    /// Writes `.kafka_cleanshutdown` with the broker epoch. Must be the last step of shutdown.
     pub fn mark_clean(&self, broker_epoch: i64) -> Result<(), LogDirError> {
         self.replace(CLEAN_SHUTDOWN, format!("{{\"version\":0,\"brokerEpoch\":{broker_epoch}}}").as_bytes())
     }

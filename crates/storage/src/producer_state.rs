@@ -20,7 +20,7 @@ pub struct ProducerBatch {
     pub last_sequence: i32,
     /// Offset of its last record.
     pub last_offset: i64,
-    /// Its records less one.
+    /// The last offset minus the first offset.
     pub offset_delta: i32,
     /// Its max timestamp.
     pub timestamp: i64,
@@ -48,18 +48,18 @@ impl ProducerBatch {
     }
 }
 
-/// What is known of a producer.
+/// The state of one producer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProducerEntry {
     /// Its epoch.
     pub epoch: i16,
     /// Its last batches, oldest first.
     pub batches: Vec<ProducerBatch>,
-    /// When it wrote last.
+    /// The timestamp of its last write.
     pub last_timestamp: i64,
-    /// Epoch of the coordinator that last ended a transaction of it, or -1.
+    /// The coordinator epoch of its last transaction marker, or -1.
     pub coordinator_epoch: i32,
-    /// Where its open transaction begins.
+    /// The first offset of its open transaction.
     pub current_txn_first_offset: Option<i64>,
 }
 
@@ -94,14 +94,14 @@ impl ProducerEntry {
     }
 }
 
-/// A producer of whom the coordinator is being asked whether this partition belongs to its transaction.
+/// A pending check with the coordinator that this partition is part of a producer's transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Verification {
     guard: VerificationGuard,
     epoch: i16,
-    /// The lowest sequence number that came since the question began: what is higher must wait for it.
+    /// The lowest sequence number seen since verification started. Higher ones are rejected until it is appended.
     lowest_sequence: i32,
-    /// Whether the producer's epoch is bumped with every transaction (`transaction.version` 2): then it begins with 0.
+    /// Whether each transaction bumps the producer epoch (`transaction.version` 2), in which case sequences start at 0.
     epoch_bump: bool,
     since: i64,
 }
@@ -115,12 +115,12 @@ pub(crate) struct CompletedTxn {
     pub aborted: bool,
 }
 
-/// What the state says of a batch that is to be appended.
+/// The result of checking a batch's sequence numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SequenceCheck {
     /// New: append it.
     New,
-    /// Appended before, there.
+    /// A duplicate of this earlier batch.
     Duplicate(ProducerBatch),
 }
 
@@ -186,8 +186,7 @@ impl ProducerState {
         entry.is_some_and(|entry| entry.current_txn_first_offset.is_some() && entry.epoch == epoch)
     }
 
-    /// Validates a client's or a coordinator's data batch before it is written. `verify`: whether a transaction that is
-    /// not under way here must have been verified.
+    /// Validates a data batch from a client or coordinator. With `verify`, a transaction's first write requires verification.
     pub fn validate_batch(
         &self,
         partition: &TopicPartition,
@@ -240,7 +239,7 @@ impl ProducerState {
                 return unordered(format!("{} (earliest seen sequence)", verification.lowest_sequence));
             }
         }
-        // Of a producer that is not known (new, expired, or its records all deleted) any sequence number is taken.
+        // Accept any sequence number from an unknown producer (new, expired, or with all its records deleted).
         let Some(entry) = entry.filter(|entry| entry.epoch != NO_PRODUCER_EPOCH) else { return Ok(SequenceCheck::New) };
         if epoch != entry.epoch {
             if first != 0 {
@@ -259,9 +258,9 @@ impl ProducerState {
         Ok(SequenceCheck::New)
     }
 
-    /// Whether a transaction marker may be appended: not from a fenced coordinator or for a fenced producer. From
-    /// `transaction.version` 2 on a marker has an epoch of its own, above that of the records it ends; the same one again is
-    /// the repetition of a coordinator that does not know whether its first try was written.
+    /// Rejects markers from a fenced coordinator or for a fenced producer. Since `transaction.version` 2, a marker's epoch must
+    /// exceed that of the transaction's records. An equal epoch is accepted only if no transaction is open, as a coordinator
+    /// retry.
     pub fn validate_marker(
         &self,
         partition: &TopicPartition,
@@ -286,7 +285,7 @@ impl ProducerState {
         Ok(())
     }
 
-    /// Notes a data batch that is in the log; the header has its offsets.
+    /// Applies an appended data batch. The header must contain the assigned offsets.
     pub fn update(&mut self, header: &BatchHeader) {
         let entry = self.producers.entry(header.producer_id).or_insert_with(ProducerEntry::new);
         entry.set_epoch(header.producer_epoch);
@@ -308,7 +307,7 @@ impl ProducerState {
         self.producers.values().any(|entry| !entry.batches.is_empty() && entry.last_timestamp >= time)
     }
 
-    /// A data batch of the log from before the snapshot that was loaded; they come in their order.
+    /// Restores the metadata of a batch that precedes the loaded snapshot. Must be called in offset order.
     pub fn recall(&mut self, header: &BatchHeader) {
         if !header.has_producer_id() || header.attributes.is_control() || header.base_sequence == NO_SEQUENCE {
             return;
@@ -321,7 +320,7 @@ impl ProducerState {
         entry.add(last);
     }
 
-    /// Notes a transaction marker that is in the log; gives the transaction it ended, if one was open.
+    /// Applies an appended transaction marker. Returns the completed transaction, if one was open.
     pub fn end_transaction(
         &mut self,
         header: &BatchHeader,
@@ -332,7 +331,7 @@ impl ProducerState {
         entry.set_epoch(header.producer_epoch);
         entry.coordinator_epoch = coordinator_epoch;
         entry.last_timestamp = header.max_timestamp;
-        // What was verified belongs to the transaction that ends here.
+        // A verification is valid only for the transaction that ends here.
         self.verifying.remove(&header.producer_id);
         let first_offset = entry.current_txn_first_offset.take()?;
         self.ongoing.remove(&first_offset);
@@ -341,7 +340,7 @@ impl ProducerState {
         Some(CompletedTxn { producer_id: header.producer_id, first_offset, last_offset, aborted })
     }
 
-    /// What the index is to say of the transaction that an abort marker is about to end, if one is open.
+    /// The transaction index entry that this abort marker will produce, if a transaction is open.
     pub fn to_be_aborted(&self, header: &BatchHeader) -> Option<AbortedTransaction> {
         let first_offset = self.producers.get(&header.producer_id)?.current_txn_first_offset?;
         let (producer_id, last_offset) = (header.producer_id, header.last_offset());
@@ -364,7 +363,8 @@ impl ProducerState {
         next.copied().unwrap_or(completed.last_offset.saturating_add(1))
     }
 
-    /// First offset that a committed reader must not pass: of an open transaction, or of one whose marker is not committed yet.
+    /// The first offset of the earliest transaction that is open or whose marker is not below the high watermark.
+    /// `read_committed` consumers stop there.
     pub fn first_unstable_offset(&self, high_watermark: i64) -> Option<i64> {
         let open = self.ongoing.keys().next().copied();
         let ended = self.unreplicated.iter().find(|(_, last)| **last >= high_watermark).map(|(first, _)| *first);
@@ -381,19 +381,19 @@ impl ProducerState {
         }
     }
 
-    /// The log begins at `start` now: transactions that ended or began before it are no more.
+    /// Drops completed transactions whose markers are below the new log start offset.
     pub fn on_log_start(&mut self, start: i64) {
         self.unreplicated.retain(|_, last| *last >= start);
         self.map_end_offset = self.map_end_offset.max(start);
     }
 
-    /// Forgets producers without an open transaction that wrote nothing for `expiration_ms`.
+    /// Expires producers that have no open transaction and have been idle for `expiration_ms`.
     pub fn expire(&mut self, now: i64, expiration_ms: i64) {
         self.producers.retain(|_, e| !expired(e, now, expiration_ms));
         self.verifying.retain(|_, entry| now.saturating_sub(entry.since) < expiration_ms);
     }
 
-    /// Takes entries over from a snapshot.
+    /// Loads the unexpired entries of a snapshot.
     pub fn load(&mut self, entries: Vec<(i64, ProducerEntry)>, now: i64, expiration_ms: i64) {
         for (id, entry) in entries.into_iter().filter(|(_, e)| !expired(e, now, expiration_ms)) {
             if let Some(first) = entry.current_txn_first_offset {

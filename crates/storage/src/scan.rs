@@ -1,4 +1,4 @@
-//! Walking batches in a file: headers only (lookups), or whole (recovery, timestamps, producer state).
+//! Scans the batches in a file: headers only (offset lookups) or in full (recovery, timestamp lookups, producer state).
 
 use std::io;
 
@@ -7,11 +7,11 @@ use andiron_protocol::batch::{Batch, BatchHeader, HEADER_BYTES};
 use crate::disk::DiskFile;
 use crate::limits::SCAN_BUFFER_BYTES;
 
-/// Bytes first read by a lookup: what lies between two index entries, and the header behind.
+/// The read size for a lookup: one default index interval plus the next batch header.
 const LOOKUP_BYTES: usize = 4_096 + HEADER_BYTES;
 
-/// Walks headers from `position` to `end` and gives the first for which `found` holds, with its position. A header that cannot be
-/// one ends the walk.
+/// Returns the position and header of the first batch between `position` and `end` that satisfies `found`. Stops at an invalid
+/// header.
 pub(crate) fn find_header(
     file: &dyn DiskFile,
     mut position: u64,
@@ -47,16 +47,16 @@ pub(crate) fn find_header(
     Ok(None)
 }
 
-/// Why a walk over whole batches stopped before the end.
+/// An error that ends a batch scan early.
 #[derive(Debug)]
 pub(crate) enum ScanError {
     /// The file cannot be read.
     Io(io::Error),
-    /// The bytes there are no whole batch.
+    /// The batch is incomplete or its header is invalid.
     Torn,
 }
 
-/// Walks whole batches of a file with one buffer.
+/// Iterates over a file's complete batches, reusing one buffer.
 pub(crate) struct Scan<'f> {
     file: &'f dyn DiskFile,
     position: u64,
@@ -71,7 +71,7 @@ impl<'f> Scan<'f> {
         Scan { file, position, end, buffer: Vec::new(), start: 0, len: 0 }
     }
 
-    /// Where the next batch is looked for.
+    /// The file position of the next batch.
     pub fn position(&self) -> u64 {
         self.position
     }
@@ -100,7 +100,7 @@ impl<'f> Scan<'f> {
         Ok(Some((at, Batch { header, bytes })))
     }
 
-    /// Makes the buffer hold `need` bytes from the position on; `need` has been compared with the end of the file.
+    /// Buffers at least `need` bytes from the current position. The caller has checked that they are within the file.
     fn have(&mut self, need: usize) -> Result<(), ScanError> {
         if self.len >= need {
             return Ok(());

@@ -1,4 +1,4 @@
-//! `.txnindex`: the aborted transactions that end in a segment, for readers of committed records only.
+//! `.txnindex`: the aborted transactions that end in a segment, used for `read_committed` fetches.
 
 use std::io::{self, IoSlice};
 use std::path::Path;
@@ -12,7 +12,7 @@ const ENTRY_BYTES: usize = 34;
 /// A transaction that was aborted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AbortedTransaction {
-    /// Who wrote it.
+    /// The producer id.
     pub producer_id: i64,
     /// Offset of its first record.
     pub first_offset: i64,

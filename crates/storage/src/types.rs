@@ -10,7 +10,7 @@ use andiron_protocol::batch::BatchError;
 use crate::disk::{Disk, DiskFile, FileRange, is_no_space};
 use crate::limits::RECORD_ERRORS_MAX;
 
-/// Bytes of a file's name (`NAME_MAX`).
+/// The maximum file name length in bytes (`NAME_MAX`).
 const FILE_NAME_BYTES_MAX: usize = 255;
 
 /// A partition of a topic.
@@ -33,11 +33,11 @@ impl TopicPartition {
         format!("{}-{}", self.topic, self.partition)
     }
 
-    /// The name of a directory that was its, or is to be: `topic-partition.UNIQUE-KIND` (`LocalLog.logDirNameWithSuffixCap`).
+    /// The name of a deleted, future or stray directory: `topic-partition.UNIQUE-KIND` (`LocalLog.logDirNameWithSuffixCap`).
     pub fn dir_name_as(&self, kind: &str, unique: Uuid) -> String {
         let suffix = format!(".{}-{kind}", unique.simple());
         let mut name = self.dir_name();
-        // A long topic name gives way to the suffix.
+        // Shorten a long name so that the suffix fits.
         while name.len() + suffix.len() > FILE_NAME_BYTES_MAX {
             name.pop();
         }
@@ -60,7 +60,7 @@ impl std::fmt::Display for TopicPartition {
     }
 }
 
-/// Who made the batches that are appended.
+/// The origin of an append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AppendOrigin {
     /// A client's Produce request: everything is checked.
@@ -71,33 +71,33 @@ pub enum AppendOrigin {
     RaftLeader,
 }
 
-/// Names a question to the transaction coordinator, begun by [`crate::Log::start_verification`]. It is void once a
-/// transaction of the producer has ended in the partition: what was verified before belongs to that one.
+/// Identifies a verification started by [`crate::Log::start_verification`]. It becomes invalid when the producer's transaction
+/// ends in the partition, so that it cannot authorize writes to a later one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct VerificationGuard(pub(crate) u64);
 
-/// What is known of the transaction of a batch that is to be appended (KIP-890).
+/// The transaction verification status of an append (KIP-890).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum TransactionProof {
-    /// Nothing: a transaction must be under way in the partition.
+    /// Not verified: the transaction must already be ongoing in the partition.
     #[default]
     None,
-    /// The coordinator said, to the question of this guard, that the partition is part of the transaction.
+    /// The coordinator confirmed that the partition is part of the transaction.
     Verified(VerificationGuard),
     /// The batch is a marker that ends a transaction of this `transaction.version`.
     Marker(i16),
 }
 
-/// What an append did.
+/// The result of an append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AppendInfo {
     /// Offset of the first record.
     pub base_offset: i64,
     /// Offset of the last record.
     pub last_offset: i64,
-    /// The time of append when `message.timestamp.type` is LogAppendTime, else -1: what a Produce answer says.
+    /// For the Produce response: the append time if `message.timestamp.type` is LogAppendTime, otherwise -1.
     pub log_append_time: i64,
-    /// Where the log begins.
+    /// The log start offset.
     pub log_start_offset: i64,
     /// The batch had been appended before; nothing was written now.
     pub duplicate: bool,
@@ -107,25 +107,25 @@ pub struct AppendInfo {
     pub bytes: u64,
 }
 
-/// A record that was refused, by its place in the batch.
+/// A rejected record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecordError {
-    /// Counted from 0.
+    /// The record's zero-based index in the batch.
     pub batch_index: i32,
-    /// Why.
+    /// The error message.
     pub message: String,
 }
 
-/// The records for which a batch is refused.
+/// Collects the per-record errors of a batch.
 #[derive(Debug, Default)]
 pub struct RecordErrors {
     count: usize,
-    /// As many as the answer names.
+    /// The errors to include in the response.
     first: Vec<RecordError>,
 }
 
 impl RecordErrors {
-    /// One more is at fault.
+    /// Adds an error for one record.
     pub fn add(&mut self, batch_index: i32, message: &str) {
         self.count += 1;
         if self.first.len() < RECORD_ERRORS_MAX {
@@ -133,7 +133,7 @@ impl RecordErrors {
         }
     }
 
-    /// Why the batch is refused; none if no record is at fault.
+    /// The batch-level error, or `None` if there are no record errors.
     pub fn refusal(self) -> Option<AppendError> {
         let told = self.first.iter().take(3);
         let told: Vec<String> =
@@ -147,7 +147,7 @@ impl RecordErrors {
     }
 }
 
-/// Why an append was refused. All but `Log` surely did not happen.
+/// An append error. For every variant except `Log`, nothing was written.
 #[derive(Debug, thiserror::Error)]
 pub enum AppendError {
     /// CORRUPT_MESSAGE
@@ -161,7 +161,7 @@ pub enum AppendError {
         "The record batch size in the append to {partition} is {size} bytes which exceeds the maximum configured value of {max}."
     )]
     TooLarge {
-        /// Where.
+        /// The partition.
         partition: TopicPartition,
         /// Bytes of the batch.
         size: usize,
@@ -173,7 +173,7 @@ pub enum AppendError {
         "Message batch size is {size} bytes in append to partition {partition}, which exceeds the maximum configured segment size of {max}."
     )]
     LargerThanSegment {
-        /// Where.
+        /// The partition.
         partition: TopicPartition,
         /// Bytes of all batches.
         size: usize,
@@ -183,17 +183,17 @@ pub enum AppendError {
     /// INVALID_RECORD
     #[error("{message}")]
     InvalidRecord {
-        /// Why.
+        /// The error message.
         message: String,
-        /// Which records, when it is about some.
+        /// The per-record errors, if any.
         records: Vec<RecordError>,
     },
     /// INVALID_TIMESTAMP
     #[error("{message}")]
     InvalidTimestamp {
-        /// Why.
+        /// The error message.
         message: String,
-        /// Which records.
+        /// The per-record errors.
         records: Vec<RecordError>,
     },
     /// OUT_OF_ORDER_SEQUENCE_NUMBER
@@ -208,18 +208,18 @@ pub enum AppendError {
     /// TRANSACTION_COORDINATOR_FENCED
     #[error("{0}")]
     TransactionCoordinatorFenced(String),
-    /// KAFKA_STORAGE_ERROR: the append may have happened, and the log takes no more; unless the file system was full.
+    /// KAFKA_STORAGE_ERROR. Unless the cause is a full disk, the batch may have been written and the log is offline.
     #[error(transparent)]
     Log(#[from] LogError),
 }
 
 impl AppendError {
-    /// Whether the batch may be in the log all the same.
+    /// Whether the batch may be in the log despite the error.
     pub fn may_have_happened(&self) -> bool {
         matches!(self, AppendError::Log(error) if !matches!(error, LogError::NoSpace(_)))
     }
 
-    /// Whether it was refused because the file system is full, which passes.
+    /// Whether the disk is full, a transient condition.
     pub fn is_no_space(&self) -> bool {
         matches!(self, AppendError::Log(error) if error.is_no_space())
     }
@@ -228,26 +228,26 @@ impl AppendError {
 /// The log or its directory is not usable.
 #[derive(Debug, thiserror::Error)]
 pub enum LogError {
-    /// A file operation failed; the log directory is to be given up.
+    /// A file operation failed; the log directory must be taken offline.
     #[error("Error while {what} in {path}: {source}")]
     Io {
-        /// What was being done.
+        /// The operation that failed.
         what: &'static str,
-        /// Where.
+        /// The affected path.
         path: PathBuf,
-        /// What the system said.
+        /// The underlying I/O error.
         source: io::Error,
     },
-    /// The file system is full. Nothing has happened; the log goes on when there is space.
+    /// The disk is full. Nothing was written, and the operation can be retried once space is available.
     #[error("No space left on device for {0}")]
     NoSpace(TopicPartition),
-    /// An earlier failure closed the log.
+    /// An earlier failure took the log offline.
     #[error("The log of {0} is offline after a failed write or sync")]
     Offline(TopicPartition),
     /// Files that contradict each other in a way that must not be repaired silently.
     #[error("{path}: {message}")]
     Inconsistent {
-        /// Where.
+        /// The affected path.
         path: PathBuf,
         /// What is wrong.
         message: String,
@@ -255,7 +255,7 @@ pub enum LogError {
 }
 
 impl LogError {
-    /// Whether the file system is full, which passes.
+    /// Whether the disk is full, a transient condition.
     pub fn is_no_space(&self) -> bool {
         match self {
             LogError::NoSpace(_) => true,
@@ -273,9 +273,9 @@ pub enum ReadError {
         "Received request for offset {offset} for partition {partition}, but we only have log segments from offset {start} to {end}."
     )]
     OffsetOutOfRange {
-        /// Where.
+        /// The partition.
         partition: TopicPartition,
-        /// Asked for.
+        /// The requested offset.
         offset: i64,
         /// Log start offset.
         start: i64,
@@ -287,15 +287,15 @@ pub enum ReadError {
     Log(#[from] LogError),
 }
 
-/// What a read found: stretches of files, in order, that hold batches from the one with the asked offset on. The last batch may
-/// be cut off where the allowed bytes end, as Kafka does; nothing at or above the bound is among them.
+/// The result of a read: file ranges that start with the batch containing the requested offset and end before the upper bound.
+/// As in Kafka, the size limit may truncate the last batch.
 #[derive(Clone, Debug, Default)]
 pub struct ReadOutcome {
-    /// The stretches.
+    /// The file ranges, in offset order.
     pub ranges: Vec<FileRange>,
-    /// Bytes in all of them.
+    /// The total size in bytes.
     pub len: usize,
-    /// Only the first batch was larger than the bytes allowed, and is there whole.
+    /// Whether the first batch exceeded the size limit and was returned in full.
     pub first_batch_exceeds: bool,
 }
 
@@ -321,7 +321,7 @@ pub struct TimestampAndOffset {
     pub leader_epoch: Option<i32>,
 }
 
-/// What must reach the disk so that everything below an offset survives power loss. Made under the log's lock, run without it.
+/// The files and directories to sync to make a log durable up to an offset. Created under the log's lock and run without it.
 #[derive(Clone, Debug)]
 pub struct SyncTicket {
     pub(crate) disk: Arc<dyn Disk>,
@@ -345,14 +345,14 @@ impl SyncTicket {
         self.files.len()
     }
 
-    /// Syncs. Blocks; to be called on a helper thread. After an error the log directory must be given up: never run it again.
+    /// Runs the syncs. This blocks, so call it on a helper thread. Never retry after an error; take the log directory offline.
     pub fn run(&self) -> io::Result<()> {
         self.files.iter().try_for_each(|file| unless_gone(file.sync_data()))?;
         self.dirs.iter().try_for_each(|dir| unless_gone(self.disk.sync_dir(dir)))
     }
 }
 
-/// What was removed meanwhile (by retention, truncation, a topic's deletion) has nothing to be made durable.
+/// Ignores `NotFound`: a file removed by retention, truncation or topic deletion needs no sync.
 pub(crate) fn unless_gone(synced: io::Result<()>) -> io::Result<()> {
     match synced {
         Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(()),
@@ -360,28 +360,28 @@ pub(crate) fn unless_gone(synced: io::Result<()>) -> io::Result<()> {
     }
 }
 
-/// What opening a log had to do.
+/// The recovery work done while opening a log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RecoveryInfo {
     /// The log was scanned because the last shutdown was not clean.
     pub scanned: bool,
-    /// Bytes cut off behind the last whole batch.
+    /// Bytes truncated after the last valid batch.
     pub truncated_bytes: u64,
-    /// Bytes of batches that were in the journal only.
+    /// Bytes restored from the journal.
     pub restored_bytes: u64,
     /// Base offset of the first segment that was scanned.
     pub first_scanned: Option<i64>,
     /// Base offsets of segments whose indexes were rebuilt.
     pub rebuilt_indexes: Vec<i64>,
-    /// Base offsets of segments dropped because they stood behind a torn one.
+    /// Base offsets of segments dropped because they followed a torn segment or an offset gap.
     pub dropped_segments: Vec<i64>,
 }
 
-/// Files that stand renamed to `.deleted` and are to be removed after `file.delete.delay.ms`.
+/// Files renamed to `.deleted`, to be removed after `file.delete.delay.ms`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeletedFiles {
     /// The files.
     pub paths: Vec<PathBuf>,
-    /// When they may go, in the log's time.
+    /// The earliest removal time, on the same clock as `now`.
     pub remove_at: i64,
 }

@@ -103,7 +103,7 @@ fn check_one<'a>(
     if origin == AppendOrigin::Client && size > config.max_message_bytes as usize {
         return Err(too_large(size));
     }
-    // The one pass over the bytes that the checksum needs.
+    // The CRC check makes one pass over the batch.
     batch.check_crc().map_err(broken)?;
     let attributes = header.attributes;
     let codec = attributes.codec().map_err(|e| broken(e.into()))?;
@@ -164,14 +164,14 @@ fn check_one<'a>(
     Ok(ValidatedBatch { header, body: Body::AsCame(batch.body()) })
 }
 
-/// What a topic asks of each record of a batch.
+/// A topic's per-record validation rules.
 struct RecordRules<'a> {
     partition: &'a TopicPartition,
-    /// Whether each needs a key.
+    /// Whether records must have a key.
     keyed: bool,
-    /// The timestamps allowed, where the producer's count.
+    /// The allowed timestamp range, for client appends to a CreateTime topic.
     times: Option<(i64, i64)>,
-    /// The producer says that its timestamps are the broker's.
+    /// Whether a client set the timestamp type to LogAppendTime.
     claims_append_time: bool,
 }
 
@@ -195,7 +195,7 @@ impl<'a> RecordRules<'a> {
         }
     }
 
-    /// Whether any record of a batch may break them.
+    /// A cheap check of whether any record may violate the rules.
     fn may_refuse(&self, facts: &RecordFacts) -> bool {
         let out_of_range = |(earliest, latest)| {
             facts.min_timestamp != NO_TIMESTAMP && (facts.min_timestamp < earliest || facts.max_timestamp > latest)
@@ -205,7 +205,7 @@ impl<'a> RecordRules<'a> {
             || self.claims_append_time
     }
 
-    /// Names every record that breaks them.
+    /// Checks each record and reports all violations.
     fn check(&self, batch: &Batch<'_>) -> Result<(), AppendError> {
         let (mut scratch, mut errors, mut is_time) = (Vec::new(), RecordErrors::default(), false);
         for (batch_index, record) in (0..).zip(batch.records(&mut scratch).map_err(broken)?) {
@@ -223,7 +223,7 @@ impl<'a> RecordRules<'a> {
         }
     }
 
-    /// What is wrong with a record, and whether that is its timestamp.
+    /// The error message for an invalid record, and whether it is a timestamp error.
     fn objection(&self, record: &Record<'_>) -> Option<(String, bool)> {
         let (offset, timestamp) = (record.offset, record.timestamp);
         if self.keyed && record.key.is_none() {
@@ -253,7 +253,7 @@ impl<'a> RecordRules<'a> {
     }
 }
 
-/// The checksum over a patched header and a body that stands elsewhere.
+/// Computes the CRC of a patched header and a body in a separate buffer.
 fn crc_of(header: &BatchHeader, body: &[u8]) -> u32 {
     let mut digest = andiron_protocol::crc::Crc32c::new();
     digest.update(&header.to_bytes()[21..]);

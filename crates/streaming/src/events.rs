@@ -1,16 +1,16 @@
-//! The events of a query's life as the JSON that a `StreamingQueryListener` in Python reads, and the texts of its end.
+//! Query lifecycle events, in the JSON that PySpark's `StreamingQueryListener` parses, and query failure messages.
 
 use serde_json::{Value, json};
 
 use crate::progress::Progress;
 use crate::time::iso_utc;
 
-/// The kinds of events that travel over the listener bus; the numbers are Spark Connect's.
+/// Listener bus event types, with Spark Connect's numeric values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EventKind {
-    /// A trigger has been reported.
+    /// A progress update for a trigger.
     Progress = 1,
-    /// The query is over.
+    /// The query terminated.
     Terminated = 2,
     /// The query waits for data.
     Idle = 3,
@@ -19,31 +19,31 @@ pub enum EventKind {
 /// An event on the listener bus.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
-    /// What happened.
+    /// The event type.
     pub kind: EventKind,
-    /// Spark's JSON of it.
+    /// The event in Spark's JSON format.
     pub json: String,
 }
 
-/// The event that answers `start()` while a listener is registered; it does not travel over the bus.
+/// The query-started event. If a listener is registered, it is returned in the response to `start()`, not sent on the bus.
 #[must_use]
 pub fn started(id: &str, run_id: &str, name: Option<&str>, now: i64) -> String {
     json!({"id": id, "runId": run_id, "name": name, "timestamp": iso_utc(now), "jobTags": []}).to_string()
 }
 
-/// A trigger's report.
+/// A query-progress event.
 #[must_use]
 pub fn progress(progress: &Progress) -> Event {
     Event { kind: EventKind::Progress, json: json!({"progress": progress.to_value()}).to_string() }
 }
 
-/// The query waits for data since a while.
+/// A query-idle event.
 #[must_use]
 pub fn idle(id: &str, run_id: &str, now: i64) -> Event {
     Event { kind: EventKind::Idle, json: json!({"id": id, "runId": run_id, "timestamp": iso_utc(now)}).to_string() }
 }
 
-/// The query is over, with the text and class of the error if one ended it.
+/// A query-terminated event, with the error message and class if the query failed.
 #[must_use]
 pub fn terminated(id: &str, run_id: &str, exception: Option<&str>, error_class: Option<&str>) -> Event {
     let value: Value = json!({"id": id, "runId": run_id, "exception": exception, "errorClassOnException": error_class});
@@ -56,10 +56,10 @@ pub fn failure_message(id: &str, run_id: &str, cause: &str) -> String {
     format!("[STREAM_FAILED] Query [id = {id}, runId = {run_id}] terminated with exception: {cause}")
 }
 
-/// The Java class of what `awaitTermination()` throws.
+/// The Java exception class that `awaitTermination()` throws.
 pub const STREAMING_QUERY_EXCEPTION: &str = "org.apache.spark.sql.streaming.StreamingQueryException";
 
-/// What `exception()` sends: the class, a colon, the message (the client cuts at the first colon).
+/// Formats the result of `exception()` as `class: message`. The client splits it at the first colon.
 #[must_use]
 pub fn exception_text(message: &str) -> String {
     format!("{STREAMING_QUERY_EXCEPTION}: {message}")

@@ -47,7 +47,7 @@ pub fn set_text<'a>(partitions: impl IntoIterator<Item = &'a TopicPartition>) ->
 /// Offsets by partition; the text form is the checkpoint's and `startingOffsets`' JSON.
 pub type Offsets = BTreeMap<TopicPartition, i64>;
 
-/// A text that should be offsets, partitions or timestamps and is not; the messages are Spark's.
+/// Invalid JSON for offsets, partitions or timestamps. The messages are Spark's.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum OffsetJsonError {
     /// Not offsets by topic and partition.

@@ -1,8 +1,8 @@
-//! The micro-batch machine and everything about Structured Streaming that can be decided without a clock, a disk,
-//! a socket or a record: checkpoint texts, recovery, triggers, Kafka offset planning, progress and events.
+//! The Structured Streaming logic that needs no I/O or clock: the micro-batch state machine, checkpoint formats, recovery,
+//! triggers, Kafka offset planning, progress and events.
 //!
-//! What is *not* here: plans, record batches, Kafka connections, files. `engine::query` holds a [`machine::MicroBatch`],
-//! does what it says and tells it the outcome.
+//! Plans, record batches, Kafka connections and files belong to the engine. `engine::query` drives a [`machine::MicroBatch`] by
+//! executing its actions and reporting their outcomes.
 
 pub mod checkpoint;
 pub mod events;

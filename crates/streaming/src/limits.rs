@@ -3,10 +3,10 @@
 /// Spark's `spark.sql.streaming.minBatchesToRetain`: how many batches stay readable in the checkpoint's logs.
 pub const MIN_BATCHES_TO_RETAIN: i64 = 100;
 
-/// Spark's `spark.sql.streaming.pollingDelay`: the wait between two looks at sources that had nothing new.
+/// Spark's `spark.sql.streaming.pollingDelay`: the delay between polls when no source has new data.
 pub const POLLING_DELAY_MS: i64 = 10;
 
-/// Spark's `spark.sql.streaming.noDataProgressEventInterval`: how often an idle query says that it is idle.
+/// Spark's `spark.sql.streaming.noDataProgressEventInterval`: the interval between idle events.
 pub const NO_DATA_EVENT_INTERVAL_MS: i64 = 10_000;
 
 /// Spark's `spark.sql.streaming.numRecentProgressUpdates`: how many progress reports a query keeps.

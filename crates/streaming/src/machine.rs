@@ -1,21 +1,21 @@
-//! The micro-batch machine: says the next action of a query and is told its outcome. Spark's contract is the order of
-//! durable writes: offsets before the batch, the commit after it, and what a batch consumed is forgotten by its
-//! source only once the next batch's offsets are written.
+//! The micro-batch state machine: emits a query's next action and receives its outcome. It follows Spark's order of durable
+//! writes: the offset log before the batch runs, the commit log after it. A source may discard a batch's data only once the
+//! next batch's offsets are written.
 //!
-//! Acts are numbered from 1 in the order in which they are given out, so that a crash test can die after each.
+//! Actions are numbered consecutively from 1, so that tests can inject a crash after any of them.
 
 use crate::recovery::Start;
 use crate::trigger::Trigger;
 
-/// A source's position as the text that stands in the checkpoint; `None` where the source has no position yet.
+/// A source's offset as serialized in the checkpoint; `None` if it has no offset yet.
 pub type OffsetText = Option<String>;
 
-/// What the machine must know of a query besides its checkpoint.
+/// The query settings that the state machine uses.
 #[derive(Clone, Debug)]
 pub struct Settings {
     /// When batches start.
     pub trigger: Trigger,
-    /// How long to wait before sources are asked again when they had nothing.
+    /// The delay between polls when no source has new data.
     pub polling_delay_ms: i64,
     /// How many batches the checkpoint's logs keep.
     pub min_batches_to_retain: i64,
@@ -36,16 +36,16 @@ impl Settings {
 /// What the driver is to do next.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Ask every source how far it could read from here: `from` has one entry per source.
+    /// Get each source's latest offset, given the start offsets in `from`.
     AskSources {
-        /// Where the next batch starts, source by source.
+        /// The next batch's start offset for each source.
         from: Vec<OffsetText>,
     },
     /// Write `offsets/batch` durably; then drop log entries below `prune_below`.
     WriteOffsets {
         /// The batch's number.
         batch: i64,
-        /// Where it ends, source by source.
+        /// The end offset for each source.
         end: Vec<OffsetText>,
         /// The oldest batch that stays in both logs.
         prune_below: Option<i64>,
@@ -54,11 +54,11 @@ pub enum Action {
     RunBatch {
         /// The batch's number.
         batch: i64,
-        /// Where it starts, source by source.
+        /// The start offset for each source.
         start: Vec<OffsetText>,
-        /// Where it ends, source by source.
+        /// The end offset for each source.
         end: Vec<OffsetText>,
-        /// The batch was planned by an earlier run whose commit is missing: its rows may be in the sink already.
+        /// Whether this reruns an uncommitted batch, whose rows may already be in the sink.
         again: bool,
     },
     /// Write `commits/batch` durably.
@@ -68,10 +68,10 @@ pub enum Action {
     },
     /// Nothing to do before `until` (milliseconds since the epoch).
     Sleep {
-        /// When to come back.
+        /// The wake-up time.
         until: i64,
     },
-    /// The query is over.
+    /// Terminate the query.
     Stop,
 }
 
@@ -84,14 +84,14 @@ pub struct Step {
     pub action: Action,
 }
 
-/// What came of the action that was given last.
+/// The outcome of the last action.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// The sources' answers, one each: how far the next batch may read; `None` = there is nothing to read at all.
+    /// The next batch's end offset for each source; `None` if the source has no data.
     Latest(Vec<OffsetText>),
     /// `offsets/N` is durable.
     OffsetsWritten,
-    /// The sink has the batch.
+    /// The batch was written to the sink.
     BatchDone,
     /// `commits/N` is durable.
     CommitWritten,
@@ -99,23 +99,23 @@ pub enum Outcome {
     Woken,
 }
 
-/// An outcome that does not belong to the action that was given: a mistake of the driver, not of its input.
+/// An outcome that does not match the last action, which indicates a bug in the driver.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("unexpected outcome {outcome} for the current step")]
 pub struct UnexpectedOutcome {
-    /// The outcome that came.
+    /// The reported outcome.
     pub outcome: &'static str,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Phase {
-    /// Between triggers: the next action depends on the time and on what was found.
+    /// Between triggers: the next action depends on the time and on whether the last poll found data.
     Idle,
     Asking,
     WritingOffsets {
         end: Vec<OffsetText>,
     },
-    /// The batch's offsets are durable, it is not handed out yet.
+    /// The batch's offsets are durable, but it has not started.
     Planned {
         end: Vec<OffsetText>,
         again: bool,
@@ -130,7 +130,7 @@ enum Phase {
     Stopped,
 }
 
-/// One query's run, from its checkpoint to its stop.
+/// The state machine for one run of a query.
 #[derive(Clone, Debug)]
 pub struct MicroBatch {
     settings: Settings,
@@ -171,25 +171,25 @@ impl MicroBatch {
         }
     }
 
-    /// The number of the batch that is under way or comes next.
+    /// The id of the current or next batch.
     #[must_use]
     pub fn batch(&self) -> i64 {
         self.batch
     }
 
-    /// How far each source has been read and committed.
+    /// The committed offset of each source.
     #[must_use]
     pub fn committed(&self) -> &[OffsetText] {
         &self.committed
     }
 
-    /// Whether the sources had nothing new when they were asked last.
+    /// Whether the last poll found no new data.
     #[must_use]
     pub fn nothing_new(&self) -> bool {
         self.nothing_new
     }
 
-    /// Ask for the end: the next action is [`Action::Stop`], whatever was under way.
+    /// Requests a stop: the next action is [`Action::Stop`], regardless of the current phase.
     pub fn stop(&mut self) {
         self.stopping = true;
     }
@@ -213,7 +213,7 @@ impl MicroBatch {
                 self.phase = Phase::Running { end: end.clone() };
                 Action::RunBatch { batch: self.batch, start: self.committed.clone(), end, again }
             }
-            // An action whose outcome was not told is given again: the driver may have been interrupted.
+            // Repeat an action whose outcome was not reported: the driver may have been interrupted.
             Phase::Asking => Action::AskSources { from: self.committed.clone() },
             Phase::WritingOffsets { end } => self.write_offsets(end),
             Phase::Running { end } => {
@@ -243,15 +243,15 @@ impl MicroBatch {
     }
 
     fn write_offsets(&self, end: Vec<OffsetText>) -> Action {
-        // As Spark counts: batch N keeps the `min_batches_to_retain` batches before it, and itself.
+        // As in Spark, retain the current batch and the `min_batches_to_retain` batches before it.
         let oldest = self.batch - self.settings.min_batches_to_retain;
         Action::WriteOffsets { batch: self.batch, end, prune_below: (oldest > 0).then_some(oldest) }
     }
 
-    /// Takes the outcome of the action that was given last.
+    /// Reports the outcome of the last action.
     ///
     /// # Errors
-    /// When the outcome does not belong to that action; the machine is unchanged then.
+    /// If the outcome does not match that action. The state is left unchanged.
     pub fn complete(&mut self, now: i64, outcome: Outcome) -> Result<(), UnexpectedOutcome> {
         match (self.phase.clone(), outcome) {
             (Phase::Asking, Outcome::Latest(latest)) => self.on_latest(now, latest),
@@ -278,7 +278,7 @@ impl MicroBatch {
     }
 
     fn on_latest(&mut self, now: i64, latest: Vec<OffsetText>) {
-        // A source without an answer stays where it is.
+        // A source that reports no offset keeps its committed one.
         let end: Vec<OffsetText> =
             self.committed.iter().zip(latest).map(|(had, new)| new.or_else(|| had.clone())).collect();
         if end == self.committed {

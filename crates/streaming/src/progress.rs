@@ -6,10 +6,10 @@ use serde_json::{Map, Value};
 
 use crate::time::iso_utc;
 
-/// One trigger's report.
+/// The progress report of one trigger (Spark's `StreamingQueryProgress`).
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Progress {
-    /// The query's id over all its runs.
+    /// The query id, which is stable across restarts.
     pub id: String,
     /// This run's id.
     pub run_id: String,
@@ -21,36 +21,36 @@ pub struct Progress {
     pub batch_id: i64,
     /// How long each step took, by Spark's names (`addBatch`, `walCommit`, ...), in ms.
     pub durations_ms: IndexMap<&'static str, i64>,
-    /// Watermark, min, max and avg of the event time, as UTC texts.
+    /// The event-time watermark, min, max and avg, as UTC timestamp strings.
     pub event_time: IndexMap<&'static str, String>,
-    /// Each source's share.
+    /// The progress of each source.
     pub sources: Vec<SourceProgress>,
-    /// What the sink says.
+    /// The progress of the sink.
     pub sink: SinkProgress,
 }
 
-/// One source's share of a trigger.
+/// One source's progress in a trigger.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct SourceProgress {
     /// Such as `KafkaV2[Subscribe[orders]]`.
     pub description: String,
-    /// Where the batch started, as the source's own text.
+    /// The batch's start offset, as serialized by the source.
     pub start_offset: Option<String>,
-    /// Where it ended.
+    /// The batch's end offset.
     pub end_offset: Option<String>,
-    /// How far the source reached when it was asked.
+    /// The source's latest available offset at the last poll.
     pub latest_offset: Option<String>,
     /// Rows that came out of the source.
     pub num_input_rows: i64,
-    /// Rows per second of the time since the trigger before.
+    /// Input rows divided by the seconds since the previous trigger.
     pub input_rows_per_second: f64,
-    /// Rows per second of the time the batch took.
+    /// Input rows divided by the batch duration in seconds.
     pub processed_rows_per_second: f64,
-    /// The source's own figures, as texts.
+    /// Source-specific metrics.
     pub metrics: IndexMap<String, String>,
 }
 
-/// What a sink says of a batch.
+/// A sink's progress in a trigger.
 #[derive(Clone, Debug, PartialEq)]
 pub struct SinkProgress {
     /// Such as `DeltaSink[/data/orders]`.
@@ -65,7 +65,7 @@ impl Default for SinkProgress {
     }
 }
 
-/// Rows a second over a time in ms; 0 while there is no time yet to divide by, as Spark says for its first trigger.
+/// Computes a rate in rows per second. Returns 0 without an elapsed time, as Spark does for the first trigger.
 #[must_use]
 pub fn rows_per_second(rows: i64, elapsed_ms: Option<i64>) -> f64 {
     match elapsed_ms {
@@ -74,7 +74,7 @@ pub fn rows_per_second(rows: i64, elapsed_ms: Option<i64>) -> f64 {
     }
 }
 
-/// An offset text as JSON where it is JSON (Kafka's is an object), else as the text it is.
+/// Embeds an offset as JSON if it parses (a Kafka offset is an object), otherwise as a string.
 fn offset(text: Option<&String>) -> Value {
     text.map_or(Value::Null, |t| serde_json::from_str(t).unwrap_or_else(|_| Value::String(t.clone())))
 }
@@ -146,9 +146,9 @@ impl SourceProgress {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct QueryStatus {
-    /// What the query does just now, in Spark's words.
+    /// The current activity, using Spark's status messages.
     pub message: String,
-    /// Whether the sources had something new when asked last.
+    /// Whether the last poll found new data.
     pub is_data_available: bool,
     /// Whether a trigger is under way.
     pub is_trigger_active: bool,

@@ -3,7 +3,7 @@
 use crate::checkpoint::{CommitMetadata, OffsetSeq};
 use crate::machine::OffsetText;
 
-/// What was found in a checkpoint.
+/// The latest entries of a checkpoint's offset and commit logs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CheckpointState {
     /// The highest batch in `offsets/` with its content.
@@ -16,12 +16,12 @@ pub struct CheckpointState {
     pub sources: usize,
 }
 
-/// Where to begin.
+/// The point at which a query starts or resumes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Start {
     /// Nothing was ever planned: batch 0 is next.
     NewQuery,
-    /// `offsets/batch` stands without its commit: the same range again.
+    /// `offsets/batch` exists without a commit, so the batch is rerun over the same range.
     RunAgain {
         /// The batch's number.
         batch: i64,
@@ -39,13 +39,13 @@ pub enum Start {
     },
 }
 
-/// Why a checkpoint cannot be gone on with.
+/// Why a query cannot resume from a checkpoint.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RecoveryError {
     /// `offsets/N-1` is gone although N is not committed.
     #[error("batch {0} doesn't exist")]
     PreviousBatchMissing(i64),
-    /// The query had another number of sources when the checkpoint was written.
+    /// The number of sources changed since the checkpoint was written.
     #[error(
         "There are [{had}] sources in the checkpoint offsets and now there are [{has}] sources requested by the query. Cannot continue."
     )]

@@ -1,6 +1,6 @@
-//! Texts of time as Spark reads and writes them: intervals (`10 seconds`), durations (`15m`), UTC timestamps.
+//! Parses and formats Spark's time strings: intervals (`10 seconds`), durations (`15m`) and UTC timestamps.
 
-/// Milliseconds of an interval text such as `interval 1 minute 30 seconds`; `None` if it is none, or has months in it.
+/// Parses an interval such as `interval 1 minute 30 seconds` to milliseconds; `None` if it is invalid or contains months.
 #[must_use]
 pub fn interval_ms(text: &str) -> Option<i64> {
     let text = text.trim().to_ascii_lowercase();
@@ -25,18 +25,18 @@ pub fn interval_ms(text: &str) -> Option<i64> {
     Some(micros.div_euclid(1000))
 }
 
-/// `1.5` of a unit of 1,000,000 is 1,500,000; whole numbers are exact.
+/// Multiplies a decimal string by `unit`. Integers are multiplied exactly.
 fn scaled(number: &str, unit: i64) -> Option<i64> {
     if let Ok(whole) = number.parse::<i64>() {
         return whole.checked_mul(unit);
     }
     let parsed: f64 = number.parse().ok()?;
     let scaled = parsed * unit as f64;
-    // Beyond 2^53 a double no longer counts single units; no trigger is that long.
+    // Above 2^53 a double loses integer precision; no trigger interval is that long.
     (scaled.is_finite() && scaled.abs() < 9.0e15).then_some(scaled as i64)
 }
 
-/// Milliseconds of a duration text with a unit glued to it (`15m`, `100ms`, `2h`); a bare number is milliseconds.
+/// Parses a duration with a unit suffix (`15m`, `100ms`, `2h`) to milliseconds. The default unit is milliseconds.
 #[must_use]
 pub fn duration_ms(text: &str) -> Option<i64> {
     let text = text.trim().to_ascii_lowercase();
@@ -54,7 +54,7 @@ pub fn duration_ms(text: &str) -> Option<i64> {
     }
 }
 
-/// `2026-11-23T00:04:51.000Z` of milliseconds since the epoch.
+/// Formats epoch milliseconds as ISO 8601, such as `2026-11-23T00:04:51.000Z`.
 #[must_use]
 pub fn iso_utc(ms: i64) -> String {
     let (days, in_day) = (ms.div_euclid(86_400_000), ms.rem_euclid(86_400_000));

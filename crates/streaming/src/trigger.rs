@@ -1,4 +1,4 @@
-//! When the next batch may start: Spark's triggers and their arithmetic.
+//! Spark's triggers, which schedule micro-batches.
 
 /// A streaming query's trigger.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -8,7 +8,7 @@ pub enum Trigger {
         /// Milliseconds between the starts of two batches.
         interval_ms: i64,
     },
-    /// All data that is there at the start, in as many batches as the limits need, then stop.
+    /// Processes all data available at query start, in as many batches as the rate limits require, then stops.
     AvailableNow,
     /// One batch, limits ignored, then stop.
     Once,
@@ -21,7 +21,7 @@ impl Default for Trigger {
 }
 
 impl Trigger {
-    /// The moment at which the trigger that started at `started` is followed by the next one.
+    /// The time of the next trigger after one that started at `started`.
     #[must_use]
     pub fn next_after(self, started: i64) -> i64 {
         match self {
@@ -41,7 +41,7 @@ impl Trigger {
     /// Reads `processingTime`'s text: `10 seconds`, `500 milliseconds`, `1 minute`, also with a leading `interval`.
     ///
     /// # Errors
-    /// A text that is no interval, a negative one, or one with months.
+    /// If the interval is invalid, negative or contains months.
     pub fn processing_time(text: &str) -> Result<Self, TriggerError> {
         let interval_ms = crate::time::interval_ms(text).ok_or_else(|| TriggerError::NotAnInterval(text.to_owned()))?;
         if interval_ms < 0 {

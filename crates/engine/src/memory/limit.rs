@@ -1,8 +1,8 @@
-//! How much memory the process may use: that of the machine, or less if a control group says so.
+//! Determines the process's memory limit: the smaller of physical memory and any cgroup limit.
 
 use std::path::{Path, PathBuf};
 
-/// Taken where the system does not tell.
+/// The fallback if no limit can be determined.
 const UNKNOWN_BYTES: u64 = 4 << 30;
 
 /// The memory that this process may use, in bytes.
@@ -23,7 +23,7 @@ fn machine(read: &dyn Fn(&Path) -> Option<String>) -> Option<u64> {
     Some(total.trim().strip_suffix("kB")?.trim().parse::<u64>().ok()? * 1024)
 }
 
-/// The least limit of a control group and those above it. The line is `0::/path` for version 2 and `4:memory:/path` for version 1.
+/// The lowest limit of a cgroup and its ancestors. `line` is `0::/path` for cgroup v2 and `4:memory:/path` for v1.
 fn group_limit(line: &str, read: &dyn Fn(&Path) -> Option<String>) -> Option<u64> {
     let mut parts = line.splitn(3, ':');
     let (_, controllers, group) = (parts.next()?, parts.next()?, parts.next()?);
@@ -34,10 +34,10 @@ fn group_limit(line: &str, read: &dyn Fn(&Path) -> Option<String>) -> Option<u64
     };
     let mut least = None;
     for root in roots {
-        // In a container the path may be that of the host, which is not there; the root is the container's own group then.
+        // In a container this may be a host path that does not exist; the root is then the container's own cgroup.
         let mut folder = PathBuf::from(format!("{root}{group}"));
         loop {
-            // `max` is no number: there is no limit.
+            // `max` means unlimited and parses to `None`.
             let limit = read(&folder.join(file)).and_then(|text| text.trim().parse::<u64>().ok());
             least = least.into_iter().chain(limit).min();
             if folder == Path::new(root) || !folder.pop() {

@@ -1,4 +1,4 @@
-//! What queries may hold in memory, all of an engine together, and where they put what does not fit.
+//! The memory pool and spill directories shared by all queries of an engine.
 
 mod limit;
 mod pool;
@@ -30,21 +30,22 @@ pub(crate) struct QueryMemory {
 }
 
 impl QueryMemory {
-    /// At most `bytes`, or half of what the process may use; the rest goes to files in one of the folders.
+    /// Limits queries to `bytes`, by default half the process's memory limit. Beyond that, operators spill to `folders`.
     pub(crate) fn new(bytes: Option<usize>, folders: &[PathBuf]) -> Self {
         let bytes = bytes.unwrap_or_else(|| usize::try_from(process_memory_bytes() / 2).unwrap_or(usize::MAX));
         Self { bytes, pool: Arc::new(SharedPool::new(bytes)), spills: Arc::new(SpillFolders::new(folders)) }
     }
 
-    /// How much it is.
+    /// The pool size in bytes.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// The surroundings of a session: what it reads from is its own.
+    /// Creates a session's `RuntimeEnv`, which shares the memory pool and spill directories but has its own object stores.
     pub(crate) fn runtime(&self) -> DataFusionResult<Arc<RuntimeEnv>> {
         let bytes = self.bytes();
-        // A merge holds four batches of each file. It would take all memory for as many files as it can, and others would fail.
+        // A merge buffers four batches per spill file. Limit the fan-in, or it would take the whole pool and starve other
+        // operators.
         let files = (bytes / 4 / (4 * sort_batch_bytes(bytes))).clamp(SORT_MERGE_FILES.0, SORT_MERGE_FILES.1);
         let disk = DiskManagerBuilder::default()
             .with_temp_file_factory(Arc::clone(&self.spills) as _)
@@ -53,7 +54,7 @@ impl QueryMemory {
     }
 }
 
-/// How large the batches of a sort may be where queries share this many bytes.
+/// The maximum sort batch size, in bytes, for a pool of `memory` bytes.
 pub(crate) fn sort_batch_bytes(memory: usize) -> usize {
     SORT_BATCH_BYTES.min(memory / 128).max(1)
 }

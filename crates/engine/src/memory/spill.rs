@@ -1,5 +1,4 @@
-//! Files for what does not fit into memory. They have no names: the system takes them back when they are closed, also when the process
-//! is killed.
+//! Spill files. They are unlinked temporary files, so the OS reclaims them on close, even if the process is killed.
 
 use std::fs::File;
 use std::io::{self, BufWriter, Write};
@@ -16,14 +15,14 @@ use futures::{Stream, StreamExt};
 
 use crate::limits::{SPILL_CHUNK_BYTES, SPILL_DISK_CHECK_BYTES, SPILL_DISK_FREE_BYTES_MIN};
 
-/// The folders in which files are made, one after another.
+/// The spill directories, used round-robin.
 pub(super) struct SpillFolders {
     folders: Vec<PathBuf>,
     next: AtomicUsize,
 }
 
 impl SpillFolders {
-    /// Without any, the system's folder for temporary files.
+    /// Defaults to the system temporary directory if `folders` is empty.
     pub(super) fn new(folders: &[PathBuf]) -> Self {
         let folders = if folders.is_empty() { vec![std::env::temp_dir()] } else { folders.to_vec() };
         Self { folders, next: AtomicUsize::new(0) }
@@ -42,7 +41,7 @@ impl TempFileFactory for SpillFolders {
     }
 }
 
-/// A file without a name.
+/// An unlinked spill file.
 struct Spilled {
     file: Arc<File>,
     bytes: Arc<AtomicU64>,
@@ -73,7 +72,7 @@ impl SpillFile for Spilled {
     }
 }
 
-/// The bytes from a place on; none at the end.
+/// Reads one chunk at position `at`; empty at end of file.
 fn chunk(file: &File, at: u64) -> io::Result<Bytes> {
     let mut bytes = vec![0; SPILL_CHUNK_BYTES];
     let mut read = 0;
@@ -93,12 +92,12 @@ fn chunk(file: &File, at: u64) -> io::Result<Bytes> {
 struct End {
     file: Arc<File>,
     bytes: Arc<AtomicU64>,
-    /// The size at which the disk had room.
+    /// The file size at the last successful free space check.
     checked: Option<u64>,
 }
 
 impl End {
-    /// Leaves room on the disk, which may be the one with the topics.
+    /// Fails if free space is low, because the broker's logs may be on the same disk.
     fn check(&mut self, size: u64) -> io::Result<()> {
         if self.checked.is_some_and(|checked| size < checked + SPILL_DISK_CHECK_BYTES) {
             return Ok(());

@@ -1,5 +1,5 @@
-//! Partitions one after another: what a client, a limit or `first` sees of several of them, and Spark's `coalesce`. DataFusion's own
-//! operator takes whichever batch comes first.
+//! Concatenates partitions in order, for client results, limits, `first` and Spark's `coalesce`. DataFusion's own operator
+//! interleaves batches in arrival order.
 
 use std::fmt;
 use std::sync::Arc;
@@ -20,8 +20,8 @@ use tokio::sync::Semaphore;
 
 use crate::limits::{CONCATENATE_AHEAD_BATCHES, CONCATENATE_AHEAD_BYTES};
 
-/// Puts neighbouring partitions together until there are as many as wanted. All of them run at once, the later ones as far ahead as
-/// their share of [`CONCATENATE_AHEAD_BYTES`] reaches.
+/// Concatenates adjacent partitions down to a target count. All inputs run concurrently, each prefetching up to its share of
+/// [`CONCATENATE_AHEAD_BYTES`].
 #[derive(Debug)]
 pub(crate) struct ConcatenateExec {
     input: Arc<dyn ExecutionPlan>,
@@ -113,12 +113,12 @@ impl ExecutionPlan for ConcatenateExec {
     }
 }
 
-/// What a batch takes of a partition's share; a batch larger than the share takes all of it.
+/// The semaphore permits for a batch: its size, capped at the partition's prefetch budget.
 fn room_of(batch: &RecordBatch, bytes: usize) -> u32 {
     u32::try_from(batch.get_array_memory_size().clamp(1, bytes.max(1))).unwrap_or(u32::MAX)
 }
 
-/// Rows that are computed by a task of their own, as far ahead of their reader as `bytes` reach.
+/// Runs a stream in its own task, prefetching up to `bytes`.
 pub(crate) fn ahead(
     schema: SchemaRef,
     bytes: usize,
@@ -133,7 +133,7 @@ pub(crate) fn ahead(
         while let Some(batch) = rows.next().await {
             let batch = batch?;
             if let Ok(permit) = taken.acquire_many(room_of(&batch, bytes)).await {
-                // The reader gives it back.
+                // The reader returns the permits when it receives the batch.
                 permit.forget();
             }
             if out.send(Ok(batch)).await.is_err() {

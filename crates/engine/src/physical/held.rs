@@ -1,4 +1,4 @@
-//! Rows that an operator keeps to itself until its end, counted. DataFusion's windows over whole partitions do not count theirs.
+//! Memory accounting for operators that buffer their entire input. DataFusion's `WindowAggExec` reserves no memory for it.
 
 use std::fmt;
 use std::sync::Arc;
@@ -16,14 +16,14 @@ use datafusion::physical_plan::{
 };
 use futures::StreamExt;
 
-/// Reserves memory for all rows that pass, until the reader is done.
+/// Reserves memory for every batch that passes through, until the stream is dropped.
 #[derive(Debug)]
 pub(super) struct HeldRowsExec {
     input: Arc<dyn ExecutionPlan>,
 }
 
 impl HeldRowsExec {
-    /// Puts itself below an operator that keeps its rows.
+    /// Inserts this operator below a `WindowAggExec`.
     pub(super) fn below(plan: Arc<dyn ExecutionPlan>) -> DataFusionResult<Transformed<Arc<dyn ExecutionPlan>>> {
         if !plan.is::<WindowAggExec>() {
             return Ok(Transformed::no(plan));

@@ -1,5 +1,4 @@
-//! How the rows of a relation are spread over partitions, where the user says it: `coalesce`, `repartition(1)` and
-//! `sortWithinPartitions`. DataFusion's plans have no such operations.
+//! Plan nodes for explicit partition operations that DataFusion lacks: `coalesce`, `repartition(1)` and `sortWithinPartitions`.
 
 use std::cmp::Ordering;
 use std::collections::HashSet;
@@ -22,16 +21,16 @@ use datafusion::physical_planner::{DefaultPhysicalPlanner, ExtensionPlanner, Phy
 use super::concatenate::ConcatenateExec;
 use super::sort::sorted;
 
-/// What is done to the partitions.
+/// A partition operation.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 enum Change {
-    /// Neighbours become one until there are at most so many.
+    /// Merges adjacent partitions down to at most this count.
     Coalesce(usize),
-    /// Each is sorted by itself.
+    /// Sorts each partition independently.
     Sort(Vec<Sort>),
 }
 
-/// A relation whose partitions are changed.
+/// The logical plan node of a partition operation.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 struct Layout {
     input: LogicalPlan,
@@ -83,7 +82,7 @@ impl UserDefinedLogicalNodeCore for Layout {
     }
 
     fn prevent_predicate_push_down_columns(&self) -> HashSet<String> {
-        // A filter may as well come first: neither change looks at how many rows there are.
+        // Filters can be pushed down: neither operation depends on the row count.
         HashSet::new()
     }
 
@@ -116,7 +115,7 @@ impl UserDefinedLogicalNodeCore for Layout {
     }
 }
 
-/// DataFusion's planner with the operations here.
+/// DataFusion's planner, extended with this module's nodes.
 #[derive(Debug)]
 pub(super) struct Planner;
 
@@ -163,7 +162,7 @@ impl ExtensionPlanner for LayoutPlanner {
     }
 }
 
-/// Sorts each partition. DataFusion's own operator would be taken out, as nothing above asks for the order.
+/// Sorts each partition. The optimizer would remove DataFusion's own sort, because no parent requires the ordering.
 #[derive(Debug)]
 pub(super) struct SortWithinExec {
     order: LexOrdering,
@@ -182,7 +181,7 @@ impl ExecutionPlan for SortWithinExec {
     }
 
     fn properties(&self) -> &Arc<PlanProperties> {
-        // The order is not told, so that no operator above relies on it.
+        // Do not advertise the ordering, so that no parent relies on it.
         self.input.properties()
     }
 

@@ -1,5 +1,5 @@
-//! Projections and filters of one partition on several cores, its rows in order. DataFusion would deal the batches out to other
-//! partitions, and a topic's records would leave their order.
+//! Runs one partition's projections and filters on several cores, preserving row order. DataFusion's round-robin repartitioning
+//! would reorder a topic's records.
 
 use std::fmt;
 use std::sync::Arc;
@@ -24,14 +24,14 @@ use tokio::sync::mpsc;
 
 use crate::limits::BATCH_ROWS;
 
-/// What is done to each batch by itself.
+/// An operation applied to each batch independently.
 enum Step {
     Project { exprs: Vec<Arc<dyn PhysicalExpr>>, schema: SchemaRef },
     Filter { predicate: Arc<dyn PhysicalExpr>, columns: Option<Vec<usize>>, schema: SchemaRef },
 }
 
 impl Step {
-    /// The step of an operator; none if it is of another kind.
+    /// Converts a projection, or a filter without a limit; `None` for other operators.
     fn of(plan: &dyn ExecutionPlan) -> Option<Self> {
         if let Some(projection) = plan.downcast_ref::<ProjectionExec>() {
             let exprs = projection.expr().iter().map(|projected| Arc::clone(&projected.expr)).collect();
@@ -72,12 +72,12 @@ pub(super) fn is_step(plan: &dyn ExecutionPlan) -> bool {
 
 /// Runs the projections and filters below it on several batches at once.
 pub(super) struct ParallelExec {
-    /// The uppermost of them.
+    /// The topmost operator of the chain.
     plan: Arc<dyn ExecutionPlan>,
-    /// They and what they read from, the lowest first.
+    /// The chain's operations in execution order, applied to batches from `input`.
     steps: Arc<[Step]>,
     input: Arc<dyn ExecutionPlan>,
-    /// Batches under way.
+    /// The capacity of the queue of in-flight batches.
     width: usize,
 }
 
@@ -177,12 +177,12 @@ impl ExecutionPlan for ParallelExec {
     }
 }
 
-/// Puts small batches together, which a filter leaves behind.
+/// Coalesces the small batches that a filter produces.
 struct Small(Option<BatchCoalescer>);
 
 impl Small {
     fn new(schema: SchemaRef, filters: bool) -> Self {
-        // Rows without columns are only counted.
+        // Batches without columns carry only a row count and need no coalescing.
         let wanted = filters && !schema.fields().is_empty();
         Self(
             wanted.then(|| {
@@ -194,7 +194,7 @@ impl Small {
 
 type Computed = SpawnedTask<DataFusionResult<RecordBatch>>;
 
-/// Hands the batches on in the order in which they were read.
+/// Emits batches in input order.
 struct Out {
     to: mpsc::Sender<DataFusionResult<RecordBatch>>,
     small: Small,

@@ -1,5 +1,5 @@
-//! Where a query's records come from. A streaming read is bounded for each micro-batch: a source says how far it could
-//! read, the `andiron-streaming` machine decides, and the source gives the rows of exactly that range as a table.
+//! Query sources. For each micro-batch, a source reports its latest offset, the `andiron-streaming` state machine chooses a
+//! range, and the source provides that range as a table.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -33,31 +33,30 @@ pub trait MicroBatchSource: Send {
     /// Its name in progress reports.
     fn description(&self) -> String;
 
-    /// Reads or, in a new query, decides and writes down where the first batch starts. `place` is the source's folder of
-    /// the checkpoint.
+    /// Loads the initial offset or, for a new query, resolves and stores it. `place` is the source's checkpoint directory.
     async fn initialize(&mut self, store: &CheckpointStore, place: &Path) -> Result<(), SparkError>;
 
-    /// An `availableNow` query reads what is there at this moment and nothing beyond.
+    /// Fixes the current latest offset as the upper bound of an `availableNow` query.
     async fn prepare_available_now(&mut self) -> Result<(), SparkError>;
 
-    /// A query of one batch takes all there is.
+    /// Disables rate limits, for `Trigger.Once`.
     fn ignore_limits(&mut self);
 
-    /// How far the next batch may read when it starts at `from` (`None`: at the initial offset).
+    /// The end offset of a batch that starts at `from` (`None` for the initial offset).
     async fn latest(&mut self, from: Option<&str>, now: i64) -> Result<OffsetText, SparkError>;
 
-    /// The end of all there is, as of the last [`MicroBatchSource::latest`].
+    /// The latest available offset, ignoring rate limits, as of the last [`MicroBatchSource::latest`].
     fn reported_latest(&self) -> Option<String>;
 
-    /// The rows between two positions.
+    /// The rows between two offsets.
     async fn rows(&mut self, start: Option<&str>, end: &str) -> Result<BoundedRows, SparkError>;
 
-    /// A position of the checkpoint in this source's own spelling, so that equal positions are equal texts.
+    /// Converts a checkpointed offset to canonical form, so that offsets can be compared as strings.
     fn normalize(&self, offset: &str) -> Result<String, SparkError> {
         Ok(offset.to_owned())
     }
 
-    /// The source's own figures for a progress report.
+    /// Source-specific metrics for a progress report.
     fn metrics(&self, consumed: Option<&str>) -> IndexMap<String, String> {
         let _ = consumed;
         IndexMap::new()

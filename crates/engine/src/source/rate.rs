@@ -1,5 +1,5 @@
-//! The source `rate`: rows that count up, so many a second since the query's first start. Its checkpoint is Spark's: the time
-//! of that start, and seconds since then as offsets.
+//! The `rate` source: generates increasing values at a given number of rows per second. The checkpoint format is Spark's: the
+//! time of the query's first start, with elapsed seconds as offsets.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -63,7 +63,7 @@ fn schema() -> SchemaRef {
     Arc::new(Schema::new(vec![Field::new("timestamp", timestamp, true), Field::new("value", DataType::Int64, true)]))
 }
 
-/// How many rows when.
+/// The rate source's options.
 #[derive(Debug, Clone, Copy)]
 struct Rate {
     rows_per_second: i64,
@@ -88,7 +88,7 @@ impl Rate {
         };
         let ramp_up_seconds = match read.options.get("rampUpTime") {
             None => 0,
-            // A number without a unit counts seconds.
+            // The default unit is seconds.
             Some(text) => match text.trim().parse().ok().or_else(|| duration_ms(text).map(|ms| ms / 1000)) {
                 Some(seconds) if seconds >= 0 => seconds,
                 Some(seconds) => return Err(invalid(&seconds.to_string(), "rampUpTime", "not be negative")),
@@ -118,17 +118,16 @@ impl Rate {
         Ok(rate)
     }
 
-    /// The last second whose values a long can hold.
+    /// The maximum offset, in seconds, before values overflow a long.
     fn seconds_max(self) -> i64 {
         i64::MAX / self.rows_per_second
     }
 
-    /// The value that follows the last one of this second. Until the ramp ends, each second has as many rows more than the one
-    /// before it.
+    /// The exclusive end value after `second` seconds. The rate grows linearly during ramp-up.
     fn value_at(self, second: i64) -> i64 {
         let ramp = second.min(self.ramp_up_seconds);
         let step = self.rows_per_second / (self.ramp_up_seconds + 1);
-        // One of two neighbours is even: halved first, the product stays within a long.
+        // Compute n * (n + 1) / 2 by halving the even factor first, to avoid overflow.
         let on_ramp = if ramp % 2 == 0 { ramp / 2 * (ramp + 1) } else { (ramp + 1) / 2 * ramp } * step;
         on_ramp + (second - ramp) * self.rows_per_second
     }
@@ -157,7 +156,7 @@ impl RateSource {
 #[async_trait]
 impl MicroBatchSource for RateSource {
     fn description(&self) -> String {
-        // Without the last bracket, as Spark has it.
+        // Spark omits the closing bracket too.
         format!(
             "RateStreamV2[rowsPerSecond={}, rampUpTimeSeconds={}, numPartitions={}",
             self.rate.rows_per_second, self.rate.ramp_up_seconds, self.partitions
@@ -185,7 +184,7 @@ impl MicroBatchSource for RateSource {
 
     async fn latest(&mut self, from: Option<&str>, now: i64) -> Result<OffsetText, SparkError> {
         let from = from.map(seconds).transpose()?.unwrap_or(0);
-        // A clock that was set back gives no rows again.
+        // Offsets must not decrease if the clock moves backwards.
         let latest = self.seconds_at(now).max(from).max(self.latest.unwrap_or(0));
         self.latest = Some(latest);
         let end = self.available.map_or(latest, |available| available.max(from));
@@ -240,7 +239,7 @@ struct Range {
     partitions: i64,
 }
 
-/// One partition of a batch: every so many-th value.
+/// One partition of a batch: every nth value, for n partitions.
 #[derive(Debug)]
 struct Partition {
     range: Range,
@@ -249,7 +248,7 @@ struct Partition {
 }
 
 impl Partition {
-    /// The values from this one on, as many as a batch holds.
+    /// Generates one record batch, starting at value `from`.
     fn batch(&self, from: i64) -> Result<RecordBatch, arrow::error::ArrowError> {
         let Range { first, until, start_ms, ms_per_value, partitions } = self.range;
         let values = (0..LOCAL_BATCH_ROWS as i64).map_while(|row| {

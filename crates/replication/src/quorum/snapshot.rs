@@ -7,10 +7,10 @@ use super::{
     ControlError, ControlRecord, SnapshotFooterRecord, SnapshotHeaderRecord, Voter, control_batch, dynamic_voters,
 };
 
-/// What a snapshot stands for: all records before an end offset, the last of them of an epoch.
+/// Identifies a snapshot by its end offset and the epoch of its last record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SnapshotId {
-    /// The offset behind the last record.
+    /// The offset after the last included record.
     pub end_offset: i64,
     /// The epoch of the last record.
     pub epoch: i32,
@@ -22,7 +22,7 @@ impl SnapshotId {
         format!("{:020}-{:010}.checkpoint", self.end_offset, self.epoch)
     }
 
-    /// Reads the name of a file; none if it is not the name of a whole snapshot.
+    /// Parses a file name; `None` unless it names a completed snapshot.
     pub fn from_file_name(name: &str) -> Option<Self> {
         let (offset, epoch) = name.strip_suffix(".checkpoint")?.split_once('-')?;
         let whole = offset.len() == 20 && epoch.len() == 10;
@@ -32,24 +32,24 @@ impl SnapshotId {
     }
 }
 
-/// Why bytes are no snapshot.
+/// An error in reading a snapshot.
 #[derive(Debug, thiserror::Error)]
 pub enum SnapshotError {
     /// A batch cannot be read.
     #[error("a snapshot's batch at byte {position}: {error}")]
     Batch {
-        /// Where it begins.
+        /// The batch's byte position.
         position: usize,
-        /// Why.
+        /// The cause.
         error: BatchError,
     },
     /// A control record cannot be read.
     #[error("a snapshot's control record: {0}")]
     Control(#[from] SchemaError),
-    /// The first record is no header.
+    /// The header record is missing.
     #[error("a snapshot without a header")]
     NoHeader,
-    /// The last record is no footer: the file was not written to its end.
+    /// The footer record is missing, so the file is incomplete.
     #[error("a snapshot without a footer")]
     NoFooter,
 }
@@ -65,8 +65,8 @@ pub struct SnapshotWriter {
 }
 
 impl SnapshotWriter {
-    /// Begins with the header and, in a dynamic quorum, the voters. `epoch` is that of the snapshot's id, `timestamp` that
-    /// of the last record it stands for, `now` goes on the batches.
+    /// Writes the header and, for a dynamic quorum, the voter set. `epoch` and `timestamp` are those of the last included log
+    /// record; `now` is the batch timestamp.
     pub fn new(
         epoch: i32,
         timestamp: i64,
@@ -104,7 +104,7 @@ impl SnapshotWriter {
         Ok(())
     }
 
-    /// Ends with the footer; the bytes of the file.
+    /// Writes the footer and returns the file contents.
     pub fn finish(mut self, now: i64) -> Result<Vec<u8>, ControlError> {
         self.seal()?;
         let footer = ControlRecord::SnapshotFooter(SnapshotFooterRecord { version: 0 });
@@ -113,16 +113,16 @@ impl SnapshotWriter {
     }
 }
 
-/// What a snapshot holds.
+/// The decoded contents of a snapshot.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct SnapshotReader {
     /// The values of its records, in order.
     pub values: Vec<Vec<u8>>,
-    /// The voters, if it names them.
+    /// The voter set, if present.
     pub voters: Option<Vec<Voter>>,
-    /// The level of the quorum's protocol; 0 if it does not say.
+    /// The `kraft.version` level; 0 if absent.
     pub k_raft_version: i16,
-    /// The timestamp of the last record that it stands for.
+    /// The timestamp of the last included log record.
     pub last_contained_log_timestamp: i64,
 }
 

@@ -6,34 +6,34 @@ use serde_json::Value;
 /// Why the file cannot be read.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum QuorumStateError {
-    /// No JSON.
+    /// The file is not valid JSON.
     #[error("quorum-state is no JSON: {0}")]
     Json(String),
-    /// A version that this program does not know.
+    /// The `data_version` is unsupported.
     #[error("quorum-state has data_version {0}, which is neither 0 nor 1")]
     Version(i64),
-    /// A field that is missing or no number.
+    /// A field is missing or invalid.
     #[error("quorum-state has no valid {0}")]
     Field(&'static str),
 }
 
-/// What is known of the quorum's last election.
+/// The persisted election state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QuorumState {
     /// The leader's id; -1 if unknown.
     pub leader_id: i32,
-    /// In which epoch.
+    /// The leader epoch.
     pub leader_epoch: i32,
     /// The candidate this node voted for in the epoch; -1 if it has not voted.
     pub voted_id: i32,
-    /// The directory of that one.
+    /// The directory id of the candidate this node voted for.
     pub voted_directory_id: Uuid,
-    /// The voters, if the quorum is a static one: then the file has the older form.
+    /// The voters of a static quorum, which uses `data_version` 0.
     pub static_voters: Option<Vec<i32>>,
 }
 
 impl QuorumState {
-    /// The state in which a node leads.
+    /// The state with `leader` elected in `epoch`.
     pub fn leading(leader: i32, epoch: i32, static_voters: Option<Vec<i32>>) -> Self {
         let voted_directory_id = Uuid::nil();
         Self { leader_id: leader, leader_epoch: epoch, voted_id: -1, voted_directory_id, static_voters }

@@ -11,27 +11,27 @@ use andiron_protocol::batch::{
 use super::offset_map::OffsetMap;
 use super::transactions::Transactions;
 
-/// What a producer that is still known wrote last.
+/// The last write of an active producer.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LastRecord {
-    /// Offset of its last record; none when only a marker is known of it.
+    /// The offset of its last data record; `None` if its state comes only from a marker.
     pub data_offset: Option<i64>,
     /// Its epoch.
     pub epoch: i16,
 }
 
-/// What decides.
+/// Decides which batches and records to retain.
 pub(super) struct Filter<'c> {
     pub now: i64,
     pub delete_retention_ms: i64,
     pub map: &'c OffsetMap,
     pub producers: &'c HashMap<i64, LastRecord>,
-    /// The batch that ends here stays, empty if need be, so that the offset behind it is not forgotten.
+    /// The batch that ends at this offset is retained, even if empty, to preserve the last offset of the cleaned range.
     pub upper_bound: i64,
 }
 
 impl Filter<'_> {
-    /// Appends what is left of `batch` to `out`: its header, and how many records it has; None when nothing is left.
+    /// Appends the retained part of `batch` to `out` and returns its header, or `None` if the batch is dropped.
     pub fn keep(
         &self,
         batch: &Batch<'_>,
@@ -75,18 +75,18 @@ impl Filter<'_> {
         rebuild(header, kept, horizon, out).map(Some)
     }
 
-    /// Whether a record is the last of its key, and no tombstone whose time is over.
+    /// Whether a record is the latest for its key and not an expired tombstone.
     fn keeps(&self, header: &BatchHeader, record: &Record<'_>) -> bool {
         if record.offset > self.map.latest {
             return true;
         }
-        // A compacted log takes none without a key; those of before it was one go.
+        // Drop records without a key. They can only predate the switch to compaction.
         let Some(key) = record.key else { return false };
         record.offset >= self.map.get(key)
             && (record.value.is_some() || header.delete_horizon().is_none_or(|horizon| self.now < horizon))
     }
 
-    /// Whether the batch has the last sequence number (or else the epoch) of a producer that may come back.
+    /// Whether the batch carries an active producer's last sequence number or, if it has none, its epoch.
     fn is_last_of_producer(&self, header: &BatchHeader) -> bool {
         header.has_producer_id()
             && self.producers.get(&header.producer_id).is_some_and(|last| match last.data_offset {
@@ -129,7 +129,7 @@ fn rebuild(
     BatchHeader::read(&out[start..])
 }
 
-/// The batch without its records.
+/// Appends an empty batch that preserves the header's offsets and producer fields.
 fn put_empty(header: &BatchHeader, out: &mut Vec<u8>) -> BatchHeader {
     let attributes = Attributes::default()
         .with_timestamp_type(header.attributes.timestamp_type())

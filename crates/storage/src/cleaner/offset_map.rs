@@ -1,6 +1,5 @@
-//! Key -> offset of its last record, in bounded memory: of a key only a keyed 128-bit hash is kept, as in Kafka's
-//! SkimpyOffsetMap. The hash is SipHash-2-4 with a secret key, so that a producer cannot cause data loss by choosing
-//! colliding keys.
+//! A bounded map from record key to latest offset. Like Kafka's SkimpyOffsetMap, it stores only a 128-bit hash of each key. The
+//! hash is SipHash-2-4 with a secret key, so a producer cannot cause data loss by choosing colliding keys.
 
 /// What an empty slot holds.
 const EMPTY: u64 = 0;
@@ -8,14 +7,14 @@ const EMPTY: u64 = 0;
 /// Two halves of the hash, and the offset plus one (0: empty).
 type Slot = [u64; 3];
 
-/// Bytes of memory that a key takes.
+/// Memory per slot, in bytes.
 pub(crate) const SLOT_BYTES: usize = std::mem::size_of::<Slot>();
 
-/// Last offsets of keys.
+/// Maps each key to its latest offset.
 pub(crate) struct OffsetMap {
     secret: (u64, u64),
     slots: Vec<Slot>,
-    /// Keys that it takes before it counts as full.
+    /// The capacity in keys.
     keys_max: usize,
     keys: usize,
     /// Everything up to this offset is in the map; -1 when nothing is.
@@ -23,12 +22,12 @@ pub(crate) struct OffsetMap {
 }
 
 impl OffsetMap {
-    /// A map of at most `bytes` that is full at `load_factor` of its slots, and no larger than `keys` keys need.
+    /// Creates a map with capacity for `keys` keys at `load_factor`, limited to `bytes` of memory.
     pub fn new(bytes: usize, load_factor: f64, keys: u64, secret: u128) -> OffsetMap {
         let load_factor = load_factor.clamp(0.01, 1.0);
         let needed = (keys as f64 / load_factor).min(usize::MAX as f64) as usize;
         let slots = (bytes / SLOT_BYTES).min(needed.saturating_add(1)).max(2);
-        // Zeroed memory that is not touched costs nothing.
+        // Zeroed pages use no physical memory until they are written.
         OffsetMap {
             secret: (secret as u64, (secret >> 64) as u64),
             slots: vec![[EMPTY; 3]; slots],
@@ -38,7 +37,7 @@ impl OffsetMap {
         }
     }
 
-    /// Bytes of memory that it may touch.
+    /// The allocated size in bytes.
     pub fn bytes(&self) -> usize {
         self.slots.len() * SLOT_BYTES
     }
@@ -48,7 +47,7 @@ impl OffsetMap {
         self.keys
     }
 
-    /// Notes that the last record of `key` stands at `offset`; false, and nothing noted, when the map is full.
+    /// Sets the latest offset of `key`. Returns false, without inserting, if the key is new and the map is full.
     pub fn put(&mut self, key: &[u8], offset: i64) -> bool {
         let hash = sip_128(self.secret, key);
         let at = self.find(hash);
@@ -65,13 +64,13 @@ impl OffsetMap {
         true
     }
 
-    /// Where the last record of `key` stands; -1 when the map does not know it.
+    /// The latest offset of `key`, or -1 if it is absent.
     pub fn get(&self, key: &[u8]) -> i64 {
         let at = self.find(sip_128(self.secret, key));
         self.slots.get(at).map_or(-1, |slot| slot[2].wrapping_sub(1) as i64)
     }
 
-    /// The slot of a hash, or the empty one where it belongs. There always is an empty one.
+    /// Probes linearly for the hash's slot or the first empty one. At least one slot is always empty.
     fn find(&self, hash: (u64, u64)) -> usize {
         let len = self.slots.len();
         let mut at = ((u128::from(hash.0) * len as u128) >> 64) as usize;
@@ -138,7 +137,7 @@ mod tests {
 
     #[test]
     fn the_hash_is_siphash() {
-        // Of the authors' table of vectors for 128 bits: key 00..0f, input 00..len-1.
+        // From the reference test vectors for 128-bit output: key 00..0f, input 00..len-1.
         let secret = (0x0706_0504_0302_0100, 0x0f0e_0d0c_0b0a_0908);
         let vectors: [(usize, (u64, u64)); 3] = [
             (0, (0xe6a8_25ba_047f_81a3, 0x9302_55c7_1472_f66d)),

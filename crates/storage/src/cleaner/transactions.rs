@@ -6,27 +6,27 @@ use andiron_protocol::batch::{Batch, BatchHeader, ControlType, Records};
 
 use crate::txn_index::AbortedTransaction;
 
-/// An aborted transaction that the walk is in.
+/// An aborted transaction that spans the current scan position.
 struct OngoingAbort {
     transaction: AbortedTransaction,
-    /// A batch of it was seen: its marker, and its place in the index, are still needed.
+    /// Whether one of its batches was seen, in which case its marker and index entry must be retained.
     seen: bool,
 }
 
-/// The transactions of a walk that goes up by offset.
+/// Transaction state for a scan in offset order.
 #[derive(Default)]
 pub(super) struct Transactions {
-    /// Those not reached yet, by first offset.
+    /// Aborted transactions not reached yet, sorted by first offset.
     ahead: VecDeque<AbortedTransaction>,
     aborting: HashMap<i64, OngoingAbort>,
-    /// Producers of transactions that will be committed and of which a batch was seen.
+    /// Producers for which a batch of a committed transaction was seen, but not yet the marker.
     committing: HashSet<i64>,
-    /// Aborted transactions that records are left of: what the index of the segment under way has to hold.
+    /// Aborted transactions to write to the cleaned segment's transaction index, because their batches were seen.
     pub kept: Vec<AbortedTransaction>,
 }
 
 impl Transactions {
-    /// A walk that begins at `from`, of a log in which these transactions were aborted.
+    /// Starts a scan at offset `from`, given the log's aborted transactions.
     pub fn new(aborted: &[AbortedTransaction], from: i64) -> Transactions {
         let mut ahead: Vec<_> = aborted.iter().filter(|t| t.last_offset >= from).copied().collect();
         ahead.sort_by_key(|t| t.first_offset);
@@ -39,7 +39,7 @@ impl Transactions {
         }
     }
 
-    /// The walk comes to a data batch; true when its transaction was aborted.
+    /// Processes a data batch. Returns true if its transaction was aborted.
     pub fn on_data(&mut self, header: &BatchHeader) -> bool {
         self.reach(header.last_offset());
         if !header.attributes.is_transactional() {
@@ -57,7 +57,7 @@ impl Transactions {
         }
     }
 
-    /// The walk comes to a control batch; true when it marks nothing any more.
+    /// Processes a control batch. Returns true if it is discardable because no batches of its transaction remain.
     pub fn on_control(&mut self, batch: &Batch<'_>) -> bool {
         let header = &batch.header;
         self.reach(header.last_offset());

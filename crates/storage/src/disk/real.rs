@@ -1,4 +1,4 @@
-//! The machine's own files. Descriptors live in a pool with a limit: a handle reopens its file when the pool had closed it.
+//! The OS file system, with a bounded pool of descriptors. A handle reopens its file if its descriptor was evicted.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, IoSlice};
@@ -14,7 +14,7 @@ use rustix::fs::FlockOperation;
 use super::{DirEntry, DirLock, Disk, DiskFile, OpenMode, Space};
 use crate::limits::OPEN_FILES_MAX;
 
-/// Parts handed to one `pwritev`; Linux takes 1,024.
+/// The maximum number of buffers per `pwritev` (`IOV_MAX` on Linux).
 const PARTS_MAX: usize = 1_024;
 
 /// The machine's file system.
@@ -48,7 +48,7 @@ impl Default for RealDisk {
     }
 }
 
-/// The descriptors open now, and when each was last used. Descriptors lent out for sending stay open beyond it while they are held.
+/// An LRU pool of open descriptors. A descriptor in use by sendfile stays open after eviction until it is released.
 #[derive(Debug)]
 pub struct OpenFilePool {
     max: usize,
@@ -57,7 +57,7 @@ pub struct OpenFilePool {
 }
 
 impl OpenFilePool {
-    /// Takes a newly opened file in; closes those unused for longest when there are too many.
+    /// Adds a newly opened file, evicting the least recently used ones if the pool is full.
     fn admit(&self, file: &Arc<PooledFile>) {
         let mut open = self.open.lock();
         if open.len() >= self.max {
@@ -132,7 +132,7 @@ impl DiskFile for PooledFile {
                     Err(e) => return Err(e.into()),
                 }
             }
-            // A short write (a nearly full disk): the rest part by part.
+            // After a short write (a nearly full disk), write the remaining buffers one at a time.
             if written < whole {
                 let mut skip = written;
                 let mut place = at + written as u64;
@@ -177,8 +177,8 @@ impl DiskFile for PooledFile {
     }
 }
 
-/// Lock files held by this process. The system's locks are between processes: one process would get the same one twice, and
-/// closing either descriptor would give it up.
+/// Lock files held by this process. `fcntl` locks are per process: locking twice would succeed, and closing either descriptor
+/// would release the lock.
 static HELD: Mutex<Vec<PathBuf>> = Mutex::new(Vec::new());
 
 #[derive(Debug)]
@@ -221,7 +221,7 @@ impl Disk for RealDisk {
         let mut entries = Vec::new();
         for entry in std::fs::read_dir(dir)? {
             let entry = entry?;
-            // Names that are no text are none of ours.
+            // Skip names that are not UTF-8; the broker creates none.
             if let Ok(name) = entry.file_name().into_string() {
                 entries.push(DirEntry { name, is_dir: entry.file_type()?.is_dir() });
             }

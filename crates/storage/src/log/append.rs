@@ -1,4 +1,4 @@
-//! Appending: a batch is checked in one pass, gets its offset in its header, and its bytes go to the file as they came.
+//! The append path: validates a batch in one pass, assigns offsets in its header and writes the record bytes unchanged.
 
 use std::io::IoSlice;
 use std::sync::Arc;
@@ -31,7 +31,7 @@ impl Log {
         self.producers.start_verification(producer_id, epoch, sequence, epoch_bump, now)
     }
 
-    /// [`Log::append_in_transaction`] of batches of which nothing is known but what they say themselves.
+    /// Calls [`Log::append_in_transaction`] without transaction verification or a marker version.
     pub fn append_as_leader(
         &mut self,
         batches: &[u8],
@@ -42,8 +42,8 @@ impl Log {
         self.append_in_transaction(batches, leader_epoch, origin, TransactionProof::None, now)
     }
 
-    /// Appends batches as the leader: checks them, assigns offsets in their headers, writes their bytes as they came. A duplicate
-    /// of an idempotent producer is answered with the offsets it got before.
+    /// Appends as the leader: validates the batches, assigns offsets and writes them. For a duplicate batch from an idempotent
+    /// producer, returns the original offsets.
     pub fn append_in_transaction(
         &mut self,
         batches: &[u8],
@@ -123,7 +123,7 @@ impl Log {
             max_timestamp = max_timestamp.max(one.header.max_timestamp);
             records += one.header.record_count.max(0) as u32;
         }
-        // Any other error than a full file system means that the append may have happened.
+        // After any error other than a full disk, the batch may have been written.
         self.roll_for(bytes, max_timestamp, next - 1, now)?;
         self.write(&checked, marker)?;
         Ok(AppendInfo {
@@ -137,15 +137,16 @@ impl Log {
         })
     }
 
-    /// Whether this may be the second batch of a new producer whose first one found no space. The first one comes again, and would
-    /// then be out of order.
+    /// Whether this batch may follow a new producer's first batch that was rejected on a full disk. Accepting it would make the
+    /// retry of the first batch out of order.
     fn overtakes(&self, header: &BatchHeader, now: i64) -> bool {
         self.refused_at.is_some_and(|at| now.saturating_sub(at) < REFUSED_RETRY_MS)
             && header.base_sequence > 0
             && !self.producers.producers().contains_key(&header.producer_id)
     }
 
-    /// Appends batches fetched from the leader: offsets, epochs and timestamps stay. They must go on where the log ends.
+    /// Appends batches fetched from the leader, preserving offsets, epochs and timestamps. They must start at or after the log
+    /// end offset.
     pub fn append_as_follower(&mut self, batches: &[u8], now: i64) -> Result<AppendInfo, AppendError> {
         self.online()?;
         let base_offset = self.end;
@@ -156,7 +157,7 @@ impl Log {
         for batch in walk.by_ref() {
             let batch = batch.map_err(AppendError::Corrupt)?;
             batch.check_crc().map_err(AppendError::Corrupt)?;
-            // Compaction leaves gaps, nothing leaves a step back.
+            // Offsets may have gaps after compaction, but must never decrease.
             if batch.header.base_offset < next || batch.header.last_offset_delta < 0 {
                 let message = format!(
                     "Out of order offsets found in append to {}: {} after {next}",
@@ -225,8 +226,8 @@ impl Log {
         Ok(())
     }
 
-    /// Writes batches behind the log's end and takes them into account. What else has to be written comes first, so that a full file
-    /// system refuses them whole.
+    /// Writes batches and updates the log state. The epoch checkpoint and transaction index are written first, so that on a
+    /// full disk the append fails atomically.
     fn write(
         &mut self,
         checked: &[ValidatedBatch<'_>],
@@ -235,7 +236,7 @@ impl Log {
         for one in checked {
             self.begin_epoch(one.header.partition_leader_epoch, one.header.base_offset)?;
         }
-        // A marker comes alone, as every batch of a producer does.
+        // An append with a producer id, including a marker, always consists of a single batch.
         let aborts = matches!(marker, Some((ControlType::Abort, _)));
         let aborted = checked.first().filter(|_| aborts).and_then(|one| self.producers.to_be_aborted(&one.header));
         let indexed = aborted.map(|aborted| self.index_aborted(&aborted)).transpose();
@@ -267,7 +268,7 @@ impl Log {
         Ok(())
     }
 
-    /// Writes all of it, or nothing when the file system is full.
+    /// Writes all parts, rolling back a partial write if the disk is full.
     fn write_whole(&mut self, parts: &[IoSlice<'_>]) -> Result<(), LogError> {
         let active = &self.segments[self.segments.len() - 1];
         let written = active.write(parts);
@@ -278,12 +279,12 @@ impl Log {
         self.unless_full("appending", written)
     }
 
-    /// Appends to the index of aborted transactions of the active segment; gives the file, to be synced.
+    /// Appends to the active segment's transaction index. Returns the file, which the caller must sync.
     fn index_aborted(&self, aborted: &AbortedTransaction) -> std::io::Result<Arc<dyn DiskFile>> {
         txn_index::append(&*self.disk, &self.segments[self.segments.len() - 1].path("txnindex"), aborted)
     }
 
-    /// Takes a batch into account that has been written at the log's end; gives the transaction that it aborted.
+    /// Updates indexes and producer state for a written batch. Returns the transaction that it aborted, if any.
     fn note(
         &mut self,
         header: &BatchHeader,
@@ -306,7 +307,7 @@ impl Log {
     }
 }
 
-/// Notes a marker; gives the entry for the index when it aborted a transaction.
+/// Applies a transaction marker. Returns the transaction index entry if it aborted a transaction.
 pub(super) fn end_transaction(
     producers: &mut crate::producer_state::ProducerState,
     header: &BatchHeader,
@@ -317,7 +318,7 @@ pub(super) fn end_transaction(
     completed.aborted.then(|| producers.indexed(&completed))
 }
 
-/// The transaction marker that a control batch is, if it is one.
+/// Parses a batch as a transaction marker; `None` for other batches.
 pub(super) fn control(header: &BatchHeader, body: &[u8]) -> Option<(ControlType, EndTxnMarker)> {
     if !header.attributes.is_control() || !header.has_producer_id() {
         return None;
@@ -330,7 +331,7 @@ pub(super) fn control(header: &BatchHeader, body: &[u8]) -> Option<(ControlType,
     Some((kind, EndTxnMarker::read(record.value?)?))
 }
 
-/// [`control`] of a whole batch.
+/// Calls [`control`] with a batch's header and body.
 pub(super) fn control_of(batch: &Batch<'_>) -> Option<(ControlType, EndTxnMarker)> {
     control(&batch.header, batch.body())
 }

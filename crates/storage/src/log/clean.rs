@@ -10,13 +10,12 @@ use crate::segment::{DELETED, SWAP, Segment, file_name};
 use crate::types::{DeletedFiles, LogError};
 
 impl Log {
-    /// What of the log is dirty. `checkpoint` is the log's entry in `cleaner-offset-checkpoint`, `last_stable` its last stable offset.
-    /// Nothing is cleaned in the active segment, at or above the last stable offset, that is not durable, or that is younger than
-    /// `min.compaction.lag.ms`.
+    /// Computes the cleanable range from the log's `cleaner-offset-checkpoint` entry and last stable offset. The range excludes
+    /// the active segment, offsets at or above `last_stable`, unsynced data and segments newer than `min.compaction.lag.ms`.
     pub fn cleanable(&mut self, checkpoint: Option<i64>, last_stable: i64, now: i64) -> Result<Cleanable, LogError> {
         let (first_dirty, checkpoint_was_invalid) = match checkpoint {
             Some(offset) if offset < self.start || offset > self.end => {
-                // With both policies retention overtakes the cleaner as a matter of course.
+                // With `compact,delete`, it is normal for retention to advance past the checkpoint.
                 if offset > self.end || !self.config.delete {
                     tracing::warn!(partition = %self.partition, offset, start = self.start, end = self.end, "cleaner checkpoint is out of range; compacting from the log start");
                 }
@@ -51,7 +50,7 @@ impl Log {
         Ok(cleanable)
     }
 
-    /// Whether a segment that is not active and not clean began longer ago than `max.compaction.lag.ms` allows.
+    /// Whether the first batch of any inactive dirty segment is older than `max.compaction.lag.ms`.
     fn is_overdue(&mut self, dirty: usize, active: usize, now: i64) -> Result<bool, LogError> {
         let lag = self.config.max_compaction_lag_ms.max(0);
         if lag == i64::MAX {
@@ -66,7 +65,7 @@ impl Log {
         Ok(first < now.saturating_sub(lag))
     }
 
-    /// A job that compacts what was found to be cleanable. The log may go on meanwhile; it must not be cleaned by two at once.
+    /// Creates a job that compacts the cleanable range. The log stays usable, but only one job may run on it at a time.
     pub fn begin_clean(&mut self, cleanable: &Cleanable, now: i64) -> Result<CleanJob, LogError> {
         self.online()?;
         let count = self.segments.partition_point(|s| s.base < cleanable.first_uncleanable);
@@ -103,9 +102,9 @@ impl Log {
         })
     }
 
-    /// A cleaned segment takes the place of its sources, which are renamed to `.deleted`; the caller removes them when their delay is
-    /// over ([`super::remove_deleted`]). Kafka's order of renames (LocalLog.replaceSegments): whatever part of it a crash leaves, a
-    /// start finishes it or finds the sources.
+    /// Replaces the source segments with the cleaned one. The sources are renamed to `.deleted`, and the caller removes them
+    /// after the deletion delay ([`super::remove_deleted`]). The renames follow Kafka's order (LocalLog.replaceSegments), so
+    /// after a crash recovery either completes the swap or keeps the sources.
     pub fn swap_in(&mut self, group: CleanedGroup, now: i64) -> Result<DeletedFiles, CleanError> {
         self.online()?;
         let Some(at) = self.place_of(&group) else {
@@ -131,7 +130,7 @@ impl Log {
         Ok(DeletedFiles { paths, remove_at: now.saturating_add(self.config.file_delete_delay_ms) })
     }
 
-    /// Where the sources of a group stand, if they all still do.
+    /// The index of the group's first source segment, if all sources are still in the log unchanged.
     fn place_of(&self, group: &CleanedGroup) -> Option<usize> {
         let (base, _) = group.sources.first()?;
         let at = self.segments.binary_search_by_key(base, |s| s.base).ok()?;
@@ -142,7 +141,7 @@ impl Log {
         (group.generation == self.generation && there.iter().zip(&group.sources).all(same)).then_some(at)
     }
 
-    /// Renames the producers' snapshot at `base`, if there is one, to `.deleted`.
+    /// Renames the producer snapshot at `base`, if any, to `.deleted`.
     pub(super) fn mark_snapshot_deleted(&mut self, base: i64, paths: &mut Vec<PathBuf>) -> Result<(), LogError> {
         if !self.snapshots.remove(&base) {
             return Ok(());

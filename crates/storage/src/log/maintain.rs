@@ -11,10 +11,11 @@ use crate::segment::{Segment, remove_files};
 use crate::types::{DeletedFiles, LogError, unless_gone};
 
 impl Log {
-    /// Begins a new segment at the log's end and returns its base offset. An empty active segment stays what it is.
+    /// Rolls a new segment at the log end offset and returns its base offset. Does nothing if an empty segment already starts
+    /// there.
     ///
-    /// When the file system is full, what was done is done again by the next append, before anything else: files of the new
-    /// segment may be there, and behind them the old one must not go on. A crash in between leaves what it leaves in any roll.
+    /// If the disk is full, the next append retries the roll first: files of the new segment may already exist, so the old
+    /// segment must not grow past its base offset. A crash in between is recovered like a crash in any other roll.
     pub fn roll(&mut self, now: i64) -> Result<i64, LogError> {
         self.online()?;
         let end = self.end;
@@ -26,8 +27,8 @@ impl Log {
         self.rolling = true;
         self.unless_full("rolling", trimmed)?;
         if self.config.compact {
-            // A crash may take the end of a segment and leave the next one. Elsewhere the hole between them shows it; here holes are
-            // what compaction leaves.
+            // A crash can lose a segment's tail but keep the next segment. Recovery normally detects the offset gap, but gaps
+            // are valid in a compacted log, so sync before rolling.
             let active = self.active_mut();
             let synced = active.log().and_then(|log| log.sync_data());
             active.synced = active.size;
@@ -37,7 +38,7 @@ impl Log {
         self.take_snapshot()?;
         let created = Segment::create(self.disk.clone(), &self.dir, end, &self.config, now);
         let segment = self.unless_full("rolling", created)?;
-        // An active segment that never got a batch but lies below the end gives way.
+        // Remove an empty active segment whose base offset is below the log end offset.
         if let Some(empty) = self.segments.pop_if(|s| s.size == 0) {
             let removed = empty.remove();
             self.fail("rolling", removed)?;
@@ -47,8 +48,8 @@ impl Log {
         Ok(end)
     }
 
-    /// Removes everything at and above `offset`, durably. The recovery point falls with it: the caller writes the
-    /// `recovery-point-offset-checkpoint` before it appends again.
+    /// Durably removes all records at or above `offset`. This can lower the recovery point, so the caller must write
+    /// `recovery-point-offset-checkpoint` before the next append.
     pub fn truncate_to(&mut self, offset: i64, now: i64) -> Result<(), LogError> {
         self.online()?;
         if offset >= self.end {
@@ -81,7 +82,7 @@ impl Log {
         self.sync_names()
     }
 
-    /// Removes everything and begins again at `offset`, durably.
+    /// Durably removes all records and restarts the log at `offset`.
     pub fn truncate_fully_and_start_at(&mut self, offset: i64, now: i64) -> Result<(), LogError> {
         self.online()?;
         self.give_up_roll()?;
@@ -97,7 +98,7 @@ impl Log {
         self.sync_names()
     }
 
-    /// Removes what there is of a segment that was to begin at the log's end.
+    /// Removes the files left by an incomplete roll.
     fn give_up_roll(&mut self) -> Result<(), LogError> {
         if !std::mem::take(&mut self.rolling) {
             return Ok(());
@@ -106,7 +107,7 @@ impl Log {
         self.fail("removing a segment", removed)
     }
 
-    /// A first segment at `offset`, of a log without segments.
+    /// Creates the first segment of an empty log at `offset`.
     pub(super) fn begin_at(&mut self, offset: i64, now: i64) -> Result<(), LogError> {
         let created = Segment::create(self.disk.clone(), &self.dir, offset, &self.config, now);
         let segment = self.fail("creating a segment", created)?;
@@ -115,7 +116,7 @@ impl Log {
         Ok(())
     }
 
-    /// Removes segments from the end down, so that a crash leaves a log without a hole.
+    /// Removes segments newest first, so that a crash cannot leave a gap.
     pub(super) fn drop_segments_from(&mut self, keep: usize) -> Result<(), LogError> {
         while self.segments.len() > keep {
             if let Some(segment) = self.segments.pop() {
@@ -142,8 +143,8 @@ impl Log {
         Ok(())
     }
 
-    /// DeleteRecords: moves the log start offset up to `offset` (not beyond the high watermark: the caller sees to that, and writes
-    /// the `log-start-offset-checkpoint`). Returns the new one. Files go with [`Log::delete_old_segments`].
+    /// Advances the log start offset for DeleteRecords and returns the new value. The caller must keep `offset` at or below the
+    /// high watermark and write `log-start-offset-checkpoint`. [`Log::delete_old_segments`] deletes the files.
     pub fn delete_records(&mut self, offset: i64) -> Result<i64, LogError> {
         self.online()?;
         self.move_start(offset.min(self.end))?;
@@ -156,7 +157,7 @@ impl Log {
             self.producers.on_log_start(offset);
             if self.epochs.truncate_from_start(offset)
                 && let Err(error) = self.replace_epochs()
-                // What the file has too much of is forgotten at the next start.
+                // Stale entries left in the file are dropped on the next startup.
                 && !is_no_space(&error)
             {
                 return self.fail("writing leader-epoch-checkpoint", Err(error));
@@ -165,8 +166,8 @@ impl Log {
         Ok(())
     }
 
-    /// Retention by log start offset, size and time, of segments wholly below `high_watermark`. The files are renamed to `.deleted`;
-    /// the caller removes them when their delay is over ([`super::remove_deleted`]).
+    /// Applies retention by log start offset, size and time to segments entirely below `high_watermark`. Files are renamed to
+    /// `.deleted`, and the caller removes them after the deletion delay ([`super::remove_deleted`]).
     pub fn delete_old_segments(&mut self, high_watermark: i64, now: i64) -> Result<Option<DeletedFiles>, LogError> {
         self.online()?;
         let mut count = 0;
@@ -201,7 +202,7 @@ impl Log {
         }
         if count == self.segments.len() {
             match self.roll(now) {
-                // The others make space for a new one.
+                // Keep the active segment; deleting the others frees space for a later roll.
                 Err(LogError::NoSpace(_)) if count > 1 => count -= 1,
                 rolled => _ = rolled?,
             }
@@ -223,8 +224,8 @@ impl Log {
         Ok(Some(DeletedFiles { paths, remove_at: now.saturating_add(self.config.file_delete_delay_ms) }))
     }
 
-    /// Writes the producers' snapshot, trims the indexes, syncs everything: a start behind it needs no recovery. The log takes
-    /// nothing more.
+    /// Writes a producer snapshot, trims the indexes and syncs all files, so that the next startup needs no recovery. Further
+    /// appends are rejected.
     pub fn close_clean(&mut self) -> Result<(), LogError> {
         self.online()?;
         self.producers.map_end_offset = self.end;
@@ -235,7 +236,7 @@ impl Log {
         let mut dirty = Ok(());
         let mut names = false;
         let unsynced = |s: &&Segment| !s.indexes_synced || !s.names_synced || s.synced < s.size;
-        // The active one may be untouched where the one before it is not: it was rolled to just now.
+        // Right after a roll, the previous segment may need a sync even if the active one does not.
         for (at, segment) in self.segments.iter().rev().enumerate() {
             if at > 0 && !unsynced(&segment) {
                 break;
@@ -258,8 +259,8 @@ impl Log {
         Ok(())
     }
 
-    /// The log is not needed any more, as its topic was deleted or it lies elsewhere: renames the directory, durably, and returns
-    /// its new path, to be removed later. The log takes nothing more.
+    /// Takes the log offline after its topic was deleted or its partition moved. Durably renames the directory and returns the
+    /// new path, which the caller removes later.
     pub fn mark_deleted(&mut self, unique: Uuid) -> Result<PathBuf, LogError> {
         self.offline = true;
         let parent = self.dir.parent().map(PathBuf::from).unwrap_or_default();

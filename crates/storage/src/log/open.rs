@@ -19,28 +19,28 @@ use crate::types::{LogError, RecoveryInfo, TopicPartition};
 
 const PARTITION_METADATA: &str = "partition.metadata";
 
-/// How to open a log.
+/// Options for opening a log.
 #[derive(Clone, Debug)]
 pub struct OpenLog {
     /// The log's directory (`…/topic-0`); created when missing.
     pub dir: PathBuf,
     /// Its settings.
     pub config: LogConfig,
-    /// Written into `partition.metadata` when missing; compared when there.
+    /// Written to `partition.metadata` if that file is missing; otherwise checked against it.
     pub topic_id: Option<Uuid>,
-    /// The log directory's `log-start-offset-checkpoint` has this for the partition, else 0.
+    /// The partition's entry in `log-start-offset-checkpoint`, or 0.
     pub log_start_offset: i64,
-    /// The log directory's `recovery-point-offset-checkpoint` has this for the partition, else 0.
+    /// The partition's entry in `recovery-point-offset-checkpoint`, or 0.
     pub recovery_point: i64,
     /// The last shutdown was clean ([`crate::LogDir::was_clean`]).
     pub clean_shutdown: bool,
-    /// What the run before has left in the journal of the log directory.
+    /// The log directory's journal entries from the previous run.
     pub journal: Option<Arc<JournalRecovery>>,
     /// The time, in milliseconds.
     pub now: i64,
 }
 
-/// The files of a log's directory that count.
+/// The segments and producer snapshots found in a partition directory.
 #[derive(Default)]
 struct SegmentFiles {
     logs: BTreeMap<i64, u64>,
@@ -113,7 +113,7 @@ impl Log {
         log.recover(open.clean_shutdown, open.recovery_point, !epochs_whole, journal, &mut recovered)?;
         log.start = open.log_start_offset.max(log.segments[0].base);
         if log.start > log.end {
-            // The log start was made durable, what it was moved over was not.
+            // The log start offset was checkpointed, but the records before it were not yet durable.
             log.drop_segments_from(0)?;
             log.begin_at(open.log_start_offset, open.now)?;
             log.sync_names()?;
@@ -130,7 +130,7 @@ impl Log {
         Ok((log, recovered))
     }
 
-    /// Reads `partition.metadata` and compares, or writes it. Without it Apache Kafka sets the partition aside.
+    /// Validates or creates `partition.metadata`. Apache Kafka treats a partition without this file as stray.
     fn partition_metadata(&mut self, wanted: Option<Uuid>, clean: bool) -> Result<Option<Uuid>, LogError> {
         let path = self.dir.join(PARTITION_METADATA);
         let text = self.io("reading", read_small(&*self.disk, &path))?;
@@ -163,7 +163,7 @@ impl Log {
         }
     }
 
-    /// Keeps the snapshots that stand where a segment begins, and the newest.
+    /// Removes all producer snapshots except the newest and those at segment base offsets.
     fn remove_stray_snapshots(&mut self) -> Result<(), LogError> {
         let bases: BTreeSet<i64> = self.segments.iter().map(|s| s.base).collect();
         let newest = self.snapshots.iter().copied().rfind(|offset| *offset <= self.end);
@@ -185,7 +185,7 @@ fn parse_partition_metadata(text: &str) -> Option<Uuid> {
     Uuid::from_slice(&bytes).ok()
 }
 
-/// Lists the directory, removes what earlier runs left behind, finishes a compaction that was cut off.
+/// Lists the directory, removes leftover temporary files and completes any interrupted segment swap.
 fn take_stock(disk: &dyn Disk, dir: &Path) -> io::Result<SegmentFiles> {
     let mut found = SegmentFiles::default();
     let mut others = Vec::new();
@@ -205,27 +205,27 @@ fn take_stock(disk: &dyn Disk, dir: &Path) -> io::Result<SegmentFiles> {
             _ => {}
         }
     }
-    // A segment some of whose files are not even called `.swap` yet has replaced nothing: what it was made of is there. (Kafka
-    // splits segments by the same renames; of those, swaps behind the first `.cleaned` are not whole.)
+    // A segment that still has `.cleaned` files has not replaced its sources, so its `.swap` files are invalid. Kafka uses the
+    // same renames to split segments, so swap files at higher offsets are incomplete too.
     let unfinished = cleaned.iter().map(|(base, _)| *base).min();
     let (invalid, swaps): (Vec<_>, Vec<_>) =
         swaps.into_iter().partition(|(base, _)| unfinished.is_some_and(|from| *base >= from));
-    // The `.cleaned` ones go last: they are what says that the swaps are not valid.
+    // Remove the `.cleaned` files last: their presence marks the swap files as invalid.
     for (_, name) in invalid.into_iter().chain(cleaned) {
         disk.remove_file(&dir.join(name))?;
     }
     if !swaps.is_empty() {
         finish_swap(disk, dir, &swaps, &mut found, &mut others)?;
     }
-    // An index without its log is what a removal cut off left.
+    // Remove indexes orphaned by an interrupted segment deletion.
     for (_, name) in others.into_iter().filter(|(base, _)| !found.logs.contains_key(base)) {
         disk.remove_file(&dir.join(name))?;
     }
     Ok(found)
 }
 
-/// Compaction had replaced segments by `.swap` files when it was cut off: they take their names, and what they replace goes
-/// (LogLoader.load): everything from the first offset of a swapped log to the last of one.
+/// Completes an interrupted swap, like Kafka's LogLoader.load: deletes the segments in the offset range spanned by the `.swap`
+/// logs, then renames the swap files into place.
 fn finish_swap(
     disk: &dyn Disk,
     dir: &Path,
@@ -239,7 +239,7 @@ fn finish_swap(
         let path = dir.join(name);
         let size = disk.file_size(&path)?;
         let file = disk.open(&path, OpenMode::Read)?;
-        // A segment of which nothing is left takes the place of the one with its name.
+        // An empty swap segment still replaces the segment with the same base offset.
         let mut next = base.saturating_add(1);
         crate::scan::find_header(&*file, 0, size, |h, _| {
             next = next.max(h.next_offset());
@@ -254,7 +254,7 @@ fn finish_swap(
         found.logs.remove(&old);
         others.retain(|(base, _)| *base != old);
     }
-    // Of some the log was gone already: an index of theirs must not stand beside the new one.
+    // Also remove indexes whose log was already deleted, so that they are not paired with the new segment.
     for (_, name) in others.extract_if(.., |(base, _)| (first..end).contains(base)) {
         disk.remove_file(&dir.join(name))?;
     }

@@ -1,4 +1,4 @@
-//! Reading: offsets and timestamps are looked up in the indexes, and the answer is stretches of files.
+//! The read path: looks up offsets and timestamps in the indexes and returns file ranges.
 
 use std::cmp::Ordering;
 
@@ -12,8 +12,9 @@ use crate::txn_index::{self, AbortedTransaction};
 use crate::types::{LogError, ReadError, ReadOutcome, TimestampAndOffset};
 
 impl Log {
-    /// The batches from the one with `offset` on, in at most `max_bytes` (but at least one whole batch when `at_least_one`), none
-    /// with offsets at or above `below`: the high watermark or last stable offset for consumers, the log end for followers.
+    /// Reads up to `max_bytes`, starting with the batch that contains `offset`. With `at_least_one`, the first batch is
+    /// returned even if it is larger. `below` is the exclusive upper bound: the high watermark or last stable offset for
+    /// consumers, the log end offset for followers.
     pub fn read(
         &self,
         offset: i64,
@@ -42,7 +43,7 @@ impl Log {
                 Ordering::Greater => break,
             };
             let position = if outcome.ranges.is_empty() {
-                // Compaction may have taken the last batches of a segment: then the offset is found in the next.
+                // If compaction removed the segment's last batches, continue in the next segment.
                 let Some((position, header)) = self.io("reading", segment.find(offset))? else {
                     continue;
                 };
@@ -90,7 +91,8 @@ impl Log {
         Ok((last.base, last.size))
     }
 
-    /// Copied bytes of the batches from the one with `offset` on: whole ones only, at least one unless the log ends there. For replay.
+    /// Copies complete batches for replay, starting with the one that contains `offset`. Returns at least one, except at the
+    /// log end.
     pub fn read_batches(&self, offset: i64, max_bytes: usize) -> Result<Bytes, ReadError> {
         let outcome = self.read(offset, max_bytes, self.end, true)?;
         let mut bytes = self.io("reading", outcome.to_vec())?;
@@ -101,7 +103,7 @@ impl Log {
         Ok(Bytes::from(bytes))
     }
 
-    /// The first record at or behind the log's start whose timestamp is at or after `timestamp`.
+    /// The first record at or after the log start offset whose timestamp is at least `timestamp`.
     pub fn offset_for_timestamp(&self, timestamp: i64) -> Result<Option<TimestampAndOffset>, LogError> {
         for (at, segment) in self.segments.iter().enumerate() {
             let next = self.segments.get(at + 1).map_or(self.end, |s| s.base);
@@ -116,8 +118,8 @@ impl Log {
         Ok(None)
     }
 
-    /// The first record with the greatest timestamp of the log; None when no record has one. As in Apache Kafka, deleted records count until
-    /// their segment goes.
+    /// The first record with the log's max timestamp; `None` if no record has a timestamp. As in Apache Kafka, deleted records
+    /// count until their segment is removed.
     pub fn max_timestamp(&self) -> Result<Option<TimestampAndOffset>, LogError> {
         let mut best: Option<(usize, i64, i64)> = None;
         for (at, segment) in self.segments.iter().enumerate() {
@@ -136,7 +138,7 @@ impl Log {
         self.search(at, from, 0, |t| t == timestamp)
     }
 
-    /// The first record of a segment, from a position and an offset on, whose timestamp fits.
+    /// Scans a segment from position `from` for the first record at or after offset `start` whose timestamp satisfies `fits`.
     fn search(
         &self,
         at: usize,
@@ -154,7 +156,7 @@ impl Log {
                 Ok(None) | Err(ScanError::Torn) => return Ok(None),
                 Err(ScanError::Io(source)) => return self.io("reading", Err(source)),
             };
-            // Greatest timestamps of batches do not ascend; but one whose greatest does not fit (or pass) has no record that does.
+            // Max timestamps are not monotonic, but a batch whose max timestamp does not match contains no matching record.
             if batch.header.last_offset() < start || !(fits(batch.header.max_timestamp)) {
                 continue;
             }
@@ -174,7 +176,7 @@ impl Log {
         }
     }
 
-    /// Aborted transactions that a committed reader of `[from, to)` must know.
+    /// The aborted transactions that overlap `[from, to)`, for a `read_committed` fetch.
     pub fn aborted_transactions(&self, from: i64, to: i64) -> Result<Vec<AbortedTransaction>, LogError> {
         let mut all = Vec::new();
         for segment in &self.segments[self.floor_segment(from)..] {
@@ -182,7 +184,7 @@ impl Log {
                 if aborted.last_offset >= from && aborted.first_offset < to {
                     all.push(aborted);
                 }
-                // No transaction that ends later can have begun before this.
+                // All later entries start at or after this last stable offset.
                 if aborted.last_stable_offset >= to {
                     return Ok(all);
                 }

@@ -15,8 +15,8 @@ use crate::txn_index;
 use crate::types::{LogError, RecoveryInfo};
 
 impl Log {
-    /// Puts the segments found in order and learns where the log ends. `epochs`: whether those of the leaders are to be gathered
-    /// from the whole log.
+    /// Recovers the segments and determines the log end offset. With `epochs`, also rebuilds the leader epochs from the whole
+    /// log.
     pub(super) fn recover(
         &mut self,
         clean: bool,
@@ -31,7 +31,8 @@ impl Log {
             if epochs {
                 self.gather_epochs(at)?;
             }
-            // A clean start must be quick with many partitions: only the active segment's indexes are looked into.
+            // After a clean shutdown only the active segment's index entries are checked, to keep startup fast with many
+            // partitions.
             let sane = self.segments[at].indexes_are_sane(!clean || at == last);
             if !self.io("reading", sane)? {
                 recovered.rebuilt_indexes.push(self.segments[at].base);
@@ -46,7 +47,7 @@ impl Log {
         if clean {
             let (_, end) = self.io("reading", self.segments[last].read_next_offset())?;
             if end != self.segments[last].size {
-                // Someone said clean who was not.
+                // The active segment has a torn tail despite the clean-shutdown marker.
                 first_scanned = last;
             }
         }
@@ -90,8 +91,8 @@ impl Log {
         Ok(())
     }
 
-    /// Learns the epochs of a segment that needs no recovery. Its indexes stay as they are: a crash that took the new ones
-    /// would find the epochs whole, and not look at the segment again.
+    /// Reads the leader epochs of a segment that needs no recovery. Its indexes are deliberately not rebuilt: if a crash lost
+    /// the new ones, the next startup would find a valid epoch checkpoint and not rescan the segment.
     fn gather_epochs(&mut self, at: usize) -> Result<(), LogError> {
         let segment = &self.segments[at];
         let epochs = &mut self.epochs;
@@ -104,11 +105,10 @@ impl Log {
         self.io("reading", walked).map(|_| ())
     }
 
-    /// Reads a segment from its begin, checks every batch, builds its indexes, cuts off what is no whole batch. Returns the offset
-    /// behind its last record and whether something was cut.
-    /// What the journal has of the batches that follow is put behind them, durably. Where that closes the gap to the next
-    /// segment, nothing was lost.
-    /// `transactions`: whether the index of aborted transactions is emptied, to be built by [`Log::reload_producers`].
+    /// Validates every batch of a segment, rebuilds its indexes and truncates an invalid tail. Subsequent batches are restored
+    /// from the journal and synced. Returns the next offset and whether the tail was torn; it does not count as torn if the
+    /// journal filled the gap to the next segment. With `transactions`, removes the transaction index so that
+    /// [`Log::reload_producers`] can rebuild it.
     fn scan_segment(
         &mut self,
         at: usize,
@@ -159,8 +159,8 @@ impl Log {
         Ok((next, found < len && (gap || whole == found)))
     }
 
-    /// Appends to a segment what the journal has from `next` on, as long as it follows without a gap and is of no earlier leader
-    /// than what stands there: anything else is of a log that was, before another program had it. Gives the offset behind it.
+    /// Appends journaled batches starting at offset `next` and returns the new next offset. Stops at an offset gap or an older
+    /// leader epoch: such entries are stale, from before another broker implementation wrote to the log.
     fn restore(&mut self, at: usize, journal: &JournalRecovery, mut next: i64, mut epoch: i32) -> io::Result<i64> {
         let Some(topic_id) = self.topic_id else { return Ok(next) };
         let below = self.segments.get(at + 1).map_or(i64::MAX, |following| following.base);
@@ -193,9 +193,9 @@ impl Log {
         Ok(next)
     }
 
-    /// Builds the producers' state from the newest snapshot that is whole and the log behind it. Indexes of aborted transactions of
-    /// segments from `txn_from` on are built again along the way, and are durable then: the next segment may begin before anything
-    /// else is synced, and after a crash would be the first that is read.
+    /// Rebuilds producer state from the newest valid snapshot and the batches after it. Also rebuilds the transaction indexes
+    /// of segments from `txn_from` onward and syncs them immediately: the log may roll before the next sync, and a later
+    /// recovery would then start at the new segment.
     pub(super) fn reload_producers(&mut self, now: i64, txn_from: Option<i64>) -> Result<(), LogError> {
         self.producers.clear();
         let (start, end) = (self.start, self.end);
@@ -227,14 +227,14 @@ impl Log {
         self.producers.map_end_offset = end;
         self.producers.expire(now, expiration);
         match self.take_snapshot() {
-            // Without it the next start reads more of the log.
+            // The snapshot is optional: without it, the next startup replays more of the log.
             Err(LogError::NoSpace(_)) => Ok(()),
             other => other,
         }
     }
 
-    /// A snapshot has but the last batch of each producer. One that had several under way when the log was closed, or when the
-    /// power went, sends them all again: those that lie not far before the snapshot are found in the log.
+    /// Restores recent batch metadata by scanning the log just before the snapshot. A snapshot stores only each producer's last
+    /// batch, but after a restart a producer retries all its in-flight batches, which must be detected as duplicates.
     fn recall_batches(&mut self, snapshot: i64, now: i64) -> Result<(), LogError> {
         if !self.producers.any_since(now.saturating_sub(PRODUCER_RECALL_MS)) {
             return Ok(());
@@ -257,7 +257,7 @@ impl Log {
         Ok(())
     }
 
-    /// Says whether it has indexed an aborted transaction.
+    /// Replays a segment into the producer state. Returns whether it wrote to the transaction index.
     fn replay_producers(&mut self, at: usize, from: i64, txn_from: Option<i64>) -> Result<bool, LogError> {
         let segment = &self.segments[at];
         let Some((position, _)) = self.io("reading", segment.find(from))? else { return Ok(false) };
@@ -272,7 +272,7 @@ impl Log {
                 Ok(None) | Err(ScanError::Torn) => break,
                 Err(ScanError::Io(source)) => return self.fail("reading", Err(source)),
             };
-            // The batch that holds the log's start begins before it, and the transaction it is in is as open or aborted as any.
+            // A batch that straddles the log start offset is replayed too, because its transaction may be open or aborted.
             if !batch.header.has_producer_id() {
                 continue;
             }

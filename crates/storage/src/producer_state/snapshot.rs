@@ -1,5 +1,5 @@
-//! `.snapshot`: the producers' state up to the offset in the file's name, so that a start need not read the whole log. Version 1
-//! of Kafka's ProducerSnapshot: the last batch of each producer only.
+//! `.snapshot` files: producer state as of the offset in the file name, so that startup need not replay the whole log. The
+//! format is Kafka's ProducerSnapshot version 1, which stores only each producer's last batch.
 
 use std::collections::HashMap;
 use std::io::{self, IoSlice};
@@ -20,7 +20,7 @@ pub(crate) fn path(dir: &Path, offset: i64) -> PathBuf {
     dir.join(format!("{offset:020}.snapshot"))
 }
 
-/// The bytes of a snapshot. Producers stand in the order of their ids: the same state is the same bytes.
+/// Encodes a snapshot, sorted by producer id to make the output deterministic.
 pub(crate) fn encode(producers: &HashMap<i64, ProducerEntry>) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(10 + producers.len() * ENTRY_BYTES);
     bytes.extend_from_slice(&VERSION.to_be_bytes());
@@ -44,26 +44,26 @@ pub(crate) fn encode(producers: &HashMap<i64, ProducerEntry>) -> Vec<u8> {
     bytes
 }
 
-/// Why bytes are no snapshot of producers; the texts are Apache Kafka's.
+/// An error in decoding a producer snapshot. The messages are Apache Kafka's.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SnapshotFault {
     /// A version that is not known.
     #[error("Snapshot failed schema validation: Snapshot contained an unknown file version {0}")]
     Version(i16),
-    /// The file ends before its entries do, or goes on behind them.
+    /// The file is truncated or has trailing bytes.
     #[error("Snapshot failed schema validation: {have} bytes of entries where {need} were expected")]
     Size {
-        /// Bytes there.
+        /// The actual size in bytes.
         have: usize,
-        /// Bytes that the count of entries asks for.
+        /// The size implied by the entry count.
         need: usize,
     },
     /// The checksum does not match.
     #[error("Snapshot is corrupt (CRC is no longer valid). Stored crc: {stored}. Computed crc: {computed}")]
     Crc {
-        /// As the file says.
+        /// The CRC stored in the file.
         stored: u32,
-        /// As its bytes say.
+        /// The CRC computed from the contents.
         computed: u32,
     },
 }
@@ -99,7 +99,7 @@ fn entry(e: &[u8]) -> (i64, ProducerEntry) {
     let epoch = e.get(8..10).and_then(|b| b.try_into().ok()).map_or(-1, i16::from_be_bytes);
     let (last_sequence, last_offset, offset_delta, timestamp) = (int(10), long(14), int(22), long(26));
     let mut batches = Vec::new();
-    // A producer may be known by a marker only.
+    // A producer whose state comes only from a marker has no last batch.
     if last_offset >= 0 {
         batches.push(ProducerBatch { last_sequence, last_offset, offset_delta, timestamp });
     }
@@ -114,7 +114,7 @@ fn entry(e: &[u8]) -> (i64, ProducerEntry) {
     (long(0), known)
 }
 
-/// Writes a snapshot and returns its file, to be synced later: a torn one is recognised and passed over.
+/// Writes a snapshot and returns the file. The sync can be deferred, because recovery detects and skips a torn snapshot.
 pub(crate) fn write(
     disk: &dyn Disk,
     path: &Path,

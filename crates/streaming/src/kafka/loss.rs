@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 
 use super::{TopicPartition, set_text};
 
-/// Something is gone. `Display` is Spark's reason text.
+/// A data loss condition. `Display` gives Spark's reason text.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DataLoss {
-    /// A partition that appeared while the query ran had already lost its beginning.
+    /// A partition added while the query was running does not start at offset 0.
     #[error("Added partition {at} starts from {start} instead of 0.")]
     AddedPartitionDoesNotStartFromOffsetZero {
         /// The partition.
@@ -15,32 +15,32 @@ pub enum DataLoss {
         /// Its earliest offset.
         start: i64,
     },
-    /// Records of a batch's range are gone.
+    /// Records in a batch's offset range are no longer available.
     #[error("Could not read records in offset [{start}, {end}) for topic partition {at}\nwith consumer group {group}.")]
     CouldNotReadOffsetRange {
         /// The partition.
         at: TopicPartition,
         /// The first offset that could not be read.
         start: i64,
-        /// The end of what could not be read.
+        /// The exclusive end of the unreadable range.
         end: i64,
         /// The source's group id.
         group: String,
     },
-    /// New partitions went away before their first offset was known.
+    /// New partitions were deleted before their initial offsets were fetched.
     #[error("Cannot find initial offsets for partitions {}. They may have been deleted.", set_text(.0))]
     InitialOffsetNotFoundForPartitions(BTreeSet<TopicPartition>),
-    /// Partitions of the batch before are no longer there.
+    /// Partitions of the previous batch were deleted.
     #[error("Partitions {} have been deleted.", set_text(.0))]
     PartitionsDeleted(BTreeSet<TopicPartition>),
-    /// A partition ends before the place where the batch should start.
+    /// A partition's latest offset is below the batch's start offset.
     #[error("Partition {at} offset was changed from {from} to {to}.")]
     PartitionOffsetChanged {
         /// The partition.
         at: TopicPartition,
-        /// Where the query stands.
+        /// The query's current offset.
         from: i64,
-        /// Where the partition ends now.
+        /// The partition's latest offset.
         to: i64,
     },
     /// A starting offset does not exist.
@@ -48,14 +48,14 @@ pub enum DataLoss {
     StartOffsetReset {
         /// The partition.
         at: TopicPartition,
-        /// The wanted offset.
+        /// The requested offset.
         from: i64,
         /// The offset that Kafka gave.
         to: i64,
     },
 }
 
-/// Losses carry this SQLSTATE.
+/// The SQLSTATE of data loss errors.
 pub const DATA_LOSS_SQL_STATE: &str = "22000";
 
 impl DataLoss {

@@ -1,4 +1,4 @@
-//! The Kafka source's options: names, defaults and refusals are Spark's.
+//! The Kafka source's options, with Spark's names, defaults and validation errors.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,9 +20,9 @@ pub enum Mode {
 /// What the source reads.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Subscription {
-    /// These topics, with all partitions they have and get.
+    /// All partitions of these topics, including those added later.
     Topics(Vec<String>),
-    /// Every topic in whose name the Java regex is found.
+    /// Every topic whose name contains a match of this Java regex.
     Pattern(String),
     /// Exactly these partitions.
     Assign(BTreeSet<TopicPartition>),
@@ -49,12 +49,12 @@ impl Subscription {
     }
 }
 
-/// How a first or last offset is found.
+/// A starting or ending offset specification.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum OffsetRule {
-    /// The first offset that there is.
+    /// The earliest offset.
     Earliest,
-    /// The end.
+    /// The latest offset.
     Latest,
     /// These offsets; -2 and -1 stand for earliest and latest.
     Specific(Offsets),
@@ -64,16 +64,16 @@ pub enum OffsetRule {
     ByTimestamp(BTreeMap<TopicPartition, i64>),
 }
 
-/// What happens to a partition that has no record at or after the wanted time.
+/// `startingOffsetsByTimestampStrategy`: what to do if a partition has no record at or after the timestamp.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OnNoMatch {
     /// The query fails.
     Error,
-    /// It starts at the end.
+    /// The partition starts at its latest offset.
     Latest,
 }
 
-/// Settings of the Kafka client by name. Their values are not printed: there may be passwords among them.
+/// Kafka client settings. `Debug` omits the values, which may contain passwords.
 #[derive(Clone, PartialEq, Eq, Default)]
 pub struct ClientSettings(IndexMap<String, String>);
 
@@ -91,7 +91,7 @@ impl std::ops::Deref for ClientSettings {
     }
 }
 
-/// The options of one Kafka source, checked.
+/// The validated options of a Kafka source.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KafkaSourceOptions {
     /// What to read.
@@ -102,33 +102,33 @@ pub struct KafkaSourceOptions {
     pub starting: OffsetRule,
     /// Where to end; a stream has no end.
     pub ending: OffsetRule,
-    /// What a time without a record means for the start.
+    /// What to do if no record matches a starting timestamp.
     pub on_no_match: OnNoMatch,
     /// Whether lost records fail the query.
     pub fail_on_data_loss: bool,
     /// Whether rows carry a `headers` column.
     pub include_headers: bool,
-    /// No more records than this in a batch.
+    /// The maximum number of offsets per batch.
     pub max_offsets_per_trigger: Option<i64>,
-    /// No batch below this many records.
+    /// The minimum number of new offsets that triggers a batch.
     pub min_offsets_per_trigger: Option<i64>,
-    /// After this time a batch runs although it is small.
+    /// The maximum time that `min_offsets_per_trigger` may delay a batch.
     pub max_trigger_delay_ms: i64,
-    /// At least this many tasks.
+    /// The desired minimum number of tasks.
     pub min_partitions: Option<i64>,
-    /// No more records than this in a task.
+    /// The maximum number of records per task.
     pub max_records_per_partition: Option<i64>,
-    /// The first part of the group id that Kafka's logs show.
+    /// The prefix of the generated consumer group id.
     pub group_id_prefix: String,
-    /// How often an offset look-up is tried.
+    /// The number of attempts for an offset lookup.
     pub fetch_offset_retries: i32,
-    /// The wait between two such tries.
+    /// The delay between offset lookup attempts.
     pub fetch_offset_retry_interval_ms: i64,
-    /// How long to wait for records that must be there.
+    /// The timeout for fetching the records of a planned range.
     pub poll_timeout_ms: i64,
 }
 
-/// A refused option: Spark's `IllegalArgumentException` with its text.
+/// An invalid option, reported as an `IllegalArgumentException` with Spark's message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum OptionError {
     /// No subscription.
@@ -141,7 +141,7 @@ pub enum OptionError {
         "Only one of the following options can be specified for Kafka source: subscribe, subscribepattern, assign. See the docs for more details."
     )]
     TwoSubscriptions,
-    /// `subscribe` names nothing.
+    /// `subscribe` is empty.
     #[error("No topics to subscribe to as specified value for option 'subscribe' is '{0}'")]
     NoTopics(String),
     /// `subscribePattern` is empty.
@@ -174,10 +174,10 @@ pub enum OptionError {
     /// Another `kafka.*` option that the source sets itself.
     #[error("Kafka option '{0}' is not supported")]
     Unsupported(&'static str),
-    /// No brokers.
+    /// `kafka.bootstrap.servers` is missing.
     #[error("Option 'kafka.bootstrap.servers' must be specified for configuring Kafka consumer")]
     NoBootstrapServers,
-    /// min above max.
+    /// `minOffsetsPerTrigger` exceeds `maxOffsetsPerTrigger`.
     #[error("The value of minOffsetPerTrigger({min}) is higher than the maxOffsetsPerTrigger({max}).")]
     MinAboveMax {
         /// minOffsetsPerTrigger.
@@ -191,25 +191,25 @@ pub enum OptionError {
     /// `maxRecordsPerPartition` is not positive.
     #[error("maxRecordsPerPartition must be positive")]
     MaxRecordsPerPartition,
-    /// An end on a stream.
+    /// A streaming query specifies ending offsets.
     #[error("ending offset not valid in streaming queries")]
     EndingOffsetInStream,
-    /// An end by time on a stream.
+    /// A streaming query specifies an ending timestamp.
     #[error("ending timestamp not valid in streaming queries")]
     EndingTimestampInStream,
-    /// A batch that starts at its end.
+    /// A batch query starts at `latest`.
     #[error("starting offset can't be latest for batch queries on Kafka")]
     BatchStartsLatest,
     /// A batch query starts a partition at `latest`.
     #[error("startingOffsets for {0} can't be latest for batch queries on Kafka")]
     BatchPartitionStartsLatest(TopicPartition),
-    /// A batch that ends at its start.
+    /// A batch query ends at `earliest`.
     #[error("ending offset can't be earliest for batch queries on Kafka")]
     BatchEndsEarliest,
     /// A batch query ends a partition at `earliest`.
     #[error("ending offset for {0} can't be earliest for batch queries on Kafka")]
     BatchPartitionEndsEarliest(TopicPartition),
-    /// A time that is no number.
+    /// A timestamp is not an integer.
     #[error("Expected a single long value, got {0}")]
     NotALong(String),
     /// A number, word or duration that does not parse.
@@ -219,10 +219,10 @@ pub enum OptionError {
         name: &'static str,
         /// What it was set to.
         value: String,
-        /// What it may be.
+        /// A description of the valid values.
         expected: &'static str,
     },
-    /// JSON of another form than the option wants.
+    /// The option's JSON has the wrong structure.
     #[error(transparent)]
     Json(#[from] OffsetJsonError),
 }
@@ -256,7 +256,7 @@ fn bad(name: &'static str, value: &str, expected: &'static str) -> OptionError {
 const SET_BY_SPARK: [&str; 2] = ["enable.auto.commit", "interceptor.classes"];
 
 impl KafkaSourceOptions {
-    /// Checks a reader's options; names are taken in any case.
+    /// Parses and validates a reader's options. Names are case-insensitive.
     ///
     /// # Errors
     /// On options that contradict each other, are missing, or do not parse.
@@ -387,7 +387,7 @@ fn without_prefix(given: &RawOptions) -> IndexMap<String, String> {
 /// The producer's settings of a sink: every `kafka.*` option without its prefix.
 ///
 /// # Errors
-/// On the serializers, which the sink sets itself, and without brokers.
+/// If a serializer is set (the sink sets its own) or `kafka.bootstrap.servers` is missing.
 pub fn sink_client_options<'a>(
     options: impl IntoIterator<Item = (&'a str, &'a str)>,
 ) -> Result<IndexMap<String, String>, OptionError> {

@@ -1,4 +1,4 @@
-//! How far the next batch reads and which ranges it consists of: limits, new and vanished partitions, lag figures.
+//! Plans a micro-batch's offset ranges: rate limits, added and deleted partitions, and lag metrics.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,7 @@ use indexmap::IndexMap;
 use super::loss::DataLoss;
 use super::{Offsets, TopicPartition, offsets_to_json, set_text};
 
-/// The limits of a stream and what they need to remember.
+/// Admission control: a stream's rate limits and their state.
 #[derive(Clone, Debug, Default)]
 pub struct Admission {
     /// `maxOffsetsPerTrigger`.
@@ -18,36 +18,36 @@ pub struct Admission {
     pub max_delay_ms: i64,
     /// When a batch was admitted last; 0 before the first, so that the first always runs.
     last_trigger: i64,
-    /// With `availableNow`: the ends at the query's start.
+    /// With `availableNow`, the latest offsets at query start.
     available_now: Option<Offsets>,
 }
 
 impl Admission {
-    /// The limits as the options give them.
+    /// Creates admission control from the source options.
     #[must_use]
     pub fn new(max: Option<i64>, min: Option<i64>, max_delay_ms: i64) -> Self {
         Self { max, min, max_delay_ms, last_trigger: 0, available_now: None }
     }
 
-    /// No limits: `Trigger.Once` reads all there is.
+    /// Disables the limits, because `Trigger.Once` reads all available data.
     pub fn ignore_limits(&mut self) {
         self.max = None;
         self.min = None;
     }
 
-    /// Remembers the ends at the start of an `availableNow` query: nothing beyond them is read.
+    /// Records the latest offsets at the start of an `availableNow` query as its upper bound.
     pub fn prepare_available_now(&mut self, latest: Offsets) {
         self.available_now = Some(latest);
     }
 
-    /// The ends that bound the query, when it is an `availableNow` one.
+    /// The upper bound of an `availableNow` query.
     #[must_use]
     pub fn available_now(&self) -> Option<&Offsets> {
         self.available_now.as_ref()
     }
 
-    /// Where the next batch ends, given where it starts and the partitions' ends. `earliest` has the first offsets of
-    /// partitions that `from` does not know. `None`: there is no partition at all.
+    /// Computes the next batch's end offsets from its start and the latest offsets. `earliest` supplies the start of partitions
+    /// missing from `from`. Returns `None` instead of an empty set of offsets.
     pub fn end_of_batch(&mut self, from: &Offsets, latest: &Offsets, earliest: &Offsets, now: i64) -> Option<Offsets> {
         let latest = self.available_now.as_ref().unwrap_or(latest);
         if latest.is_empty() {
@@ -72,7 +72,8 @@ impl Admission {
     }
 }
 
-/// `limit` records over the partitions in proportion to what each has: rounded down, but never to nothing.
+/// Divides `limit` among partitions in proportion to their backlog. Shares are rounded down, but a positive share is at least
+/// one.
 fn split(limit: i64, from: &Offsets, latest: &Offsets, earliest: &Offsets) -> Offsets {
     let begin = |at: &TopicPartition| from.get(at).or_else(|| earliest.get(at)).copied();
     let size = |at: &TopicPartition, end: i64| begin(at).map(|b| (b, end.saturating_sub(b))).filter(|(_, s)| *s > 0);
@@ -110,22 +111,22 @@ impl OffsetRange {
     }
 }
 
-/// A batch's ranges and what was found to be lost while they were made.
+/// A batch's offset ranges and any data loss detected while planning them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RangePlan {
     /// What to read.
     pub ranges: Vec<OffsetRange>,
-    /// What is gone; fails the query or is logged, as `failOnDataLoss` says.
+    /// Data loss, which fails the query or is logged, depending on `failOnDataLoss`.
     pub losses: Vec<DataLoss>,
 }
 
-/// The partitions of a batch that its start does not know: their earliest offsets are needed for [`ranges`].
+/// The partitions in `until` but not in `from`. [`ranges`] needs their earliest offsets.
 #[must_use]
 pub fn new_partitions(from: &Offsets, until: &Offsets) -> BTreeSet<TopicPartition> {
     until.keys().filter(|at| !from.contains_key(*at)).cloned().collect()
 }
 
-/// The ranges between two positions. `earliest` answers [`new_partitions`].
+/// Plans the ranges between two sets of offsets. `earliest` holds the earliest offsets of [`new_partitions`].
 #[must_use]
 pub fn ranges(from: &Offsets, until: &Offsets, earliest: &Offsets) -> RangePlan {
     let mut losses = Vec::new();
@@ -174,7 +175,7 @@ pub fn divide(ranges: Vec<OffsetRange>, min_partitions: Option<i64>, max_records
         return out;
     };
     let total: f64 = out.iter().map(|r| r.size() as f64).sum();
-    // Small ranges stay whole; what is left of the wanted number goes to the large ones in proportion.
+    // Small ranges are not split; the remaining tasks are divided among the large ones in proportion to size.
     let (small, large): (Vec<_>, Vec<_>) =
         out.into_iter().partition(|r| ((r.size() as f64 / total) * min as f64).round() <= 1.0);
     let wanted = (min - small.len() as i64).max(1) as f64;
@@ -205,27 +206,27 @@ fn cut(range: OffsetRange, parts: i64) -> Vec<OffsetRange> {
     out
 }
 
-/// Checks of an `availableNow` query before each batch: the end it was started with must still be there.
+/// The end offsets planned by an `availableNow` query no longer exist. This is checked before each batch.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AvailableNowError {
-    /// Partitions went away while the query ran.
+    /// Partitions were deleted while the query was running.
     #[error(
         "Some of partitions in Kafka topic(s) have been lost during running query with Trigger.AvailableNow. The error could be transient - restart your query, and report if you still see the same issue.\ntopic-partitions for latest offset: {latest}, topic-partitions for end offset: {end}"
     )]
     Lost {
-        /// The partitions that there are.
+        /// The current partitions.
         latest: String,
-        /// The partitions of the batch's end.
+        /// The partitions in the batch's end offsets.
         end: String,
     },
-    /// A partition has become shorter.
+    /// A partition's latest offset is below the batch's end offset.
     #[error(
         "Some of partitions in Kafka topic(s) report available offset which is less than end offset during running query with Trigger.AvailableNow. The error could be transient - restart your query, and report if you still see the same issue.\nlatest offset: {latest}, end offset: {end}"
     )]
     Shorter {
-        /// The ends that there are.
+        /// The latest offsets.
         latest: String,
-        /// The ends of the batch.
+        /// The batch's end offsets.
         end: String,
     },
 }
@@ -246,7 +247,7 @@ impl AvailableNowError {
 /// See [`AvailableNowError`].
 ///
 /// # Errors
-/// When a partition of the batch's end is gone or shorter than that.
+/// If a partition in `end` was deleted or its latest offset is below the end offset.
 pub fn verify_available_now(end: &Offsets, latest: &Offsets) -> Result<(), AvailableNowError> {
     if end.keys().any(|at| !latest.contains_key(at)) {
         return Err(AvailableNowError::Lost { latest: set_text(latest.keys()), end: set_text(end.keys()) });
@@ -257,7 +258,7 @@ pub fn verify_available_now(end: &Offsets, latest: &Offsets) -> Result<(), Avail
     Ok(())
 }
 
-/// How far the query is behind the ends, as texts, by Spark's names; nothing before the first offset.
+/// Spark's `*OffsetsBehindLatest` metrics, as strings. Empty until offsets have been consumed.
 #[must_use]
 pub fn lag(consumed: Option<&Offsets>, latest: &Offsets) -> IndexMap<String, String> {
     let behind: Vec<i64> = consumed

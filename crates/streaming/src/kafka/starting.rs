@@ -5,35 +5,35 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::options::{OffsetRule, OnNoMatch};
 use super::{Offsets, TopicPartition, set_text};
 
-/// Stands for the end of a partition in JSON.
+/// The JSON sentinel for the latest offset.
 pub const LATEST: i64 = -1;
-/// Stands for the beginning of a partition in JSON.
+/// The JSON sentinel for the earliest offset.
 pub const EARLIEST: i64 = -2;
 
-/// What to ask Kafka for one partition.
+/// The offset lookup needed for one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OffsetLookup {
-    /// The first offset.
+    /// The earliest offset.
     Earliest,
-    /// The end.
+    /// The latest offset.
     Latest,
     /// The first offset at or after a time, in ms.
     At(i64),
-    /// Nothing: this is the offset.
+    /// An explicit offset, which needs no lookup.
     Known(i64),
 }
 
-/// Why a rule gives no offsets.
+/// An error in resolving an offset specification.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum StartError {
-    /// Offsets are named for other partitions than the subscription has.
+    /// The specified partitions do not match the assigned ones.
     #[error(
         "Partitions specified for Kafka start offsets don't match what are assigned. Maybe topic partitions are created or deleted while the query is running. If startingOffsets contains specific offsets, you must specify all TopicPartitions.\nUse -1 for latest, -2 for earliest.\nSpecified: {} Assigned: {}", set_text(.specified), set_text(.assigned)
     )]
     DoesNotMatchAssigned {
         /// The partitions that were named.
         specified: BTreeSet<TopicPartition>,
-        /// The partitions there are.
+        /// The assigned partitions.
         assigned: BTreeSet<TopicPartition>,
     },
     /// The timestamps do not name exactly the assigned partitions.
@@ -43,7 +43,7 @@ pub enum StartError {
     TimesDoNotMatchAssigned {
         /// The partitions that were named.
         specified: BTreeSet<TopicPartition>,
-        /// The partitions there are.
+        /// The assigned partitions.
         assigned: BTreeSet<TopicPartition>,
     },
     /// No record at or after the time.
@@ -51,15 +51,15 @@ pub enum StartError {
     NoMatch {
         /// The partition.
         at: TopicPartition,
-        /// The wanted time in ms.
+        /// The requested timestamp in ms.
         time: i64,
     },
 }
 
-/// What to ask for each assigned partition.
+/// The offset lookup for each assigned partition.
 ///
 /// # Errors
-/// When the rule names other partitions than are assigned.
+/// If the specified partitions do not match the assigned ones.
 pub fn asks(
     rule: &OffsetRule,
     assigned: &BTreeSet<TopicPartition>,
@@ -96,11 +96,11 @@ pub fn asks(
     }
 }
 
-/// Kafka's answers made into offsets. `None` is "no record at or after that time"; `latest` has the ends of those
-/// partitions and is looked at only where `on_no_match` allows it.
+/// Resolves lookup results to offsets. `None` means that no record matched the timestamp; the offset from `latest` is then used
+/// if `on_no_match` allows it.
 ///
 /// # Errors
-/// On a time without a record, unless it means the end.
+/// If no record matches a timestamp and there is no fallback to the latest offset.
 pub fn settle(
     asked: &BTreeMap<TopicPartition, OffsetLookup>,
     answers: &BTreeMap<TopicPartition, Option<i64>>,
@@ -117,7 +117,7 @@ pub fn settle(
                     return Err(StartError::NoMatch { at: at.clone(), time });
                 }
             },
-            // A partition that Kafka does not know any more has no offset; the plan of the batch reports it.
+            // A deleted partition has no offset. Batch planning reports the data loss.
             (OffsetLookup::Earliest | OffsetLookup::Latest, None) => None,
         };
         if let Some(offset) = offset {

@@ -1,5 +1,5 @@
-//! Record batches into Arrow. Keys and values become views into the buffers that came from the socket, or into the buffer
-//! into which a compressed batch was unpacked: no byte of a record is copied. Only the columns that a plan uses are built.
+//! Decodes Kafka record batches to Arrow. Keys and values are zero-copy views into the fetch or decompression buffers. Only
+//! projected columns are built.
 
 use std::sync::Arc;
 
@@ -31,16 +31,16 @@ pub enum Column {
     Partition,
     /// The record's offset.
     Offset,
-    /// The record's or the broker's time.
+    /// The record's timestamp.
     Timestamp,
-    /// 0 for the record's time, 1 for the broker's.
+    /// The timestamp type: 0 for CreateTime, 1 for LogAppendTime.
     TimestampType,
     /// Headers; null for a record without any.
     Headers,
 }
 
 impl Column {
-    /// All of them; the last one only with `includeHeaders`.
+    /// All columns. The last is present only with `includeHeaders`.
     pub const ALL: [Column; 8] = [
         Column::Key,
         Column::Value,
@@ -81,7 +81,7 @@ pub fn schema(include_headers: bool) -> SchemaRef {
     Arc::new(Schema::new(columns.iter().map(|c| c.field()).collect::<Vec<_>>()))
 }
 
-/// A Kafka batch whose records lie in a block.
+/// A Kafka batch header and the location of its records in a buffer.
 struct Placed {
     header: BatchHeader,
     block: usize,
@@ -89,7 +89,7 @@ struct Placed {
     end: usize,
 }
 
-/// Turns the runs of one partition's range into record batches.
+/// Decodes one partition's fetched batches to Arrow record batches.
 pub struct Decoder {
     topic: Arc<str>,
     partition: i32,
@@ -98,13 +98,13 @@ pub struct Decoder {
 }
 
 impl Decoder {
-    /// A decoder of these columns for one partition; `schema` has exactly them.
+    /// Creates a decoder for one partition. `schema` must match `columns`.
     pub fn new(topic: Arc<str>, partition: i32, columns: Vec<Column>, schema: SchemaRef) -> Self {
         Self { topic, partition, columns, schema }
     }
 
-    /// The next records of a run that are wanted, in batches of about [`BATCH_ROWS`]; `at` is how much of the run has been read, and
-    /// goes on. A run may unpack to many times its size, so it is not unpacked at once.
+    /// Decodes the next in-range records of `run` into batches of up to [`BATCH_ROWS`] rows and advances the byte position
+    /// `at`. Decoding is incremental because a run can decompress to many times its size.
     pub fn next(&self, run: &BatchRun, at: &mut usize) -> Result<Option<Vec<RecordBatch>>, SparkError> {
         while *at < run.records.len() {
             let (blocks, placed, rows, next) = self.gather(run, *at)?;
@@ -113,7 +113,7 @@ impl Decoder {
                 continue;
             }
             let batch = self.build(run, &blocks, &placed, rows)?;
-            // One of Kafka's batches may hold more rows than operators like; cutting it costs nothing.
+            // A single Kafka batch may exceed the target row count; slicing is zero-copy.
             let starts = (0..batch.num_rows()).step_by(BATCH_ROWS);
             let cut = starts.map(|from| batch.slice(from, (batch.num_rows() - from).min(BATCH_ROWS)));
             return Ok(Some(cut.collect()));
@@ -121,7 +121,7 @@ impl Decoder {
         Ok(None)
     }
 
-    /// Takes batches from `at` on until they make enough rows or unpacked bytes; unpacks the compressed ones.
+    /// Collects and decompresses batches from `at` until the row or decompressed-size target is reached.
     fn gather(&self, run: &BatchRun, at: usize) -> Result<(Vec<Bytes>, Vec<Placed>, usize, usize), SparkError> {
         let whole_counts = self.columns.is_empty();
         let mut unpacked: Vec<u8> = Vec::new();
@@ -136,7 +136,7 @@ impl Decoder {
                 continue;
             }
             if whole_counts && inside {
-                // Nothing but the number of rows is asked for, and the header has it.
+                // No columns are projected, so the header's record count is enough.
                 rows += header.record_count as usize;
                 continue;
             }
@@ -149,7 +149,7 @@ impl Decoder {
                 codec.decompress(batch.body(), &mut unpacked, limit).map_err(|e| self.malformed(&e))?;
                 Placed { header, block: 1, start: from, end: unpacked.len() }
             };
-            // The header's count is a claim until the records have been walked; it is only used to size things.
+            // The header's count is untrusted until the records are parsed, so it is used only for sizing.
             rows += (header.record_count as usize).min(place.end - place.start);
             placed.push(place);
         }
@@ -228,7 +228,7 @@ enum Trouble {
     Timestamp { offset: i64, timestamp: i64 },
 }
 
-/// The columns while records are added.
+/// The builders of the projected columns.
 struct Building<'a> {
     columns: &'a [Column],
     key: Option<Views>,
@@ -240,7 +240,7 @@ struct Building<'a> {
     rows: usize,
 }
 
-/// Views into the blocks, whose numbers in the builder are kept beside it.
+/// A view array builder and its block id for each buffer.
 struct Views {
     builder: BinaryViewBuilder,
     blocks: Vec<u32>,

@@ -1,5 +1,5 @@
-//! Kafka as a source: `read` of fixed offsets and `readStream` in micro-batches. What to read is decided by
-//! `andiron_streaming::kafka`; here Kafka is asked and its answers are brought back.
+//! The Kafka source for `read` (fixed offsets) and `readStream` (micro-batches). `andiron_streaming::kafka` plans the offset
+//! ranges; this module makes the requests to Kafka.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -40,9 +40,9 @@ pub use scan::{KafkaTable, Reading};
 
 use scan::{data_loss, offsets_failed, topics_failed, unknown_topic};
 
-/// A batch query fails when no broker could be connected to for so long.
+/// A batch query fails if no broker is reachable within this time.
 const NO_BROKER_AFTER: Duration = Duration::from_secs(10);
-/// The topics' names may take so long to come for an error message.
+/// The timeout for listing topics to suggest a name in an error message.
 const SUGGESTION_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The format `kafka`, for reading.
@@ -88,7 +88,7 @@ impl SourceFormat for KafkaFormat {
         Box::pin(async move {
             let cluster = cluster(session.engine(), read, Mode::Batch)?;
             let options = &cluster.options;
-            // A wrong address is reported soon: the user waits for this query.
+            // Fail fast on a wrong address, because the user is waiting for this query.
             cluster.reading.access.reach(NO_BROKER_AFTER).await.map_err(|e| topics_failed(&e))?;
             let assigned = cluster.assigned().await?;
             let from = cluster.resolve(&options.starting, options.on_no_match, &assigned).await?;
@@ -108,7 +108,7 @@ struct Cluster {
     reading: Reading,
 }
 
-/// The name that a misspelled one was probably meant to be.
+/// The closest name to a misspelled one, by edit distance.
 fn nearest<'a>(wrong: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     let most = wrong.chars().count().div_ceil(3).min(3);
     let lower = wrong.to_lowercase();
@@ -147,7 +147,7 @@ impl Cluster {
         Ok(Self { options, reading })
     }
 
-    /// The partitions that the subscription has at this moment.
+    /// The partitions that currently match the subscription.
     async fn assigned(&self) -> Result<BTreeSet<TopicPartition>, SparkError> {
         let which = match &self.options.subscription {
             Subscription::Topics(names) => Topics::Names(names.clone()),
@@ -158,7 +158,7 @@ impl Cluster {
         let topics = loop {
             match self.reading.access.topics(&which).await {
                 Ok(topics) => break topics,
-                // Brokers that restart one after the other lose sight of a topic for a moment.
+                // A topic can be briefly unknown during a rolling restart.
                 Err(MetadataError::UnknownTopic { .. }) if left > 1 => {
                     left -= 1;
                     tokio::time::sleep(self.pause()).await;
@@ -174,8 +174,8 @@ impl Cluster {
         Ok(partitions.collect())
     }
 
-    /// Which topics `subscribePattern` means. As in Spark the expression is looked for within a name, where a consumer of Kafka's
-    /// compares it with the whole name: `orders` also takes `orders-eu`.
+    /// The topic filter for `subscribePattern`. As in Spark, and unlike Kafka's consumer, the regex matches substrings:
+    /// `orders` also matches `orders-eu`.
     fn pattern(&self) -> Result<Option<impl Fn(&TopicInfo) -> bool>, SparkError> {
         let Subscription::Pattern(pattern) = &self.options.subscription else { return Ok(None) };
         let regex = fancy_regex::Regex::new(pattern).map_err(|e| {
@@ -191,7 +191,7 @@ impl Cluster {
         Duration::from_millis(self.options.fetch_offset_retry_interval_ms.max(0) as u64)
     }
 
-    /// The failure of a look-up of topics, with the name that was probably meant.
+    /// Converts a metadata error, suggesting a similar name for an unknown topic.
     async fn topics_failed(&self, error: &MetadataError) -> SparkError {
         let MetadataError::UnknownTopic { topic } = error else { return topics_failed(error) };
         let listed = tokio::time::timeout(SUGGESTION_TIMEOUT, self.reading.access.topics(&Topics::All)).await;
@@ -203,12 +203,13 @@ impl Cluster {
         }
     }
 
-    /// The ends of a batch, none of them behind the end of its partition: such records would be waited for in vain.
+    /// Checks explicit ending offsets against the latest offsets, so that the query does not wait for records that do not
+    /// exist. An offset beyond the end is an error, or is clamped if `failOnDataLoss` is false.
     async fn within_log(&self, mut until: Offsets) -> Result<Offsets, SparkError> {
         if !matches!(self.options.ending, OffsetRule::Specific(_)) {
             return Ok(until);
         }
-        // What is still within a transaction can be waited for.
+        // Use read_uncommitted: records in an open transaction will become readable.
         let asks = until.keys().map(|at| (at.clone(), OffsetSpec::Latest));
         let ends = self.list_under(asks, Isolation::ReadUncommitted).await?;
         for (at, wanted) in &mut until {
@@ -225,7 +226,7 @@ impl Cluster {
         Ok(until)
     }
 
-    /// Asks for offsets, as often as `fetchOffset.numRetries` allows.
+    /// Lists offsets, with up to `fetchOffset.numRetries` attempts.
     async fn list(
         &self,
         asks: impl IntoIterator<Item = (TopicPartition, OffsetSpec)>,
@@ -279,8 +280,8 @@ impl Cluster {
         self.all(&partitions.intersection(&there).cloned().collect(), OffsetSpec::Earliest).await
     }
 
-    /// The ends of all partitions. A broker that has just begun to lead may report one that is behind what is known already,
-    /// and is asked again: records would be read twice, or be taken for lost.
+    /// The latest offsets of all partitions. Retries if one is below `known`: a newly elected leader may report a stale offset,
+    /// which would cause duplicate reads or a false data loss error.
     async fn latest(&self, known: &Offsets) -> Result<Offsets, SparkError> {
         let assigned = self.assigned().await?;
         let mut left = self.options.fetch_offset_retries;
@@ -336,7 +337,7 @@ impl Cluster {
         starting::settle(&asks, &answers, on_no_match, &ends).map_err(refused)
     }
 
-    /// Fails on the first loss, or logs them all, as `failOnDataLoss` says.
+    /// Fails on the first data loss or logs them all, depending on `failOnDataLoss`.
     fn report(&self, losses: &[DataLoss]) -> Result<(), SparkError> {
         for loss in losses {
             if self.options.fail_on_data_loss {
@@ -403,8 +404,8 @@ impl MicroBatchSource for KafkaSource {
     async fn latest(&mut self, from: Option<&str>, now: i64) -> Result<OffsetText, SparkError> {
         let from = self.position(from)?;
         self.latest = self.cluster.latest(&from).await?;
-        // The ends that bound the run were asked for before its start was known: a broker that had just begun to lead may have
-        // told of earlier ones.
+        // The `availableNow` bound was fetched before the start offsets were known, and a newly elected leader may have
+        // reported stale offsets. If so, refresh it.
         let is_behind = |ends: &Offsets| ends.iter().any(|(at, end)| from.get(at).is_some_and(|from| from > end));
         if self.admission.available_now().is_some_and(is_behind) {
             self.admission.prepare_available_now(self.latest.clone());

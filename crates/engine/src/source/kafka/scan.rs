@@ -1,5 +1,5 @@
-//! The scan of fixed offset ranges: a table whose every reading gives the same records. Each range is a partition of the
-//! plan and is nothing but (topic, partition, start, end), so that a plan can be sent elsewhere.
+//! A repeatable scan of fixed offset ranges. Each range is one plan partition, described only by (topic, partition, start,
+//! end), so that the plan can be sent to another node.
 
 use std::fmt;
 use std::sync::Arc;
@@ -28,7 +28,7 @@ use super::access::{KafkaAccess, RunStream};
 use super::decode::{Column, Decoder, schema};
 use crate::{Exception, SparkError};
 
-/// How a range is read, the same for all ranges of a source.
+/// Read settings shared by all ranges of a source.
 #[derive(Clone, Debug)]
 pub struct Reading {
     /// The cluster.
@@ -41,7 +41,7 @@ pub struct Reading {
     pub fail_on_data_loss: bool,
     /// `includeHeaders`.
     pub include_headers: bool,
-    /// The group id that messages name.
+    /// The group id shown in error messages.
     pub group: String,
 }
 
@@ -66,7 +66,7 @@ impl KafkaTable {
         Self { reading, ranges: ranges.into(), counts }
     }
 
-    /// Tells how many records a full reading has given so far; a second reading of a range does not count again.
+    /// Returns a counter of the records read so far. Rescanning a range does not count them twice.
     pub fn counter(&self) -> Arc<dyn Fn() -> i64 + Send + Sync> {
         let counts = Arc::clone(&self.counts);
         Arc::new(move || counts.iter().map(|c| c.load(Ordering::Relaxed)).sum())
@@ -112,7 +112,7 @@ impl TableProvider for KafkaTable {
     }
 }
 
-/// Reads ranges side by side, one to a partition.
+/// Reads ranges in parallel, one per output partition.
 pub struct KafkaScan {
     reading: Reading,
     ranges: Arc<[OffsetRange]>,
@@ -248,7 +248,7 @@ impl ExecutionPlan for KafkaScan {
     }
 }
 
-/// One range while it is read; turns gone offsets into what `failOnDataLoss` says.
+/// Reads one range, handling out-of-range offsets according to `failOnDataLoss`.
 struct RangeReader {
     reading: Reading,
     range: OffsetRange,
@@ -285,7 +285,7 @@ impl RangeReader {
         Ok(None)
     }
 
-    /// Records from the position on are gone, up to `start` if the broker said it.
+    /// Handles data loss at the current position. `start` is the log start offset, or negative if the broker did not report it.
     async fn gone(&mut self, start: i64) -> Result<(), SparkError> {
         let loss = DataLoss::CouldNotReadOffsetRange {
             at: self.range.at.clone(),
@@ -306,7 +306,7 @@ impl RangeReader {
             listed.map_err(|e| offsets_failed(&e))?.first().and_then(|l| l.offset).unwrap_or(i64::MAX)
         };
         if start <= self.position || start >= self.range.end {
-            // Nothing of the range is left (or the partition is shorter than the range): the batch goes on without it.
+            // The rest of the range was deleted or truncated, so skip it.
             self.finished = true;
             return Ok(());
         }
@@ -320,7 +320,7 @@ impl RangeReader {
     }
 }
 
-/// The failure of a query whose records are gone.
+/// Converts data loss to a query error.
 pub(crate) fn data_loss(loss: &DataLoss) -> SparkError {
     SparkError::new(Exception::Spark, loss.class(), andiron_streaming::kafka::loss::DATA_LOSS_SQL_STATE, loss.failure())
 }
@@ -333,18 +333,18 @@ fn fetch_failed(error: &FetchError) -> SparkError {
     SparkError::plain(Exception::Spark, format!("{class}: {error}"))
 }
 
-/// The failure of a look-up of offsets.
+/// Converts an offset lookup error to a query error.
 pub(crate) fn offsets_failed(error: &andiron_client::ListOffsetsError) -> SparkError {
     SparkError::plain(Exception::Spark, format!("org.apache.kafka.common.KafkaException: {error}"))
 }
 
-/// The failure of a query of a topic that is not there.
+/// The query error for an unknown topic.
 pub(crate) fn unknown_topic(text: &str) -> SparkError {
     let class = "org.apache.kafka.common.errors.UnknownTopicOrPartitionException";
     SparkError::plain(Exception::Spark, format!("{class}: {text}"))
 }
 
-/// The failure of a look-up of topics.
+/// Converts a metadata error to a query error.
 pub(crate) fn topics_failed(error: &andiron_client::MetadataError) -> SparkError {
     let class = match error {
         andiron_client::MetadataError::UnknownTopic { .. } => {
