@@ -1,4 +1,10 @@
-"""A Delta table with each supported feature, written by Andiron and by Apache Spark in turn."""
+"""A Delta table with each supported feature, written by Andiron and by Apache Spark in turn.
+
+ANDIRON_SPARK_PYTHON names a Python with another Spark, such as that of tests/requirements/spark-4.3-server.txt.
+"""
+import os
+import sys
+
 import pytest
 from peers import ApacheSpark
 from pyspark.errors import PySparkException
@@ -22,7 +28,6 @@ FEATURES = {
     "checkpoint": (COLUMNS, {"delta.checkpointInterval": "2"}, "'a'", None),
     "v2Checkpoint": (COLUMNS, {"delta.checkpointPolicy": "v2", "delta.checkpointInterval": "2"}, "'a'", None),
     "domainMetadata": (COLUMNS, {"delta.feature.domainMetadata": "supported"}, "'a'", None),
-    "vacuumProtocolCheck": (COLUMNS, {"delta.feature.vacuumProtocolCheck": "supported"}, "'a'", None),
     "inCommitTimestamp": (COLUMNS, {"delta.enableInCommitTimestamps": "true"}, "'a'", None),
     "checkpointProtection": (COLUMNS, {"delta.feature.checkpointProtection": "supported"}, "'a'", None),
 }
@@ -31,7 +36,7 @@ OF_DELTA_4 = ["inCommitTimestamp", "checkpointProtection"]
 
 @pytest.fixture(scope="module")
 def sessions(andiron, tmp_path_factory):
-    apache = ApacheSpark(tmp_path_factory.mktemp("spark")).start()
+    apache = ApacheSpark(tmp_path_factory.mktemp("spark"), os.environ.get("ANDIRON_SPARK_PYTHON", sys.executable)).start()
     both = {"andiron": SparkSession.builder.remote(andiron.remote).create(), "spark": SparkSession.builder.remote(apache.remote).create()}
     for key, value in {"databricks.delta.snapshotPartitions": "1", "sql.shuffle.partitions": "1", "sql.codegen.wholeStage": "false"}.items():
         both["spark"].conf.set(f"spark.{key}", value)

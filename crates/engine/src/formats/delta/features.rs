@@ -30,10 +30,11 @@ const FEATURES: &[(&str, Support)] = &[
     ("deletionVectors", Support::Done),
     ("timestampNtz", Support::Done),
     ("v2Checkpoint", Support::Done),
-    ("vacuumProtocolCheck", Support::Done),
     ("domainMetadata", Support::Done),
     ("inCommitTimestamp", Support::Done),
     ("checkpointProtection", Support::Done),
+    // The library that scans tables refuses it, so what was written could not be read.
+    ("vacuumProtocolCheck", Support::No),
     ("clustering", Support::No),
     ("rowTracking", Support::No),
     ("typeWidening", Support::No),
@@ -66,8 +67,7 @@ const PROPERTIES: &[(&str, &str, Versions)] = &[
 ];
 
 /// Features that readers must know too.
-const OF_READERS: &[&str] =
-    &["columnMapping", "deletionVectors", "timestampNtz", "v2Checkpoint", "vacuumProtocolCheck"];
+const OF_READERS: &[&str] = &["columnMapping", "deletionVectors", "timestampNtz", "v2Checkpoint"];
 
 fn any_field(schema: &StructType, is: &dyn Fn(&andiron_plan::spec::StructField) -> bool) -> bool {
     fn within(data_type: &SparkType, is: &dyn Fn(&andiron_plan::spec::StructField) -> bool) -> bool {
@@ -272,7 +272,7 @@ mod tests {
         let schema = schema_from_ddl("a INT").unwrap();
         let of = |features: &[&str]| json!({"minReaderVersion": 3, "minWriterVersion": 7, "writerFeatures": features});
         check_writable("t", &of(&["appendOnly", "columnMapping", "identityColumns"]), &schema).unwrap();
-        for feature in ["rowTracking", "icebergCompatV2", "typeWidening", "somethingNew"] {
+        for feature in ["rowTracking", "icebergCompatV2", "typeWidening", "vacuumProtocolCheck", "somethingNew"] {
             let refused = check_writable("t", &of(&["appendOnly", feature]), &schema).unwrap_err().to_string();
             assert!(refused.contains(feature) && !refused.contains("appendOnly"), "{refused}");
         }
