@@ -110,6 +110,9 @@ fn unknown(name: &str) -> anyhow::Error {
             "no command {name}: neither Kafka 4 nor Andiron needs ZooKeeper; `andiron serve` is all"
         );
     }
+    if name.ends_with(".py") {
+        return anyhow::anyhow!("no command {name}; did you mean `andiron run {name}`?");
+    }
     let own = <Andiron as clap::CommandFactory>::command();
     let own = own.get_subcommands().map(|command| command.get_name());
     match tools::near(name, own) {

@@ -15,6 +15,8 @@ use crate::status::table::{Cell, printable, table};
 use crate::tools::print::{print_json, say};
 
 /// List the streaming queries of a running server, or stop one whose script is gone
+///
+/// An `andiron run` that uses the broker of another process runs its queries itself: they are not listed, and end with its script.
 #[derive(Debug, Args)]
 pub(crate) struct Queries {
     #[command(subcommand)]

@@ -175,13 +175,6 @@ fn supported(rows: &Resolved, output_mode: &str) -> Result<(), SparkError> {
             )));
         }
     }
-    if is_complete(output_mode) {
-        return Err(SparkError::analysis(
-            "STREAMING_OUTPUT_MODE.UNSUPPORTED_OPERATION",
-            "42KDE",
-            "Invalid streaming output mode: complete. This output mode is not supported for no streaming aggregations on streaming DataFrames/Datasets.",
-        ));
-    }
     let mut refused = None;
     let walked = rows.plan.apply_with_subqueries(|node| {
         let what = match node {
@@ -202,10 +195,17 @@ fn supported(rows: &Resolved, output_mode: &str) -> Result<(), SparkError> {
         Ok(TreeNodeRecursion::Continue)
     });
     walked?;
-    match refused {
-        Some(what) => Err(SparkError::unsupported(what)),
-        None => Ok(()),
+    if let Some(what) = refused {
+        return Err(SparkError::unsupported(what));
     }
+    if is_complete(output_mode) {
+        return Err(SparkError::analysis(
+            "STREAMING_OUTPUT_MODE.UNSUPPORTED_OPERATION",
+            "42KDE",
+            "Invalid streaming output mode: complete. This output mode is not supported for no streaming aggregations on streaming DataFrames/Datasets.",
+        ));
+    }
+    Ok(())
 }
 
 /// `orderBy` and `sortWithinPartitions`.

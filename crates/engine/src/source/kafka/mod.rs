@@ -291,7 +291,7 @@ impl Cluster {
             left -= 1;
             match behind {
                 Some((at, end)) if left > 0 => {
-                    tracing::warn!("partition {at} is said to end at {end}, before what is known of it; asking again");
+                    tracing::warn!("the latest offset of {at} is {end}, below the query's offset; fetching it again");
                     tokio::time::sleep(self.pause()).await;
                 }
                 _ => return Ok(latest),
