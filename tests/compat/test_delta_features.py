@@ -1,6 +1,6 @@
 """A Delta table with each supported feature, written by Andiron and by Apache Spark in turn.
 
-ANDIRON_SPARK_PYTHON names a Python with another Spark, such as that of tests/requirements/spark-4.3-server.txt.
+ANDIRON_SPARK_PYTHON names a Python with another Spark. The features of Delta 4 need pyspark==4.1.0, which Delta 4.3 is built for.
 """
 import os
 import sys
