@@ -5,8 +5,12 @@ import os
 import pathlib
 
 import pytest
+from differential import steps
+from differential.batches import Batch, record
 from differential.compare import LISTED, unlisted
+from differential.session import Session
 from differential.suite import COMPAT, SETTINGS, VERSIONS, Runner, cases_of
+from differential.wire import frame, read_number
 from peers import ApacheKafka
 from server import Andiron
 
@@ -74,3 +78,14 @@ def test_every_version_has_cases():
 
 def test_accepted_differences_are_documented():
     assert [words for words, _, _ in LISTED if words not in COMPAT] == []
+
+
+def test_a_delayed_fetch_does_not_see_later_requests_of_its_connection(ours):
+    connection = ours.connection
+    session = Session(connection, ours.variables, "pipelined")
+    steps.topic(session)
+    fetch, produce = session.resolve([steps.fetch("$name", MaxWaitMs=300, MinBytes=1), steps.produce(Batch())])
+    connection.socket.sendall(frame("Fetch", 11, fetch, 1) + frame("Produce", 8, produce, 2))
+    fetched, _ = (connection.input.read(read_number(connection.input, ">i")) for _ in range(2))
+    assert record(0) not in fetched
+    assert record(0) in steps.log_contents(session)["Responses"][0]["Partitions"][0]["Records"]

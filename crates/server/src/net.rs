@@ -21,6 +21,7 @@ use tokio::sync::{Notify, mpsc, oneshot, watch};
 
 use andiron_broker::{Admission, ListenerType, Node, Reply, ResponseFrame, Session};
 use andiron_protocol::frame;
+use andiron_protocol::messages::ApiKey;
 
 use crate::limits::{ACCEPT_RETRY_MS, READ_STEP_BYTES, REQUESTS_IN_FLIGHT_MAX, ROOM_CHECK_MS};
 
@@ -171,6 +172,7 @@ async fn read(
     let idle = tokio::time::sleep(context.idle_max.unwrap_or_default());
     tokio::pin!(idle);
     let mut buffer = BytesMut::new();
+    let mut pending_fetch = None;
     loop {
         while let Some(prefix) = buffer.first_chunk::<4>() {
             let length = match frame::length(*prefix, context.request_bytes_max) {
@@ -184,12 +186,12 @@ async fn read(
             }
             let mut whole = buffer.split_to(4 + length).freeze();
             let _ = whole.split_to(4);
-            let Ok(place) = slots.reserve().await else { return CloseReason::ByPeer };
-            let (send, slot) = oneshot::channel();
-            place.send(slot);
-            let reply = Reply::new(move |answer| {
-                let _ = send.send(answer);
-            });
+            let reply = tokio::select! {
+                biased;
+                reply = reserve_reply(&whole, slots, &mut pending_fetch) => reply,
+                _ = draining.wait_for(|draining| *draining) => return CloseReason::Draining,
+            };
+            let Some(reply) = reply else { return CloseReason::ByPeer };
             if let Err(refused) = context.node.handle(session, whole, crate::now_ms(), reply) {
                 return CloseReason::Broken(refused.to_string());
             }
@@ -231,6 +233,27 @@ async fn read(
             Err(_) => return CloseReason::ByPeer,
         }
     }
+}
+
+/// Reserves the place of a request's response; `None` if the writer has ended. A request that follows a Fetch first waits
+/// for its response, as in Apache Kafka, so that a delayed Fetch does not see the effects of later requests.
+async fn reserve_reply(
+    request: &[u8],
+    slots: &mpsc::Sender<Slot>,
+    pending_fetch: &mut Option<oneshot::Receiver<()>>,
+) -> Option<Reply> {
+    if let Some(answered) = pending_fetch.take() {
+        let _ = answered.await;
+    }
+    let (send, slot) = oneshot::channel();
+    slots.send(slot).await.ok()?;
+    let is_fetch = request.starts_with(&(ApiKey::Fetch as i16).to_be_bytes());
+    let (unanswered, answered) = is_fetch.then(oneshot::channel).unzip();
+    *pending_fetch = answered;
+    Some(Reply::new(move |answer| {
+        let _ = send.send(answer);
+        drop(unanswered);
+    }))
 }
 
 /// Sends the answers in the order of their requests.
