@@ -83,3 +83,12 @@ def test_old_days_of_the_legacy_calendar_are_refused(spark, tmp_path, column, in
     assert read(1500, "3.5.0") == "1500-03-01"
     with pytest.raises(PySparkException, match=f"Julian.*column {column} of"):
         read(1500, "2.4.8")
+
+
+def test_tables_are_in_the_configured_warehouse(spark, start, tmp_path):
+    server = start(overrides=[f"spark.sql.warehouse.dir={tmp_path / 'tables'}"])
+    session = spark.builder.remote(server.remote).create()
+    session.range(2).write.format("parquet").saveAsTable("numbers")
+    assert session.conf.get("spark.sql.warehouse.dir") == str(tmp_path / "tables")
+    session.stop()
+    assert sorted(pq.read_table(tmp_path / "tables/numbers")["id"].to_pylist()) == [0, 1]

@@ -232,9 +232,11 @@ fn log_started(node: &Node, addresses: &[Address]) {
 /// What the broker's settings say of queries.
 #[cfg(feature = "spark")]
 fn engine_options(config: &BrokerConfig) -> andiron_engine::EngineOptions {
+    let warehouse = config.settings.get("spark.sql.warehouse.dir").unwrap_or_default();
     andiron_engine::EngineOptions {
         memory_bytes_max: usize::try_from(config.settings.long("andiron.query.memory.bytes")).ok(),
         local_dirs: config.settings.list("spark.local.dir").into_iter().map(Into::into).collect(),
+        warehouse_dir: warehouse.trim_start_matches("file:").into(),
         ..Default::default()
     }
 }

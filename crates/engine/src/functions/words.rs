@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use arrow::array::{Array, ArrayRef};
+use arrow::array::{Array, ArrayRef, StringViewArray};
 use arrow::datatypes::Int32Type;
 
 use super::table::{Arg, Call, Gives, Nulls, Out, Row, each, each_boolean, each_text, nulls_of, numbers, text};
@@ -19,6 +19,7 @@ pub(crate) const TABLE: &[Row] = &[
     Row::new("mask", &[Text, Text, Text, Text, Text], Gives::Text, Always, mask).least(1),
     Row::new("luhn_check", &[Text], Gives::Boolean, Always, luhn_check),
     Row::new("quote", &[Text], Gives::Text, Always, quote),
+    Row::new("collation", &[Text], Gives::Text, Nulls::Never, collation),
     Row::new("sentences", &[Text, Text, Text], Gives::Sentences, Always, sentences).least(1),
 ];
 
@@ -120,6 +121,11 @@ fn quote(_: &Call<'_>, args: &[ArrayRef]) -> Out {
         out.push('\'');
         Ok(true)
     })
+}
+
+/// Every string has Spark's default collation, a null one too.
+fn collation(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+    Ok(Arc::new(StringViewArray::from(vec!["SYSTEM.BUILTIN.UTF8_BINARY"; args[0].len()])))
 }
 
 /// Sentences end at `.`, `!` or `?` before a blank; punctuation inside a word or number belongs to it.

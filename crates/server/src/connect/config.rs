@@ -75,6 +75,7 @@ pub(super) fn value(session: &ConnectSession, key: &str) -> Option<String> {
     let conf = session.session.conf();
     conf.get(key).or_else(|| match key {
         "spark.sql.session.timeZone" => Some(conf.time_zone_name()),
+        "spark.sql.warehouse.dir" => Some(session.session.engine().options().warehouse_dir.display().to_string()),
         key => defaults::find(key).and_then(|setting| default(setting, session.is_version_4())).map(str::to_owned),
     })
 }

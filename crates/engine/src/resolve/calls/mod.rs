@@ -40,7 +40,7 @@ use arguments::Args;
 fn is_unsupported(name: &str) -> bool {
     const FAMILIES: [&str; 12] =
         ["aes", "hll", "kll", "nanos", "reflect", "sketch", "st", "theta", "tuple", "variant", "xml", "xpath"];
-    const OTHERS: &str = "approx_top_k collate collation current_time input_file_ java_method localtime make_time measure parse_json \
+    const OTHERS: &str = "approx_top_k collate collations current_time input_file_ java_method localtime make_time measure parse_json \
         python_worker_logs sql_keywords time_diff time_from_ time_to_ time_trunc to_time unwrap_udt";
     name == "time"
         || name.split('_').any(|word| FAMILIES.contains(&word))
