@@ -45,7 +45,7 @@ pub fn verify(broker: bool) -> anyhow::Result<()> {
             &[&["test", "--profile", "bench"], &without_spark[..]].concat(),
         )?;
     } else {
-        cargo("clippy and tests", &[&["test"], &TESTED[..]].concat())?;
+        cargo("clippy and tests", &[&["test", "--no-fail-fast"], &TESTED[..]].concat())?;
         cargo("the binary without Spark", &[&["check"], &without_spark[..]].concat())?;
     }
     println!("verify: all passed");
