@@ -158,7 +158,8 @@ async fn forward(port: u16) -> std::io::Result<Broker> {
     })))
 }
 
-/// Whether what listens on the port answers ApiVersions as a Kafka broker does; none if nothing listens.
+/// Whether what listens on the port answers ApiVersions as a Kafka broker does; none if nothing listens, or if it closes the
+/// connection, as a process does that is ending.
 async fn is_kafka(port: u16) -> Option<bool> {
     // ApiVersions v0, correlation id 1, no client id.
     const REQUEST: [u8; 14] = [0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 1, 0xff, 0xff];
@@ -169,7 +170,7 @@ async fn is_kafka(port: u16) -> Option<bool> {
         socket.read_exact(&mut answer).await?;
         std::io::Result::Ok(answer[4..10] == [0, 0, 0, 1, 0, 0])
     };
-    Some(matches!(tokio::time::timeout(ANSWER_MAX, answer).await, Ok(Ok(true))))
+    tokio::time::timeout(ANSWER_MAX, answer).await.map_or(Some(false), Result::ok)
 }
 
 /// Waits until the `andiron run` that listens on the port has closed it, and returns where the data are. Never returns if a
