@@ -57,7 +57,7 @@ class Traffic:
         self.errors: list[object] = []
         self.sent = self.acknowledged = self.received = 0
         self.slowest = 0.0
-        self.threads = [threading.Thread(target=self.produce), threading.Thread(target=self.consume)]
+        self.threads = [threading.Thread(target=work, daemon=True) for work in (self.produce, self.consume)]
         for thread in self.threads:
             thread.start()
 

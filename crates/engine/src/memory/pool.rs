@@ -19,13 +19,23 @@ pub(super) struct SharedPool {
 #[derive(Debug, Default)]
 struct State {
     used: usize,
+    /// The part of `used` that the merges of sorts hold. It counts half: they reserve each batch for its rows and again for its cursor.
+    merging: usize,
     /// What each operator that can spill holds, if it holds anything.
     spillable: HashMap<usize, usize>,
+}
+
+/// Whether this is one of the two consumers of DataFusion's sort: its buffer, which can spill, or its merge, which cannot.
+fn is_sort(consumer: &MemoryConsumer) -> bool {
+    consumer.name().starts_with("ExternalSorter")
 }
 
 impl State {
     fn add(&mut self, consumer: &MemoryConsumer, bytes: usize) {
         self.used += bytes;
+        if is_sort(consumer) && !consumer.can_spill() {
+            self.merging += bytes;
+        }
         if consumer.can_spill() && bytes > 0 {
             *self.spillable.entry(consumer.id()).or_default() += bytes;
         }
@@ -33,6 +43,9 @@ impl State {
 
     fn remove(&mut self, consumer: &MemoryConsumer, bytes: usize) {
         self.used = self.used.saturating_sub(bytes);
+        if is_sort(consumer) && !consumer.can_spill() {
+            self.merging = self.merging.saturating_sub(bytes);
+        }
         if let Some(held) = self.spillable.get_mut(&consumer.id()) {
             *held = held.saturating_sub(bytes);
             if *held == 0 {
@@ -49,10 +62,12 @@ impl SharedPool {
 
     /// How much an operator may take now.
     fn available(&self, state: &State, consumer: &MemoryConsumer, additional: usize) -> usize {
-        let free = self.bytes.saturating_sub(state.used);
+        let free = self.bytes.saturating_sub(state.used.saturating_sub(state.merging / 2));
         let held = state.spillable.get(&consumer.id()).copied().unwrap_or(0);
-        // One that holds nothing has nothing to spill: it would fail.
-        if !consumer.can_spill() || held == 0 {
+        // One that holds nothing has nothing to spill: it would fail. A sort that asks for much at once is spilling a merged batch,
+        // whose string views count the buffers of all its inputs; if it is refused, it writes the batch at once.
+        let is_merged_batch = is_sort(consumer) && additional > self.bytes / 16;
+        if !consumer.can_spill() || (held == 0 && !is_merged_batch) {
             return free;
         }
         // Even one that is alone has another to come.

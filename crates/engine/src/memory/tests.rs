@@ -66,6 +66,20 @@ fn what_cannot_spill_has_room_beside_what_can() {
     merge.try_grow(1).unwrap_err();
 }
 
+#[test]
+fn a_sort_that_spills_leaves_room_for_the_merge_of_another() {
+    let pool = pool();
+    let merge = |name: &str| MemoryConsumer::new(name).register(&pool);
+    let (first, second) = (merge("ExternalSorterMerge[0]"), merge("ExternalSorterMerge[1]"));
+    let buffer = spiller(&pool, "ExternalSorter[1]");
+    first.try_grow(40 * MIB).unwrap();
+    buffer.try_grow(20 * MIB).unwrap();
+    spiller(&pool, "ExternalSorter[0]").try_grow(20 * MIB).unwrap_err();
+    second.try_grow(30 * MIB).unwrap();
+    drop((first, second, buffer));
+    merge("other").try_grow(81 * MIB).unwrap_err();
+}
+
 #[tokio::test]
 async fn a_spilled_file_is_read_back_and_leaves_nothing() {
     let folder = tempfile::tempdir().unwrap();
