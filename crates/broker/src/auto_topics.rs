@@ -4,11 +4,11 @@
 use std::collections::BTreeMap;
 
 use andiron_metadata::controller;
+use andiron_protocol::ErrorCode;
 use andiron_protocol::kafka::protocol::StrBytes;
 use andiron_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use andiron_protocol::messages::{CreateTopicsRequest, TopicName};
 use andiron_protocol::topic::{OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
-use andiron_protocol::{ErrorCode, KafkaUuid as _, Uuid};
 
 use crate::machine_runtime::Waiter;
 use crate::node::Node;
@@ -21,7 +21,7 @@ pub(crate) type CreationCallback = Box<dyn FnOnce(BTreeMap<String, ErrorCode>) +
 
 /// Creates topics with the broker's defaults, then calls `then` with the errors by topic.
 pub(crate) fn create(node: &Node, names: Vec<String>, now: i64, then: CreationCallback) {
-    let ids = names.iter().map(|_| Uuid::random()).collect();
+    let ids = names.iter().map(|_| node.random().uuid()).collect();
     let topics = names.iter().map(|name| definition(node, name)).collect();
     let request = CreateTopicsRequest::default().with_topics(topics).with_timeout_ms(30_000);
     let waiter: Waiter<controller::Response> = Box::new(move |answered| {

@@ -9,7 +9,6 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use andiron_metadata::config::Effective;
-use andiron_protocol::Uuid;
 use andiron_storage::{CleanError, CleanStats, CleanerSettings, TopicPartition};
 
 use crate::limits::{CLEANER_MAP_BYTES_MAX, CLEANER_MAP_BYTES_MIN, THROTTLE_CHECK_MS};
@@ -183,7 +182,7 @@ impl Node {
             map_bytes: bytes("log.cleaner.dedupe.buffer.size").clamp(CLEANER_MAP_BYTES_MIN, CLEANER_MAP_BYTES_MAX),
             load_factor: self.cleaner_setting("log.cleaner.io.buffer.load.factor"),
             buffer_bytes: bytes("log.cleaner.io.buffer.size") / 2,
-            secret: Uuid::new_v4().as_u128(),
+            secret: self.random().uuid().as_u128(),
         }
     }
 

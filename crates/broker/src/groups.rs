@@ -8,9 +8,9 @@ use andiron_coordinator::{
     Call as GroupCall, EndOfTransaction, GroupConfig, GroupCoordinator, Record, Request, RequestContext, Response,
 };
 use andiron_metadata::image::Image;
+use andiron_protocol::ErrorCode;
 use andiron_protocol::batch::{BatchHeader, BatchOptions, ControlType, EndTxnMarker};
 use andiron_protocol::topic::OFFSETS_TOPIC;
-use andiron_protocol::{ErrorCode, Uuid};
 use andiron_replication::machine::{ReplicatedMachine, StateMachine};
 use andiron_storage::{AppendOrigin, TransactionProof};
 
@@ -34,7 +34,7 @@ pub(crate) fn call(call: &Call<'_>, request: Request) -> GroupCall {
         api_version: call.version,
         client_id: Arc::from(call.client_id.as_str()),
         client_host: Arc::from(call.session.client_host.as_str()),
-        random: Uuid::new_v4(),
+        random: call.node.random().uuid(),
     };
     GroupCall { context, request }
 }

@@ -28,12 +28,14 @@ use crate::alarm::Alarm;
 use crate::cleaner::Cleaners;
 use crate::config::BrokerConfig;
 use crate::connections::{Admission, Connections};
+use crate::environment::Random;
 use crate::fetch_session::FetchSessions;
 use crate::groups;
 use crate::handlers::{self, Refusal};
 use crate::journal::Journals;
 use crate::loggers::Loggers;
 use crate::machine_runtime::{MachineRuntime, Waiter};
+use crate::network::Network;
 use crate::partition::Partition;
 use crate::producer_ids::ProducerIdManager;
 use crate::purgatory::{DelayedOperation, Purgatory, Ticket};
@@ -42,6 +44,7 @@ use crate::registry::Schemas;
 use crate::response::Reply;
 use crate::session::{ListenerType, Session};
 use crate::sync::SyncQueue;
+use crate::timers::Timers;
 use crate::topics::MetadataCache;
 use crate::transactions;
 use crate::transactions::producer_queue::ProducerQueue;
@@ -73,6 +76,9 @@ pub struct Node {
     me: Weak<Node>,
     config: BrokerConfig,
     disk: Arc<dyn Disk>,
+    network: Arc<dyn Network>,
+    random: Random,
+    timers: Timers,
     dirs: Vec<Arc<LogDir>>,
     snapshot: ArcSwap<MetadataCache>,
     applying: Mutex<()>,
@@ -125,7 +131,7 @@ impl Node {
         if self.is_draining() {
             return Err(Refusal::Stopping);
         }
-        self.clock.fetch_max(now, Ordering::Relaxed);
+        self.advance_clock(now);
         handlers::handle(self, session, frame, now, reply)
     }
 
@@ -162,15 +168,28 @@ impl Node {
 
     /// Fires due timers and returns the time by which it must be called again.
     pub fn tick(&self, now: i64) -> i64 {
-        self.clock.fetch_max(now, Ordering::Relaxed);
+        self.advance_clock(now);
+        if let Some(node) = self.me.upgrade() {
+            self.timers.run_due(&node, now);
+        }
         self.purgatory.expire(now);
         self.coordinators.deadline(now);
         self.transactions.deadline(now);
         self.alarm.set(|| {
-            let deadlines =
-                [self.purgatory.next_deadline(), self.coordinators.next_deadline(), self.transactions.next_deadline()];
+            let deadlines = [
+                self.timers.next_deadline(),
+                self.purgatory.next_deadline(),
+                self.coordinators.next_deadline(),
+                self.transactions.next_deadline(),
+            ];
             deadlines.into_iter().flatten().min().unwrap_or(i64::MAX)
         })
+    }
+
+    /// Runs `task` on the timer thread at `at` or soon after, unless the node stops first.
+    pub(crate) fn schedule(&self, at: i64, task: impl FnOnce(&Arc<Node>, i64) + Send + 'static) {
+        self.timers.insert(at, Box::new(task));
+        self.alarm_before(at);
     }
 
     /// Sleeps until a deadline is added that is earlier than the last `tick` returned, or `longest` has passed.
@@ -227,10 +246,32 @@ impl Node {
     /// Ends the helper threads' work; what is left to sync is synced first.
     pub fn stop(&self) {
         self.running.store(false, Ordering::Release);
+        self.timers.clear();
         self.syncs.stop();
         self.alarm.wake();
         *self.stopped.lock() = true;
         self.stopping.notify_all();
+    }
+
+    pub(crate) fn weak(&self) -> Weak<Node> {
+        Weak::clone(&self.me)
+    }
+
+    pub(crate) fn network(&self) -> &dyn Network {
+        &*self.network
+    }
+
+    pub(crate) fn random(&self) -> &Random {
+        &self.random
+    }
+
+    pub(crate) fn advance_clock(&self, now: i64) {
+        self.clock.fetch_max(now, Ordering::Relaxed);
+    }
+
+    /// The number of threads that open or close so many logs.
+    fn log_threads(&self, logs: usize) -> usize {
+        if self.random.is_seeded() { 1 } else { crate::limits::log_threads(logs) }
     }
 
     pub(crate) fn is_draining(&self) -> bool {

@@ -4,7 +4,7 @@ use andiron_metadata::controller::{Request, Response};
 use andiron_protocol::kafka::protocol::StrBytes;
 use andiron_protocol::messages::create_topics_response::CreatableTopicResult;
 use andiron_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
-use andiron_protocol::{ErrorCode, KafkaUuid as _, Uuid};
+use andiron_protocol::{ErrorCode, Uuid};
 
 use super::{Call, OVER_QUOTA, Responder, within_quota};
 
@@ -24,7 +24,7 @@ pub(super) fn handle(call: &Call<'_>, mut request: CreateTopicsRequest, responde
             .with_error_message(Some(StrBytes::from_static_str(OVER_QUOTA)))
     });
     let over_quota: Vec<_> = over_quota.collect();
-    let ids = request.topics.iter().map(|_| Uuid::random()).collect();
+    let ids = request.topics.iter().map(|_| call.node.random().uuid()).collect();
     let names: Vec<_> = request.topics.iter().map(|topic| topic.name.clone()).collect();
     let version = call.version;
     call.node.submit_to_controller(

@@ -17,7 +17,6 @@ use super::Node;
 use super::recovery::RecoveryProgress;
 use crate::events::LogEvent;
 use crate::groups;
-use crate::limits::log_threads;
 use crate::partition::Partition;
 use crate::schema_check::SchemaCheck;
 use crate::topics::{MetadataCache, TopicEntry};
@@ -217,7 +216,7 @@ impl Node {
             ((*id, name.partition), opened)
         };
         let open = |some: &[(TopicPartition, Uuid, LogConfig)]| some.iter().map(open_one).collect::<OpenedPartitions>();
-        let threads = log_threads(missing.len());
+        let threads = self.log_threads(missing.len());
         if threads == 1 {
             return open(&missing);
         }
@@ -316,7 +315,7 @@ impl Node {
     /// Marks the logs of a deleted topic. Their files are removed after a delay, so that reads in progress can finish.
     fn retire(&self, entry: &TopicEntry, now: i64) {
         let partitions: Vec<&Arc<Partition>> = entry.partitions.iter().flatten().collect();
-        let threads = log_threads(partitions.len());
+        let threads = self.log_threads(partitions.len());
         let share = partitions.len().div_ceil(threads).max(1);
         std::thread::scope(|scope| {
             for some in partitions.chunks(share) {
@@ -330,7 +329,7 @@ impl Node {
     fn retire_one(&self, partition: &Partition, now: i64) {
         let Some(mut log) = partition.retire(now, || self.wake_maintenance()) else { return };
         let delay = log.config().file_delete_delay_ms;
-        match log.mark_deleted(Uuid::new_v4()) {
+        match log.mark_deleted(self.random.uuid()) {
             Ok(dir) => self.remove_later(dir, now + delay),
             Err(error) => {
                 tracing::error!(topic = %partition.topic, partition = partition.index, %error, "cannot delete the log");

@@ -104,7 +104,7 @@ impl Node {
         let Some(partition) = topic.partition(name.partition) else { return Ok(true) };
         let Some(_alone) = partition.try_lock_maintenance() else { return Ok(false) };
         let final_dir = target.partition_dir(name);
-        let future = target.path().join(name.dir_name_as("future", Uuid::new_v4()));
+        let future = target.path().join(name.dir_name_as("future", self.random.uuid()));
         let io = |source| LogError::Io { what: "moving", path: future.clone(), source };
         let (old, moved) = partition.replace_log(|log, journal| {
             let from = log.dir().to_path_buf();
@@ -115,7 +115,7 @@ impl Node {
             // From here on there is no way back. The old directory is renamed before the first write to the new log, so
             // if a crash leaves both, they are identical.
             self.disk.rename(&future, &final_dir).and_then(|()| self.disk.sync_dir(target.path())).map_err(io)?;
-            let left = log.mark_deleted(Uuid::new_v4())?;
+            let left = log.mark_deleted(self.random.uuid())?;
             *journal = self.journals.of(to).0;
             Ok((self.reopen(name, log, final_dir.clone(), now)?, Ok(left)))
         })?;

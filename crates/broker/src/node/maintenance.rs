@@ -11,7 +11,7 @@ use super::Node;
 use super::apply::Checkpoints;
 use super::metadata_log;
 use crate::config::BrokerConfig;
-use crate::limits::{DELETIONS_PER_ROUND_MAX, MOVE_RETRY_MS, OPEN_RETRY_MS, log_threads};
+use crate::limits::{DELETIONS_PER_ROUND_MAX, MOVE_RETRY_MS, OPEN_RETRY_MS};
 use crate::partition::Partition;
 use crate::sync::SyncedLog as _;
 
@@ -288,7 +288,7 @@ impl Node {
         self.leave_cluster(now);
         let snapshot = self.snapshot();
         let partitions: Vec<&Arc<Partition>> = snapshot.partitions().chain([&self.metadata_partition]).collect();
-        let threads = log_threads(partitions.len());
+        let threads = self.log_threads(partitions.len());
         let whole = std::thread::scope(|scope| {
             let failed = |some: &[&Arc<Partition>]| some.iter().filter(|partition| !close(partition, now)).count();
             let workers: Vec<_> = partitions

@@ -27,10 +27,12 @@ use super::maintenance::Maintenance;
 use crate::cleaner::Cleaners;
 use crate::config::BrokerConfig;
 use crate::connections::Connections;
+use crate::environment::{Environment, Random};
 use crate::fetch_session::FetchSessions;
 use crate::journal::Journals;
 use crate::loggers::Loggers;
 use crate::machine_runtime::{MachineRuntime, ViewListener};
+use crate::network::NoNetwork;
 use crate::node::metadata_log;
 use crate::purgatory::Purgatory;
 use crate::quotas::{Quotas, Windows};
@@ -119,8 +121,15 @@ impl Identity {
 }
 
 impl Node {
-    /// Opens a node. Nothing is asked of a helper thread; those that are to be given to it come after.
+    /// Opens a node that has no peers.
     pub fn open(config: BrokerConfig, disk: Arc<dyn Disk>, now: i64) -> Result<Arc<Node>, NodeError> {
+        Node::open_in(config, Environment { disk, network: Arc::new(NoNetwork), seed: None }, now)
+    }
+
+    /// Opens a node. The caller starts its background threads afterwards.
+    pub fn open_in(config: BrokerConfig, environment: Environment, now: i64) -> Result<Arc<Node>, NodeError> {
+        let Environment { disk, network, seed } = environment;
+        let random = Random::new(seed);
         let mut dirs = Vec::new();
         for path in &config.log_dirs {
             dirs.push(Arc::new(LogDir::open(Arc::clone(&disk), path)?));
@@ -133,7 +142,7 @@ impl Node {
                 dir
             }
         };
-        let identity = identify(&config, &dirs)?;
+        let identity = identify(&config, &dirs, &random)?;
         let syncs = Arc::new(SyncQueue::new());
         if identity.unformatted.iter().any(|at| dirs.get(*at).is_some_and(|d| Arc::ptr_eq(d, &metadata_dir))) {
             let at = dirs.iter().position(|d| Arc::ptr_eq(d, &metadata_dir));
@@ -143,7 +152,7 @@ impl Node {
         identity.write(&config, &dirs)?;
         let metadata = metadata_log::open(&config, &metadata_dir, &identity.cluster_id, &syncs, now)?;
         let journals = Journals::open(&config, &dirs)?;
-        let mut maintenance = maintenance(&dirs, &metadata.partition.topic)?;
+        let mut maintenance = maintenance(&dirs, &metadata.partition.topic, &random)?;
         maintenance.schedule(&config, metadata.snapshot_end, now);
         let cleaned = dirs.iter().map(|dir| dir.cleaner_offsets()).collect::<Result<Vec<_>, _>>()?;
         let empty = MetadataCache {
@@ -151,7 +160,7 @@ impl Node {
             topics: Default::default(),
             by_id: Default::default(),
         };
-        let seed = Uuid::new_v4().as_u128() as i32;
+        let seed = random.number() as i32;
         let long = |key: &str| config.settings.long(key);
         let windows = Windows::new(long("quota.window.size.seconds"), long("quota.window.num"));
         let of_partitions =
@@ -162,6 +171,9 @@ impl Node {
         let node = Arc::new_cyclic(|me| Node {
             me: Weak::clone(me),
             disk,
+            network,
+            random,
+            timers: Default::default(),
             dirs,
             snapshot: ArcSwap::from_pointee(empty),
             applying: Mutex::new(()),
@@ -232,7 +244,7 @@ impl Node {
         now: i64,
     ) -> Result<(), NodeError> {
         self.submit_and_wait("begin the metadata log", now, Request::Activate { bootstrap })?;
-        let incarnation_id = Uuid::new_v4();
+        let incarnation_id = self.random.uuid();
         let controller = ControllerRegistrationRequest::default()
             .with_controller_id(self.config.node_id)
             .with_incarnation_id(incarnation_id)
@@ -333,7 +345,7 @@ impl Node {
         for (name, at) in strays {
             maintenance.homes.remove(&name);
             let Some(dir) = self.dirs.get(at) else { continue };
-            match dir.set_aside(&name, Uuid::new_v4()) {
+            match dir.set_aside(&name, self.random.uuid()) {
                 Ok(aside) => {
                     tracing::warn!(partition = %name, aside = %aside.display(), "partition is not in the metadata; renamed as stray");
                 }
@@ -371,13 +383,13 @@ fn controller_features() -> Vec<controller_registration_request::Feature> {
 }
 
 /// Whose folders these are; new ones join the cluster of the others, or begin one.
-fn identify(config: &BrokerConfig, dirs: &[Arc<LogDir>]) -> Result<Identity, NodeError> {
+fn identify(config: &BrokerConfig, dirs: &[Arc<LogDir>], random: &Random) -> Result<Identity, NodeError> {
     let mut known = Vec::new();
     for dir in dirs {
         known.push(dir.meta_properties()?);
     }
     let first = known.iter().flatten().next();
-    let cluster_id = first.map_or_else(|| Uuid::random().to_kafka(), |meta| meta.cluster_id.clone());
+    let cluster_id = first.map_or_else(|| random.uuid().to_kafka(), |meta| meta.cluster_id.clone());
     let mut directories = Vec::new();
     let mut unformatted = Vec::new();
     for (at, (dir, meta)) in dirs.iter().zip(known).enumerate() {
@@ -388,7 +400,7 @@ fn identify(config: &BrokerConfig, dirs: &[Arc<LogDir>]) -> Result<Identity, Nod
             }
             None => {
                 unformatted.push(at);
-                directories.push(Uuid::random());
+                directories.push(random.uuid());
             }
         }
     }
@@ -413,7 +425,7 @@ fn check_identity(
 }
 
 /// What the folders hold: checkpoints, partitions, and what an unfinished deletion left.
-fn maintenance(dirs: &[Arc<LogDir>], metadata_topic: &str) -> Result<Maintenance, NodeError> {
+fn maintenance(dirs: &[Arc<LogDir>], metadata_topic: &str, random: &Random) -> Result<Maintenance, NodeError> {
     let mut maintenance = Maintenance::default();
     let mut checkpoints = Checkpoints { clean: true, ..Checkpoints::default() };
     for (at, dir) in dirs.iter().enumerate() {
@@ -427,7 +439,7 @@ fn maintenance(dirs: &[Arc<LogDir>], metadata_topic: &str) -> Result<Maintenance
             }
             // A move was interrupted between its two renames, so both copies are identical.
             if maintenance.homes.contains_key(&partition) {
-                let aside = dir.set_aside(&partition, Uuid::new_v4())?;
+                let aside = dir.set_aside(&partition, random.uuid())?;
                 tracing::warn!(%partition, aside = %aside.display(), "partition found in two log directories; one copy renamed as stray");
                 continue;
             }

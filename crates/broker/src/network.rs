@@ -1,0 +1,136 @@
+//! Requests to other nodes. The node encodes and decodes them; the caller of [`Node::open_in`] carries the bytes.
+
+use std::sync::Arc;
+
+use bytes::{Bytes, BytesMut};
+
+use andiron_protocol::kafka::protocol::{Decodable as _, Encodable as _, HeaderVersion as _, Request, StrBytes};
+use andiron_protocol::messages::{RequestHeader, ResponseHeader};
+
+use crate::node::Node;
+
+/// The address of another node's listener.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub struct Endpoint {
+    /// A host name or an IP address, without brackets.
+    pub host: Arc<str>,
+    /// The port.
+    pub port: u16,
+}
+
+impl std::fmt::Display for Endpoint {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let Endpoint { host, port } = self;
+        if host.contains(':') { write!(f, "[{host}]:{port}") } else { write!(f, "{host}:{port}") }
+    }
+}
+
+/// Why a request has no response.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum NetworkError {
+    /// The host is up and no process listens on the port. The request was not delivered.
+    #[error("connection refused")]
+    Refused,
+    /// The connection could not be made, or broke. The request may have been handled.
+    #[error("{0}")]
+    Disconnected(String),
+    /// The request may have been handled, and may still be.
+    #[error("no response in time")]
+    TimedOut,
+    /// The request cannot be encoded, or the response cannot be decoded.
+    #[error("invalid message: {0}")]
+    Invalid(String),
+}
+
+/// Receives a response frame without its size prefix, and the time of its arrival.
+pub type ResponseCallback = Box<dyn FnOnce(Result<Bytes, NetworkError>, i64) + Send>;
+
+/// Carries requests to other nodes.
+///
+/// Requests are independent: one that waits does not delay another, and two may be handled in either order. A caller that
+/// needs an order keeps one request in flight.
+pub trait Network: Send + Sync {
+    /// Sends a request frame, given without its size prefix. Does not block. `done` is called once unless the node stops, and
+    /// never from within this call, so that the caller may hold locks.
+    fn send(&self, to: &Endpoint, request: Bytes, timeout_ms: i64, done: ResponseCallback);
+}
+
+/// The network of a node without peers: nothing is delivered.
+pub(crate) struct NoNetwork;
+
+impl Network for NoNetwork {
+    fn send(&self, _to: &Endpoint, _request: Bytes, _timeout_ms: i64, _done: ResponseCallback) {}
+}
+
+/// Every request has this correlation id, because [`Network`] pairs requests and responses.
+const CORRELATION_ID: i32 = 1;
+
+/// Encodes a request with its header and without the size prefix.
+pub(crate) fn encode_request<R: Request>(
+    client_id: StrBytes,
+    version: i16,
+    request: &R,
+) -> Result<Bytes, NetworkError> {
+    let header = RequestHeader::default()
+        .with_request_api_key(R::KEY)
+        .with_request_api_version(version)
+        .with_correlation_id(CORRELATION_ID)
+        .with_client_id(Some(client_id));
+    let mut frame = BytesMut::with_capacity(256);
+    header.encode(&mut frame, R::header_version(version)).map_err(invalid)?;
+    request.encode(&mut frame, version).map_err(invalid)?;
+    Ok(frame.freeze())
+}
+
+/// Decodes the response to a request of [`encode_request`].
+pub(crate) fn decode_response<R: Request>(version: i16, mut frame: Bytes) -> Result<R::Response, NetworkError> {
+    if !frame.starts_with(&CORRELATION_ID.to_be_bytes()) {
+        return Err(invalid("the peer does not speak the Kafka protocol"));
+    }
+    ResponseHeader::decode(&mut frame, R::Response::header_version(version)).map_err(invalid)?;
+    R::Response::decode(&mut frame, version).map_err(invalid)
+}
+
+fn invalid(reason: impl ToString) -> NetworkError {
+    NetworkError::Invalid(reason.to_string())
+}
+
+impl Node {
+    /// Sends a request to another node. `done` gets this node, the response and the time; it is never called from within this
+    /// call, and not at all once the node has stopped.
+    pub(crate) fn send<R: Request + 'static>(
+        &self,
+        to: &Endpoint,
+        version: i16,
+        request: &R,
+        timeout_ms: i64,
+        done: impl FnOnce(&Arc<Node>, Result<R::Response, NetworkError>, i64) + Send + 'static,
+    ) {
+        let client_id = StrBytes::from_string(format!("node-{}", self.config().node_id));
+        let frame = match encode_request(client_id, version, request) {
+            Ok(frame) => frame,
+            Err(error) => {
+                tracing::error!(api = R::KEY, version, %error, "failed to encode a request");
+                return self.schedule(self.now(), move |node, now| done(node, Err(error), now));
+            }
+        };
+        let node = self.weak();
+        let received: ResponseCallback = Box::new(move |response, now| {
+            let Some(node) = node.upgrade().filter(|node| node.is_running()) else { return };
+            node.advance_clock(now);
+            done(&node, response.and_then(|frame| decode_response::<R>(version, frame)), now);
+        });
+        self.network().send(to, frame, timeout_ms, received);
+    }
+
+    /// The inter-broker listener of a registered broker.
+    pub(crate) fn broker_endpoint(&self, broker: i32) -> Option<Endpoint> {
+        let snapshot = self.snapshot();
+        let endpoints = &snapshot.image.broker(broker)?.endpoints;
+        let settings = &self.config().settings;
+        let name =
+            settings.get("inter.broker.listener.name").or_else(|| settings.get("security.inter.broker.protocol"));
+        let found = endpoints.iter().find(|endpoint| Some(&endpoint.name) == name.as_ref()).or(endpoints.first())?;
+        Some(Endpoint { host: Arc::from(found.host.as_str()), port: found.port })
+    }
+}
