@@ -9,9 +9,9 @@ use parking_lot::{Mutex, MutexGuard};
 use andiron_protocol::ErrorCode;
 use andiron_replication::partition::{Acks, Effect, Event, Leadership, Refusal, ReplicaState};
 use andiron_storage::{
-    AppendError, AppendInfo, AppendOrigin, CleanError, CleanJob, Cleanable, CleanedGroup, DeletedFiles, Log, LogConfig,
-    LogError, ProducerEntry, ReadError, Tail, TimestampAndOffset, TopicPartition, TransactionProof, Unsynced,
-    VerificationGuard,
+    AppendData, AppendError, AppendInfo, AppendOrigin, CleanError, CleanJob, Cleanable, CleanedGroup, DeletedFiles,
+    Log, LogConfig, LogError, ProducerEntry, ReadError, Tail, TimestampAndOffset, TopicPartition, TransactionProof,
+    Unsynced, VerificationGuard,
 };
 
 use crate::journal::{DirJournal, JournalMark, JournaledLog};
@@ -285,10 +285,10 @@ impl Partition {
     }
 
     /// As `append`, with what is known of the transaction that the batch belongs to.
-    pub(crate) fn append_in_transaction(
+    pub(crate) fn append_in_transaction<'a>(
         self: &Arc<Self>,
         now: i64,
-        batches: &[u8],
+        batches: impl Into<AppendData<'a>>,
         origin: AppendOrigin,
         proof: TransactionProof,
         min_isr: usize,

@@ -1,6 +1,6 @@
 //! Topics that take only records which name a schema of the registry.
 
-use andiron_protocol::batch::{Batch, BatchError, Record};
+use andiron_protocol::batch::{Batch, BatchError, Record, RecordFacts, RecordField, walk_records_with};
 use andiron_registry::{Framing, KEY_HEADER, State, VALUE_HEADER};
 use andiron_storage::{AppendError, RecordErrors};
 
@@ -21,14 +21,27 @@ impl SchemaCheck {
         self.key.is_none() && self.value.is_none()
     }
 
-    /// Why a batch is refused. One that is damaged is left to the log, which says what is wrong with it.
-    pub(crate) fn refusal(&self, state: &State, records: &[u8]) -> Option<AppendError> {
-        let batch = Batch::first(records).ok()?;
-        let refused = self.check(state, &batch).ok().flatten()?;
-        batch.check_crc().is_ok().then_some(refused)
+    /// Checks a batch in the pass that the log would make, and returns that pass's result for the log. A damaged batch has
+    /// none: the log says what is wrong with it.
+    pub(crate) fn check(&self, state: &State, records: &[u8]) -> Result<Option<RecordFacts>, AppendError> {
+        let Ok(batch) = Batch::first(records) else { return Ok(None) };
+        let (mut keys, mut values) = (framing(state, &self.key), framing(state, &self.value));
+        let mut all_framed = true;
+        let walked = walk_records_with(&batch, &mut |field, prefix| {
+            let framing = if field == RecordField::Key { &mut keys } else { &mut values };
+            if let Some(framing) = framing {
+                all_framed = all_framed && framing.accepts(prefix, || None);
+            }
+        });
+        let Ok(facts) = walked else { return Ok(None) };
+        if all_framed || batch.check_crc().is_err() {
+            return Ok(Some(facts));
+        }
+        self.refusal(state, &batch).map_err(AppendError::Corrupt)?.map_or(Ok(Some(facts)), Err)
     }
 
-    fn check(&self, state: &State, batch: &Batch<'_>) -> Result<Option<AppendError>, BatchError> {
+    /// Looks at whole records, whose headers may name the schema, and lists those at fault.
+    fn refusal(&self, state: &State, batch: &Batch<'_>) -> Result<Option<AppendError>, BatchError> {
         let (mut scratch, mut errors) = (Vec::new(), RecordErrors::default());
         let (mut keys, mut values) = (framing(state, &self.key), framing(state, &self.value));
         for (batch_index, record) in (0..).zip(batch.records(&mut scratch)?) {

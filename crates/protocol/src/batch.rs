@@ -18,7 +18,7 @@ pub use header::{
     patch_max_timestamp, patch_offset, patch_producer,
 };
 pub use records::{Headers, NO_HEADERS, Record, RecordHeader, Records};
-pub use walk::{RecordFacts, walk_records};
+pub use walk::{FIELD_PREFIX_BYTES, RecordFacts, RecordField, walk_records, walk_records_with};
 
 use crate::compression::CompressionError;
 

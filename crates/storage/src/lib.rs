@@ -34,3 +34,4 @@ pub use types::{
     AppendError, AppendInfo, AppendOrigin, DeletedFiles, LogError, ReadError, ReadOutcome, RecordError, RecordErrors,
     RecoveryInfo, SyncTicket, TimestampAndOffset, TopicPartition, TransactionProof, VerificationGuard,
 };
+pub use validate::AppendData;

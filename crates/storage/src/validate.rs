@@ -11,6 +11,21 @@ use bytes::Bytes;
 use crate::config::{CompressionType, LogConfig};
 use crate::types::{AppendError, AppendOrigin, RecordErrors, TopicPartition};
 
+/// The batches of one append.
+#[derive(Clone, Copy, Debug)]
+pub struct AppendData<'a> {
+    /// The batches as they came.
+    pub bytes: &'a [u8],
+    /// The result of `walk_records` for the first batch, if the caller has it; the batch is then not decompressed again.
+    pub facts: Option<RecordFacts>,
+}
+
+impl<'a, T: AsRef<[u8]> + ?Sized> From<&'a T> for AppendData<'a> {
+    fn from(bytes: &'a T) -> Self {
+        AppendData { bytes: bytes.as_ref(), facts: None }
+    }
+}
+
 /// A batch ready to append: its header, still to be patched, and its original or re-encoded records.
 #[derive(Debug)]
 pub(crate) struct ValidatedBatch<'a> {
@@ -52,7 +67,7 @@ fn broken(error: BatchError) -> AppendError {
 
 /// Checks the batches of one append.
 pub(crate) fn check<'a>(
-    bytes: &'a [u8],
+    AppendData { bytes, mut facts }: AppendData<'a>,
     partition: &TopicPartition,
     config: &LogConfig,
     origin: AppendOrigin,
@@ -64,7 +79,7 @@ pub(crate) fn check<'a>(
     let mut offset = end_offset;
     for batch in batches.by_ref() {
         let batch = batch.map_err(broken)?;
-        let one = check_one(&batch, partition, config, origin, offset, now)?;
+        let one = check_one(&batch, facts.take(), partition, config, origin, offset, now)?;
         offset += i64::from(one.header.last_offset_delta) + 1;
         checked.push(one);
     }
@@ -85,6 +100,7 @@ pub(crate) fn check<'a>(
 
 fn check_one<'a>(
     batch: &Batch<'a>,
+    facts: Option<RecordFacts>,
     partition: &TopicPartition,
     config: &LogConfig,
     origin: AppendOrigin,
@@ -124,7 +140,7 @@ fn check_one<'a>(
             return Err(invalid("Clients are not allowed to set a delete horizon"));
         }
     }
-    let facts = walk_records(batch).map_err(broken)?;
+    let facts = facts.map_or_else(|| walk_records(batch), Ok).map_err(broken)?;
     if facts.count <= 0 {
         return Err(invalid(format!(
             "Record batch for partition {partition} at offset {offset} has invalid base offset or record count {}",

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 
 use andiron_coordinator::transactions::Producer;
 use andiron_protocol::ErrorCode;
-use andiron_protocol::batch::{BatchHeader, LOG_OVERHEAD_BYTES};
+use andiron_protocol::batch::{BatchHeader, LOG_OVERHEAD_BYTES, RecordFacts};
 use andiron_protocol::compression::Codec;
 use andiron_protocol::kafka::protocol::StrBytes;
 use andiron_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
@@ -17,7 +17,7 @@ use andiron_protocol::messages::produce_response::{
 };
 use andiron_protocol::messages::{ProduceRequest, ProduceResponse};
 use andiron_protocol::topic::is_internal;
-use andiron_storage::{AppendOrigin, RecordError, TransactionProof};
+use andiron_storage::{AppendData, AppendOrigin, RecordError, TransactionProof};
 
 use super::{Call, Responder};
 use crate::authorize::{Operation, Resource, authorize};
@@ -173,6 +173,8 @@ struct PartitionAppend {
     partition: Arc<Partition>,
     header: BatchHeader,
     records: Bytes,
+    /// Known if the schema check has walked the records.
+    facts: Option<RecordFacts>,
     min_isr: usize,
     at: ResponseIndex,
     /// Its slot in the delayed response, if that waits for verification or for the commit.
@@ -240,7 +242,7 @@ pub(super) fn handle(call: &Call<'_>, mut request: ProduceRequest, responder: Re
             let prepared = checked.and(found).and_then(|entry| Ok((entry, prepare(call, entry, &data, acks, at)?)));
             match prepared {
                 Ok((entry, mut batch)) => {
-                    if let Some(refused) = unknown_schema(call.node, entry, &batch.records) {
+                    if let Err(refused) = check_schemas(call.node, entry, &mut batch) {
                         refuse(&delayed, &batch.partition, at, &refused);
                     } else if transactional_producer(&batch.header).is_some() {
                         batch.slot = Some(delayed.wait_for(t, p));
@@ -287,7 +289,7 @@ fn prepare(
         return Err(ErrorCode::InvalidRequiredAcks);
     }
     may_write(call, entry)?;
-    Ok(PartitionAppend { partition, header, records, min_isr: entry.min_isr, at, slot: None })
+    Ok(PartitionAppend { partition, header, records, facts: None, min_isr: entry.min_isr, at, slot: None })
 }
 
 /// Verifies that the partitions belong to the transaction, then appends to them.
@@ -406,6 +408,7 @@ fn append(delayed: &Arc<DelayedProduce>, now: i64, batch: &PartitionAppend, proo
     let PartitionAppend { ref partition, ref records, min_isr, at, slot, .. } = *batch;
     let token = slot.filter(|_| delayed.acks == ALL);
     let token = token.map(|slot| PendingAppend { waiter: Arc::<DelayedProduce>::clone(delayed), slot });
+    let records = AppendData { bytes: records, facts: batch.facts };
     match partition.append_in_transaction(now, records, AppendOrigin::Client, proof, min_isr, token) {
         Ok(appended) => {
             let mut state = delayed.state.lock();
@@ -439,18 +442,17 @@ fn refuse(delayed: &DelayedProduce, partition: &Partition, at: ResponseIndex, re
     delayed.note(at, error, message, records, log_start.flatten());
 }
 
-/// Why a topic whose records must name schemas does not take a batch.
-fn unknown_schema(node: &Node, entry: &TopicEntry, records: &Bytes) -> Option<PartitionAppendError> {
+/// Checks that the records name registered schemas, if their topic asks for that.
+fn check_schemas(node: &Node, entry: &TopicEntry, batch: &mut PartitionAppend) -> Result<(), PartitionAppendError> {
     if entry.schemas.is_off() {
-        return None;
+        return Ok(());
     }
-    match node.schemas() {
-        Ok(state) => entry.schemas.refusal(&state, records).map(PartitionAppendError::Log),
-        Err(error) => {
-            tracing::warn!(topic = %entry.name, %error, "records cannot be checked: the schema registry does not answer");
-            Some(PartitionAppendError::Gone)
-        }
-    }
+    let state = node.schemas().map_err(|error| {
+        tracing::warn!(topic = %entry.name, %error, "records cannot be checked: the schema registry does not answer");
+        PartitionAppendError::Gone
+    })?;
+    batch.facts = entry.schemas.check(&state, &batch.records).map_err(PartitionAppendError::Log)?;
+    Ok(())
 }
 
 /// The handler has done its part: the answer goes out unless an append is still waited for.

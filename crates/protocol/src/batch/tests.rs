@@ -285,3 +285,18 @@ fn sequence_numbers_wrap() {
     assert_eq!(header::increment_sequence(i32::MAX - 2, 5), 2);
     assert_eq!(header::increment_sequence(0, 4), 4);
 }
+
+#[test]
+fn a_walk_shows_the_start_of_every_key_and_value() {
+    let field = |n: usize| (!n.is_multiple_of(7)).then(|| (0..n * n % 20_011).map(|at| (at + n) as u8).collect());
+    let records: Vec<OwnedRecord> = (0..150).map(|n| (0, field(n % 9), field(n), vec![])).collect();
+    let start = |bytes: &[u8]| bytes[..bytes.len().min(FIELD_PREFIX_BYTES)].to_vec();
+    let fields = records.iter().flat_map(|(_, key, value, _)| [(RecordField::Key, key), (RecordField::Value, value)]);
+    let expected: Vec<_> = fields.filter_map(|(field, bytes)| Some((field, start(bytes.as_ref()?)))).collect();
+    for codec in Codec::ALL {
+        let (bytes, mut seen) = (build(codec, &records), Vec::new());
+        walk_records_with(&Batch::first(&bytes).unwrap(), &mut |field, bytes| seen.push((field, start(bytes))))
+            .unwrap();
+        assert_eq!(seen, expected, "{codec}");
+    }
+}

@@ -14,6 +14,18 @@ const RECORD_FIXED_BYTES_MAX: usize = 5 + 1 + 10 + 5 + 5;
 /// A length or a count at its longest.
 const VARINT_BYTES_MAX: usize = 5;
 
+/// How much of a key or value [`walk_records_with`] shows at least: enough for a schema's id or guid.
+pub const FIELD_PREFIX_BYTES: usize = 17;
+
+/// A field of a record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RecordField {
+    /// The key.
+    Key,
+    /// The value.
+    Value,
+}
+
 /// What an append needs to know of a batch's records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RecordFacts {
@@ -33,6 +45,15 @@ pub struct RecordFacts {
 /// headers) fills its length exactly, that their offsets count up by one from the base offset, and that they are as many as the
 /// header says; as Apache Kafka's DefaultRecord does on its way into a log.
 pub fn walk_records(batch: &Batch<'_>) -> Result<RecordFacts, BatchError> {
+    walk_records_with(batch, &mut |_, _| {})
+}
+
+/// As [`walk_records`], and calls `visit` with every key and value that is not null: whole, or cut to no less than
+/// [`FIELD_PREFIX_BYTES`].
+pub fn walk_records_with(
+    batch: &Batch<'_>,
+    visit: &mut impl FnMut(RecordField, &[u8]),
+) -> Result<RecordFacts, BatchError> {
     let header = &batch.header;
     let mut facts = RecordFacts {
         count: 0,
@@ -48,14 +69,14 @@ pub fn walk_records(batch: &Batch<'_>) -> Result<RecordFacts, BatchError> {
         while at < body.len() {
             let fixed = facts.one(header.base_timestamp, body, at)?;
             let record = body.get(..fixed.end).ok_or(CUT)?;
-            if fields(record, fixed.at, fixed.key).ok_or(CUT)? != fixed.end {
+            if fields(record, fixed.at, fixed.key, visit).ok_or(CUT)? != fixed.end {
                 return Err(SIZE);
             }
             at = fixed.end;
         }
         facts.unfolded_bytes = body.len();
     } else {
-        stream(batch, codec, &mut facts)?;
+        stream(batch, codec, &mut facts, visit)?;
     }
     if facts.count != header.record_count {
         return Err(BatchError::Records("the batch holds another number of records than its header says"));
@@ -122,10 +143,17 @@ fn behind(at: usize, length: i32) -> Option<usize> {
 
 /// Where the headers of a whole record end whose key, of this length, begins at `at`.
 #[inline]
-fn fields(record: &[u8], at: usize, key: i32) -> Option<usize> {
-    let mut at = behind(at, key)?;
+fn fields(record: &[u8], key_at: usize, key: i32, visit: &mut impl FnMut(RecordField, &[u8])) -> Option<usize> {
+    let mut at = behind(key_at, key)?;
+    if key >= 0 {
+        visit(RecordField::Key, record.get(key_at..at)?);
+    }
     let value = read_i32(record, &mut at)?;
-    at = behind(at, value)?;
+    let value_at = at;
+    at = behind(value_at, value)?;
+    if value >= 0 {
+        visit(RecordField::Value, record.get(value_at..at)?);
+    }
     let mut headers = read_i32(record, &mut at)?;
     if headers < 0 {
         return None;
@@ -141,7 +169,12 @@ fn fields(record: &[u8], at: usize, key: i32) -> Option<usize> {
     Some(at)
 }
 
-fn stream(batch: &Batch<'_>, codec: Codec, facts: &mut RecordFacts) -> Result<(), BatchError> {
+fn stream(
+    batch: &Batch<'_>,
+    codec: Codec,
+    facts: &mut RecordFacts,
+    visit: &mut impl FnMut(RecordField, &[u8]),
+) -> Result<(), BatchError> {
     let reader = codec.reader(batch.body())?;
     let mut unfolding =
         DecompressionWindow { reader, codec, window: [0; WINDOW_BYTES], start: 0, end: 0, total: 0, ended: false };
@@ -152,13 +185,13 @@ fn stream(batch: &Batch<'_>, codec: Codec, facts: &mut RecordFacts) -> Result<()
         }
         let fixed = facts.one(batch.header.base_timestamp, unfolding.ahead(), 0)?;
         if let Some(record) = unfolding.ahead().get(..fixed.end) {
-            if fields(record, fixed.at, fixed.key).ok_or(CUT)? != fixed.end {
+            if fields(record, fixed.at, fixed.key, visit).ok_or(CUT)? != fixed.end {
                 return Err(SIZE);
             }
             unfolding.start += fixed.end;
         } else {
             unfolding.start += fixed.at;
-            unfolding.long_record(fixed.end - fixed.at, fixed.key)?;
+            unfolding.long_record(fixed.end - fixed.at, fixed.key, visit)?;
         }
     }
     facts.unfolded_bytes = unfolding.total;
@@ -207,9 +240,21 @@ impl<R: Read> DecompressionWindow<R> {
     }
 
     /// Passes over a record that is not whole in the window, from its key on; `left` bytes are to come of it.
-    fn long_record(&mut self, mut left: usize, key: i32) -> Result<(), BatchError> {
+    fn long_record(
+        &mut self,
+        mut left: usize,
+        key: i32,
+        visit: &mut impl FnMut(RecordField, &[u8]),
+    ) -> Result<(), BatchError> {
+        if let Some(prefix) = self.prefix(key)? {
+            visit(RecordField::Key, prefix);
+        }
         self.skip(key, &mut left)?;
-        self.field(&mut left)?;
+        let value = self.number(&mut left)?;
+        if let Some(prefix) = self.prefix(value)? {
+            visit(RecordField::Value, prefix);
+        }
+        self.skip(value, &mut left)?;
         let headers = self.number(&mut left)?;
         if headers < 0 {
             return Err(CUT);
@@ -221,6 +266,14 @@ impl<R: Read> DecompressionWindow<R> {
             self.field(&mut left)?;
         }
         if left == 0 { Ok(()) } else { Err(SIZE) }
+    }
+
+    /// The first bytes of the field of this length that lies ahead; `None` if it is null.
+    fn prefix(&mut self, length: i32) -> Result<Option<&[u8]>, BatchError> {
+        let Ok(length) = usize::try_from(length) else { return Ok(None) };
+        let length = length.min(FIELD_PREFIX_BYTES);
+        self.have(length)?;
+        self.ahead().get(..length).ok_or(CUT).map(Some)
     }
 
     fn field(&mut self, left: &mut usize) -> Result<i32, BatchError> {

@@ -14,7 +14,7 @@ use crate::producer_state::SequenceCheck;
 use crate::segment::Segment;
 use crate::txn_index::{self, AbortedTransaction};
 use crate::types::{AppendError, AppendInfo, AppendOrigin, LogError, TransactionProof, VerificationGuard};
-use crate::validate::{self, ValidatedBatch};
+use crate::validate::{self, AppendData, ValidatedBatch};
 
 impl Log {
     /// Begins to verify that the partition belongs to a producer's transaction, before its first batch with this
@@ -44,15 +44,15 @@ impl Log {
 
     /// Appends as the leader: validates the batches, assigns offsets and writes them. For a duplicate batch from an idempotent
     /// producer, returns the original offsets.
-    pub fn append_in_transaction(
+    pub fn append_in_transaction<'a>(
         &mut self,
-        batches: &[u8],
+        batches: impl Into<AppendData<'a>>,
         leader_epoch: i32,
         origin: AppendOrigin,
         proof: TransactionProof,
         now: i64,
     ) -> Result<AppendInfo, AppendError> {
-        let appended = self.append_whole(batches, leader_epoch, origin, proof, now);
+        let appended = self.append_whole(batches.into(), leader_epoch, origin, proof, now);
         match &appended {
             Ok(appended) if origin == AppendOrigin::Client && !appended.duplicate => {
                 self.space.iter().for_each(|space| space.found());
@@ -67,7 +67,7 @@ impl Log {
 
     fn append_whole(
         &mut self,
-        batches: &[u8],
+        batches: AppendData<'_>,
         leader_epoch: i32,
         origin: AppendOrigin,
         proof: TransactionProof,
