@@ -72,7 +72,7 @@ pub(crate) fn replication(config: &BrokerConfig) -> Option<String> {
         "default.replication.factor",
         "min.insync.replicas",
     ];
-    if config.settings.list("controller.quorum.voters").len() > 1 {
+    if andiron_server::names_other_nodes(config) {
         return None;
     }
     let wrong: Vec<&str> = KEYS.into_iter().filter(|key| config.settings.long(key) > 1).collect();

@@ -1,9 +1,12 @@
-//! `andiron serve`: one node from a properties file, until it is told to stop.
+//! `andiron serve`: one node from a properties file, or a cluster for development, until it is told to stop.
+
+mod cluster;
 
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use clap::Args;
+use futures::future::{join_all, select_all};
 
 use andiron_metadata::config;
 use andiron_server::{BrokerConfig, Running, SPARK_CONNECT};
@@ -20,6 +23,9 @@ pub(crate) struct Serve {
     /// Set one property over the file, as Kafka's own start script does
     #[arg(long = "override", value_name = "KEY=VALUE")]
     pub(crate) overrides: Vec<String>,
+    /// Start a cluster of N brokers in this process, for development: ports 9092, 9094, 9096, ..., data in ./andiron-data/log-1, ...
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=64))]
+    pub(crate) brokers: u16,
     /// Format of the log on standard error; json is one object per line
     #[arg(long, value_enum, default_value_t, value_name = "FORMAT")]
     pub(crate) log_format: crate::logging::Format,
@@ -28,11 +34,12 @@ pub(crate) struct Serve {
 impl Serve {
     /// Runs until SIGTERM or Ctrl-C. `ready` is called once all listeners are open.
     pub(crate) fn run(self, log: crate::logging::Control, ready: impl FnOnce()) -> anyhow::Result<()> {
-        let config = self.config()?;
-        for warning in config.warnings.iter().cloned().chain(crate::advice::replication(&config)) {
+        let configs = self.configs()?;
+        let config = configs.first().context("no node to start")?;
+        for warning in config.warnings.iter().cloned().chain(crate::advice::replication(config)) {
             tracing::warn!("{warning}");
         }
-        let data = Data::of(&config)?;
+        let data = Data::of(&configs)?;
         if let Some(warning) = data.elsewhere() {
             tracing::warn!("{warning}");
         }
@@ -41,19 +48,37 @@ impl Serve {
         let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().thread_name("andiron-net").build()?;
         runtime.block_on(async {
             let mut stop = Signals::listen()?;
-            let running = andiron_server::start(config).map_err(crate::advice::not_started)?;
+            let mut nodes = Vec::new();
+            let started = configs.into_iter().try_for_each(|config| andiron_server::start(config).map(|node| nodes.push(node)));
             drop(takeover);
-            log.hand_to(running.node().loggers());
-            tell(&running, &data, &address);
-            ready();
-            stop.wait().await;
-            tracing::info!("stopping");
-            running.shutdown().await;
-            Ok(())
+            let announce = async {
+                log.hand_to(nodes[0].node().loggers());
+                // A node of its own does not wait: its peers may be started only after it.
+                if nodes.len() > 1 {
+                    join_all(nodes.iter().map(Running::joined)).await;
+                }
+                tell(&nodes, &data, &address);
+                ready();
+                std::future::pending().await
+            };
+            let served = match started {
+                Err(error) => {
+                    drop(announce);
+                    Err(crate::advice::not_started(error))
+                }
+                Ok(()) => tokio::select! {
+                    biased;
+                    (reason, ..) = select_all(nodes.iter().map(|node| Box::pin(node.failed()))) => Err(anyhow::anyhow!(reason)),
+                    () = announce => Ok(()),
+                    () = stop.wait() => Ok(()),
+                },
+            };
+            shut_down(nodes).await;
+            served
         })
     }
 
-    fn config(&self) -> anyhow::Result<BrokerConfig> {
+    fn configs(&self) -> anyhow::Result<Vec<BrokerConfig>> {
         let text = match &self.file {
             Some(file) => {
                 let bytes = std::fs::read(file).map_err(|error| crate::advice::unreadable(file, &error))?;
@@ -68,12 +93,23 @@ impl Serve {
             overrides.push((key.trim().to_owned(), value.trim().to_owned()));
         }
         let remedy = text.as_deref().and_then(|text| crate::advice::of_zookeeper(text, &overrides));
-        match (BrokerConfig::from_properties(text.as_deref(), overrides), remedy, &self.file) {
-            (Ok(config), _, _) => Ok(config),
+        match (BrokerConfig::from_properties(text.as_deref(), overrides.clone()), remedy, &self.file) {
+            (Ok(config), _, _) if self.brokers == 1 => Ok(vec![config]),
+            (Ok(config), _, _) => cluster::configs(&config, text.as_deref(), &overrides, self.brokers),
             (Err(error), Some(remedy), Some(file)) => Err(anyhow::anyhow!("{}: {error}\n{remedy}", file.display())),
             (Err(error), _, Some(file)) => Err(anyhow::anyhow!("{}: {error}", file.display())),
             (Err(error), _, None) => Err(error.into()),
         }
+    }
+}
+
+/// Stops one node after the other: first the one whose queries may still write, then brokers before controllers.
+async fn shut_down(mut nodes: Vec<Running>) {
+    let Some((_, others)) = nodes.split_first_mut() else { return };
+    tracing::info!("stopping");
+    others.reverse();
+    for node in nodes {
+        node.shutdown().await;
     }
 }
 
@@ -84,8 +120,9 @@ struct Data {
 }
 
 impl Data {
-    fn of(config: &BrokerConfig) -> std::io::Result<Data> {
-        let dirs = config.log_dirs.iter().map(|dir| absolute(dir)).collect::<std::io::Result<Vec<PathBuf>>>()?;
+    fn of(configs: &[BrokerConfig]) -> std::io::Result<Data> {
+        let dirs = configs.iter().flat_map(|config| &config.log_dirs);
+        let dirs = dirs.map(|dir| absolute(dir)).collect::<std::io::Result<Vec<PathBuf>>>()?;
         let is_new = dirs.iter().all(|dir| data_folder::is_new(dir));
         Ok(Data { dirs, is_new })
     }
@@ -115,13 +152,14 @@ fn absolute(dir: &Path) -> std::io::Result<PathBuf> {
 }
 
 /// Says where everything is. Scripts read the lines `NAME listens on HOST:PORT`.
-fn tell(running: &Running, data: &Data, address: &str) {
-    for address in &running.addresses {
+fn tell(nodes: &[Running], data: &Data, address: &str) {
+    let addresses = || nodes.iter().flat_map(|node| &node.addresses);
+    for address in addresses() {
         say(format_args!("{} listens on {}:{}", address.listener, address.host, address.port));
     }
     let dirs: Vec<String> = data.dirs.iter().map(|dir| dir.display().to_string()).collect();
     say(format_args!("Data folder: {}{}", dirs.join(", "), if data.is_new { " (new)" } else { "" }));
-    if let Some(spark) = running.addresses.iter().find(|address| address.listener == SPARK_CONNECT) {
+    if let Some(spark) = addresses().find(|address| address.listener == SPARK_CONNECT) {
         let reach = if spark.is_loopback() {
             "programs of this machine only"
         } else {

@@ -1,5 +1,7 @@
 //! The limits of the listeners.
 
+use std::time::Duration;
+
 /// Requests of one connection that may wait for their answers; more are not read until one is answered.
 pub(crate) const REQUESTS_IN_FLIGHT_MAX: usize = 64;
 
@@ -47,3 +49,24 @@ pub(crate) const REGISTRY_BODY_MS_MAX: u64 = 30_000;
 
 /// How long a change of what is registered may take to be committed.
 pub(crate) const REGISTRY_ANSWER_MS_MAX: u64 = 30_000;
+
+/// How long a client of a broker that has not joined its cluster yet waits before its connection is closed.
+pub(crate) const JOIN_WAIT_MAX: Duration = Duration::from_secs(1);
+
+/// Requests in flight to one listener of another node; more wait for their turn.
+pub(crate) const PEER_CONNECTIONS_MAX: usize = 256;
+
+/// How long one address of another node may take to accept a connection.
+pub(crate) const PEER_CONNECT_MAX: Duration = Duration::from_secs(3);
+
+/// A connection to another node that was unused for so long is not used again: a firewall may have dropped it.
+pub(crate) const PEER_IDLE_MAX: Duration = Duration::from_secs(60);
+
+/// The buffer for the first read of another node's response, which is usually all of it.
+pub(crate) const PEER_READ_BYTES_FIRST: usize = 32 << 10;
+
+/// How far that buffer grows ahead of the bytes that have arrived.
+pub(crate) const PEER_READ_BYTES_MAX: usize = 16 << 20;
+
+/// The largest response of another node. The first bytes of an HTTP or TLS answer read as a larger size.
+pub(crate) const PEER_RESPONSE_BYTES_MAX: usize = 256 << 20;

@@ -23,12 +23,14 @@ use andiron_broker::{Admission, ListenerType, Node, Reply, ResponseFrame, Sessio
 use andiron_protocol::frame;
 use andiron_protocol::messages::ApiKey;
 
-use crate::limits::{ACCEPT_RETRY_MS, READ_STEP_BYTES, REQUESTS_IN_FLIGHT_MAX, ROOM_CHECK_MS};
+use crate::limits::{ACCEPT_RETRY_MS, JOIN_WAIT_MAX, READ_STEP_BYTES, REQUESTS_IN_FLIGHT_MAX, ROOM_CHECK_MS};
+use crate::status::StatusWatch;
 
 /// What every connection of a listener shares.
 #[derive(Clone)]
 pub(crate) struct Context {
     pub(crate) node: Arc<Node>,
+    pub(crate) status: StatusWatch,
     pub(crate) listener: Arc<str>,
     pub(crate) listener_type: ListenerType,
     pub(crate) request_bytes_max: usize,
@@ -122,14 +124,16 @@ async fn connection(stream: TcpStream, peer: SocketAddr, context: Context) {
     let used = Arc::new(AtomicI64::new(crate::now_ms()));
     let writer = tokio::spawn(write(Arc::clone(&stream), waiting, Arc::clone(&used)));
     let session = Session::new(peer, &context.listener, context.listener_type);
-    let ended = read(&stream, &session, &context, &slots, &used).await;
+    let serves = context.listener_type == ListenerType::Controller
+        || tokio::time::timeout(JOIN_WAIT_MAX, context.status.joined()).await.is_ok();
+    let ended = if serves { read(&stream, &session, &context, &slots, &used).await } else { CloseReason::NotJoined };
     drop(slots);
     match ended {
         // What was asked before the end is still answered; the writer ends with the last of it.
         CloseReason::Draining => {
             let _ = writer.await;
         }
-        CloseReason::ByPeer => writer.abort(),
+        CloseReason::ByPeer | CloseReason::NotJoined => writer.abort(),
         CloseReason::Idle => {
             tracing::debug!(%peer, listener = %context.listener, "closing an idle connection");
             writer.abort();
@@ -155,6 +159,7 @@ fn size_buffers(stream: &TcpStream, context: &Context) -> rustix::io::Result<()>
 
 enum CloseReason {
     ByPeer,
+    NotJoined,
     Idle,
     Draining,
     Broken(String),

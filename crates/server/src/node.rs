@@ -9,11 +9,13 @@ use std::time::Duration;
 use tokio::sync::{Notify, watch};
 
 use andiron_broker::config::{BrokerConfig, Listener};
-use andiron_broker::{ListenerType, Node, RealDisk};
+use andiron_broker::{Environment, ListenerType, Node, NodeStatus, RealDisk};
 
 use crate::instance::{self, Instance, Starter};
 use crate::limits::{DRAIN_MS_MAX, SYNC_THREADS, TIMER_SLEEP_MS_MAX};
 use crate::net::{self, Context, ListenerSockets};
+use crate::peers::TcpNetwork;
+use crate::status::StatusWatch;
 use crate::{StartError, now_ms, registry};
 
 /// The name of Spark Connect's listener among those of Kafka.
@@ -56,6 +58,7 @@ pub struct Running {
     /// The addresses of its listeners.
     pub addresses: Vec<Address>,
     node: Arc<Node>,
+    status: StatusWatch,
     draining: watch::Sender<bool>,
     accepting: Vec<tokio::task::JoinHandle<()>>,
     helpers: Vec<JoinHandle<()>>,
@@ -76,14 +79,27 @@ impl Running {
         self.addresses.iter().find(|a| a.listener != "CONTROLLER").map_or(0, |a| a.port)
     }
 
-    /// Closes the listeners, completes pending requests, flushes the logs and writes the clean-shutdown marker.
+    /// Waits until the node has joined its cluster and serves clients. A single node has when it is started.
+    pub async fn joined(&self) {
+        self.status.joined().await;
+    }
+
+    /// Waits until the node cannot go on, for example because the cluster refuses it, and returns the reason.
+    pub async fn failed(&self) -> String {
+        self.status.wait(|status| if let NodeStatus::Failed(reason) = status { Some(reason) } else { None }).await
+    }
+
+    /// Hands leadership to other nodes, closes the listeners, completes pending requests, flushes the logs and writes the
+    /// clean-shutdown marker.
     pub async fn shutdown(self) {
         // Queries first: they may still write to Kafka.
         #[cfg(feature = "spark")]
         if let Some(spark) = self.spark {
             spark.shutdown().await;
         }
-        let Running { node, draining, accepting, helpers, registrations, .. } = self;
+        let Running { node, status, draining, accepting, helpers, registrations, .. } = self;
+        node.begin_shutdown(now_ms());
+        status.wait(|status| matches!(status, NodeStatus::ShutDown | NodeStatus::Failed(_)).then_some(())).await;
         let _ = draining.send(true);
         for task in accepting {
             let _ = task.await;
@@ -138,7 +154,7 @@ fn open(starter: Starter, mut config: BrokerConfig, spark_connect: Option<u16>) 
     for listener in &config.listeners {
         endpoints.push((listener.clone(), net::bind(listener)?));
     }
-    let schemas = registry::bind(&config)?;
+    let schemas = if config.is_broker { registry::bind(&config)? } else { Vec::new() };
     #[cfg(feature = "spark")]
     let spark = bind_spark(&config)?;
     #[cfg(feature = "spark")]
@@ -151,42 +167,26 @@ fn open(starter: Starter, mut config: BrokerConfig, spark_connect: Option<u16>) 
     let ports: Vec<(String, u16)> = addresses.iter().map(|a| (a.listener.clone(), a.port)).collect();
     config.resolve(&ports, &host_name());
     log_starting(&config);
-    let disk = Arc::new(RealDisk::default());
-    let node = Node::open(config, disk, now_ms())?;
+    let environment =
+        Environment { disk: Arc::new(RealDisk::default()), network: Arc::new(TcpNetwork::new()), seed: None };
+    let node = Node::open_in(config, environment, now_ms())?;
+    let status = StatusWatch::new(&node);
     let (draining, drained) = watch::channel(false);
     let helpers = helpers(&node)?;
-    let mut accepting = Vec::new();
-    let connection_closed = [Arc::new(Notify::new()), Arc::new(Notify::new())];
-    for (listener, at) in endpoints {
-        let listener_type = if node.config().is_controller_listener(&listener.name) {
-            ListenerType::Controller
-        } else {
-            ListenerType::Broker
-        };
-        for socket in at.sockets {
-            let socket = tokio::net::TcpListener::from_std(socket).map_err(StartError::Socket)?;
-            let context = Context {
-                node: Arc::clone(&node),
-                listener: Arc::from(listener.name.as_str()),
-                listener_type,
-                request_bytes_max: node.config().socket_request_max_bytes,
-                send_buffer_bytes: node.config().send_buffer_bytes(),
-                receive_buffer_bytes: node.config().receive_buffer_bytes(),
-                idle_max: idle_max(node.config()),
-                connection_closed: Arc::clone(
-                    &connection_closed[usize::from(listener_type == ListenerType::Controller)],
-                ),
-                draining: drained.clone(),
-            };
-            accepting.push(tokio::spawn(net::accept(socket, context)));
-        }
-    }
+    let mut accepting = accept_kafka(&node, endpoints, &status, &drained)?;
     let registry = registry::Context::new(&node);
     for (listener, at) in schemas {
         addresses.push(address(&listener, &at));
         for socket in at.sockets {
             let socket = tokio::net::TcpListener::from_std(socket).map_err(StartError::Socket)?;
-            accepting.push(tokio::spawn(registry::accept(socket, Arc::clone(&registry), drained.clone())));
+            let accept = registry::accept(socket, Arc::clone(&registry), drained.clone());
+            let (status, mut drained) = (status.clone(), drained.clone());
+            accepting.push(tokio::spawn(async move {
+                tokio::select! {
+                    () = status.joined() => accept.await,
+                    _ = drained.changed() => {}
+                }
+            }));
         }
     }
     #[cfg(feature = "spark")]
@@ -208,6 +208,7 @@ fn open(starter: Starter, mut config: BrokerConfig, spark_connect: Option<u16>) 
     Ok(Running {
         addresses,
         node,
+        status,
         draining,
         accepting,
         helpers,
@@ -215,6 +216,38 @@ fn open(starter: Starter, mut config: BrokerConfig, spark_connect: Option<u16>) 
         #[cfg(feature = "spark")]
         spark,
     })
+}
+
+/// Starts a task that accepts connections for each socket of the Kafka listeners.
+fn accept_kafka(
+    node: &Arc<Node>,
+    endpoints: Vec<(Listener, ListenerSockets)>,
+    status: &StatusWatch,
+    draining: &watch::Receiver<bool>,
+) -> Result<Vec<tokio::task::JoinHandle<()>>, StartError> {
+    let config = node.config();
+    let mut accepting = Vec::new();
+    let connection_closed = [Arc::new(Notify::new()), Arc::new(Notify::new())];
+    for (listener, at) in endpoints {
+        let is_controller = config.is_controller_listener(&listener.name);
+        let context = Context {
+            node: Arc::clone(node),
+            status: status.clone(),
+            listener: Arc::from(listener.name.as_str()),
+            listener_type: if is_controller { ListenerType::Controller } else { ListenerType::Broker },
+            request_bytes_max: config.socket_request_max_bytes,
+            send_buffer_bytes: config.send_buffer_bytes(),
+            receive_buffer_bytes: config.receive_buffer_bytes(),
+            idle_max: idle_max(config),
+            connection_closed: Arc::clone(&connection_closed[usize::from(is_controller)]),
+            draining: draining.clone(),
+        };
+        for socket in at.sockets {
+            let socket = tokio::net::TcpListener::from_std(socket).map_err(StartError::Socket)?;
+            accepting.push(tokio::spawn(net::accept(socket, context.clone())));
+        }
+    }
+    Ok(accepting)
 }
 
 fn log_starting(config: &BrokerConfig) {
@@ -251,7 +284,8 @@ fn idle_max(config: &BrokerConfig) -> Option<Duration> {
 #[cfg(feature = "spark")]
 fn bind_spark(config: &BrokerConfig) -> Result<Option<(Listener, ListenerSockets)>, StartError> {
     let port = config.settings.get(SPARK_CONNECT_PORT).unwrap_or_default();
-    if port.trim().is_empty() {
+    let is_given = config.settings.given(SPARK_CONNECT_PORT).is_some();
+    if port.trim().is_empty() || !(config.is_broker || is_given) {
         return Ok(None);
     }
     let address = config.settings.get("spark.connect.grpc.binding.address").unwrap_or_default();
@@ -266,8 +300,21 @@ fn bind_spark(config: &BrokerConfig) -> Result<Option<(Listener, ListenerSockets
         address: port.clone(),
         reason: format!("{SPARK_CONNECT_PORT} is not a port"),
     })?;
-    let at = net::bind(&listener)?;
-    Ok(Some((listener, at)))
+    match net::bind(&listener) {
+        Ok(at) => Ok(Some((listener, at))),
+        // Kafka's files for several brokers on one machine do not set this port.
+        Err(StartError::PortInUse { address, .. }) if !is_given && names_other_nodes(config) => {
+            tracing::warn!(%address, "the port is in use; this node serves no Spark Connect ({SPARK_CONNECT_PORT})");
+            Ok(None)
+        }
+        Err(error) => Err(error),
+    }
+}
+
+/// Whether the settings show that this node is one of several.
+pub fn names_other_nodes(config: &BrokerConfig) -> bool {
+    let lists = ["controller.quorum.voters", "controller.quorum.bootstrap.servers"];
+    !(config.is_broker && config.is_controller) || lists.iter().any(|key| config.settings.list(key).len() > 1)
 }
 
 fn address(listener: &Listener, at: &ListenerSockets) -> Address {
@@ -289,6 +336,7 @@ fn helpers(node: &Arc<Node>) -> Result<Vec<JoinHandle<()>>, StartError> {
     for number in 0..node.cleaner_threads() {
         helpers.push(helper(format!("andiron-cleaner-{number}"), node, |node| node.run_cleaner(&now_ms))?);
     }
+    helpers.push(helper("andiron-metadata".to_owned(), node, |node| node.run_metadata(&now_ms))?);
     helpers.push(helper("andiron-timer".to_owned(), node, |node| {
         while node.is_running() {
             let now = now_ms();

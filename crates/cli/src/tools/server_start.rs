@@ -63,7 +63,12 @@ fn serve(file: &str, given: &ParsedArgs) -> anyhow::Result<u8> {
             .map_err(|_| anyhow::anyhow!("--log-format {name}: expected text or json"))?,
         None => crate::logging::Format::Text,
     };
-    let serve = crate::serve::Serve { file: Some(file.into()), overrides: given.all("override").to_vec(), log_format };
+    let serve = crate::serve::Serve {
+        file: Some(file.into()),
+        overrides: given.all("override").to_vec(),
+        brokers: 1,
+        log_format,
+    };
     serve.run(crate::logging::begin(log_format), || {
         if std::env::var_os(STARTED_BY).is_some() {
             let told = std::io::stdin().as_fd().try_clone_to_owned().and_then(|pipe| File::from(pipe).write_all(b"."));

@@ -1,0 +1,102 @@
+//! `andiron serve --brokers N`: the settings of each node of a cluster in one process, derived from those of a single node.
+
+use anyhow::{Context as _, bail, ensure};
+
+use andiron_metadata::config::properties;
+use andiron_protocol::{KafkaUuid as _, Uuid};
+use andiron_server::{BrokerConfig, SCHEMA_REGISTRY_LISTENERS, SPARK_CONNECT_PORT};
+
+/// The first nodes are controllers too.
+const CONTROLLERS_MAX: u16 = 3;
+
+/// Replace the single node's defaults if there is no file. Leaders are balanced soon after a restart.
+const WITHOUT_FILE: [(&str, &str); 4] = [
+    ("offsets.topic.replication.factor", "3"),
+    ("transaction.state.log.replication.factor", "3"),
+    ("transaction.state.log.min.isr", "2"),
+    ("leader.imbalance.check.interval.seconds", "5"),
+];
+
+/// The configurations of nodes 1 to `brokers`. `file` and `overrides` are what `single` was made of.
+pub(super) fn configs(
+    single: &BrokerConfig,
+    file: Option<&str>,
+    overrides: &[(String, String)],
+    brokers: u16,
+) -> anyhow::Result<Vec<BrokerConfig>> {
+    ensure!(
+        !andiron_server::names_other_nodes(single),
+        "--brokers takes the settings of a single node, but process.roles or controller.quorum.voters describe one node of a \
+         cluster; start that without --brokers"
+    );
+    let defaults =
+        WITHOUT_FILE.iter().filter(|_| file.is_none()).map(|(key, value)| ((*key).to_owned(), (*value).to_owned()));
+    let shared: Vec<(String, String)> = defaults.chain(overrides.iter().cloned()).collect();
+    let mut configs = Vec::new();
+    for index in 0..brokers {
+        let own = node_settings(single, index, brokers)?.into_iter().map(|(key, value)| (key.to_owned(), value));
+        configs.push(BrokerConfig::from_properties(file, shared.iter().cloned().chain(own).collect())?);
+    }
+    let cluster_id = configs.iter().find_map(stored_cluster_id).unwrap_or_else(|| Uuid::random().to_kafka());
+    configs.iter_mut().for_each(|config| config.cluster_id = Some(cluster_id.clone()));
+    Ok(configs)
+}
+
+fn node_settings(single: &BrokerConfig, index: u16, brokers: u16) -> anyhow::Result<Vec<(&'static str, String)>> {
+    let (id, is_controller) = (index + 1, index < CONTROLLERS_MAX);
+    let stride = u16::try_from(single.listeners.len())?;
+    let address = |(host, port): (String, u16), index: u16| match port.checked_add(stride * index).filter(|_| port != 0)
+    {
+        Some(port) if host.contains(':') => Ok(format!("[{host}]:{port}")),
+        Some(port) => Ok(format!("{host}:{port}")),
+        None => bail!("--brokers cannot count up from port {port}: set listeners to ports with free ones above them"),
+    };
+    let (mut bound, mut advertised) = (Vec::new(), Vec::new());
+    for listener in single.listeners.iter().filter(|l| is_controller || !single.is_controller_listener(&l.name)) {
+        let name = &listener.name;
+        bound.push(format!("{name}://{}", address((listener.host.clone(), listener.port), index)?));
+        advertised.push(format!("{name}://{}", address(single.advertised(name), index)?));
+    }
+    let controller = single.listeners.iter().find(|l| single.is_controller_listener(&l.name));
+    let controller = single.advertised(&controller.context("listeners has no controller listener")?.name);
+    let voter = |index: u16| Ok(format!("{}@{}", index + 1, address(controller.clone(), index)?));
+    let voters = (0..brokers.min(CONTROLLERS_MAX)).map(voter).collect::<anyhow::Result<Vec<_>>>()?;
+    let numbered = |dir: &std::path::PathBuf| format!("{}-{id}", dir.components().as_path().display());
+    let mut settings = vec![
+        ("node.id", id.to_string()),
+        ("broker.id", id.to_string()),
+        ("process.roles", if is_controller { "broker,controller" } else { "broker" }.to_owned()),
+        ("listeners", bound.join(",")),
+        ("advertised.listeners", advertised.join(",")),
+        ("controller.quorum.voters", voters.join(",")),
+        ("controller.quorum.bootstrap.servers", String::new()),
+        ("log.dirs", single.log_dirs.iter().map(numbered).collect::<Vec<_>>().join(",")),
+        ("metadata.log.dir", numbered(&single.metadata_log_dir)),
+    ];
+    if index > 0 {
+        settings.extend([(SPARK_CONNECT_PORT, String::new()), (SCHEMA_REGISTRY_LISTENERS, String::new())]);
+    }
+    Ok(settings)
+}
+
+fn stored_cluster_id(config: &BrokerConfig) -> Option<String> {
+    let text = std::fs::read_to_string(config.metadata_log_dir.join("meta.properties")).ok()?;
+    properties::parse(&text).ok()?.into_iter().find(|(key, _)| key == "cluster.id").map(|(_, id)| id)
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn nodes_count_up_from_the_single_nodes_ports_and_folder() {
+        let nodes = configs(&BrokerConfig::from_properties(None, Vec::new()).unwrap(), None, &[], 4).unwrap();
+        let setting = |node: usize, key| nodes[node].settings.get(key).unwrap();
+        assert_eq!(setting(2, "listeners"), "PLAINTEXT://localhost:9096,CONTROLLER://localhost:9097");
+        assert_eq!(setting(3, "listeners"), "PLAINTEXT://localhost:9098");
+        assert_eq!(setting(3, "controller.quorum.voters"), "1@localhost:9093,2@localhost:9095,3@localhost:9097");
+        assert_eq!(setting(1, "log.dirs"), "./andiron-data/log-2");
+        assert!(nodes.iter().all(|node| node.cluster_id.is_some() && node.cluster_id == nodes[0].cluster_id));
+    }
+}

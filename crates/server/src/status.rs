@@ -1,0 +1,39 @@
+//! A node's status as something to await.
+
+use std::sync::Arc;
+
+use tokio::sync::watch;
+
+use andiron_broker::{Node, NodeStatus};
+
+#[derive(Clone)]
+pub(crate) struct StatusWatch {
+    node: Arc<Node>,
+    changes: watch::Receiver<()>,
+}
+
+impl StatusWatch {
+    pub(crate) fn new(node: &Arc<Node>) -> StatusWatch {
+        let (changed, changes) = watch::channel(());
+        node.on_status_change(Box::new(move || changed.send_replace(())));
+        StatusWatch { node: Arc::clone(node), changes }
+    }
+
+    /// Waits for a status of which `select` makes a value.
+    pub(crate) async fn wait<T>(&self, select: impl Fn(NodeStatus) -> Option<T>) -> T {
+        let mut changes = self.changes.clone();
+        loop {
+            if let Some(selected) = select(self.node.status()) {
+                return selected;
+            }
+            if changes.changed().await.is_err() {
+                return std::future::pending().await;
+            }
+        }
+    }
+
+    /// Waits until the node has joined its cluster. Before that it would answer from incomplete metadata.
+    pub(crate) async fn joined(&self) {
+        self.wait(|status| matches!(status, NodeStatus::Ready).then_some(())).await;
+    }
+}
