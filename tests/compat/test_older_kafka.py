@@ -123,6 +123,4 @@ def test_a_throttled_query_reads_a_backlog_of_large_batches(version, tool, broke
 def test_the_clients_own_tests_pass(version, broker):
     # Offsets in a transaction are fenced by the group's generation from Kafka 2.5 on (KIP-447).
     skipped = ["--skip", "read_process_write"] if version == "2.4" else []
-    # This one lists topics right after it has created one, which the other broker may not know yet.
-    skipped += ["--skip", "patterns_match_whole_names"]
     run_cases(broker, "transactions::", "reading::", "consuming::", "--skip", "other_clients", *skipped)

@@ -47,6 +47,9 @@ async fn patterns_match_whole_names() {
     let bootstrap = bootstrap();
     let client = client(&bootstrap, &[]);
     let topic = topic(&client, "pattern", 1).await;
+    // A broker learns of a new topic some time after the controller has answered.
+    let listed = async { while client.topics(&Topics::Pattern(topic.clone())).await.unwrap().is_empty() {} };
+    tokio::time::timeout(std::time::Duration::from_secs(30), listed).await.unwrap();
     for (pattern, found) in
         [(topic.clone(), true), (format!("{}.*", &topic[..20]), true), (topic[..20].to_owned(), false)]
     {
