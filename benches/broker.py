@@ -3,10 +3,8 @@ at two steady rates by a client of ours that takes little time itself, memory, a
 log after kill -9."""
 import os
 import pathlib
-import re
 import shutil
 import statistics
-import subprocess
 import sys
 import tempfile
 import time
@@ -14,7 +12,7 @@ import time
 import measure
 from confluent_kafka import KafkaException, TopicPartition
 from confluent_kafka.admin import AdminClient, OffsetSpec
-from perf import Topic, consume, needs_kafka, produce
+from perf import Topic, consume, latency, needs_kafka, produce
 
 from peers import ApacheKafka
 from server import Andiron, free_port
@@ -52,15 +50,6 @@ def recover(server):
     # A kill takes nothing that was answered: the page cache is the system's.
     assert end == records, f"{end} of {records} records are there"
     return took
-
-
-def latency(server, topic, rate):
-    """(p99 from send to read, p99 from send to acknowledgement) in ms"""
-    command = [os.environ["ANDIRON_LATENCY"], server.bootstrap, topic, str(rate), str(SECONDS)]
-    out = subprocess.run(command, capture_output=True, text=True, timeout=SECONDS + 120)
-    if out.returncode:
-        sys.exit(f"the latency at {rate} records/s could not be measured: {out.stderr}")
-    return tuple(float(re.search(rf"{what}: .*p99 ([\d.]+) ms", out.stdout)[1]) for what in ("send to read", "send to acknowledgement"))
 
 
 def disk_latency(folder):
@@ -116,7 +105,7 @@ def main():
             for n in range(RATE_ROUNDS):
                 for name, server in servers.items():
                     with turn(server, f"rate-{rate}-{n}") as topic:
-                        p99[name].append(latency(server, topic, rate))
+                        p99[name].append(latency(server, topic, rate, SECONDS))
             for at, what in enumerate(("send to read", "send to acknowledgement")):
                 median = {name: statistics.median(turn[at] for turn in turns) for name, turns in p99.items()}
                 row(f"{rate:,} records/s of 1 KiB: {what}, p99 in ms", median, "{:.1f}")

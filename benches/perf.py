@@ -1,5 +1,7 @@
 """Apache Kafka's own producer-perf-test and consumer-perf-test against one server, and what that cost its process."""
+import os
 import re
+import subprocess
 import sys
 
 import measure
@@ -16,12 +18,18 @@ def needs_kafka(bench):
         sys.exit(f"bench {bench} needs Apache Kafka's own perf tools: {why}")
 
 
+def cpu_seconds(server):
+    """Of a server's process, or of all nodes of a cluster."""
+    nodes = server.running() if hasattr(server, "nodes") else [server]
+    return sum(measure.cpu_seconds(node.process.pid) for node in nodes)
+
+
 def produce(server, topic, records, size, throughput=-1, acks="all"):
     """(records/s, p99 ms, broker CPU us per record)"""
-    before = measure.cpu_seconds(server.process.pid)
+    before = cpu_seconds(server)
     out = tool("org.apache.kafka.tools.ProducerPerformance", "--topic", topic, "--num-records", records, "--record-size", size,
                "--throughput", throughput, "--producer-props", f"bootstrap.servers={server.bootstrap}", f"acks={acks}", timeout=900)
-    cpu = measure.cpu_seconds(server.process.pid) - before
+    cpu = cpu_seconds(server) - before
     last = out.strip().splitlines()[-1]
     rate, p99 = float(re.search(r"([\d.]+) records/sec", last)[1]), float(re.search(r"([\d.]+) ms 99th", last)[1])
     return rate, p99, cpu / records * 1e6
@@ -29,13 +37,22 @@ def produce(server, topic, records, size, throughput=-1, acks="all"):
 
 def consume(server, topic, records):
     """(records/s, broker CPU us per record)"""
-    before = measure.cpu_seconds(server.process.pid)
+    before = cpu_seconds(server)
     out = tool("org.apache.kafka.tools.ConsumerPerformance", "--bootstrap-server", server.bootstrap, "--topic", topic,
                "--messages", records, "--timeout", 120_000, timeout=600)
-    cpu = measure.cpu_seconds(server.process.pid) - before
+    cpu = cpu_seconds(server) - before
     fields = [f.strip() for f in out.strip().splitlines()[-1].split(",")]
     assert int(fields[4]) >= records, out
     return float(fields[5]), cpu / records * 1e6
+
+
+def latency(server, topic, rate, seconds):
+    """(p99 from send to read, p99 from send to acknowledgement) in ms"""
+    command = [os.environ["ANDIRON_LATENCY"], server.bootstrap, topic, str(rate), str(seconds)]
+    out = subprocess.run(command, capture_output=True, text=True, timeout=seconds + 120)
+    if out.returncode:
+        sys.exit(f"the latency at {rate} records/s could not be measured: {out.stderr}")
+    return tuple(float(re.search(rf"{what}: .*p99 ([\d.]+) ms", out.stdout)[1]) for what in ("send to read", "send to acknowledgement"))
 
 
 class Topic:

@@ -12,6 +12,7 @@ ROOT = pathlib.Path(__file__).resolve().parents[2]
 sys.path[:0] = [str(ROOT / "examples"), str(ROOT / "tests/peers")]
 
 import pairs  # noqa: E402
+from nodes import Cluster  # noqa: E402
 from peers import Missing, jars  # noqa: E402
 from server import Andiron  # noqa: E402
 from tools_table import DIFFERENT  # noqa: E402
@@ -92,6 +93,23 @@ def start(binary, tmp_path):
     yield begin
     for andiron in running:
         andiron.stop()
+
+
+@pytest.fixture
+def new_cluster(binary, tmp_path):
+    """new_cluster(**options) -> a Cluster whose nodes are not started yet. They are killed when the case ends, and must not have panicked."""
+    clusters = []
+
+    def create(**options):
+        clusters.append(Cluster(binary, tmp_path / f"cluster-{len(clusters)}", **options))
+        return clusters[-1]
+
+    yield create
+    for cluster in clusters:
+        cluster.kill()
+    for node in (node for cluster in clusters for node in cluster.nodes.values()):
+        print(f"--- node {node.id}\n{node.output()[-3000:]}")
+        assert "panicked" not in node.output()
 
 
 @pytest.fixture(scope="module")

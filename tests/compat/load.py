@@ -78,8 +78,9 @@ class Client:
 class Idempotent(Client):
     """Numbers, one after the other, to the partitions in turn; keys of `weight` bytes weigh the records down."""
 
-    def __init__(self, bootstrap, name, codec="none", weight=0):
+    def __init__(self, bootstrap, name, codec="none", weight=0, pause=0):
         super().__init__(name)
+        self.pause, self.slowest = pause, 0
         self.acknowledged, self.refused, self.sent, self.weight = [], [], 0, weight
         self.producer = Producer({**EAGER, "bootstrap.servers": bootstrap, "enable.idempotence": True, "acks": "all",
                                   "linger.ms": 2, "message.timeout.ms": 300_000, "queue.buffering.max.messages": 2_000,
@@ -88,6 +89,7 @@ class Idempotent(Client):
     def work(self):
         def told(error, message):
             (self.refused if error else self.acknowledged).append(error or message.value())
+            self.slowest = max(self.slowest, message.latency() or 0)
 
         while not self.done.is_set():
             try:
@@ -95,7 +97,7 @@ class Idempotent(Client):
                 self.producer.produce("plain", f"{self.name}:{self.sent}".encode(), key, partition=self.sent % PARTITIONS,
                                       on_delivery=told)
                 self.sent += 1
-                self.producer.poll(0)
+                self.producer.poll(self.pause)
             except BufferError:
                 self.producer.poll(0.01)
         self.producer.flush(120)

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -29,7 +30,7 @@ func ok(err error, what string) {
 }
 
 func client(options ...kgo.Opt) *kgo.Client {
-	c, err := kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(bootstrap)}, options...)...)
+	c, err := kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(strings.Split(bootstrap, ",")...)}, options...)...)
 	ok(err, "a client")
 	return c
 }
@@ -41,7 +42,7 @@ func admin() *kadm.Client {
 func create(ctx context.Context, topic string, partitions int32) {
 	a := admin()
 	defer a.Close()
-	_, err := a.CreateTopic(ctx, partitions, 1, nil, topic)
+	_, err := a.CreateTopic(ctx, partitions, -1, nil, topic)
 	ok(err, "create "+topic)
 }
 
@@ -247,7 +248,7 @@ func transactions(ctx context.Context) {
 	}
 	ok(feed.Flush(ctx), "flush")
 	feed.Close()
-	s, err := kgo.NewGroupTransactSession(kgo.SeedBrokers(bootstrap), kgo.TransactionalID("t"), kgo.ConsumerGroup("tg"), kgo.ConsumeTopics("in"),
+	s, err := kgo.NewGroupTransactSession(kgo.SeedBrokers(strings.Split(bootstrap, ",")...), kgo.TransactionalID("t"), kgo.ConsumerGroup("tg"), kgo.ConsumeTopics("in"),
 		kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.RequireStableFetchOffsets())
 	ok(err, "a session")
 	taken, first := 0, true

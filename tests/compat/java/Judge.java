@@ -57,7 +57,7 @@ public class Judge {
 
     static void create(String topic, int partitions) throws Exception {
         try (Admin admin = Admin.create(with())) {
-            admin.createTopics(List.of(new NewTopic(topic, partitions, (short) 1))).all().get();
+            admin.createTopics(List.of(new NewTopic(topic, Optional.of(partitions), Optional.empty()))).all().get();
         }
     }
 

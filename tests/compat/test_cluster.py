@@ -1,0 +1,194 @@
+"""What operators do with a cluster, and the mistakes that they make."""
+import re
+import shutil
+import subprocess
+import time
+
+import pytest
+from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
+from load import create
+from nodes import free_ports, wait_for
+from peers import tool
+
+pytestmark = pytest.mark.kafka
+
+VALUES = [b"%04d" % number + bytes(996) for number in range(300)]
+
+
+def write(bootstrap, topic, values=VALUES, **settings):
+    """Returns the error codes of the records that failed."""
+    errors = set()
+    producer = Producer({"bootstrap.servers": bootstrap, "enable.idempotence": True, "batch.size": 20_000, "log_level": 0, **settings})
+    for value in values:
+        producer.produce(topic, value, partition=0, on_delivery=lambda error, _: error and errors.add(error.code()))
+    assert producer.flush(120) == 0
+    return errors
+
+
+def read(bootstrap, topic, count=300, **settings):
+    consumer = Consumer({"bootstrap.servers": bootstrap, "group.id": "unused", "enable.auto.commit": False, "log_level": 0, **settings})
+    consumer.assign([TopicPartition(topic, 0, 0)])
+    records = consumer.consume(count, 90)
+    consumer.close()
+    return [record.error() or record.value() for record in records]
+
+
+def test_three_brokers_in_one_process_keep_their_data(binary, tmp_path):
+    ports = free_ports(6)
+    overrides = [f"listeners=PLAINTEXT://127.0.0.1:{ports[0]},CONTROLLER://127.0.0.1:{ports[1]}", "default.replication.factor=3",
+                 "spark.connect.grpc.binding.port=", "schema.registry.listeners="]
+    for run in 1, 2:
+        command = [binary, "serve", "--brokers", "3", *(f"--override={override}" for override in overrides)]
+        with subprocess.Popen(command, cwd=tmp_path, stdout=subprocess.PIPE, text=True) as server:
+            try:
+                brokers = re.findall(r"PLAINTEXT listens on (\S+)", "".join(server.stdout.readline() for _ in ports))
+                assert brokers == [f"127.0.0.1:{port}" for port in ports[::2]]
+                if run == 1:
+                    create(brokers[1], "orders")
+                assert not write(brokers[1], "orders")
+                assert read(brokers[2], "orders", run * len(VALUES)) == run * VALUES
+            finally:
+                server.terminate()
+        assert server.returncode == 0
+    assert len(list(tmp_path.glob("andiron-data/log-[123]/orders-0"))) == 3
+
+
+def test_a_single_node_becomes_the_first_of_three(new_cluster):
+    cluster = new_cluster(settings={"default.replication.factor": 1})
+    cluster.set("controller.quorum.voters", "")
+    cluster.set("controller.quorum.bootstrap.servers", ",".join(node.controller for node in cluster.nodes.values()))
+    first, *others = cluster.nodes.values()
+    first.format("--standalone")
+    first.start()
+    cluster.create("orders")
+    assert not write(cluster.bootstrap, "orders")
+    for node in others:
+        node.format("--no-initial-controllers")
+    cluster.start()
+    for node in others:
+        cluster.tool("kafka-metadata-quorum", "--command-config", node.config(), "add-controller")
+    cluster.reassign("orders", [[1, 2, 3]])
+    first.kill()
+    assert not write(cluster.bootstrap, "orders")
+    assert read(cluster.bootstrap, "orders", 600) == 2 * VALUES
+    directory = re.search(r"directory.id=(\S+)", (first.log_dir / "meta.properties").read_text())[1]
+    cluster.tool("kafka-metadata-quorum", "remove-controller", "--controller-id", 1, "--controller-directory-id", directory)
+    voters = re.search(r"CurrentVoters:.*", cluster.tool("kafka-metadata-quorum", "describe", "--status"))[0]
+    assert sorted(re.findall(r'"id": (\d)', voters)) == ["2", "3"]
+
+
+def test_a_broker_is_added_and_another_removed(new_cluster):
+    cluster = new_cluster(roles=["controller", "broker", "broker"], settings={"replica.fetch.max.bytes": 30_000}).start()
+    cluster.create("orders", replica_assignment=[[2, 3]])
+    assert not write(cluster.bootstrap, "orders")
+    new, old = cluster.add(), cluster.nodes[2]
+    cluster.start()
+    began = time.monotonic()
+    cluster.reassign("orders", [[4, 3]], "--throttle", 50_000)
+    assert time.monotonic() - began > 2, "the throttle had no effect"
+    assert new.log_bytes("orders", 0) == cluster.nodes[3].log_bytes("orders", 0)
+    wait_for("the deletion of the old replica", lambda: not (old.log_dir / "orders-0").exists())
+    assert old.stop() == 0
+    subprocess.run([cluster.binary, "kafka-cluster", "unregister", "--bootstrap-server", cluster.bootstrap, "--id", "2"], check=True)
+    assert read(cluster.bootstrap, "orders") == VALUES
+
+
+def test_acks_all_is_refused_below_the_minimum_and_a_new_disk_is_filled(new_cluster):
+    cluster = new_cluster(roles=["controller", "broker", "broker"]).start()
+    cluster.create("orders", replica_assignment=[[2, 3]])
+    assert not write(cluster.bootstrap, "orders")
+    cluster.nodes[2].kill()
+    shutil.rmtree(cluster.nodes[2].log_dir)
+    wait_for("a new leader", lambda: cluster.partitions("orders")[0].isrs == [3])
+    assert write(cluster.bootstrap, "orders", [b"x"], retries=0, **{"enable.idempotence": False}) == {KafkaError.NOT_ENOUGH_REPLICAS}
+    cluster.start()
+    cluster.tool("kafka-leader-election", "--election-type", "preferred", "--all-topic-partitions")
+    wait_for("the preferred leader", lambda: cluster.partitions("orders")[0].leader == 2)
+    assert read(cluster.bootstrap, "orders") == VALUES
+
+
+def test_replicas_span_racks_and_a_consumer_reads_from_its_own(new_cluster, capfd):
+    cluster = new_cluster(settings={"replica.selector.class": "org.apache.kafka.common.replica.RackAwareReplicaSelector"})
+    for node, rack in zip(cluster.nodes.values(), ["east", "east", "west"], strict=True):
+        node.properties["broker.rack"] = rack
+    cluster.start().create("spread", 6, replication_factor=2)
+    assert all(3 in partition.replicas for partition in cluster.partitions("spread").values())
+    cluster.create("orders", replica_assignment=[[1, 3]])
+    assert not write(cluster.bootstrap, "orders")
+    assert read(cluster.bootstrap, "orders", debug="fetch", log_level=7, **{"client.rack": "west"}) == VALUES
+    assert set(re.findall(r"/(\d): Enqueue [1-9]\d* message", capfd.readouterr().err)) == {"3"}
+
+
+def test_a_flipped_bit_is_not_served_and_is_repaired(new_cluster):
+    cluster = new_cluster().start()
+    cluster.create("orders", replica_assignment=[[1, 2, 3]])
+    assert not write(cluster.bootstrap, "orders")
+    node = cluster.nodes[1]
+    node.stop()
+    intact = node.log_bytes("orders", 0)
+    middle = intact.index(b"0150") + 500
+    (node.log_dir / f"orders-0/{0:020}.log").write_bytes(intact[:middle] + b"\1" + intact[middle + 1:])
+    cluster.start()
+    # The scrub may have found the damage already, and the election then fails.
+    subprocess.run([cluster.binary, "kafka-leader-election", "--bootstrap-server", cluster.bootstrap, "--election-type", "preferred",
+                    "--all-topic-partitions"])
+    assert read(cluster.bootstrap, "orders") == VALUES
+    wait_for("the repair", lambda: node.log_bytes("orders", 0) == intact)
+
+
+def test_apache_kafkas_tools_read_the_quorum(java, new_cluster):
+    cluster = new_cluster()
+    cluster.add()
+    cluster.start().create("orders")
+    described = tool("org.apache.kafka.tools.MetadataQuorumCommand", "--bootstrap-server", cluster.nodes[4].bootstrap, "describe", "--replication")
+    assert sorted(line.split()[-1] for line in described.splitlines()[1:]) == ["Follower", "Follower", "Leader", "Observer"]
+    log = cluster.nodes[4].log_dir / f"__cluster_metadata-0/{0:020}.log"
+    dumped = tool("org.apache.kafka.tools.DumpLogSegments", "--cluster-metadata-decoder", "--files", log)
+    assert set(re.findall(r'REGISTER_BROKER_RECORD.*?"brokerId":(\d)', dumped)) == set("1234")
+    assert '"name":"orders"' in dumped
+
+
+def refusal(node):
+    node.start()
+    assert node.process.wait(90) == 1
+    return node.output().rsplit("andiron: ", 1)[1]
+
+
+def test_a_misconfigured_node_is_refused_and_the_cluster_goes_on(new_cluster):
+    cluster = new_cluster().start()
+    assert "kafka-storage format" in refusal(cluster.add())
+
+    foreign = cluster.add()
+    foreign.format(cluster_id="BjtJUBfaRYS1fqhWubkuTg")
+    assert "cluster.id" in refusal(foreign)
+
+    moved = cluster.add()
+    moved.format()
+    moved.properties["node.id"] = 77
+    assert f"set node.id={moved.id}" in refusal(moved)
+
+    original, twin = cluster.add(), cluster.add()
+    original.format()
+    original.start()
+    cluster.wait_until_in_sync()
+    twin.properties["node.id"] = original.id
+    twin.format()
+    assert "node.id" in refusal(twin)
+
+    voter = cluster.add("broker,controller")
+    voter.properties["controller.quorum.voters"] += f",{voter.id}@{voter.controller}"
+    voter.format()
+    assert "controller.quorum.voters" in refusal(voter)
+
+    assert [node.id for node in cluster.running()] == [1, 2, 3, original.id]
+    cluster.create("orders", replication_factor=4)
+    assert not write(cluster.bootstrap, "orders")
+
+
+def test_a_broker_without_a_quorum_says_so_and_serves_its_partitions(new_cluster):
+    cluster = new_cluster(roles=["controller", "broker", "broker"]).start()
+    cluster.create("orders", replica_assignment=[[2, 3]])
+    cluster.nodes[1].kill()
+    wait_for("the warning", lambda: re.search("WARN.*controller.quorum", cluster.nodes[2].output()))
+    assert not write(cluster.bootstrap, "orders", **{"enable.idempotence": False})
+    assert read(cluster.bootstrap, "orders") == VALUES

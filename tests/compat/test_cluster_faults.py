@@ -1,0 +1,191 @@
+"""Three processes that are killed, stopped, paused, cut off or out of space, under librdkafka's idempotent and transactional producers
+and a consumer of committed records. `pytest -s` prints what the clients saw."""
+import collections
+import contextlib
+import random
+import signal
+import subprocess
+import time
+
+import pytest
+from load import PARTITIONS, Idempotent, Reader, Transactional, at_work, nothing_is_lost
+from nodes import wait_for
+
+pytestmark = pytest.mark.kafka
+wide = pytest.mark.wide
+
+
+@contextlib.contextmanager
+def checked_load(cluster, what, weight=0):
+    """Yields a function that waits until every producer has got further. At the end nothing may be lost, duplicated or out of
+    order, and the replicas of each partition must be equal byte for byte."""
+    for topic in "plain", "txn":
+        cluster.create(topic, PARTITIONS)
+    plain = Idempotent(cluster.bootstrap, "i", weight=weight, pause=0.002)
+    transactional = Transactional(cluster.bootstrap, "t", random.Random(0))
+    reader = Reader(cluster.bootstrap)
+    reader.start()
+
+    def progress():
+        # Beyond all that is queued, so that each partition has taken part.
+        sent, committed = plain.sent + 30, transactional.count() + 150
+        wait_for("acknowledgements", lambda: transactional.wrong or (plain.count() > sent and transactional.count() > committed))
+
+    try:
+        with at_work([plain, transactional]):
+            progress()
+            yield progress
+            progress()
+        # A commit returns before its markers are written; a new epoch waits for them.
+        transactional.introduced()
+        cluster.wait_until_in_sync()
+    finally:
+        reader.stop.set()
+    nothing_is_lost([plain], [transactional], reader.to_the_end())
+    replicas = [[(cluster.nodes[node], topic, p.id) for node in p.replicas] for topic in ("plain", "txn") for p in cluster.partitions(topic).values()]
+    wait_for("equal replicas", lambda: all(len({node.log_bytes(*at) for node, *at in same}) == 1 for same in replicas), 30)
+    print(f"\n{what}: {plain.count()} records, the slowest {plain.slowest:.1f} s; "
+          f"transactions {dict(collections.Counter(transactional.outcome.values()))}")
+
+
+def victims(cluster, count):
+    """The active controller and the leader of a partition in turns, each once the cluster is whole again."""
+    for number in range(count):
+        yield cluster.nodes[cluster.partitions("plain")[number % PARTITIONS].leader] if number % 2 else cluster.active_controller()
+        cluster.start()
+
+
+@pytest.mark.parametrize("kills", [4, pytest.param(30, marks=wide)])
+def test_clients_go_on_when_a_broker_is_killed(new_cluster, kills):
+    cluster = new_cluster().start()
+    with checked_load(cluster, f"kill -9, {kills} times") as progress:
+        for number, node in enumerate(victims(cluster, kills)):
+            node.kill()
+            # Every third comes back at once, as under a supervisor.
+            if number % 3 != 2:
+                progress()
+
+
+def test_a_rolling_restart_fails_no_record(new_cluster):
+    cluster = new_cluster().start()
+    with checked_load(cluster, "rolling restart") as progress:
+        for node in cluster.nodes.values():
+            assert node.stop() == 0
+            progress()
+            cluster.start()
+
+
+def test_the_cluster_recovers_when_all_nodes_are_killed(new_cluster):
+    cluster = new_cluster().start()
+    with checked_load(cluster, "kill -9 of all nodes"):
+        cluster.kill()
+        cluster.start()
+
+
+@wide
+def test_a_paused_broker_does_no_harm_when_it_continues(new_cluster):
+    cluster = new_cluster().start()
+    with checked_load(cluster, "SIGSTOP for 10 s, 4 times") as progress:
+        for node in victims(cluster, 4):
+            node.process.send_signal(signal.SIGSTOP)
+            time.sleep(10)
+            node.process.send_signal(signal.SIGCONT)
+            progress()
+
+
+def run(command):
+    subprocess.run(command.split(), check=True)
+
+
+def run_or_skip(command):
+    try:
+        run(command)
+    except (OSError, subprocess.CalledProcessError):
+        pytest.skip(f"this machine does not allow: {command}")
+
+
+@wide
+def test_a_broker_with_a_full_disk_catches_up_once_there_is_space(new_cluster):
+    cluster = new_cluster(settings={"replica.lag.time.max.ms": 5_000})
+    disk = cluster.nodes[1].log_dir
+    disk.mkdir()
+    run_or_skip(f"mount -t tmpfs -o size=400m tmpfs {disk}")
+    try:
+        with checked_load(cluster.start(), "full disk for 15 s, twice", weight=1_000) as progress:
+            for _ in range(2):
+                with pytest.raises(OSError, match="No space"), open(disk / "filler", "wb", buffering=0) as filler:
+                    while True:
+                        filler.write(bytes(1 << 20))
+                time.sleep(15)
+                (disk / "filler").unlink()
+                progress()
+                assert cluster.nodes[1].is_running()
+                cluster.wait_until_in_sync()
+    finally:
+        cluster.kill()
+        run(f"umount {disk}")
+
+
+@pytest.fixture
+def hosts():
+    """Network namespaces andiron1 to andiron3 on a bridge of their own, with addresses that are reserved for tests."""
+    with contextlib.ExitStack() as undo:
+        run_or_skip("ip link add andiron0 type bridge")
+        undo.callback(run, "ip link del andiron0")
+        run("ip addr add 198.18.77.254/24 dev andiron0")
+        run("ip link set andiron0 up")
+        for node in 1, 2, 3:
+            name = f"andiron{node}"
+            run_or_skip(f"ip netns add {name}")
+            undo.callback(run, f"ip netns del {name}")
+            run(f"ip link add {name} type veth peer name eth0 netns {name}")
+            undo.callback(run, f"ip link del {name}")
+            for command in (f"link set {name} master andiron0 up", f"-n {name} addr add 198.18.77.{node}/24 dev eth0",
+                            f"-n {name} link set eth0 up", f"-n {name} link set lo up"):
+                run(f"ip {command}")
+        yield "198.18.77.{id}"
+
+
+@pytest.fixture
+def spread(hosts, new_cluster):
+    cluster = new_cluster(host=hosts)
+    for node in cluster.nodes.values():
+        node.prefix = ["ip", "netns", "exec", f"andiron{node.id}"]
+    return cluster.start()
+
+
+@wide
+def test_a_broker_that_only_clients_reach_acknowledges_nothing_that_is_lost(spread):
+    with checked_load(spread, "cut off from its peers for 15 s, 3 times") as progress:
+        for node in victims(spread, 3):
+            routes = [f"ip -n andiron{node.id} route {{}} blackhole 198.18.77.{other}" for other in spread.nodes if other != node.id]
+            for route in routes:
+                run(route.format("add"))
+            time.sleep(15)
+            for route in routes:
+                run(route.format("del"))
+            progress()
+
+
+@wide
+def test_failover_on_a_network_that_loses_packets(spread):
+    for node in spread.nodes:
+        run_or_skip(f"tc qdisc add dev andiron{node} root netem loss 5% delay 5ms 3ms")
+    with checked_load(spread, "5 % loss and kill -9, 3 times") as progress:
+        for node in victims(spread, 3):
+            node.kill()
+            progress()
+
+
+@wide
+@pytest.mark.parametrize("apache", [(1,), (1, 2)], ids=["one", "two"])
+def test_apache_kafka_and_andiron_are_one_cluster(java, new_cluster, apache):
+    cluster = new_cluster(apache=apache).start()
+    controllers = set()
+    with checked_load(cluster, f"{len(apache)} of 3 nodes Apache Kafka, rolling restart") as progress:
+        for node in cluster.nodes.values():
+            controllers.add(cluster.active_controller().id)
+            node.stop()
+            progress()
+            cluster.start()
+    print(f"active controllers: {controllers | {cluster.active_controller().id}}")
