@@ -5,6 +5,7 @@ mod broker;
 mod definition;
 mod effective;
 pub mod properties;
+mod roles;
 pub mod text;
 
 #[cfg(test)]

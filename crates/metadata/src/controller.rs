@@ -1,7 +1,12 @@
 //! The controller: decides on changes of the cluster's metadata. Requests and responses are Kafka's own messages, so
 //! that local and forwarded requests are handled alike.
 
+mod alter_partition;
 mod brokers;
+mod directories;
+mod partition_change;
+mod placement;
+mod sessions;
 mod configs;
 mod elections;
 mod features;
@@ -23,7 +28,7 @@ use andiron_protocol::Uuid;
 use andiron_protocol::kafka::protocol::StrBytes;
 use andiron_protocol::messages::{
     AllocateProducerIdsRequest, AllocateProducerIdsResponse, AlterClientQuotasRequest, AlterClientQuotasResponse,
-    AlterConfigsRequest, AlterConfigsResponse, AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse,
+    AlterConfigsRequest, AlterConfigsResponse, AlterPartitionRequest, AlterPartitionResponse, AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse,
     AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse, AssignReplicasToDirsRequest,
     AssignReplicasToDirsResponse, BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerRegistrationRequest,
     BrokerRegistrationResponse, ControllerRegistrationRequest, ControllerRegistrationResponse, CreatePartitionsRequest,
@@ -35,19 +40,25 @@ use andiron_replication::machine::{Decision, StateMachine, Ticket};
 
 use crate::config::BrokerConfig;
 use crate::image::{ApplyError, Image};
-use crate::records::{NoOpRecord, Record};
+use crate::records::{AbortTransactionRecord, NoOpRecord, Record};
+use elections::PeriodicElections;
+use sessions::Sessions;
 
 /// A request to the controller.
 #[derive(Clone, Debug)]
 #[allow(missing_docs)] // each is the Kafka API of its name
 pub enum Request {
     /// The first request of an epoch: if the log holds no metadata yet, these records (of `bootstrap.checkpoint`) begin it.
+    /// Starts a session for every unfenced broker.
     Activate {
         bootstrap: Vec<Record>,
     },
     RegisterController(ControllerRegistrationRequest),
     RegisterBroker(BrokerRegistrationRequest),
     Heartbeat(BrokerHeartbeatRequest),
+    /// The process of this registration is known to be gone: its session ends at once.
+    BrokerUnreachable { broker: i32, epoch: i64 },
+    AlterPartition(AlterPartitionRequest),
     /// `ids` are random UUIDs, one for each topic of the request.
     CreateTopics {
         request: CreateTopicsRequest,
@@ -77,6 +88,8 @@ pub enum Response {
     RegisterController(ControllerRegistrationResponse),
     RegisterBroker(BrokerRegistrationResponse),
     Heartbeat(BrokerHeartbeatResponse),
+    BrokerUnreachable,
+    AlterPartition(AlterPartitionResponse),
     CreateTopics(CreateTopicsResponse),
     DeleteTopics(DeleteTopicsResponse),
     CreatePartitions(CreatePartitionsResponse),
@@ -98,6 +111,8 @@ pub enum Response {
 pub struct Controller {
     image: Image,
     config: Arc<BrokerConfig>,
+    sessions: Sessions,
+    elections: PeriodicElections,
     /// The image before the transaction of metadata records that is open.
     before_transaction: Option<Image>,
     fault: Option<(i64, ApplyError)>,
@@ -106,7 +121,8 @@ pub struct Controller {
 impl Controller {
     /// A controller that starts from an image (an empty one, or a snapshot's) and replays the log behind it.
     pub fn new(image: Image, config: Arc<BrokerConfig>) -> Self {
-        Self { image, config, before_transaction: None, fault: None }
+        let (sessions, elections) = (Sessions::new(&config), PeriodicElections::default());
+Self { image, config, sessions, elections, before_transaction: None, fault: None }
     }
 
     /// The image with all that was replayed. For the committed image, use `ReplicatedMachine::view`.
@@ -128,6 +144,16 @@ impl Controller {
     pub fn fault(&self) -> Option<&(i64, ApplyError)> {
         self.fault.as_ref()
     }
+
+    fn activate(&mut self, bootstrap: Vec<Record>, now: i64) -> Vec<Record> {
+        let image = self.view();
+        self.sessions.activate(&image, now);
+        self.elections = PeriodicElections::start(&self.config, now);
+        let abort = self.before_transaction.is_some().then(|| {
+            AbortTransactionRecord { reason: Some("Controller failover".into()) }.into()
+        });
+        abort.into_iter().chain(features::bootstrap(&image, &self.config, bootstrap)).collect()
+    }
 }
 
 impl StateMachine for Controller {
@@ -137,73 +163,35 @@ impl StateMachine for Controller {
     type View = Image;
     type Event = std::convert::Infallible;
 
-    fn handle(&mut self, _now: i64, ticket: Ticket, request: Request) -> Decision<Record, Response> {
+    fn handle(&mut self, now: i64, ticket: Ticket, request: Request) -> Decision<Record, Response> {
+        fn wrap<A>(variant: fn(A) -> Response, (records, response): (Vec<Record>, A)) -> (Vec<Record>, Response) {
+            (records, variant(response))
+        }
+        let (image, config, sessions) = (&self.image, &*self.config, &mut self.sessions);
         let (records, answer) = match request {
-            Request::Activate { bootstrap } => (features::bootstrap(&self.image, bootstrap), Response::Activate),
-            Request::RegisterController(request) => {
-                let (records, response) = brokers::register_controller(&self.image, &request);
-                (records, Response::RegisterController(response))
+            Request::Activate { bootstrap } => (self.activate(bootstrap, now), Response::Activate),
+            Request::BrokerUnreachable { broker, epoch } => {
+                let is_current = brokers::registered(image, broker, epoch).is_ok();
+                let records = if is_current { brokers::end_session(image, config, sessions, broker) } else { Vec::new() };
+                (records, Response::BrokerUnreachable)
             }
-            Request::RegisterBroker(request) => {
-                let (records, response) = brokers::register(&self.image, &request);
-                (records, Response::RegisterBroker(response))
-            }
-            Request::Heartbeat(request) => {
-                let (records, response) = brokers::heartbeat(&self.image, &request);
-                (records, Response::Heartbeat(response))
-            }
-            Request::CreateTopics { request, ids } => {
-                let (records, response) = topics::create(&self.image, &self.config, &request, &ids);
-                (records, Response::CreateTopics(response))
-            }
-            Request::DeleteTopics(request) => {
-                let (records, response) = topics::delete(&self.image, &self.config, &request);
-                (records, Response::DeleteTopics(response))
-            }
-            Request::CreatePartitions(request) => {
-                let (records, response) = partitions::create(&self.image, &request);
-                (records, Response::CreatePartitions(response))
-            }
-            Request::AlterConfigs(request) => {
-                let (records, response) = configs::alter(&self.image, &self.config, &request);
-                (records, Response::AlterConfigs(response))
-            }
-            Request::IncrementalAlterConfigs(request) => {
-                let (records, response) = configs::alter_incrementally(&self.image, &self.config, &request);
-                (records, Response::IncrementalAlterConfigs(response))
-            }
-            Request::AllocateProducerIds(request) => {
-                let (records, response) = brokers::allocate_producer_ids(&self.image, &request);
-                (records, Response::AllocateProducerIds(response))
-            }
-            Request::UpdateFeatures(request) => {
-                let (records, response) = features::update(&self.image, &self.config, &request);
-                (records, Response::UpdateFeatures(response))
-            }
-            Request::ElectLeaders(request) => {
-                let (records, response) = elections::elect(&self.image, &request);
-                (records, Response::ElectLeaders(response))
-            }
-            Request::AlterPartitionReassignments(request) => {
-                let (records, response) = reassignments::alter(&self.image, &request);
-                (records, Response::AlterPartitionReassignments(response))
-            }
-            Request::AlterClientQuotas(request) => {
-                let (records, response) = quotas::alter(&self.image, &request);
-                (records, Response::AlterClientQuotas(response))
-            }
-            Request::AlterUserScramCredentials(request) => {
-                let (records, response) = scram::alter(&self.image, &request);
-                (records, Response::AlterUserScramCredentials(response))
-            }
-            Request::UnregisterBroker(request) => {
-                let (records, response) = brokers::unregister(&self.image, &request);
-                (records, Response::UnregisterBroker(response))
-            }
-            Request::AssignReplicasToDirs(request) => {
-                let (records, response) = brokers::assign_to_dirs(&self.image, &request);
-                (records, Response::AssignReplicasToDirs(response))
-            }
+            Request::CreateTopics { request, ids } => wrap(Response::CreateTopics, topics::create(image, config, &request, &ids)),
+Request::RegisterController(request) => wrap(Response::RegisterController, brokers::register_controller(&request)),
+Request::RegisterBroker(request) => wrap(Response::RegisterBroker, brokers::register(image, config, sessions, &request, now)),
+Request::Heartbeat(request) => wrap(Response::Heartbeat, brokers::heartbeat(image, config, sessions, &request, now)),
+Request::AlterPartition(request) => wrap(Response::AlterPartition, alter_partition::alter(image, config, &request)),
+Request::DeleteTopics(request) => wrap(Response::DeleteTopics, topics::delete(image, config, &request)),
+Request::CreatePartitions(request) => wrap(Response::CreatePartitions, partitions::create(image, &request)),
+Request::AlterConfigs(request) => wrap(Response::AlterConfigs, configs::alter(image, config, &request)),
+Request::IncrementalAlterConfigs(request) => wrap(Response::IncrementalAlterConfigs, configs::alter_incrementally(image, config, &request)),
+Request::AllocateProducerIds(request) => wrap(Response::AllocateProducerIds, brokers::allocate_producer_ids(image, &request)),
+Request::UpdateFeatures(request) => wrap(Response::UpdateFeatures, features::update(image, config, &request)),
+Request::ElectLeaders(request) => wrap(Response::ElectLeaders, elections::elect(image, config, &request)),
+Request::AlterPartitionReassignments(request) => wrap(Response::AlterPartitionReassignments, reassignments::alter(image, config, &request)),
+Request::AlterClientQuotas(request) => wrap(Response::AlterClientQuotas, quotas::alter(image, &request)),
+Request::AlterUserScramCredentials(request) => wrap(Response::AlterUserScramCredentials, scram::alter(image, &request)),
+Request::UnregisterBroker(request) => wrap(Response::UnregisterBroker, brokers::unregister(image, config, &request)),
+Request::AssignReplicasToDirs(request) => wrap(Response::AssignReplicasToDirs, directories::assign(image, config, &request)),
             Request::NoOp => (vec![NoOpRecord {}.into()], Response::NoOp),
         };
         Decision::change(ticket, records, answer)
@@ -215,9 +203,13 @@ impl StateMachine for Controller {
             Record::EndTransaction(_) => self.before_transaction = None,
             Record::AbortTransaction(_) => {
                 if let Some(before) = self.before_transaction.take() {
-                    self.image = before;
+                    let aborted = std::mem::replace(&mut self.image, before);
+                    self.image.advance(offset, aborted.epoch());
+                    self.image.set_controller_id(aborted.controller_id());
                 }
             }
+            Record::BrokerRegistrationChange(change) if change.fenced > 0 => self.sessions.end(change.broker_id),
+            Record::UnregisterBroker(record) => self.sessions.end(record.broker_id),
             _ => {}
         }
         if let Err(error) = self.image.apply(offset, record) {
@@ -227,6 +219,19 @@ impl StateMachine for Controller {
 
     fn view(&self) -> Image {
         self.before_transaction.as_ref().unwrap_or(&self.image).clone()
+    }
+
+    fn next_deadline(&self) -> Option<i64> {
+        self.sessions.next_expiry().into_iter().chain(self.elections.next_deadline(&self.image)).min()
+    }
+
+    /// Fences at most one broker, because the next election must see the result.
+    fn on_deadline(&mut self, now: i64) -> Option<Decision<Record, Response>> {
+        let records = match self.sessions.next_expired(now) {
+            Some(broker) => brokers::end_session(&self.image, &self.config, &mut self.sessions, broker),
+            None => self.elections.run_due(&self.image, &self.config, now)?,
+        };
+        Some(Decision { records, ..Decision::default() })
     }
 }
 

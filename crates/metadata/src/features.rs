@@ -64,3 +64,10 @@ pub fn fresh() -> Vec<Record> {
         level(TRANSACTION_VERSION, TRANSACTION_VERSION_LATEST),
     ]
 }
+
+/// The levels with which a cluster of several nodes begins: [`fresh`] and eligible leader replicas.
+pub fn fresh_cluster() -> Vec<Record> {
+    let mut records = fresh();
+    records.push(FeatureLevelRecord { name: ELR_VERSION.into(), feature_level: 1 }.into());
+    records
+}

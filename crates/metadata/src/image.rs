@@ -15,8 +15,8 @@ use andiron_protocol::Uuid;
 use rpds::{HashTrieMapSync, RedBlackTreeMapSync};
 
 pub use apply::ApplyError;
-pub use events::MetadataEvent;
-pub use topic::{NO_LEADER, Partition, Topic};
+pub use events::{BrokerEvent, MetadataEvent, PartitionEvent};
+pub use topic::{NO_LEADER, Partition, RECOVERED, RECOVERING, Topic, UNASSIGNED_DIRECTORY};
 
 use crate::records::{
     AccessControlEntryRecord, DelegationTokenRecord, Endpoint, RegisterControllerRecord, SupportedFeature,
@@ -91,6 +91,16 @@ impl Broker {
     /// Whether it may lead partitions.
     pub fn is_active(&self) -> bool {
         !self.fenced && !self.in_controlled_shutdown
+    }
+
+    /// Whether a log directory is online. An unknown one, which is nil in metadata from before KIP-858, counts as online.
+    pub fn has_online_directory(&self, id: Uuid) -> bool {
+        id.is_nil() || id == UNASSIGNED_DIRECTORY || self.log_dirs.is_empty() || self.log_dirs.contains(&id)
+    }
+
+    /// Whether it has a replica of the partition in a directory that is online.
+    pub fn has_online_replica(&self, partition: &Partition) -> bool {
+        partition.directory(self.id).is_some_and(|id| self.has_online_directory(id))
     }
 
     /// Its endpoint on the listener of this name.

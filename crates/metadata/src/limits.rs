@@ -11,3 +11,15 @@ pub const TOPIC_NAME_BYTES_MAX: usize = 249;
 
 /// Bytes of metadata records in a batch of a snapshot.
 pub const SNAPSHOT_BATCH_BYTES_MAX: usize = 1 << 20;
+
+/// Leaders that one periodic election changes, as in Kafka. The rest follow after [`ELECTION_PAUSE_MS`].
+pub const ELECTIONS_PER_ROUND_MAX: usize = 1_000;
+
+/// The pause between two rounds of a periodic election, in which the brokers apply the new leaders.
+pub const ELECTION_PAUSE_MS: i64 = 100;
+
+/// The delay before a broker is fenced again if the record could not be appended.
+pub const FENCING_RETRY_MS: i64 = 1_000;
+
+/// The different leader and ISR changes between two images that get an event each; more are only counted.
+pub const LEADER_EVENTS_MAX: usize = 12;

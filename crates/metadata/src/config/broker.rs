@@ -120,16 +120,8 @@ impl BrokerConfig {
             ));
         }
         let names: Vec<&str> = listeners.iter().filter_map(|url| url.split("://").next()).collect();
-        let controllers = self.list("controller.listener.names");
-        let is_controller = self.list("process.roles").iter().any(|role| role == "controller");
-        if is_controller && !controllers.iter().any(|name| names.contains(&name.as_str())) {
-            return conflict(format!(
-                "controller.listener.names must contain at least one value appearing in the 'listeners' configuration when running the KRaft controller role: controller.listener.names is {}, listeners is {}",
-                controllers.join(","),
-                listeners.join(",")
-            ));
-        }
-        let mut twice = names.clone();
+        super::roles::check(self).map_err(ConfigError::Conflict)?;
+        let mut twice = names;
         twice.sort_unstable();
         if let Some(pair) = twice.windows(2).find(|pair| pair[0] == pair[1]) {
             return conflict(format!(
@@ -172,9 +164,9 @@ impl BrokerConfig {
         i32::try_from(self.long(key)).unwrap_or(i32::MAX)
     }
 
-    /// Yes or no.
+    /// Yes or no; `always` is a yes.
     pub fn bool(&self, key: &str) -> bool {
-        self.get(key).as_deref() == Some("true")
+        matches!(self.get(key).as_deref(), Some("true" | "always"))
     }
 
     /// A list; empty if it is null.

@@ -68,6 +68,8 @@ enum Check {
     OneToNineOrMinusOne,
     OneOf(Vec<&'static str>),
     OneOfAnyCase(Vec<&'static str>),
+    /// A boolean or `always`, in any case.
+    Fsync,
     NonEmpty,
     OffsetReset,
     ThrottledReplicas,
@@ -180,6 +182,12 @@ impl Definition {
                     return complain(&parsed, &format!("String must be one of (case insensitive): {allowed}"));
                 }
             }
+            Check::Fsync => {
+                return match parsed.to_ascii_lowercase().as_str() {
+                    mode @ ("true" | "false" | "always") => Ok(mode.to_owned()),
+                    _ => complain(&parsed, "Expected value to be true, false or always"),
+                };
+            }
             Check::NonEmpty if !parsed.is_empty() => {}
             Check::NonEmpty if self.kind == Kind::List => return complain("", "List must not be empty"),
             Check::NonEmpty => return complain("", "String must be non-empty"),
@@ -191,11 +199,7 @@ impl Definition {
                 return complain(&parsed, &why);
             }
             Check::ThrottledReplicas => {
-                let pair = |element: &str| {
-                    let digits = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
-                    element.split_once(':').is_some_and(|(partition, broker)| digits(partition) && digits(broker))
-                };
-                if parsed != "*" && !elements(&parsed).all(|element| element.is_empty() || pair(element)) {
+                if parsed != "*" && !elements(&parsed).all(|element| element.is_empty() || is_replica(element)) {
                     let list = elements(&parsed).collect::<Vec<_>>().join(", ");
                     let why = format!(
                         "{} must be the literal '*' or a list of replicas in the following format: [partitionId]:[brokerId],[partitionId]:[brokerId],...",
@@ -207,6 +211,12 @@ impl Definition {
         }
         Ok(parsed)
     }
+}
+
+/// `partition:broker`
+fn is_replica(element: &str) -> bool {
+    let digits = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
+    element.split_once(':').is_some_and(|(partition, broker)| digits(partition) && digits(broker))
 }
 
 fn is_offset_reset(value: &str) -> bool {
@@ -287,6 +297,7 @@ fn check(allowed: &'static str) -> Option<Check> {
     let list = |text: &'static str| text.trim_matches(['[', ']']).split(", ").collect();
     Some(match allowed {
         "" => Check::Anything,
+        "fsync" => Check::Fsync,
         "reset" => Check::OffsetReset,
         "nonempty" => Check::NonEmpty,
         "replicas" => Check::ThrottledReplicas,

@@ -256,7 +256,7 @@ fn settings_that_cannot_be_are_refused_by_name() {
     );
     assert_eq!(
         refused("andiron.fsync=2"),
-        "Invalid value 2 for configuration andiron.fsync: Expected value to be either true or false"
+        "Invalid value 2 for configuration andiron.fsync: Expected value to be true, false or always"
     );
     assert!(
         refused("listeners=PLAINTEXT://:port")
@@ -344,4 +344,37 @@ fn properties_are_read_as_by_java() {
     }
     let wrong = properties::parse("a=1\nb=\\u12").unwrap_err();
     assert_eq!(wrong.to_string(), "line 2: malformed \\uxxxx encoding");
+}
+
+#[test]
+fn fsync_is_a_boolean_or_always() {
+    for (given, value, syncs) in [("TRUE", "true", true), (" False", "false", false), ("Always", "always", true)] {
+        let (config, _) = BrokerConfig::new(None, vec![("andiron.fsync".into(), given.into())]).unwrap();
+        assert_eq!((config.get("andiron.fsync").as_deref(), config.bool("andiron.fsync")), (Some(value), syncs));
+    }
+}
+
+#[test]
+fn listeners_and_voters_must_fit_the_roles() {
+    let table = [
+        ("broker", "B://:1", "2@h:9", None),
+        ("controller", "C://:2", "1@h:2,2@[::1]:9", None),
+        ("broker,controller", "B://:1,C://:2", "1@h:2,2@h:9", None),
+        ("broker,controller", "X://:1,C://:2", "1@h:2", None),
+        ("broker", "X://:1", "2@h:9", Some("inter.broker.listener.name must be a listener name")),
+        ("broker", "B://:1,C://:2", "2@h:9", Some("controller.listener.names must not contain")),
+        ("broker", "B://:1", "1@h:9", Some("the node id 1 must not be included")),
+        ("broker", "B://:1", "", Some("either controller.quorum.bootstrap.servers must contain")),
+        ("controller", "B://:1,C://:2", "1@h:2", Some("must only contain KRaft controller listeners")),
+        ("controller", "C://:2", "2@h:9", Some("the node id 1 must be included")),
+        ("controller", "C://:2", "1@h", Some("expected ID@host:port")),
+        ("controller", "C://:2", "1@h:2,1@h:3", Some("each voter must have a different id")),
+    ];
+    for (roles, listeners, voters, expected) in table {
+        let common = "node.id=1\ncontroller.listener.names=C\ninter.broker.listener.name=B";
+        let file = format!("{common}\nprocess.roles={roles}\nlisteners={listeners}\ncontroller.quorum.voters={voters}");
+        let error = BrokerConfig::new(Some(properties::parse(&file).unwrap()), vec![]).err().map(|e| e.to_string());
+        assert_eq!(error.is_some(), expected.is_some(), "{file}: {error:?}");
+        assert!(error.unwrap_or_default().contains(expected.unwrap_or_default()), "{file}");
+    }
 }

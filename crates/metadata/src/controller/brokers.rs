@@ -1,25 +1,27 @@
-//! Brokers and controllers come, are fenced and unfenced, shut down, and ask for producer ids.
+//! Registration, heartbeats, fencing and controlled shutdown of brokers, and their blocks of producer ids.
+
+use std::collections::BTreeSet;
 
 use andiron_protocol::ErrorCode;
-use andiron_protocol::Uuid;
-use andiron_protocol::messages::assign_replicas_to_dirs_response;
 use andiron_protocol::messages::{
-    AllocateProducerIdsRequest, AllocateProducerIdsResponse, AssignReplicasToDirsRequest, AssignReplicasToDirsResponse,
+    AllocateProducerIdsRequest, AllocateProducerIdsResponse,
     BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerRegistrationRequest, BrokerRegistrationResponse,
     ControllerRegistrationRequest, ControllerRegistrationResponse, ProducerId, UnregisterBrokerRequest,
     UnregisterBrokerResponse,
 };
 
-use super::{partitions, words};
-use crate::image::{Broker, Image, Partition};
+use super::partition_change::{self, BrokerChange};
+use super::sessions::Sessions;
+use super::{directories, features, words};
+use crate::config::BrokerConfig;
+use crate::image::{Broker, Image};
 use crate::limits::PRODUCER_ID_BLOCK;
 use crate::records::{
-    BrokerRegistrationChangeRecord, Endpoint, PartitionChangeRecord, ProducerIdsRecord, Record, RegisterBrokerRecord,
+    BrokerRegistrationChangeRecord, Endpoint, ProducerIdsRecord, Record, RegisterBrokerRecord,
     RegisterControllerRecord, SupportedFeature, UnregisterBrokerRecord,
 };
 
 pub(super) fn register_controller(
-    _image: &Image,
     request: &ControllerRegistrationRequest,
 ) -> (Vec<Record>, ControllerRegistrationResponse) {
     let end_points = request.listeners.iter().map(|listener| Endpoint {
@@ -45,35 +47,73 @@ pub(super) fn register_controller(
 
 pub(super) fn register(
     image: &Image,
+    config: &BrokerConfig,
+    sessions: &mut Sessions,
     request: &BrokerRegistrationRequest,
+    now: i64,
 ) -> (Vec<Record>, BrokerRegistrationResponse) {
-    let refuse = |code: ErrorCode| {
-        let response = BrokerRegistrationResponse::default().with_error_code(code.code()).with_broker_epoch(-1);
-        (Vec::new(), response)
-    };
-    if request.cluster_id.as_str() != image.cluster_id() {
-        return refuse(ErrorCode::InconsistentClusterId);
+    let (mut record, mut records) = (registration(request), Vec::new());
+    let response = BrokerRegistrationResponse::default();
+    if let Err(error) = check_registration(image, sessions, request, &record.features, now) {
+        return (records, response.with_error_code(error.code()).with_broker_epoch(-1));
     }
+    let old = image.broker(record.broker_id);
+    if let Some(old) = old.filter(|old| old.incarnation_id == request.incarnation_id) {
+        // A retry, which may arrive after later heartbeats and must not undo them.
+        return (records, response.with_broker_epoch(old.epoch));
+    }
+    let is_clean = old.is_some_and(|old| old.epoch == request.previous_broker_epoch);
+    let change = if is_clean { BrokerChange::Stopped } else { BrokerChange::LostRecords };
+    records = partition_change::for_broker(image, config, change(record.broker_id));
+    // A single missing directory may return with its replicas, so they stay offline while another broker can serve them.
+    if let Some(old) = old.filter(|old| !shares_directory(old, request) || image.brokers().count() == 1) {
+        records.extend(directories::relocate(image, old, &request.log_dirs));
+    }
+    record.broker_epoch = image.offset() + 1 + records.len() as i64;
+    sessions.renew(record.broker_id, None, now);
+    let response = response.with_broker_epoch(record.broker_epoch);
+    records.push(record.into());
+    (records, response)
+}
+
+fn check_registration(
+    image: &Image,
+    sessions: &Sessions,
+    request: &BrokerRegistrationRequest,
+    supported: &[SupportedFeature],
+    now: i64,
+) -> Result<(), ErrorCode> {
     let id = request.broker_id.0;
-    for feature in &request.features {
-        let level = image.feature(&feature.name);
-        let known = image.features().contains_key(feature.name.as_str());
-        if known && !(feature.min_supported_version..=feature.max_supported_version).contains(&level) {
-            return refuse(ErrorCode::UnsupportedVersion);
+    if request.cluster_id.as_str() != image.cluster_id() {
+        return Err(ErrorCode::InconsistentClusterId);
+    }
+    if let Some(old) = image.broker(id).filter(|old| old.incarnation_id != request.incarnation_id) {
+        // After a restart of the whole cluster a broker need not wait for a session that it never used: it holds the
+        // lock of the previous process's directory.
+        let is_restart = !sessions.has_heartbeat(id) && shares_directory(old, request);
+        if sessions.is_valid(id, now) && !is_restart {
+            return Err(ErrorCode::DuplicateBrokerRegistration);
         }
     }
-    let mut records: Vec<Record> = Vec::new();
-    let epoch = match image.broker(id) {
-        Some(old) if old.incarnation_id == request.incarnation_id => old.epoch,
-        Some(old) => {
-            // It went without a word: what it led has no leader until it is unfenced again.
-            if !old.fenced {
-                partitions::leave(image, id, &mut records);
-            }
-            image.offset() + 1
-        }
-        None => image.offset() + 1,
-    };
+    if request.is_migrating_zk_broker {
+        return Err(ErrorCode::BrokerIdNotRegistered);
+    }
+    let repeats_directory = request.log_dirs.iter().collect::<BTreeSet<_>>().len() < request.log_dirs.len();
+    if id < 0 || repeats_directory || image.brokers().any(|other| other.id != id && shares_directory(other, request)) {
+        return Err(ErrorCode::InvalidRegistration);
+    }
+    if image.features().iter().any(|(name, level)| !features::supported_levels(supported, name).contains(level)) {
+        return Err(ErrorCode::UnsupportedVersion);
+    }
+    Ok(())
+}
+
+fn shares_directory(broker: &Broker, request: &BrokerRegistrationRequest) -> bool {
+    broker.log_dirs.iter().any(|directory| request.log_dirs.contains(directory))
+}
+
+/// The record of a registration, without its epoch.
+fn registration(request: &BrokerRegistrationRequest) -> RegisterBrokerRecord {
     let end_points = request.listeners.iter().map(|listener| Endpoint {
         name: listener.name.to_string(),
         host: listener.host.to_string(),
@@ -85,11 +125,11 @@ pub(super) fn register(
         min_supported_version: feature.min_supported_version,
         max_supported_version: feature.max_supported_version,
     });
-    let record = RegisterBrokerRecord {
-        broker_id: id,
+    RegisterBrokerRecord {
+        broker_id: request.broker_id.0,
         is_migrating_zk_broker: false,
         incarnation_id: request.incarnation_id,
-        broker_epoch: epoch,
+        broker_epoch: -1,
         end_points: end_points.collect(),
         features: features.collect(),
         rack: request.rack.as_ref().map(ToString::to_string),
@@ -97,49 +137,74 @@ pub(super) fn register(
         in_controlled_shutdown: false,
         log_dirs: request.log_dirs.clone(),
         cordoned_log_dirs: None,
-    };
-    records.push(record.into());
-    (records, BrokerRegistrationResponse::default().with_broker_epoch(epoch))
+    }
 }
 
-pub(super) fn heartbeat(image: &Image, request: &BrokerHeartbeatRequest) -> (Vec<Record>, BrokerHeartbeatResponse) {
-    let broker = match known(image, request.broker_id.0, request.broker_epoch) {
+pub(super) fn heartbeat(
+    image: &Image,
+    config: &BrokerConfig,
+    sessions: &mut Sessions,
+    request: &BrokerHeartbeatRequest,
+    now: i64,
+) -> (Vec<Record>, BrokerHeartbeatResponse) {
+    let broker = match registered(image, request.broker_id.0, request.broker_epoch) {
         Ok(broker) => broker,
         Err(code) => return (Vec::new(), BrokerHeartbeatResponse::default().with_error_code(code.code())),
     };
-    let (id, mut records) = (broker.id, Vec::new());
-    let mut change = BrokerRegistrationChangeRecord { broker_id: id, broker_epoch: broker.epoch, ..Default::default() };
-    let mut fenced = broker.fenced;
-    if request.want_shut_down {
-        if broker.is_active() {
-            change.in_controlled_shutdown = 1;
-            records.push(change.into());
-            partitions::leave(image, id, &mut records);
-        } else if !broker.fenced && !image.topics().any(|t| t.partitions.iter().any(|p| p.leader == id)) {
-            change.fenced = 1;
-            fenced = true;
-            records.push(change.into());
-        }
-    } else if request.want_fence && !broker.fenced {
-        fenced = true;
-        partitions::leave(image, id, &mut records);
-        change.fenced = 1;
-        records.push(change.into());
-    } else if !request.want_fence && broker.fenced && request.current_metadata_offset >= broker.epoch {
-        fenced = false;
-        change.fenced = -1;
-        records.push(change.into());
-        partitions::come(image, id, &mut records);
-    }
+    let (id, failed) = (broker.id, &request.offline_log_dirs);
+    sessions.renew(id, Some(request.current_metadata_offset), now);
+    let is_caught_up = request.current_metadata_offset >= broker.epoch;
+    let has_no_directory = !failed.is_empty() && broker.log_dirs.iter().all(|directory| failed.contains(directory));
+    let must_fence = request.want_fence || has_no_directory;
+    // A delayed heartbeat from before the shutdown must not unfence the broker.
+    let is_stopping = request.want_shut_down || broker.in_controlled_shutdown;
+    let offline = directories::take_offline(image, config, broker, failed);
+    let (records, fenced) = if !offline.is_empty() {
+        // A change of state waits for the next heartbeat, because its elections must see these records.
+        (offline, broker.fenced)
+    } else if broker.fenced && is_stopping {
+        (end_session(image, config, sessions, id), true)
+    } else if broker.fenced && is_caught_up && !must_fence {
+        let mut records = vec![BrokerRegistrationChangeRecord { fenced: -1, ..no_change(broker) }.into()];
+        records.extend(partition_change::for_broker(image, config, BrokerChange::Unfenced(id)));
+        (records, false)
+    } else if broker.fenced {
+        (Vec::new(), true)
+    } else if must_fence || (broker.in_controlled_shutdown && sessions.may_shut_down(image, id)) {
+        (end_session(image, config, sessions, id), true)
+    } else if request.want_shut_down && !broker.in_controlled_shutdown {
+        let change = BrokerRegistrationChangeRecord { in_controlled_shutdown: 1, ..no_change(broker) };
+        let mut records = vec![change.into()];
+        records.extend(partition_change::for_broker(image, config, BrokerChange::Stopped(id)));
+        sessions.begin_shutdown(id, image.offset() + records.len() as i64);
+        (records, false)
+    } else {
+        (Vec::new(), false)
+    };
     let response = BrokerHeartbeatResponse::default()
-        .with_is_caught_up(request.current_metadata_offset >= broker.epoch)
+        .with_is_caught_up(is_caught_up)
         .with_is_fenced(fenced)
-        .with_should_shut_down(request.want_shut_down && fenced);
+        .with_should_shut_down(is_stopping && fenced);
     (records, response)
 }
 
+/// Returns the records that fence a broker. Its session ends when they are replayed, or now if it is fenced already.
+pub(super) fn end_session(image: &Image, config: &BrokerConfig, sessions: &mut Sessions, id: i32) -> Vec<Record> {
+    let Some(broker) = image.broker(id).filter(|broker| !broker.fenced) else {
+        sessions.end(id);
+        return Vec::new();
+    };
+    let mut records = partition_change::for_broker(image, config, BrokerChange::Stopped(id));
+    records.push(BrokerRegistrationChangeRecord { fenced: 1, ..no_change(broker) }.into());
+    records
+}
+
+pub(super) fn no_change(broker: &Broker) -> BrokerRegistrationChangeRecord {
+    BrokerRegistrationChangeRecord { broker_id: broker.id, broker_epoch: broker.epoch, ..Default::default() }
+}
+
 /// A broker is forgotten: what it led goes on without it.
-pub(super) fn unregister(image: &Image, request: &UnregisterBrokerRequest) -> (Vec<Record>, UnregisterBrokerResponse) {
+pub(super) fn unregister(image: &Image, config: &BrokerConfig, request: &UnregisterBrokerRequest) -> (Vec<Record>, UnregisterBrokerResponse) {
     let id = request.broker_id.0;
     let Some(broker) = image.broker(id) else {
         let message = format!("Broker ID {id} is not currently registered");
@@ -148,67 +213,13 @@ pub(super) fn unregister(image: &Image, request: &UnregisterBrokerRequest) -> (V
             .with_error_message(words(Some(message)));
         return (Vec::new(), response);
     };
-    let mut records = Vec::new();
-    partitions::leave(image, id, &mut records);
+    let mut records = partition_change::for_broker(image, config, BrokerChange::LostRecords(id));
     records.push(UnregisterBrokerRecord { broker_id: id, broker_epoch: broker.epoch }.into());
     (records, UnregisterBrokerResponse::default())
 }
 
-/// A broker says in which of its directories its replicas lie.
-pub(super) fn assign_to_dirs(
-    image: &Image,
-    request: &AssignReplicasToDirsRequest,
-) -> (Vec<Record>, AssignReplicasToDirsResponse) {
-    let broker = match known(image, request.broker_id.0, request.broker_epoch) {
-        Ok(broker) => broker,
-        Err(code) => return (Vec::new(), AssignReplicasToDirsResponse::default().with_error_code(code.code())),
-    };
-    let mut records = Vec::new();
-    let mut directories = Vec::new();
-    for directory in &request.directories {
-        let mut topics = Vec::new();
-        for topic in &directory.topics {
-            let mut partitions = Vec::new();
-            for asked in &topic.partitions {
-                let error = match assigned(image, broker, topic.topic_id, asked.partition_index, directory.id) {
-                    Ok(change) => {
-                        records.extend(change.map(Record::from));
-                        ErrorCode::None
-                    }
-                    Err(error) => error,
-                };
-                let answer = assign_replicas_to_dirs_response::PartitionData::default();
-                partitions.push(answer.with_partition_index(asked.partition_index).with_error_code(error.code()));
-            }
-            let answer = assign_replicas_to_dirs_response::TopicData::default();
-            topics.push(answer.with_topic_id(topic.topic_id).with_partitions(partitions));
-        }
-        let answer = assign_replicas_to_dirs_response::DirectoryData::default();
-        directories.push(answer.with_id(directory.id).with_topics(topics));
-    }
-    (records, AssignReplicasToDirsResponse::default().with_directories(directories))
-}
-
-fn assigned(
-    image: &Image,
-    broker: &Broker,
-    topic: Uuid,
-    number: i32,
-    directory: Uuid,
-) -> Result<Option<PartitionChangeRecord>, ErrorCode> {
-    let topic = image.topic_by_id(topic).ok_or(ErrorCode::UnknownTopicId)?;
-    let partition = topic.partition(number).ok_or(ErrorCode::UnknownTopicOrPartition)?;
-    let place = partition.replicas.iter().position(|id| *id == broker.id).ok_or(ErrorCode::NotLeaderOrFollower)?;
-    let mut directories = partition.directories.clone();
-    match directories.get_mut(place) {
-        Some(known) if *known == directory => return Ok(None),
-        Some(known) => *known = directory,
-        None => return Err(ErrorCode::NotLeaderOrFollower),
-    }
-    Ok(Some(PartitionChangeRecord { directories: Some(directories), ..Partition::no_change(topic.id, number) }))
-}
-
-fn known(image: &Image, id: i32, epoch: i64) -> Result<&Broker, ErrorCode> {
+/// The registration of a broker, if it has this epoch.
+pub(super) fn registered(image: &Image, id: i32, epoch: i64) -> Result<&Broker, ErrorCode> {
     match image.broker(id) {
         None => Err(ErrorCode::BrokerIdNotRegistered),
         Some(broker) if broker.epoch != epoch => Err(ErrorCode::StaleBrokerEpoch),
@@ -220,7 +231,7 @@ pub(super) fn allocate_producer_ids(
     image: &Image,
     request: &AllocateProducerIdsRequest,
 ) -> (Vec<Record>, AllocateProducerIdsResponse) {
-    if let Err(code) = known(image, request.broker_id.0, request.broker_epoch) {
+    if let Err(code) = registered(image, request.broker_id.0, request.broker_epoch) {
         return (Vec::new(), AllocateProducerIdsResponse::default().with_error_code(code.code()));
     }
     let first = image.next_producer_id();

@@ -13,7 +13,7 @@ use andiron_protocol::messages::{
 
 use super::{Refusal, words};
 use crate::config::{self, BrokerConfig, Definition, Effective, Kind, Update};
-use crate::image::{Configs, Image, Resource, ResourceKind};
+use crate::image::{Configs, Image, NO_LEADER, Partition, Resource, ResourceKind};
 use crate::records::{ConfigRecord, Record};
 
 const SET: i8 = 0;
@@ -261,10 +261,31 @@ fn write(
         }
     }
     let changed = wanted.into_iter().filter(|(name, value)| before.get(name) != value.as_ref());
-    let record = |(name, value)| {
+    let record = |(name, value)| -> Record {
         ConfigRecord { resource_type: resource.kind.0, resource_name: resource.name.to_string(), name, value }.into()
     };
-    Ok(changed.map(record).collect())
+    let changes_min_isr = before.get("min.insync.replicas") != after.get("min.insync.replicas");
+    let mut records = if changes_min_isr { clear_elr(image, resource) } else { Vec::new() };
+    records.extend(changed.map(record));
+    Ok(records)
+}
+
+/// Under another `min.insync.replicas` a leader may commit records that the eligible leader replicas lack. Leaderless
+/// partitions commit nothing, and keep theirs.
+fn clear_elr(image: &Image, resource: &Resource) -> Vec<Record> {
+    let topics: Vec<_> = match resource.kind {
+        ResourceKind::TOPIC => image.topic(&resource.name).into_iter().collect(),
+        _ => image.topics().collect(),
+    };
+    let mut records = Vec::new();
+    for topic in topics {
+        for (index, _) in (0..).zip(&topic.partitions).filter(|(_, p)| p.leader != NO_LEADER && !p.elr.is_empty()) {
+            let mut change = Partition::no_change(topic.id, index);
+            change.eligible_leader_replicas = Some(Vec::new());
+            records.push(change.into());
+        }
+    }
+    records
 }
 
 fn check_values(table: &config::Table, what: &str, values: &Configs) -> Result<(), Refusal> {
@@ -354,16 +375,8 @@ fn check_broker(
     resource: &Resource,
     wanted: &BTreeMap<String, Option<String>>,
 ) -> Result<(), Refusal> {
-    if !resource.name.is_empty() {
-        let Ok(id) = resource.name.parse::<i32>() else {
-            let message = format!("Node id must be an integer, but it is: {}", resource.name);
-            return Err((ErrorCode::InvalidRequest, Some(message)));
-        };
-        if id != effective.node_id() {
-            // The other brokers check what is theirs; here only that it is a broker's config.
-            return Ok(());
-        }
-    }
+    let id = if resource.name.is_empty() { Ok(effective.node_id()) } else { resource.name.parse() };
+    let id = id.map_err(|_| invalid_request(&format!("Node id must be an integer, but it is: {}", resource.name)))?;
     // What goes does no harm.
     let set = || wanted.iter().filter(|(_, value)| value.is_some()).map(|(name, _)| name.as_str());
     let names = |update: Update| {
@@ -394,7 +407,8 @@ fn check_broker(
             "Cannot update these configs at default cluster level, broker id must be specified: [{per_broker}]"
         ));
     }
-    for (name, value) in wanted {
+    // The controller does not know the static settings of other nodes.
+    for (name, value) in wanted.iter().filter(|_| id == effective.node_id()) {
         if let Some(Err(message)) = value.as_ref().map(|value| check_change(effective, resource, name, value)) {
             return invalid(message);
         }

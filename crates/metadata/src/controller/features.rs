@@ -1,5 +1,7 @@
 //! Finalised features, and the records with which the log begins.
 
+use std::ops::RangeInclusive;
+
 use andiron_protocol::ErrorCode;
 use andiron_protocol::messages::update_features_response::UpdatableFeatureResult;
 use andiron_protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
@@ -8,25 +10,19 @@ use super::{Refusal, words};
 use crate::config::BrokerConfig;
 use crate::features::{ELR_VERSION, KRAFT_VERSION, METADATA_VERSION, SUPPORTED};
 use crate::image::{Image, Resource, ResourceKind};
-use crate::records::{BeginTransactionRecord, ConfigRecord, EndTransactionRecord, FeatureLevelRecord, Record};
+use crate::records::{BeginTransactionRecord, ConfigRecord, EndTransactionRecord, FeatureLevelRecord, Record, SupportedFeature};
 
 /// The records with which the log begins, in one transaction. With eligible leader replicas min.insync.replicas is a
 /// matter of the whole cluster, so it is written down.
-pub(super) fn bootstrap(image: &Image, bootstrap: Vec<Record>) -> Vec<Record> {
+pub(super) fn bootstrap(image: &Image, config: &BrokerConfig, bootstrap: Vec<Record>) -> Vec<Record> {
     if image.feature(METADATA_VERSION) > 0 {
         return Vec::new();
     }
-    let elr = bootstrap.iter().any(|record| matches!(record, Record::FeatureLevel(level) if level.name == ELR_VERSION));
+    let elr = bootstrap.iter().any(|record| matches!(record, Record::FeatureLevel(level) if level.name == ELR_VERSION && level.feature_level > 0));
     let mut records = vec![BeginTransactionRecord { name: Some("Bootstrap records".into()) }.into()];
     records.extend(bootstrap);
     if elr {
-        let config = ConfigRecord {
-            resource_type: ResourceKind::BROKER.0,
-            resource_name: String::new(),
-            name: MIN_ISR.into(),
-            value: Some("1".into()),
-        };
-        records.push(config.into());
+        min_isr_of_the_cluster(image, config, &mut records);
     }
     records.push(EndTransactionRecord {}.into());
     records
@@ -127,6 +123,7 @@ fn check(image: &Image, name: &str, level: i16, kind: i8) -> Result<bool, Refusa
     if !(supported.min..=supported.max).contains(&level) {
         return Err(unsupported(image, &invalid, supported.min, supported.max));
     }
+    check_nodes(image, name, level).map_err(invalid)?;
     if level < current && kind == UPGRADE {
         return Err(invalid("Can't downgrade the version of this feature without setting the upgrade type to either safe or unsafe downgrade.".into()));
     }
@@ -148,4 +145,25 @@ fn check(image: &Image, name: &str, level: i16, kind: i8) -> Result<bool, Refusa
 fn unsupported(image: &Image, invalid: &dyn Fn(String) -> Refusal, min: i16, max: i16) -> Refusal {
     let id = image.controller_id().unwrap_or(-1);
     invalid(format!("Local controller {id} only supports versions {min}-{max}"))
+}
+
+/// Every registered broker and controller must support a level before it is finalised.
+fn check_nodes(image: &Image, name: &str, level: i16) -> Result<(), String> {
+    let brokers = image.brokers().map(|broker| ("Broker", broker.id, &broker.features));
+    let controllers = image.controllers().map(|known| ("Controller", known.controller_id, &known.features));
+    for (role, id, features) in brokers.chain(controllers) {
+        match supported_levels(features, name).into_inner() {
+            (min, max) if (min..=max).contains(&level) => {}
+            (_, 0) => return Err(format!("{role} {id} does not support this feature.")),
+            (min, max) if min == max => return Err(format!("{role} {id} only supports versions {min}")),
+            (min, max) => return Err(format!("{role} {id} only supports versions {min}-{max}")),
+        }
+    }
+    Ok(())
+}
+
+/// A node that does not list a feature supports only level 0.
+pub(super) fn supported_levels(features: &[SupportedFeature], name: &str) -> RangeInclusive<i16> {
+    let feature = features.iter().find(|feature| feature.name == name);
+    feature.map_or(0..=0, |feature| feature.min_supported_version..=feature.max_supported_version)
 }

@@ -1,4 +1,4 @@
-//! Leader election when brokers are fenced or unfenced, and CreatePartitions.
+//! CreatePartitions: adds partitions to a topic.
 
 use std::collections::BTreeSet;
 
@@ -7,79 +7,12 @@ use andiron_protocol::messages::create_partitions_request::CreatePartitionsTopic
 use andiron_protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
 use andiron_protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
 
-use super::topics::{check_manual_replicas, new_partition, place};
+use super::topics::{check_manual_replicas, new_partition};
+use super::placement::ReplicaPlacer;
 use super::{Refusal, words};
-use crate::image::{Image, NO_LEADER, Partition};
+use crate::image::{Image, Topic};
 use crate::limits::PARTITIONS_PER_REQUEST_MAX;
-use crate::records::{PartitionChangeRecord, Record};
-
-/// The broker may lead no more: each partition that it led or was in sync for goes on without it. The last one in sync
-/// stays on record as the one who may lead again: in the ISR, or with eligible leader replicas in those.
-pub(super) fn leave(image: &Image, broker: i32, records: &mut Vec<Record>) {
-    let active = |id: i32| id != broker && image.broker(id).is_some_and(|b| b.is_active());
-    for topic in image.topics() {
-        for (number, partition) in (0..).zip(&topic.partitions) {
-            if partition.leader != broker && !partition.isr.contains(&broker) {
-                continue;
-            }
-            let mut change = Partition::no_change(topic.id, number);
-            let isr: Vec<i32> = partition.isr.iter().copied().filter(|id| *id != broker).collect();
-            if partition.leader == broker {
-                let next = partition.replicas.iter().copied().find(|id| isr.contains(id) && active(*id));
-                change.leader = next.unwrap_or(NO_LEADER);
-            }
-            if !isr.is_empty() {
-                change.isr = Some(isr);
-            } else if image.elr_enabled() {
-                change.isr = Some(isr);
-                change.eligible_leader_replicas = Some(vec![broker]);
-                change.last_known_elr = Some(vec![broker]);
-            }
-            records.push(change.into());
-        }
-    }
-}
-
-/// Makes an unfenced broker the leader of the leaderless partitions it is eligible for.
-pub(super) fn come(image: &Image, broker: i32, records: &mut Vec<Record>) {
-    for topic in image.topics() {
-        for (number, partition) in (0..).zip(&topic.partitions) {
-            if partition.leader == NO_LEADER
-                && let Some(change) = lead(topic.id, number, partition, broker)
-            {
-                records.push(change.into());
-            }
-        }
-    }
-}
-
-fn lead(
-    topic: andiron_protocol::Uuid,
-    number: i32,
-    partition: &Partition,
-    broker: i32,
-) -> Option<PartitionChangeRecord> {
-    let mut change = PartitionChangeRecord { leader: broker, ..Partition::no_change(topic, number) };
-    if partition.isr.contains(&broker) {
-        return Some(change);
-    }
-    if !partition.isr.is_empty() {
-        return None;
-    }
-    change.isr = Some(vec![broker]);
-    if partition.elr.contains(&broker) {
-        change.eligible_leader_replicas = Some(Vec::new());
-    } else if partition.elr.is_empty() && partition.last_known_elr.contains(&broker) {
-        // No replica is known to be complete, so elect the last known leader (an unclean election).
-        change.leader_recovery_state = 1;
-    } else {
-        return None;
-    }
-    if !partition.last_known_elr.is_empty() {
-        change.last_known_elr = Some(Vec::new());
-    }
-    Some(change)
-}
+use crate::records::Record;
 
 pub(super) fn create(image: &Image, request: &CreatePartitionsRequest) -> (Vec<Record>, CreatePartitionsResponse) {
     let mut records = Vec::new();
@@ -134,7 +67,7 @@ fn create_one(image: &Image, request: &CreatePartitionsTopic, before: usize) -> 
         // Kafka has a complaint of its own for CreateTopics, but stumbles here.
         return Err((ErrorCode::UnknownServerError, None));
     }
-    let replicas_of_first = topic.partitions.first().map_or(1, |partition| partition.replicas.len());
+    let replicas_of_first = topic.partitions.first().map_or(1, |first| first.replicas.len() - first.removing_replicas.len());
     let placements = match &request.assignments {
         Some(assignments) => {
             if assignments.len() != more {
@@ -151,7 +84,7 @@ fn create_one(image: &Image, request: &CreatePartitionsTopic, before: usize) -> 
             }
             lists
         }
-        None => place(image, now, more, replicas_of_first).map_err(|message| {
+        None => place(image, topic, more, replicas_of_first).map_err(|message| {
             let message = format!("Unable to replicate the partition {replicas_of_first} time(s): {message}");
             (ErrorCode::InvalidReplicationFactor, Some(message))
         })?,
@@ -161,4 +94,11 @@ fn create_one(image: &Image, request: &CreatePartitionsTopic, before: usize) -> 
         records.push(new_partition(image, topic.id, number, replicas)?.into());
     }
     Ok(records)
+}
+
+/// Continues the stripes of the topic's existing partitions.
+fn place(image: &Image, topic: &Topic, count: usize, factor: usize) -> Result<Vec<Vec<i32>>, String> {
+    let placer = ReplicaPlacer::new(image);
+    let first_leader = topic.partitions.first().and_then(|first| first.replicas.first());
+    placer.place(first_leader.map_or(0, |id| placer.stripe_of(*id)) + topic.partitions.len(), count, factor)
 }

@@ -12,6 +12,7 @@ use andiron_protocol::messages::{
 use andiron_protocol::{ErrorCode, Uuid};
 
 use super::configs::check_topic_config;
+use super::placement::{ReplicaPlacer, default_directory};
 use super::{Refusal, words};
 use crate::config::{BrokerConfig, Effective};
 use crate::image::{Image, NO_LEADER, Partition, Resource, ResourceKind};
@@ -158,7 +159,8 @@ fn create_one(
         let count = or_default(i64::from(request.num_partitions), "num.partitions");
         let (factor, count) = (usize::try_from(factor).unwrap_or(1), usize::try_from(count).unwrap_or(1));
         check_count(before + count)?;
-        place(image, 0, count, factor).map_err(|message| {
+        // Each topic begins at another broker.
+        ReplicaPlacer::new(image).place(image.topic_count() + before, count, factor).map_err(|message| {
             let message = format!("Unable to replicate the partition {factor} time(s): {message}");
             (ErrorCode::InvalidReplicationFactor, Some(message))
         })?
@@ -260,30 +262,6 @@ pub(super) fn check_manual_replicas(image: &Image, replicas: &[i32], factor: Opt
     }
 }
 
-/// Chooses brokers for partitions `first..first + count`: partition by partition the next broker leads, and the replicas
-/// go to those behind it. Brokers that are up come first.
-pub(super) fn place(image: &Image, first: usize, count: usize, factor: usize) -> Result<Vec<Vec<i32>>, String> {
-    let (mut up, fenced): (Vec<i32>, Vec<i32>) =
-        image.brokers().map(|broker| broker.id).partition(|id| image.broker(*id).is_some_and(|b| b.is_active()));
-    if up.is_empty() {
-        return Err("All brokers are currently fenced.".into());
-    }
-    let known = up.len() + fenced.len();
-    if factor > known {
-        return Err(format!(
-            "The target replication factor of {factor} cannot be reached because only {known} broker(s) are registered or some brokers have all their log directories cordoned."
-        ));
-    }
-    let mut placements = Vec::with_capacity(count);
-    let turn = first % up.len();
-    up.rotate_left(turn);
-    for _ in 0..count {
-        placements.push(up.iter().chain(&fenced).copied().take(factor).collect());
-        up.rotate_left(1);
-    }
-    Ok(placements)
-}
-
 /// The record of a new partition: in sync are those that are up, and the first of them leads.
 pub(super) fn new_partition(
     image: &Image,
@@ -299,19 +277,10 @@ pub(super) fn new_partition(
         );
         return Err((ErrorCode::InvalidReplicaAssignment, Some(message)));
     };
-    let directories = replicas.iter().map(|id| home(image, *id)).collect();
+    let directories = replicas.iter().map(|id| default_directory(image, *id)).collect();
     let partition = Partition { directories, isr, replicas, leader, ..Partition::default() };
     debug_assert_ne!(leader, NO_LEADER);
     Ok(partition.to_record(topic, number))
-}
-
-/// Where a new replica lies: a broker with one directory leaves no choice; with more it chooses itself and tells us.
-pub(super) fn home(image: &Image, broker: i32) -> Uuid {
-    match image.broker(broker).map(|broker| broker.log_dirs.as_slice()) {
-        Some([only]) => *only,
-        Some([_, ..]) => Uuid::nil(),
-        Some([]) | None => Uuid::from_u128(1),
-    }
 }
 
 pub(super) fn delete(

@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::{Configs, Image, Resource, ResourceKind, Topic};
+use super::{Configs, Image, NO_LEADER, Partition, RECOVERING, Resource, ResourceKind, Topic};
 use crate::config;
+use crate::limits::LEADER_EVENTS_MAX;
 
 /// Replaces the value of a password.
 const HIDDEN: &str = "[hidden]";
@@ -37,15 +38,87 @@ pub enum MetadataEvent {
         isr: Vec<i32>,
         partitions: Vec<(Arc<str>, i32)>,
     },
+    /// Replaces `LeaderOrIsrChanged` if there are too many different changes.
+    ManyLeadersOrIsrsChanged {
+        partitions: usize,
+        new_leaders: usize,
+        leaderless: usize,
+    },
+    PartitionsChanged {
+        event: PartitionEvent,
+        partitions: Vec<(Arc<str>, i32)>,
+    },
+    BrokerChanged {
+        broker: i32,
+        epoch: i64,
+        event: BrokerEvent,
+    },
+}
+
+/// A change of a partition besides that of its leader and ISR.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[allow(missing_docs, reason = "the names say it")]
+pub enum PartitionEvent {
+    UncleanElection,
+    ReassignmentStarted,
+    /// Completed or cancelled.
+    ReassignmentEnded,
+}
+
+impl PartitionEvent {
+    fn between(old: &Partition, new: &Partition) -> Option<Self> {
+        if new.leader_recovery_state == RECOVERING && old.leader_recovery_state != RECOVERING {
+            Some(Self::UncleanElection)
+        } else if old.replicas == new.replicas && old.is_reassigning() == new.is_reassigning() {
+            None
+        } else if new.is_reassigning() {
+            Some(Self::ReassignmentStarted)
+        } else {
+            Some(Self::ReassignmentEnded)
+        }
+    }
+}
+
+/// A change of a broker's registration.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[allow(missing_docs, reason = "the names say it")]
+pub enum BrokerEvent {
+    Registered,
+    Unfenced,
+    Fenced,
+    ShuttingDown,
+    DirectoryFailed,
+    Unregistered,
+}
+
+/// Partitions by previous leader, leader and ISR.
+type LeaderChanges<'a> = BTreeMap<(i32, i32, &'a Vec<i32>), Vec<(Arc<str>, i32)>>;
+
+fn leader_events(changes: LeaderChanges<'_>) -> Vec<MetadataEvent> {
+    if changes.len() <= LEADER_EVENTS_MAX {
+        let events = changes.into_iter().map(|((previous_leader, leader, isr), partitions)| {
+            MetadataEvent::LeaderOrIsrChanged { previous_leader, leader, isr: isr.clone(), partitions }
+        });
+        return events.collect();
+    }
+    let count = |select: fn(i32, i32) -> bool| {
+        changes.iter().filter(|((old, new, _), _)| select(*old, *new)).map(|(_, partitions)| partitions.len()).sum()
+    };
+    vec![MetadataEvent::ManyLeadersOrIsrsChanged {
+        partitions: count(|_, _| true),
+        new_leaders: count(|old, new| old != new && new != NO_LEADER),
+        leaderless: count(|_, new| new == NO_LEADER),
+    }]
 }
 
 impl Image {
     /// Returns the changes from `before` to this image.
     pub fn events_since(&self, before: &Image) -> Vec<MetadataEvent> {
         let deleted = before.topics().filter(|topic| self.topic_by_id(topic.id).is_none());
-        let mut events: Vec<_> =
-            deleted.map(|topic| MetadataEvent::TopicDeleted { topic: Arc::clone(topic) }).collect();
-        let mut leaders: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        let mut events = self.broker_events(before);
+        events.extend(deleted.map(|topic| MetadataEvent::TopicDeleted { topic: Arc::clone(topic) }));
+        let mut leaders = LeaderChanges::new();
+        let mut others: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for topic in self.topics() {
             let Some(old) = before.topic_by_id(topic.id) else {
                 let configs = self.configs(&Resource::new(ResourceKind::TOPIC, &topic.name)).cloned();
@@ -60,6 +133,9 @@ impl Image {
                     .push(MetadataEvent::PartitionsAdded { topic: Arc::clone(topic), previous: old.partitions.len() });
             }
             for (index, (old, new)) in (0..).zip(old.partitions.iter().zip(&topic.partitions)) {
+                if let Some(event) = PartitionEvent::between(old, new) {
+                    others.entry(event).or_default().push((Arc::clone(&topic.name), index));
+                }
                 if old.leader != new.leader || old.isr != new.isr {
                     leaders
                         .entry((old.leader, new.leader, &new.isr))
@@ -68,13 +144,34 @@ impl Image {
                 }
             }
         }
-        events.extend(leaders.into_iter().map(|((previous_leader, leader, isr), partitions)| {
-            MetadataEvent::LeaderOrIsrChanged { previous_leader, leader, isr: isr.clone(), partitions }
-        }));
+        events.extend(leader_events(leaders));
+        events.extend(others.into_iter().map(|(event, partitions)| MetadataEvent::PartitionsChanged { event, partitions }));
         if !self.configs.ptr_eq(&before.configs) {
             self.config_events(before, &mut events);
         }
         events
+    }
+
+    /// A sole broker has no events: it logs its own start and stop.
+    fn broker_events(&self, before: &Image) -> Vec<MetadataEvent> {
+        if self.brokers.size().max(before.brokers.size()) <= 1 {
+            return Vec::new();
+        }
+        let changed = self.brokers().filter_map(|new| {
+            let event = match before.broker(new.id).filter(|old| old.epoch == new.epoch) {
+                None if new.fenced => BrokerEvent::Registered,
+                None => BrokerEvent::Unfenced,
+                Some(old) if old.fenced && !new.fenced => BrokerEvent::Unfenced,
+                Some(old) if !old.fenced && new.fenced => BrokerEvent::Fenced,
+                Some(old) if old.in_controlled_shutdown != new.in_controlled_shutdown => BrokerEvent::ShuttingDown,
+                Some(old) if old.log_dirs.len() > new.log_dirs.len() => BrokerEvent::DirectoryFailed,
+                Some(_) => return None,
+            };
+            Some((new, event))
+        });
+        let removed = before.brokers().filter(|old| self.broker(old.id).is_none());
+        let all = changed.chain(removed.map(|old| (old, BrokerEvent::Unregistered)));
+        all.map(|(broker, event)| MetadataEvent::BrokerChanged { broker: broker.id, epoch: broker.epoch, event }).collect()
     }
 
     fn config_events(&self, before: &Image, events: &mut Vec<MetadataEvent>) {

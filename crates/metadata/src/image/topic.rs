@@ -9,6 +9,15 @@ use crate::records::{PartitionChangeRecord, PartitionRecord};
 /// The leader id of a leaderless partition.
 pub const NO_LEADER: i32 = -1;
 
+/// The leader recovery state of a partition in normal operation.
+pub const RECOVERED: i8 = 0;
+
+/// The leader recovery state from an unclean election until the leader reports that it has recovered.
+pub const RECOVERING: i8 = 1;
+
+/// The directory of a replica whose broker has not reported one.
+pub const UNASSIGNED_DIRECTORY: Uuid = Uuid::from_u128(1);
+
 /// The leader in a change that leaves it as it was.
 const SAME_LEADER: i32 = -2;
 
@@ -45,7 +54,7 @@ pub struct Partition {
     pub directories: Vec<Uuid>,
     /// Who may lead though out of sync.
     pub elr: Vec<i32>,
-    /// The eligible leader replicas before that set became empty.
+    /// The last leader of a leaderless partition, if eligible leader replicas are enabled.
     pub last_known_elr: Vec<i32>,
     /// The leader, or `NO_LEADER`.
     pub leader: i32,
@@ -62,6 +71,11 @@ impl Partition {
     pub fn directory(&self, broker: i32) -> Option<Uuid> {
         let place = self.replicas.iter().position(|id| *id == broker)?;
         self.directories.get(place).copied()
+    }
+
+    /// Whether a reassignment is in progress.
+    pub fn is_reassigning(&self) -> bool {
+        !self.adding_replicas.is_empty() || !self.removing_replicas.is_empty()
     }
 
     pub(super) fn from_record(record: &PartitionRecord) -> Self {
@@ -102,7 +116,7 @@ impl Partition {
         }
     }
 
-    pub(super) fn change(&mut self, change: &PartitionChangeRecord) {
+    pub(crate) fn change(&mut self, change: &PartitionChangeRecord) {
         fn put<T: Clone>(field: &mut T, new: &Option<T>) {
             if let Some(new) = new {
                 field.clone_from(new);
