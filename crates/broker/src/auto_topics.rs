@@ -2,64 +2,136 @@
 //! their first use.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 use andiron_metadata::controller;
+use andiron_metadata::image::Image;
 use andiron_protocol::ErrorCode;
 use andiron_protocol::kafka::protocol::StrBytes;
 use andiron_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use andiron_protocol::messages::{CreateTopicsRequest, TopicName};
 use andiron_protocol::topic::{OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
 
+use crate::limits::{AUTO_CREATION_WAIT_MS, MISSING_BROKERS_WAIT_MS, MISSING_BROKERS_WAIT_MS_ALONE};
 use crate::machine_runtime::Waiter;
 use crate::node::Node;
 
 /// The replication factor of `_schemas` if there are enough brokers; Confluent's default.
-const SCHEMAS_REPLICATION_FACTOR: i16 = 3;
+const SCHEMAS_REPLICATION_FACTOR: i32 = 3;
 
 /// Called with the error of each topic that could not be created.
 pub(crate) type CreationCallback = Box<dyn FnOnce(BTreeMap<String, ErrorCode>) + Send>;
 
-/// Creates topics with the broker's defaults, then calls `then` with the errors by topic.
-pub(crate) fn create(node: &Node, names: Vec<String>, now: i64, then: CreationCallback) {
+/// The number of registered brokers, and when this node first saw that number.
+#[derive(Default)]
+pub(crate) struct AutoTopics(Mutex<(i32, i64)>);
+
+impl AutoTopics {
+    pub(crate) fn observe_brokers(&self, image: &Image, now: i64) {
+        let (mut seen, brokers) = (self.0.lock(), broker_count(image));
+        if seen.0 != brokers {
+            *seen = (brokers, now);
+        }
+    }
+}
+
+fn broker_count(image: &Image) -> i32 {
+    i32::try_from(image.brokers().count()).unwrap_or(i32::MAX).max(1)
+}
+
+/// Whether neither the settings nor the metadata name another node.
+pub(crate) fn is_single_node(node: &Node) -> bool {
+    let image = &node.snapshot().image;
+    broker_count(image) == 1 && image.controllers().count() <= 1 && node.config().settings.is_standalone()
+}
+
+/// The replication factor of an internal topic if there are enough brokers.
+fn wanted_replicas(node: &Node, topic: &str) -> Option<i32> {
+    let settings = &node.config().settings;
+    match topic {
+        OFFSETS_TOPIC => Some(settings.int("offsets.topic.replication.factor")),
+        TRANSACTION_STATE_TOPIC => Some(settings.int("transaction.state.log.replication.factor")),
+        andiron_registry::TOPIC => Some(SCHEMAS_REPLICATION_FACTOR),
+        _ => None,
+    }
+}
+
+/// Whether an internal topic has too few brokers while more of a new cluster may be about to register.
+fn awaits_brokers(node: &Node, topic: &str, now: i64) -> bool {
+    let (brokers, since) = *node.auto_topics().0.lock();
+    if wanted_replicas(node, topic).is_none_or(|wanted| wanted <= brokers) {
+        return false;
+    }
+    match (is_single_node(node), topic) {
+        (true, andiron_registry::TOPIC) => false,
+        (true, _) => now < since.saturating_add(MISSING_BROKERS_WAIT_MS_ALONE),
+        (false, _) => now < since.saturating_add(MISSING_BROKERS_WAIT_MS),
+    }
+}
+
+/// Creates topics with the broker's defaults, then calls `then` with the errors by topic. A topic without an error may
+/// still be missing, if the controller is unavailable or brokers are awaited; the client then asks again.
+pub(crate) fn create(node: &Node, mut names: Vec<String>, now: i64, then: CreationCallback) {
+    names.retain(|name| !awaits_brokers(node, name, now));
+    if names.is_empty() {
+        return then(BTreeMap::new());
+    }
+    let then = if is_single_node(node) { then } else { with_deadline(node, now + AUTO_CREATION_WAIT_MS, then) };
     let ids = names.iter().map(|_| node.random().uuid()).collect();
     let topics = names.iter().map(|name| definition(node, name)).collect();
     let request = CreateTopicsRequest::default().with_topics(topics).with_timeout_ms(30_000);
     let waiter: Waiter<controller::Response> = Box::new(move |answered| {
         let mut errors = BTreeMap::new();
         match answered {
-            Ok(controller::Response::CreateTopics(answer)) => {
-                for topic in answer.topics {
-                    let error = ErrorCode::from_code(topic.error_code).unwrap_or(ErrorCode::UnknownServerError);
-                    // A concurrent request may have created the topic.
-                    if !matches!(error, ErrorCode::None | ErrorCode::TopicAlreadyExists) {
-                        errors.insert(topic.name.to_string(), error);
-                    }
-                }
-            }
+            Ok(controller::Response::CreateTopics(answer)) => errors.extend(answer.topics.iter().map(|topic| {
+                (topic.name.to_string(), ErrorCode::from_code(topic.error_code).unwrap_or(ErrorCode::UnknownServerError))
+            })),
             Ok(_) => tracing::error!("unexpected response type from the controller"),
             Err(error) => errors.extend(names.into_iter().map(|name| (name, error))),
         }
+        let harmless = [ErrorCode::None, ErrorCode::TopicAlreadyExists, ErrorCode::NotController, ErrorCode::RequestTimedOut];
+        errors.retain(|_, error| !harmless.contains(error));
         then(errors);
     });
     node.submit_to_controller(now, controller::Request::CreateTopics { request, ids }, waiter);
 }
 
+/// Calls `then` at the deadline at the latest, because a response that waits holds up its whole connection.
+fn with_deadline(node: &Node, deadline: i64, then: CreationCallback) -> CreationCallback {
+    let pending = Arc::new(Mutex::new(Some(then)));
+    let call_once = move |errors| {
+        let then = pending.lock().take();
+        if let Some(then) = then {
+            then(errors);
+        }
+    };
+    let expire = call_once.clone();
+    node.schedule(deadline, move |_, _| expire(BTreeMap::new()));
+    Box::new(call_once)
+}
+
 fn definition(node: &Node, name: &str) -> CreatableTopic {
     let settings = &node.config().settings;
+    let (wanted, brokers) = (wanted_replicas(node, name), broker_count(&node.snapshot().image));
+    if wanted > Some(brokers) && name != andiron_registry::TOPIC {
+        tracing::warn!(topic = name, wanted, brokers, "creating an internal topic with fewer replicas than configured");
+    }
+    // Without a value here the controller's defaults hold.
+    let own_default = |key| settings.given(key).map_or(-1, |_| settings.int(key));
+    let factor = wanted.map_or_else(|| own_default("default.replication.factor"), |wanted| wanted.min(brokers));
     let topic = CreatableTopic::default()
         .with_name(TopicName(StrBytes::from_string(name.to_owned())))
-        .with_num_partitions(-1)
-        .with_replication_factor(-1);
+        .with_num_partitions(own_default("num.partitions")).with_replication_factor(i16::try_from(factor).unwrap_or(i16::MAX));
     let config = |name: &'static str, value: String| {
         CreatableTopicConfig::default()
             .with_name(StrBytes::from_static_str(name))
             .with_value(Some(StrBytes::from_string(value)))
     };
-    let factor = |key: &str| i16::try_from(settings.int(key)).unwrap_or(1);
     match name {
         OFFSETS_TOPIC => topic
             .with_num_partitions(settings.int("offsets.topic.num.partitions"))
-            .with_replication_factor(factor("offsets.topic.replication.factor"))
             .with_configs(vec![
                 config("cleanup.policy", "compact".to_owned()),
                 config("compression.type", "producer".to_owned()),
@@ -67,26 +139,23 @@ fn definition(node: &Node, name: &str) -> CreatableTopic {
             ]),
         TRANSACTION_STATE_TOPIC => topic
             .with_num_partitions(settings.int("transaction.state.log.num.partitions"))
-            .with_replication_factor(factor("transaction.state.log.replication.factor"))
             .with_configs(vec![
                 config("cleanup.policy", "compact".to_owned()),
                 config("compression.type", "uncompressed".to_owned()),
-                config("min.insync.replicas", settings.int("transaction.state.log.min.isr").to_string()),
+                config("min.insync.replicas", settings.int("transaction.state.log.min.isr").min(factor).to_string()),
                 config("segment.bytes", settings.int("transaction.state.log.segment.bytes").to_string()),
                 config("unclean.leader.election.enable", "false".to_owned()),
             ]),
         andiron_registry::TOPIC => {
-            let brokers = i16::try_from(node.snapshot().image.brokers().count()).unwrap_or(i16::MAX);
             topic
                 .with_num_partitions(1)
-                .with_replication_factor(brokers.clamp(1, SCHEMAS_REPLICATION_FACTOR))
                 .with_configs(vec![config("cleanup.policy", "compact".to_owned())])
         }
         _ => topic,
     }
 }
 
-/// Creates an internal topic if it is missing, then calls `then`.
+/// Creates an internal topic if it is missing, then calls `then`. As with [`create`], it may still be missing.
 pub(crate) fn ensure_internal(
     node: &Node,
     name: &'static str,

@@ -3,11 +3,12 @@
 //! Strings from clients are logged as string fields, which are escaped, and never as part of the message.
 
 use std::convert::Infallible;
+use std::sync::Arc;
 
 use andiron_coordinator::events::{GroupEvent, GroupEventKind, RebalanceReason, RemovalReason, TransactionEvent};
-use andiron_metadata::image::{MetadataEvent, ResourceKind};
+use andiron_metadata::image::{BrokerEvent, MetadataEvent, PartitionEvent, ResourceKind};
 use andiron_protocol::KafkaUuid as _;
-use tracing::info;
+use tracing::{info, warn};
 
 /// The number of partitions that a line names; the rest are only counted.
 const NAMED_PARTITIONS_MAX: usize = 3;
@@ -117,13 +118,35 @@ impl LogEvent for MetadataEvent {
                 info!(topic, broker, group, client_metrics, key, value, "{message}");
             }
             Self::LeaderOrIsrChanged { previous_leader, leader, isr, partitions } => {
-                let named = partitions.iter().take(NAMED_PARTITIONS_MAX);
-                let first = join(named.map(|(topic, index)| format!("{topic}-{index}")));
+                let first = first_names(partitions);
                 let message = if previous_leader == leader { "ISR changed" } else { "leader changed" };
                 info!(previous_leader, leader, ?isr, partitions = partitions.len(), first, "{message}");
             }
+            Self::ManyLeadersOrIsrsChanged { partitions, new_leaders, leaderless } => {
+                info!(partitions, new_leaders, leaderless, "leaders and ISRs changed");
+            }
+            Self::PartitionsChanged { event, partitions } => {
+                let (first, partitions) = (first_names(partitions), partitions.len());
+                match event {
+                    PartitionEvent::UncleanElection => warn!(partitions, first, "unclean leader election"),
+                    PartitionEvent::ReassignmentStarted => info!(partitions, first, "reassignment started"),
+                    PartitionEvent::ReassignmentEnded => info!(partitions, first, "reassignment ended"),
+                }
+            }
+            Self::BrokerChanged { broker, epoch, event } => match event {
+                BrokerEvent::Registered => info!(broker, epoch, "broker registered"),
+                BrokerEvent::Unfenced => info!(broker, epoch, "broker unfenced"),
+                BrokerEvent::Fenced => info!(broker, epoch, "broker fenced"),
+                BrokerEvent::ShuttingDown => info!(broker, epoch, "broker in controlled shutdown"),
+                BrokerEvent::DirectoryFailed => warn!(broker, epoch, "broker lost a log directory"),
+                BrokerEvent::Unregistered => info!(broker, epoch, "broker unregistered"),
+            },
         }
     }
+}
+
+fn first_names(partitions: &[(Arc<str>, i32)]) -> String {
+    join(partitions.iter().take(NAMED_PARTITIONS_MAX).map(|(topic, index)| format!("{topic}-{index}")))
 }
 
 fn join(items: impl Iterator<Item = String>) -> String {

@@ -5,19 +5,18 @@ use std::sync::Arc;
 
 use andiron_coordinator::routing::partition_for;
 use andiron_coordinator::{
-    Call as GroupCall, EndOfTransaction, GroupConfig, GroupCoordinator, Record, Request, RequestContext, Response,
+    Call as GroupCall, EndOfTransaction, GroupCoordinator, Record, Request, RequestContext, Response,
 };
 use andiron_metadata::image::Image;
 use andiron_protocol::ErrorCode;
 use andiron_protocol::batch::{BatchHeader, BatchOptions, ControlType, EndTxnMarker};
 use andiron_protocol::topic::OFFSETS_TOPIC;
 use andiron_replication::machine::{ReplicatedMachine, StateMachine};
-use andiron_storage::{AppendOrigin, TransactionProof};
+use andiron_storage::TransactionProof;
 
 use crate::handlers::Call;
-use crate::machine_runtime::{MachineRuntime, MachineRuntimes, Waiter, batch, read_log};
+use crate::machine_runtime::{MachineLog, MachineRuntime, MachineRuntimes, Waiter, batch, read_log};
 use crate::node::Node;
-use crate::partition::Partition;
 
 /// A coordinator's response, or the error that prevented one.
 pub(crate) type CoordinatorResult = Result<Response, ErrorCode>;
@@ -46,50 +45,30 @@ pub(crate) fn submit_to(coordinator: &Coordinator, of: &Call<'_>, request: Reque
 }
 
 /// Loads the coordinator of a partition from its log.
-pub(crate) fn load(
-    runtimes: &Coordinators,
-    partition: &Arc<Partition>,
-    config: GroupConfig,
-    image: &Image,
-    now: i64,
-) -> Result<(), String> {
-    let mut machine = GroupCoordinator::new(config);
+pub(crate) fn load(node: &Node, log: MachineLog, image: &Image, now: i64) -> Result<(), String> {
+    let mut machine = GroupCoordinator::new(node.config().group_config());
+    let (partition, index) = (&log.partition, log.partition.index);
     let end = read_log(partition, |header, record| match decode(header, record) {
         Ok(Some(decoded)) => machine.replay(record.offset, &decoded),
         Ok(None) => {}
         Err(error) => {
-            let (index, offset) = (partition.index, record.offset);
+            let offset = record.offset;
             tracing::warn!(partition = index, offset, %error, "skipped an unreadable record of {OFFSETS_TOPIC}");
         }
     })?;
     machine.set_image(image.clone(), &BTreeSet::new(), false);
     let loaded = machine.loaded(now);
-    let runtime = MachineRuntime::new(
-        Arc::clone(partition),
-        ReplicatedMachine::new(machine, end),
-        AppendOrigin::Coordinator,
-        encode,
-        None,
-        None,
-    );
+    let runtime = MachineRuntime::new(log, ReplicatedMachine::with_uncommitted(machine, end, (), 0), encode, None, None);
     runtime.decide(now, |_| loaded);
-    runtimes.insert(partition.index, runtime);
+    loop {
+        let before = runtime.end();
+        runtime.decide(now, GroupCoordinator::remove_offsets_of_deleted_topics);
+        if runtime.end() == before {
+            break;
+        }
+    }
+    node.coordinators().insert(index, runtime);
     Ok(())
-}
-
-/// Every coordinator learns of the topics as they are now; `changed` came, went or changed since the last time, and `grown`
-/// says whether any came.
-pub(crate) fn image_changed(runtimes: &Coordinators, image: &Image, changed: &BTreeSet<&str>, grown: bool) {
-    for coordinator in runtimes.all() {
-        coordinator.update_machine(|machine| machine.set_image(image.clone(), changed, grown));
-    }
-}
-
-/// Committed offsets of deleted partitions go.
-pub(crate) fn partitions_deleted(runtimes: &Coordinators, partitions: &[(&str, i32)], now: i64) {
-    for coordinator in runtimes.all() {
-        coordinator.decide(now, |machine| machine.partitions_deleted(partitions));
-    }
 }
 
 /// Encodes records as one batch. Transactional offsets and markers carry their producer's id and epoch.
@@ -145,10 +124,9 @@ pub(crate) fn submit_in_transaction(
     proof: TransactionProof,
     waiter: Waiter<Response>,
 ) {
-    match node.coordinators().get(partition) {
-        Some(coordinator) => coordinator.submit(now, call, proof, waiter),
-        None => waiter(Err(ErrorCode::NotCoordinator)),
-    }
+    let Some(coordinator) = node.coordinators().get(partition) else { return waiter(Err(ErrorCode::NotCoordinator)) };
+    coordinator.submit(now, call, proof, waiter);
+    node.alarm_before(coordinator.next_deadline());
 }
 
 /// The partition that keeps a group, if the topic is there.

@@ -7,6 +7,7 @@ mod auto_topics;
 mod cleaner;
 pub mod config;
 mod connections;
+mod coordinators;
 mod environment;
 mod errors;
 mod events;

@@ -48,6 +48,39 @@ pub(crate) const THROTTLE_CHECK_MS: i64 = 300;
 /// How much of a machine's log is read at a time when it is replayed.
 pub(crate) const REPLAY_STEP_BYTES: usize = 1024 * 1024;
 
+/// Requests of one kind that transactions have in flight to one broker.
+pub(crate) const TRANSACTION_REQUESTS_IN_FLIGHT_MAX: usize = 8;
+
+/// Transactions in one such request.
+pub(crate) const TRANSACTIONS_PER_REQUEST_MAX: usize = 1_000;
+
+/// The timeout of such a request. The next attempt may find a new leader.
+pub(crate) const TRANSACTION_REQUEST_MS_MAX: i64 = 5_000;
+
+/// How long a response waits for the controller to create a missing topic.
+pub(crate) const AUTO_CREATION_WAIT_MS: i64 = 2_000;
+
+/// How long after the last new broker an internal topic waits for enough brokers, before it is created with fewer replicas.
+pub(crate) const MISSING_BROKERS_WAIT_MS: i64 = 15_000;
+
+/// The same on a node that knows of no other.
+pub(crate) const MISSING_BROKERS_WAIT_MS_ALONE: i64 = 3_000;
+
+/// The timeout of a request that reads `_schemas` from its leader.
+pub(crate) const REGISTRY_READ_MS_MAX: i64 = 2_000;
+
+/// The timeout of a change that is forwarded to that leader.
+pub(crate) const REGISTRY_FORWARD_MS_MAX: i64 = 12_000;
+
+/// How old the schemas may be with which a broker without a replica of `_schemas` keeps validating records.
+pub(crate) const REGISTRY_REFRESH_MS: i64 = 1_000;
+
+/// After so long without use, `_schemas` is read from its start. Well below the default of `delete.retention.ms`.
+pub(crate) const REGISTRY_REREAD_MS: i64 = 3_600_000;
+
+/// Batches that are remembered as refused by a registry that may lag.
+pub(crate) const REGISTRY_REFUSALS_MAX: usize = 4_096;
+
 /// Partitions that one DescribeTopicPartitions answer may hold (`max.request.partition.size.limit`).
 pub(crate) const DESCRIBE_PARTITIONS_MAX: usize = 2_000;
 

@@ -1,8 +1,7 @@
 //! Runs a state machine on a partition, like Kafka's `CoordinatorRuntime`: appends the records of each request and
-//! sends the response once they are committed. The controller and every group coordinator live here, and nothing in
-//! this file knows which of them it keeps.
+//! sends the response once they are committed. A runtime lasts for one leader epoch of its partition.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
@@ -12,12 +11,12 @@ use parking_lot::{Mutex, MutexGuard, RwLock};
 use andiron_protocol::ErrorCode;
 use andiron_protocol::batch::{BatchBuilder, BatchHeader, BatchOptions, Batches, Record};
 use andiron_replication::machine::{Decision, Outcome, ReplicatedMachine, StateMachine, Ticket};
-use andiron_storage::{AppendOrigin, TransactionProof};
+use andiron_storage::TransactionProof;
 
 use crate::errors;
 use crate::events::LogEvent;
 use crate::limits::REPLAY_STEP_BYTES;
-use crate::partition::{HighWatermarkListener, Partition};
+use crate::partition::{HighWatermarkListener, Partition, PartitionAppendError};
 
 /// Encodes the records of one decision as a batch with the given timestamp.
 pub(crate) type Encode<M> = fn(i64, &[<M as StateMachine>::Record]) -> Result<Bytes, String>;
@@ -28,27 +27,49 @@ pub(crate) type KeyAndValue = (Option<Bytes>, Option<Bytes>);
 /// The callback that receives a response.
 pub(crate) type Waiter<A> = Box<dyn FnOnce(Result<A, ErrorCode>) + Send>;
 
+type Waiters<A> = BTreeMap<Ticket, Waiter<A>>;
+
 /// Called when the committed view changes, before the waiting responses are sent.
 pub(crate) type ViewListener<V> = Box<dyn Fn(&V) + Send + Sync>;
 
 /// Called with responses that belong to no request ([`Ticket::UNSOLICITED`]) once they are committed.
 pub(crate) type UnsolicitedHandler<A> = Box<dyn Fn(A) + Send + Sync>;
 
+/// A partition in a leader epoch of this node.
+pub(crate) struct MachineLog {
+    pub(crate) partition: Arc<Partition>,
+    pub(crate) leader_epoch: i32,
+    /// How long a request waits for its commit before it fails with COORDINATOR_NOT_AVAILABLE.
+    pub(crate) commit_timeout_ms: Option<i64>,
+}
+
+impl MachineLog {
+    pub(crate) fn if_leader(partition: &Arc<Partition>) -> Option<MachineLog> {
+        let leader_epoch = partition.bounds()?.leader_epoch;
+        Some(MachineLog { partition: Arc::clone(partition), leader_epoch, commit_timeout_ms: None })
+    }
+}
+
 /// A replicated state machine, its partition and its pending requests.
 pub(crate) struct MachineRuntime<M: StateMachine> {
     partition: Arc<Partition>,
-    origin: AppendOrigin,
+    leader_epoch: i32,
+    commit_timeout_ms: AtomicI64,
     encode: Encode<M>,
     published: Option<ViewListener<M::View>>,
     unsolicited: Option<UnsolicitedHandler<M::Response>>,
     replicated: Mutex<ReplicatedMachine<M>>,
-    waiting: Mutex<HashMap<Ticket, Waiter<M::Response>>>,
+    /// `None` once the runtime is unloaded.
+    waiting: Mutex<Option<Waiters<M::Response>>>,
     next_ticket: AtomicU64,
     next_deadline: AtomicI64,
+    /// When to look for requests that timed out. A commit does not reset it, so that the timer thread is rarely woken.
+    next_timeout: AtomicI64,
     now: AtomicI64,
     /// The machine's end offset, readable without its lock.
     end: AtomicI64,
     overtaken: AtomicBool,
+    caught_up: AtomicBool,
 }
 
 /// One batch of these records.
@@ -97,12 +118,13 @@ pub(crate) fn read_log_from(
 
 /// The machines of a topic that this node keeps, by partition.
 pub(crate) struct MachineRuntimes<M: StateMachine> {
-    by_partition: RwLock<HashMap<i32, Arc<MachineRuntime<M>>>>,
+    by_partition: RwLock<BTreeMap<i32, Arc<MachineRuntime<M>>>>,
+    loading: AtomicBool,
 }
 
 impl<M: StateMachine> Default for MachineRuntimes<M> {
     fn default() -> Self {
-        MachineRuntimes { by_partition: RwLock::new(HashMap::new()) }
+        MachineRuntimes { by_partition: RwLock::default(), loading: AtomicBool::new(false) }
     }
 }
 
@@ -129,17 +151,33 @@ where
         self.by_partition.read().values().cloned().collect()
     }
 
-    /// Whether the machine of a partition has begun.
-    pub(crate) fn has(&self, partition: i32) -> bool {
-        self.by_partition.read().contains_key(&partition)
+    /// Whether a machine is about to be added, so that `all` is incomplete.
+    pub(crate) fn is_loading(&self) -> bool {
+        self.loading.load(Ordering::Acquire)
     }
 
-    /// Unloads the machine of a partition; its pending requests fail with NOT_COORDINATOR.
-    pub(crate) fn end(&self, partition: i32) {
-        let ended = self.by_partition.write().remove(&partition);
-        if let Some(runtime) = ended {
-            runtime.abandon(ErrorCode::NotCoordinator);
+    /// Unloads the machines that run on none of these logs, and calls `load` for each log without a machine.
+    pub(crate) fn reconcile(&self, logs: Vec<MachineLog>, load: impl Fn(MachineLog) -> Result<(), String>) {
+        let mut missing: BTreeMap<i32, MachineLog> = logs.into_iter().map(|log| (log.partition.index, log)).collect();
+        let mut unloaded = Vec::new();
+        self.by_partition.write().retain(|index, runtime| {
+            let Some(log) = missing.get(index).filter(|log| runtime.runs_on(log)) else {
+                unloaded.push(Arc::clone(runtime));
+                return false;
+            };
+            runtime.commit_timeout_ms.store(log.commit_timeout_ms.unwrap_or(NEVER), Ordering::Relaxed);
+            missing.remove(index);
+            true
+        });
+        self.loading.store(!missing.is_empty(), Ordering::Release);
+        unloaded.iter().for_each(|runtime| runtime.abandon());
+        for (partition, log) in missing {
+            let topic = Arc::clone(&log.partition.topic);
+            if let Err(error) = load(log) {
+                tracing::error!(%topic, partition, error, "failed to load coordinator state");
+            }
         }
+        self.loading.store(false, Ordering::Release);
     }
 
     /// The first deadline of all.
@@ -158,11 +196,18 @@ where
 
     /// Unloads all machines at shutdown; pending requests fail with NOT_COORDINATOR.
     pub(crate) fn abandon(&self) {
-        let all: Vec<_> = self.by_partition.write().drain().map(|(_, runtime)| runtime).collect();
-        for runtime in all {
-            runtime.abandon(ErrorCode::NotCoordinator);
-        }
+        let all = std::mem::take(&mut *self.by_partition.write());
+        all.values().for_each(|runtime| runtime.abandon());
     }
+}
+
+/// A full disk and changes of leader or ISR have their own log lines, which each refused append need not repeat.
+pub(crate) fn is_logged_elsewhere(refused: &PartitionAppendError) -> bool {
+    refused.is_no_space() || matches!(refused, PartitionAppendError::Partition(_))
+}
+
+fn no_outcome<A, E>() -> Outcome<A, E> {
+    Outcome { replies: Vec::new(), appended: false, failed: None, events: Vec::new() }
 }
 
 /// No deadline.
@@ -178,30 +223,51 @@ where
 {
     /// Keeps a machine that has been replayed, and is told by the partition when its log is committed further.
     pub(crate) fn new(
-        partition: Arc<Partition>,
+        log: MachineLog,
         replicated: ReplicatedMachine<M>,
-        origin: AppendOrigin,
         encode: Encode<M>,
         published: Option<ViewListener<M::View>>,
         unsolicited: Option<UnsolicitedHandler<M::Response>>,
     ) -> Arc<MachineRuntime<M>> {
         let runtime = Arc::new(MachineRuntime {
-            partition,
-            origin,
+partition: log.partition, leader_epoch: log.leader_epoch, commit_timeout_ms: AtomicI64::new(log.commit_timeout_ms.unwrap_or(NEVER)), next_timeout: AtomicI64::new(NEVER),
             encode,
             published,
             unsolicited,
             next_deadline: AtomicI64::new(replicated.next_deadline().unwrap_or(NEVER)),
             end: AtomicI64::new(replicated.end()),
-            overtaken: AtomicBool::new(false),
+overtaken: AtomicBool::new(false), caught_up: AtomicBool::new(false),
             replicated: Mutex::new(replicated),
-            waiting: Mutex::new(HashMap::new()),
+            waiting: Mutex::new(Some(BTreeMap::new())),
             next_ticket: AtomicU64::new(1),
             now: AtomicI64::new(0),
         });
         let weak: Weak<MachineRuntime<M>> = Arc::downgrade(&runtime);
         runtime.partition.set_listener(weak);
+        // The log may have been committed further while it was read.
+        runtime.committed();
         runtime
+    }
+
+    pub(crate) fn leader_epoch(&self) -> i32 {
+        self.leader_epoch
+    }
+
+    /// Whether the machine was loaded from this log and still takes requests.
+    pub(crate) fn runs_on(&self, log: &MachineLog) -> bool {
+        Arc::ptr_eq(&self.partition, &log.partition) && self.leader_epoch == log.leader_epoch && self.waiting.lock().is_some()
+    }
+
+    /// Whether the published view has every change that earlier leaders committed.
+    pub(crate) fn is_caught_up(&self) -> bool {
+        self.caught_up.load(Ordering::Acquire)
+    }
+
+    /// The committed offset; 0 after this leader epoch, when other records may have replaced the machine's.
+    fn committed_offset(&self) -> i64 {
+        let committed = self.partition.committed();
+        let still_leads = self.partition.bounds().is_some_and(|bounds| bounds.leader_epoch == self.leader_epoch);
+        if still_leads { committed } else { 0 }
     }
 
     /// When `deadline` is to be called next.
@@ -228,7 +294,7 @@ where
                 replicated.replay(record.offset, &decode(record));
             }
         })?;
-        let committed = replicated.committed(self.partition.committed());
+        let committed = replicated.committed(self.committed_offset());
         self.end.store(replicated.end(), Ordering::Release);
         if let Some(published) = &self.published {
             published(replicated.view());
@@ -242,7 +308,13 @@ where
     /// once, either before this returns or later on another thread.
     pub(crate) fn submit(&self, now: i64, request: M::Request, proof: TransactionProof, waiter: Waiter<M::Response>) {
         let ticket = Ticket(self.next_ticket.fetch_add(1, Ordering::Relaxed));
-        self.waiting.lock().insert(ticket, waiter);
+        let mut waiting = self.waiting.lock();
+        let Some(waiters) = waiting.as_mut() else {
+            drop(waiting);
+            return waiter(Err(ErrorCode::NotCoordinator));
+        };
+        waiters.insert(ticket, waiter);
+        drop(waiting);
         let mut replicated = self.replicated.lock();
         let expected = replicated.end();
         let outcome = replicated.request(now, ticket, request, |records| {
@@ -261,10 +333,11 @@ where
             return;
         }
         let mut replicated = self.replicated.lock();
-        match replicated.deadline(now, |records| self.append(now, records, TransactionProof::None)) {
-            Some(outcome) => self.finish(replicated, now, outcome),
-            None => self.note_deadline(&replicated),
-        }
+        self.next_timeout.store(NEVER, Ordering::Relaxed);
+        let expired = replicated.expire(now.saturating_sub(self.commit_timeout_ms.load(Ordering::Relaxed)));
+        let outcome = replicated.deadline(now, |records| self.append(now, records, TransactionProof::None));
+        self.finish(replicated, now, outcome.unwrap_or_else(no_outcome));
+        expired.into_iter().for_each(|ticket| self.complete(ticket, Err(ErrorCode::CoordinatorNotAvailable)));
     }
 
     /// Carries out a decision that is not caused by a request.
@@ -275,23 +348,18 @@ where
         self.finish(replicated, now, outcome);
     }
 
-    /// Updates the machine's non-durable state.
-    pub(crate) fn update_machine(&self, update: impl FnOnce(&mut M)) {
-        update(self.replicated.lock().latest_mut());
-    }
-
     fn append(&self, now: i64, records: &[M::Record], proof: TransactionProof) -> Result<i64, ErrorCode> {
         let batch = (self.encode)(now, records).map_err(|error| {
             tracing::error!(topic = %self.partition.topic, %error, "failed to encode a state machine record");
             ErrorCode::UnknownServerError
         })?;
-        match self.partition.append_in_transaction(now, &batch, self.origin, proof, 1, None) {
+        match self.partition.append_in_epoch(now, &batch, proof, 1, self.leader_epoch) {
             Ok(appended) => Ok(appended.base_offset),
             Err(refused) => {
                 let (topic, partition) = (&self.partition.topic, self.partition.index);
                 let (code, ..) = errors::append(&refused);
-                if refused.is_no_space() {
-                    tracing::debug!(%topic, partition, "no space for an append");
+                if is_logged_elsewhere(&refused) {
+                    tracing::debug!(%topic, partition, ?refused, "an append was refused");
                 } else if code == ErrorCode::KafkaStorageError {
                     tracing::error!(%topic, partition, ?refused, "failed to append state machine records");
                 } else {
@@ -303,7 +371,12 @@ where
     }
 
     fn note_deadline(&self, replicated: &ReplicatedMachine<M>) {
-        self.next_deadline.store(replicated.next_deadline().unwrap_or(NEVER), Ordering::Release);
+        let mut timeout = self.next_timeout.load(Ordering::Relaxed);
+        if timeout == NEVER && let Some(since) = replicated.waiting_since() {
+            timeout = since.saturating_add(self.commit_timeout_ms.load(Ordering::Relaxed));
+            self.next_timeout.store(timeout, Ordering::Relaxed);
+        }
+        self.next_deadline.store(replicated.next_deadline().unwrap_or(NEVER).min(timeout), Ordering::Release);
     }
 
     /// Advances to the committed offset, then releases the machine's lock and sends the responses.
@@ -317,7 +390,7 @@ where
         outcome.events.iter().for_each(LogEvent::log);
         self.now.fetch_max(now, Ordering::Relaxed);
         let before = replicated.high_watermark();
-        let committed = replicated.committed(self.partition.committed());
+        let committed = replicated.committed(self.committed_offset());
         self.note_deadline(&replicated);
         self.end.store(replicated.end(), Ordering::Release);
         let changed = (replicated.high_watermark() > before).then(|| replicated.view().clone());
@@ -325,15 +398,12 @@ where
         if let (Some(view), Some(published)) = (changed, &self.published) {
             published(&view);
         }
+        self.caught_up.store(replicated.is_caught_up(), Ordering::Release);
         drop(replicated);
         let Outcome { replies, failed, .. } = outcome;
         self.respond(replies.into_iter().chain(committed));
         if let Some((error, tickets)) = failed {
-            for ticket in tickets {
-                if let Some(waiter) = self.waiting.lock().remove(&ticket) {
-                    waiter(Err(error));
-                }
-            }
+            tickets.into_iter().for_each(|ticket| self.complete(ticket, Err(error)));
         }
     }
 
@@ -345,19 +415,21 @@ where
                 }
                 continue;
             }
-            let waiter = self.waiting.lock().remove(&ticket);
-            if let Some(waiter) = waiter {
-                waiter(Ok(answer));
-            }
+            self.complete(ticket, Ok(answer));
         }
     }
 
-    /// Fails all pending requests with `error`.
-    pub(crate) fn abandon(&self, error: ErrorCode) {
-        let waiting = std::mem::take(&mut *self.waiting.lock());
-        for waiter in waiting.into_values() {
-            waiter(Err(error));
+    fn complete(&self, ticket: Ticket, result: Result<M::Response, ErrorCode>) {
+        let waiter = self.waiting.lock().as_mut().and_then(|waiters| waiters.remove(&ticket));
+        if let Some(waiter) = waiter {
+            waiter(result);
         }
+    }
+
+    /// Fails all pending and future requests with NOT_COORDINATOR.
+    pub(crate) fn abandon(&self) {
+        let waiters = self.waiting.lock().take().unwrap_or_default();
+        waiters.into_values().for_each(|waiter| waiter(Err(ErrorCode::NotCoordinator)));
     }
 }
 
@@ -370,12 +442,11 @@ where
     M::Event: LogEvent,
 {
     fn lost(&self) {
-        self.abandon(ErrorCode::KafkaStorageError);
+        self.abandon();
     }
 
     fn committed(&self) {
         let replicated = self.replicated.lock();
-        let nothing = Outcome { replies: Vec::new(), appended: false, failed: None, events: Vec::new() };
-        self.finish(replicated, self.now.load(Ordering::Relaxed), nothing);
+        self.finish(replicated, self.now.load(Ordering::Relaxed), no_outcome());
     }
 }

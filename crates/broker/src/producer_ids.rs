@@ -43,7 +43,7 @@ impl ProducerIdManager {
         let request = AllocateProducerIdsRequest::default()
             .with_broker_id(BrokerId(node.config().node_id))
             .with_broker_epoch(node.broker_epoch());
-        let owner = Arc::clone(node);
+        let owner = node.weak();
         let answered: Waiter<controller::Response> = Box::new(move |answered| {
             let block = match answered {
                 Ok(controller::Response::AllocateProducerIds(answer)) => {
@@ -55,7 +55,14 @@ impl ProducerIdManager {
                 Ok(_) => Err(ErrorCode::UnknownServerError),
                 Err(error) => Err(error),
             };
-            owner.producer_ids().refill(block);
+            // Producers retry after these two errors; those of the controller would be fatal to them.
+            let block = block.map_err(|error| match error {
+                ErrorCode::KafkaStorageError => error,
+                _ => ErrorCode::CoordinatorLoadInProgress,
+            });
+            if let Some(owner) = owner.upgrade() {
+                owner.producer_ids().refill(block);
+            }
         });
         node.submit_to_controller(now, controller::Request::AllocateProducerIds(request), answered);
     }

@@ -1,93 +1,113 @@
 //! Runs the schema registry on the partition of `_schemas`, loading it on first use. Clients such as Confluent's
 //! registry may write to that topic too; their records are replayed before the next response.
+//!
+//! The leader of the partition decides all changes. The other brokers follow the log and forward changes to it.
+
+mod follower;
+pub(crate) mod forwarding;
 
 use std::sync::Arc;
 
-use andiron_protocol::ErrorCode;
+use andiron_protocol::{ErrorCode, Uuid};
 use andiron_protocol::batch::{self, BatchOptions};
 use andiron_registry::{Change, Record, Registry, RegistryError, Reply, State, TOPIC};
 use andiron_replication::machine::{ReplicatedMachine, StateMachine as _};
-use andiron_storage::{AppendOrigin, TransactionProof};
+use andiron_storage::TransactionProof;
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 
 use crate::auto_topics;
-use crate::machine_runtime::{MachineRuntime, Waiter, batch, read_log};
+use crate::machine_runtime::{MachineLog, MachineRuntime, Waiter, batch, read_log};
 use crate::node::Node;
 use crate::partition::Partition;
+use follower::Follower;
 
 /// What a registry says to a change.
 pub type RegistryAnswer = Result<Reply, RegistryError>;
 
-/// The machine, if it has begun.
+/// The registry of a node.
 #[derive(Default)]
-pub(crate) struct Schemas(Mutex<Option<Arc<LoadedRegistry>>>);
+pub(crate) struct Schemas {
+    leader: Mutex<Option<Arc<LoadedRegistry>>>,
+    follower: Follower,
+}
+
+/// Where the leader of `_schemas` is, by this node's image.
+enum Location {
+    /// Nothing was ever registered.
+    Missing,
+    Local(Arc<LoadedRegistry>),
+    Remote(RemoteLeader),
+}
+
+struct RemoteLeader {
+    topic_id: Uuid,
+    /// -1 while the partition is leaderless.
+    id: i32,
+    epoch: i32,
+    /// This node's own replica.
+    replica: Option<Arc<Partition>>,
+}
+
+impl RemoteLeader {
+    fn source(&self) -> (Uuid, i32) {
+        (self.topic_id, self.epoch)
+    }
+}
 
 struct LoadedRegistry {
-    partition: Arc<Partition>,
-    leader_epoch: i32,
     runtime: Arc<MachineRuntime<Registry>>,
     committed: Arc<ArcSwap<State>>,
 }
 
 impl LoadedRegistry {
-    fn load(partition: &Arc<Partition>) -> Result<Arc<LoadedRegistry>, String> {
-        let mut machine = Registry::default();
-        let end = read_log(partition, |_, record| {
-            let decoded = decode(record);
-            if let Err(error) = machine.apply(&decoded) {
+    fn load(log: MachineLog) -> Result<Arc<LoadedRegistry>, String> {
+        let (mut machine, mut view, high_watermark) = (Registry::default(), None, log.partition.committed());
+        let end = read_log(&log.partition, |_, record| {
+            if record.offset >= high_watermark {
+                view.get_or_insert_with(|| machine.view());
+            }
+            if let Err(error) = machine.apply(&decode(record)) {
                 tracing::warn!(offset = record.offset, %error, "skipped an unreadable record of {TOPIC}");
             }
         })?;
-        let committed = Arc::new(ArcSwap::from_pointee(machine.view()));
+        let view = view.unwrap_or_else(|| machine.view());
+        let committed = Arc::new(ArcSwap::from_pointee(view.clone()));
         let published = Arc::clone(&committed);
         let published = Box::new(move |state: &State| published.store(Arc::new(state.clone())));
-        let replicated = ReplicatedMachine::new(machine, end);
-        let runtime = MachineRuntime::new(
-            Arc::clone(partition),
-            replicated,
-            AppendOrigin::Coordinator,
-            encode,
-            Some(published),
-            None,
-        );
-        let leader_epoch = partition.bounds().map_or(-1, |bounds| bounds.leader_epoch);
-        Ok(Arc::new(LoadedRegistry { partition: Arc::clone(partition), leader_epoch, runtime, committed }))
-    }
-
-    /// Whether the state still follows from the log.
-    fn is_current(&self, partition: &Arc<Partition>) -> bool {
-        Arc::ptr_eq(&self.partition, partition)
-            && !self.runtime.is_overtaken()
-            && partition.bounds().is_some_and(|bounds| bounds.leader_epoch == self.leader_epoch)
+        let replicated = ReplicatedMachine::with_uncommitted(machine, end, view, high_watermark);
+        let runtime = MachineRuntime::new(log, replicated, encode, Some(published), None);
+        Ok(Arc::new(LoadedRegistry { runtime, committed }))
     }
 }
 
 impl Schemas {
-    /// Fails all pending requests at shutdown.
+    /// Fails all pending changes at shutdown.
     pub(crate) fn abandon(&self) {
-        if let Some(kept) = self.0.lock().take() {
-            kept.runtime.abandon(ErrorCode::NotCoordinator);
+        let loaded = self.leader.lock().take();
+        if let Some(loaded) = loaded {
+            loaded.runtime.abandon();
         }
     }
 
-    /// The machine of a partition with everything that is in its log.
-    fn current(&self, partition: &Arc<Partition>) -> Result<Arc<LoadedRegistry>, String> {
-        let mut slot = self.0.lock();
-        let kept = match slot.as_ref().filter(|kept| kept.is_current(partition)) {
-            Some(kept) => Arc::clone(kept),
-            None => {
-                if let Some(old) = slot.take() {
-                    old.runtime.abandon(ErrorCode::NotCoordinator);
-                }
-                Arc::clone(slot.insert(LoadedRegistry::load(partition)?))
-            }
+    /// The machine of a partition with everything that is in its log; `None` if this node does not lead it.
+    fn load_if_leader(&self, partition: &Arc<Partition>) -> Result<Option<Arc<LoadedRegistry>>, String> {
+        let mut slot = self.leader.lock();
+        let log = MachineLog::if_leader(partition);
+        let is_current = |runtime: &MachineRuntime<Registry>| log.as_ref().is_some_and(|log| runtime.runs_on(log)) && !runtime.is_overtaken();
+        if let Some(old) = slot.take_if(|loaded| !is_current(&loaded.runtime)) {
+            old.runtime.abandon();
+        }
+        let loaded = match (slot.as_ref(), log) {
+            (_, None) => return Ok(None),
+            (Some(loaded), _) => Arc::clone(loaded),
+            (None, Some(log)) => Arc::clone(slot.insert(LoadedRegistry::load(log)?)),
         };
         drop(slot);
-        if partition.committed() > kept.runtime.end() {
-            kept.runtime.follow(decode)?;
+        if partition.committed() > loaded.runtime.end() {
+            loaded.runtime.follow(decode)?;
         }
-        Ok(kept)
+        Ok(Some(loaded))
     }
 }
 
@@ -107,35 +127,86 @@ fn decode(record: &batch::Record<'_>) -> Record {
 /// An error of the log in the registry's words.
 fn refused(error: ErrorCode) -> RegistryError {
     match error {
-        ErrorCode::NotLeaderOrFollower | ErrorCode::NotCoordinator => {
-            RegistryError::UnknownLeader("Leader not known.".to_owned())
-        }
+        ErrorCode::NotLeaderOrFollower => unknown_leader(),
+        ErrorCode::NotCoordinator => RegistryError::Timeout(format!("The leader of {TOPIC} changed before the write was committed")),
         ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge => RegistryError::SchemaTooLarge,
         error => RegistryError::Store(format!("Error while writing to {TOPIC}: {}", error.message())),
     }
 }
 
+fn unknown_leader() -> RegistryError {
+    RegistryError::UnknownLeader("Leader not known.".to_owned())
+}
+
 impl Node {
-    /// The partition of `_schemas`; none if nothing was ever registered.
-    fn schemas_partition(&self) -> Result<Option<Arc<Partition>>, RegistryError> {
-        match self.snapshot().topic(TOPIC) {
-            None => Ok(None),
-            Some(topic) => match topic.partition(0) {
-                Some(partition) => Ok(Some(Arc::clone(partition))),
-                None => Err(RegistryError::Store(format!("this broker has no replica of {TOPIC}"))),
-            },
+    fn locate_schemas(&self) -> Result<Location, RegistryError> {
+        let snapshot = self.snapshot();
+        let Some((topic, registration)) = snapshot.topic(TOPIC).zip(snapshot.image.partition(TOPIC, 0)) else {
+            return Ok(Location::Missing);
+        };
+        let replica = topic.partition(0).cloned();
+        if let Some(replica) = &replica
+            && let Some(loaded) = self.registry().load_if_leader(replica).map_err(RegistryError::Store)?
+        {
+            return Ok(Location::Local(loaded));
+        }
+        if registration.replicas == [self.config().node_id] {
+            return Err(RegistryError::Store(format!("the only replica of {TOPIC} is offline")));
+        }
+        let (id, epoch) = (registration.leader, registration.leader_epoch);
+        Ok(Location::Remote(RemoteLeader { topic_id: topic.id, id, epoch, replica }))
+    }
+
+    /// What is registered, as far as this node knows it to be committed.
+    pub fn schemas(&self) -> Result<Arc<State>, RegistryError> {
+        match self.locate_schemas()? {
+            Location::Missing => Ok(Arc::default()),
+            Location::Local(loaded) => Ok(loaded.committed.load_full()),
+            Location::Remote(leader) => self.registry().follower.state(self, &leader),
         }
     }
 
-    /// What is registered, as far as it is committed.
-    pub fn schemas(&self) -> Result<Arc<State>, RegistryError> {
-        let Some(partition) = self.schemas_partition()? else { return Ok(Arc::default()) };
-        let kept = self.registry().current(&partition).map_err(RegistryError::Store)?;
-        Ok(kept.committed.load_full())
+    /// Whether [`Node::schemas`] is up to date without asking another node.
+    fn has_latest_schemas(&self) -> bool {
+        match self.locate_schemas() {
+            Ok(Location::Missing) => auto_topics::is_single_node(self),
+            Ok(Location::Local(loaded)) => loaded.runtime.is_caught_up(),
+            Ok(Location::Remote(_)) | Err(_) => false,
+        }
+    }
+
+    /// Tries once to bring [`Node::schemas`] up to all that was committed before this call, and tells `done` whether
+    /// that succeeded.
+    pub fn catch_up_schemas(&self, now: i64, done: impl FnOnce(bool) + Send + 'static) {
+        self.advance_clock(now);
+        if self.has_latest_schemas() { done(true) } else { self.registry().follower.catch_up(self, Box::new(done)) }
+    }
+
+    /// Checks a batch against the registered schemas. Returns `None` if the producer must retry: the registry is
+    /// unavailable, or this node may not know the batch's schema yet and catches up first.
+    pub(crate) fn check_with_schemas<T, E>(&self, checksum: u32, check: impl Fn(&State) -> Result<T, E>) -> Option<Result<T, E>> {
+        let follower = &self.registry().follower;
+        let attempt = || match self.schemas() {
+            Ok(state) => Some(check(&state)),
+            Err(RegistryError::UnknownLeader(_)) => None,
+            Err(error) => {
+                tracing::warn!(%error, "records cannot be checked: the schema registry does not answer");
+                None
+            }
+        };
+        match attempt()? {
+            Ok(checked) => Some(Ok(checked)),
+            // The state may have caught up during the first attempt.
+            Err(_) if self.has_latest_schemas() || follower.has_caught_up_for(checksum) => attempt(),
+            Err(_) => {
+                follower.catch_up_for(self, checksum);
+                None
+            }
+        }
     }
 
     /// Changes what is registered; creates `_schemas` if it is missing. `waiter` is called once, when the change is committed or
-    /// refused, perhaps before this returns.
+    /// refused, perhaps before this returns. [`RegistryError::UnknownLeader`] means that this node does not lead the topic.
     pub fn change_schemas(
         self: &Arc<Self>,
         now: i64,
@@ -144,16 +215,12 @@ impl Node {
     ) {
         let node = Arc::clone(self);
         auto_topics::ensure_internal(self, TOPIC, now, move |ready| {
-            let found = ready.map_err(refused).and_then(|()| node.schemas_partition());
-            let missing = || RegistryError::Store(format!("{TOPIC} cannot be created"));
-            let kept = found
-                .and_then(|partition| partition.ok_or_else(missing))
-                .and_then(|partition| node.registry().current(&partition).map_err(RegistryError::Store));
-            match kept {
-                Ok(kept) => {
+            match ready.map_err(refused).and_then(|()| node.locate_schemas()) {
+                Ok(Location::Missing | Location::Remote(_)) => waiter(Err(unknown_leader())),
+                Ok(Location::Local(loaded)) => {
                     let waiter: Waiter<RegistryAnswer> =
                         Box::new(|answer| waiter(answer.unwrap_or_else(|error| Err(refused(error)))));
-                    kept.runtime.submit(now, change, TransactionProof::None, waiter);
+                    loaded.runtime.submit(now, change, TransactionProof::None, waiter);
                 }
                 Err(error) => waiter(Err(error)),
             }

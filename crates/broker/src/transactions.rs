@@ -1,26 +1,29 @@
 //! The transaction coordinators of this node: one per partition of `__transaction_state`, selected by transactional id.
 
+pub(crate) mod channel;
+mod completion;
 pub(crate) mod markers;
 pub(crate) mod producer_queue;
 pub(crate) mod verify;
 
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
 use andiron_coordinator::StateMachine;
 use andiron_coordinator::routing::partition_for;
 use andiron_coordinator::transactions::{
-    Call, Request, Response, TransactionConfig, TransactionCoordinator, TransactionRecord,
+    Call, Request, Response, TransactionCoordinator, TransactionRecord,
 };
 use andiron_metadata::features::TRANSACTION_VERSION;
+use andiron_metadata::image::Image;
 use andiron_protocol::ErrorCode;
 use andiron_protocol::batch::BatchOptions;
 use andiron_protocol::topic::TRANSACTION_STATE_TOPIC;
 use andiron_replication::machine::ReplicatedMachine;
-use andiron_storage::{AppendOrigin, TransactionProof};
+use andiron_storage::TransactionProof;
 
-use crate::machine_runtime::{MachineRuntime, MachineRuntimes, UnsolicitedHandler, Waiter, batch, read_log};
+use crate::machine_runtime::{MachineLog, MachineRuntime, MachineRuntimes, UnsolicitedHandler, Waiter, batch, read_log};
 use crate::node::Node;
-use crate::partition::Partition;
+use completion::TransactionCompletion;
 
 /// The coordinator of one partition.
 pub(crate) type Coordinator = Arc<MachineRuntime<TransactionCoordinator>>;
@@ -29,16 +32,9 @@ pub(crate) type Coordinator = Arc<MachineRuntime<TransactionCoordinator>>;
 pub(crate) type Coordinators = MachineRuntimes<TransactionCoordinator>;
 
 /// Loads the coordinator of a partition from its log and resumes prepared transactions.
-pub(crate) fn load(
-    runtimes: &Coordinators,
-    node: &Weak<Node>,
-    partition: &Arc<Partition>,
-    config: TransactionConfig,
-    transaction_version: i16,
-    now: i64,
-) -> Result<(), String> {
-    let mut machine = TransactionCoordinator::new(config, transaction_version);
-    let (index, coordinator_epoch) = (partition.index, partition.bounds().map_or(0, |bounds| bounds.leader_epoch));
+pub(crate) fn load(node: &Node, log: MachineLog, image: &Image, now: i64) -> Result<(), String> {
+    let mut machine = TransactionCoordinator::new(node.config().transaction_config(), image.feature(TRANSACTION_VERSION));
+    let (partition, index, coordinator_epoch) = (&log.partition, log.partition.index, log.leader_epoch);
     let end = read_log(partition, |header, record| {
         if header.attributes.is_control() {
             return;
@@ -51,23 +47,16 @@ pub(crate) fn load(
         }
     })?;
     let loaded = machine.loaded(now);
-    let node = Weak::clone(node);
-    let unsolicited: UnsolicitedHandler<Response> = Box::new(move |said| {
-        if let (Some(node), Response::WriteMarkers(markers)) = (node.upgrade(), said) {
-            markers::finish(&node, index, coordinator_epoch, markers);
+    let weak = node.weak();
+    let unsolicited: UnsolicitedHandler<Response> = Box::new(move |response| {
+        if let Response::WriteMarkers(markers) = response {
+            TransactionCompletion { node: weak.clone(), state_partition: index, coordinator_epoch, markers }.write_markers();
         }
     });
-    let replicated = ReplicatedMachine::new(machine, end);
-    let runtime = MachineRuntime::new(
-        Arc::clone(partition),
-        replicated,
-        AppendOrigin::Coordinator,
-        encode,
-        None,
-        Some(unsolicited),
-    );
-    // It can be found before it says what is to be finished.
-    runtimes.insert(index, Arc::clone(&runtime));
+    let replicated = ReplicatedMachine::with_uncommitted(machine, end, (), 0);
+    let runtime = MachineRuntime::new(log, replicated, encode, None, Some(unsolicited));
+    // A completion looks its coordinator up, so that is added first.
+    node.transactions().insert(index, Arc::clone(&runtime));
     runtime.decide(now, |_| loaded);
     Ok(())
 }

@@ -19,7 +19,7 @@ use crate::consumer::{self, Topics};
 use crate::effects::{Call, Effects, Reply, Request, Response};
 use crate::error::{JoinError, SyncError, of_failed_append};
 use crate::events::{GroupEvent, RebalanceReason};
-use crate::limits::DEADLINES_PER_CALL_MAX;
+use crate::limits::{DEADLINES_PER_CALL_MAX, EXPIRED_OFFSETS_PER_CALL_MAX};
 use crate::offsets::Offsets;
 use crate::record::Record;
 use crate::timers::{Timer, Timers};
@@ -116,6 +116,12 @@ impl GroupCoordinator {
             self.offsets.tombstones_of_partition(topic, *partition, &mut out.records);
         }
         out
+    }
+
+    /// Removes a batch of the offsets whose topics were deleted while the partition had no coordinator.
+    pub fn remove_offsets_of_deleted_topics(&mut self) -> Effects {
+        let tombstones = self.offsets.tombstones_of_deleted_topics(|name| self.topics.id(name));
+        Effects { records: tombstones.take(EXPIRED_OFFSETS_PER_CALL_MAX).collect(), ..Effects::default() }
     }
 
     /// Clears the state and fails pending JoinGroup and SyncGroup requests with NOT_COORDINATOR.

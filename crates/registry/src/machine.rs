@@ -32,7 +32,7 @@ impl StateMachine for Registry {
         match self.decide(now, change) {
             // Also an answer without records waits: it may tell of a version that is not committed yet.
             Ok((records, reply)) => Decision::change(ticket, records, Ok(reply)),
-            Err(error) => Decision { replies: vec![(ticket, Err(error))], ..Decision::default() },
+            Err(error) => Decision::change(ticket, Vec::new(), Err(error)),
         }
     }
 

@@ -164,7 +164,8 @@ impl Media {
         best.1.ok_or(RegistryError::NotAcceptable)
     }
 
-    fn body(self, status: u16, body: String) -> HttpAnswer {
+    /// An answer of this type.
+    pub fn body(self, status: u16, body: String) -> HttpAnswer {
         HttpAnswer { status, content_type: self.0, body }
     }
 

@@ -121,6 +121,7 @@ pub struct Outcome<A, E = Infallible> {
 struct PendingCommit<A, V> {
     /// The responses are released when the high watermark reaches this offset.
     until: i64,
+    decided_at: i64,
     answers: Vec<(Ticket, A)>,
     view: Option<V>,
 }
@@ -130,6 +131,8 @@ pub struct ReplicatedMachine<M: StateMachine> {
     machine: M,
     /// The offset after the last replayed record.
     end: i64,
+    /// The end of the log when the machine was loaded. No response is sent before it is committed.
+    loaded_end: i64,
     high_watermark: i64,
     view: M::View,
     parked: VecDeque<PendingCommit<M::Response, M::View>>,
@@ -142,7 +145,22 @@ impl<M: StateMachine> ReplicatedMachine<M> {
     /// Wraps a machine that has replayed its log up to `end`, all of which counts as committed.
     pub fn new(machine: M, end: i64) -> Self {
         let view = machine.view();
-        Self { machine, end, high_watermark: end, view, parked: VecDeque::new(), waiting: 0, followed: false }
+        Self::with_uncommitted(machine, end, view, end)
+    }
+
+    /// Wraps a machine that has replayed its log up to `end`, of which only the part below `high_watermark` is known to be
+    /// committed, as on a new leader. `view` is the state at the high watermark.
+    pub fn with_uncommitted(machine: M, end: i64, view: M::View, high_watermark: i64) -> Self {
+        let mut parked = VecDeque::new();
+        if high_watermark < end {
+            parked.push_back(PendingCommit { until: end, decided_at: i64::MIN, answers: Vec::new(), view: Some(machine.view()) });
+        }
+        Self { machine, end, loaded_end: end, high_watermark, view, parked, waiting: 0, followed: false }
+    }
+
+    /// Whether all that was loaded is committed, so that the view has every change of earlier leaders.
+    pub fn is_caught_up(&self) -> bool {
+        self.high_watermark >= self.loaded_end
     }
 
     /// The latest state, part of which may not be committed.
@@ -214,7 +232,7 @@ impl<M: StateMachine> ReplicatedMachine<M> {
         decision: Decision<M::Record, M::Response, M::Event>,
         append: impl FnOnce(&[M::Record]) -> Result<i64, ErrorCode>,
     ) -> Outcome<M::Response, M::Event> {
-        let Decision { records, mut replies, parked, events } = decision;
+        let Decision { records, mut replies, mut parked, events } = decision;
         let appended = !records.is_empty();
         if appended {
             match append(&records) {
@@ -234,10 +252,13 @@ impl<M: StateMachine> ReplicatedMachine<M> {
                 }
             }
         }
+        if !self.is_caught_up() {
+            parked.append(&mut replies);
+        }
         if appended || !parked.is_empty() {
             self.waiting += parked.len();
             let view = appended.then(|| self.machine.view());
-            self.parked.push_back(PendingCommit { until: self.end, answers: parked, view });
+            self.parked.push_back(PendingCommit { until: self.end, decided_at: now, answers: parked, view });
         }
         Outcome { replies, appended, failed: None, events }
     }
@@ -268,6 +289,24 @@ impl<M: StateMachine> ReplicatedMachine<M> {
             self.followed = false;
         }
         answers
+    }
+
+    /// Gives up the requests that were decided at or before a time and are not committed. Their records stay in the log,
+    /// so unsolicited responses keep waiting.
+    pub fn expire(&mut self, decided_by: i64) -> Vec<Ticket> {
+        let old = self.parked.iter_mut().take_while(|pending| pending.decided_at <= decided_by);
+        let expired = old.flat_map(|pending| pending.answers.extract_if(.., |(ticket, _)| *ticket != Ticket::UNSOLICITED));
+        let tickets: Vec<Ticket> = expired.map(|(ticket, _)| ticket).collect();
+        self.waiting -= tickets.len();
+        self.parked.retain(|pending| pending.view.is_some() || !pending.answers.is_empty());
+        tickets
+    }
+
+    /// When the oldest request that waits for a commit was decided.
+    pub fn waiting_since(&self) -> Option<i64> {
+        let mut all = self.parked.iter();
+        let oldest = all.find(|pending| pending.answers.iter().any(|(ticket, _)| *ticket != Ticket::UNSOLICITED))?;
+        Some(oldest.decided_at)
     }
 
     /// Resigns leadership and returns the pending requests, whose records may or may not be committed. The machine must be

@@ -50,6 +50,15 @@ pub(crate) const REGISTRY_BODY_MS_MAX: u64 = 30_000;
 /// How long a change of what is registered may take to be committed.
 pub(crate) const REGISTRY_ANSWER_MS_MAX: u64 = 30_000;
 
+/// How long a request tries to reach the leader of `_schemas` before a successful answer from older state is sent.
+pub(crate) const REGISTRY_CATCH_UP_MAX: std::time::Duration = std::time::Duration::from_secs(1);
+
+/// How long any other request tries; longer than a broker's session.
+pub(crate) const REGISTRY_LEADER_WAIT_MAX: std::time::Duration = std::time::Duration::from_secs(20);
+
+/// The pause between those attempts.
+pub(crate) const REGISTRY_RETRY: std::time::Duration = std::time::Duration::from_millis(50);
+
 /// How long a client of a broker that has not joined its cluster yet waits before its connection is closed.
 pub(crate) const JOIN_WAIT_MAX: Duration = Duration::from_secs(1);
 

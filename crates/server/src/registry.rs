@@ -1,15 +1,15 @@
-//! The schema registry's door: HTTP around the API that the registry crate answers from the broker's state.
+//! The schema registry's listener: HTTP around the API that the registry crate answers from the broker's state.
 
 use std::io::{Read as _, Write as _};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
 use hyper::header::{ACCEPT, ALLOW, CONTENT_TYPE, HeaderName};
-use hyper::{Request, Response};
+use hyper::{Method, Request, Response};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::net::TcpListener;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot, watch};
@@ -22,7 +22,7 @@ use andiron_registry::rest::{self, HttpAnswer, HttpRequest, Media, Next};
 
 use crate::limits::{
     ACCEPT_RETRY_MS, REGISTRY_ANSWER_MS_MAX, REGISTRY_BODY_DRAINED_MAX, REGISTRY_BODY_MS_MAX, REGISTRY_CONNECTIONS_MAX,
-    REGISTRY_WORKERS_MAX,
+REGISTRY_CATCH_UP_MAX, REGISTRY_LEADER_WAIT_MAX, REGISTRY_RETRY, REGISTRY_WORKERS_MAX,
 };
 use crate::net::{self, ListenerSockets};
 use crate::{StartError, now_ms};
@@ -196,43 +196,85 @@ async fn answer(request: Request<Incoming>, context: &Arc<Context>) -> HttpAnswe
         Ok(Err(error)) => return failed(RegistryError::BadRequest(error.to_string())),
         Err(_) => return failed(RegistryError::BadRequest("the body did not arrive in time".to_owned())),
     };
-    let context = Arc::clone(context);
-    // What only looks something up is done at once; what parses schemas gets a thread.
-    let is_quick = head.method == hyper::Method::GET && !head.uri.query().unwrap_or_default().contains("format");
-    let work = {
-        let context = Arc::clone(&context);
-        move || {
-            let header = |name: HeaderName| head.headers.get(name).and_then(|value| value.to_str().ok());
-            let request = HttpRequest {
-                method: head.method.as_str(),
-                path: head.uri.path(),
-                query: head.uri.query().unwrap_or_default(),
-                accept: header(ACCEPT),
-                content_type: header(CONTENT_TYPE),
-                body: &body,
-            };
-            decide(&request, &context)
+    let (request, began) = (Arc::new(Request::from_parts(head, body)), Instant::now());
+    loop {
+        let error = match attempt(&request, context, began).await {
+            Ok(answer) => return answer,
+            Err(error) => error,
+        };
+        // After an unknown outcome only DELETE is not repeated: it could remove one more version.
+        let may_retry = match error {
+            RegistryError::UnknownLeader(_) => true,
+            RegistryError::Timeout(_) => request.method() != Method::DELETE,
+            _ => false,
+        };
+        if !may_retry || began.elapsed() >= REGISTRY_LEADER_WAIT_MAX {
+            return failed(error);
         }
-    };
-    let decided = if is_quick {
-        work()
+        tokio::time::sleep(REGISTRY_RETRY).await;
+    }
+}
+
+/// Catches up with the leader of `_schemas`, then answers from the state or makes the change.
+async fn attempt(request: &Arc<Request<Vec<u8>>>, context: &Arc<Context>, began: Instant) -> Result<HttpAnswer, RegistryError> {
+    let is_current = catch_up(&context.node).await;
+    // A lookup is done at once; what parses schemas gets a thread.
+    let routing = if request.method() == Method::GET && !request.uri().query().unwrap_or_default().contains("format") {
+        decide(&borrowed(request), context)?
     } else {
         let _worker = context.workers.acquire().await;
-        match tokio::task::spawn_blocking(work).await {
-            Ok(decided) => decided,
-            Err(_) => return failed(RegistryError::Store("the request could not be handled".to_owned())),
-        }
+        let (request, context) = (Arc::clone(request), Arc::clone(context));
+        let decided = tokio::task::spawn_blocking(move || decide(&borrowed(&request), &context)).await;
+        decided.map_err(|_| RegistryError::Store("the request could not be handled".to_owned()))??
     };
-    match decided {
-        Routing::Answer(answer) => answer,
-        Routing::Changing(media, answer) => {
-            let answered = tokio::time::timeout(Duration::from_millis(REGISTRY_ANSWER_MS_MAX), answer).await;
-            media.answer(match answered {
-                Ok(Ok(answer)) => answer,
-                Ok(Err(_)) => Err(RegistryError::Store("the node stops".to_owned())),
-                Err(_) => Err(RegistryError::Timeout("the log did not take the change in time".to_owned())),
-            })
+    match routing {
+        Routing::Answer(answer) => {
+            let stands = match answer.status {
+                _ if is_current => true,
+                200 => request.uri().path().starts_with("/schemas/ids/") || began.elapsed() >= REGISTRY_CATCH_UP_MAX,
+                // The schema, subject or reference may only be unknown here.
+                404 | 422 => false,
+                _ => true,
+            };
+            if stands { Ok(answer) } else { Err(RegistryError::UnknownLeader("Leader not known.".to_owned())) }
         }
+        Routing::Changing(media, result) => match receive(result).await {
+            Err(RegistryError::UnknownLeader(_)) => {
+                let (sender, answer) = oneshot::channel();
+                context.node.forward_schema_request(&borrowed(request), media, |answer| drop(sender.send(answer)));
+                let answer = receive(answer).await?;
+                catch_up(&context.node).await;
+                Ok(answer)
+            }
+            Err(error @ RegistryError::Timeout(_)) => Err(error),
+            result => Ok(media.answer(result)),
+        },
+    }
+}
+
+async fn catch_up(node: &Node) -> bool {
+    let (sender, succeeded) = oneshot::channel();
+    node.catch_up_schemas(now_ms(), |succeeded| _ = sender.send(succeeded));
+    matches!(tokio::time::timeout(REGISTRY_CATCH_UP_MAX, succeeded).await, Ok(Ok(true)))
+}
+
+async fn receive<T>(result: oneshot::Receiver<Result<T, RegistryError>>) -> Result<T, RegistryError> {
+    match tokio::time::timeout(Duration::from_millis(REGISTRY_ANSWER_MS_MAX), result).await {
+        Ok(Ok(result)) => result,
+        Ok(Err(_)) => Err(RegistryError::Store("the node stops".to_owned())),
+        Err(_) => Err(RegistryError::Timeout("the log did not take the change in time".to_owned())),
+    }
+}
+
+fn borrowed(request: &Request<Vec<u8>>) -> HttpRequest<'_> {
+    let header = |name: HeaderName| request.headers().get(name).and_then(|value| value.to_str().ok());
+    HttpRequest {
+        method: request.method().as_str(),
+        path: request.uri().path(),
+        query: request.uri().query().unwrap_or_default(),
+        accept: header(ACCEPT),
+        content_type: header(CONTENT_TYPE),
+        body: request.body(),
     }
 }
 
@@ -246,17 +288,14 @@ enum Routing {
     Changing(Media, oneshot::Receiver<RegistryAnswer>),
 }
 
-fn decide(request: &HttpRequest<'_>, context: &Context) -> Routing {
-    let state = match context.node.schemas() {
-        Ok(state) => state,
-        Err(error) => return Routing::Answer(failed(error)),
-    };
-    match rest::route(request, &state, &context.cluster_id) {
+fn decide(request: &HttpRequest<'_>, context: &Context) -> Result<Routing, RegistryError> {
+    let state = context.node.schemas()?;
+    Ok(match rest::route(request, &state, &context.cluster_id) {
         Next::Answer(answer) => Routing::Answer(answer),
         Next::Change(change, media) => {
             let (answered, answer) = oneshot::channel();
             context.node.change_schemas(now_ms(), change, move |reply| drop(answered.send(reply)));
             Routing::Changing(media, answer)
         }
-    }
+    })
 }

@@ -106,7 +106,7 @@ fn one(
         partitions,
         client_version: if of_client { 0 } else { 2 },
         verify_only,
-        patient: false,
+        patient: !of_client,
     });
     let answered = move |answer: Result<Response, ErrorCode>| {
         let (error, missing) = match answer {

@@ -1,5 +1,5 @@
-//! FindCoordinator: which node keeps a group or a transactional id. The first one to ask has `__consumer_offsets`, or
-//! `__transaction_state`, created.
+//! FindCoordinator: the broker that coordinates a group or a transactional id. The first request creates
+//! `__consumer_offsets` or `__transaction_state`.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use andiron_protocol::topic::{OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
 
 use super::{Call, Responder};
 use crate::authorize::{Operation, Resource, authorize};
-use crate::auto_topics;
+use crate::{auto_topics, coordinators};
 
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
@@ -24,8 +24,12 @@ pub(super) fn handle(call: &Call<'_>, request: FindCoordinatorRequest, responder
     let principal = call.session.principal.clone();
     let node = Arc::clone(call.node);
     let topic = if key_type == TRANSACTION { TRANSACTION_STATE_TOPIC } else { OFFSETS_TOPIC };
-    auto_topics::ensure_internal(call.node, topic, call.now, move |ready| {
-        let (host, port) = node.address_for(&listener);
+    auto_topics::ensure_internal(call.node, topic, call.now, move |_| {
+        let snapshot = node.snapshot();
+        let locate = |key: &str| {
+            let broker = coordinators::find(&snapshot.image, topic, key)?;
+            Some((broker.id, broker.endpoint(&listener)?))
+        };
         let allowed = |key: &str| match key_type {
             GROUP if authorize(&principal, Operation::Describe, Resource::Group(key)) => Ok(()),
             GROUP => Err(ErrorCode::GroupAuthorizationFailed),
@@ -34,20 +38,20 @@ pub(super) fn handle(call: &Call<'_>, request: FindCoordinatorRequest, responder
             _ => Err(ErrorCode::InvalidRequest),
         };
         let found = |key: StrBytes| {
-            let error = allowed(&key).and(ready).err().unwrap_or(ErrorCode::None);
+            let located = allowed(&key).and(locate(&key).ok_or(ErrorCode::CoordinatorNotAvailable));
+let error = located.err().unwrap_or(ErrorCode::None);
             let message = if (GROUP..=SHARE).contains(&key_type) { String::new() } else { error.message() };
-            let known = error.is_none();
             let mut coordinator = Coordinator::default()
                 .with_key(key)
                 .with_node_id(BrokerId(-1))
                 .with_port(-1)
                 .with_error_code(error.code())
                 .with_error_message(Some(StrBytes::from_string(message)));
-            if known {
+            if let Ok((id, endpoint)) = located {
                 coordinator = coordinator
-                    .with_node_id(BrokerId(node.config().node_id))
-                    .with_host(StrBytes::from_string(host.clone()))
-                    .with_port(i32::from(port));
+                    .with_node_id(BrokerId(id))
+                    .with_host(StrBytes::from_string(endpoint.host.clone()))
+                    .with_port(i32::from(endpoint.port));
             }
             coordinator
         };

@@ -312,6 +312,9 @@ pub(super) fn offset_delete(call: &Call<'_>, mut request: OffsetDeleteRequest, r
 
 /// Every coordinator lists its own groups.
 pub(super) fn list(call: &Call<'_>, request: ListGroupsRequest, responder: Responder) {
+    if call.node.coordinators().is_loading() {
+        return responder.send(&ListGroupsResponse::default().with_error_code(ErrorCode::CoordinatorLoadInProgress.code()));
+    }
     let coordinators = groups::coordinators(call.node);
     let gather = Gather::new(coordinators.len(), move |answers: Vec<ListGroupsResponse>| {
         let error = answers.iter().map(|a| a.error_code).find(|code| *code != 0).unwrap_or(0);
@@ -323,7 +326,8 @@ pub(super) fn list(call: &Call<'_>, request: ListGroupsRequest, responder: Respo
         let gather = gather.clone();
         let answer = move |asked: CoordinatorResult| match asked {
             Ok(Response::ListGroups(answer)) => gather.put(place, answer),
-            Ok(_) => gather.put(place, ListGroupsResponse::default()),
+            // The new coordinator lists the groups that have moved.
+            Ok(_) | Err(ErrorCode::NotCoordinator) => gather.put(place, ListGroupsResponse::default()),
             Err(error) => gather.put(place, ListGroupsResponse::default().with_error_code(error.code())),
         };
         groups::submit_to(&coordinator, call, Request::ListGroups(request.clone()), Box::new(answer));

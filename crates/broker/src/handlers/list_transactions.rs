@@ -12,6 +12,10 @@ use crate::gather::Gather;
 use crate::transactions;
 
 pub(super) fn handle(call: &Call<'_>, request: ListTransactionsRequest, responder: Responder) {
+    if call.node.transactions().is_loading() {
+        let code = ErrorCode::CoordinatorLoadInProgress.code();
+        return responder.send(&ListTransactionsResponse::default().with_error_code(code));
+    }
     let named = !request.state_filters.is_empty();
     let (known, unknown): (Vec<StrBytes>, Vec<StrBytes>) =
         request.state_filters.into_iter().partition(|name| State::from_name(name).is_some());
@@ -53,6 +57,8 @@ pub(super) fn handle(call: &Call<'_>, request: ListTransactionsRequest, responde
                 match answer {
                     Ok(Response::List(listed)) => listed.map_err(|error| error.code()),
                     Ok(_) => Err(ErrorCode::UnknownServerError),
+                    // The new coordinator lists the transactions that have moved.
+                    Err(ErrorCode::NotCoordinator) => Ok(Vec::new()),
                     Err(error) => Err(error),
                 },
             );

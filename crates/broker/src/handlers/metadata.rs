@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use andiron_metadata::controller::invalid_topic_name;
-use andiron_metadata::image::{NO_LEADER, Partition};
+use andiron_metadata::image::{Image, NO_LEADER, Partition};
 use andiron_protocol::ErrorCode;
 use andiron_protocol::kafka::protocol::StrBytes;
 use andiron_protocol::messages::metadata_request::MetadataRequestTopic;
@@ -31,6 +31,9 @@ struct MetadataQuery {
 
 /// The first version that may name a topic by its id alone.
 const TOPIC_IDS_FROM: i16 = 12;
+
+/// The first version whose clients know LISTENER_NOT_FOUND.
+const LISTENER_NOT_FOUND_FROM: i16 = 6;
 
 pub(super) fn handle(call: &Call<'_>, mut request: MetadataRequest, responder: Responder) {
     let snapshot = call.node.snapshot();
@@ -116,10 +119,9 @@ fn answer(
         Some(answer)
     });
     let brokers: Vec<MetadataResponseBroker> = brokers.collect();
-    let operations = request.include_topic_authorized_operations;
     let described = |name: &str| {
         authorize(principal, Operation::Describe, Resource::Topic(name))
-            .then(|| topic(snapshot, name, operations))
+            .then(|| topic(snapshot, name, question))
             .flatten()
     };
     let topics: Vec<MetadataResponseTopic> = if asks_for_all(request, *version) {
@@ -127,11 +129,9 @@ fn answer(
     } else {
         request.topics.iter().flatten().map(|asked| one(snapshot, asked, &described, refused)).collect()
     };
-    // A client needs some broker to send its admin requests to; this one takes them all.
-    let controller = image.controller_id().or_else(|| brokers.first().map(|b| b.node_id.0)).unwrap_or(-1);
     let mut answer = MetadataResponse::default().with_brokers(brokers).with_topics(topics);
     if *version >= 1 {
-        answer = answer.with_controller_id(BrokerId(controller));
+        answer = answer.with_controller_id(BrokerId(controller_id(image, listener)));
     }
     if *version >= 2 {
         answer = answer.with_cluster_id(Some(StrBytes::from_string(image.cluster_id().to_owned())));
@@ -163,10 +163,11 @@ fn one(
     })
 }
 
-fn topic(snapshot: &MetadataCache, name: &str, operations: bool) -> Option<MetadataResponseTopic> {
+fn topic(snapshot: &MetadataCache, name: &str, question: &MetadataQuery) -> Option<MetadataResponseTopic> {
+    let operations = question.request.include_topic_authorized_operations;
     let topic = snapshot.image.topic(name)?;
     let partitions =
-        (0..).zip(&topic.partitions).map(|(index, partition)| described_partition(snapshot, index, partition));
+        (0..).zip(&topic.partitions).map(|(index, partition)| described_partition(&snapshot.image, index, partition, question));
     let answer = MetadataResponseTopic::default()
         .with_name(Some(TopicName(StrBytes::from_string(topic.name.to_string()))))
         .with_topic_id(topic.id)
@@ -176,24 +177,49 @@ fn topic(snapshot: &MetadataCache, name: &str, operations: bool) -> Option<Metad
     Some(answer)
 }
 
-fn described_partition(snapshot: &MetadataCache, index: i32, partition: &Partition) -> MetadataResponsePartition {
-    let error = if partition.leader == NO_LEADER { ErrorCode::LeaderNotAvailable } else { ErrorCode::None };
+fn described_partition(image: &Image, index: i32, partition: &Partition, question: &MetadataQuery) -> MetadataResponsePartition {
+    let leader = reachable_leader(image, partition, &question.listener);
+    // Version 0 lists only live replicas.
+    let is_listed = |id: &i32| question.version > 0 || is_reachable(image, *id, &question.listener);
+    let listed = |ids: &[i32]| ids.iter().copied().filter(is_listed).map(BrokerId).collect();
+    let error = match leader {
+        NO_LEADER if partition.leader != NO_LEADER && question.version >= LISTENER_NOT_FOUND_FROM => ErrorCode::ListenerNotFound,
+        NO_LEADER => ErrorCode::LeaderNotAvailable,
+        _ if !partition.replicas.iter().all(is_listed) => ErrorCode::ReplicaNotAvailable,
+        _ => ErrorCode::None,
+    };
     MetadataResponsePartition::default()
         .with_error_code(error.code())
         .with_partition_index(index)
-        .with_leader_id(BrokerId(partition.leader))
+        .with_leader_id(BrokerId(leader))
         .with_leader_epoch(partition.leader_epoch)
-        .with_replica_nodes(ids(&partition.replicas))
-        .with_isr_nodes(ids(&partition.isr))
-        .with_offline_replicas(offline(snapshot, partition))
+        .with_replica_nodes(listed(&partition.replicas))
+        .with_isr_nodes(listed(&partition.isr))
+        .with_offline_replicas(offline(image, partition, &question.listener))
 }
 
 pub(super) fn ids(ids: &[i32]) -> Vec<BrokerId> {
     ids.iter().copied().map(BrokerId).collect()
 }
 
-/// Replicas on brokers that are not there.
-pub(super) fn offline(snapshot: &MetadataCache, partition: &Partition) -> Vec<BrokerId> {
-    let gone = |id: &&i32| snapshot.image.broker(**id).is_none_or(|broker| broker.fenced);
-    partition.replicas.iter().filter(gone).copied().map(BrokerId).collect()
+/// Whether the clients of a listener are told of a broker.
+fn is_reachable(image: &Image, broker: i32, listener: &str) -> bool {
+    image.broker(broker).is_some_and(|broker| !broker.fenced && broker.endpoint(listener).is_some())
+}
+
+pub(super) fn reachable_leader(image: &Image, partition: &Partition, listener: &str) -> i32 {
+    if is_reachable(image, partition.leader, listener) { partition.leader } else { NO_LEADER }
+}
+
+/// The replicas on unreachable brokers or in failed log directories.
+pub(super) fn offline(image: &Image, partition: &Partition, listener: &str) -> Vec<BrokerId> {
+    let is_online = |id| is_reachable(image, id, listener) && image.broker(id).is_some_and(|broker| broker.has_online_replica(partition));
+    partition.replicas.iter().copied().filter(|id| !is_online(*id)).map(BrokerId).collect()
+}
+
+/// The broker to which clients send admin requests. Every broker forwards them; the active controller's own saves a hop.
+pub(super) fn controller_id(image: &Image, listener: &str) -> i32 {
+    let reachable = image.live_brokers().filter(|broker| broker.endpoint(listener).is_some());
+    let best = reachable.min_by_key(|broker| (broker.in_controlled_shutdown, Some(broker.id) != image.controller_id()));
+    best.map_or(-1, |broker| broker.id)
 }

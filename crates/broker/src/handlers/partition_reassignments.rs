@@ -69,7 +69,7 @@ fn moving(topic: &Topic, numbers: &mut dyn Iterator<Item = i32>) -> Option<Ongoi
     let ids = |ids: &[i32]| ids.iter().map(|id| BrokerId(*id)).collect::<Vec<_>>();
     let partitions = numbers.filter_map(|number| {
         let partition = topic.partition(number)?;
-        (!partition.adding_replicas.is_empty() || !partition.removing_replicas.is_empty()).then(|| {
+        partition.is_reassigning().then(|| {
             OngoingPartitionReassignment::default()
                 .with_partition_index(number)
                 .with_replicas(ids(&partition.replicas))

@@ -11,7 +11,7 @@ use andiron_protocol::messages::{
 };
 use andiron_protocol::topic::is_internal;
 
-use super::metadata::{ids, offline};
+use super::metadata::{ids, offline, reachable_leader};
 use super::{Call, Responder};
 use crate::authorize::{Operation, Resource, TOPIC_OPERATIONS, authorize};
 use crate::limits::DESCRIBE_PARTITIONS_MAX;
@@ -49,7 +49,7 @@ pub(super) fn handle(call: &Call<'_>, request: DescribeTopicPartitionsRequest, r
             continue;
         }
         let from = if name == first_name { first_partition } else { 0 };
-        let Some((topic, rest)) = described(&snapshot, &name, from, left) else {
+        let Some((topic, rest)) = described(&snapshot, &call.session.listener, &name, from, left) else {
             let error = invalid_topic_name(&name)
                 .map_or(ErrorCode::UnknownTopicOrPartition, |_| ErrorCode::InvalidTopicException);
             answer.topics.push(refused(&name, error).with_topic_authorized_operations(TOPIC_OPERATIONS));
@@ -78,7 +78,7 @@ fn refused(name: &str, error: ErrorCode) -> DescribeTopicPartitionsResponseTopic
 
 /// Partitions from `from` on, as many as there is room for, and where the next page begins.
 fn described(
-    snapshot: &MetadataCache,
+snapshot: &MetadataCache, listener: &str,
     name: &str,
     from: i32,
     room: usize,
@@ -92,13 +92,13 @@ fn described(
         .map(|(index, partition)| {
             DescribeTopicPartitionsResponsePartition::default()
                 .with_partition_index(index)
-                .with_leader_id(BrokerId(partition.leader))
+                .with_leader_id(BrokerId(reachable_leader(&snapshot.image, partition, listener)))
                 .with_leader_epoch(partition.leader_epoch)
                 .with_replica_nodes(ids(&partition.replicas))
                 .with_isr_nodes(ids(&partition.isr))
                 .with_eligible_leader_replicas(Some(ids(&partition.elr)))
                 .with_last_known_elr(Some(ids(&partition.last_known_elr)))
-                .with_offline_replicas(offline(snapshot, partition))
+                .with_offline_replicas(offline(&snapshot.image, partition, listener))
         })
         .collect();
     let next = skipped + partitions.len();

@@ -39,7 +39,7 @@ pub(super) fn handle(call: &Call<'_>, mut request: TxnOffsetCommitRequest, respo
     }
     let found = groups::partition_of(call.node, &request.group_id).and_then(|index| {
         let partition = snapshot.topic(OFFSETS_TOPIC)?.partition(index)?;
-        Some((index, Arc::clone(partition)))
+        call.node.coordinators().get(index).map(|_| (index, Arc::clone(partition)))
     });
     let Some((index, partition)) = found else {
         responder.send(&answer(order.all(ErrorCode::NotCoordinator)));

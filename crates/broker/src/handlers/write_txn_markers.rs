@@ -3,7 +3,6 @@
 
 use std::sync::Arc;
 
-use andiron_coordinator::EndOfTransaction;
 use andiron_coordinator::transactions::effects::TopicPartition;
 use andiron_protocol::ErrorCode;
 use andiron_protocol::messages::write_txn_markers_request::WritableTxnMarker;
@@ -16,9 +15,6 @@ use super::{Call, Responder, duplicates};
 use crate::authorize::{Operation, Resource, authorize};
 use crate::gather::Gather;
 use crate::transactions::markers::{self, Marker};
-
-/// The supported request version carries no transaction version, so markers are validated as version 0.
-const TRANSACTION_VERSION: i16 = 0;
 
 pub(super) fn handle(call: &Call<'_>, mut request: WriteTxnMarkersRequest, responder: Responder) {
     request.markers.retain_mut(|marker| {
@@ -40,14 +36,7 @@ pub(super) fn handle(call: &Call<'_>, mut request: WriteTxnMarkersRequest, respo
             gather.put(place, result(&marker, codes));
             continue;
         }
-        let end = EndOfTransaction {
-            producer_id: marker.producer_id.0,
-            producer_epoch: marker.producer_epoch,
-            coordinator_epoch: marker.coordinator_epoch,
-            committed: marker.transaction_result,
-        };
-        let written = Marker { end, transaction_version: TRANSACTION_VERSION };
-        markers::write(call.node, call.now, written, &partitions, move |codes| {
+        markers::write(call.node, call.now, Marker::from_wire(&marker), &partitions, move |codes| {
             gather.put(place, result(&marker, codes));
         });
     }

@@ -7,21 +7,25 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use andiron_coordinator::transactions::effects::TopicPartition;
-use andiron_coordinator::transactions::{Call as TransactionCall, Markers, Request, Response};
 use andiron_coordinator::{Call as GroupCall, EndOfTransaction, Request as GroupRequest, RequestContext};
-use andiron_metadata::features::TRANSACTION_VERSION;
+use andiron_protocol::messages::ProducerId;
+use andiron_protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
 use andiron_protocol::batch::{BatchBuilder, BatchOptions, ControlType, EndTxnMarker, control_key};
-use andiron_protocol::topic::{OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
+use andiron_protocol::topic::OFFSETS_TOPIC;
 use andiron_protocol::{ErrorCode, Uuid};
 use andiron_storage::{AppendOrigin, TransactionProof};
 
 use crate::errors;
 use crate::gather::Gather;
 use crate::groups;
-use crate::limits::MARKER_RETRY_MS;
+use crate::machine_runtime::is_logged_elsewhere;
 use crate::node::Node;
 use crate::partition::{CommitListener, PendingAppend};
-use crate::purgatory::DelayedOperation;
+use super::channel::by_topic;
+
+/// A tagged field of a marker with its transaction version, by which a leader recognises a late copy (KIP-1228). Version 1
+/// of WriteTxnMarkers has no field for that, and Kafka ignores the tag.
+const TRANSACTION_VERSION_TAG: i32 = 10_001;
 
 /// What a marker says.
 #[derive(Debug, Clone, Copy)]
@@ -29,6 +33,30 @@ pub(crate) struct Marker {
     pub(crate) end: EndOfTransaction,
     /// The transaction version that determines how the marker's epoch is validated.
     pub(crate) transaction_version: i16,
+}
+
+impl Marker {
+    pub(crate) fn from_wire(marker: &WritableTxnMarker) -> Marker {
+        let end = EndOfTransaction {
+            producer_id: marker.producer_id.0,
+            producer_epoch: marker.producer_epoch,
+            coordinator_epoch: marker.coordinator_epoch,
+            committed: marker.transaction_result,
+        };
+        let version = marker.unknown_tagged_fields.get(&TRANSACTION_VERSION_TAG).and_then(|bytes| bytes.first_chunk());
+        Marker { end, transaction_version: version.copied().map_or(0, i16::from_be_bytes) }
+    }
+
+    pub(super) fn to_wire(self, partitions: &BTreeSet<TopicPartition>) -> WritableTxnMarker {
+        let topic = |(name, indexes)| WritableTxnMarkerTopic::default().with_name(name).with_partition_indexes(indexes);
+        WritableTxnMarker::default()
+            .with_producer_id(ProducerId(self.end.producer_id))
+            .with_producer_epoch(self.end.producer_epoch)
+            .with_coordinator_epoch(self.end.coordinator_epoch)
+            .with_transaction_result(self.end.committed)
+            .with_topics(by_topic(partitions).map(topic).collect())
+            .with_unknown_tagged_field(TRANSACTION_VERSION_TAG, self.transaction_version.to_be_bytes().to_vec().into())
+    }
 }
 
 /// Writes a marker into partitions of this node; `done` gets a code for each, in their order, when all are committed or refused.
@@ -43,7 +71,7 @@ pub(crate) fn write(
     for (place, (topic, partition)) in partitions.iter().enumerate() {
         let gather = gather.clone();
         let written = move |code| gather.put(place, code);
-        if **topic == *OFFSETS_TOPIC {
+        if **topic == *OFFSETS_TOPIC && node.partition_exists(&node.snapshot(), topic, *partition) {
             end_in_group_coordinator(node, now, marker, *partition, written);
         } else {
             append(node, now, marker, topic, *partition, written);
@@ -62,7 +90,12 @@ fn end_in_group_coordinator(
     let context = RequestContext { api_version: 0, client_id: "".into(), client_host: "".into(), random: Uuid::nil() };
     let call = GroupCall { context, request: GroupRequest::EndOfTransaction(marker.end) };
     let proof = TransactionProof::Marker(marker.transaction_version);
-    let answered = move |answer: groups::CoordinatorResult| written(answer.err().unwrap_or(ErrorCode::None));
+    let answered = move |answer: groups::CoordinatorResult| match answer {
+        Ok(_) => written(ErrorCode::None),
+        // Kafka's transaction coordinator retries only after the errors of a partition.
+        Err(ErrorCode::NotCoordinator | ErrorCode::CoordinatorNotAvailable) => written(ErrorCode::NotLeaderOrFollower),
+        Err(error) => written(error),
+    };
     groups::submit_in_transaction(node, partition, now, call, proof, Box::new(answered));
 }
 
@@ -86,7 +119,7 @@ fn append(
     let proof = TransactionProof::Marker(marker.transaction_version);
     let origin = AppendOrigin::Coordinator;
     if let Err(refused) = partition.append_in_transaction(now, &batch, origin, proof, entry.min_isr, Some(token)) {
-        if !refused.is_no_space() {
+        if !is_logged_elsewhere(&refused) {
             tracing::warn!(%topic, partition = index, ?refused, "a transaction marker was refused");
         }
         appending.settle(errors::append(&refused).0);
@@ -131,99 +164,5 @@ impl CommitListener for PendingMarker {
 
     fn failed(&self, _slot: usize, error: ErrorCode) {
         self.settle(error);
-    }
-}
-
-/// A transaction of a coordinator of this node is prepared: its markers are written, however often it takes, and then it is
-/// complete.
-pub(crate) fn finish(node: &Arc<Node>, state_partition: i32, coordinator_epoch: i32, markers: Markers) {
-    let finishing = TransactionCompletion { node: Arc::clone(node), state_partition, coordinator_epoch, markers };
-    finishing.write();
-}
-
-struct TransactionCompletion {
-    node: Arc<Node>,
-    /// The partition of `__transaction_state` whose coordinator it is.
-    state_partition: i32,
-    coordinator_epoch: i32,
-    /// What is to be done yet.
-    markers: Markers,
-}
-
-impl TransactionCompletion {
-    fn write(self) {
-        let Markers { producer, commit, transaction_version, .. } = self.markers;
-        let end = EndOfTransaction {
-            producer_id: producer.id,
-            producer_epoch: producer.epoch,
-            coordinator_epoch: self.coordinator_epoch,
-            committed: commit,
-        };
-        let marker = Marker { end, transaction_version };
-        let partitions: Vec<TopicPartition> = self.markers.partitions.iter().cloned().collect();
-        let node = Arc::clone(&self.node);
-        let asked = partitions.clone();
-        write(&node, node.now(), marker, &asked, move |codes| self.written(partitions, &codes));
-    }
-
-    fn written(mut self, partitions: Vec<TopicPartition>, codes: &[ErrorCode]) {
-        let mut left = BTreeSet::new();
-        for (partition, code) in partitions.into_iter().zip(codes) {
-            match code {
-                // A partition that is no more has nothing to be ended in.
-                ErrorCode::None | ErrorCode::UnknownTopicOrPartition => {}
-                ErrorCode::InvalidProducerEpoch | ErrorCode::TransactionCoordinatorFenced => {
-                    let (topic, partition) = partition;
-                    tracing::error!(transactional_id = %self.markers.transactional_id, %topic, partition, error = %code.name(),
-                        "transaction marker rejected permanently; the transaction cannot complete");
-                    return;
-                }
-                _ => _ = left.insert(partition),
-            }
-        }
-        self.markers.partitions = left;
-        if self.markers.partitions.is_empty() { self.complete() } else { self.again_later() }
-    }
-
-    fn complete(self) {
-        let node = Arc::clone(&self.node);
-        // Where this node is not the coordinator any more, the one that is does the same.
-        let Some(coordinator) = node.transactions().get(self.state_partition) else { return };
-        let (transactional_id, producer) = (self.markers.transactional_id.clone(), self.markers.producer);
-        let request = Request::Completed { transactional_id, producer };
-        let answered = move |answer: Result<Response, ErrorCode>| match answer {
-            Ok(_) | Err(ErrorCode::NotCoordinator) => {}
-            Err(error) => {
-                // The log itself has said why.
-                tracing::debug!(error = %error.name(), "{TRANSACTION_STATE_TOPIC} does not take the end of a transaction");
-                self.again_later();
-            }
-        };
-        let transaction_version = node.snapshot().image.feature(TRANSACTION_VERSION);
-        coordinator.submit(
-            node.now(),
-            TransactionCall { transaction_version, request },
-            TransactionProof::None,
-            Box::new(answered),
-        );
-        node.alarm_before(coordinator.next_deadline());
-    }
-
-    fn again_later(self) {
-        let node = Arc::clone(&self.node);
-        let deadline = node.now().saturating_add(MARKER_RETRY_MS);
-        node.wait_until(deadline, Arc::new(DelayedRetry(Mutex::new(Some(self)))));
-    }
-}
-
-struct DelayedRetry(Mutex<Option<TransactionCompletion>>);
-
-impl DelayedOperation for DelayedRetry {
-    fn expire(&self, _now: i64) {
-        // No retry during shutdown: the next start completes the transaction.
-        let finishing = self.0.lock().take().filter(|completion| !completion.node.is_draining());
-        if let Some(finishing) = finishing {
-            finishing.write();
-        }
     }
 }

@@ -7,9 +7,15 @@ use std::sync::Arc;
 use andiron_coordinator::transactions::effects::TopicPartition;
 use andiron_coordinator::transactions::{AddPartitions, Producer, Request, Response};
 use andiron_protocol::ErrorCode;
+use andiron_protocol::kafka::protocol::StrBytes;
+use andiron_protocol::messages::add_partitions_to_txn_request::{AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction};
+use andiron_protocol::messages::{ProducerId, TransactionalId};
+use andiron_protocol::topic::TRANSACTION_STATE_TOPIC;
 use andiron_storage::{TransactionProof, VerificationGuard};
 
+use super::channel::{self, PartitionResults, by_topic};
 use super::submit;
+use crate::coordinators;
 use crate::node::Node;
 use crate::partition::Partition;
 
@@ -167,6 +173,11 @@ fn verify_with_coordinator(
     partitions: BTreeSet<TopicPartition>,
     then: impl FnOnce(Result<BTreeSet<TopicPartition>, ErrorCode>) + Send + 'static,
 ) {
+    let VerificationRequest { node, transactional_id, .. } = verification;
+    let coordinator = coordinators::find(&node.snapshot().image, TRANSACTION_STATE_TOPIC, transactional_id).map(|broker| broker.id);
+    if let Some(remote) = coordinator.filter(|id| *id != node.config().node_id) {
+        return verify_remotely(verification, remote, partitions, then);
+    }
     let adds = verification.support == TransactionSupportedOperation::AddPartition;
     let request = Request::AddPartitions(AddPartitions {
         transactional_id: verification.transactional_id.clone(),
@@ -184,5 +195,38 @@ fn verify_with_coordinator(
             Err(error) => Err(error),
         });
     };
-    submit(&verification.node, &verification.transactional_id, verification.now, request, Box::new(on_response));
+    submit(node, transactional_id, node.now(), request, Box::new(on_response));
+}
+
+fn verify_remotely(
+    verification: &VerificationRequest,
+    coordinator: i32,
+    partitions: BTreeSet<TopicPartition>,
+    then: impl FnOnce(Result<BTreeSet<TopicPartition>, ErrorCode>) + Send + 'static,
+) {
+    let topic = |(name, indexes)| AddPartitionsToTxnTopic::default().with_name(name).with_partitions(indexes);
+    let transaction = AddPartitionsToTxnTransaction::default()
+        .with_transactional_id(TransactionalId(StrBytes::from_string(verification.transactional_id.to_string())))
+        .with_producer_id(ProducerId(verification.producer.id))
+        .with_producer_epoch(verification.producer.epoch)
+        .with_verify_only(verification.support != TransactionSupportedOperation::AddPartition)
+        .with_topics(by_topic(&partitions).map(topic).collect());
+    channel::send(&verification.node, coordinator, transaction, move |results| then(not_added(partitions, &results)));
+}
+
+/// The partitions that are not in the transaction, by a remote coordinator's response.
+fn not_added(partitions: BTreeSet<TopicPartition>, results: &PartitionResults) -> Result<BTreeSet<TopicPartition>, ErrorCode> {
+    let mut missing = BTreeSet::new();
+    for partition in partitions {
+        match results.get(&partition) {
+            Some(ErrorCode::None) => {}
+            Some(ErrorCode::TransactionAbortable) => _ = missing.insert(partition),
+            // No response, or the coordinator's metadata lags. After this code a client retries at the same broker.
+            None | Some(ErrorCode::UnknownTopicOrPartition | ErrorCode::OperationNotAttempted) => {
+                return Err(ErrorCode::CoordinatorLoadInProgress);
+            }
+            Some(error) => return Err(*error),
+        }
+    }
+    Ok(missing)
 }

@@ -42,10 +42,10 @@ pub(super) fn alter(
                 target.isr = isr;
                 target.leader_recovery_state = proposal.leader_recovery_state;
             });
-            if let Some(change) = change {
-                partition.change(&change);
-                records.push(change.into());
-            }
+            // An unchanged ISR raises the partition epoch too, which fences delayed copies of the leader's earlier proposals.
+            let change = change.unwrap_or_else(|| Partition::no_change(topic.id, index));
+            partition.change(&change);
+            records.push(change.into());
             // The new ISR may complete a reassignment that removes the leader.
             if partition.leader == leader { Ok(partition) } else { Err(ErrorCode::NewLeaderElected) }
         };

@@ -54,7 +54,7 @@ pub(super) fn register(
 ) -> (Vec<Record>, BrokerRegistrationResponse) {
     let (mut record, mut records) = (registration(request), Vec::new());
     let response = BrokerRegistrationResponse::default();
-    if let Err(error) = check_registration(image, sessions, request, &record.features, now) {
+    if let Err(error) = check_registration(image, sessions, request, &record, now) {
         return (records, response.with_error_code(error.code()).with_broker_epoch(-1));
     }
     let old = image.broker(record.broker_id);
@@ -80,7 +80,7 @@ fn check_registration(
     image: &Image,
     sessions: &Sessions,
     request: &BrokerRegistrationRequest,
-    supported: &[SupportedFeature],
+    record: &RegisterBrokerRecord,
     now: i64,
 ) -> Result<(), ErrorCode> {
     let id = request.broker_id.0;
@@ -88,9 +88,9 @@ fn check_registration(
         return Err(ErrorCode::InconsistentClusterId);
     }
     if let Some(old) = image.broker(id).filter(|old| old.incarnation_id != request.incarnation_id) {
-        // After a restart of the whole cluster a broker need not wait for a session that it never used: it holds the
-        // lock of the previous process's directory.
-        let is_restart = !sessions.has_heartbeat(id) && shares_directory(old, request);
+        // A restarted broker need not wait for its session to expire: it holds the lock of the previous process's
+        // directory. A copy of that directory shows by other endpoints while the original sends heartbeats.
+        let is_restart = shares_directory(old, request) && (old.endpoints == record.end_points || !sessions.has_heartbeat(id));
         if sessions.is_valid(id, now) && !is_restart {
             return Err(ErrorCode::DuplicateBrokerRegistration);
         }
@@ -102,7 +102,7 @@ fn check_registration(
     if id < 0 || repeats_directory || image.brokers().any(|other| other.id != id && shares_directory(other, request)) {
         return Err(ErrorCode::InvalidRegistration);
     }
-    if image.features().iter().any(|(name, level)| !features::supported_levels(supported, name).contains(level)) {
+    if image.features().iter().any(|(name, level)| !features::supported_levels(&record.features, name).contains(level)) {
         return Err(ErrorCode::UnsupportedVersion);
     }
     Ok(())

@@ -39,13 +39,9 @@ impl Sessions {
         image.live_brokers().for_each(|broker| self.renew(broker.id, None, now));
     }
 
-    pub(super) fn is_local(&self, broker: i32) -> bool {
-        self.local_broker == Some(broker)
-    }
-
     /// Starts or extends a session. `offset` is that of a heartbeat.
     pub(super) fn renew(&mut self, broker: i32, offset: Option<i64>, now: i64) {
-        if !self.is_local(broker) {
+        if self.local_broker != Some(broker) {
             self.sessions.insert(broker, Session { expires_at: now.saturating_add(self.timeout_ms), offset });
         }
     }

@@ -2,10 +2,11 @@
 #![allow(clippy::unwrap_used, clippy::panic)]
 
 mod operators;
+mod replication;
 
 use andiron_protocol::ErrorCode;
 use andiron_protocol::messages::alter_configs_request;
-use andiron_protocol::messages::broker_registration_request::Listener;
+use andiron_protocol::messages::broker_registration_request::{Feature, Listener};
 use andiron_protocol::messages::create_partitions_request::{CreatePartitionsAssignment, CreatePartitionsTopic};
 use andiron_protocol::messages::create_topics_request::{
     CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig,
@@ -34,12 +35,13 @@ struct Cluster {
     replicated: ReplicatedMachine<Controller>,
     log: Vec<Record>,
     topics_made: u128,
+    now: i64,
 }
 
 impl Cluster {
     fn new(bootstrap: Vec<Record>) -> Self {
         let controller = Controller::new(Image::new("cluster"), Arc::new(BrokerConfig::without_file()));
-        let mut cluster = Self { replicated: ReplicatedMachine::new(controller, 0), log: Vec::new(), topics_made: 100 };
+        let mut cluster = Self { replicated: ReplicatedMachine::new(controller, 0), log: Vec::new(), topics_made: 100, now: 0 };
         cluster.ask(Request::Activate { bootstrap });
         cluster
     }
@@ -53,12 +55,7 @@ impl Cluster {
     }
 
     fn ask(&mut self, request: Request) -> Response {
-        let log = &mut self.log;
-        let outcome = self.replicated.request(0, Ticket(1), request, |records| {
-            // Through the bytes, as a real log would have it.
-            log.extend(records.iter().map(|record| Record::decode(&record.encode().unwrap()).unwrap()));
-            Ok((log.len() - records.len()) as i64)
-        });
+        let outcome = self.replicated.request(self.now, Ticket(1), request, |records| append(&mut self.log, records));
         assert_eq!(outcome.failed, None);
         assert_eq!(self.replicated.latest().fault(), None);
         self.replicated.committed(self.log.len() as i64).pop().unwrap().1
@@ -69,14 +66,7 @@ impl Cluster {
     }
 
     fn register(&mut self, id: i32, incarnation: u128) -> i64 {
-        let listener = Listener::default().with_name(text("PLAINTEXT")).with_host(text("localhost")).with_port(9092);
-        let request = BrokerRegistrationRequest::default()
-            .with_broker_id(BrokerId(id))
-            .with_cluster_id(text("cluster"))
-            .with_incarnation_id(Uuid::from_u128(incarnation))
-            .with_listeners(vec![listener])
-            .with_log_dirs(vec![Uuid::from_u128(50)]);
-        match self.ask(Request::RegisterBroker(request)) {
+        match self.ask(Request::RegisterBroker(registration(id, incarnation))) {
             Response::RegisterBroker(response) => response.broker_epoch,
             other => panic!("{other:?}"),
         }
@@ -128,6 +118,23 @@ impl Cluster {
             other => panic!("{other:?}"),
         }
     }
+}
+
+/// Goes through the bytes, as a real log does.
+fn append(log: &mut Vec<Record>, records: &[Record]) -> Result<i64, ErrorCode> {
+    log.extend(records.iter().map(|record| Record::decode(&record.encode().unwrap()).unwrap()));
+    Ok((log.len() - records.len()) as i64)
+}
+
+fn registration(id: i32, incarnation: u128) -> BrokerRegistrationRequest {
+        let listener = Listener::default().with_name(text("PLAINTEXT")).with_host(text("localhost")).with_port(9092);
+        let features = features::SUPPORTED.iter().map(|known| Feature::default().with_name(text(known.name)).with_min_supported_version(known.min).with_max_supported_version(known.max));
+BrokerRegistrationRequest::default()
+            .with_broker_id(BrokerId(id))
+            .with_cluster_id(text("cluster"))
+            .with_incarnation_id(Uuid::from_u128(incarnation))
+            .with_listeners(vec![listener])
+            .with_log_dirs(vec![Uuid::from_u128(49 + id as u128)]).with_features(features.collect())
 }
 
 fn topic(name: &str, partitions: i32, factor: i16) -> CreatableTopic {

@@ -121,3 +121,26 @@ fn resigning_returns_all_pending_requests() {
     replicated.request(0, B, vec![], log(1));
     assert_eq!(replicated.resign().1, [A, B]);
 }
+
+#[test]
+fn a_new_leader_answers_nothing_until_what_it_loaded_is_committed() {
+    let mut replicated = ReplicatedMachine::with_uncommitted(Counter { sum: 7, ..Counter::default() }, 10, 3, 8);
+    let immediate = Decision { replies: vec![(A, 7)], ..Decision::default() };
+    assert_eq!(replicated.carry_out(0, immediate.clone(), log(10)).replies, []);
+    replicated.request(0, B, vec![1], log(10));
+    assert_eq!((replicated.committed(9), *replicated.view()), (vec![], 3));
+    assert_eq!((replicated.committed(10), *replicated.view()), (vec![(A, 7)], 7));
+    assert_eq!(replicated.carry_out(0, immediate, log(11)).replies, [(A, 7)]);
+}
+
+#[test]
+fn a_request_times_out_but_its_records_and_actions_stay() {
+    let mut replicated = ReplicatedMachine::new(Counter::default(), 0);
+    let mut append = log(0);
+    for (now, ticket) in [(10, Ticket::UNSOLICITED), (20, A), (30, B)] {
+        replicated.request(now, ticket, vec![1], &mut append);
+    }
+    assert_eq!(replicated.waiting_since(), Some(20));
+    assert_eq!((replicated.expire(29), replicated.waiting_since()), (vec![A], Some(30)));
+    assert_eq!((replicated.committed(3), replicated.waiting()), (vec![(Ticket::UNSOLICITED, 1), (B, 3)], 0));
+}

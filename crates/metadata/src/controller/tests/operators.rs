@@ -134,7 +134,7 @@ fn led_by_the_second() -> Cluster {
     cluster
 }
 
-fn elect(cluster: &mut Cluster, kind: i8, name: &str, number: i32) -> i16 {
+pub(super) fn elect(cluster: &mut Cluster, kind: i8, name: &str, number: i32) -> i16 {
     let topics = TopicPartitions::default().with_topic(named(name)).with_partitions(vec![number]);
     let request = ElectLeadersRequest::default().with_election_type(kind).with_topic_partitions(Some(vec![topics]));
     let Response::ElectLeaders(answer) = cluster.ask(Request::ElectLeaders(request)) else { panic!() };
@@ -159,7 +159,7 @@ fn the_preferred_replica_leads_again_when_it_may() {
     assert_eq!(answer.error_code, ErrorCode::InvalidRequest.code());
 }
 
-fn reassign(cluster: &mut Cluster, name: &str, number: i32, to: Option<&[i32]>) -> (i16, String) {
+pub(super) fn reassign(cluster: &mut Cluster, name: &str, number: i32, to: Option<&[i32]>) -> (i16, String) {
     let replicas = to.map(|to| to.iter().map(|id| BrokerId(*id)).collect());
     let partition = ReassignablePartition::default().with_partition_index(number).with_replicas(replicas);
     let topic = ReassignableTopic::default().with_name(named(name)).with_partitions(vec![partition]);

@@ -1,0 +1,100 @@
+//! Completes a prepared transaction: has the leader of each of its partitions write a marker, retries until all markers
+//! are committed, and then tells the coordinator.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Weak};
+
+use andiron_coordinator::EndOfTransaction;
+use andiron_coordinator::transactions::effects::TopicPartition;
+use andiron_coordinator::transactions::{Markers, Request, Response};
+use andiron_protocol::ErrorCode;
+
+use super::channel::{self, PartitionResults};
+use super::markers::{self, Marker};
+use super::{Coordinator, submit_to};
+use crate::gather::Gather;
+use crate::limits::MARKER_RETRY_MS;
+use crate::node::Node;
+
+pub(super) struct TransactionCompletion {
+    pub(super) node: Weak<Node>,
+    /// The coordinator's partition of `__transaction_state`.
+    pub(super) state_partition: i32,
+    /// The leader epoch of that partition.
+    pub(super) coordinator_epoch: i32,
+    /// Its partitions are those that still lack a committed marker.
+    pub(super) markers: Markers,
+}
+
+impl TransactionCompletion {
+    /// `None` once the coordinator is unloaded: the next one finds the transaction prepared and completes it.
+    fn coordinator(&self) -> Option<(Arc<Node>, Coordinator)> {
+        let node = self.node.upgrade()?;
+        let coordinator = node.transactions().get(self.state_partition)?;
+        (coordinator.leader_epoch() == self.coordinator_epoch).then_some((node, coordinator))
+    }
+
+    pub(super) fn write_markers(mut self) {
+        let Some((node, _)) = self.coordinator() else { return };
+        let Markers { producer, commit, transaction_version, .. } = self.markers;
+        let end = EndOfTransaction {
+            producer_id: producer.id,
+            producer_epoch: producer.epoch,
+            coordinator_epoch: self.coordinator_epoch,
+            committed: commit,
+        };
+        let marker = Marker { end, transaction_version };
+        let snapshot = node.snapshot();
+        let mut by_leader: BTreeMap<i32, BTreeSet<TopicPartition>> = BTreeMap::new();
+        // A partition that is not in the image was deleted: this image is newer than any in which it was added.
+        self.markers.partitions.retain(|name| match snapshot.image.partition(&name.0, name.1) {
+            Some(partition) => by_leader.entry(partition.leader).or_default().insert(name.clone()),
+            None => false,
+        });
+        let gather = Gather::new(by_leader.len(), move |results| self.on_results(results));
+        for (slot, (leader, partitions)) in by_leader.into_iter().enumerate() {
+            let gather = gather.clone();
+            if leader == node.config().node_id {
+                let listed: Vec<TopicPartition> = partitions.iter().cloned().collect();
+                let written = move |codes| gather.put(slot, partitions.into_iter().zip(codes).collect());
+                markers::write(&node, node.now(), marker, &listed, written);
+            } else {
+                channel::send(&node, leader, marker.to_wire(&partitions), move |results| gather.put(slot, results));
+            }
+        }
+    }
+
+    fn on_results(mut self, results: Vec<PartitionResults>) {
+        let Some((node, coordinator)) = self.coordinator() else { return };
+        for (partition, code) in results.into_iter().flatten() {
+            match code {
+                ErrorCode::None => _ = self.markers.partitions.remove(&partition),
+                ErrorCode::InvalidProducerEpoch | ErrorCode::TransactionCoordinatorFenced => {
+                    let (topic, partition) = partition;
+                    tracing::warn!(transactional_id = &*self.markers.transactional_id, %topic, partition, error = %code.name(),
+                        "transaction marker fenced; this coordinator does not complete the transaction");
+                    return;
+                }
+                // This includes an unknown partition: its leader's metadata may lag.
+                _ => {}
+            }
+        }
+        if !self.markers.partitions.is_empty() {
+            return self.retry();
+        }
+        let (transactional_id, producer) = (self.markers.transactional_id.clone(), self.markers.producer);
+        let completed = move |response: Result<Response, ErrorCode>| match response {
+            // After a timeout the record is in the log. A retry could complete the producer's next transaction, which
+            // may have the same epoch.
+            Ok(_) | Err(ErrorCode::CoordinatorNotAvailable | ErrorCode::NotCoordinator) => {}
+            Err(_) => self.retry(),
+        };
+        submit_to(&node, &coordinator, node.now(), Request::Completed { transactional_id, producer }, Box::new(completed));
+    }
+
+    fn retry(self) {
+        if let Some(node) = self.node.upgrade() {
+            node.schedule(node.now().saturating_add(MARKER_RETRY_MS), move |_, _| self.write_markers());
+        }
+    }
+}
