@@ -90,8 +90,8 @@ impl Node {
             if !partition.is_compacted() || partition.is_uncleanable() {
                 continue;
             }
-            if !self.config().fsync {
-                // Only durable data is compacted, and with fsync disabled nothing else syncs it.
+            if !self.config().fsync || (partition.is_replicated() && partition.has_unsynced_records()) {
+                // Only durable data is compacted, and no sync round covers these logs.
                 partition.sync(now);
             }
             match partition.cleanable(self.cleaned_to(partition), now()) {
@@ -195,7 +195,7 @@ impl Node {
     }
 
     /// The partition's cleaner checkpoint, if it has one.
-    fn cleaned_to(&self, partition: &Partition) -> Option<i64> {
+    pub(crate) fn cleaned_to(&self, partition: &Partition) -> Option<i64> {
         let name = TopicPartition::new(&partition.topic, partition.index);
         let dir = self.home_of(&name)?;
         self.cleaners().checkpoints.lock().get(dir)?.get(&name).copied()

@@ -15,9 +15,14 @@ use andiron_protocol::{ErrorCode, Uuid};
 use crate::limits::FETCH_SESSION_EVICTION_MS_MIN;
 
 /// The epoch of a request that wants a new session.
-const INITIAL_EPOCH: i32 = 0;
+pub(crate) const INITIAL_EPOCH: i32 = 0;
 /// The epoch of a request that wants none.
-const FINAL_EPOCH: i32 = -1;
+pub(crate) const FINAL_EPOCH: i32 = -1;
+
+/// The epoch of a session's next request.
+pub(crate) fn next_epoch(epoch: i32) -> i32 {
+ epoch.checked_add(1).unwrap_or(1)
+}
 
 /// What a reader wants of one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -147,7 +152,7 @@ impl FetchSessions {
             if session.by_id != asked.by_id {
                 return Err(ErrorCode::FetchSessionTopicIdError);
             }
-            session.epoch = if session.epoch == i32::MAX { 1 } else { session.epoch + 1 };
+            session.epoch = next_epoch(session.epoch);
             session.used_at = now;
             for key in &asked.forgotten {
                 session.partitions.shift_remove(key);
@@ -255,6 +260,7 @@ impl FetchContext {
             let news = records
                 || !partition.error.is_none()
                 || partition.diverging.is_some()
+|| partition.preferred_read_replica.is_some()
                 || cached.high_watermark != partition.high_watermark
                 || cached.log_start != partition.log_start_offset;
             // An error is said again and again until it is gone.

@@ -34,6 +34,7 @@ mod named;
 mod offset_for_leader_epoch;
 mod partition_reassignments;
 mod produce;
+mod replica_choice;
 mod sasl;
 mod scram_credentials;
 mod topic_partitions;

@@ -13,6 +13,8 @@ use crate::config::BrokerConfig;
 /// A log whose tail can be made durable in the journal.
 pub(crate) trait JournaledLog {
     fn journal_mark(&self) -> &JournalMark;
+    /// Whether the log has been neither truncated nor deleted since the tail was taken.
+    fn has_tail(&self, tail: &Tail) -> bool;
     /// Records that the tail is durable in the journal.
     fn journaled(&self, tail: &Tail);
     /// Whether the log failed. A deleted log did not.
@@ -131,10 +133,7 @@ impl<L: JournaledLog> DirJournal<L> {
             settle(previous.iter().filter_map(Weak::upgrade).collect());
         }
         for (partition, tail) in tails {
-            match journal.add(&tail) {
-                Ok(()) => taken.push((partition, tail)),
-                Err(_) => alone.push(partition),
-            }
+if partition.has_tail(&tail) && journal.add(&tail).is_ok() { taken.push((partition, tail)); } else { alone.push(partition); }
         }
         written = written.and_then(|()| match journal.write() {
             // It can be used again when there is space; this time the logs are synced.
@@ -159,6 +158,27 @@ impl<L: JournaledLog> DirJournal<L> {
             partition.journaled(&tail);
         }
         alone
+    }
+
+    /// Runs `remove_records` while the journal has no entries of `log`, because recovery would append them again. If it has
+    /// any, `sync` is called for all logs with entries and the journal is cleared.
+    pub(crate) fn without_entries_of<T>(&self, log: &L, sync: impl Fn(&L), remove_records: impl FnOnce() -> T) -> std::io::Result<T> {
+        let mut state = self.state.lock();
+        let State { journal, current, previous, file } = &mut *state;
+        let listed = || current.iter().chain(previous.iter());
+        if let Some(journal) = journal.as_mut().filter(|_| listed().any(|other| std::ptr::eq(other.as_ptr(), log))) {
+            for other in listed().filter_map(Weak::upgrade) {
+                sync(&other);
+                if other.is_offline() {
+                    return Err(std::io::Error::other("a log with records in the journal cannot be synced"));
+                }
+            }
+            journal.clear()?;
+            current.clear();
+            previous.clear();
+            *file += 1;
+        }
+        Ok(remove_records())
     }
 
     /// All logs of the directory have been closed: the files go.

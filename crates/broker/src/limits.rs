@@ -3,6 +3,41 @@
 /// Fetches that may wait at one partition; more are answered at once with what there is.
 pub(crate) const FETCH_WAITERS_MAX: usize = 10_000;
 
+/// Fetch sessions of followers; the least recently used one gives way to a new one.
+pub(crate) const FOLLOWER_SESSIONS_MAX: usize = 1_000;
+
+/// How long a follower's fetch still waits for records after the high watermark has moved. Under load the new value then
+/// travels with the next records instead of doubling the number of fetches.
+pub(crate) const HIGH_WATERMARK_LINGER_MS: i64 = 25;
+
+/// A follower's first back-off after an error. It doubles up to `replica.fetch.backoff.ms`.
+pub(crate) const REPLICA_BACKOFF_MS_MIN: i64 = 5;
+
+/// Before a fetcher abandons a long poll for a new partition, it waits 1 ms for so many of its partitions, because it must
+/// then send them all again.
+pub(crate) const FULL_FETCH_PARTITIONS_PER_MS: usize = 50;
+
+/// The delay before ISR proposals are sent again, and before a throttled replica is fetched again.
+pub(crate) const REPLICATION_RETRY_MS: i64 = 100;
+
+/// Partitions in one AlterPartition or AssignReplicasToDirs request.
+pub(crate) const PARTITION_CHANGES_MAX: usize = 2_000;
+
+/// How often a waiting DeleteRecords request checks the followers' log start offsets.
+pub(crate) const LOW_WATERMARK_CHECK_MS: i64 = 20;
+
+/// Records count as recently written for one to two of these intervals.
+pub(crate) const RECENT_RECORDS_MS: i64 = 15_000;
+
+/// Bytes that the scrub verifies under a partition's lock at a time.
+pub(crate) const SCRUB_STEP_BYTES: usize = 224 << 10;
+
+/// Bytes that a repair fetches from another replica; a longer corrupt range is not repaired.
+pub(crate) const REPAIR_BYTES_MAX: i32 = 4 << 20;
+
+/// How long a repair waits for one replica, and after it has failed with all.
+pub(crate) const REPAIR_TIMEOUT_MS: i64 = 5_000;
+
 /// Users and clients whose rates are measured; those who are silent give way to others.
 pub(crate) const QUOTA_SENSORS_MAX: usize = 10_000;
 

@@ -1,23 +1,65 @@
 //! One partition: its log and its place in replication, stepped together under one lock. Callbacks (responses, delayed
 //! fetches, the state machine) run after the lock is released.
 
+mod follower;
+mod leader;
+mod maintenance;
+mod read;
+
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
-use andiron_protocol::ErrorCode;
-use andiron_replication::partition::{Acks, Effect, Event, Leadership, Refusal, ReplicaState};
-use andiron_storage::{
-    AppendData, AppendError, AppendInfo, AppendOrigin, CleanError, CleanJob, Cleanable, CleanedGroup, DeletedFiles,
-    Log, LogConfig, LogError, ProducerEntry, ReadError, Tail, TimestampAndOffset, TopicPartition, TransactionProof,
-    Unsynced, VerificationGuard,
-};
+use andiron_protocol::frame::fetch::FetchPartition;
+use andiron_protocol::{ErrorCode, Uuid};
+use andiron_replication::partition::{Effect, Event, Refusal, ReplicaState};
+use andiron_storage::{AppendError, AppendOrigin, Log, LogError, ReadError, Tail, Unsynced};
 
 use crate::journal::{DirJournal, JournalMark, JournaledLog};
-use crate::limits::{FETCH_WAITERS_MAX, RETIREMENT_HURRY};
 use crate::response::FramePart;
 use crate::sync::{SyncMark, SyncQueue, SyncedLog};
+
+pub(crate) use follower::{Following, Truncation};
+pub(crate) use leader::FollowerRead;
+pub(crate) use read::ReadLimits;
+
+/// A topic id and a partition index.
+pub(crate) type PartitionId = (Uuid, i32);
+
+/// What a follower tells the leader about its log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct FetchPosition {
+    pub(crate) leader_epoch: i32,
+    pub(crate) log_start: i64,
+    /// The follower's log end offset.
+    pub(crate) offset: i64,
+    /// The epoch of its last record, or -1.
+    pub(crate) last_epoch: i32,
+}
+
+/// The node's side of a replicated partition. It is called with other locks held, so it only schedules work.
+pub(crate) trait ReplicaListener: Send + Sync {
+    /// The leader has an ISR proposal for the controller.
+    fn isr_proposed(&self, id: PartitionId);
+    /// A read found a corrupt batch.
+    fn corruption_found(&self, id: PartitionId);
+    /// A write or sync failed.
+    fn log_failed(&self, id: PartitionId);
+}
+
+/// A follower's fetch session on the leader.
+pub(crate) trait FollowerListener: Send + Sync {
+    /// The partition's log, high watermark or leadership changed.
+    fn changed(&self, id: PartitionId);
+    /// Completes the waiting fetch if the changes so far call for it.
+    fn poll(self: Arc<Self>, now: i64);
+    /// Completes the waiting fetch after a short delay, unless new records do that first.
+    fn poll_soon(self: Arc<Self>, now: i64);
+}
+
+/// Shared, so that it can be taken out of the lock without an allocation.
+type FollowerListeners = Option<Arc<[Weak<dyn FollowerListener>]>>;
 
 /// Notified when appends are committed. `slot` identifies the append among those of one listener.
 pub(crate) trait CommitListener: Send + Sync {
@@ -50,7 +92,7 @@ pub(crate) trait ReadListener: Send + Sync {
 pub(crate) trait HighWatermarkListener: Send + Sync {
     /// The log is committed up to here.
     fn committed(&self);
-    /// The log failed: nothing that waits for it will ever be committed.
+    /// The log failed or this node no longer leads: the outcome of uncommitted appends is unknown.
     fn lost(&self);
 }
 
@@ -71,6 +113,13 @@ pub(crate) struct LogOffsetSnapshot {
     pub(crate) last_stable: i64,
     pub(crate) log_end: i64,
     pub(crate) leader_epoch: i32,
+}
+
+impl LogOffsetSnapshot {
+    /// A Fetch response with these offsets and no records.
+    pub(crate) fn response<F>(&self, partition: i32) -> FetchPartition<F> {
+        FetchPartition { high_watermark: self.high_watermark, last_stable_offset: self.last_stable, log_start_offset: self.log_start, ..FetchPartition::refused(partition, ErrorCode::None) }
+    }
 }
 
 /// The result of a read.
@@ -109,12 +158,16 @@ pub(crate) enum PartitionReadError {
 pub(crate) struct Partition {
     pub(crate) topic: Arc<str>,
     pub(crate) index: i32,
+    topic_id: Uuid,
+    /// Whether the partition has other replicas.
+    replicated: AtomicBool,
+    node: Weak<dyn ReplicaListener>,
     sync_mark: SyncMark,
     journal_mark: JournalMark,
     syncs: Option<Arc<SyncQueue<Partition>>>,
     /// Held while segments are removed or replaced, so that compaction and retention exclude each other.
     maintenance: Mutex<()>,
-    /// The topic is gone.
+    /// The replica is deleted.
     retired: AtomicBool,
     /// A compaction failed; none is tried again.
     uncleanable: AtomicBool,
@@ -125,6 +178,11 @@ struct State {
     /// None once the topic is deleted.
     log: Option<Log>,
     replica: ReplicaState<PendingAppend>,
+    following: Option<Following>,
+    followers: FollowerListeners,
+    integrity: read::Integrity,
+    /// The targets of truncations that are about to happen. Checkpoints must not exceed them.
+    truncating_to: Vec<i64>,
     readers: Vec<Weak<dyn ReadListener>>,
     listener: Option<Weak<dyn HighWatermarkListener>>,
     /// None too once the log lies in another directory than at the start.
@@ -137,7 +195,11 @@ struct State {
 #[derive(Default)]
 struct DeferredActions {
     replies: Vec<PendingAppend>,
-    abandoned: Vec<PendingAppend>,
+    failures: Vec<(PendingAppend, ErrorCode)>,
+    followers: FollowerListeners,
+    /// The origin of the new records, if there are any.
+    appended: Option<AppendOrigin>,
+    isr_proposed: bool,
     readers: Vec<Weak<dyn ReadListener>>,
     committed: Option<Weak<dyn HighWatermarkListener>>,
     lost: Option<Weak<dyn HighWatermarkListener>>,
@@ -148,8 +210,20 @@ impl DeferredActions {
         for token in self.replies {
             token.waiter.committed(token.slot);
         }
-        for token in self.abandoned {
-            token.waiter.failed(token.slot, ErrorCode::NotLeaderOrFollower);
+        for (token, error) in self.failures {
+            token.waiter.failed(token.slot, error);
+        }
+        for session in self.followers.iter().flat_map(|all| all.iter()).filter_map(Weak::upgrade) {
+            session.changed(partition.id());
+match self.appended {
+// The Produce handler polls after the last partition of its request.
+Some(AppendOrigin::Client) => {}
+Some(_) => session.poll(now),
+None => session.poll_soon(now),
+}
+        }
+        if self.isr_proposed {
+            partition.notify(|node, id| node.isr_proposed(id));
         }
         if let Some(listener) = self.committed.and_then(|committed| committed.upgrade()) {
             listener.committed();
@@ -176,14 +250,30 @@ impl State {
                         log.on_high_watermark(high_watermark);
                     }
                     deferred.readers.append(&mut self.readers);
+deferred.followers.clone_from(&self.followers);
                 }
                 Effect::Committed(_) => deferred.committed.clone_from(&self.listener),
                 Effect::Reply { token } => deferred.replies.push(token),
-                Effect::Abandon { token } => deferred.abandoned.push(token),
-                // With a single replica there are no followers and the ISR never changes.
-                Effect::WakeFetchers | Effect::AlterIsr { .. } => {}
+                Effect::Abandon { token } => deferred.failures.push((token, ErrorCode::NotLeaderOrFollower)),
+                Effect::UnderReplicated { token } => {
+                    deferred.failures.push((token, ErrorCode::NotEnoughReplicasAfterAppend));
+                }
+                Effect::WakeFetchers => deferred.followers.clone_from(&self.followers),
+                Effect::AlterIsr => deferred.isr_proposed = true,
             }
         }
+    }
+
+    /// Stops leading or following, and completes everything that waits.
+    fn resign(&mut self, now: i64, deferred: &mut DeferredActions) {
+        if self.replica.leader_epoch().is_some() {
+            deferred.lost = self.listener.take();
+            self.log.iter_mut().for_each(Log::cancel_verifications);
+        }
+        self.step(now, Event::Resign, deferred);
+        self.following = None;
+        deferred.readers.append(&mut self.readers);
+        deferred.followers = self.followers.take();
     }
 
     /// Fails if the log is offline, which lasts until restart.
@@ -195,6 +285,10 @@ impl State {
     }
 
     fn bounds(&self) -> Option<LogOffsetSnapshot> {
+ self.replica.leader_epoch().and_then(|_| self.local_bounds())
+}
+
+    fn local_bounds(&self) -> Option<LogOffsetSnapshot> {
         let log = self.log.as_ref()?;
         let high_watermark = self.replica.high_watermark();
         Some(LogOffsetSnapshot {
@@ -202,7 +296,7 @@ impl State {
             high_watermark,
             last_stable: log.last_stable_offset(high_watermark),
             log_end: log.log_end_offset(),
-            leader_epoch: self.replica.leader_epoch()?,
+            leader_epoch: self.replica.leader_epoch().or(self.following.map(|role| role.leader_epoch)).unwrap_or(-1),
         })
     }
 }
@@ -213,6 +307,7 @@ impl Partition {
     pub(crate) fn new(
         log: Log,
         replica: ReplicaState<PendingAppend>,
+node: Weak<dyn ReplicaListener>,
         syncs: Option<Arc<SyncQueue<Partition>>>,
         journal: Option<Arc<DirJournal<Partition>>>,
         touched: bool,
@@ -221,42 +316,55 @@ impl Partition {
         Arc::new(Partition {
             topic: name.topic,
             index: name.partition,
+topic_id: log.topic_id().unwrap_or_default(),
+replicated: AtomicBool::new(false),
+node,
             sync_mark: SyncMark::default(),
             journal_mark: JournalMark::default(),
             syncs,
             maintenance: Mutex::new(()),
             retired: AtomicBool::new(false),
             uncleanable: AtomicBool::new(false),
-            core: Mutex::new(State { log: Some(log), replica, readers: Vec::new(), listener: None, journal, touched }),
+            core: Mutex::new(State { integrity: read::Integrity::new(log.log_end_offset()), log: Some(log), replica, following: None, followers: None, truncating_to: Vec::new(), readers: Vec::new(), listener: None, journal, touched }),
         })
     }
 
-    /// Becomes leader. Records not known to be durable are committed after the next sync. The epoch is stored with its
-    /// first record, so that starting many partitions writes nothing.
-    pub(crate) fn lead(self: &Arc<Self>, now: i64, leadership: Leadership, checkpointed: i64) {
-        let mut deferred = DeferredActions::default();
-        {
-            let mut core = self.core.lock();
-            let Some(log) = core.log.as_ref() else { return };
-            let log_end = log.log_end_offset();
-            let durable = log.durable_offset();
-            let high_watermark = checkpointed.max(log.log_start_offset());
-            self.request_sync();
-            core.step(now, Event::Lead { leadership, log_end, durable, high_watermark }, &mut deferred);
+    pub(crate) fn id(&self) -> PartitionId {
+        (self.topic_id, self.index)
+    }
+
+    fn notify(&self, call: impl FnOnce(&dyn ReplicaListener, PartitionId)) {
+        if let Some(node) = self.node.upgrade() {
+            call(&*node, self.id());
         }
-        deferred.run(self, now);
     }
 
-    /// Gives up leadership.
-    pub(crate) fn resign(&self, now: i64) {
+    /// Whether the partition has other replicas.
+    pub(crate) fn is_replicated(&self) -> bool {
+        self.replicated.load(Ordering::Relaxed)
+    }
+
+    /// Runs `change` under the lock, and then the callbacks that it collected.
+    fn update<T>(&self, now: i64, change: impl FnOnce(&mut State, &mut DeferredActions) -> T) -> T {
         let mut deferred = DeferredActions::default();
-        self.core.lock().step(now, Event::Resign, &mut deferred);
+        let mut core = self.core.lock();
+        let was_online = core.online().is_ok();
+        let result = change(&mut core, &mut deferred);
+        let failed = was_online && core.online().is_err();
+        drop(core);
         deferred.run(self, now);
+        if failed && self.is_replicated() {
+            self.notify(|node, id| node.log_failed(id));
+        }
+        result
     }
 
-    /// Whether this node leads already, in this epoch and with these replicas.
-    pub(crate) fn leadership_is(&self, leadership: &Leadership) -> bool {
-        self.core.lock().replica.leader_epoch() == Some(leadership.epoch)
+    /// Takes the log offline until restart.
+    pub(crate) fn set_offline(&self, now: i64) {
+        self.update(now, |core, deferred| {
+            core.log.iter_mut().for_each(Log::set_offline);
+            core.resign(now, deferred);
+        });
     }
 
     /// The machine that lives on this log.
@@ -266,151 +374,22 @@ impl Partition {
 
     /// Queues the partition for the next sync round. Must be called under the lock, before the new records are
     /// readable, so that records derived from them cannot be committed first.
-    fn request_sync(self: &Arc<Self>) {
+    pub(crate) fn request_sync(self: &Arc<Self>) {
         if let Some(syncs) = &self.syncs {
             syncs.push(self);
         }
     }
 
-    /// Appends batches and, with acks=all, leaves `token` waiting for them to be committed.
-    pub(crate) fn append(
-        self: &Arc<Self>,
-        now: i64,
-        batches: &[u8],
-        origin: AppendOrigin,
-        min_isr: usize,
-        token: Option<PendingAppend>,
-    ) -> Result<AppendInfo, PartitionAppendError> {
-        self.append_in_transaction(now, batches, origin, TransactionProof::None, min_isr, token)
-    }
-
-    /// As `append`, with what is known of the transaction that the batch belongs to.
-    pub(crate) fn append_in_transaction<'a>(
-        self: &Arc<Self>,
-        now: i64,
-        batches: impl Into<AppendData<'a>>,
-        origin: AppendOrigin,
-        proof: TransactionProof,
-        min_isr: usize,
-        token: Option<PendingAppend>,
-    ) -> Result<AppendInfo, PartitionAppendError> {
-        let mut deferred = DeferredActions::default();
-        let appended = {
-            let mut core = self.core.lock();
-            let acks = if token.is_some() { Acks::All } else { Acks::Leader };
-            core.online().map_err(|error| PartitionAppendError::Log(AppendError::Log(error)))?;
-            let epoch = core.replica.check_append(acks, min_isr).map_err(PartitionAppendError::Partition)?;
-            core.touched = true;
-            let Some(log) = core.log.as_mut() else { return Err(PartitionAppendError::Gone) };
-            let appended =
-                log.append_in_transaction(batches, epoch, origin, proof, now).map_err(PartitionAppendError::Log)?;
-            let end = log.log_end_offset();
-            self.request_sync();
-            core.step(now, Event::Appended { end, token }, &mut deferred);
-            appended
-        };
-        if origin != AppendOrigin::Client {
-            // The machine itself appends and asks what is committed when it is done; it cannot be told in between.
-            deferred.committed = None;
-        }
-        deferred.run(self, now);
-        Ok(appended)
-    }
-
-    /// Begins to verify that the partition belongs to a producer's transaction; none if that is under way here already.
-    pub(crate) fn start_verification(
-        &self,
-        producer_id: i64,
-        epoch: i16,
-        sequence: i32,
-        epoch_bump: bool,
-        now: i64,
-    ) -> Option<VerificationGuard> {
-        let mut core = self.core.lock();
-        core.log.as_mut()?.start_verification(producer_id, epoch, sequence, epoch_bump, now)
-    }
-
-    /// The producers that the partition knows, by id; none if this node does not lead it.
-    pub(crate) fn producers(&self) -> Option<Vec<(i64, ProducerEntry)>> {
+    /// Whether the log has records that no sync round will bring into its own files.
+    pub(crate) fn needs_background_sync(&self) -> bool {
         let core = self.core.lock();
-        core.replica.leader_epoch()?;
-        core.log.as_ref().map(Log::producers)
+        let Some(log) = &core.log else { return false };
+        log.synced_offset() < if core.replica.requires_sync() { log.durable_offset() } else { log.log_end_offset() }
     }
 
-    /// Syncs and commits what was appended, outside of the rounds: for the metadata log, before clients are served.
-    pub(crate) fn sync_alone(&self, now: i64) {
-        let end = self.log_end();
-        self.sync(&|| now);
-        self.commit(end, now);
-    }
-
-    /// Whether the journal has what the log itself may not.
-    pub(crate) fn is_journaled(&self) -> bool {
-        self.core.lock().log.as_ref().is_some_and(|log| log.synced_offset() < log.durable_offset())
-    }
-
-    /// Reads from `offset` on.
-    pub(crate) fn read(
-        &self,
-        offset: i64,
-        bytes_max: usize,
-        isolation: Isolation,
-        at_least_one: bool,
-        reader_epoch: Option<i32>,
-    ) -> Result<LogRead, PartitionReadError> {
-        let core = self.core.lock();
-        core.online().map_err(|error| PartitionReadError::Log(ReadError::Log(error)))?;
-        let (Some(log), Some(bounds)) = (core.log.as_ref(), core.bounds()) else {
-            return Err(PartitionReadError::NotLeader);
-        };
-        check_epoch(bounds.leader_epoch, reader_epoch).map_err(PartitionReadError::Epoch)?;
-        let below = match isolation {
-            Isolation::Uncommitted => bounds.high_watermark,
-            Isolation::Committed => bounds.last_stable,
-        };
-        let outcome = log.read(offset, bytes_max, below, at_least_one).map_err(PartitionReadError::Log)?;
-        let aborted = match isolation {
-            Isolation::Uncommitted => None,
-            Isolation::Committed if outcome.len == 0 => Some(Vec::new()),
-            Isolation::Committed => {
-                // What was read ends somewhere before the last stable offset: a few too many do no harm.
-                let found = log.aborted_transactions(offset, bounds.last_stable);
-                let found = found.map_err(|e| PartitionReadError::Log(ReadError::Log(e)))?;
-                Some(found.into_iter().map(|t| (t.producer_id, t.first_offset)).collect())
-            }
-        };
-        let parts = outcome
-            .ranges
-            .into_iter()
-            .map(|range| FramePart::File { file: range.file, position: range.position, len: range.len })
-            .collect();
-        Ok(LogRead { bounds, parts, aborted })
-    }
-
-    /// Bytes of the batches from `offset` on, for a machine that reads its own log.
-    pub(crate) fn read_batches(&self, offset: i64, bytes_max: usize) -> Result<bytes::Bytes, PartitionReadError> {
-        let core = self.core.lock();
-        let Some(log) = core.log.as_ref() else { return Err(PartitionReadError::NotLeader) };
-        log.read_batches(offset, bytes_max).map_err(PartitionReadError::Log)
-    }
-
-    /// Registers a delayed read. Returns false if too many are registered.
-    pub(crate) fn wait<R: ReadListener + 'static>(&self, reader: &Arc<R>) -> bool {
-        let mut core = self.core.lock();
-        if core.readers.len() >= FETCH_WAITERS_MAX {
-            core.readers.retain(|waiting| waiting.strong_count() > 0);
-            if core.readers.len() >= FETCH_WAITERS_MAX {
-                return false;
-            }
-        }
-        core.readers.push(Arc::<R>::downgrade(reader));
-        true
-    }
-
-    /// `reader` waits no more.
-    pub(crate) fn forget(&self, reader: &dyn ReadListener) {
-        let mut core = self.core.lock();
-        core.readers.retain(|waiting| !std::ptr::addr_eq(waiting.as_ptr(), reader));
+    /// Returns the offsets of this replica, whether it leads or follows; `None` if it is deleted.
+    pub(crate) fn local_bounds(&self) -> Option<LogOffsetSnapshot> {
+        self.core.lock().local_bounds()
     }
 
     /// Returns the partition's offsets; `None` if this node is not its leader.
@@ -430,17 +409,6 @@ impl Partition {
         self.core.lock().replica.committed()
     }
 
-    /// Notifies `token` when the current log end is committed. Returns false, without notifying, if it already is.
-    pub(crate) fn await_commit(&self, now: i64, token: PendingAppend) -> bool {
-        let mut core = self.core.lock();
-        let end = core.replica.log_end();
-        let waits = core.replica.committed() < end;
-        if waits {
-            core.step(now, Event::Appended { end, token: Some(token) }, &mut DeferredActions::default());
-        }
-        waits
-    }
-
     /// The log's size in bytes.
     pub(crate) fn size(&self) -> u64 {
         self.core.lock().log.as_ref().map_or(0, Log::size)
@@ -451,184 +419,16 @@ impl Partition {
         self.core.lock().log.as_ref().map_or(0, Log::log_end_offset)
     }
 
-    /// The first record at or after a point in time, or the one with the greatest timestamp.
-    pub(crate) fn by_time(&self, timestamp: Option<i64>) -> Result<Option<TimestampAndOffset>, PartitionReadError> {
-        let core = self.core.lock();
-        let Some(log) = core.log.as_ref() else { return Err(PartitionReadError::NotLeader) };
-        let found = match timestamp {
-            Some(timestamp) => log.offset_for_timestamp(timestamp),
-            None => log.max_timestamp(),
-        };
-        found.map_err(|e| PartitionReadError::Log(ReadError::Log(e)))
-    }
-
-    /// (epoch, end offset) of the greatest epoch not above `epoch`.
-    pub(crate) fn end_offset_for_epoch(&self, epoch: i32) -> Option<(i32, i64)> {
-        self.core.lock().log.as_ref().and_then(|log| log.end_offset_for_epoch(epoch))
-    }
-
-    /// The epoch in which the record at `offset` was written, or the one that a record there would have.
-    pub(crate) fn epoch_for_offset(&self, offset: i64) -> Option<i32> {
-        self.core.lock().log.as_ref().and_then(|log| log.epoch_for_offset(offset))
-    }
-
-    /// Moves the log's start up to `offset`.
-    pub(crate) fn delete_records(&self, offset: i64) -> Result<i64, LogError> {
-        let mut core = self.core.lock();
-        core.touched = true;
-        match core.log.as_mut() {
-            Some(log) => log.delete_records(offset),
-            None => Ok(-1),
-        }
-    }
-
-    /// New settings, effective at once.
-    pub(crate) fn set_config(&self, config: LogConfig) {
-        if let Some(log) = self.core.lock().log.as_mut()
-            && *log.config() != config
-        {
-            log.set_config(config);
-        }
-    }
-
-    /// Retention, and the forgetting of producers that are silent. A log that is being compacted is left for the next time.
-    pub(crate) fn apply_retention(&self, now: i64) -> Result<Option<DeletedFiles>, LogError> {
-        let Some(_alone) = self.try_lock_maintenance() else { return Ok(None) };
-        let mut core = self.core.lock();
-        let committed = core.replica.committed();
-        let Some(log) = core.log.as_mut() else { return Ok(None) };
-        log.expire_producers(now);
-        let size = log.size();
-        let deleted = log.delete_old_segments(committed, now);
-        if matches!(deleted, Ok(Some(_))) {
-            let (topic, partition) = (&*self.topic, self.index);
-            let (bytes, log_start_offset) = (size.saturating_sub(log.size()), log.log_start_offset());
-            tracing::info!(topic, partition, bytes, log_start_offset, "retention deleted segments");
-        }
-        core.touched |= !matches!(deleted, Ok(None));
-        deleted
-    }
-
-    /// Takes the lock for removing or replacing segments; `None` if it is already held.
-    pub(crate) fn try_lock_maintenance(&self) -> Option<MutexGuard<'_, ()>> {
-        self.maintenance.try_lock()
-    }
-
-    /// Whether `cleanup.policy` has `compact`.
-    pub(crate) fn is_compacted(&self) -> bool {
-        self.core.lock().log.as_ref().is_some_and(|log| log.config().compact)
-    }
-
-    /// Whether `cleanup.policy` is `compact` alone: the last record of a key is never deleted but by a tombstone.
-    pub(crate) fn is_only_compacted(&self) -> bool {
-        self.core.lock().log.as_ref().is_some_and(|log| log.config().compact && !log.config().delete)
-    }
-
-    /// Returns the dirty range after `checkpoint` and whether compaction is due; `None` if the log is deleted or
-    /// offline.
-    pub(crate) fn cleanable(&self, checkpoint: Option<i64>, now: i64) -> Result<Option<(Cleanable, bool)>, LogError> {
-        let mut core = self.core.lock();
-        let committed = core.replica.committed();
-        let Some(log) = core.log.as_mut().filter(|log| !log.is_offline()) else { return Ok(None) };
-        let cleanable = log.cleanable(checkpoint, log.last_stable_offset(committed), now)?;
-        Ok(Some((cleanable, cleanable.is_due(log.config()))))
-    }
-
-    /// Starts a compaction. The caller must hold [`Partition::try_lock_maintenance`].
-    pub(crate) fn begin_clean(&self, cleanable: &Cleanable, now: i64) -> Result<Option<CleanJob>, LogError> {
-        let mut core = self.core.lock();
-        core.log.as_mut().map(|log| log.begin_clean(cleanable, now)).transpose()
-    }
-
-    /// A cleaned segment takes the place of its sources.
-    pub(crate) fn swap_in(&self, group: CleanedGroup, now: i64) -> Result<DeletedFiles, CleanError> {
-        let mut core = self.core.lock();
-        match core.log.as_mut() {
-            Some(log) => log.swap_in(group, now),
-            None => {
-                drop(core);
-                group.discard();
-                Err(CleanError::Superseded)
-            }
-        }
-    }
-
-    /// Whether the topic is gone.
-    pub(crate) fn is_retired(&self) -> bool {
-        self.retired.load(Ordering::Acquire)
-    }
-
-    /// Whether a compaction failed.
-    pub(crate) fn is_uncleanable(&self) -> bool {
-        self.uncleanable.load(Ordering::Acquire)
-    }
-
-    /// A compaction failed: none is tried again.
-    pub(crate) fn set_uncleanable(&self) {
-        self.uncleanable.store(true, Ordering::Release);
-    }
-
-    /// (recovery point, high watermark, log start), for the checkpoints.
-    pub(crate) fn checkpoint(&self) -> Option<(i64, i64, i64)> {
-        let core = self.core.lock();
-        let log = core.log.as_ref()?;
-        Some((log.synced_offset(), core.replica.committed(), log.log_start_offset()))
-    }
-
-    /// Brings everything to the disk at the end of a run.
-    pub(crate) fn close(&self) -> Result<(), LogError> {
-        let mut core = self.core.lock();
-        let touched = core.touched;
-        match core.log.as_mut() {
-            Some(log) if touched => log.close_clean(),
-            _ => Ok(()),
-        }
-    }
-
-    /// Puts another log with the same records in the place of this one, which is handed back. `make` gets the old log
-    /// and makes the new, which is durable, and the journal, which is to be that of its directory; what else it gives
-    /// is handed back too. Reads and writes are blocked meanwhile.
-    pub(crate) fn replace_log<T>(
-        &self,
-        make: impl FnOnce(&mut Log, &mut Option<Arc<DirJournal<Partition>>>) -> Result<(Log, T), LogError>,
-    ) -> Result<(Log, T), LogError> {
-        let mut core = self.core.lock();
-        let State { log, replica, journal, touched, .. } = &mut *core;
-        let Some(log) = log else {
-            return Err(LogError::Offline(TopicPartition::new(&self.topic, self.index)));
-        };
-        let (mut new, more) = make(log, journal)?;
-        new.on_high_watermark(replica.high_watermark());
-        *touched = true;
-        Ok((std::mem::replace(log, new), more))
-    }
-
-    /// Fails the pending requests of a deleted partition and returns its log for removal. Waits for a running
-    /// compaction, because a re-created topic uses the same directory; `hurry` is called while waiting.
-    pub(crate) fn retire(&self, now: i64, hurry: impl Fn()) -> Option<Log> {
-        self.retired.store(true, Ordering::Release);
-        let _alone = loop {
-            hurry();
-            if let Some(alone) = self.maintenance.try_lock_for(RETIREMENT_HURRY) {
-                break alone;
-            }
-        };
-        let mut deferred = DeferredActions::default();
-        let log = {
-            let mut core = self.core.lock();
-            core.step(now, Event::Resign, &mut deferred);
-            deferred.readers.append(&mut core.readers);
-            core.log.take()
-        };
-        deferred.run(self, now);
-        log
-    }
 }
 
 impl JournaledLog for Partition {
     fn journal_mark(&self) -> &JournalMark {
         &self.journal_mark
     }
+
+    fn has_tail(&self, tail: &Tail) -> bool {
+ self.core.lock().log.as_ref().is_some_and(|log| log.has_tail(tail))
+}
 
     fn journaled(&self, tail: &Tail) {
         if let Some(log) = self.core.lock().log.as_mut() {
@@ -656,13 +456,10 @@ impl SyncedLog for Partition {
     }
 
     fn commit(&self, end: i64, now: i64) {
-        let mut deferred = DeferredActions::default();
-        {
-            let mut core = self.core.lock();
+        self.update(now, |core, deferred| {
             let to = core.log.as_ref().map_or(0, |log| log.durable_offset().min(end));
-            core.step(now, Event::Synced { to }, &mut deferred);
-        }
-        deferred.run(self, now);
+            core.step(now, Event::Synced { to }, deferred);
+        });
     }
 
     fn sync(&self, now: &dyn Fn() -> i64) -> (u64, u64) {
@@ -679,18 +476,9 @@ impl SyncedLog for Partition {
             }
             Err(error) => {
                 tracing::error!(topic = %self.topic, partition = self.index, %error, "fdatasync failed; partition taken offline until restart");
-                let mut deferred = DeferredActions::default();
-                {
-                    let mut core = self.core.lock();
-                    if let Some(log) = core.log.as_mut() {
-                        log.set_offline();
-                    }
-                    core.step(now(), Event::Resign, &mut deferred);
-                    deferred.lost.clone_from(&core.listener);
-                }
-                deferred.run(self, now());
-            }
-        }
+self.set_offline(now());
+}
+}
         (u64::try_from(ticket.end_offset() - durable).unwrap_or(0), ticket.files() as u64)
     }
 }

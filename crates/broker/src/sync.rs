@@ -29,6 +29,9 @@ pub(crate) trait SyncedLog: JournaledLog + Sized {
     fn commit(&self, end: i64, now: i64);
 }
 
+/// Work for a sync thread, which passes the time.
+pub(crate) type Job = Box<dyn FnOnce(i64) + Send>;
+
 /// Whether a log is queued for the next round.
 #[derive(Default)]
 pub(crate) struct SyncMark(AtomicBool);
@@ -59,6 +62,10 @@ struct Queue<L> {
     settling: VecDeque<Arc<L>>,
     /// The number of settling logs that are queued or being synced.
     unsettled: usize,
+    /// Work that waits for the disk and is independent of the rounds.
+    jobs: VecDeque<Job>,
+    /// To run when the next round has finished.
+    after_round: Vec<Job>,
     led: bool,
     stopped: bool,
 }
@@ -68,6 +75,7 @@ struct Round<L> {
     partitions: Vec<Arc<L>>,
     /// Up to where they are committed when all of that is done.
     ends: Vec<(Arc<L>, i64)>,
+    then: Vec<Job>,
 }
 
 impl<L: SyncedLog> Round<L> {
@@ -76,6 +84,7 @@ impl<L: SyncedLog> Round<L> {
         for (partition, end) in self.ends {
             partition.commit(end, now());
         }
+self.then.into_iter().for_each(|job| job(now()));
     }
 }
 
@@ -109,6 +118,8 @@ impl<L: SyncedLog> SyncQueue<L> {
             unfinished: 0,
             settling: VecDeque::new(),
             unsettled: 0,
+jobs: VecDeque::new(),
+after_round: Vec::new(),
             led: false,
             stopped: false,
         };
@@ -141,6 +152,18 @@ impl<L: SyncedLog> SyncQueue<L> {
         }
     }
 
+    /// Runs `job` on a sync thread that does not lead the rounds.
+    pub(crate) fn spawn(&self, job: Job) {
+        self.queue.lock().jobs.push_back(job);
+        self.help.notify_one();
+    }
+
+    /// Runs `job` when all logs that have been pushed so far are synced.
+    pub(crate) fn after_round(&self, job: Job) {
+        self.queue.lock().after_round.push(job);
+        self.lead.notify_one();
+    }
+
     /// Syncs partitions until `stop`, and then those that are left. As many threads may be here as are to sync at the same time.
     pub(crate) fn run(&self, now: &dyn Fn() -> i64) {
         let mut queue = self.queue.lock();
@@ -161,6 +184,10 @@ impl<L: SyncedLog> SyncQueue<L> {
                 if queue.unsettled == 0 {
                     self.lead.notify_one();
                 }
+            } else if let Some(job) = queue.jobs.pop_front() {
+                drop(queue);
+                job(now());
+                queue = self.queue.lock();
             } else if queue.led {
                 if queue.stopped && queue.dirty.is_empty() {
                     return;
@@ -179,7 +206,10 @@ impl<L: SyncedLog> SyncQueue<L> {
     }
 
     fn begin_round(&self) -> Round<L> {
-        let due = std::mem::take(&mut self.queue.lock().dirty);
+        let (due, then) = {
+let mut queue = self.queue.lock();
+(std::mem::take(&mut queue.dirty), std::mem::take(&mut queue.after_round))
+};
         for partition in &due {
             // Whatever is appended from here on finds its place in the next round, though this one may serve it too.
             partition.sync_mark().0.store(false, Ordering::Release);
@@ -198,13 +228,16 @@ impl<L: SyncedLog> SyncQueue<L> {
             .cloned()
             .collect();
         partitions.extend::<Vec<_>>(late);
-        Round { partitions, ends }
+        Round { partitions, ends, then }
     }
 
-    /// One round on this thread alone; false when nothing was due.
+    /// The jobs and one round, on this thread alone; false when nothing was due.
     pub(crate) fn run_round(&self, now: &dyn Fn() -> i64) -> bool {
+        let jobs = std::mem::take(&mut self.queue.lock().jobs);
+        let had_jobs = !jobs.is_empty();
+        jobs.into_iter().for_each(|job| job(now()));
         let mut round = self.begin_round();
-        let any = !round.ends.is_empty();
+        let any = had_jobs || !round.ends.is_empty() || !round.then.is_empty();
         let (tails, alone) = split_round(std::mem::take(&mut round.partitions));
         for partition in self.commit(tails, now).into_iter().chain(alone) {
             self.sync(&partition, now);
@@ -218,7 +251,7 @@ impl<L: SyncedLog> SyncQueue<L> {
         let mut took = Duration::ZERO;
         loop {
             let mut queue = self.queue.lock();
-            while queue.dirty.is_empty() {
+            while queue.dirty.is_empty() && queue.after_round.is_empty() {
                 if queue.stopped {
                     return;
                 }

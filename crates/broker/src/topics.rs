@@ -7,7 +7,8 @@ use std::sync::Arc;
 use andiron_metadata::image::Image;
 use andiron_protocol::{ErrorCode, Uuid};
 
-use crate::partition::Partition;
+use crate::partition::{Partition, PartitionId};
+use crate::replication::ThrottledReplicas;
 use crate::schema_check::SchemaCheck;
 
 /// A topic with what this node keeps of it.
@@ -17,6 +18,9 @@ pub(crate) struct TopicEntry {
     /// `min.insync.replicas`.
     pub(crate) min_isr: usize,
     pub(crate) schemas: SchemaCheck,
+    pub(crate) throttled_leaders: ThrottledReplicas,
+    pub(crate) throttled_followers: ThrottledReplicas,
+    /// All partitions of the topic; `None` for those without a log on this node.
     pub(crate) partitions: Vec<Option<Arc<Partition>>>,
     /// Partitions that are this node's and whose logs could not be opened.
     pub(crate) unopened: Vec<i32>,
@@ -32,7 +36,9 @@ impl TopicEntry {
     pub(crate) fn served(&self, partition: i32) -> Result<&Arc<Partition>, ErrorCode> {
         self.partition(partition).ok_or(if self.unopened.contains(&partition) {
             ErrorCode::KafkaStorageError
-        } else {
+} else if usize::try_from(partition).is_ok_and(|index| index < self.partitions.len()) {
+ErrorCode::NotLeaderOrFollower
+} else {
             ErrorCode::UnknownTopicOrPartition
         })
     }
@@ -54,6 +60,11 @@ impl MetadataCache {
     /// The topic of this id.
     pub(crate) fn topic_by_id(&self, id: Uuid) -> Option<&Arc<TopicEntry>> {
         self.by_id.get(&id)
+    }
+
+    /// The partition, if it is here.
+    pub(crate) fn partition(&self, (topic, index): PartitionId) -> Option<&Arc<Partition>> {
+        self.topic_by_id(topic)?.partition(index)
     }
 
     /// All partitions that are here, in the order of their topics' names.

@@ -3,5 +3,8 @@
 /// The maximum number of responses of one machine that wait for a commit; further requests are refused as busy.
 pub const PARKED_ANSWERS_MAX: usize = 100_000;
 
+/// How long a leader proposes no ISR expansion after the controller has rejected one.
+pub const ISR_EXPANSION_BACKOFF_MS: i64 = 250;
+
 /// The maximum number of appends per partition that wait for a commit; further appends are rejected as busy.
 pub const WAITING_APPENDS_MAX: usize = 100_000;

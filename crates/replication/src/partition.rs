@@ -1,23 +1,27 @@
-//! The leader's state of a partition: ISR, log end, durable offset and high watermark. It turns events into effects and
+//! The replication state of a partition: ISR, log end, durable offset and high watermark. It turns events into effects and
 //! has neither a log nor a clock.
 //!
-//! As in Kafka, the leader contributes its log end offset to the high watermark, and records below the high watermark are
-//! readable. They are committed, which is what acks=all waits for, once the leader has also synced them, or immediately with
-//! `andiron.fsync=false`.
+//! Records below the high watermark are on all in-sync replicas and readable. They are committed, which is what acks=all
+//! waits for, once they also meet the [`Durability`] rule.
 
-use std::collections::BTreeMap;
 use std::collections::VecDeque;
 
 use crate::limits::WAITING_APPENDS_MAX;
 
+mod isr;
 #[cfg(test)]
 mod tests;
+
+use isr::LeaderState;
+pub use isr::{FollowerPosition, IsrProposal};
 
 /// The durability required on the leader before records are committed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Durability {
     /// Synced to disk.
     Synced,
+    /// On a second replica, or synced to disk while the leader is the only in-sync replica.
+    Replicated,
     /// Appended to the log, as in Kafka.
     Appended,
 }
@@ -51,7 +55,7 @@ pub enum Refusal {
 }
 
 /// A partition's epochs, replicas and ISR, from the metadata image.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Leadership {
     /// The leader epoch.
     pub epoch: i32,
@@ -61,6 +65,10 @@ pub struct Leadership {
     pub replicas: Vec<i32>,
     /// The in-sync replicas.
     pub isr: Vec<i32>,
+    /// min.insync.replicas.
+    pub min_isr: usize,
+    /// The leader was elected uncleanly and has not yet told the controller that it has recovered.
+    pub recovering: bool,
 }
 
 /// An input to the partition state machine.
@@ -91,14 +99,37 @@ pub enum Event<T> {
         /// The durable end.
         to: i64,
     },
-    /// A follower fetched from `offset`, so it has replicated all earlier records.
+    /// `token` gets a reply once the records below `end` are committed.
+    AwaitCommit {
+        /// An offset up to the log end.
+        end: i64,
+        /// The waiting request.
+        token: T,
+    },
+    /// The log of this follower grew or was truncated, or the leader reported its high watermark.
+    Replicated {
+        /// The end of the local log.
+        log_end: i64,
+        /// The leader's high watermark, or any lower offset.
+        high_watermark: i64,
+    },
+    /// A follower whose log does not diverge has fetched.
     FollowerFetch {
         /// The follower.
         replica: i32,
-        /// The fetch offset.
-        offset: i64,
+        /// What it has replicated.
+        position: FollowerPosition,
+        /// Whether its broker is unfenced, not shutting down, and registered with the epoch of this fetch.
+        eligible: bool,
     },
-    /// The controller rejected the proposed ISR.
+    /// The controller accepted the pending proposal.
+    IsrAccepted {
+        /// The ISR now in force.
+        isr: Vec<i32>,
+        /// Its partition epoch.
+        partition_epoch: i32,
+    },
+    /// The controller rejected the pending proposal because a replica is ineligible.
     IsrRefused,
     /// A periodic check that removes lagging followers from the ISR.
     Tick {
@@ -126,34 +157,13 @@ pub enum Effect<T> {
         /// The waiting request.
         token: T,
     },
-    /// Ask the controller for this ISR.
-    AlterIsr {
-        /// The proposed ISR.
-        isr: Vec<i32>,
-        /// The partition epoch that it is based on.
-        partition_epoch: i32,
+    /// The ISR fell below min.insync.replicas after the append. The records stay in the log and may be committed later.
+    UnderReplicated {
+        /// The waiting request.
+        token: T,
     },
-}
-
-#[derive(Clone, Debug)]
-struct Follower {
-    end: i64,
-    /// When the follower was last caught up with the leader's log end offset.
-    caught_up_at: i64,
-    /// The time of the last fetch; `end_at_fetch` is the leader's log end offset at that time.
-    fetched_at: i64,
-    end_at_fetch: i64,
-}
-
-#[derive(Clone, Debug)]
-struct Lead {
-    leadership: Leadership,
-    followers: BTreeMap<i32, Follower>,
-    /// A pending ISR proposal. Until the controller responds, the high watermark uses the union of the current and proposed
-    /// ISR.
-    asked: Option<Vec<i32>>,
-    /// The leader epoch's start offset. A replica must reach it to join the ISR.
-    start: i64,
+    /// Send [`ReplicaState::proposal`] to the controller, and repeat that for as long as there is one.
+    AlterIsr,
 }
 
 /// The replication state machine of one partition.
@@ -161,7 +171,7 @@ struct Lead {
 pub struct ReplicaState<T> {
     node: i32,
     durability: Durability,
-    lead: Option<Lead>,
+    lead: Option<LeaderState>,
     log_end: i64,
     durable: i64,
     high_watermark: i64,
@@ -186,7 +196,7 @@ impl<T> ReplicaState<T> {
         self.high_watermark
     }
 
-    /// The committed offset: at most the high watermark and, with `Durability::Synced`, at most the durable offset.
+    /// The committed offset: at most the high watermark, and equal to it on a follower.
     pub fn committed(&self) -> i64 {
         self.committed
     }
@@ -201,6 +211,38 @@ impl<T> ReplicaState<T> {
         self.waiting.len()
     }
 
+    /// The log end offset when this node became leader.
+    pub fn epoch_start(&self) -> Option<i64> {
+        self.lead.as_ref().map(|lead| lead.epoch_start)
+    }
+
+    /// What the leader knows of a follower; `None` if `replica` is not one.
+    pub fn follower(&self, replica: i32) -> Option<FollowerPosition> {
+        self.lead.as_ref()?.position(replica)
+    }
+
+    /// Whether this node leads and `replica` is in the ISR.
+    pub fn is_in_sync(&self, replica: i32) -> bool {
+        self.lead.as_ref().is_some_and(|lead| lead.leadership.isr.contains(&replica))
+    }
+
+    /// The ISR change that awaits the controller's decision.
+    pub fn proposal(&self) -> Option<&IsrProposal> {
+        self.lead.as_ref()?.proposal()
+    }
+
+    /// Whether commits wait for [`Event::Synced`].
+    pub fn requires_sync(&self) -> bool {
+        self.lead.as_ref().is_some_and(|lead| self.effective_durability(lead) == Durability::Synced)
+    }
+
+    fn effective_durability(&self, lead: &LeaderState) -> Durability {
+        match self.durability {
+            Durability::Replicated if lead.may_be_alone() => Durability::Synced,
+            configured => configured,
+        }
+    }
+
     /// Checks the preconditions of an append and returns the leader epoch.
     pub fn check_append(&self, acks: Acks, min_isr: usize) -> Result<i32, Refusal> {
         let Some(lead) = &self.lead else { return Err(Refusal::NotLeader) };
@@ -210,7 +252,7 @@ impl<T> ReplicaState<T> {
         if acks == Acks::All && isr < min {
             return Err(Refusal::NotEnoughReplicas { isr, min });
         }
-        if self.waiting.len() >= WAITING_APPENDS_MAX {
+        if acks == Acks::All && self.waiting.len() >= WAITING_APPENDS_MAX {
             return Err(Refusal::Busy);
         }
         Ok(lead.leadership.epoch)
@@ -218,105 +260,78 @@ impl<T> ReplicaState<T> {
 
     /// Applies an event and appends the resulting effects.
     pub fn step(&mut self, now: i64, event: Event<T>, effects: &mut Vec<Effect<T>>) {
-        match event {
-            Event::Lead { leadership, log_end, durable, high_watermark } => {
-                self.lead(now, leadership, log_end, durable, high_watermark);
+        match (event, &mut self.lead) {
+            (Event::Lead { leadership, .. }, Some(lead)) if lead.leadership.epoch == leadership.epoch => {
+                lead.update(leadership, self.log_end, now);
             }
-            Event::Resign => {
+            (Event::Lead { leadership, log_end, durable, high_watermark }, _) => {
+                self.log_end = log_end;
+                self.durable = durable.min(log_end);
+                self.high_watermark = self.high_watermark.max(high_watermark).min(log_end);
+                self.committed = self.committed.min(log_end);
+                self.lead = Some(LeaderState::new(self.node, leadership, log_end, now));
+            }
+            (Event::Resign, _) => {
                 self.lead = None;
                 effects.extend(self.waiting.drain(..).map(|(_, token)| Effect::Abandon { token }));
-                return;
             }
-            Event::Appended { end, token } => {
+            (Event::Appended { end, token }, Some(lead)) => {
+                lead.before_append(self.log_end, now);
                 self.log_end = self.log_end.max(end);
-                if let Some(token) = token {
-                    self.waiting.push_back((end, token));
-                }
+                self.waiting.extend(token.map(|token| (end, token)));
                 effects.push(Effect::WakeFetchers);
             }
-            Event::Synced { to } => self.durable = self.durable.max(to.min(self.log_end)),
-            Event::FollowerFetch { replica, offset } => self.follower_fetch(now, replica, offset, effects),
-            Event::IsrRefused => {
-                if let Some(lead) = &mut self.lead {
-                    lead.asked = None;
+            (Event::AwaitCommit { end, token }, Some(_)) => {
+                let at = self.waiting.partition_point(|(other, _)| *other <= end);
+                self.waiting.insert(at, (end, token));
+            }
+            (Event::Appended { token: Some(token), .. } | Event::AwaitCommit { token, .. }, None) => {
+                effects.push(Effect::Abandon { token });
+            }
+            (Event::Synced { to }, _) => self.durable = self.durable.max(to.min(self.log_end)),
+            (Event::Replicated { log_end, high_watermark }, None) => self.replicated(log_end, high_watermark, effects),
+            (Event::FollowerFetch { replica, position, eligible }, Some(lead)) => {
+                if lead.record_fetch(replica, position, self.log_end, now) && eligible {
+                    lead.expand(replica, position.log_end, self.high_watermark, now);
                 }
             }
-            Event::Tick { lag_time_ms_max } => self.shrink(now, lag_time_ms_max, effects),
+            (Event::IsrAccepted { isr, partition_epoch }, Some(lead)) => lead.accepted(isr, partition_epoch),
+            (Event::IsrRefused, Some(lead)) => lead.refused(now),
+            (Event::Tick { lag_time_ms_max }, Some(lead)) => lead.shrink(self.log_end, lag_time_ms_max, now),
+            // The event is for the other role.
+            (Event::Replicated { .. }, Some(_)) | (_, None) => {}
         }
         self.advance(effects);
-    }
-
-    fn lead(&mut self, now: i64, leadership: Leadership, log_end: i64, durable: i64, high_watermark: i64) {
-        let node = self.node;
-        let new_epoch = self.leader_epoch() != Some(leadership.epoch);
-        self.log_end = log_end;
-        self.durable = durable.min(log_end);
-        self.high_watermark = self.high_watermark.max(high_watermark).min(log_end);
-        self.committed = self.committed.min(log_end);
-        let old = if new_epoch { None } else { self.lead.take() };
-        let (mut known, start) = old.map_or((BTreeMap::new(), log_end), |lead| (lead.followers, lead.start));
-        let followers = leadership.replicas.iter().filter(|id| **id != node);
-        let followers = followers
-            .map(|id| {
-                let unknown = Follower { end: -1, caught_up_at: now, fetched_at: now, end_at_fetch: log_end };
-                (*id, known.remove(id).unwrap_or(unknown))
-            })
-            .collect();
-        self.lead = Some(Lead { leadership, followers, asked: None, start });
-    }
-
-    fn follower_fetch(&mut self, now: i64, replica: i32, offset: i64, effects: &mut Vec<Effect<T>>) {
-        let (log_end, high_watermark) = (self.log_end, self.high_watermark);
-        let Some(lead) = &mut self.lead else { return };
-        let Some(follower) = lead.followers.get_mut(&replica) else { return };
-        if offset >= log_end {
-            follower.caught_up_at = now;
-        } else if offset >= follower.end_at_fetch {
-            // The follower has reached the log end offset as of its previous fetch, so it was caught up at that time.
-            follower.caught_up_at = follower.caught_up_at.max(follower.fetched_at);
-        }
-        follower.end = offset.min(log_end);
-        follower.fetched_at = now;
-        follower.end_at_fetch = log_end;
-        let in_sync = lead.leadership.isr.contains(&replica);
-        if !in_sync && lead.asked.is_none() && offset >= high_watermark && offset >= lead.start {
-            let mut isr = lead.leadership.isr.clone();
-            isr.push(replica);
-            effects.push(Effect::AlterIsr { isr: isr.clone(), partition_epoch: lead.leadership.partition_epoch });
-            lead.asked = Some(isr);
+        // Records that were committed by replication must be on disk before the leader asks to be their only replica.
+        let synced = self.durability == Durability::Appended || self.durable >= self.committed;
+        if self.lead.as_mut().is_some_and(|lead| lead.release_proposal(synced)) {
+            effects.push(Effect::AlterIsr);
         }
     }
 
-    fn shrink(&mut self, now: i64, lag_time_ms_max: i64, effects: &mut Vec<Effect<T>>) {
-        let log_end = self.log_end;
-        let Some(lead) = &mut self.lead else { return };
-        if lead.asked.is_some() {
-            return;
+    fn replicated(&mut self, log_end: i64, leader_high_watermark: i64, effects: &mut Vec<Effect<T>>) {
+        let high_watermark = self.high_watermark.max(leader_high_watermark).min(log_end);
+        if high_watermark > self.high_watermark {
+            effects.push(Effect::HighWatermark(high_watermark));
         }
-        let lags = |id: &i32| {
-            lead.followers.get(id).is_some_and(|f| f.end < log_end && now - f.caught_up_at > lag_time_ms_max)
-        };
-        let isr: Vec<i32> = lead.leadership.isr.iter().copied().filter(|id| !lags(id)).collect();
-        if isr.len() < lead.leadership.isr.len() {
-            effects.push(Effect::AlterIsr { isr: isr.clone(), partition_epoch: lead.leadership.partition_epoch });
-            lead.asked = Some(isr);
-        }
+        (self.log_end, self.high_watermark, self.committed) = (log_end, high_watermark, high_watermark);
     }
 
-    /// Advances the high watermark to the minimum log end offset in the current and proposed ISR, and completes committed
-    /// appends.
+    /// Advances the leader's high watermark and committed offset, and completes waiting appends.
     fn advance(&mut self, effects: &mut Vec<Effect<T>>) {
         let Some(lead) = &self.lead else { return };
-        let in_sync = lead.leadership.isr.iter().chain(lead.asked.iter().flatten());
-        let others = in_sync.filter_map(|id| lead.followers.get(id)).map(|follower| follower.end);
-        let least = others.min().unwrap_or(self.log_end).min(self.log_end);
-        if least > self.high_watermark {
-            self.high_watermark = least;
-            effects.push(Effect::HighWatermark(least));
+        let replicated = lead.replicated_end(self.log_end);
+        if lead.is_under_min_isr() {
+            // Replicas that leave the ISR now remain eligible as leaders (KIP-966), so nothing may be committed without them.
+            let at = self.waiting.partition_point(|(end, _)| *end <= self.high_watermark);
+            effects.extend(self.waiting.drain(at..).map(|(_, token)| Effect::UnderReplicated { token }));
+        } else if replicated > self.high_watermark {
+            self.high_watermark = replicated;
+            effects.push(Effect::HighWatermark(replicated));
         }
-        let committed = match self.durability {
+        let committed = match self.effective_durability(lead) {
             Durability::Synced => self.durable.min(self.high_watermark),
-            Durability::Appended => self.high_watermark,
+            Durability::Replicated | Durability::Appended => self.high_watermark,
         };
         if committed > self.committed {
             self.committed = committed;

@@ -209,6 +209,12 @@ impl Journal {
         Ok(())
     }
 
+    /// Durably discards all entries, which must already be durable in their logs. The journal stays usable.
+    pub fn clear(&mut self) -> io::Result<()> {
+        self.remove()?;
+        self.disk.sync_dir(&self.dir)
+    }
+
     fn path(&self, number: u64) -> PathBuf {
         self.dir.join(format!("{NAME}{number}"))
     }
@@ -269,6 +275,8 @@ impl JournalRecovery {
         self.paths.iter().try_for_each(|path| match self.disk.remove_file(path) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
             _ => Ok(()),
-        })
+        })?;
+        // Entries that came back after a power loss could undo a truncation.
+        self.paths.first().and_then(|path| path.parent()).map_or(Ok(()), |dir| self.disk.sync_dir(dir))
     }
 }

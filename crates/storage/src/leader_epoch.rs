@@ -11,7 +11,7 @@ use crate::disk::{Disk, DiskFile, OpenMode, read_small};
 const FILE: &str = "leader-epoch-checkpoint";
 
 /// Leader epochs and their start offsets, in ascending order.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct LeaderEpochs {
     path: PathBuf,
     entries: Vec<(i32, i64)>,
@@ -104,6 +104,11 @@ impl LeaderEpochs {
 
     pub fn clear(&mut self) {
         self.entries.clear();
+    }
+
+    /// Durably empties the checkpoint, which marks it as torn.
+    pub fn invalidate(&self, disk: &dyn Disk) -> io::Result<()> {
+        disk.open(&self.path, OpenMode::Truncate)?.sync_data()
     }
 
     /// Rewrites the checkpoint and returns the file. The caller must sync it and its directory before treating offsets of the

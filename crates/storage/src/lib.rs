@@ -26,7 +26,7 @@ pub use config::{CompressionType, LogConfig};
 pub use disk::{DirEntry, DirLock, Disk, DiskFile, FileRange, OpenMode, RealDisk};
 pub use free_space::FreeSpace;
 pub use journal::{Journal, JournalRecovery, Tail, Unsynced};
-pub use log::{Log, OpenLog, remove_deleted};
+pub use log::{Log, OpenLog, VerifiedRead, remove_deleted};
 pub use log_dir::{LogDir, LogDirError, MetaProperties};
 pub use producer_state::{ProducerBatch, ProducerEntry};
 pub use txn_index::AbortedTransaction;

@@ -16,8 +16,10 @@ pub const PRODUCER_RECALL_OFFSETS: i64 = 10_000;
 /// The scan before a producer snapshot is skipped if all producers have been idle this long. Producers stop retrying after
 /// `delivery.timeout.ms`, two minutes by default.
 pub const PRODUCER_RECALL_MS: i64 = 600_000;
-/// The number of cached (offset, position) pairs from recent syncs. A fetch bounded by one of them saves an index lookup.
+/// The number of cached (offset, position) pairs from recent appends. A fetch that starts or ends at one of them saves an index lookup.
 pub const MARKS_MAX: usize = 32;
+/// A verified read up to this size returns a copy, which costs less to send than a file range.
+pub const COPIED_READ_BYTES_MAX: usize = 32 << 10;
 /// Bytes that are copied at once when a log moves to another directory.
 pub const COPY_STEP_BYTES: usize = 1 << 20;
 /// The maximum size of a checkpoint or metadata text file.

@@ -24,10 +24,14 @@ mod maintain;
 mod open;
 mod read;
 mod recover;
+mod repair;
+mod replicate;
 #[cfg(test)]
 mod tests;
+mod verify;
 
 pub use open::OpenLog;
+pub use verify::VerifiedRead;
 
 /// A partition's log. The owner must synchronize access.
 #[derive(Debug)]
@@ -331,6 +335,11 @@ impl Log {
         }
     }
 
+    /// Whether the log has not been truncated since the tail was taken.
+    pub fn has_tail(&self, tail: &Tail) -> bool {
+        tail.generation == self.generation
+    }
+
     /// Records that the tail is durable in the journal.
     pub fn journaled(&mut self, tail: &Tail) {
         if tail.generation != self.generation || tail.end_offset <= self.durable_offset() {
@@ -363,6 +372,11 @@ impl Log {
             self.marks.pop_front();
         }
         self.marks.push_back((offset, segment, position));
+    }
+
+    /// The position of `offset` in the segment with base offset `base`, if it is a cached batch boundary.
+    fn marked_position(&self, offset: i64, base: i64) -> Option<u32> {
+        self.marks.iter().rev().find(|mark| (mark.0, mark.1) == (offset, base)).map(|mark| mark.2)
     }
 
     fn online(&self) -> Result<(), LogError> {

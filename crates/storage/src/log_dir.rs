@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use base64::Engine;
 use uuid::Uuid;
@@ -76,6 +76,7 @@ pub struct LogDir {
     /// The broker epoch from the clean-shutdown marker, if there was one.
     clean: Option<i64>,
     space: Arc<FreeSpace>,
+    id: OnceLock<Uuid>,
 }
 
 impl LogDir {
@@ -103,13 +104,18 @@ impl LogDir {
             disk.sync_dir(parent).map_err(at)?;
         }
         let space = FreeSpace::new(Arc::clone(&disk), path);
-        Ok(LogDir { disk, path: path.to_path_buf(), _lock: lock, clean, space })
+        Ok(LogDir { disk, path: path.to_path_buf(), _lock: lock, clean, space, id: OnceLock::new() })
     }
 
     /// The directory.
     pub fn path(&self) -> &Path {
         &self.path
     }
+
+    /// The `directory.id`, which stays known if the disk fails; nil until `meta.properties` has been read or written.
+    pub fn id(&self) -> Uuid {
+ self.id.get().copied().unwrap_or_default()
+}
 
     /// The disk.
     pub fn disk(&self) -> &Arc<dyn Disk> {
@@ -155,6 +161,7 @@ impl LogDir {
             .and_then(|v| base64::engine::general_purpose::URL_SAFE_NO_PAD.decode(v).ok())
             .and_then(|b| Uuid::from_slice(&b).ok())
             .ok_or_else(|| malformed("directory.id is missing"))?;
+self.id.get_or_init(|| directory_id);
         Ok(Some(MetaProperties { cluster_id, node_id, directory_id }))
     }
 
@@ -165,6 +172,7 @@ impl LogDir {
             "#\nnode.id={}\ndirectory.id={directory}\nversion=1\ncluster.id={}\n",
             meta.node_id, meta.cluster_id
         );
+self.id.get_or_init(|| meta.directory_id);
         self.replace(META_PROPERTIES, text.as_bytes())
     }
 
@@ -187,7 +195,16 @@ impl LogDir {
 
     /// Durably renames the directory of a partition not assigned to this node to `-stray`. Returns the new path.
     pub fn set_aside(&self, partition: &TopicPartition, unique: Uuid) -> Result<PathBuf, LogDirError> {
-        let to = self.path.join(partition.dir_name_as("stray", unique));
+        self.rename_as(partition, "stray", unique)
+    }
+
+    /// Durably renames the directory of an unopened log to `-delete`. Returns the new path, which the caller removes later.
+    pub fn mark_deleted(&self, partition: &TopicPartition, unique: Uuid) -> Result<PathBuf, LogDirError> {
+        self.rename_as(partition, "delete", unique)
+    }
+
+    fn rename_as(&self, partition: &TopicPartition, kind: &str, unique: Uuid) -> Result<PathBuf, LogDirError> {
+        let to = self.path.join(partition.dir_name_as(kind, unique));
         let from = self.partition_dir(partition);
         let renamed = self.disk.rename(&from, &to).and_then(|()| self.disk.sync_dir(&self.path));
         renamed.map_err(|source| LogDirError::Io { path: from, source })?;

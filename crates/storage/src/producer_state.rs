@@ -374,6 +374,11 @@ impl ProducerState {
         }
     }
 
+    /// Invalidates all verification guards.
+    pub fn cancel_verifications(&mut self) {
+        self.verifying.clear();
+    }
+
     /// Forgets ended transactions whose markers are below the high watermark.
     pub fn on_high_watermark(&mut self, high_watermark: i64) {
         if !self.unreplicated.is_empty() {

@@ -412,6 +412,14 @@ impl Segment {
         Ok(entry.filter(|e| e.position <= self.size).map_or(0, |e| u64::from(e.position)))
     }
 
+    /// The position of the last index entry before `position`, or 0.
+    pub fn indexed_position_before(&self, position: u64) -> io::Result<u64> {
+        let index = self.index()?;
+        let at = index.partition_point(|e| u64::from(e.position) < position)?.checked_sub(1);
+        let entry = at.map(|at| index.get(at)).transpose()?;
+        Ok(entry.map(|e| u64::from(e.position)).filter(|found| *found < position).unwrap_or(0))
+    }
+
     /// The first batch whose last offset is `offset` or more: its position and header.
     pub fn find(&self, offset: i64) -> io::Result<Option<(u64, BatchHeader)>> {
         let from = self.floor_position(offset)?;
@@ -431,7 +439,7 @@ impl Segment {
     /// Truncates the segment at the start of the batch that contains `offset`. Returns the number of bytes removed.
     pub fn truncate(&mut self, offset: i64, config: &LogConfig) -> io::Result<u32> {
         let Some((position, _)) = self.find(offset)? else {
-            return Ok(0);
+            return self.activate(config).map(|()| 0);
         };
         let position = position as u32;
         let cut = self.size - position;

@@ -1,4 +1,6 @@
-//! DeleteRecords: moves the start of partitions up.
+//! DeleteRecords: advances the log start offset of partitions, and responds when all live replicas have followed.
+
+use std::sync::Arc;
 
 use andiron_protocol::ErrorCode;
 use andiron_protocol::messages::delete_records_response::{DeleteRecordsPartitionResult, DeleteRecordsTopicResult};
@@ -7,8 +9,9 @@ use andiron_protocol::topic::is_internal;
 
 use super::{Call, Responder, duplicates};
 use crate::authorize::{Operation, Resource, authorize};
-use crate::errors;
-use crate::topics::TopicEntry;
+use crate::limits::LOW_WATERMARK_CHECK_MS;
+use crate::node::Node;
+use crate::topics::{MetadataCache, TopicEntry};
 
 /// Stands for the high watermark.
 const HIGH_WATERMARK: i64 = -1;
@@ -21,7 +24,7 @@ pub(super) fn handle(call: &Call<'_>, mut request: DeleteRecordsRequest, respond
         let allowed = authorize(&call.session.principal, Operation::Delete, Resource::Topic(&topic.name));
         let partitions = topic.partitions.iter().map(|partition| {
             let moved = if allowed {
-                delete(entry.map(AsRef::as_ref), partition.partition_index, partition.offset)
+                delete(entry.map(AsRef::as_ref), partition.partition_index, partition.offset, call.now)
             } else {
                 Err(ErrorCode::TopicAuthorizationFailed)
             };
@@ -37,10 +40,42 @@ pub(super) fn handle(call: &Call<'_>, mut request: DeleteRecordsRequest, respond
         DeleteRecordsTopicResult::default().with_name(topic.name.clone()).with_partitions(partitions.collect())
     });
     let topics = topics.collect();
-    responder.send(&DeleteRecordsResponse::default().with_topics(topics));
+    let deadline = call.now + i64::from(request.timeout_ms);
+    await_followers(call.node, DeleteRecordsResponse::default().with_topics(topics), responder, deadline, call.now);
 }
 
-fn delete(entry: Option<&TopicEntry>, index: i32, offset: i64) -> Result<i64, ErrorCode> {
+/// Sends `wanted` once it is true of the followers too, or what they have reached at the deadline.
+fn await_followers(node: &Arc<Node>, wanted: DeleteRecordsResponse, responder: Responder, deadline: i64, now: i64) {
+    let (snapshot, mut response, mut behind) = (node.snapshot(), wanted.clone(), false);
+    for topic in &mut response.topics {
+        for result in topic.partitions.iter_mut().filter(|result| result.error_code == 0) {
+            match low_watermark(&snapshot, &topic.name, result.partition_index) {
+                Ok(reached) if reached >= result.low_watermark => {}
+                Ok(reached) => {
+                    (result.error_code, result.low_watermark) = (ErrorCode::RequestTimedOut.code(), reached);
+                    behind = true;
+                }
+                Err(error) => (result.error_code, result.low_watermark) = (error.code(), -1),
+            }
+        }
+    }
+    if behind && now < deadline && !node.is_draining() {
+        let at = deadline.min(now + LOW_WATERMARK_CHECK_MS);
+        node.schedule(at, move |node, now| await_followers(node, wanted, responder, deadline, now));
+    } else {
+        responder.send(&response);
+    }
+}
+
+/// The lowest log start offset among the replicas on unfenced brokers.
+fn low_watermark(snapshot: &MetadataCache, topic: &str, index: i32) -> Result<i64, ErrorCode> {
+    let partition = snapshot.topic(topic).ok_or(ErrorCode::UnknownTopicOrPartition)?.served(index)?;
+    let followers = snapshot.image.live_brokers().filter_map(|broker| partition.follower(broker.id));
+    let lowest = followers.map(|follower| follower.log_start).min().unwrap_or(i64::MAX);
+    Ok(partition.served_bounds()?.log_start.min(lowest))
+}
+
+fn delete(entry: Option<&TopicEntry>, index: i32, offset: i64, now: i64) -> Result<i64, ErrorCode> {
     let entry = entry.ok_or(ErrorCode::UnknownTopicOrPartition)?;
     let partition = entry.served(index)?;
     if is_internal(&entry.name) {
@@ -54,5 +89,5 @@ fn delete(entry: Option<&TopicEntry>, index: i32, offset: i64) -> Result<i64, Er
     if to < 0 || to > bounds.high_watermark {
         return Err(ErrorCode::OffsetOutOfRange);
     }
-    partition.delete_records(to).map_err(|e| errors::log(&e))
+    partition.delete_records(to, now)
 }

@@ -1,5 +1,5 @@
 //! Fetch: returns records as file ranges. Responds once `fetch.min.bytes` are available or `fetch.max.wait.ms` has
-//! passed.
+//! passed. The fetches of followers are handled in `replication/follower_session.rs`.
 
 use std::sync::Arc;
 
@@ -12,14 +12,16 @@ use andiron_protocol::messages::FetchRequest;
 use andiron_storage::DiskFile;
 
 use super::offset_for_leader_epoch::epoch_end;
+use super::replica_choice::{LeaderHints, follower_in_rack};
 use super::{Call, Responder, duplicates};
 use crate::authorize::{Operation, Resource, authorize};
 use crate::errors;
 use crate::fetch_session::{FetchContext, FetchSessionRequest, PartitionFetch};
 use crate::node::Node;
-use crate::partition::{Isolation, LogRead, Partition, PartitionReadError, ReadListener};
+use crate::partition::{Isolation, Partition, PartitionReadError, ReadLimits, ReadListener};
 use crate::purgatory::{DelayedOperation, Ticket};
 use crate::quotas::Flow;
+use crate::replication::DEBUGGING_REPLICA;
 use crate::response::ResponseFrame;
 use crate::topics::MetadataCache;
 
@@ -28,6 +30,10 @@ type PartitionResponse = FetchPartition<Arc<dyn DiskFile>>;
 
 /// The first version that names topics by id.
 const TOPIC_IDS_FROM: i16 = 13;
+/// The first version in which a consumer may read from a follower.
+const FOLLOWER_READS_FROM: i16 = 11;
+/// The first version that names the current leader.
+const LEADER_HINTS_FROM: i16 = 16;
 /// The first version whose clients know KAFKA_STORAGE_ERROR.
 const STORAGE_ERROR_FROM: i16 = 6;
 
@@ -36,6 +42,8 @@ struct Item {
     wanted: PartitionFetch,
     name: StrBytes,
     partition: Result<Arc<Partition>, ErrorCode>,
+    /// The follower that the consumer is sent to.
+    preferred: Option<i32>,
 }
 
 /// A Fetch, waiting or about to be answered.
@@ -46,6 +54,9 @@ struct DelayedFetch {
     bytes_min: usize,
     isolation: Isolation,
     from_follower: bool,
+    /// Whether partitions that this node follows may be read.
+    any_replica: bool,
+    listener: String,
     version: i16,
     /// The user and the client that read.
     reader: (Arc<str>, StrBytes),
@@ -69,24 +80,30 @@ impl std::fmt::Debug for DelayedFetch {
 struct Pass {
     partitions: Vec<PartitionResponse>,
     bytes: usize,
-    /// Something that must be told at once: an error, a divergence.
+    /// Something that must be told at once: an error, a divergence, a preferred replica.
     urgent: bool,
 }
 
 impl DelayedFetch {
+    /// A fetch that waits for more than one byte may be read many times, so its records are verified only when it completes.
     fn read(&self) -> Pass {
+        self.read_all(self.bytes_min > 1)
+    }
+
+    fn read_all(&self, size_only: bool) -> Pass {
         let mut pass = Pass { partitions: Vec::with_capacity(self.items.len()), bytes: 0, urgent: false };
         for item in &self.items {
             let left = self.bytes_max.saturating_sub(pass.bytes);
-            let partition = self.read_one(item, left, pass.bytes == 0);
+            let bytes_max = left.min(usize::try_from(item.wanted.bytes_max).unwrap_or(0));
+let partition = self.read_one(item, ReadLimits { bytes_max, at_least_one: pass.bytes == 0, size_only });
             pass.bytes += partition.record_bytes();
-            pass.urgent |= !partition.error.is_none() || partition.diverging.is_some();
+            pass.urgent |= !partition.error.is_none() || partition.diverging.is_some() || item.preferred.is_some();
             pass.partitions.push(partition);
         }
         pass
     }
 
-    fn read_one(&self, item: &Item, left: usize, at_least_one: bool) -> PartitionResponse {
+    fn read_one(&self, item: &Item, limits: ReadLimits) -> PartitionResponse {
         let wanted = &item.wanted;
         let partition = match &item.partition {
             Ok(partition) => partition,
@@ -96,24 +113,12 @@ impl DelayedFetch {
             Ok(diverging) => diverging,
             Err(error) => return PartitionResponse::refused(wanted.partition, error),
         };
-        if let Some(diverging) = diverging
-            && let Some(bounds) = partition.bounds()
-        {
-            return PartitionResponse {
-                partition: wanted.partition,
-                error: ErrorCode::None,
-                high_watermark: bounds.high_watermark,
-                last_stable_offset: bounds.last_stable,
-                log_start_offset: bounds.log_start,
-                aborted: None,
-                diverging: Some(diverging),
-                records: Vec::new(),
-            };
+        if (diverging.is_some() || item.preferred.is_some()) && let Some(bounds) = partition.bounds() {
+            return PartitionResponse { diverging, preferred_read_replica: item.preferred, ..bounds.response(wanted.partition) };
         }
-        let bytes_max = left.min(usize::try_from(wanted.bytes_max).unwrap_or(0));
         let epoch = (wanted.leader_epoch >= 0).then_some(wanted.leader_epoch);
-        match partition.read(wanted.offset, bytes_max, self.isolation, at_least_one, epoch) {
-            Ok(read) => self.found(wanted.partition, read),
+        match partition.read(wanted.offset, limits, self.isolation, epoch, self.any_replica) {
+            Ok(read) => PartitionResponse { aborted: read.aborted, records: read.parts, ..read.bounds.response(wanted.partition) },
             Err(refused) => {
                 if matches!(refused, PartitionReadError::Log(_)) {
                     tracing::debug!(topic = %item.name, partition = wanted.partition, ?refused, "read refused");
@@ -128,7 +133,7 @@ impl DelayedFetch {
         }
     }
 
-    /// No other broker is a follower of a partition here.
+    /// A replica id that gets here is not that of another registered broker.
     fn validate(&self, wanted: &PartitionFetch) -> Result<(), ErrorCode> {
         match (self.from_follower, wanted.leader_epoch) {
             (false, _) => Ok(()),
@@ -137,21 +142,11 @@ impl DelayedFetch {
         }
     }
 
-    fn found(&self, partition: i32, read: LogRead) -> PartitionResponse {
-        PartitionResponse {
-            partition,
-            error: ErrorCode::None,
-            high_watermark: read.bounds.high_watermark,
-            last_stable_offset: read.bounds.last_stable,
-            log_start_offset: read.bounds.log_start,
-            aborted: read.aborted,
-            diverging: None,
-            records: read.parts,
-        }
-    }
-
-    fn complete(&self, pass: Pass, now: i64) {
+    fn complete(&self, mut pass: Pass, now: i64) {
         let Some(pending) = self.pending.lock().take() else { return };
+if self.bytes_min > 1 && self.partitions().any(|partition| partition.is_replicated()) {
+pass = self.read_all(false);
+}
         let pass_bytes = pass.bytes;
         if pending.waits {
             if let Some(ticket) = pending.ticket {
@@ -164,10 +159,16 @@ impl DelayedFetch {
         let session_id = pending.context.session_id();
         let wanted = pending.context.changed(&pass.partitions, self.items.iter().map(|i| &i.wanted), now);
         let mut topics: Vec<Topic> = Vec::new();
-        for (index, (item, response)) in self.items.iter().zip(pass.partitions).enumerate() {
+let (snapshot, mut hints) = (self.node.snapshot(), LeaderHints::default());
+        for (index, (item, mut response)) in self.items.iter().zip(pass.partitions).enumerate() {
             if !wanted.get(index).copied().unwrap_or(true) {
                 continue;
             }
+let moved = matches!(response.error, ErrorCode::NotLeaderOrFollower | ErrorCode::FencedLeaderEpoch);
+if moved && self.version >= LEADER_HINTS_FROM {
+let topic = snapshot.image.topic_by_id(item.wanted.topic_id);
+response.current_leader = topic.and_then(|topic| hints.add(topic, response.partition));
+}
             match topics.last_mut() {
                 Some(last) if last.id == item.wanted.topic_id && last.name == item.name => {
                     last.partitions.push(response);
@@ -177,15 +178,15 @@ impl DelayedFetch {
                 }
             }
         }
-        self.count(pass_bytes, now);
-        let answer = FetchResponseData { throttle_time_ms: 0, error: ErrorCode::None, session_id, topics };
+        self.count(&snapshot, pass_bytes, now);
+let node_endpoints = hints.endpoints(&snapshot.image, &self.listener);
+        let answer = FetchResponseData { throttle_time_ms: 0, error: ErrorCode::None, session_id, topics, node_endpoints };
         let Responder { correlation_id, version, reply, .. } = pending.responder;
         reply.send(ResponseFrame::Frame(encode(correlation_id, version, answer)));
     }
 
     /// What was read counts towards the reader's quota; whether it is over it, its next Fetch is told.
-    fn count(&self, bytes: usize, now: i64) {
-        let snapshot = self.node.snapshot();
+    fn count(&self, snapshot: &MetadataCache, bytes: usize, now: i64) {
         let (user, client) = &self.reader;
         self.node.quotas().record(&snapshot.image, Flow::Fetch, user, client, bytes as f64, now);
     }
@@ -222,7 +223,7 @@ impl DelayedOperation for DelayedFetch {
 
 /// Where the reader's log and this one part, if they do.
 fn diverging(partition: &Partition, wanted: &PartitionFetch) -> Result<Option<(i32, i64)>, ErrorCode> {
-    if wanted.last_fetched_epoch < 0 {
+    if wanted.last_fetched_epoch < 0 || partition.follows_in_sync() {
         return Ok(None);
     }
     let (epoch, end) = epoch_end(partition, wanted.leader_epoch, wanted.last_fetched_epoch)?;
@@ -247,7 +248,7 @@ fn refuse(request: &FetchRequest, error: ErrorCode, responder: Responder) {
         partitions: topic.partitions.iter().map(|wanted| not_read(wanted.partition, error)).collect(),
     });
     let (session_id, topics) = (request.session_id, topics.collect());
-    let response = FetchResponseData { throttle_time_ms: throttle_ms, error, session_id, topics };
+    let response = FetchResponseData { throttle_time_ms: throttle_ms, error, session_id, topics, node_endpoints: Vec::new() };
     reply.send(ResponseFrame::Frame(encode(correlation_id, version, response)));
 }
 
@@ -257,6 +258,14 @@ pub(super) fn handle(call: &Call<'_>, mut request: FetchRequest, responder: Resp
         1 => Isolation::Committed,
         _ => return refuse(&request, ErrorCode::UnknownServerError, responder),
     };
+    let snapshot = call.node.snapshot();
+    let replica = if request.replica_id.0 == -1 { request.replica_state.replica_id.0 } else { request.replica_id.0 };
+    if replica != call.node.config().node_id && call.version >= TOPIC_IDS_FROM && snapshot.image.broker(replica).is_some() {
+        if !authorize(&call.session.principal, Operation::ClusterAction, Resource::Cluster) {
+            return refuse(&request, ErrorCode::ClusterAuthorizationFailed, responder);
+        }
+        return call.node.replication().sessions.fetch(call.node, replica, &request, responder, call.now);
+    }
     // A session has each partition once already.
     if request.session_epoch <= 0 {
         duplicates::keep_last(
@@ -265,7 +274,6 @@ pub(super) fn handle(call: &Call<'_>, mut request: FetchRequest, responder: Resp
             |p| p.partition,
         );
     }
-    let snapshot = call.node.snapshot();
     if responder.throttle_ms > 0 && (call.version < 7 || request.session_epoch <= 0) {
         // A throttled client gets an empty response; its next request creates the fetch session.
         responder.nothing(ErrorCode::None, 0);
@@ -283,7 +291,9 @@ pub(super) fn handle(call: &Call<'_>, mut request: FetchRequest, responder: Resp
         responder.nothing(ErrorCode::None, context.session_id());
         return;
     }
-    let items = context.wanted().into_iter().map(|wanted| find(call, &snapshot, wanted)).collect();
+let rack_aware = call.node.replication().rack_aware && call.version >= FOLLOWER_READS_FROM;
+let rack = Some(request.rack_id.as_str()).filter(|rack| rack_aware && !rack.is_empty());
+    let items = context.wanted().into_iter().map(|wanted| find(call, &snapshot, wanted, rack)).collect();
     let bytes_max = usize::try_from(request.max_bytes).unwrap_or(0).min(call.node.config().fetch_max_bytes);
     let fetch = Arc::new(DelayedFetch {
         node: Arc::clone(call.node),
@@ -291,7 +301,9 @@ pub(super) fn handle(call: &Call<'_>, mut request: FetchRequest, responder: Resp
         bytes_max,
         bytes_min: usize::try_from(request.min_bytes).unwrap_or(0).min(bytes_max),
         isolation,
-        from_follower: request.replica_id.0 >= 0 || request.replica_state.replica_id.0 >= 0,
+        from_follower: replica >= 0,
+any_replica: rack_aware || replica == DEBUGGING_REPLICA,
+listener: call.session.listener.clone(),
         version: call.version,
         // Owned on its own: a client's id as it came keeps the whole frame in memory.
         reader: (Arc::clone(&call.session.principal.name), StrBytes::from_string(call.client_id.to_string())),
@@ -307,10 +319,10 @@ pub(super) fn handle(call: &Call<'_>, mut request: FetchRequest, responder: Resp
 
 impl Responder {
     /// An answer that says nothing of any partition.
-    fn nothing(self, error: ErrorCode, session_id: i32) {
+    pub(crate) fn nothing(self, error: ErrorCode, session_id: i32) {
         let Responder { correlation_id, version, throttle_ms, reply } = self;
         let topics = Vec::<Topic>::new();
-        let answer = FetchResponseData { throttle_time_ms: throttle_ms, error, session_id, topics };
+        let answer = FetchResponseData { throttle_time_ms: throttle_ms, error, session_id, topics, node_endpoints: Vec::new() };
         reply.send(ResponseFrame::Frame(encode(correlation_id, version, answer)));
     }
 }
@@ -333,7 +345,7 @@ fn wait(call: &Call<'_>, fetch: &Arc<DelayedFetch>, max_wait_ms: i64) {
     }
 }
 
-fn find(call: &Call<'_>, snapshot: &MetadataCache, wanted: PartitionFetch) -> Item {
+fn find(call: &Call<'_>, snapshot: &MetadataCache, wanted: PartitionFetch, rack: Option<&str>) -> Item {
     let by_id = call.version >= TOPIC_IDS_FROM;
     let entry = if by_id { snapshot.topic_by_id(wanted.topic_id) } else { snapshot.topic(&wanted.name) };
     let unknown = if by_id { ErrorCode::UnknownTopicId } else { ErrorCode::UnknownTopicOrPartition };
@@ -343,5 +355,6 @@ fn find(call: &Call<'_>, snapshot: &MetadataCache, wanted: PartitionFetch) -> It
         }
         entry.served(wanted.partition).cloned()
     });
-    Item { name: wanted.name.clone(), wanted, partition }
+let preferred = rack.and_then(|rack| follower_in_rack(&snapshot.image, partition.as_ref().ok()?, rack, wanted.offset));
+    Item { name: wanted.name.clone(), wanted, partition, preferred }
 }

@@ -15,6 +15,7 @@ use crate::authorize::{Operation, Resource, authorize};
 use crate::errors;
 use crate::gather::Gather;
 use crate::partition::{CommitListener, LogOffsetSnapshot, Partition, PendingAppend, check_epoch};
+use crate::replication::DEBUGGING_REPLICA;
 use crate::topics::TopicEntry;
 
 const LATEST: i64 = -1;
@@ -23,8 +24,8 @@ const MAX_TIMESTAMP: i64 = -3;
 const EARLIEST_LOCAL: i64 = -4;
 const LATEST_TIERED: i64 = -5;
 
-/// The replica id of a tool that looks at one replica alone.
-const DEBUGGING: i32 = -2;
+/// The first version whose clients know OFFSET_NOT_AVAILABLE.
+const OFFSET_NOT_AVAILABLE_FROM: i16 = 5;
 
 /// The first version in which this special timestamp means something.
 fn supported_from(timestamp: i64) -> i16 {
@@ -45,7 +46,8 @@ const UNKNOWN: OffsetResult = (-1, -1, -1);
 pub(super) fn handle(call: &Call<'_>, mut request: ListOffsetsRequest, responder: Responder) {
     let snapshot = call.node.snapshot();
     let end = match (request.replica_id.0, request.isolation_level) {
-        (DEBUGGING, _) => End::Written,
+        (DEBUGGING_REPLICA, _) => End::Local,
+(replica, _) if replica != call.node.config().node_id && snapshot.image.broker(replica).is_some() => End::Written,
         (_, 1) => End::Stable,
         _ => End::Committed,
     };
@@ -121,8 +123,10 @@ enum End {
     Stable,
     /// For consumers.
     Committed,
-    /// For tools.
+    /// For followers.
     Written,
+    /// For tools, which may also ask a follower.
+    Local,
 }
 
 /// The partitions that a request names more than once.
@@ -139,21 +143,31 @@ fn one(
     version: i16,
 ) -> Result<OffsetResult, ErrorCode> {
     let partition = entry.ok_or(ErrorCode::UnknownTopicOrPartition)?.served(asked.partition_index)?;
-    let bounds = partition.served_bounds()?;
+    let bounds = match partition.served_bounds() {
+        Err(error @ ErrorCode::NotLeaderOrFollower) if end == End::Local => partition.local_bounds().ok_or(error)?,
+        served => served?,
+    };
     let epoch = (version >= 4).then_some(asked.current_leader_epoch);
     check_epoch(bounds.leader_epoch, epoch)?;
+    // The previous leader may have reported a higher end than this one has reached.
+    let lagging = matches!(end, End::Stable | End::Committed) && partition.epoch_start() > Some(bounds.high_watermark);
     let end = match end {
         End::Stable => bounds.last_stable,
         End::Committed => bounds.high_watermark,
-        End::Written => bounds.log_end,
+        End::Written | End::Local => bounds.log_end,
     };
-    match asked.timestamp {
-        LATEST => Ok((-1, end, bounds.leader_epoch)),
-        EARLIEST | EARLIEST_LOCAL => Ok(earliest(partition, &bounds)),
+    let found = match asked.timestamp {
+        LATEST => (-1, end, bounds.leader_epoch),
+        EARLIEST | EARLIEST_LOCAL => return Ok(earliest(partition, &bounds)),
         // Nothing is tiered.
-        LATEST_TIERED => Ok(UNKNOWN),
-        MAX_TIMESTAMP => by_time(partition, None, end, &bounds),
-        timestamp => by_time(partition, Some(timestamp), end, &bounds),
+        LATEST_TIERED => return Ok(UNKNOWN),
+        MAX_TIMESTAMP => by_time(partition, None, end, &bounds)?,
+        timestamp => by_time(partition, Some(timestamp), end, &bounds)?,
+    };
+    match lagging && (asked.timestamp == LATEST || found == UNKNOWN) {
+        false => Ok(found),
+        true if version >= OFFSET_NOT_AVAILABLE_FROM => Err(ErrorCode::OffsetNotAvailable),
+        true => Err(ErrorCode::LeaderNotAvailable),
     }
 }
 

@@ -32,6 +32,10 @@ pub(super) fn describe(call: &Call<'_>, request: DescribeLogDirsRequest, respond
         of.collect()
     });
     let results = call.node.describe_log_dirs().into_iter().map(|dir| {
+        let result = DescribeLogDirsResult::default().with_log_dir(StrBytes::from_string(dir.path));
+        if dir.offline {
+            return result.with_error_code(ErrorCode::KafkaStorageError.code());
+        }
         let mut topics: BTreeMap<&str, Vec<DescribeLogDirsPartition>> = BTreeMap::new();
         let here = dir.partitions.iter().map(|partition| (partition, false));
         for (partition, is_future) in here.chain(dir.coming.iter().map(|partition| (partition, true))) {
@@ -54,9 +58,7 @@ pub(super) fn describe(call: &Call<'_>, request: DescribeLogDirsRequest, respond
                 .with_name(TopicName(StrBytes::from_string(name.to_owned())))
                 .with_partitions(partitions)
         });
-        let result = DescribeLogDirsResult::default()
-            .with_log_dir(StrBytes::from_string(dir.path))
-            .with_topics(topics.collect());
+        let result = result.with_topics(topics.collect());
         if call.version >= 4 {
             let bytes = |bytes: Option<u64>| bytes.map_or(-1, |bytes| i64::try_from(bytes).unwrap_or(i64::MAX));
             result

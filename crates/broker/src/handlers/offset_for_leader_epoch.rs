@@ -58,5 +58,7 @@ pub(super) fn epoch_end(partition: &Partition, current_epoch: i32, epoch: i32) -
     }
     let found = partition.end_offset_for_epoch(epoch);
     // The log learns of an epoch with its first record: those after its last, up to ours, have none.
-    Ok(found.or_else(|| partition.end_offset_for_epoch(partition.epoch_for_offset(end)?)).unwrap_or(UNDEFINED))
+    let found = found.or_else(|| partition.end_offset_for_epoch(partition.epoch_for_offset(end)?));
+    // In a log without records, every earlier epoch ends where ours begins.
+    Ok(found.unwrap_or((epoch, end)))
 }

@@ -19,7 +19,7 @@ use andiron_protocol::messages::{ProduceRequest, ProduceResponse};
 use andiron_protocol::topic::is_internal;
 use andiron_storage::{AppendData, AppendOrigin, RecordError, TransactionProof};
 
-use super::{Call, Responder};
+use super::{Call, Responder, replica_choice};
 use crate::authorize::{Operation, Resource, authorize};
 use crate::errors;
 use crate::node::Node;
@@ -43,6 +43,8 @@ const OLDEST_BATCH_LENGTH_MIN: usize = 14;
 
 /// The first version in which a client reads zstd.
 const ZSTD_FROM: i16 = 7;
+/// The first version that names the current leader.
+const LEADER_HINTS_FROM: i16 = 10;
 /// The first version that names topics by id.
 const TOPIC_IDS_FROM: i16 = 13;
 
@@ -51,6 +53,7 @@ pub(crate) struct DelayedProduce {
     node: Arc<Node>,
     version: i16,
     acks: i16,
+    listener: String,
     state: Mutex<State>,
 }
 
@@ -136,8 +139,12 @@ impl DelayedProduce {
         if let Some(ticket) = ticket {
             self.node.purgatory().remove(ticket);
         }
-        let throttle_ms = responder.throttle_ms;
-        responder.send(&ProduceResponse::default().with_responses(topics).with_throttle_time_ms(throttle_ms));
+        let failed = topics.iter().flat_map(|topic| &topic.partition_responses).any(|one| one.error_code != 0);
+        let mut response = ProduceResponse::default().with_responses(topics).with_throttle_time_ms(responder.throttle_ms);
+        if failed && self.version >= LEADER_HINTS_FROM {
+            replica_choice::add_produce_hints(&mut response, &self.node.snapshot().image, &self.listener);
+        }
+        responder.send(&response);
     }
 }
 
@@ -217,6 +224,7 @@ pub(super) fn handle(call: &Call<'_>, mut request: ProduceRequest, responder: Re
         node: Arc::clone(call.node),
         version: call.version,
         acks,
+listener: call.session.listener.clone(),
         state: Mutex::new(State {
             topics: request.topic_data.iter().map(|topic| blank(topic, call.version)).collect(),
             slots: Vec::new(),
@@ -226,7 +234,7 @@ pub(super) fn handle(call: &Call<'_>, mut request: ProduceRequest, responder: Re
         }),
     });
     let snapshot = call.node.snapshot();
-    let mut in_transaction = Vec::new();
+    let (mut in_transaction, mut replicated) = (Vec::new(), Vec::new());
     for (t, topic) in request.topic_data.into_iter().enumerate() {
         let found = if call.version >= TOPIC_IDS_FROM {
             snapshot.topic_by_id(topic.topic_id).ok_or(ErrorCode::UnknownTopicId)
@@ -250,6 +258,7 @@ pub(super) fn handle(call: &Call<'_>, mut request: ProduceRequest, responder: Re
                     } else {
                         batch.slot = (acks == ALL).then(|| delayed.wait_for(t, p));
                         append(&delayed, call.now, &batch, TransactionProof::None);
+replicated.extend(batch.partition.is_replicated().then_some(batch.partition));
                     }
                 }
                 Err(error) => {
@@ -259,6 +268,7 @@ pub(super) fn handle(call: &Call<'_>, mut request: ProduceRequest, responder: Re
             }
         }
     }
+replicated.iter().for_each(|partition| partition.poll_followers(call.now));
     if let (Ok(Some(producer)), false, Some(transactional_id)) = (checked, in_transaction.is_empty(), transactional_id)
     {
         let verification = VerificationRequest {
@@ -300,9 +310,9 @@ fn append_in_transaction(delayed: Arc<DelayedProduce>, verification: Verificatio
     verify_partitions(verification, wanted, move |proofs| {
         // The answer is not to leave before it says where the records are.
         delayed.state.lock().open += 1;
-        for (one, proof) in all.into_iter().zip(proofs) {
+        for (one, proof) in all.iter().zip(proofs) {
             match proof {
-                Ok(proof) => append(&delayed, now, &one, proof),
+                Ok(proof) => append(&delayed, now, one, proof),
                 Err(error) => {
                     let (error, message) = for_producer(error, support);
                     delayed.note(one.at, error, message, Vec::new(), None);
@@ -312,6 +322,7 @@ fn append_in_transaction(delayed: Arc<DelayedProduce>, verification: Verificatio
                 }
             }
         }
+all.iter().for_each(|one| one.partition.poll_followers(now));
         let mut state = delayed.state.lock();
         state.open -= 1;
         delayed.finish_if_settled(state);

@@ -1,26 +1,28 @@
-//! Brings the node's partitions in line with an image that has been committed: opens what is new, leads what it is to
-//! lead, takes over settings, retires what is deleted. The image is published to handlers last, so that every topic in
-//! a response already has its logs.
+//! Brings the node's partitions in line with a committed image. Logs are opened and leaderships taken before the image is
+//! published to handlers, so that every partition in a response can be used. Leaderships are given up after it, so that
+//! failed requests can name the new leader.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, HashMap};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use andiron_metadata::features::TRANSACTION_VERSION;
-use andiron_metadata::image::{self, Image, Topic};
+use andiron_metadata::config::Effective;
+use andiron_metadata::image::{self, Image, NO_LEADER, Topic};
 use andiron_protocol::Uuid;
-use andiron_protocol::topic::{OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
 use andiron_replication::partition::{Durability, Leadership, ReplicaState};
 use andiron_storage::{Log, LogConfig, LogDir, LogError, OpenLog, TopicPartition};
 
 use super::Node;
 use super::recovery::RecoveryProgress;
+use crate::coordinators;
 use crate::events::LogEvent;
-use crate::groups;
-use crate::partition::Partition;
+use crate::partition::{Following, Partition, ReplicaListener as _};
+use crate::replication::ThrottledReplicas;
 use crate::schema_check::SchemaCheck;
 use crate::topics::{MetadataCache, TopicEntry};
-use crate::transactions;
+
+/// The local replicas whose metadata changed.
+type ChangedReplicas<'a> = Vec<(Arc<Partition>, &'a image::Partition)>;
 
 /// Logs that were opened ahead, by topic and partition.
 type OpenedPartitions = HashMap<(Uuid, i32), Result<Arc<Partition>, LogError>>;
@@ -34,22 +36,6 @@ pub(super) struct Checkpoints {
     pub(super) clean: bool,
 }
 
-/// The topics that came, went or changed between two images, and whether any came.
-fn changed_topics<'a>(before: &'a Image, after: &'a Image) -> (BTreeSet<&'a str>, bool) {
-    let mut changed = BTreeSet::new();
-    let mut grown = false;
-    for topic in after.topics() {
-        let known = before.topic_by_id(topic.id);
-        grown |= known.is_none();
-        if known.is_none_or(|known| !Arc::ptr_eq(known, topic)) {
-            changed.insert(&*topic.name);
-        }
-    }
-    let gone = before.topics().filter(|topic| after.topic_by_id(topic.id).is_none());
-    changed.extend(gone.map(|topic| &*topic.name));
-    (changed, grown)
-}
-
 impl Node {
     /// Takes over an image.
     pub(super) fn apply(&self, image: &Image, now: i64) {
@@ -59,10 +45,20 @@ impl Node {
             return;
         }
         // The first image is the state at startup, not a change.
-        if before.image.offset() >= 0 {
+        if before.image.offset() < 0 {
+            self.remove_strays(image, now);
+            self.reconcile(image, &before, now);
+            self.finish_journal_recovery(now);
+        } else {
             image.events_since(&before.image).iter().for_each(LogEvent::log);
+            self.reconcile(image, &before, now);
         }
-        self.reconcile(image, &before, now);
+    }
+
+    /// Loads and unloads coordinators after a change that no image caused.
+    pub(crate) fn reconcile_coordinators(&self, now: i64) {
+        let _one_at_a_time = self.applying.lock();
+        coordinators::reconcile(self, &self.snapshot().image, now);
     }
 
     /// Opens new partitions whose logs found no space.
@@ -79,99 +75,74 @@ impl Node {
     }
 
     fn reconcile(&self, image: &Image, before: &MetadataCache, now: i64) {
+        // A topic that was deleted and created again needs the same directories.
+        let is_replaced = |old: &Arc<Partition>| image.topic(&old.topic).is_some_and(|topic| topic.id != old.id().0);
+        let (replaced, removed): (Vec<_>, Vec<_>) = self.removed_replicas(image, before).into_iter().partition(is_replaced);
+        self.retire(image, &replaced, now);
         let mut opened = self.open_missing(image, before, now);
+        let any_opened = !opened.is_empty();
         let mut topics = HashMap::with_capacity(image.topic_count());
         let mut by_id = HashMap::with_capacity(image.topic_count());
-        let mut coordinators = Vec::new();
+        let mut changed = Vec::new();
         for topic in image.topics() {
-            let known = before.topic_by_id(topic.id);
-            let entry = self.entry(image, topic, known, before, now, &mut opened, &mut coordinators);
+            let entry = self.entry(image, topic, before, now, &mut opened, &mut changed);
             topics.insert(Arc::clone(&topic.name), Arc::clone(&entry));
             by_id.insert(topic.id, entry);
         }
-        let gone: Vec<Arc<TopicEntry>> =
-            before.topics.values().filter(|entry| !by_id.contains_key(&entry.id)).cloned().collect();
         self.snapshot.store(Arc::new(MetadataCache { image: image.clone(), topics, by_id }));
-        let (changed, grown) = changed_topics(&before.image, image);
-        groups::image_changed(&self.coordinators, image, &changed, grown);
-        // Those of groups first: what the others have to finish may end in their logs.
-        let (of_groups, of_transactions): (Vec<_>, Vec<_>) =
-            coordinators.into_iter().partition(|partition| &*partition.topic == OFFSETS_TOPIC);
-        for partition in of_groups {
-            if let Err(error) = groups::load(&self.coordinators, &partition, self.config.group_config(), image, now) {
-                tracing::error!(partition = partition.index, error, "failed to load group coordinator state");
-            }
+        let any_replicated = changed.iter().any(|(_, registration)| registration.replicas.len() > 1);
+        self.follow_leaders(changed, now);
+        if any_replicated {
+            self.start_lag_checks(now);
         }
-        let version = image.feature(TRANSACTION_VERSION);
-        for partition in of_transactions {
-            let config = self.config.transaction_config();
-            if let Err(error) = transactions::load(&self.transactions, &self.me, &partition, config, version, now) {
-                tracing::error!(partition = partition.index, error, "failed to load transaction coordinator state");
-            }
+        if any_replicated || (any_opened && image.brokers().count() > 1) {
+            self.report_directories(now);
         }
-        for entry in &gone {
-            self.retire(entry, now);
-        }
-        if !gone.is_empty() {
-            self.renew_checkpoints();
-        }
+        coordinators::reconcile(self, &before.image, now);
+        self.retire(image, &removed, now);
     }
 
-    fn entry(
-        &self,
-        image: &Image,
-        topic: &Arc<Topic>,
-        known: Option<&Arc<TopicEntry>>,
-        before: &MetadataCache,
-        now: i64,
-        opened: &mut OpenedPartitions,
-        coordinators: &mut Vec<Arc<Partition>>,
-    ) -> Arc<TopicEntry> {
-        let unchanged = before.image.topic(&topic.name).is_some_and(|old| Arc::ptr_eq(old, topic));
-        if let (true, Some(known)) =
-            (unchanged && !self.config.configs_changed(&before.image, image, &topic.name), known)
-        {
+    /// The local replicas that were deleted or reassigned.
+    fn removed_replicas(&self, image: &Image, before: &MetadataCache) -> Vec<Arc<Partition>> {
+        let mut removed = Vec::new();
+        for old in before.image.topics().filter(|old| !has_unchanged(image, old)) {
+            let new = image.topic_by_id(old.id);
+            let is_removed = |partition: &&Arc<Partition>| {
+                let registration = new.and_then(|topic| topic.partition(partition.index));
+                registration.is_none_or(|registration| !registration.replicas.contains(&self.config.node_id))
+            };
+            let local = before.topic_by_id(old.id).into_iter().flat_map(|entry| entry.partitions.iter().flatten());
+            removed.extend(local.filter(is_removed).cloned());
+        }
+        removed
+    }
+
+    fn entry<'a>(&self, image: &Image, topic: &'a Arc<Topic>, before: &MetadataCache, now: i64, opened: &mut OpenedPartitions, changed: &mut ChangedReplicas<'a>) -> Arc<TopicEntry> {
+        let known = before.topic_by_id(topic.id);
+        let same_configs = !self.config.configs_changed(&before.image, image, &topic.name);
+        if let Some(known) = known.filter(|_| same_configs && has_unchanged(&before.image, topic)) {
             return Arc::clone(known);
         }
+        let old = before.image.topic_by_id(topic.id).filter(|_| same_configs);
         let (log_config, min_isr) = self.config.topic(image, &topic.name);
-        let mut partitions = Vec::with_capacity(topic.partitions.len());
+        let mut partitions = vec![None; topic.partitions.len()];
         let mut unopened = Vec::new();
-        for (number, registration) in (0..).zip(&topic.partitions) {
+        for ((number, registration), slot) in (0..).zip(&topic.partitions).zip(&mut partitions) {
             if !registration.replicas.contains(&self.config.node_id) {
-                partitions.push(None);
                 continue;
             }
-            let known = known.and_then(|entry| entry.partition(number));
-            let partition = match known {
-                Some(partition) => {
-                    partition.set_config(log_config.clone());
-                    Ok(Arc::clone(partition))
-                }
-                None => match opened.remove(&(topic.id, number)) {
-                    Some(opened) => opened,
-                    None => self.open_partition(&TopicPartition::new(&topic.name, number), topic.id, &log_config, now),
-                },
-            };
-            match partition {
+            *slot = known.and_then(|entry| entry.partition(number)).cloned();
+            if slot.is_some() && old.and_then(|old| old.partition(number)) == Some(registration) {
+                continue;
+            }
+            let open = || self.open_partition(&TopicPartition::new(&topic.name, number), topic.id, &log_config, now);
+            match slot.take().map(Ok).or_else(|| opened.remove(&(topic.id, number))).unwrap_or_else(open) {
                 Ok(partition) => {
-                    let leads = self.lead_or_resign(&partition, registration, now);
-                    let kept = match &*topic.name {
-                        OFFSETS_TOPIC if leads => self.coordinators.has(number),
-                        TRANSACTION_STATE_TOPIC if leads => self.transactions.has(number),
-                        OFFSETS_TOPIC => {
-                            self.coordinators.end(number);
-                            true
-                        }
-                        TRANSACTION_STATE_TOPIC => {
-                            self.transactions.end(number);
-                            true
-                        }
-                        _ => true,
-                    };
-                    if !kept {
-                        coordinators.push(Arc::clone(&partition));
+                    partition.set_config(log_config.clone());
+                    if registration.leader == self.config.node_id {
+                        partition.lead(now, leadership(registration, min_isr), self.take_high_watermark(&partition));
                     }
-                    partitions.push(Some(partition));
+                    changed.push((Arc::clone(slot.insert(partition)), registration));
                 }
                 Err(error) => {
                     if error.is_no_space() {
@@ -180,27 +151,51 @@ impl Node {
                         tracing::error!(topic = %topic.name, partition = number, %error, "cannot open the log");
                     }
                     unopened.push(number);
-                    partitions.push(None);
                 }
             }
         }
-        let schemas = SchemaCheck::new(&topic.name, self.config.schema_validation(image, &topic.name));
-        Arc::new(TopicEntry { name: Arc::clone(&topic.name), id: topic.id, min_isr, schemas, partitions, unopened })
+        let effective = Effective::new(&self.config.settings, image);
+        let throttled = |key| ThrottledReplicas::parse(&effective.topic(&topic.name, key).unwrap_or_default(), self.config.node_id);
+        Arc::new(TopicEntry {
+            name: Arc::clone(&topic.name),
+            id: topic.id,
+            min_isr,
+            schemas: SchemaCheck::new(&topic.name, self.config.schema_validation(image, &topic.name)),
+            throttled_leaders: throttled("leader.replication.throttled.replicas"),
+            throttled_followers: throttled("follower.replication.throttled.replicas"),
+            partitions,
+            unopened,
+        })
+    }
+
+    /// Makes followers of the replicas that this node does not lead, and points the fetchers at their leaders.
+    fn follow_leaders(&self, changed: ChangedReplicas<'_>, now: i64) {
+        let node = self.config.node_id;
+        let sources = changed.into_iter().map(|(partition, registration)| {
+            let image::Partition { leader, leader_epoch, .. } = *registration;
+            if leader != node {
+                let role = Following { leader_epoch, in_sync: registration.isr.contains(&node) };
+                partition.follow(now, role, registration.replicas.len(), self.take_high_watermark(&partition));
+            } else if registration.leader_recovery_state != 0 {
+                // A new log made its proposal before the partition could be looked up.
+                self.isr_proposed(partition.id());
+            }
+            (partition, (leader != node && leader != NO_LEADER).then_some((leader, leader_epoch)))
+        });
+        self.replication.fetchers.assign(self, sources.collect(), now);
     }
 
     /// Opens the logs that this image has and the one before had not, on several threads if they are many: a log that was
     /// not closed cleanly is read through, and each waits for the disk.
     fn open_missing(&self, image: &Image, before: &MetadataCache, now: i64) -> OpenedPartitions {
         let mut missing = Vec::new();
-        for topic in image.topics() {
+        for topic in image.topics().filter(|topic| !has_unchanged(&before.image, topic)) {
             let known = before.topic_by_id(topic.id);
-            let (log_config, _) = match known {
-                Some(entry) if entry.partitions.len() == topic.partitions.len() => continue,
-                _ => self.config.topic(image, &topic.name),
-            };
+            let mut log_config = None;
             for (number, partition) in (0..).zip(&topic.partitions) {
                 let here = partition.replicas.contains(&self.config.node_id);
                 if here && known.is_none_or(|entry| entry.partition(number).is_none()) {
+                    let log_config = log_config.get_or_insert_with(|| self.config.topic(image, &topic.name).0);
                     missing.push((TopicPartition::new(&topic.name, number), topic.id, log_config.clone()));
                 }
             }
@@ -215,15 +210,20 @@ impl Node {
             }
             ((*id, name.partition), opened)
         };
-        let open = |some: &[(TopicPartition, Uuid, LogConfig)]| some.iter().map(open_one).collect::<OpenedPartitions>();
-        let threads = self.log_threads(missing.len());
+        // What a thread that died has not opened is opened once more, one by one, and says what is wrong.
+        self.map_logs(&missing, open_one).into_iter().collect()
+    }
+
+    /// Calls `work` for each log, on several threads if they are many. The results of a thread that panics are missing.
+    pub(super) fn map_logs<T: Sync, R: Send>(&self, logs: &[T], work: impl Fn(&T) -> R + Sync) -> Vec<R> {
+        let run = |some: &[T]| some.iter().map(&work).collect::<Vec<R>>();
+        let threads = self.log_threads(logs.len());
         if threads == 1 {
-            return open(&missing);
+            return run(logs);
         }
-        let share = missing.len().div_ceil(threads);
         std::thread::scope(|scope| {
-            let workers: Vec<_> = missing.chunks(share).map(|some| scope.spawn(move || open(some))).collect();
-            // What a thread that died has not opened is opened once more, one by one, and says what is wrong.
+            let shares = logs.chunks(logs.len().div_ceil(threads));
+            let workers: Vec<_> = shares.map(|some| scope.spawn(move || run(some))).collect();
             workers.into_iter().filter_map(|worker| worker.join().ok()).flatten().collect()
         })
     }
@@ -251,7 +251,7 @@ impl Node {
             log_start_offset,
             recovery_point,
             clean_shutdown: clean,
-            journal: journal_recovery,
+            journal: journal_recovery.filter(|_| known),
             now,
         };
         let (new_dir, space) = (open.dir.clone(), Arc::clone(dir.free_space()));
@@ -267,31 +267,20 @@ impl Node {
         if recovered.restored_bytes > 0 {
             tracing::info!(%partition, bytes = recovered.restored_bytes, "restored log tail from the journal");
         }
-        let durability = if self.config.fsync { Durability::Synced } else { Durability::Appended };
+        let durability = match (self.config.fsync, self.config.fsync_always) {
+(false, _) => Durability::Appended,
+(true, false) => Durability::Replicated,
+(true, true) => Durability::Synced,
+};
         let replica = ReplicaState::new(self.config.node_id, durability);
         let syncs = self.config.fsync.then(|| Arc::clone(&self.syncs));
-        Ok(Partition::new(log, replica, syncs, journal, known && !clean))
+        Ok(Partition::new(log, replica, self.weak(), syncs, journal, known && !clean))
     }
 
-    /// Takes over who leads, and says whether it is this node.
-    fn lead_or_resign(&self, partition: &Arc<Partition>, registration: &image::Partition, now: i64) -> bool {
-        if registration.leader != self.config.node_id {
-            partition.resign(now);
-            return false;
-        }
-        let leadership = Leadership {
-            epoch: registration.leader_epoch,
-            partition_epoch: registration.partition_epoch,
-            replicas: registration.replicas.clone(),
-            isr: registration.isr.clone(),
-        };
-        if partition.leadership_is(&leadership) {
-            return true;
-        }
-        let name = TopicPartition::new(&partition.topic, partition.index);
-        let checkpointed = self.maintenance.lock().checkpoints.high_watermarks.get(&name).copied().unwrap_or(0);
-        partition.lead(now, leadership, checkpointed);
-        true
+    /// The checkpointed high watermark, which applies only to the log as it was opened; 0 from the second call on.
+    fn take_high_watermark(&self, partition: &Partition) -> i64 {
+        let name = TopicPartition { topic: Arc::clone(&partition.topic), partition: partition.index };
+        self.maintenance.lock().checkpoints.high_watermarks.remove(&name).unwrap_or(0)
     }
 
     /// The log directory that has the partition, or the one that is to get it: the emptiest.
@@ -301,33 +290,31 @@ impl Node {
         if let Some((at, dir)) = home.and_then(|at| Some((at, self.dirs.get(at)?))) {
             return (at, dir);
         }
-        let mut counts = vec![0usize; self.dirs.len()];
-        for at in maintenance.homes.values() {
-            if let Some(count) = counts.get_mut(*at) {
-                *count += 1;
-            }
-        }
-        let at = (0..counts.len()).min_by_key(|at| counts.get(*at).copied()).unwrap_or(0);
+        let usable = (0..self.config.log_dirs.len()).filter(|at| !maintenance.failed_dirs.contains(at));
+        let logs_in = |at: &usize| maintenance.homes.values().filter(|home| *home == at).count();
+        // Unlike `min_by_key`, this counts nothing if there is only one directory.
+        let at = usable.min_by(|a, b| logs_in(a).cmp(&logs_in(b))).unwrap_or(0);
         maintenance.homes.insert(partition.clone(), at);
         (at, &self.dirs[at])
     }
 
-    /// Marks the logs of a deleted topic. Their files are removed after a delay, so that reads in progress can finish.
-    fn retire(&self, entry: &TopicEntry, now: i64) {
-        let partitions: Vec<&Arc<Partition>> = entry.partitions.iter().flatten().collect();
-        let threads = self.log_threads(partitions.len());
-        let share = partitions.len().div_ceil(threads).max(1);
-        std::thread::scope(|scope| {
-            for some in partitions.chunks(share) {
-                scope.spawn(move || some.iter().for_each(|partition| self.retire_one(partition, now)));
-            }
-        });
-        let deleted: Vec<(&str, i32)> = partitions.iter().map(|partition| (&*entry.name, partition.index)).collect();
-        groups::partitions_deleted(&self.coordinators, &deleted, now);
+    /// Deletes replicas. Their files are removed after a delay, so that reads in progress can finish.
+    fn retire(&self, image: &Image, partitions: &[Arc<Partition>], now: i64) {
+        if partitions.is_empty() {
+            return;
+        }
+        let sources = partitions.iter().map(|partition| (Arc::clone(partition), None));
+        self.replication.fetchers.assign(self, sources.collect(), now);
+        self.map_logs(partitions, |partition| self.retire_one(image, partition, now));
+        self.renew_checkpoints();
     }
 
-    fn retire_one(&self, partition: &Partition, now: i64) {
+    fn retire_one(&self, image: &Image, partition: &Partition, now: i64) {
         let Some(mut log) = partition.retire(now, || self.wake_maintenance()) else { return };
+        if image.topic_by_id(partition.id().0).is_some() {
+            // The replica may be assigned to this node again.
+            partition.without_journal_entries(now, || ());
+        }
         let delay = log.config().file_delete_delay_ms;
         match log.mark_deleted(self.random.uuid()) {
             Ok(dir) => self.remove_later(dir, now + delay),
@@ -346,5 +333,21 @@ impl Node {
 
     pub(super) fn remove_later(&self, dir: PathBuf, at: i64) {
         self.maintenance.lock().deleted_dirs.push((at, dir));
+    }
+}
+
+/// Whether `image` has this very version of the topic.
+fn has_unchanged(image: &Image, topic: &Arc<Topic>) -> bool {
+    image.topic(&topic.name).is_some_and(|other| Arc::ptr_eq(other, topic))
+}
+
+fn leadership(registration: &image::Partition, min_isr: usize) -> Leadership {
+    Leadership {
+        epoch: registration.leader_epoch,
+        partition_epoch: registration.partition_epoch,
+        replicas: registration.replicas.clone(),
+        isr: registration.isr.clone(),
+        min_isr,
+        recovering: registration.leader_recovery_state != 0,
     }
 }

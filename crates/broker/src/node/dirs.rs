@@ -1,9 +1,12 @@
-//! Describes the log directories and moves partitions between them.
+//! Describes the log directories, moves partitions between them, takes failed ones offline, and tells the controller which
+//! directory has which replica (KIP-858).
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use andiron_metadata::controller::{Request, Response};
+use andiron_metadata::image::LOST_DIRECTORY;
 use andiron_protocol::messages::assign_replicas_to_dirs_request::{DirectoryData, PartitionData, TopicData};
 use andiron_protocol::messages::{AssignReplicasToDirsRequest, BrokerId};
 use andiron_protocol::{ErrorCode, Uuid};
@@ -11,12 +14,16 @@ use andiron_storage::disk::{Space, copy_dir};
 use andiron_storage::{Log, LogError, OpenLog, TopicPartition};
 
 use super::Node;
-use crate::partition::Partition;
+use crate::limits::{OPEN_RETRY_MS, PARTITION_CHANGES_MAX};
+use crate::partition::{Partition, PartitionId};
+use crate::replication::by_topic;
 
 /// A log directory as clients are told of it.
 pub(crate) struct LogDirDescription {
     /// Where it is, from the root on.
     pub(crate) path: String,
+    /// Whether it has failed.
+    pub(crate) offline: bool,
     /// How large its file system is, if that is known.
     pub(crate) space: Option<Space>,
     /// The partitions in it.
@@ -34,9 +41,11 @@ impl Node {
     /// The directories of `log.dirs` with what lies in them.
     pub(crate) fn describe_log_dirs(&self) -> Vec<LogDirDescription> {
         let snapshot = self.snapshot();
+let offline = self.offline_directories();
         let mut described: Vec<LogDirDescription> = (self.dirs.iter())
             .map(|dir| LogDirDescription {
                 path: absolute(dir.path()).display().to_string(),
+offline: offline.contains(&dir.id()),
                 space: self.disk.space(dir.path()),
                 partitions: Vec::new(),
                 coming: Vec::new(),
@@ -62,6 +71,9 @@ impl Node {
     pub(crate) fn begin_move(&self, topic: &str, index: i32, dir: &str) -> Result<(), ErrorCode> {
         let place = self.config.log_dirs.iter().position(|known| absolute(known).as_path() == Path::new(dir));
         let to = place.ok_or(ErrorCode::LogDirNotFound)?;
+if self.maintenance.lock().failed_dirs.contains(&to) {
+return Err(ErrorCode::KafkaStorageError);
+}
         let snapshot = self.snapshot();
         let partition = snapshot.topic(topic).and_then(|topic| topic.partition(index));
         let partition = partition.ok_or(ErrorCode::ReplicaNotAvailable)?;
@@ -103,6 +115,10 @@ impl Node {
         let (Some(topic), Some(target)) = (topic, self.dirs.get(to)) else { return Ok(true) };
         let Some(partition) = topic.partition(name.partition) else { return Ok(true) };
         let Some(_alone) = partition.try_lock_maintenance() else { return Ok(false) };
+        // Entries left in this directory's journal would outlive a truncation in the other one.
+        if partition.is_replicated() {
+            partition.without_journal_entries(now, || ());
+        }
         let final_dir = target.partition_dir(name);
         let future = target.path().join(name.dir_name_as("future", self.random.uuid()));
         let io = |source| LogError::Io { what: "moving", path: future.clone(), source };
@@ -137,7 +153,7 @@ impl Node {
         // does not inherit them.
         self.move_cleaned(name, to);
         self.renew_checkpoints();
-        self.tell_directory(topic.id, name.partition, to, now);
+        self.assign_directories(vec![(target.id(), partition.id())], now, |_| {});
         Ok(true)
     }
 
@@ -164,20 +180,76 @@ impl Node {
         Ok(log)
     }
 
-    /// Tells the controller in which directory a partition now lies.
-    fn tell_directory(&self, topic: Uuid, partition: i32, to: usize, now: i64) {
-        let id = self.dirs.get(to).and_then(|dir| dir.meta_properties().ok().flatten()).map(|meta| meta.directory_id);
-        let Some(id) = id else { return };
-        let topic = TopicData::default()
-            .with_topic_id(topic)
-            .with_partitions(vec![PartitionData::default().with_partition_index(partition)]);
+    /// The ids of the log directories that have failed.
+    pub(crate) fn offline_directories(&self) -> Vec<Uuid> {
+        self.maintenance.lock().failed_dirs.iter().filter_map(|at| self.dirs.get(*at)).map(|dir| dir.id()).collect()
+    }
+
+    /// Takes the directory of a failed log offline until restart, so that other replicas take over all its partitions.
+    pub(crate) fn fail_directory_of(&self, id: PartitionId, now: i64) {
+        let snapshot = self.snapshot();
+        let home = |partition: &Arc<Partition>| self.home_of(&TopicPartition::new(&partition.topic, partition.index));
+        let Some(failed) = snapshot.partition(id).and_then(home) else { return };
+        if !self.maintenance.lock().failed_dirs.insert(failed) {
+            return;
+        }
+        tracing::error!(dir = %self.dirs[failed].path().display(), "log directory failed; its partitions are offline until restart");
+        for partition in snapshot.partitions().filter(|partition| home(partition) == Some(failed)) {
+            partition.set_offline(now);
+        }
+        self.reconcile_coordinators(now);
+        self.heartbeat_soon();
+    }
+
+    /// Corrects the directories that the metadata has for this node's replicas, and repeats that until none differs.
+    pub(super) fn report_directories(&self, now: i64) {
+        if !std::mem::replace(&mut self.maintenance.lock().reporting_directories, true) {
+            self.schedule(now, Node::report_misplaced);
+        }
+    }
+
+    fn report_misplaced(self: &Arc<Self>, now: i64) {
+        let mut maintenance = self.maintenance.lock();
+        let snapshot = self.snapshot();
+        let mut misplaced = Vec::new();
+        for topic in snapshot.image.topics() {
+            for (index, registration) in (0..).zip(&topic.partitions) {
+                let Some(assigned) = registration.directory(self.config.node_id) else { continue };
+                let name = TopicPartition { topic: Arc::clone(&topic.name), partition: index };
+                let home = snapshot.partition((topic.id, index)).and(maintenance.homes.get(&name));
+                let actual = home.and_then(|at| self.dirs.get(*at)).map_or(LOST_DIRECTORY, |dir| dir.id());
+                if actual != assigned && misplaced.len() < PARTITION_CHANGES_MAX {
+                    misplaced.push((actual, (topic.id, index)));
+                }
+            }
+        }
+        maintenance.reporting_directories = !misplaced.is_empty();
+        drop(maintenance);
+        if !misplaced.is_empty() {
+            self.assign_directories(misplaced, now, |node| node.schedule(node.now() + OPEN_RETRY_MS, Node::report_misplaced));
+        }
+    }
+
+    /// Sends (directory, partition) pairs to the controller.
+    fn assign_directories(&self, assignments: Vec<(Uuid, PartitionId)>, now: i64, done: fn(&Node)) {
+        let mut by_directory: BTreeMap<Uuid, Vec<_>> = BTreeMap::new();
+        for (directory, (topic, index)) in assignments {
+            by_directory.entry(directory).or_default().push((topic, PartitionData::default().with_partition_index(index)));
+        }
+        let directories = by_directory.into_iter().map(|(directory, partitions)| {
+            let topics = by_topic(partitions).map(|(id, all)| TopicData::default().with_topic_id(id).with_partitions(all));
+            DirectoryData::default().with_id(directory).with_topics(topics.collect())
+        });
         let request = AssignReplicasToDirsRequest::default()
             .with_broker_id(BrokerId(self.config.node_id))
-            .with_broker_epoch(self.broker_epoch.load(std::sync::atomic::Ordering::Acquire))
-            .with_directories(vec![DirectoryData::default().with_id(id).with_topics(vec![topic])]);
-        let waiter = Box::new(|answered| match answered {
-            Ok(Response::AssignReplicasToDirs(answer)) if answer.error_code == 0 => {}
-            other => tracing::warn!(?other, "failed to report a partition's log directory to the controller"),
+            .with_broker_epoch(self.broker_epoch())
+            .with_directories(directories.collect());
+        let node = self.weak();
+        let waiter = Box::new(move |response| {
+            if !matches!(&response, Ok(Response::AssignReplicasToDirs(response)) if response.error_code == 0) {
+                tracing::warn!(?response, "failed to report a partition's log directory to the controller");
+            }
+            node.upgrade().iter().for_each(|node| done(node));
         });
         self.submit_to_controller(now, Request::AssignReplicasToDirs(request), waiter);
     }

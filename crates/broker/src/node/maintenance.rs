@@ -1,19 +1,25 @@
 //! Periodic tasks (retention, checkpoints, removal of deleted files) and the clean shutdown.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+
+use parking_lot::Mutex;
 
 use andiron_storage::{DeletedFiles, LogDir, LogDirError, TopicPartition};
 
 use super::Node;
 use super::apply::Checkpoints;
-use super::metadata_log;
 use crate::config::BrokerConfig;
 use crate::limits::{DELETIONS_PER_ROUND_MAX, MOVE_RETRY_MS, OPEN_RETRY_MS};
 use crate::partition::Partition;
-use crate::sync::SyncedLog as _;
+use crate::sync::{Job, SyncedLog as _};
+
+/// The entries of a checkpoint file.
+type Offsets = BTreeMap<TopicPartition, i64>;
+
+/// Picks a checkpoint's entry from [`Partition::checkpoint`].
+type Select = fn((i64, i64, i64)) -> Option<i64>;
 
 /// What housekeeping remembers.
 #[derive(Default)]
@@ -29,18 +35,18 @@ pub(super) struct Maintenance {
     pub(super) next_high_watermarks: i64,
     pub(super) next_recovery_points: i64,
     pub(super) next_log_starts: i64,
-    /// The end of the newest snapshot of the metadata log, and of how many bytes that log then was.
-    snapshot_end: i64,
-    snapshot_at_bytes: u64,
-    next_snapshot: i64,
+    /// The log directories that are offline.
+    pub(super) failed_dirs: BTreeSet<usize>,
+    /// Directory assignments are being sent to the controller.
+    pub(super) reporting_directories: bool,
+    /// Held from collecting a checkpoint's offsets until it is written, so that older offsets never replace newer ones.
+    checkpointing: Arc<Mutex<()>>,
     written_high_watermarks: Vec<BTreeMap<TopicPartition, i64>>,
 }
 
 impl Maintenance {
     /// Schedules the first run of each task one interval after startup.
-    pub(super) fn schedule(&mut self, config: &BrokerConfig, snapshot_end: i64, now: i64) {
-        self.snapshot_end = snapshot_end;
-        self.next_snapshot = now + config.settings.long("metadata.log.max.snapshot.interval.ms").max(1);
+    pub(super) fn schedule(&mut self, config: &BrokerConfig, now: i64) {
         self.next_retention = now + config.settings.long("log.initial.task.delay.ms");
         self.next_high_watermarks = now + config.high_watermark_checkpoint_interval_ms;
         self.next_recovery_points = now + config.flush_checkpoint_interval_ms;
@@ -73,11 +79,10 @@ impl Node {
             self.apply_retention(now);
         }
         if recovery_points {
-            // Partitions with `andiron.fsync=false`, and those whose newest records are durable only in the journal.
-            for partition in
-                self.snapshot().partitions().filter(|partition| !self.config.fsync || partition.is_journaled())
-            {
-                partition.sync(&|| now);
+            for partition in self.snapshot().partitions().take_while(|_| self.is_running()) {
+                if partition.needs_background_sync() {
+                    partition.sync(&|| now);
+                }
             }
             self.write_recovery_points();
         }
@@ -86,6 +91,7 @@ impl Node {
         }
         if high_watermarks {
             self.write_high_watermarks();
+self.scrub(now);
         }
         self.snapshot_metadata(now);
         self.remove_deleted(now);
@@ -103,28 +109,24 @@ impl Node {
         maintenance.deleted_files.iter().map(|files| files.remove_at).min().map_or(next, |at| next.min(at))
     }
 
-    /// Writes a snapshot of the metadata when the log has grown enough since the last one, or enough time has passed.
-    fn snapshot_metadata(&self, now: i64) {
-        let image = self.snapshot().image.clone();
-        let bytes = self.metadata_partition.size();
-        {
-            let maintenance = self.maintenance.lock();
-            let grown = u64::try_from(self.config.settings.long("metadata.log.max.record.bytes.between.snapshots"))
-                .is_ok_and(|max| bytes.saturating_sub(maintenance.snapshot_at_bytes) >= max);
-            if image.offset() < maintenance.snapshot_end || !(grown || now >= maintenance.next_snapshot) {
-                return;
+    /// Runs work that waits for the disk on a sync thread, unless the node stops first.
+    pub(crate) fn spawn_disk_job(&self, job: impl FnOnce(&Arc<Node>, i64) + Send + 'static) {
+        self.syncs.spawn(self.while_running(job));
+    }
+
+    /// Runs `job` when the logs that have requested a sync are durable, unless the node stops first.
+    pub(crate) fn after_sync_round(&self, job: impl FnOnce(&Arc<Node>, i64) + Send + 'static) {
+        self.syncs.after_round(self.while_running(job));
+    }
+
+    fn while_running(&self, job: impl FnOnce(&Arc<Node>, i64) + Send + 'static) -> Job {
+        let node = self.weak();
+        Box::new(move |now| {
+            if let Some(node) = node.upgrade().filter(|node| node.is_running()) {
+                node.advance_clock(now);
+                job(&node, now);
             }
-        }
-        let written = metadata_log::write_snapshot(&self.metadata_dir, &image, self.voters.as_deref(), now);
-        let mut maintenance = self.maintenance.lock();
-        maintenance.next_snapshot = now + self.config.settings.long("metadata.log.max.snapshot.interval.ms").max(1);
-        maintenance.snapshot_at_bytes = bytes;
-        match written {
-            Ok(end) => maintenance.snapshot_end = end,
-            // Tried again when the log has grown.
-            Err(_) if self.metadata_dir.free_space().is_full() => {}
-            Err(error) => tracing::error!(%error, "cannot write a snapshot of the metadata"),
-        }
+        })
     }
 
     fn apply_retention(&self, now: i64) {
@@ -202,19 +204,22 @@ impl Node {
     }
 
     /// For each log directory what `of` says of its partitions.
-    fn by_dir(&self, of: impl Fn((i64, i64, i64)) -> i64, with_metadata: bool) -> Vec<BTreeMap<TopicPartition, i64>> {
+    fn by_dir(&self, of: Select) -> Vec<Offsets> {
         let mut all = vec![BTreeMap::new(); self.dirs.len()];
-        let snapshot = self.snapshot();
-        let maintenance = self.maintenance.lock();
-        let metadata = with_metadata.then_some(&self.metadata_partition);
-        for partition in snapshot.partitions().chain(metadata) {
-            let name = TopicPartition::new(&partition.topic, partition.index);
-            let at = maintenance.homes.get(&name).copied().unwrap_or(0);
-            if let (Some(offsets), Some(checkpoint)) = (all.get_mut(at), partition.checkpoint()) {
-                offsets.insert(name, of(checkpoint));
+        for partition in self.snapshot().partitions() {
+            let name = TopicPartition { topic: Arc::clone(&partition.topic), partition: partition.index };
+            let at = self.home_of(&name).unwrap_or(0);
+            if let (Some(offsets), Some(offset)) = (all.get_mut(at), partition.checkpoint().and_then(of)) {
+                offsets.insert(name, offset);
             }
         }
         all
+    }
+
+    /// The log directories that have not failed, with their indexes.
+    fn online_dirs(&self) -> impl Iterator<Item = (usize, &Arc<LogDir>)> {
+        let failed = self.maintenance.lock().failed_dirs.clone();
+        self.dirs.iter().enumerate().filter(move |(at, _)| !failed.contains(at))
     }
 
     /// Forgets what the checkpoints say of partitions that have no directory any more: those of deleted topics, and those set
@@ -240,75 +245,69 @@ impl Node {
 
     /// Writes the checkpoints without partitions that have gone: another topic of the same name must not be taken for the old one after
     /// a crash, not for what of it was durable, nor for where it began. Those for which there is no space go.
-    pub(super) fn renew_checkpoints(&self) {
+    pub(crate) fn renew_checkpoints(&self) {
         if self.write_recovery_points() & self.write_log_starts() & self.write_high_watermarks() {
             return;
         }
         self.maintenance.lock().written_high_watermarks.clear();
-        for dir in &self.dirs {
+        for (_, dir) in self.online_dirs() {
             warn(dir.remove_checkpoints(), "the checkpoints");
         }
     }
 
+    /// Writes a checkpoint file in every log directory. Returns the offsets if all were written.
+    fn write_checkpoint(&self, file: &str, of: Select, write: fn(&LogDir, &Offsets) -> Result<(), LogDirError>) -> Option<Vec<Offsets>> {
+        // Before the first image no log is open, and the files of the previous run are still needed.
+        if self.snapshot().image.offset() < 0 {
+            return Some(Vec::new());
+        }
+        let checkpointing = Arc::clone(&self.maintenance.lock().checkpointing);
+        let _one_at_a_time = checkpointing.lock();
+        let all = self.by_dir(of);
+        let failures = self.online_dirs().filter(|(at, dir)| !warn(write(dir, &all[*at]), file)).count();
+        (failures == 0).then_some(all)
+    }
+
     fn write_recovery_points(&self) -> bool {
-        let all = self.by_dir(|(recovery, _, _)| recovery, false);
-        let write = |(dir, offsets): (&Arc<LogDir>, _)| {
-            warn(dir.write_recovery_points(offsets), "recovery-point-offset-checkpoint")
-        };
-        self.dirs.iter().zip(&all).map(write).fold(true, |all, one| all & one)
+        let of: Select = |(recovery_point, _, _)| Some(recovery_point);
+        self.write_checkpoint("recovery-point-offset-checkpoint", of, LogDir::write_recovery_points).is_some()
     }
 
     pub(crate) fn write_log_starts(&self) -> bool {
-        let mut all = self.by_dir(|(_, _, start)| start, false);
-        all.iter_mut().for_each(|offsets| offsets.retain(|_, start| *start > 0));
-        let write = |(dir, offsets): (&Arc<LogDir>, _)| {
-            warn(dir.write_log_start_offsets(offsets), "log-start-offset-checkpoint")
-        };
-        self.dirs.iter().zip(&all).map(write).fold(true, |all, one| all & one)
+        let of: Select = |(_, _, start)| (start > 0).then_some(start);
+        self.write_checkpoint("log-start-offset-checkpoint", of, LogDir::write_log_start_offsets).is_some()
     }
 
     fn write_high_watermarks(&self) -> bool {
-        let all = self.by_dir(|(_, high_watermark, _)| high_watermark, false);
+        let of: Select = |(_, high_watermark, _)| Some(high_watermark);
+        let all = self.by_dir(of);
         if self.maintenance.lock().written_high_watermarks == all {
             return true;
         }
-        let write = |(dir, offsets): (&Arc<LogDir>, _)| {
-            warn(dir.write_high_watermarks(offsets), "replication-offset-checkpoint")
-        };
-        let written = self.dirs.iter().zip(&all).map(write).fold(true, |all, one| all & one);
-        if written {
-            self.maintenance.lock().written_high_watermarks = all;
-        }
-        written
+        let written = self.write_checkpoint("replication-offset-checkpoint", of, LogDir::write_high_watermarks);
+        written.map(|all| self.maintenance.lock().written_high_watermarks = all).is_some()
     }
 
     /// The clean end: everything is on the disk, the checkpoints say so, and last of all the mark is set. To be called when
     /// no other thread works for the node any more.
     pub fn close(&self, now: i64) {
-        self.leave_cluster(now);
+        let metadata_closed = self.close_metadata(now);
         let snapshot = self.snapshot();
-        let partitions: Vec<&Arc<Partition>> = snapshot.partitions().chain([&self.metadata_partition]).collect();
-        let threads = self.log_threads(partitions.len());
-        let whole = std::thread::scope(|scope| {
-            let failed = |some: &[&Arc<Partition>]| some.iter().filter(|partition| !close(partition, now)).count();
-            let workers: Vec<_> = partitions
-                .chunks(partitions.len().div_ceil(threads))
-                .map(|some| scope.spawn(move || failed(some)))
-                .collect();
-            workers.into_iter().map(|worker| worker.join().unwrap_or(1)).sum::<usize>() == 0
-        });
+        let partitions: Vec<&Arc<Partition>> = snapshot.partitions().collect();
+        let closed = self.map_logs(&partitions, |partition| close(partition, now));
         self.write_recovery_points();
         self.write_log_starts();
         self.write_high_watermarks();
         let (records, syncs) = self.syncs.totals();
         tracing::info!("fdatasync: {records} records in {syncs} syncs");
-        if !whole {
+        if !metadata_closed || closed.len() < partitions.len() || closed.contains(&false) {
             return;
         }
         self.journals.remove();
-        for dir in &self.dirs {
-            let epoch = self.broker_epoch.load(Ordering::Acquire);
-            warn(Arc::as_ref(dir).mark_clean(epoch), ".kafka_cleanshutdown");
+        // Logs that were never opened have not been recovered.
+        let recovered = snapshot.image.offset() >= 0 && self.unopened.lock().is_none();
+        for (_, dir) in self.online_dirs().filter(|(_, dir)| recovered || dir.was_clean()) {
+            warn(dir.mark_clean(self.broker_epoch().max(dir.clean_shutdown_epoch())), ".kafka_cleanshutdown");
         }
     }
 }

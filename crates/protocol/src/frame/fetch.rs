@@ -1,4 +1,4 @@
-//! Fetch answers, written by hand: the records of a partition are parts of the answer, never copied into it.
+//! Fetch answers, written by hand: file ranges become parts of the frame and are never copied into it.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use uuid::Uuid;
@@ -6,6 +6,7 @@ use uuid::Uuid;
 use super::FramePart;
 use crate::error::ErrorCode;
 use crate::kafka::protocol::StrBytes;
+use crate::messages::fetch_response::NodeEndpoint;
 
 /// A Fetch answer.
 #[derive(Debug, Clone)]
@@ -18,6 +19,8 @@ pub struct FetchResponseData<F> {
     pub session_id: i32,
     /// Topics in the order of the request.
     pub topics: Vec<FetchTopic<F>>,
+    /// The leaders that partitions refer the reader to, from version 16 on.
+    pub node_endpoints: Vec<NodeEndpoint>,
 }
 
 /// The partitions of one topic.
@@ -48,6 +51,10 @@ pub struct FetchPartition<F> {
     pub aborted: Option<Vec<(i64, i64)>>,
     /// From where the reader's log differs from this one: (epoch, end offset).
     pub diverging: Option<(i32, i64)>,
+    /// The id and epoch of the leader, for a reader that asked another broker (KIP-951).
+    pub current_leader: Option<(i32, i32)>,
+    /// The follower that the consumer should read from (KIP-392).
+    pub preferred_read_replica: Option<i32>,
     /// Record batches as they lie on the disk.
     pub records: Vec<FramePart<F>>,
 }
@@ -63,6 +70,8 @@ impl<F> FetchPartition<F> {
             log_start_offset: -1,
             aborted: None,
             diverging: None,
+current_leader: None,
+preferred_read_replica: None,
             records: Vec::new(),
         }
     }
@@ -99,15 +108,18 @@ pub fn encode<F>(correlation_id: i32, version: i16, answer: FetchResponseData<F>
         }
         w.no_tags();
     }
-    w.no_tags();
+    w.node_endpoints(if version >= 16 { &answer.node_endpoints } else { &[] });
     w.close();
-    let total: usize = w.parts.iter().map(FramePart::len).sum::<usize>().saturating_sub(4);
-    if let Some(FramePart::Bytes(first)) = w.parts.first_mut() {
-        let mut sized = BytesMut::from(&first[..]);
+    let Writer { open, mut parts, .. } = w;
+    // Without other references to its buffer, the first part is changed in place.
+    drop(open);
+    let total: usize = parts.iter().map(FramePart::len).sum::<usize>().saturating_sub(4);
+    if let Some(FramePart::Bytes(first)) = parts.first_mut() {
+        let mut sized = BytesMut::from(std::mem::take(first));
         sized[..4].copy_from_slice(&(total as i32).to_be_bytes());
         *first = sized.freeze();
     }
-    w.parts
+    parts
 }
 
 struct Writer<F> {
@@ -137,7 +149,7 @@ impl<F> Writer<F> {
             }
         }
         if version >= 11 {
-            self.open.put_i32(-1); // preferred read replica
+            self.open.put_i32(partition.preferred_read_replica.unwrap_or(-1));
         }
         let bytes = partition.record_bytes();
         if self.flexible {
@@ -145,21 +157,60 @@ impl<F> Writer<F> {
         } else {
             self.open.put_i32(bytes as i32);
         }
-        if bytes > 0 {
-            self.close();
-            self.parts.extend(partition.records.into_iter().filter(|part| !part.is_empty()));
-        }
-        match partition.diverging {
-            Some((epoch, end_offset)) if self.flexible => {
-                self.varint(1);
-                self.varint(0); // the tag of diverging_epoch
-                self.varint(13); // its size: epoch, end offset, no tagged fields
-                self.open.put_i32(epoch);
-                self.open.put_i64(end_offset);
-                self.open.put_u8(0);
+        for part in partition.records.into_iter().filter(|part| !part.is_empty()) {
+            match part {
+                // Every part costs a system call.
+                FramePart::Bytes(records) => self.open.put_slice(&records),
+                range => {
+                    self.close();
+                    self.parts.push(range);
+                }
             }
-            _ => self.no_tags(),
         }
+        if self.flexible {
+            self.partition_tags(partition.diverging, partition.current_leader);
+        }
+    }
+
+    fn partition_tags(&mut self, diverging: Option<(i32, i64)>, current_leader: Option<(i32, i32)>) {
+        self.varint(u32::from(diverging.is_some()) + u32::from(current_leader.is_some()));
+        if let Some((epoch, end_offset)) = diverging {
+            self.varint(0); // the tag of diverging_epoch
+            self.varint(13); // its size: epoch, end offset, no tagged fields
+            self.open.put_i32(epoch);
+            self.open.put_i64(end_offset);
+            self.no_tags();
+        }
+        if let Some((leader, epoch)) = current_leader {
+            self.varint(1); // the tag of current_leader
+            self.varint(9); // its size: id, epoch, no tagged fields
+            self.open.put_i32(leader);
+            self.open.put_i32(epoch);
+            self.no_tags();
+        }
+    }
+
+    /// Writes the tagged fields of the response.
+    fn node_endpoints(&mut self, endpoints: &[NodeEndpoint]) {
+        if endpoints.is_empty() {
+            return self.no_tags();
+        }
+        let mut field = Self { flexible: true, open: BytesMut::new(), parts: Vec::new() };
+        field.count(endpoints.len());
+        for endpoint in endpoints {
+            field.open.put_i32(endpoint.node_id.0);
+            field.text(&endpoint.host);
+            field.open.put_i32(endpoint.port);
+            match &endpoint.rack {
+                Some(rack) => field.text(rack),
+                None => field.null(),
+            }
+            field.no_tags();
+        }
+        self.varint(1);
+        self.varint(0); // the tag of node_endpoints
+        self.varint(field.open.len() as u32);
+        self.open.put_slice(&field.open);
     }
 
     fn count(&mut self, count: usize) {

@@ -36,8 +36,11 @@ impl<'a> Directive<'a> {
 fn run(partition: &mut Option<ReplicaState<String>>, line: &str) -> String {
     let directive = Directive::read(line);
     if directive.name == "lead" && partition.is_none() {
-        let relaxed = directive.values.get("durability") == Some(&"appended");
-        let durability = if relaxed { Durability::Appended } else { Durability::Synced };
+        let durability = match directive.values.get("durability") {
+            Some(&"appended") => Durability::Appended,
+            Some(&"replicated") => Durability::Replicated,
+            _ => Durability::Synced,
+        };
         *partition = Some(ReplicaState::new(directive.number("node") as i32, durability));
     }
     let partition = partition.as_mut().unwrap();
@@ -48,6 +51,8 @@ fn run(partition: &mut Option<ReplicaState<String>>, line: &str) -> String {
                 partition_epoch: directive.number("partition_epoch") as i32,
                 replicas: directive.ids("replicas"),
                 isr: directive.ids("isr"),
+min_isr: directive.number("min") as usize,
+recovering: directive.number("recovering") == 1,
             },
             log_end: directive.number("end"),
             durable: directive.number("durable"),
@@ -58,9 +63,14 @@ fn run(partition: &mut Option<ReplicaState<String>>, line: &str) -> String {
             Event::Appended { end: partition.log_end() + directive.number("count"), token }
         }
         "synced" => Event::Synced { to: directive.number("to") },
-        "fetch" => {
-            Event::FollowerFetch { replica: directive.number("replica") as i32, offset: directive.number("offset") }
-        }
+        "fetch" => Event::FollowerFetch {
+            replica: directive.number("replica") as i32,
+            position: FollowerPosition { broker_epoch: directive.number("broker_epoch"), log_start: 0, log_end: directive.number("offset") },
+            eligible: directive.number("fenced") == 0,
+        },
+        "await" => Event::AwaitCommit { end: directive.number("end"), token: directive.values["id"].to_string() },
+        "replicated" => Event::Replicated { log_end: directive.number("end"), high_watermark: directive.number("high_watermark") },
+        "isr-accepted" => Event::IsrAccepted { isr: directive.ids("isr"), partition_epoch: directive.number("partition_epoch") as i32 },
         "isr-refused" => Event::IsrRefused,
         "tick" => Event::Tick { lag_time_ms_max: directive.number("lag_time_ms_max") },
         "resign" => Event::Resign,
@@ -74,6 +84,10 @@ fn run(partition: &mut Option<ReplicaState<String>>, line: &str) -> String {
     };
     let mut effects = Vec::new();
     partition.step(directive.number("now"), event, &mut effects);
+    describe(partition, effects)
+}
+
+fn describe(partition: &ReplicaState<String>, effects: Vec<Effect<String>>) -> String {
     let mut said = String::new();
     for effect in effects {
         match effect {
@@ -82,7 +96,10 @@ fn run(partition: &mut Option<ReplicaState<String>>, line: &str) -> String {
             Effect::Committed(offset) => _ = writeln!(said, "committed={offset}"),
             Effect::Reply { token } => _ = writeln!(said, "reply {token}"),
             Effect::Abandon { token } => _ = writeln!(said, "abandon {token}"),
-            Effect::AlterIsr { isr, partition_epoch } => {
+            Effect::UnderReplicated { token } => _ = writeln!(said, "under-replicated {token}"),
+            Effect::AlterIsr => {
+                let IsrProposal { isr, partition_epoch, .. } = partition.proposal().unwrap();
+                let isr: Vec<i32> = isr.iter().map(|(id, _)| *id).collect();
                 _ = writeln!(said, "alter-isr isr={isr:?} partition_epoch={partition_epoch}");
             }
         }

@@ -4,7 +4,7 @@ use std::io::IoSlice;
 use std::sync::Arc;
 
 use andiron_protocol::batch::{
-    Batch, BatchHeader, Batches, ControlType, EndTxnMarker, HEADER_BYTES, NO_TIMESTAMP, TimestampType,
+    Batch, BatchHeader, ControlType, EndTxnMarker, HEADER_BYTES, NO_TIMESTAMP, TimestampType,
 };
 
 use super::Log;
@@ -29,6 +29,11 @@ impl Log {
         now: i64,
     ) -> Option<VerificationGuard> {
         self.producers.start_verification(producer_id, epoch, sequence, epoch_bump, now)
+    }
+
+    /// Invalidates the verifications in progress, when this replica stops leading.
+    pub fn cancel_verifications(&mut self) {
+        self.producers.cancel_verifications();
     }
 
     /// Calls [`Log::append_in_transaction`] without transaction verification or a marker version.
@@ -145,65 +150,6 @@ impl Log {
             && !self.producers.producers().contains_key(&header.producer_id)
     }
 
-    /// Appends batches fetched from the leader, preserving offsets, epochs and timestamps. They must start at or after the log
-    /// end offset.
-    pub fn append_as_follower(&mut self, batches: &[u8], now: i64) -> Result<AppendInfo, AppendError> {
-        self.online()?;
-        let base_offset = self.end;
-        let mut walk = Batches::new(batches);
-        let mut records = 0u32;
-        let mut max_timestamp = NO_TIMESTAMP;
-        let mut next = self.end;
-        for batch in walk.by_ref() {
-            let batch = batch.map_err(AppendError::Corrupt)?;
-            batch.check_crc().map_err(AppendError::Corrupt)?;
-            // Offsets may have gaps after compaction, but must never decrease.
-            if batch.header.base_offset < next || batch.header.last_offset_delta < 0 {
-                let message = format!(
-                    "Out of order offsets found in append to {}: {} after {next}",
-                    self.partition, batch.header.base_offset
-                );
-                return Err(AppendError::InvalidRecord { message, records: Vec::new() });
-            }
-            next = batch.header.next_offset();
-            max_timestamp = max_timestamp.max(batch.header.max_timestamp);
-            records = records.saturating_add(batch.header.record_count.max(0) as u32);
-        }
-        let whole = walk.position();
-        if whole > 0 {
-            self.roll_for(whole, max_timestamp, next - 1, now)?;
-            let active = self.active_mut();
-            let (base, last) = (active.base, next - 1);
-            if last.saturating_sub(base) > i64::from(i32::MAX) {
-                let message =
-                    format!("Detected offset overflow at offset {last} in segment {base} of {}", self.partition);
-                return Err(AppendError::InvalidRecord { message, records: Vec::new() });
-            }
-            for batch in Batches::new(&batches[..whole]).flatten() {
-                self.begin_epoch(batch.header.partition_leader_epoch, batch.header.base_offset)?;
-            }
-            self.write_whole(&[IoSlice::new(&batches[..whole])])?;
-            for batch in Batches::new(&batches[..whole]).flatten() {
-                let marker = control(&batch.header, batch.body());
-                let aborted = self.note(&batch.header, marker)?;
-                let indexed = aborted.map(|aborted| self.index_aborted(&aborted)).transpose();
-                if let Some(file) = self.fail("indexing", indexed)? {
-                    self.pending.file(file);
-                    self.pending.dir(&self.dir.clone());
-                }
-            }
-        }
-        Ok(AppendInfo {
-            base_offset,
-            last_offset: next - 1,
-            log_append_time: -1,
-            log_start_offset: self.start,
-            duplicate: false,
-            records,
-            bytes: whole as u64,
-        })
-    }
-
     fn append_time(&self, time: i64) -> i64 {
         match self.config.message_timestamp_type {
             TimestampType::LogAppendTime => time,
@@ -216,7 +162,7 @@ impl Log {
         &mut self.segments[last]
     }
 
-    fn roll_for(&mut self, bytes: usize, max_timestamp: i64, last_offset: i64, now: i64) -> Result<(), LogError> {
+    pub(super) fn roll_for(&mut self, bytes: usize, max_timestamp: i64, last_offset: i64, now: i64) -> Result<(), LogError> {
         let config = &self.config;
         let active = &self.segments[self.segments.len() - 1];
         let must = active.must_roll(bytes.min(u32::MAX as usize) as u32, max_timestamp, last_offset, config, now);
@@ -237,23 +183,40 @@ impl Log {
             self.begin_epoch(one.header.partition_leader_epoch, one.header.base_offset)?;
         }
         // An append with a producer id, including a marker, always consists of a single batch.
-        let aborts = matches!(marker, Some((ControlType::Abort, _)));
-        let aborted = checked.first().filter(|_| aborts).and_then(|one| self.producers.to_be_aborted(&one.header));
-        let indexed = aborted.map(|aborted| self.index_aborted(&aborted)).transpose();
-        let indexed = self.unless_full("indexing", indexed)?;
-        let written = match checked {
-            [one] => self.write_whole(&[IoSlice::new(&one.header.to_bytes()), IoSlice::new(one.body())]),
+        match checked {
+            [one] => {
+                let aborted = self.aborted_by(&one.header, marker);
+                self.write_indexed(&[IoSlice::new(&one.header.to_bytes()), IoSlice::new(one.body())], aborted)?;
+            }
             many => {
                 let headers: Vec<[u8; HEADER_BYTES]> = many.iter().map(|c| c.header.to_bytes()).collect();
                 let parts: Vec<IoSlice<'_>> =
                     headers.iter().zip(many).flat_map(|(h, c)| [IoSlice::new(h), IoSlice::new(c.body())]).collect();
-                self.write_whole(&parts)
+                self.write_whole(&parts)?;
             }
-        };
+        }
+        for one in checked {
+            self.note(&one.header, marker)?;
+        }
+        let active = &self.segments[self.segments.len() - 1];
+        self.mark(self.end, active.base, active.size);
+        Ok(())
+    }
+
+    /// The transaction that a batch is about to abort.
+    pub(super) fn aborted_by(&self, header: &BatchHeader, marker: Option<(ControlType, EndTxnMarker)>) -> Option<AbortedTransaction> {
+        marker.filter(|(kind, _)| *kind == ControlType::Abort).and_then(|_| self.producers.to_be_aborted(header))
+    }
+
+    /// Writes batches and the index entry of the transaction that they abort. On a full disk it writes neither.
+    pub(super) fn write_indexed(&mut self, parts: &[IoSlice<'_>], aborted: Option<AbortedTransaction>) -> Result<(), LogError> {
+        let indexed = aborted.map(|aborted| self.index_aborted(&aborted)).transpose();
+        let indexed = self.unless_full("indexing", indexed)?;
+        let written = self.write_whole(parts);
         if let Err(error) = written {
-            if let Some(file) = indexed.filter(|_| error.is_no_space()) {
+            if indexed.is_some() && error.is_no_space() {
                 let path = self.segments[self.segments.len() - 1].path("txnindex");
-                let undone = txn_index::truncate(&*self.disk, &path, self.end).and_then(|()| file.sync_data());
+                let undone = txn_index::truncate(&*self.disk, &path, self.end);
                 self.fail("taking back an append", undone)?;
             }
             return Err(error);
@@ -261,9 +224,6 @@ impl Log {
         if let Some(file) = indexed {
             self.pending.file(file);
             self.pending.dir(&self.dir.clone());
-        }
-        for one in checked {
-            self.note(&one.header, marker)?;
         }
         Ok(())
     }
@@ -284,26 +244,25 @@ impl Log {
         txn_index::append(&*self.disk, &self.segments[self.segments.len() - 1].path("txnindex"), aborted)
     }
 
-    /// Updates indexes and producer state for a written batch. Returns the transaction that it aborted, if any.
-    fn note(
+    /// Updates indexes and producer state for a written batch.
+    pub(super) fn note(
         &mut self,
         header: &BatchHeader,
         marker: Option<(ControlType, EndTxnMarker)>,
-    ) -> Result<Option<AbortedTransaction>, LogError> {
+    ) -> Result<(), LogError> {
         let last = self.segments.len() - 1;
         let noted = self.segments[last].note(header, &self.config);
         self.fail("indexing", noted)?;
         self.end = header.next_offset();
-        let mut aborted = None;
         if header.has_producer_id() {
             if !header.attributes.is_control() {
                 self.producers.update(header);
             } else if let Some((kind, ended)) = marker {
-                aborted = end_transaction(&mut self.producers, header, kind, ended);
+                end_transaction(&mut self.producers, header, kind, ended);
             }
         }
         self.producers.map_end_offset = self.end;
-        Ok(aborted)
+        Ok(())
     }
 }
 

@@ -61,8 +61,13 @@ impl Log {
         self.give_up_roll()?;
         self.generation += 1;
         self.marks.clear();
-        let keep = self.segments.partition_point(|s| s.base < offset);
-        self.drop_segments_from(keep)?;
+        // A segment that starts at `offset` is kept empty: the one before it may end earlier after compaction.
+        let keep = self.floor_segment(offset) + 1;
+        if keep < self.segments.len() {
+            self.drop_segments_from(keep)?;
+            // Otherwise a crash could bring them back behind a gap, which is valid in a compacted log.
+            self.sync_names()?;
+        }
         let config = self.config.clone();
         let active = self.active_mut();
         let cut = active.truncate(offset, &config).and_then(|_| active.load_first_timestamp());
@@ -76,7 +81,7 @@ impl Log {
         self.synced = self.synced.min(self.end);
         self.start = self.start.min(self.end);
         if self.epochs.truncate_from_end(self.end) {
-            self.write_epochs()?;
+            self.write_truncated_epochs()?;
         }
         self.reload_producers(now, None)?;
         self.sync_names()
@@ -91,11 +96,20 @@ impl Log {
         self.drop_segments_from(0)?;
         self.begin_at(offset, now)?;
         self.epochs.clear();
-        self.write_epochs()?;
+        self.write_truncated_epochs()?;
         self.producers.clear();
         self.remove_snapshots(|_| true)?;
         self.producers.map_end_offset = offset;
         self.sync_names()
+    }
+
+    /// A full disk must not take the log offline here. An empty checkpoint needs no space, and is rebuilt from the log at startup.
+    fn write_truncated_epochs(&mut self) -> Result<(), LogError> {
+        let written = match self.replace_epochs() {
+            Err(error) if is_no_space(&error) => self.epochs.invalidate(&*self.disk),
+            other => other,
+        };
+        self.fail("writing leader-epoch-checkpoint", written)
     }
 
     /// Removes the files left by an incomplete roll.

@@ -110,6 +110,7 @@ impl Log {
             return Ok((log, recovered));
         }
         let journal = open.journal.as_deref().filter(|_| !open.clean_shutdown);
+        let stored_epochs = log.epochs.clone();
         log.recover(open.clean_shutdown, open.recovery_point, !epochs_whole, journal, &mut recovered)?;
         log.start = open.log_start_offset.max(log.segments[0].base);
         if log.start > log.end {
@@ -118,7 +119,11 @@ impl Log {
             log.begin_at(open.log_start_offset, open.now)?;
             log.sync_names()?;
         }
-        if log.epochs.truncate_from_end(log.end) | log.epochs.truncate_from_start(log.start) || !epochs_whole {
+        log.epochs.truncate_from_end(log.end);
+        log.epochs.truncate_from_start(log.start);
+        // After a process crash, an entry above the recovery point may be only in the page cache.
+        let unsynced = log.epochs.latest().is_some_and(|(_, start)| recovered.scanned && start >= log.synced);
+        if log.epochs != stored_epochs || unsynced || !epochs_whole {
             log.write_epochs()?;
         }
         log.remove_stray_snapshots()?;
@@ -128,6 +133,12 @@ impl Log {
         let activated = active.activate(&config).and_then(|()| active.load_first_timestamp());
         log.fail("opening", activated)?;
         Ok((log, recovered))
+    }
+
+    /// The topic id in the `partition.metadata` of an unopened log; `None` if the file is missing or malformed.
+    pub fn stored_topic_id(disk: &dyn Disk, dir: &Path) -> io::Result<Option<Uuid>> {
+        let bytes = read_small(disk, &dir.join(PARTITION_METADATA))?;
+        Ok(bytes.and_then(|bytes| parse_partition_metadata(&String::from_utf8_lossy(&bytes))))
     }
 
     /// Validates or creates `partition.metadata`. Apache Kafka treats a partition without this file as stray.

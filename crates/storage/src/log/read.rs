@@ -42,7 +42,10 @@ impl Log {
                 Ordering::Equal => bound_position,
                 Ordering::Greater => break,
             };
-            let position = if outcome.ranges.is_empty() {
+            let marked = self.marked_position(offset, segment.base);
+            let position = if let Some(position) = marked.filter(|at| *at < end && (end - at) as usize <= left) {
+                position
+            } else if outcome.ranges.is_empty() {
                 // If compaction removed the segment's last batches, continue in the next segment.
                 let Some((position, header)) = self.io("reading", segment.find(offset))? else {
                     continue;

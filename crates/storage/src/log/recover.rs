@@ -27,6 +27,10 @@ impl Log {
     ) -> Result<(), LogError> {
         let last = self.segments.len() - 1;
         let mut first_scanned = if clean { self.segments.len() } else { self.floor_segment(recovery_point) };
+        if !clean {
+            // The checkpoint may be stale from the recovery point on; the scan rebuilds that part.
+            self.epochs.truncate_from_end(recovery_point);
+        }
         for at in 0..first_scanned {
             if epochs {
                 self.gather_epochs(at)?;
@@ -137,7 +141,10 @@ impl Log {
             }
             next = header.next_offset();
             epoch = header.partition_leader_epoch;
-            self.epochs.assign(epoch, header.base_offset);
+            // An epoch that is known may have begun in an earlier segment.
+            if self.epochs.latest().is_none_or(|(_, start)| start < header.base_offset) {
+                self.epochs.assign(epoch, header.base_offset);
+            }
         }
         let found = u64::from(self.segments[at].size);
         if let Some(journal) = journal {

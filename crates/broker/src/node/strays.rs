@@ -1,0 +1,72 @@
+//! Compares the log directories with the first metadata image. While the node was down, replicas may have been reassigned,
+//! and topics deleted or created again under the same name.
+
+use andiron_metadata::image::Image;
+use andiron_storage::{Log, LogDir, TopicPartition};
+
+use super::Node;
+use crate::sync::SyncedLog as _;
+
+/// What happens to a partition directory that is found at startup.
+enum Disposition {
+    Keep,
+    Delete,
+    /// It may have the only copy of its records, so it is renamed and left to the operator.
+    SetAside,
+}
+
+impl Node {
+    /// Removes the logs that `image` does not assign to this node, and their checkpoint entries.
+    pub(super) fn remove_strays(&self, image: &Image, now: i64) {
+        let mut found: Vec<(TopicPartition, usize)> = self.maintenance.lock().homes.clone().into_iter().collect();
+        found.sort_unstable();
+        for (name, at) in found {
+            let Some(dir) = self.dirs.get(at) else { continue };
+            let removed = match self.disposition(image, dir, &name) {
+                Disposition::Keep => continue,
+                Disposition::Delete => dir.mark_deleted(&name, self.random.uuid()).map(|deleted| {
+                    tracing::info!(partition = %name, "replica is no longer assigned to this broker; deleting it");
+                    self.remove_later(deleted, now + self.config.settings.long("log.segment.delete.delay.ms"));
+                }),
+                Disposition::SetAside => dir.set_aside(&name, self.random.uuid()).map(|aside| {
+                    tracing::warn!(partition = %name, aside = %aside.display(), "partition is not in the metadata; renamed as stray");
+                }),
+            };
+            if let Err(error) = removed {
+                tracing::error!(partition = %name, %error, "cannot rename a stray partition");
+            }
+            self.maintenance.lock().homes.remove(&name);
+        }
+        self.forget_the_gone();
+    }
+
+    fn disposition(&self, image: &Image, dir: &LogDir, name: &TopicPartition) -> Disposition {
+        let node = self.config.node_id;
+        let registration = image.partition(&name.topic, name.partition);
+        let assigned = registration.is_some_and(|partition| partition.replicas.contains(&node));
+        let alone = self.config.is_controller && image.brokers().all(|broker| broker.id == node) && image.controllers().count() < 2;
+        if alone || !self.config.is_broker {
+            // The metadata cannot have changed without this node.
+            return if assigned { Disposition::Keep } else { Disposition::SetAside };
+        }
+        let topic_id = image.topic(&name.topic).map(|topic| topic.id);
+        match Log::stored_topic_id(&*self.disk, &dir.partition_dir(name)) {
+            Ok(stored) if assigned && stored == topic_id => Disposition::Keep,
+            // Opening the log reports the error.
+            Err(_) if assigned => Disposition::Keep,
+            Ok(Some(_)) => Disposition::Delete,
+            // The records may be those of an earlier topic of this name.
+            Ok(None) | Err(_) => Disposition::SetAside,
+        }
+    }
+
+    /// Removes the previous run's journals, now that the logs are open.
+    pub(super) fn finish_journal_recovery(&self, now: i64) {
+        let cache = self.snapshot();
+        self.journals.finish_recovery(|id, index| {
+            // After a process crash, the log's copy of the records may be only in the page cache.
+            cache.partition((id, index)).into_iter().for_each(|partition| _ = partition.sync(&|| now));
+            cache.topic_by_id(id).is_none_or(|topic| !topic.unopened.contains(&index))
+        });
+    }
+}

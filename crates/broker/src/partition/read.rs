@@ -1,0 +1,198 @@
+//! Reads of a partition. Those of a replicated partition are verified, except large reads of recently written records, which
+//! come from the page cache and stay zero-copy.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+
+use andiron_storage::limits::COPIED_READ_BYTES_MAX;
+use andiron_storage::{FileRange, LogError, ReadError, TimestampAndOffset, VerifiedRead};
+
+use super::{Isolation, LogRead, Partition, PartitionReadError, ReadListener, State, check_epoch};
+use crate::limits::FETCH_WAITERS_MAX;
+use crate::response::FramePart;
+
+/// How much to read.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct ReadLimits {
+    pub(crate) bytes_max: usize,
+    /// Return the first batch even if it is larger.
+    pub(crate) at_least_one: bool,
+    /// The caller only counts the bytes, so they need no verification.
+    pub(crate) size_only: bool,
+}
+
+/// What is known about the integrity of a log.
+pub(super) struct Integrity {
+    /// The log end offset at the last two calls of [`Partition::age_tail`]. Records from the older one on count as recent.
+    previous_ends: [i64; 2],
+    /// The offset of a corrupt batch that is being repaired.
+    corrupt: Option<i64>,
+}
+
+impl Integrity {
+    pub(super) fn new(log_end: i64) -> Integrity {
+        Integrity { previous_ends: [log_end; 2], corrupt: None }
+    }
+}
+
+impl From<LogError> for PartitionReadError {
+    fn from(error: LogError) -> Self {
+        PartitionReadError::Log(ReadError::Log(error))
+    }
+}
+
+fn file_part(FileRange { file, position, len }: FileRange) -> FramePart {
+    FramePart::File { file, position, len }
+}
+
+impl Partition {
+    /// Reads from `offset` on for a consumer. With `any_replica`, an in-sync follower serves the offsets that it has.
+    pub(crate) fn read(&self, offset: i64, limits: ReadLimits, isolation: Isolation, reader_epoch: Option<i32>, any_replica: bool) -> Result<LogRead, PartitionReadError> {
+        let mut core = self.core.lock();
+        core.online()?;
+        let bounds = match core.following {
+            // Only the leader can tell that an offset is out of range.
+            Some(role) if any_replica && role.in_sync => core.local_bounds().filter(|bounds| (bounds.log_start..=bounds.log_end).contains(&offset)),
+            _ => core.bounds(),
+        };
+        let bounds = bounds.ok_or(PartitionReadError::NotLeader)?;
+        check_epoch(bounds.leader_epoch, reader_epoch).map_err(PartitionReadError::Epoch)?;
+        let below = match isolation {
+            Isolation::Uncommitted => bounds.high_watermark,
+            Isolation::Committed => bounds.last_stable,
+        };
+        let parts = self.read_records(&mut core, offset, below, limits)?;
+        let aborted = match (isolation, &core.log) {
+            (Isolation::Uncommitted, _) => None,
+            (Isolation::Committed, Some(log)) if !parts.is_empty() => {
+                // What was read ends somewhere before the last stable offset: a few too many do no harm.
+                let found = log.aborted_transactions(offset, bounds.last_stable)?;
+                Some(found.into_iter().map(|t| (t.producer_id, t.first_offset)).collect())
+            }
+            (Isolation::Committed, _) => Some(Vec::new()),
+        };
+        Ok(LogRead { bounds, parts, aborted })
+    }
+
+    pub(super) fn read_records(&self, core: &mut State, offset: i64, below: i64, limits: ReadLimits) -> Result<Vec<FramePart>, PartitionReadError> {
+        let log = core.log.as_ref().ok_or(PartitionReadError::NotLeader)?;
+        let outcome = log.read(offset, limits.bytes_max, below, limits.at_least_one).map_err(PartitionReadError::Log)?;
+        let recent = offset >= core.integrity.previous_ends[0] && core.integrity.corrupt.is_none();
+        if !self.is_replicated() || limits.size_only || (recent && outcome.len > COPIED_READ_BYTES_MAX) {
+            return Ok(outcome.ranges.into_iter().map(file_part).collect());
+        }
+        let read = self.read_verified(core, offset, limits.bytes_max, below, limits.at_least_one)?;
+        if read.copy.is_empty() {
+            return Ok(read.range.into_iter().map(file_part).collect());
+        }
+        Ok(vec![FramePart::Bytes(read.copy.into())])
+    }
+
+    /// Returns the batches before the first corrupt one, and starts the repair of that. Fails if there are none.
+    pub(super) fn read_verified(&self, core: &mut State, offset: i64, bytes_max: usize, below: i64, at_least_one: bool) -> Result<VerifiedRead, PartitionReadError> {
+        let log = core.log.as_ref().ok_or(PartitionReadError::NotLeader)?;
+        let read = log.read_verified(offset, bytes_max, below, at_least_one)?;
+        let Some(corrupt) = read.corrupt_offset() else { return Ok(read) };
+        if core.integrity.corrupt.is_none() {
+            core.integrity.corrupt = Some(corrupt);
+            self.notify(|node, id| node.corruption_found(id));
+        }
+        if read.range.is_some() {
+            return Ok(read);
+        }
+        let message = format!("the batch at offset {corrupt} is corrupt");
+        Err(LogError::Inconsistent { path: log.dir().to_path_buf(), message }.into())
+    }
+
+    /// Bytes of the batches from `offset` on, for a machine that reads its own log.
+    pub(crate) fn read_batches(&self, offset: i64, mut bytes_max: usize) -> Result<Bytes, PartitionReadError> {
+        let mut core = self.core.lock();
+        if self.is_replicated() {
+            bytes_max = self.read_verified(&mut core, offset, bytes_max, i64::MAX, true)?.range.map_or(0, |range| range.len);
+        }
+        let log = core.log.as_ref().ok_or(PartitionReadError::NotLeader)?;
+        log.read_batches(offset, bytes_max).map_err(PartitionReadError::Log)
+    }
+
+    /// Verified batches up to the log end, without starting a repair; `None` if the first one is corrupt or unreadable.
+    pub(crate) fn inspect(&self, offset: i64, bytes_max: usize) -> Option<Bytes> {
+        let core = self.core.lock();
+        let read = core.log.as_ref()?.read_verified(offset, bytes_max, i64::MAX, true).ok()?;
+        let mut bytes = Vec::new();
+        read.range.iter().try_for_each(|range| range.read_into(&mut bytes)).ok()?;
+        (read.range.is_some() || read.corrupt_offset().is_none()).then(|| bytes.into())
+    }
+
+    /// Verifies batches from `offset` on. Returns the next offset and the bytes read; `None` at the log end or at corruption.
+    pub(crate) fn scrub(&self, offset: i64, bytes_max: usize) -> Option<(i64, usize)> {
+        let mut core = self.core.lock();
+        let start = core.log.as_ref().filter(|log| !log.is_offline())?.log_start_offset();
+        let read = self.read_verified(&mut core, offset.max(start), bytes_max, i64::MAX, true).ok()?;
+        Some((read.next_offset, read.range?.len))
+    }
+
+    /// Makes all reads verify the records that were written before the previous call.
+    pub(crate) fn age_tail(&self) {
+        let mut core = self.core.lock();
+        core.integrity.previous_ends = [core.integrity.previous_ends[1], core.replica.log_end()];
+    }
+
+    /// The offset of the corrupt batch that is being repaired.
+    pub(crate) fn corrupt_offset(&self) -> Option<i64> {
+        self.core.lock().integrity.corrupt
+    }
+
+    /// Calls [`andiron_storage::Log::repair`]; returns whether the batch is valid now.
+    pub(crate) fn repair(&self, offset: i64, replica: Option<&[u8]>, now: i64) -> bool {
+        self.update(now, |core, _| core.log.as_mut().is_none_or(|log| log.repair(offset, replica).unwrap_or(false)))
+    }
+
+    /// Lets the next read that finds corruption start another repair, and the cleaner try again.
+    pub(crate) fn end_repair(&self) {
+        self.core.lock().integrity.corrupt = None;
+        self.uncleanable.store(false, Ordering::Release);
+    }
+
+    /// Registers a delayed read. Returns false if too many are registered.
+    pub(crate) fn wait<R: ReadListener + 'static>(&self, reader: &Arc<R>) -> bool {
+        let mut core = self.core.lock();
+        if core.readers.len() >= FETCH_WAITERS_MAX {
+            core.readers.retain(|waiting| waiting.strong_count() > 0);
+            if core.readers.len() >= FETCH_WAITERS_MAX {
+                return false;
+            }
+        }
+        core.readers.push(Arc::<R>::downgrade(reader));
+        true
+    }
+
+    /// `reader` waits no more.
+    pub(crate) fn forget(&self, reader: &dyn ReadListener) {
+        let mut core = self.core.lock();
+        core.readers.retain(|waiting| !std::ptr::addr_eq(waiting.as_ptr(), reader));
+    }
+
+    /// The first record at or after a point in time, or the one with the greatest timestamp.
+    pub(crate) fn by_time(&self, timestamp: Option<i64>) -> Result<Option<TimestampAndOffset>, PartitionReadError> {
+        let core = self.core.lock();
+        let Some(log) = core.log.as_ref() else { return Err(PartitionReadError::NotLeader) };
+        let found = match timestamp {
+            Some(timestamp) => log.offset_for_timestamp(timestamp),
+            None => log.max_timestamp(),
+        };
+        found.map_err(|e| PartitionReadError::Log(ReadError::Log(e)))
+    }
+
+    /// (epoch, end offset) of the greatest epoch not above `epoch`.
+    pub(crate) fn end_offset_for_epoch(&self, epoch: i32) -> Option<(i32, i64)> {
+        self.core.lock().log.as_ref().and_then(|log| log.end_offset_for_epoch(epoch))
+    }
+
+    /// The epoch in which the record at `offset` was written, or the one that a record there would have.
+    pub(crate) fn epoch_for_offset(&self, offset: i64) -> Option<i32> {
+        self.core.lock().log.as_ref().and_then(|log| log.epoch_for_offset(offset))
+    }
+
+}

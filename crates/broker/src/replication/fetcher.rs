@@ -1,0 +1,338 @@
+//! Replica fetchers. Each copies partitions from one leader in a chain of callbacks: fetch, append, truncate where the logs
+//! diverge, fetch again. A fetcher has no thread; truncations run on the sync threads.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use parking_lot::{Mutex, MutexGuard};
+
+use andiron_metadata::config::Effective;
+use andiron_protocol::ErrorCode;
+use andiron_protocol::kafka::protocol::StrBytes;
+use andiron_protocol::messages::fetch_request::ReplicaState;
+use andiron_protocol::messages::fetch_response::PartitionData;
+use andiron_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use andiron_protocol::messages::{BrokerId, FetchResponse, ListOffsetsRequest, ListOffsetsResponse, TopicName};
+
+use super::fetch_state::{FetchState, backoff_ms};
+use crate::limits::FULL_FETCH_PARTITIONS_PER_MS;
+use crate::network::{Endpoint, NetworkError};
+use crate::node::Node;
+use crate::partition::{FetchPosition, Partition, PartitionId, Truncation};
+
+/// The first version that carries the follower's broker epoch (KIP-903).
+pub(super) const FETCH_VERSION: i16 = 15;
+const LIST_OFFSETS_VERSION: i16 = 7;
+const EARLIEST_TIMESTAMP: i64 = -2;
+/// An error is logged when it has occurred this many times in a row, which takes a few seconds.
+const FAILURES_TO_LOG: u32 = 10;
+
+/// A leader and a number below `num.replica.fetchers`.
+type FetcherId = (i32, u64);
+
+/// A partition with its leader and leader epoch, or with `None` if it is not to be fetched.
+type FetchSource = (Arc<Partition>, Option<(i32, i32)>);
+
+/// All fetchers of a node.
+#[derive(Default)]
+pub(crate) struct Fetchers(Mutex<Assignments>);
+
+#[derive(Default)]
+struct Assignments {
+    fetchers: BTreeMap<FetcherId, Arc<Fetcher>>,
+    /// The fetcher and leader epoch of each followed partition.
+    partitions: BTreeMap<PartitionId, (FetcherId, i32)>,
+}
+
+impl Fetchers {
+    /// Starts, moves or stops the fetching of partitions.
+    pub(crate) fn assign(&self, node: &Node, sources: Vec<FetchSource>, now: i64) {
+        let count = Effective::new(&node.config().settings, &node.snapshot().image).broker_long("num.replica.fetchers");
+        let Assignments { fetchers, partitions } = &mut *self.0.lock();
+        for (partition, source) in sources {
+            let id = partition.id();
+            let number = id.0.as_u64_pair().1.wrapping_add(id.1 as u64) % count.unsigned_abs().max(1);
+            let wanted = source.map(|(leader, epoch)| ((leader, number), epoch));
+            if partitions.get(&id) == wanted.as_ref() {
+                continue;
+            }
+            if let Some(old) = partitions.remove(&id).and_then(|(fetcher, _)| fetchers.get(&fetcher)) {
+                old.state.lock().partitions.remove(id);
+            }
+            if let Some((fetcher, epoch)) = wanted {
+                partitions.insert(id, (fetcher, epoch));
+                let mut state = fetchers.entry(fetcher).or_insert_with(|| Fetcher::new(node, fetcher.0)).state.lock();
+                state.partitions.add(partition, epoch);
+                state.has_new_partitions = true;
+            }
+        }
+        fetchers.retain(|_, fetcher| {
+            let state = fetcher.state.lock();
+            if state.has_new_partitions {
+                let resent = if state.phase == Phase::Polling { state.partitions.len() } else { 0 };
+                fetcher.wake_at(node, &state, now + (resent / FULL_FETCH_PARTITIONS_PER_MS) as i64);
+            }
+            state.partitions.len() > 0
+        });
+    }
+}
+
+struct Fetcher {
+    leader: i32,
+    wait_ms: i64,
+    timeout_ms: i64,
+    backoff_ms_max: i64,
+    bytes_min: i32,
+    partition_bytes_max: i32,
+    response_bytes_max: i32,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    partitions: FetchState,
+    phase: Phase,
+    /// Counts the attempts to fetch. Responses and timers of earlier ones are ignored.
+    attempt: u64,
+    has_new_partitions: bool,
+    /// Looked up again after every failure.
+    endpoint: Option<Endpoint>,
+    /// Consecutive failures of whole requests.
+    failures: u32,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum Phase {
+    /// Not started, or backing off.
+    #[default]
+    Idle,
+    /// The leader may hold the request in flight until it has records.
+    Polling,
+    /// The next fetch follows without a wait.
+    Busy,
+}
+
+/// What a response leaves to do before the next fetch.
+#[derive(Default)]
+struct Divergences {
+    truncations: Vec<(Arc<Partition>, FetchPosition, Truncation)>,
+    out_of_range: Vec<(Arc<Partition>, FetchPosition)>,
+}
+
+impl Fetcher {
+    fn new(node: &Node, leader: i32) -> Arc<Fetcher> {
+        let settings = &node.config().settings;
+        Arc::new(Fetcher {
+            leader,
+            wait_ms: settings.long("replica.fetch.wait.max.ms"),
+            timeout_ms: settings.long("replica.socket.timeout.ms"),
+            backoff_ms_max: settings.long("replica.fetch.backoff.ms"),
+            bytes_min: settings.int("replica.fetch.min.bytes"),
+            partition_bytes_max: settings.int("replica.fetch.max.bytes"),
+            response_bytes_max: settings.int("replica.fetch.response.max.bytes"),
+            state: Mutex::default(),
+        })
+    }
+
+    /// Ends the current back-off or abandons the current long poll at `at`.
+    fn wake_at(self: &Arc<Self>, node: &Node, state: &State, at: i64) {
+        let (fetcher, attempt) = (Arc::clone(self), state.attempt);
+        node.schedule(at, move |node, now| {
+            let mut state = fetcher.state.lock();
+            if state.attempt == attempt && state.phase != Phase::Busy {
+                state.partitions.reset_session();
+                fetcher.fetch(node, state, now);
+            }
+        });
+    }
+
+    fn fetch(self: &Arc<Self>, node: &Node, mut state: MutexGuard<'_, State>, now: i64) {
+        state.attempt += 1;
+        state.phase = Phase::Idle;
+        state.partitions.resume_due(now);
+        if node.is_draining() || state.partitions.len() == 0 {
+            return;
+        }
+        if node.config().fsync_always && self.sync_first(node, &state) {
+            state.phase = Phase::Busy;
+            return;
+        }
+        let Some(endpoint) = state.endpoint.take().or_else(|| node.broker_endpoint(self.leader)) else {
+            return self.back_off(node, &mut state, &"the broker is not registered", now);
+        };
+        let held_back = |partition: &Partition| {
+            is_throttled(node, partition) && !partition.follows_in_sync() && node.replication().follower_throttle.is_exceeded(node, now)
+        };
+        let request = state.partitions.request(self.partition_bytes_max, held_back, now);
+        let retry_at = state.partitions.next_retry();
+        // A request with new partitions is answered at once and never abandoned, so that a stream of them cannot stall it.
+        let immediate = std::mem::take(&mut state.has_new_partitions);
+        let Some(request) = request else { return retry_at.into_iter().for_each(|at| self.wake_at(node, &state, at)) };
+        let wait_ms = if immediate { 0 } else { retry_at.map_or(self.wait_ms, |at| self.wait_ms.min(at - now)) };
+        state.phase = if immediate { Phase::Busy } else { Phase::Polling };
+        let replica = ReplicaState::default().with_replica_id(BrokerId(node.config().node_id));
+        let request = request
+            .with_replica_state(replica.with_replica_epoch(node.broker_epoch()))
+            .with_max_wait_ms(wait_ms as i32)
+            .with_min_bytes(self.bytes_min)
+            .with_max_bytes(self.response_bytes_max);
+        let (fetcher, attempt) = (Arc::clone(self), state.attempt);
+        node.send(state.endpoint.insert(endpoint), FETCH_VERSION, &request, self.timeout_ms + wait_ms, move |node, response, now| fetcher.on_response(node, attempt, response, now));
+    }
+
+    /// With `andiron.fsync=always` a fetch may report only what is durable. Returns true if the fetch must wait for a sync.
+    fn sync_first(self: &Arc<Self>, node: &Node, state: &State) -> bool {
+        let mut unsynced = state.partitions.changed().filter(|partition| partition.has_unsynced_records()).peekable();
+        let waits = unsynced.peek().is_some();
+        if waits {
+            unsynced.for_each(Partition::request_sync);
+            let fetcher = Arc::clone(self);
+            node.after_sync_round(move |node, now| fetcher.fetch(node, fetcher.state.lock(), now));
+        }
+        waits
+    }
+
+    fn back_off(self: &Arc<Self>, node: &Node, state: &mut State, error: &dyn std::fmt::Display, now: i64) {
+        (state.phase, state.endpoint) = (Phase::Idle, None);
+        let failures = if state.has_new_partitions { state.failures.min(1) } else { state.failures };
+        self.wake_at(node, state, now + backoff_ms(failures, self.backoff_ms_max));
+        state.has_new_partitions = false;
+        state.failures = failures.saturating_add(1);
+        if state.failures == FAILURES_TO_LOG {
+            tracing::warn!(leader = self.leader, %error, "cannot fetch from the leader; retrying");
+        }
+    }
+
+    fn on_response(self: Arc<Self>, node: &Node, attempt: u64, response: Result<FetchResponse, NetworkError>, now: i64) {
+        let mut state = self.state.lock();
+        if state.attempt != attempt {
+            return;
+        }
+        let response = match response {
+            Ok(response) if response.error_code == 0 => response,
+            Ok(response) => return self.back_off(node, &mut state, &error_code(response.error_code), now),
+            Err(error) => return self.back_off(node, &mut state, &error, now),
+        };
+        (state.phase, state.failures) = (Phase::Busy, 0);
+        state.partitions.advance_session(response.session_id);
+        drop(state);
+        let mut divergences = Divergences::default();
+        for topic in response.responses {
+            for data in &topic.partitions {
+                self.on_partition(node, (topic.topic_id, data.partition_index), data, &mut divergences, now);
+            }
+        }
+        if divergences.out_of_range.is_empty() {
+            self.truncate(node, divergences, now);
+        } else {
+            self.find_log_starts(node, divergences, now);
+        }
+    }
+
+    fn on_partition(&self, node: &Node, id: PartitionId, data: &PartitionData, divergences: &mut Divergences, now: i64) {
+        let Some((partition, position)) = self.state.lock().partitions.responded(id) else { return };
+        match error_code(data.error_code) {
+            ErrorCode::None if data.diverging_epoch.epoch >= 0 => {
+                // The response's high watermark does not apply to a log that diverges.
+                let truncation = partition.truncation_for(data.diverging_epoch.epoch, data.diverging_epoch.end_offset);
+                self.partition_failed(&partition, &"the logs diverge", now);
+                divergences.truncations.push((partition, position, truncation));
+            }
+            ErrorCode::None => {
+                let records = data.records.as_deref().unwrap_or_default();
+                if is_throttled(node, &partition) {
+                    node.replication().follower_throttle.record(records.len(), now);
+                }
+                match partition.append_fetched(position, records, data.high_watermark, data.log_start_offset, now) {
+                    Ok(()) => self.state.lock().partitions.succeeded(id),
+                    Err(error) => self.partition_failed(&partition, &error, now),
+                }
+            }
+            error => {
+                self.partition_failed(&partition, &error, now);
+                if error == ErrorCode::OffsetOutOfRange {
+                    divergences.out_of_range.push((partition, position));
+                }
+            }
+        }
+    }
+
+    fn partition_failed(&self, partition: &Partition, error: &dyn std::fmt::Display, now: i64) {
+        let failures = self.state.lock().partitions.failed(partition.id(), self.backoff_ms_max, now);
+        let (topic, partition, leader) = (&*partition.topic, partition.index, self.leader);
+        if failures == FAILURES_TO_LOG {
+            tracing::warn!(topic, partition, leader, %error, "cannot replicate the partition; retrying");
+        } else {
+            tracing::debug!(topic, partition, leader, %error, "replica fetch failed");
+        }
+    }
+
+    /// Asks for the leader's log start offsets, which an OFFSET_OUT_OF_RANGE response does not carry.
+    fn find_log_starts(self: Arc<Self>, node: &Node, mut divergences: Divergences, now: i64) {
+        let Some(endpoint) = node.broker_endpoint(self.leader) else { return self.truncate(node, divergences, now) };
+        divergences.out_of_range.sort_by_key(|(partition, _)| partition.id());
+        let topics = divergences.out_of_range.chunk_by(|(a, _), (b, _)| a.topic == b.topic).map(|same_topic| {
+            let partitions = same_topic.iter().map(|(partition, position)| {
+                ListOffsetsPartition::default()
+                    .with_partition_index(partition.index)
+                    .with_current_leader_epoch(position.leader_epoch)
+                    .with_timestamp(EARLIEST_TIMESTAMP)
+            });
+            let name = TopicName(StrBytes::from_string(same_topic[0].0.topic.to_string()));
+            ListOffsetsTopic::default().with_name(name).with_partitions(partitions.collect())
+        });
+        let request = ListOffsetsRequest::default().with_replica_id(BrokerId(node.config().node_id)).with_topics(topics.collect());
+        node.send(&endpoint, LIST_OFFSETS_VERSION, &request, self.timeout_ms, move |node, response, now| {
+            divergences.restart_at_log_starts(&response.unwrap_or_default());
+            self.truncate(node, divergences, now);
+        });
+    }
+
+    /// Carries out the truncations, and then fetches again.
+    fn truncate(self: Arc<Self>, node: &Node, Divergences { truncations, .. }: Divergences, now: i64) {
+        if truncations.is_empty() {
+            return self.fetch(node, self.state.lock(), now);
+        }
+        node.spawn_disk_job(move |node, now| {
+            let mut checkpoints_too_high = false;
+            for (partition, _, truncation) in &truncations {
+                checkpoints_too_high |= partition.prepare_truncation(*truncation);
+            }
+            if checkpoints_too_high {
+                node.renew_checkpoints();
+            }
+            for (partition, position, truncation) in truncations {
+                if partition.truncate(position, truncation, now) && node.cleaned_to(&partition) > Some(partition.log_end()) {
+                    node.note_cleaned(&partition, None);
+                }
+            }
+            self.fetch(node, self.state.lock(), node.now());
+        });
+    }
+}
+
+impl Divergences {
+    fn restart_at_log_starts(&mut self, response: &ListOffsetsResponse) {
+        let mut starts = BTreeMap::new();
+        for topic in &response.topics {
+            let found = topic.partitions.iter().filter(|found| found.error_code == 0 && found.offset >= 0);
+            starts.extend(found.map(|found| ((topic.name.as_str(), found.partition_index), found.offset)));
+        }
+        for (partition, position) in self.out_of_range.drain(..) {
+            let start = starts.get(&(&*partition.topic, partition.index)).copied();
+            // Without a valid epoch the leader cannot tell where the logs diverge.
+            let comparable = (0..=position.leader_epoch).contains(&position.last_epoch);
+            if let Some(start) = start.filter(|start| *start > position.offset || !comparable) {
+                self.truncations.push((partition, position, Truncation::RestartAt(start)));
+            }
+        }
+    }
+}
+
+fn is_throttled(node: &Node, partition: &Partition) -> bool {
+    node.snapshot().topic_by_id(partition.id().0).is_some_and(|topic| topic.throttled_followers.contains(partition.index))
+}
+
+fn error_code(code: i16) -> ErrorCode {
+    ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError)
+}

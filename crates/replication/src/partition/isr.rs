@@ -1,0 +1,194 @@
+//! The leader's view of its followers, and the ISR changes that it proposes to the controller.
+
+use super::Leadership;
+use crate::limits::ISR_EXPANSION_BACKOFF_MS;
+
+/// What a follower reported in its last fetch. All fields are -1 before its first fetch in a leader epoch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct FollowerPosition {
+    /// The epoch of its broker's registration.
+    pub broker_epoch: i64,
+    /// Its log start offset.
+    pub log_start: i64,
+    /// Its log end offset.
+    pub log_end: i64,
+}
+
+/// The contents of an AlterPartition request for one partition.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct IsrProposal {
+    /// The epoch of the proposing leader.
+    pub leader_epoch: i32,
+    /// The partition epoch that the proposal is based on.
+    pub partition_epoch: i32,
+    /// The replicas with their broker epochs, -1 where the leader has seen no fetch.
+    pub isr: Vec<(i32, i64)>,
+}
+
+#[derive(Clone, Debug)]
+struct Follower {
+    id: i32,
+    position: FollowerPosition,
+    /// When the follower last had the leader's whole log.
+    caught_up_at: i64,
+    /// The time of the last fetch; `end_at_fetch` is the leader's log end offset at that time.
+    fetched_at: i64,
+    end_at_fetch: i64,
+}
+
+#[derive(Clone, Debug)]
+struct PendingChange {
+    proposal: IsrProposal,
+    /// A replica that the controller may already have added. The high watermark waits for it.
+    joining: Option<i32>,
+    /// Whether the proposal may be sent.
+    released: bool,
+}
+
+/// The state of one leader epoch.
+#[derive(Clone, Debug)]
+pub(super) struct LeaderState {
+    node: i32,
+    pub(super) leadership: Leadership,
+    /// The log end offset when the epoch began. The previous leader may have committed everything below it.
+    pub(super) epoch_start: i64,
+    followers: Vec<Follower>,
+    pending: Option<PendingChange>,
+    next_expansion: i64,
+}
+
+impl LeaderState {
+    pub(super) fn new(node: i32, leadership: Leadership, log_end: i64, now: i64) -> Self {
+        let (followers, next_expansion) = (Vec::new(), i64::MIN);
+        let mut state = Self { node, leadership, epoch_start: log_end, followers, pending: None, next_expansion };
+        state.adopt_leadership(log_end, now);
+        state
+    }
+
+    /// Applies metadata of the same leader epoch, which may be older than the controller's last response.
+    pub(super) fn update(&mut self, leadership: Leadership, log_end: i64, now: i64) {
+        self.leadership.min_isr = leadership.min_isr;
+        if leadership.partition_epoch > self.leadership.partition_epoch {
+            self.pending = None;
+        }
+        if leadership.partition_epoch >= self.leadership.partition_epoch {
+            self.leadership = leadership;
+            self.adopt_leadership(log_end, now);
+        }
+    }
+
+    fn adopt_leadership(&mut self, log_end: i64, now: i64) {
+        self.followers.retain(|follower| self.leadership.replicas.contains(&follower.id));
+        for &id in &self.leadership.replicas {
+            if id != self.node && self.position(id).is_none() {
+                let position = FollowerPosition { broker_epoch: -1, log_start: -1, log_end: -1 };
+                self.followers.push(Follower { id, position, caught_up_at: now, fetched_at: now, end_at_fetch: log_end });
+            }
+        }
+        if self.leadership.recovering && self.pending.is_none() {
+            // Any proposal reports the leader as recovered.
+            self.propose(self.leadership.isr.clone(), None);
+        }
+    }
+
+    pub(super) fn position(&self, replica: i32) -> Option<FollowerPosition> {
+        self.followers.iter().find(|follower| follower.id == replica).map(|follower| follower.position)
+    }
+
+    pub(super) fn proposal(&self) -> Option<&IsrProposal> {
+        self.pending.as_ref().filter(|pending| pending.released).map(|pending| &pending.proposal)
+    }
+
+    pub(super) fn is_under_min_isr(&self) -> bool {
+        self.leadership.isr.len() < self.leadership.min_isr.min(self.leadership.replicas.len())
+    }
+
+    /// Whether the current or the proposed ISR has no follower.
+    pub(super) fn may_be_alone(&self) -> bool {
+        self.leadership.isr.len() < 2 || self.pending.as_ref().is_some_and(|pending| pending.proposal.isr.len() < 2)
+    }
+
+    /// The lowest log end offset of all replicas that the controller may regard as in sync (the maximal ISR).
+    pub(super) fn replicated_end(&self, log_end: i64) -> i64 {
+        let joining = self.pending.as_ref().and_then(|pending| pending.joining);
+        let in_sync = |follower: &&Follower| self.leadership.isr.contains(&follower.id) || joining == Some(follower.id);
+        self.followers.iter().filter(in_sync).map(|follower| follower.position.log_end).fold(log_end, i64::min)
+    }
+
+    /// Followers at the log end were caught up until now, so fetches of idle partitions need not be recorded.
+    pub(super) fn before_append(&mut self, log_end: i64, now: i64) {
+        for follower in self.followers.iter_mut().filter(|follower| follower.position.log_end >= log_end) {
+            follower.caught_up_at = now;
+        }
+    }
+
+    /// Returns false for a fetch that is not from the latest known run of a follower.
+    pub(super) fn record_fetch(&mut self, replica: i32, position: FollowerPosition, log_end: i64, now: i64) -> bool {
+        let Some(follower) = self.followers.iter_mut().find(|follower| follower.id == replica) else { return false };
+        if position.broker_epoch < follower.position.broker_epoch || position.log_end > log_end {
+            return false;
+        }
+        if position.log_end == log_end {
+            follower.caught_up_at = now;
+        } else if position.log_end >= follower.end_at_fetch {
+            // The follower has reached the log end offset as of its previous fetch, so it was caught up at that time.
+            follower.caught_up_at = follower.caught_up_at.max(follower.fetched_at);
+        }
+        (follower.position, follower.fetched_at, follower.end_at_fetch) = (position, now, log_end);
+        true
+    }
+
+    /// Proposes to add `replica` if it has every record that may be committed.
+    pub(super) fn expand(&mut self, replica: i32, offset: i64, high_watermark: i64, now: i64) {
+        let caught_up = offset >= high_watermark && offset >= self.epoch_start;
+        let may_propose = self.pending.is_none() && now >= self.next_expansion;
+        if caught_up && may_propose && !self.leadership.isr.contains(&replica) {
+            self.propose(self.leadership.isr.iter().copied().chain([replica]).collect(), Some(replica));
+        }
+    }
+
+    /// Proposes to remove the followers that have been behind for too long.
+    pub(super) fn shrink(&mut self, log_end: i64, lag_time_ms_max: i64, now: i64) {
+        let lags = |id: &i32| {
+            let follower = self.followers.iter().find(|follower| follower.id == *id);
+            follower.is_some_and(|f| f.position.log_end < log_end && now - f.caught_up_at > lag_time_ms_max)
+        };
+        if self.pending.is_none() && self.leadership.isr.iter().any(lags) {
+            let isr = self.leadership.isr.iter().copied().filter(|id| !lags(id)).collect();
+            self.propose(isr, None);
+        }
+    }
+
+    fn propose(&mut self, isr: Vec<i32>, joining: Option<i32>) {
+        let with_epoch = |id| (id, self.position(id).map_or(-1, |position| position.broker_epoch));
+        let proposal = IsrProposal {
+            leader_epoch: self.leadership.epoch,
+            partition_epoch: self.leadership.partition_epoch,
+            isr: isr.into_iter().map(with_epoch).collect(),
+        };
+        self.pending = Some(PendingChange { proposal, joining, released: false });
+    }
+
+    /// Returns true once for each proposal, when it may be sent. One that removes all followers waits for `synced`.
+    pub(super) fn release_proposal(&mut self, synced: bool) -> bool {
+        let Some(pending) = self.pending.as_mut().filter(|pending| !pending.released) else { return false };
+        pending.released = synced || pending.proposal.isr.len() > 1;
+        pending.released
+    }
+
+    pub(super) fn accepted(&mut self, isr: Vec<i32>, partition_epoch: i32) {
+        self.pending = None;
+        self.leadership.isr = isr;
+        self.leadership.partition_epoch = partition_epoch;
+        self.leadership.recovering = false;
+    }
+
+    pub(super) fn refused(&mut self, now: i64) {
+        self.next_expansion = now + ISR_EXPANSION_BACKOFF_MS;
+        let Some(PendingChange { proposal, joining, .. }) = self.pending.take() else { return };
+        if proposal.isr.len() > self.leadership.isr.len() {
+            // A delayed copy of the request could still succeed. Proposing the current ISR uses up its partition epoch.
+            self.propose(self.leadership.isr.clone(), joining);
+        }
+    }
+}

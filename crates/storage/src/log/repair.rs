@@ -1,0 +1,98 @@
+//! Overwrites corrupt batches in place, so that no offset, index or producer state changes.
+
+use std::io::{self, IoSlice};
+
+use andiron_protocol::batch::{Batch, BatchError, BatchHeader, Batches, HEADER_BYTES};
+
+use super::Log;
+use super::verify::Cursor;
+use crate::types::LogError;
+
+/// The position of the checksum in a batch. It covers everything after it.
+const CRC: std::ops::Range<usize> = 17..21;
+/// The CRC-32C polynomial, reflected.
+const POLYNOMIAL: u32 = 0x82F6_3B78;
+
+impl Log {
+    /// Repairs the corruption that a read at `offset` runs into, using another replica's batches from that offset on. Without
+    /// `replica` only a single flipped bit can be corrected. Returns false if the corruption remains.
+    pub fn repair(&mut self, offset: i64, replica: Option<&[u8]>) -> Result<bool, LogError> {
+        self.online()?;
+        let read = self.read_verified(offset, 0, self.end, true)?;
+        let Some(damage) = read.damage.filter(|_| read.range.is_none()) else { return Ok(true) };
+        let patch = match replica {
+            Some(batches) => self.matching_batches(damage, batches),
+            None => self.corrected_batch(damage),
+        };
+        let Some(patch) = self.io("reading", patch)? else { return Ok(false) };
+        let file = self.io("repairing", self.segments[damage.segment].log())?.clone();
+        self.unless_full("repairing", file.write_at(&[IoSlice::new(&patch)], damage.position))?;
+        self.fail("repairing", file.sync_data())?;
+        Ok(true)
+    }
+
+    /// The shortest prefix of `batches` that exactly fills the space up to a later batch. A replica that was compacted
+    /// differently has none.
+    fn matching_batches(&self, damage: Cursor, batches: &[u8]) -> io::Result<Option<Vec<u8>>> {
+        let mut cursor = damage;
+        for batch in Batches::new(batches).flatten() {
+            let Some(local) = self.bytes_at(cursor.segment, cursor.position, batch.bytes.len())? else { break };
+            if !self.is_valid(&batch, cursor)? {
+                break;
+            }
+            (cursor.position, cursor.offset) = (cursor.position + local.len() as u64, batch.header.next_offset());
+            let same_batch = local[CRC] == batch.bytes[CRC] || local[CRC.end..] == batch.bytes[CRC.end..];
+            let following = self.offset_at(cursor.segment, cursor.position)?;
+            if following == Some(cursor.offset) || (same_batch && following > Some(cursor.offset)) {
+                return Ok(Some(batches[..(cursor.position - damage.position) as usize].to_vec()));
+            }
+        }
+        Ok(None)
+    }
+
+    /// The valid batch that differs from the corrupt one in a single bit.
+    fn corrected_batch(&self, damage: Cursor) -> io::Result<Option<Vec<u8>>> {
+        let Cursor { segment, position, offset } = damage;
+        let Some(stored) = self.bytes_at(segment, position, HEADER_BYTES)? else { return Ok(None) };
+        // First a bit that the checksum locates, then each bit before the checksum.
+        for header_bit in [None].into_iter().chain((0..CRC.start * 8).map(Some)) {
+            let mut candidate = stored.clone();
+            header_bit.into_iter().for_each(|bit| flip(&mut candidate, bit));
+            let Ok(header) = BatchHeader::read(&candidate) else { continue };
+            let Some(following) = self.offset_at(segment, position + header.size() as u64)? else { continue };
+            // Next to an offset gap, several base offsets would be valid.
+            let moved = header_bit.is_some_and(|bit| bit < 64);
+            if moved && (header.base_offset != offset || header.next_offset() != following) {
+                continue;
+            }
+            let Some(mut bytes) = self.bytes_at(segment, position, header.size())? else { continue };
+            let Some(bit) = header_bit.or_else(|| flipped_bit(&Batch { header, bytes: &bytes })) else { continue };
+            flip(&mut bytes, bit);
+            if let Ok(batch) = Batch::first(&bytes)
+                && self.is_valid(&batch, damage)?
+            {
+                return Ok(Some(bytes));
+            }
+        }
+        Ok(None)
+    }
+}
+
+fn flip(bytes: &mut [u8], bit: usize) {
+    bytes[bit / 8] ^= 1 << (bit % 8);
+}
+
+/// The one bit that explains a checksum mismatch. A CRC is linear: the difference between the stored and the computed value
+/// depends only on the bit's distance from the end.
+fn flipped_bit(batch: &Batch<'_>) -> Option<usize> {
+    let Err(BatchError::Crc { stored, computed }) = batch.check_crc() else { return None };
+    let syndrome = stored ^ computed;
+    if syndrome.is_power_of_two() {
+        return Some(CRC.start * 8 + syndrome.swap_bytes().trailing_zeros() as usize);
+    }
+    let mut remainder = 1u32;
+    (CRC.end * 8..batch.bytes.len() * 8).rev().find(|_| {
+        remainder = (remainder >> 1) ^ ((remainder & 1) * POLYNOMIAL);
+        remainder == syndrome
+    })
+}

@@ -1,0 +1,122 @@
+//! Following, verified reads and repair.
+
+use std::io::IoSlice;
+
+use super::*;
+
+fn new_log(place: &Fixture) -> Log {
+    place.open(small(), true, 0).0
+}
+
+fn all_bytes(log: &Log) -> Bytes {
+    log.read_batches(log.log_start_offset(), usize::MAX).unwrap()
+}
+
+/// Appends batches of ten records in the given epochs.
+fn fill_epochs(log: &mut Log, epochs: impl IntoIterator<Item = i32>) {
+    for epoch in epochs {
+        log.append_as_leader(&batch(log.log_end_offset(), 10), epoch, AppendOrigin::Client, NOW).unwrap();
+    }
+}
+
+fn overwrite(log: &Log, position: usize, bytes: &[u8]) {
+    log.segments[0].log().unwrap().write_at(&[IoSlice::new(bytes)], position as u64).unwrap();
+}
+
+#[test]
+fn a_follower_rolls_segments_within_one_response() {
+    let places = [Fixture::new(), Fixture::new()];
+    let [mut leader, mut follower] = places.each_ref().map(new_log);
+    fill_epochs(&mut leader, (0..40).map(|n| n / 15));
+    follower.append_fetched(&all_bytes(&leader), 2, NOW).unwrap();
+    assert_eq!(all_bytes(&follower), all_bytes(&leader));
+    assert_eq!(follower.segment_count(), leader.segment_count());
+    assert_eq!([0, 1, 7].map(|epoch| follower.epoch_end(epoch)), [(0, 150), (1, 300), (2, 400)]);
+}
+
+#[test]
+fn a_follower_refuses_batches_of_a_later_leader() {
+    let places = [Fixture::new(), Fixture::new()];
+    let [mut leader, mut follower] = places.each_ref().map(new_log);
+    fill_epochs(&mut leader, [1, 3]);
+    assert!(follower.append_fetched(&all_bytes(&leader), 2, NOW).is_err());
+    assert_eq!(follower.log_end_offset(), 0);
+}
+
+#[test]
+fn a_follower_can_start_inside_a_batch() {
+    let places = [Fixture::new(), Fixture::new()];
+    let [mut leader, mut follower] = places.each_ref().map(new_log);
+    fill_epochs(&mut leader, [1, 1, 1]);
+    leader.delete_records(15).unwrap();
+    follower.truncate_fully_and_start_at(15, NOW).unwrap();
+    follower.append_fetched(&all_bytes(&leader), 1, NOW).unwrap();
+    assert_eq!((follower.log_start_offset(), all_bytes(&follower)), (15, all_bytes(&leader)));
+}
+
+#[test]
+fn recovery_keeps_the_start_of_an_epoch_that_began_in_an_earlier_segment() {
+    let place = Fixture::new();
+    let mut log = new_log(&place);
+    fill_epochs(&mut log, [1].into_iter().chain([3; 20]).chain([5]));
+    assert_eq!(log.segment_count(), 2);
+    let (log, _) = place.open(small(), false, 220);
+    assert_eq!([1, 3].map(|epoch| log.epoch_end(epoch)), [(1, 10), (3, 210)]);
+}
+
+#[test]
+fn recovery_corrects_a_stale_epoch_checkpoint() {
+    let place = Fixture::new();
+    let mut log = new_log(&place);
+    fill_epochs(&mut log, [1, 5]);
+    let stale = std::fs::read(place.file("leader-epoch-checkpoint")).unwrap();
+    log.truncate_to(10, NOW).unwrap();
+    fill_epochs(&mut log, [4]);
+    std::fs::write(place.file("leader-epoch-checkpoint"), stale).unwrap();
+    place.open(small(), false, 10).0.close_clean().unwrap();
+    assert_eq!(place.open(small(), true, 20).0.last_record_epoch(), Some(4));
+}
+
+#[test]
+fn a_flipped_bit_anywhere_in_a_batch_is_never_read_and_is_repaired() {
+    let place = Fixture::new();
+    let mut log = new_log(&place);
+    fill(&mut log, 7);
+    log.marks.clear();
+    let from: Vec<Bytes> = (0..7).map(|n| log.read_batches(n * 10, usize::MAX).unwrap()).collect();
+    for damaged in [0, 3, 4, 6] {
+        let (start, offset) = (from[0].len() - from[damaged].len(), damaged as i64 * 10);
+        for bit in 0..100 * 8 {
+            let at = start + bit / 8;
+            overwrite(&log, at, &[from[0][at] ^ (1 << (bit % 8))]);
+            for (n, expected) in from.iter().enumerate() {
+                let read = log.read_verified(n as i64 * 10 + 5, usize::MAX, 70, true).unwrap();
+                assert!(expected.starts_with(&read.copy), "batch {damaged}, bit {bit}, read {n}");
+                if n <= damaged || read.copy.len() < expected.len() {
+                    assert_eq!(read.corrupt_offset(), Some(offset), "batch {damaged}, bit {bit}, read {n}");
+                }
+            }
+            // Every repair syncs, so only a sample is repaired.
+            if bit % 13 == damaged {
+                let replica = (bit % 2 == 0).then_some(&from[damaged][..]);
+                assert!(log.repair(offset, replica, ).unwrap(), "batch {damaged}, bit {bit}");
+                assert_eq!(all_bytes(&log), from[0]);
+            }
+            overwrite(&log, at, &[from[0][at]]);
+        }
+    }
+}
+
+#[test]
+fn a_zeroed_sector_is_repaired_only_with_the_same_batches() {
+    let place = Fixture::new();
+    let mut log = new_log(&place);
+    fill(&mut log, 9);
+    let [whole, same, later] = [0, 10, 20].map(|offset| log.read_batches(offset, usize::MAX).unwrap());
+    overwrite(&log, 400, &[0; 512]);
+    assert_eq!(log.read_verified(0, usize::MAX, 90, true).unwrap().corrupt_offset(), Some(10));
+    assert!(!log.repair(10, None).unwrap());
+    assert!(!log.repair(10, Some(&later)).unwrap());
+    assert!(log.repair(10, Some(&same)).unwrap());
+    assert_eq!(all_bytes(&log), whole);
+}
