@@ -18,6 +18,9 @@ pub const RECOVERING: i8 = 1;
 /// The directory of a replica whose broker has not reported one.
 pub const UNASSIGNED_DIRECTORY: Uuid = Uuid::from_u128(1);
 
+/// The directory of a replica whose log is unusable.
+pub const LOST_DIRECTORY: Uuid = Uuid::from_u128(2);
+
 /// The leader in a change that leaves it as it was.
 const SAME_LEADER: i32 = -2;
 
