@@ -15,7 +15,7 @@ use crate::messages::{
     ListConfigResourcesRequest, ListGroupsRequest, ListOffsetsRequest, ListPartitionReassignmentsRequest,
     ListTransactionsRequest, MetadataRequest, OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest,
     OffsetForLeaderEpochRequest, ProduceRequest, SaslAuthenticateRequest, SaslHandshakeRequest, SyncGroupRequest,
-    TxnOffsetCommitRequest, UnregisterBrokerRequest, UpdateFeaturesRequest, WriteTxnMarkersRequest,
+    TxnOffsetCommitRequest, UnregisterBrokerRequest, UpdateFeaturesRequest, WriteTxnMarkersRequest,VoteRequest,BeginQuorumEpochRequest,EndQuorumEpochRequest,AlterPartitionRequest,EnvelopeRequest,FetchSnapshotRequest,BrokerRegistrationRequest,BrokerHeartbeatRequest,AllocateProducerIdsRequest,ControllerRegistrationRequest,AssignReplicasToDirsRequest,AddRaftVoterRequest,RemoveRaftVoterRequest,UpdateRaftVoterRequest,
 };
 
 /// An API and the versions of it that are offered.
@@ -108,10 +108,13 @@ pub const BROKER: &[SupportedApi] = &[
     SupportedApi::of::<ConsumerGroupDescribeRequest>(ApiKey::ConsumerGroupDescribe),
     SupportedApi::of::<ListConfigResourcesRequest>(ApiKey::ListConfigResources),
     SupportedApi::of::<DescribeTopicPartitionsRequest>(ApiKey::DescribeTopicPartitions),
+    SupportedApi::of::<AddRaftVoterRequest>(ApiKey::AddRaftVoter),
+    SupportedApi::of::<RemoveRaftVoterRequest>(ApiKey::RemoveRaftVoter),
 ];
 
-/// What the controller's listener offers to operators, by key; what controllers say to each other is not among it.
+/// Every API of the controller's listener, by key.
 pub const CONTROLLER: &[SupportedApi] = &[
+    SupportedApi::of::<FetchRequest>(ApiKey::Fetch),
     SupportedApi::of::<SaslHandshakeRequest>(ApiKey::SaslHandshake),
     SupportedApi::of::<ApiVersionsRequest>(ApiKey::ApiVersions),
     SupportedApi::of::<CreateTopicsRequest>(ApiKey::CreateTopics),
@@ -130,10 +133,24 @@ pub const CONTROLLER: &[SupportedApi] = &[
     SupportedApi::of::<AlterClientQuotasRequest>(ApiKey::AlterClientQuotas),
     SupportedApi::of::<DescribeUserScramCredentialsRequest>(ApiKey::DescribeUserScramCredentials),
     SupportedApi::of::<AlterUserScramCredentialsRequest>(ApiKey::AlterUserScramCredentials),
+    SupportedApi::of::<VoteRequest>(ApiKey::Vote),
+    SupportedApi::of::<BeginQuorumEpochRequest>(ApiKey::BeginQuorumEpoch),
+    SupportedApi::of::<EndQuorumEpochRequest>(ApiKey::EndQuorumEpoch),
     SupportedApi::of::<DescribeQuorumRequest>(ApiKey::DescribeQuorum),
+    SupportedApi::of::<AlterPartitionRequest>(ApiKey::AlterPartition),
     SupportedApi::of::<UpdateFeaturesRequest>(ApiKey::UpdateFeatures),
+    SupportedApi::of::<EnvelopeRequest>(ApiKey::Envelope),
+    SupportedApi::of::<FetchSnapshotRequest>(ApiKey::FetchSnapshot),
     SupportedApi::of::<DescribeClusterRequest>(ApiKey::DescribeCluster),
+    SupportedApi::of::<BrokerRegistrationRequest>(ApiKey::BrokerRegistration),
+    SupportedApi::of::<BrokerHeartbeatRequest>(ApiKey::BrokerHeartbeat),
     SupportedApi::of::<UnregisterBrokerRequest>(ApiKey::UnregisterBroker),
+    SupportedApi::of::<AllocateProducerIdsRequest>(ApiKey::AllocateProducerIds),
+    SupportedApi::of::<ControllerRegistrationRequest>(ApiKey::ControllerRegistration),
+    SupportedApi::of::<AssignReplicasToDirsRequest>(ApiKey::AssignReplicasToDirs),
+    SupportedApi::of::<AddRaftVoterRequest>(ApiKey::AddRaftVoter),
+    SupportedApi::of::<RemoveRaftVoterRequest>(ApiKey::RemoveRaftVoter),
+    SupportedApi::of::<UpdateRaftVoterRequest>(ApiKey::UpdateRaftVoter),
 ];
 
 /// The entry of an API in a listener's table.

@@ -8,3 +8,9 @@ pub const ISR_EXPANSION_BACKOFF_MS: i64 = 250;
 
 /// The maximum number of appends per partition that wait for a commit; further appends are rejected as busy.
 pub const WAITING_APPENDS_MAX: usize = 100_000;
+
+/// The maximum number of replicas whose progress the quorum leader tracks, and of fetches that it delays.
+pub const QUORUM_REPLICAS_MAX: usize = 10_000;
+
+/// The maximum size of a metadata snapshot.
+pub const SNAPSHOT_BYTES_MAX: usize = 1 << 30;

@@ -1,9 +1,13 @@
-//! KRaft quorum state in Kafka's on-disk formats: the `quorum-state` file and the control records for leader changes, voter
-//! sets and snapshot headers and footers. Only a single-voter quorum is supported: the node elects itself in a new epoch on
-//! every startup.
+//! The KRaft quorum. [`Replica`] is one node's state machine, [`wire`] maps its messages to Kafka's RPCs, and this file has the
+//! control records for leader changes, voter sets and snapshot headers and footers.
 
+mod log_index;
+mod messages;
+mod replica;
 mod snapshot;
 mod state;
+mod voters;
+pub mod wire;
 
 #[cfg(test)]
 mod tests;
@@ -12,8 +16,14 @@ use andiron_protocol::batch::{BatchBuilder, BatchError, BatchOptions, ControlTyp
 use andiron_protocol::message;
 use andiron_protocol::schema::{Bytes, Json, Message, SchemaError, ToJson as _, Uuid};
 
+pub use log_index::{InvalidBatch, LogIndex, LogPosition};
+pub use messages::{Body, Fetch, Request, Response, Vote};
+pub use replica::{
+    Effect, Event, Fault, QuorumConfig, QuorumStorage, Replica, ReplicaProgress, RequestId, SendError, StorageError,
+};
 pub use snapshot::{SnapshotError, SnapshotId, SnapshotReader, SnapshotWriter};
 pub use state::{QuorumState, QuorumStateError};
+pub use voters::{Address, ReplicaKey};
 
 message! {
     /// A leader's first record in its epoch.
@@ -178,20 +188,15 @@ pub fn control_batch(
     Ok(builder.build()?)
 }
 
-/// Builds the first batch of an epoch in a single-voter quorum. `voters` is the voter set from a dynamic quorum's bootstrap
-/// checkpoint, if it is not in the log yet.
-pub fn epoch_start(
-    base_offset: i64,
-    epoch: i32,
-    timestamp: i64,
-    leader: i32,
-    voters: Option<&[Voter]>,
-) -> Result<Bytes, ControlError> {
-    let myself = vec![LeaderVoter { voter_id: leader, voter_directory_id: Uuid::nil() }];
-    let change = LeaderChangeMessage { version: 0, leader_id: leader, voters: myself.clone(), granting_voters: myself };
-    let mut records = vec![ControlRecord::LeaderChange(change)];
-    records.extend(voters.into_iter().flat_map(dynamic_voters));
-    control_batch(base_offset, epoch, timestamp, &records)
+/// The first record of an epoch.
+fn leader_change(leader_id: i32, voters: &[Voter], granting: impl IntoIterator<Item = i32>) -> ControlRecord {
+    let entry = |voter_id| LeaderVoter { voter_id, voter_directory_id: Uuid::nil() };
+    ControlRecord::LeaderChange(LeaderChangeMessage {
+        version: 0,
+        leader_id,
+        voters: voters.iter().map(|voter| entry(voter.voter_id)).collect(),
+        granting_voters: granting.into_iter().map(entry).collect(),
+    })
 }
 
 /// The control records that define a dynamic quorum's voter set.

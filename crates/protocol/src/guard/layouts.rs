@@ -2,6 +2,7 @@
 //! are in the order of Kafka's message definitions.
 
 mod admin;
+mod cluster;
 
 use super::Kind::{Array, Bytes, Fixed, Optional, Struct, Text};
 use super::{Layout, field, until};
@@ -48,7 +49,7 @@ pub(super) fn layout(key: ApiKey) -> Option<&'static Layout> {
         ApiKey::ConsumerGroupHeartbeat => &CONSUMER_GROUP_HEARTBEAT,
         ApiKey::ConsumerGroupDescribe => &CONSUMER_GROUP_DESCRIBE,
         ApiKey::DescribeTopicPartitions => &DESCRIBE_TOPIC_PARTITIONS,
-        _ => return admin::layout(key),
+        _ => return admin::layout(key).or_else(|| cluster::layout(key)),
     })
 }
 

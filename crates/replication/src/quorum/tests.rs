@@ -82,7 +82,8 @@ fn many_records_make_many_batches_with_offsets_that_go_on() {
 
 #[test]
 fn an_epoch_begins_as_kafka_begins_it() {
-    let batch = epoch_start(0, 1, 1_795_415_877_188, 1, Some(&myself())).unwrap();
+    let [version, voters] = dynamic_voters(&myself());
+    let batch = control_batch(0, 1, 1_795_415_877_188, &[leader_change(1, &myself(), [1]), version, voters]).unwrap();
     let batch = Batches::new(&batch).next().unwrap().unwrap();
     let mut scratch = Vec::new();
     let records = batch.records(&mut scratch).unwrap();
