@@ -2,6 +2,8 @@
 //! are the metadata room's tables; here they are read once, or, where they may change while the node runs, laid under
 //! the image's dynamic configs.
 
+pub(crate) mod quorum;
+
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -38,9 +40,9 @@ pub enum ConfigError {
         /// What it is to speak.
         protocol: String,
     },
-    /// A node that is only one half.
-    #[error("Invalid value {0} for configuration process.roles: only broker,controller is supported yet")]
-    Roles(String),
+    /// A bootstrap server that is no address.
+    #[error("Invalid value {0} for configuration controller.quorum.bootstrap.servers: expected host:port")]
+    BootstrapServer(String),
 }
 
 /// Where to listen, or where clients are told to connect.
@@ -73,6 +75,12 @@ pub struct BrokerConfig {
     pub warnings: Vec<String>,
     /// `node.id`
     pub node_id: i32,
+    /// Whether `process.roles` contains `broker`.
+    pub is_broker: bool,
+    /// Whether `process.roles` contains `controller`.
+    pub is_controller: bool,
+    /// The cluster id with which empty directories are formatted. Without one, only a node that has no peers formats them.
+    pub cluster_id: Option<String>,
     /// `listeners`
     pub listeners: Vec<Listener>,
     /// `log.dirs`
@@ -83,6 +91,8 @@ pub struct BrokerConfig {
     pub socket_request_max_bytes: usize,
     /// `andiron.fsync`: whether acks=all and the high watermark wait for fdatasync.
     pub fsync: bool,
+    /// `andiron.fsync=always`: replicated partitions too count only what is synced.
+    pub fsync_always: bool,
     pub(crate) fetch_max_bytes: usize,
     pub(crate) auto_create_topics_enable: bool,
     pub(crate) delete_topic_enable: bool,
@@ -92,6 +102,9 @@ pub struct BrokerConfig {
     pub(crate) log_start_checkpoint_interval_ms: i64,
     advertised: Vec<Listener>,
     controller_listeners: Vec<String>,
+    host_name: String,
+    /// Whether the bootstrap server is left over from the settings of a single node whose ports were changed.
+    keeps_sample_server: bool,
 }
 
 impl BrokerConfig {
@@ -113,8 +126,13 @@ impl BrokerConfig {
             Some(text) => Some(properties::parse(text).map_err(|e| ConfigError::Syntax(e.to_string()))?),
             None => None,
         };
+        let is_overridden = |key: &str| overrides.iter().any(|(name, _)| name == key);
+        let moves_listeners = is_overridden("listeners") && !is_overridden(quorum::BOOTSTRAP_SERVERS);
         let (settings, warnings) = config::BrokerConfig::new(file, overrides)?;
-        BrokerConfig::new(settings, warnings)
+        let is_sample = settings.node_id() == 1 && settings.given(quorum::BOOTSTRAP_SERVERS) == Some("localhost:9093");
+        let config = BrokerConfig { keeps_sample_server: moves_listeners || is_sample, ..BrokerConfig::new(settings, warnings)? };
+        config.check_bootstrap_servers()?;
+        Ok(config)
     }
 
     fn new(settings: config::BrokerConfig, warnings: Vec<String>) -> Result<BrokerConfig, ConfigError> {
@@ -122,10 +140,6 @@ impl BrokerConfig {
             urls.iter().map(|url| Listener::parse(url, key)).collect()
         };
         let bytes = |key: &str| usize::try_from(settings.long(key)).unwrap_or(usize::MAX);
-        let roles = settings.list("process.roles");
-        if !["broker", "controller"].iter().all(|role| roles.iter().any(|r| r == role)) {
-            return Err(ConfigError::Roles(roles.join(",")));
-        }
         for listener in parsed(settings.list("listeners"), "listeners")? {
             let protocol = protocol(&settings, &listener.name);
             if protocol != "PLAINTEXT" {
@@ -134,6 +148,8 @@ impl BrokerConfig {
         }
         Ok(BrokerConfig {
             node_id: settings.node_id(),
+is_broker: settings.has_role("broker"), is_controller: settings.has_role("controller"), cluster_id: None,
+host_name: "localhost".to_owned(), keeps_sample_server: false,
             listeners: parsed(settings.list("listeners"), "listeners")?,
             advertised: parsed(settings.advertised_listeners(), "advertised.listeners")?,
             controller_listeners: settings.list("controller.listener.names"),
@@ -141,6 +157,7 @@ impl BrokerConfig {
             metadata_log_dir: PathBuf::from(settings.metadata_log_dir()),
             socket_request_max_bytes: bytes("socket.request.max.bytes"),
             fsync: settings.bool("andiron.fsync"),
+fsync_always: settings.get("andiron.fsync").as_deref() == Some("always"),
             fetch_max_bytes: bytes("fetch.max.bytes"),
             auto_create_topics_enable: settings.bool("auto.create.topics.enable"),
             delete_topic_enable: settings.bool("delete.topic.enable"),
@@ -161,8 +178,9 @@ impl BrokerConfig {
                 listener.port = found(&listener.name).unwrap_or(0);
             }
         }
+        self.host_name = host.to_owned();
         for advertised in &mut self.advertised {
-            if advertised.host.is_empty() || advertised.host == "0.0.0.0" || advertised.host == "::" {
+            if is_wildcard(&advertised.host) {
                 advertised.host = host.to_owned();
             }
         }
@@ -302,6 +320,11 @@ impl BrokerConfig {
             ),
         }
     }
+}
+
+/// Whether a host stands for all addresses.
+fn is_wildcard(host: &str) -> bool {
+ matches!(host, "" | "0.0.0.0" | "::")
 }
 
 /// What a listener speaks. A name that the map does not have is a protocol itself, or the controller's, which is plain

@@ -35,7 +35,9 @@ mod offset_for_leader_epoch;
 mod partition_reassignments;
 mod produce;
 mod replica_choice;
+mod quorum;
 mod sasl;
+mod to_controller;
 mod scram_credentials;
 mod topic_partitions;
 mod txn_offset_commit;
@@ -53,7 +55,7 @@ use andiron_protocol::ErrorCode;
 use andiron_protocol::api::{self, SupportedApi};
 use andiron_protocol::frame::{self, FrameError, Header};
 use andiron_protocol::kafka::protocol::{Encodable, HeaderVersion, Request, StrBytes};
-use andiron_protocol::messages::{ApiKey, SaslAuthenticateRequest, SaslHandshakeRequest};
+use andiron_protocol::messages::{ApiKey, SaslAuthenticateRequest, SaslHandshakeRequest, VoteRequest, BeginQuorumEpochRequest, EndQuorumEpochRequest, FetchRequest, FetchSnapshotRequest, UpdateRaftVoterRequest};
 
 use crate::node::Node;
 use crate::quotas::{Flow, Quotas};
@@ -78,6 +80,9 @@ pub enum Refusal {
         /// What was asked for.
         version: i16,
     },
+    /// The broker has no current metadata yet.
+    #[error("the node has not joined its cluster yet")]
+    Starting,
     /// The node is stopping.
     #[error("the node is stopping")]
     Stopping,
@@ -133,9 +138,15 @@ pub(crate) fn handle(node: &Arc<Node>, session: &Session, frame: Bytes, now: i64
         }
         return Err(Refusal::UnsupportedVersion { key: offered.key, version });
     }
+    if session.listener_type == ListenerType::Broker && offered.key != ApiKey::ApiVersions && !node.has_metadata() {
+        return Err(Refusal::Starting);
+    }
     let call = Call { node, session, now, version, client_id: client_id.unwrap_or_default() };
     let throttle_ms = throttle(&call, offered.key, frame_bytes);
     let responder = Responder { correlation_id, version, throttle_ms, reply };
+    if session.listener_type == ListenerType::Controller {
+        return dispatch_controller(offered.key, &call, body, responder);
+    }
     if !Quotas::measures_time(&node.snapshot().image, &session.principal.name, &call.client_id) {
         return dispatch(offered.key, &call, body, responder, table);
     }
@@ -167,7 +178,7 @@ impl Call<'_> {
 fn throttle(call: &Call<'_>, key: ApiKey, frame_bytes: usize) -> i32 {
     match key {
         ApiKey::Produce => call.over_quota(Flow::Produce, frame_bytes as f64),
-        ApiKey::Fetch => call.over_quota(Flow::Fetch, 0.0),
+        ApiKey::Fetch if call.session.listener_type == ListenerType::Broker => call.over_quota(Flow::Fetch, 0.0),
         _ => 0,
     }
 }
@@ -257,6 +268,29 @@ fn dispatch(
     Ok(())
 }
 
+/// The controller's listener: what nodes ask of each other, and the rest as on a broker.
+fn dispatch_controller(key: ApiKey, call: &Call<'_>, body: Bytes, responder: Responder) -> Result<(), Refusal> {
+    use controller::Request;
+    let decide = |request, responder| to_controller::handle(call, key, request, responder);
+    match key {
+ApiKey::Vote => quorum::handle::<VoteRequest>(call, decoded(call, body)?, responder),
+ApiKey::BeginQuorumEpoch => quorum::handle::<BeginQuorumEpochRequest>(call, decoded(call, body)?, responder),
+ApiKey::EndQuorumEpoch => quorum::handle::<EndQuorumEpochRequest>(call, decoded(call, body)?, responder),
+ApiKey::Fetch => quorum::handle::<FetchRequest>(call, decoded(call, body)?, responder),
+ApiKey::FetchSnapshot => quorum::handle::<FetchSnapshotRequest>(call, decoded(call, body)?, responder),
+ApiKey::UpdateRaftVoter => quorum::handle::<UpdateRaftVoterRequest>(call, decoded(call, body)?, responder),
+ApiKey::ControllerRegistration => decide(Request::RegisterController(decoded(call, body)?), responder),
+ApiKey::BrokerRegistration => decide(Request::RegisterBroker(decoded(call, body)?), responder),
+ApiKey::BrokerHeartbeat => decide(Request::Heartbeat(decoded(call, body)?), responder),
+ApiKey::AlterPartition => decide(Request::AlterPartition(decoded(call, body)?), responder),
+ApiKey::AllocateProducerIds => decide(Request::AllocateProducerIds(decoded(call, body)?), responder),
+ApiKey::AssignReplicasToDirs => decide(Request::AssignReplicasToDirs(decoded(call, body)?), responder),
+ApiKey::Envelope => to_controller::envelope(call, decoded(call, body)?, responder)?,
+        other => dispatch(other, call, body, responder, api::CONTROLLER)?,
+    }
+    Ok(())
+}
+
 /// What operators ask for.
 fn dispatch_admin(key: ApiKey, call: &Call<'_>, body: Bytes, responder: Responder) -> Result<(), Refusal> {
     match key {
@@ -277,6 +311,8 @@ fn dispatch_admin(key: ApiKey, call: &Call<'_>, body: Bytes, responder: Responde
         ApiKey::UpdateFeatures => update_features::handle(call, decoded(call, body)?, responder),
         ApiKey::UnregisterBroker => unregister_broker::handle(call, decoded(call, body)?, responder),
         ApiKey::ListConfigResources => list_config_resources::handle(call, decoded(call, body)?, responder),
+        ApiKey::AddRaftVoter => quorum::add_voter(call, decoded(call, body)?, responder),
+        ApiKey::RemoveRaftVoter => quorum::remove_voter(call, decoded(call, body)?, responder),
         ApiKey::SaslHandshake => {
             decoded::<SaslHandshakeRequest>(call, body)?;
             sasl::handshake(responder);

@@ -42,7 +42,7 @@ pub use environment::Environment;
 pub use handlers::Refusal;
 pub use loggers::{Level, Loggers, ROOT as ROOT_LOGGER};
 pub use network::{Endpoint, Network, NetworkError, ResponseCallback};
-pub use node::{Node, NodeError};
+pub use node::{Node, NodeError, NodeStatus, QuorumStatus};
 pub use registry::RegistryAnswer;
 pub use replication::ReplicaStatus;
 pub use response::{FramePart, Reply, ResponseFrame};

@@ -127,3 +127,16 @@ pub(crate) const OPEN_RETRY_MS: i64 = 1_000;
 
 /// How long a coordinator waits before it writes markers again that a partition did not take.
 pub(crate) const MARKER_RETRY_MS: i64 = 100;
+
+/// The records of a larger controller decision are split into batches, within a metadata transaction. Kafka's limit is 8 MiB.
+pub(crate) const METADATA_BATCH_BYTES_MAX: usize = 4 << 20;
+
+/// Requests that may wait for the controller; more are refused as busy.
+pub(crate) const CONTROLLER_CALLS_MAX: usize = 10_000;
+
+/// How long the response to an admin request waits for this node's image to have the change.
+pub(crate) const OWN_IMAGE_WAIT_MS_MAX: i64 = 5_000;
+
+/// How long a controlled shutdown may take, and how much of that without a quorum leader.
+pub(crate) const SHUTDOWN_MS_MAX: i64 = 30_000;
+pub(crate) const SHUTDOWN_WITHOUT_LEADER_MS_MAX: i64 = 5_000;

@@ -125,8 +125,12 @@ impl Node {
 
     /// The inter-broker listener of a registered broker.
     pub(crate) fn broker_endpoint(&self, broker: i32) -> Option<Endpoint> {
-        let snapshot = self.snapshot();
-        let endpoints = &snapshot.image.broker(broker)?.endpoints;
+        self.endpoint_of(self.snapshot().image.broker(broker)?)
+    }
+
+    /// The inter-broker listener of a registration.
+    pub(crate) fn endpoint_of(&self, broker: &andiron_metadata::image::Broker) -> Option<Endpoint> {
+        let endpoints = &broker.endpoints;
         let settings = &self.config().settings;
         let name =
             settings.get("inter.broker.listener.name").or_else(|| settings.get("security.inter.broker.protocol"));

@@ -6,6 +6,7 @@ mod dirs;
 mod maintenance;
 mod metadata_log;
 mod open;
+mod quorum;
 mod recovery;
 
 use std::net::IpAddr;
@@ -18,11 +19,8 @@ use bytes::Bytes;
 use parking_lot::{Condvar, Mutex};
 
 use andiron_metadata::config::Effective;
-use andiron_metadata::controller::{self, Controller};
 use andiron_metadata::image::Image;
-use andiron_protocol::{ErrorCode, Uuid};
-use andiron_replication::quorum::Voter;
-use andiron_storage::{Disk, LogDir, LogError, TransactionProof};
+use andiron_storage::{Disk, LogDir, LogError};
 
 use crate::alarm::Alarm;
 use crate::cleaner::Cleaners;
@@ -34,7 +32,6 @@ use crate::groups;
 use crate::handlers::{self, Refusal};
 use crate::journal::Journals;
 use crate::loggers::Loggers;
-use crate::machine_runtime::{MachineRuntime, Waiter};
 use crate::network::Network;
 use crate::partition::Partition;
 use crate::producer_ids::ProducerIdManager;
@@ -49,8 +46,10 @@ use crate::topics::MetadataCache;
 use crate::transactions;
 use crate::transactions::producer_queue::ProducerQueue;
 
-pub(crate) use metadata_log::TOPIC as METADATA_TOPIC;
+pub(crate) use andiron_replication::quorum::wire::TOPIC as METADATA_TOPIC;
 pub use open::NodeError;
+pub(crate) use quorum::{LeaderRequest, LeaderResponse};
+pub use quorum::{NodeStatus, QuorumStatus};
 
 /// A feature of the cluster: what this node can do and what is in force.
 pub(crate) struct Feature {
@@ -58,16 +57,6 @@ pub(crate) struct Feature {
     pub(crate) supported_min: i16,
     pub(crate) supported_max: i16,
     pub(crate) level: i16,
-}
-
-/// The voters and offsets of the metadata log.
-pub(crate) struct Quorum {
-    pub(crate) leader: i32,
-    pub(crate) epoch: i32,
-    pub(crate) high_watermark: i64,
-    pub(crate) log_end: i64,
-    /// Ids and log directories, nil where the quorum does not know them.
-    pub(crate) voters: Vec<(i32, Uuid)>,
 }
 
 /// A node.
@@ -94,11 +83,7 @@ pub struct Node {
     quotas: Quotas,
     connections: Connections,
     controller_connections: Connections,
-    metadata_partition: Arc<Partition>,
-    metadata_dir: Arc<LogDir>,
-    /// The voters of the quorum, where its log names them.
-    voters: Option<Vec<Voter>>,
-    controller: std::sync::OnceLock<Arc<MachineRuntime<Controller>>>,
+    quorum: quorum::QuorumRuntime,
     producer_ids: ProducerIdManager,
     broker_epoch: AtomicI64,
     /// The time of the last call that brought one, for work that is started without.
@@ -152,6 +137,7 @@ impl Node {
     /// A connection that was let in is gone.
     pub fn disconnected(&self, session: &Session) {
         self.connections(session.listener_type).left(&session.listener, session.ip);
+ if let Some(peer) = session.peer_node() { self.peer_disconnected(peer); }
     }
 
     fn connections(&self, listener_type: ListenerType) -> &Connections {
@@ -172,12 +158,14 @@ impl Node {
         if let Some(node) = self.me.upgrade() {
             self.timers.run_due(&node, now);
         }
+if self.quorum.next_deadline() <= now { self.metadata_due(now); }
         self.purgatory.expire(now);
         self.coordinators.deadline(now);
         self.transactions.deadline(now);
         self.alarm.set(|| {
             let deadlines = [
                 self.timers.next_deadline(),
+Some(self.quorum.next_deadline()),
                 self.purgatory.next_deadline(),
                 self.coordinators.next_deadline(),
                 self.transactions.next_deadline(),
@@ -247,6 +235,7 @@ impl Node {
     pub fn stop(&self) {
         self.running.store(false, Ordering::Release);
         self.timers.clear();
+self.quorum.stop();
         self.syncs.stop();
         self.alarm.wake();
         *self.stopped.lock() = true;
@@ -363,40 +352,12 @@ impl Node {
                 supported_max: supported.max,
                 // The quorum's own feature is said by its log, not by metadata records.
                 level: if supported.name == andiron_metadata::features::KRAFT_VERSION {
-                    i16::from(self.voters.is_some())
+                    self.quorum_status().kraft_version
                 } else {
                     image.feature(supported.name)
                 },
             })
             .collect()
-    }
-
-    /// The quorum of the metadata log, which this node leads alone.
-    pub(crate) fn quorum(&self) -> Quorum {
-        let voters = match &self.voters {
-            Some(voters) => voters.iter().map(|voter| (voter.voter_id, voter.voter_directory_id)).collect(),
-            None => vec![(self.config.node_id, Uuid::nil())],
-        };
-        Quorum {
-            leader: self.config.node_id,
-            epoch: self.metadata_partition.bounds().map_or(-1, |bounds| bounds.leader_epoch),
-            high_watermark: self.metadata_partition.committed(),
-            log_end: self.metadata_partition.log_end(),
-            voters,
-        }
-    }
-
-    /// Submits a request to the controller.
-    pub(crate) fn submit_to_controller(
-        &self,
-        now: i64,
-        request: controller::Request,
-        waiter: Waiter<controller::Response>,
-    ) {
-        match self.controller.get() {
-            Some(controller) => controller.submit(now, request, TransactionProof::None, waiter),
-            None => waiter(Err(ErrorCode::NotController)),
-        }
     }
 
     /// `transaction.partition.verification.enable`

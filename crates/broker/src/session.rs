@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicI32, AtomicI64, Ordering};
 
 use parking_lot::Mutex;
 
@@ -50,6 +50,7 @@ pub struct Session {
     pub principal: Principal,
     software: Mutex<Option<(StrBytes, StrBytes)>>,
     muted_until: AtomicI64,
+    peer_node: AtomicI32,
 }
 
 impl Session {
@@ -65,7 +66,18 @@ impl Session {
             principal: Principal::anonymous(),
             software: Mutex::new(None),
             muted_until: AtomicI64::new(0),
+ peer_node: AtomicI32::new(-1),
         }
+    }
+
+    /// Records that the other end is a node of the cluster.
+    pub(crate) fn set_peer_node(&self, id: i32) {
+        self.peer_node.store(id, Ordering::Relaxed);
+    }
+
+    /// The id of the node at the other end, if it has fetched the metadata log.
+    pub(crate) fn peer_node(&self) -> Option<i32> {
+        Some(self.peer_node.load(Ordering::Relaxed)).filter(|id| *id >= 0)
     }
 
     /// Nothing is to be read from the connection before then.

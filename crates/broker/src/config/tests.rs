@@ -13,7 +13,7 @@ fn what_is_not_there_yet_is_refused_by_name() {
     for (key, value, word) in [
         ("listeners", "SSL://localhost:0,CONTROLLER://localhost:0", "listener SSL is to speak SSL"),
         ("listener.security.protocol.map", "PLAINTEXT:SASL_SSL,CONTROLLER:PLAINTEXT", "PLAINTEXT is to speak SASL_SSL"),
-        ("process.roles", "broker", "process.roles"),
+        ("controller.quorum.bootstrap.servers", "c1", "expected host:port"),
         ("listeners", "nonsense", "nonsense"),
         ("num.partitions", "many", "num.partitions"),
     ] {
@@ -44,4 +44,24 @@ fn port_0_is_advertised_as_the_port_that_was_found() {
     config.resolve(&[("PLAINTEXT".to_owned(), 4711), ("CONTROLLER".to_owned(), 4712)], "here");
     assert_eq!(config.advertised("PLAINTEXT"), ("here".to_owned(), 4711));
     assert_eq!(config.advertised("CONTROLLER"), ("localhost".to_owned(), 4712));
+}
+
+#[test]
+fn a_node_has_peers_if_its_file_names_another_controller() {
+    for (id, listener, quorum, has_peers) in [
+        (1, ":9093", "bootstrap.servers=localhost:9093", false),
+        (1, ":19093", "bootstrap.servers=localhost:9093", false),
+        (2, "c2:9093", "bootstrap.servers=c2:9093", false),
+        (2, ":9093", "voters=2@c2:9093", false),
+        (2, ":9095", "bootstrap.servers=localhost:9093", true),
+        (2, ":9093", "bootstrap.servers=c1:9093", true),
+        (1, "c1:9093", "bootstrap.servers=c1:9093,c2:9093", true),
+        (1, ":9093", "voters=1@c1:9093,2@c2:9093", true),
+    ] {
+        let file = format!(
+            "process.roles=broker,controller\nnode.id={id}\ncontroller.listener.names=CONTROLLER\n\
+             listeners=PLAINTEXT://:9092,CONTROLLER://{listener}\ncontroller.quorum.{quorum}"
+        );
+        assert_eq!(BrokerConfig::from_properties(Some(&file), Vec::new()).unwrap().has_peers(), has_peers, "{file}");
+    }
 }

@@ -43,6 +43,7 @@ pub(super) fn handle(
             responder.send(&ApiVersionsResponse::default().with_error_code(ErrorCode::InvalidRequest.code()));
             return;
         }
+        call.node.note_software_version(&version);
         call.session.set_software(name, version);
     }
     let mut answer = ApiVersionsResponse::default().with_api_keys(keys(table));

@@ -35,10 +35,14 @@ pub(super) fn handle(call: &Call<'_>, request: DescribeClusterRequest, responder
     let image = &snapshot.image;
     let fenced_too = call.version >= 2 && request.include_fenced_brokers;
     let brokers = if here == CONTROLLERS { controllers(call) } else { brokers(call, fenced_too) };
+    let controller = match here {
+        CONTROLLERS => call.node.quorum_status().leader.unwrap_or(-1),
+        _ => super::metadata::controller_id(image, &call.session.listener),
+    };
     let operations = if request.include_cluster_authorized_operations { CLUSTER_OPERATIONS } else { NO_OPERATIONS };
     let mut answer = DescribeClusterResponse::default()
         .with_cluster_id(StrBytes::from_string(image.cluster_id().to_owned()))
-        .with_controller_id(BrokerId(image.controller_id().unwrap_or(-1)))
+        .with_controller_id(BrokerId(controller))
         .with_brokers(brokers)
         .with_cluster_authorized_operations(operations);
     if call.version >= 1 {
@@ -62,10 +66,14 @@ fn brokers(call: &Call<'_>, fenced_too: bool) -> Vec<DescribeClusterBroker> {
 }
 
 fn controllers(call: &Call<'_>) -> Vec<DescribeClusterBroker> {
-    let (host, port) = call.node.address_for(&call.session.listener);
-    let only = DescribeClusterBroker::default()
-        .with_broker_id(BrokerId(call.node.config().node_id))
-        .with_host(StrBytes::from_string(host))
-        .with_port(i32::from(port));
-    vec![only]
+    let snapshot = call.node.snapshot();
+    let controllers = snapshot.image.controllers().filter_map(|controller| {
+        let endpoint = controller.end_points.iter().find(|endpoint| endpoint.name == call.session.listener)?;
+        let described = DescribeClusterBroker::default()
+            .with_broker_id(BrokerId(controller.controller_id))
+            .with_host(StrBytes::from_string(endpoint.host.clone()))
+            .with_port(i32::from(endpoint.port));
+        Some(described)
+    });
+    controllers.collect()
 }

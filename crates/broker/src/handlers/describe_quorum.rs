@@ -1,14 +1,15 @@
 //! DescribeQuorum: the voters of the metadata log, its leader and each replica's log end offset.
 
-use andiron_protocol::ErrorCode;
+use andiron_protocol::{ErrorCode, Uuid};
+use andiron_replication::quorum::wire;
 use andiron_protocol::kafka::protocol::StrBytes;
 use andiron_protocol::messages::describe_quorum_request::TopicData as Asked;
-use andiron_protocol::messages::describe_quorum_response::{Listener, Node, PartitionData, ReplicaState, TopicData};
-use andiron_protocol::messages::{BrokerId, DescribeQuorumRequest, DescribeQuorumResponse};
+use andiron_protocol::messages::describe_quorum_response::{PartitionData, TopicData};
+use andiron_protocol::messages::{DescribeQuorumRequest, DescribeQuorumResponse};
 
 use super::{Call, Responder};
 use crate::authorize::{Operation, Resource, authorize};
-use crate::node::METADATA_TOPIC;
+use crate::node::{LeaderRequest, LeaderResponse, METADATA_TOPIC};
 
 pub(super) fn handle(call: &Call<'_>, request: DescribeQuorumRequest, responder: Responder) {
     let answer = DescribeQuorumResponse::default();
@@ -40,35 +41,22 @@ pub(super) fn handle(call: &Call<'_>, request: DescribeQuorumRequest, responder:
         responder.send(&answer.with_topics(request.topics.iter().map(topic).collect()));
         return;
     }
-    let quorum = call.node.quorum();
-    let voter = |(id, directory): (i32, andiron_protocol::Uuid)| {
-        let voter = ReplicaState::default().with_replica_id(BrokerId(id)).with_log_end_offset(quorum.log_end);
-        let voter = if call.version >= 2 { voter.with_replica_directory_id(directory) } else { voter };
-        if call.version >= 1 {
-            voter.with_last_fetch_timestamp(call.now).with_last_caught_up_timestamp(call.now)
-        } else {
-            voter
-        }
+    let version = call.version;
+    call.node.submit_to_leader(LeaderRequest::DescribeQuorum, Box::new(move |answer| responder.send(&response(answer, version))));
+}
+
+fn response(answer: Result<LeaderResponse, ErrorCode>, version: i16) -> DescribeQuorumResponse {
+    let Ok(LeaderResponse::Quorum(mut partition, mut nodes)) = answer else {
+        let error = answer.err().unwrap_or(ErrorCode::UnknownServerError);
+        let message = Some(StrBytes::from_string(error.message()));
+        return DescribeQuorumResponse::default().with_error_code(error.code()).with_error_message(message);
     };
-    let partition = PartitionData::default()
-        .with_partition_index(0)
-        .with_leader_id(BrokerId(quorum.leader))
-        .with_leader_epoch(quorum.epoch)
-        .with_high_watermark(quorum.high_watermark)
-        .with_current_voters(quorum.voters.iter().copied().map(voter).collect());
-    let topic = request.topics.into_iter().next().unwrap_or_default();
-    let topic = TopicData::default().with_topic_name(topic.topic_name).with_partitions(vec![partition]);
-    let mut answer = answer.with_topics(vec![topic]);
-    if call.version >= 2 {
-        let listener = |l: crate::config::Listener| {
-            Listener::default()
-                .with_name(StrBytes::from_string(l.name))
-                .with_host(StrBytes::from_string(l.host))
-                .with_port(l.port)
-        };
-        let listeners = call.node.config().endpoints(true).into_iter().map(listener).collect();
-        answer =
-            answer.with_nodes(vec![Node::default().with_node_id(BrokerId(quorum.leader)).with_listeners(listeners)]);
+    if version < 2 {
+        nodes.clear();
+        for replica in partition.current_voters.iter_mut().chain(&mut partition.observers) {
+            replica.replica_directory_id = Uuid::nil();
+        }
     }
-    responder.send(&answer);
+    let topic = TopicData::default().with_topic_name(wire::topic_name()).with_partitions(vec![partition]);
+    DescribeQuorumResponse::default().with_topics(vec![topic]).with_nodes(nodes)
 }

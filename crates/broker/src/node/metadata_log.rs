@@ -1,107 +1,84 @@
-//! The metadata log: `__cluster_metadata-0` in Kafka's own bytes, formatted as `kafka-storage format --standalone` does,
-//! replayed from its last snapshot on, led by this node alone.
+//! The files of `__cluster_metadata-0` in Kafka's formats: the log, its snapshots and `quorum-state`.
 
+use std::fmt::Display;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
 
-use andiron_metadata::controller::Controller;
 use andiron_metadata::image::Image;
 use andiron_metadata::records::Record;
+use andiron_metadata::snapshot::SnapshotContents;
 use andiron_metadata::{features, snapshot};
 use andiron_protocol::Uuid;
-use andiron_protocol::batch::{BatchOptions, Batches};
-use andiron_replication::machine::StateMachine;
-use andiron_replication::partition::{Durability, Leadership, ReplicaState};
-use andiron_replication::quorum::{ControlRecord, QuorumState, SnapshotId, Voter, VoterEndpoint, epoch_start};
-use andiron_storage::disk::{read_small, replace_small};
-use andiron_storage::{AppendOrigin, Log, LogConfig, LogDir, OpenLog, TopicPartition};
+use andiron_protocol::batch::{Batch, Batches};
+use andiron_replication::limits::SNAPSHOT_BYTES_MAX;
+use andiron_replication::quorum::wire::{TOPIC, TOPIC_ID};
+use andiron_replication::quorum::{LogIndex, QuorumState, QuorumStorage, SnapshotId, StorageError, Voter};
+use andiron_storage::disk::{OpenMode, is_no_space, read_small, replace_small};
+use andiron_storage::{Disk, Log, LogConfig, LogDir, LogError, OpenLog, TopicPartition};
 
 use super::NodeError;
 use crate::config::BrokerConfig;
 use crate::limits::REPLAY_STEP_BYTES;
-use crate::machine_runtime::batch;
-use crate::partition::Partition;
-use crate::sync::SyncQueue;
-
-/// The topic of the metadata log; its id is the number 1.
-pub(crate) const TOPIC: &str = "__cluster_metadata";
-const TOPIC_ID: Uuid = Uuid::from_u128(1);
 
 /// The records with which the log begins.
 const BOOTSTRAP: &str = "bootstrap.checkpoint";
-/// Who leads the quorum, in which epoch.
+/// The epoch, its leader and this node's vote.
 const QUORUM_STATE: &str = "quorum-state";
+/// The checkpoint with the first voters of a dynamic quorum.
+const INITIAL: SnapshotId = SnapshotId { end_offset: 0, epoch: 0 };
 
-/// The metadata log, led, and the controller with everything in it.
+/// The storage of this node's replica.
 pub(super) struct MetadataLog {
-    pub(super) partition: Arc<Partition>,
-    pub(super) controller: Controller,
+    disk: Arc<dyn Disk>,
+    log: Log,
+    /// Why the files can no longer be used.
+    pub(super) failure: Option<String>,
+    /// Whether the last write found the disk full.
+    pub(super) is_full: bool,
+}
+
+/// What a node starts from.
+pub(super) struct StoredMetadata {
+    pub(super) log: MetadataLog,
+    pub(super) index: LogIndex,
+    pub(super) state: Option<QuorumState>,
+    /// The image of the latest snapshot.
+    pub(super) image: Image,
     pub(super) bootstrap: Vec<Record>,
-    /// The voters, where the log names them: then `kraft.version` is 1.
-    pub(super) voters: Option<Vec<Voter>>,
-    /// The end of the newest snapshot.
-    pub(super) snapshot_end: i64,
 }
 
-/// How the controller's records lie in the log.
-pub(super) fn encode(now: i64, records: &[Record]) -> Result<Bytes, String> {
-    let records = records.iter().map(|record| record.encode().map(|value| (None, Some(Bytes::from(value)))));
-    batch(now, BatchOptions::default(), records)
-}
-
-fn wrong(path: &Path, reason: impl std::fmt::Display) -> NodeError {
+fn wrong(path: &Path, reason: impl Display) -> NodeError {
     NodeError::Metadata { path: PathBuf::from(path), reason: reason.to_string() }
 }
 
-/// Whether the voters are written in the configuration: then they are not in the log.
-fn has_static_voters(config: &BrokerConfig) -> bool {
-    !config.settings.list("controller.quorum.voters").is_empty()
-}
-
-/// Writes what a folder holds before its first start. A crash in between does no harm: `meta.properties` comes last.
+/// Writes what `kafka-storage format` writes, with `--standalone` if the settings name no other controller. A crash in between
+/// does no harm: `meta.properties` comes last.
 pub(super) fn format(config: &BrokerConfig, dir: &LogDir, directory_id: Uuid, now: i64) -> Result<(), NodeError> {
     let disk = &**dir.disk();
     let path = dir.path().join(BOOTSTRAP);
-    let bytes = snapshot::bootstrap(&features::fresh(), now).map_err(|e| wrong(&path, e))?;
+    let is_cluster = config.has_peers() || config.cluster_id.is_some();
+    let records = if is_cluster { features::fresh_cluster() } else { features::fresh() };
+    let bytes = snapshot::bootstrap(&records, now).map_err(|e| wrong(&path, e))?;
     replace_small(disk, &path, &bytes).map_err(|e| wrong(&path, e))?;
     let log_dir = dir.partition_dir(&TopicPartition::new(TOPIC, 0));
     disk.create_dir_all(&log_dir).map_err(|e| wrong(&log_dir, e))?;
-    if has_static_voters(config) {
+    if !config.static_voters().is_empty() || (config.has_peers() && config.has_other_bootstrap_server()) {
         return Ok(());
     }
-    let endpoint = |l: crate::config::Listener| VoterEndpoint { name: l.name, host: l.host, port: l.port };
-    let endpoints = config.endpoints(true).into_iter().map(endpoint).collect();
-    let voter = Voter::new(config.node_id, directory_id, endpoints);
-    let path = log_dir.join(SnapshotId { end_offset: 0, epoch: 0 }.file_name());
+    let voter = Voter::new(config.node_id, directory_id, config.voter_endpoints(&[]));
+    let path = log_dir.join(INITIAL.file_name());
     let bytes = snapshot::standalone(&[voter], now).map_err(|e| wrong(&path, e))?;
     replace_small(disk, &path, &bytes).map_err(|e| wrong(&path, e))
 }
 
-/// What was found out while the log was read.
-struct ReplayResult {
-    image: Image,
-    /// Where the log is to be replayed from.
-    from: i64,
-    voters: Option<Vec<Voter>>,
-    /// Whether the log, or a snapshot of it, names the voters.
-    named: bool,
-}
-
-/// Opens, replays and begins to lead.
-pub(super) fn open(
-    config: &BrokerConfig,
-    dir: &LogDir,
-    cluster_id: &str,
-    syncs: &Arc<SyncQueue<Partition>>,
-    now: i64,
-) -> Result<MetadataLog, NodeError> {
+/// Opens the log, loads its latest snapshot and indexes the records after it.
+pub(super) fn open(config: &BrokerConfig, dir: &LogDir, cluster_id: &str, now: i64) -> Result<StoredMetadata, NodeError> {
     let disk = Arc::clone(dir.disk());
-    let topic_partition = TopicPartition::new(TOPIC, 0);
-    let path = dir.partition_dir(&topic_partition);
-    disk.create_dir_all(&path).map_err(|e| wrong(&path, e))?;
-    let mut replayed = last_snapshot(dir, &path, cluster_id)?;
+    let partition = TopicPartition::new(TOPIC, 0);
+    let path = dir.partition_dir(&partition);
     let open = OpenLog {
         dir: path.clone(),
         config: log_config(config),
@@ -112,168 +89,165 @@ pub(super) fn open(
         journal: None,
         now,
     };
-    let (mut log, _) = Log::open(disk, topic_partition, open)?;
+    let (mut log, _) = Log::open(Arc::clone(&disk), partition, open)?;
     log.set_free_space(Arc::clone(dir.free_space()));
-    if log.log_end_offset() < replayed.from {
-        // The snapshot stands for more than the log holds.
-        log.truncate_fully_and_start_at(replayed.from, now)?;
+    let state = read_file(&*disk, &path.join(QUORUM_STATE), |bytes| QuorumState::from_json(&String::from_utf8_lossy(bytes)))?;
+    let bootstrap = read_file(&*disk, &dir.path().join(BOOTSTRAP), snapshot::read_bootstrap)?;
+    let mut log = MetadataLog { disk, log, failure: None, is_full: false };
+    let (mut index, mut image) = (LogIndex::new(INITIAL, None), Image::new(cluster_id));
+    if let Some(id) = log.snapshots().map_err(|e| wrong(&path, e))?.pop() {
+        let contents = log.load_snapshot(id, cluster_id)?;
+        index = LogIndex::new(id, contents.voters);
+        if id != INITIAL {
+            image = contents.image;
+            log.discard_if_behind(id, now)?;
+        }
     }
-    let state = quorum_state(dir, &path)?;
-    let last_epoch = log.latest_epoch().unwrap_or(0).max(state.as_ref().map_or(0, |s| s.leader_epoch));
-    let mut controller = Controller::new(replayed.image.clone(), Arc::clone(&config.settings));
-    controller.set_controller_id(Some(config.node_id));
-    replay(&log, &mut replayed, &mut controller, &path)?;
-    check_voters(config, &replayed, &path)?;
-    let epoch = last_epoch + 1;
-    let static_voters = has_static_voters(config).then(|| vec![config.node_id]);
-    let state = QuorumState::leading(config.node_id, epoch, static_voters).to_json();
-    let state_path = path.join(QUORUM_STATE);
-    replace_small(&**dir.disk(), &state_path, state.as_bytes()).map_err(|e| wrong(&state_path, e))?;
-    let partition = lead(config, log, epoch, &replayed, syncs, now)?;
-    controller.advance(partition.log_end() - 1, epoch);
-    let bootstrap_path = dir.path().join(BOOTSTRAP);
-    let bootstrap = match read_small(&**dir.disk(), &bootstrap_path).map_err(|e| wrong(&bootstrap_path, e))? {
-        Some(bytes) => snapshot::read_bootstrap(&bytes).map_err(|e| wrong(&bootstrap_path, e))?,
-        None => features::fresh(),
-    };
-    let (voters, snapshot_end) = (replayed.voters, replayed.from);
-    Ok(MetadataLog { partition, controller, bootstrap, voters, snapshot_end })
+    while index.end().offset < log.log.log_end_offset() {
+        let offset = index.end().offset;
+        let batches = log.log.read_batches(offset, REPLAY_STEP_BYTES).map_err(|e| wrong(&path, e))?;
+        if index.extend(&batches, i32::MAX).map_err(|e| wrong(&path, e))? == 0 {
+            return Err(wrong(&path, format!("nothing can be read at offset {offset}")));
+        }
+    }
+    Ok(StoredMetadata { log, index, state, image, bootstrap: bootstrap.unwrap_or_else(features::fresh) })
 }
 
-fn lead(
-    config: &BrokerConfig,
-    log: Log,
-    epoch: i32,
-    replayed: &ReplayResult,
-    syncs: &Arc<SyncQueue<Partition>>,
-    now: i64,
-) -> Result<Arc<Partition>, NodeError> {
-    let durability = if config.fsync { Durability::Synced } else { Durability::Appended };
-    let queue = config.fsync.then(|| Arc::clone(syncs));
-    let partition = Partition::new(log, ReplicaState::new(config.node_id, durability), queue, None, true);
-    let me = vec![config.node_id];
-    let leadership = Leadership { epoch, partition_epoch: 0, replicas: me.clone(), isr: me };
-    let end = partition.log_end();
-    partition.lead(now, leadership, end);
-    let voters = replayed.voters.as_deref().filter(|_| !replayed.named);
-    let batch = epoch_start(end, epoch, now, config.node_id, voters).map_err(|e| NodeError::Replay(e.to_string()))?;
-    partition
-        .append(now, &batch, AppendOrigin::RaftLeader, 1, None)
-        .map_err(|e| NodeError::Replay(format!("the epoch cannot begin: {e:?}")))?;
-    partition.sync_alone(now);
-    Ok(partition)
+fn read_file<T, E: Display>(disk: &dyn Disk, path: &Path, parse: impl FnOnce(&[u8]) -> Result<T, E>) -> Result<Option<T>, NodeError> {
+    let bytes = read_small(disk, path).map_err(|e| wrong(path, e))?;
+    bytes.map(|bytes| parse(&bytes).map_err(|e| wrong(path, e))).transpose()
 }
 
 fn log_config(config: &BrokerConfig) -> LogConfig {
+    let long = |key: &str| config.settings.long(key);
     LogConfig {
-        segment_bytes: u32::try_from(config.settings.long("metadata.log.segment.bytes")).unwrap_or(1 << 30),
-        // Snapshots, not time, decide what may go.
-        retention_ms: -1,
-        retention_bytes: -1,
-        delete: false,
-        max_message_bytes: 8 << 20,
+        segment_bytes: u32::try_from(long("metadata.log.segment.bytes")).unwrap_or(1 << 30),
+        segment_ms: long("metadata.log.segment.ms"),
+        retention_ms: long("metadata.max.retention.ms"),
+        retention_bytes: long("metadata.max.retention.bytes"),
         ..LogConfig::default()
     }
 }
 
-fn quorum_state(dir: &LogDir, path: &Path) -> Result<Option<QuorumState>, NodeError> {
-    let path = path.join(QUORUM_STATE);
-    let Some(bytes) = read_small(&**dir.disk(), &path).map_err(|e| wrong(&path, e))? else { return Ok(None) };
-    let text = String::from_utf8_lossy(&bytes);
-    QuorumState::from_json(&text).map(Some).map_err(|e| wrong(&path, e))
-}
+impl MetadataLog {
+    /// The directory of the log.
+    pub(super) fn path(&self) -> &Path {
+        self.log.dir()
+    }
 
-/// The newest whole snapshot, or nothing.
-fn last_snapshot(dir: &LogDir, path: &Path, cluster_id: &str) -> Result<ReplayResult, NodeError> {
-    let entries = dir.disk().list(path).map_err(|e| wrong(path, e))?;
-    let mut ids: Vec<SnapshotId> = entries.iter().filter_map(|e| SnapshotId::from_file_name(&e.name)).collect();
-    ids.sort_unstable();
-    let mut found = ReplayResult { image: Image::new(cluster_id), from: 0, voters: None, named: false };
-    if let Some(id) = ids.pop() {
-        let path = path.join(id.file_name());
-        let bytes = read_small(&**dir.disk(), &path).map_err(|e| wrong(&path, e))?.unwrap_or_default();
-        let loaded = snapshot::read(&bytes, id, cluster_id).map_err(|e| wrong(&path, e))?;
-        found.named = loaded.voters.is_some() && id.end_offset > 0;
-        found.voters = loaded.voters;
-        found.from = id.end_offset;
-        if id.end_offset > 0 {
-            found.image = loaded.image;
+    /// Makes all appends durable.
+    pub(super) fn sync(&mut self) {
+        match self.log.sync_ticket().map(|ticket| ticket.run().map(|()| ticket)) {
+            Some(Ok(ticket)) => self.log.synced(&ticket),
+            Some(Err(error)) => _ = self.fail(error),
+            None if self.log.is_offline() => _ = self.fail("the log is offline"),
+            None => {}
         }
     }
-    Ok(found)
-}
 
-/// Writes a snapshot of an image that is committed, so that a start need not replay the whole log; of the older ones the
-/// newest stays too, as does the one that the folder was formatted with.
-pub(super) fn write_snapshot(
-    dir: &LogDir,
-    image: &Image,
-    voters: Option<&[Voter]>,
-    now: i64,
-) -> Result<i64, NodeError> {
-    let disk = &**dir.disk();
-    let folder = dir.partition_dir(&TopicPartition::new(TOPIC, 0));
-    let id = snapshot::id(image);
-    let path = folder.join(id.file_name());
-    let bytes = snapshot::write(image, now, now, voters).map_err(|e| wrong(&path, e))?;
-    replace_small(disk, &path, &bytes).map_err(|e| wrong(&path, e))?;
-    let entries = disk.list(&folder).map_err(|e| wrong(&folder, e))?;
-    let mut older: Vec<SnapshotId> = entries.iter().filter_map(|e| SnapshotId::from_file_name(&e.name)).collect();
-    older.retain(|other| *other < id && other.end_offset > 0);
-    older.sort_unstable();
-    older.pop();
-    for old in older {
-        let path = folder.join(old.file_name());
-        disk.remove_file(&path).map_err(|e| wrong(&path, e))?;
+    /// Closes the log so that the next start needs no recovery.
+    pub(super) fn close(&mut self) -> Result<(), LogError> {
+        self.log.close_clean()
     }
-    Ok(id.end_offset)
-}
 
-/// This node can only lead a quorum of its own yet.
-fn check_voters(config: &BrokerConfig, replayed: &ReplayResult, path: &Path) -> Result<(), NodeError> {
-    let others = replayed.voters.iter().flatten().any(|voter| voter.voter_id != config.node_id);
-    let listed = config.settings.list("controller.quorum.voters");
-    let me = format!("{}@", config.node_id);
-    if others || listed.iter().any(|voter| !voter.starts_with(&me)) {
-        return Err(wrong(path, "the quorum has other voters than this node, which is not supported yet"));
+    /// Reads and decodes a snapshot.
+    pub(super) fn load_snapshot(&self, id: SnapshotId, cluster_id: &str) -> Result<SnapshotContents, NodeError> {
+        let path = self.path().join(id.file_name());
+        let (_, bytes) = self.read_range(id, 0, SNAPSHOT_BYTES_MAX).map_err(|e| wrong(&path, e))?;
+        snapshot::read(&bytes, id, cluster_id).map_err(|e| wrong(&path, e))
     }
-    Ok(())
-}
 
-fn replay(log: &Log, replayed: &mut ReplayResult, controller: &mut Controller, path: &Path) -> Result<(), NodeError> {
-    let mut scratch = Vec::new();
-    let (mut at, end) = (log.log_start_offset().max(replayed.from), log.log_end_offset());
-    while at < end {
-        let bytes = log.read_batches(at, REPLAY_STEP_BYTES).map_err(|e| wrong(path, e))?;
-        let before = at;
-        for batch in Batches::new(&bytes) {
-            let batch = batch.map_err(|e| wrong(path, e))?;
-            let header = batch.header;
-            at = at.max(header.next_offset());
-            for record in batch.records(&mut scratch).map_err(|e| wrong(path, e))? {
-                let record = record.map_err(|e| wrong(path, e))?;
-                if record.offset < replayed.from {
-                    continue;
-                }
-                if header.attributes.is_control() {
-                    if let Ok(ControlRecord::Voters(voters)) = ControlRecord::decode(record.key, record.value) {
-                        replayed.voters = Some(voters.voters);
-                        replayed.named = true;
-                    }
-                    continue;
-                }
-                let decoded = Record::decode(record.value.unwrap_or_default())
-                    .map_err(|e| NodeError::Replay(format!("offset {}: {e}", record.offset)))?;
-                controller.replay(record.offset, &decoded);
-            }
-            controller.advance(header.next_offset() - 1, header.partition_leader_epoch);
-        }
-        if at == before {
-            return Err(wrong(path, format!("nothing can be read at offset {at}")));
+    /// Stores a snapshot. Of the older ones the latest stays, as does the one that the directory was formatted with.
+    pub(super) fn write_snapshot(&mut self, id: SnapshotId, bytes: &[u8]) -> Result<(), StorageError> {
+        self.replace(&id.file_name(), bytes)?;
+        let removed = self.snapshots().and_then(|all| {
+            let mut obsolete = all.iter().filter(|old| **old < id && **old != INITIAL).rev().skip(1);
+            obsolete.try_for_each(|old| self.disk.remove_file(&self.path().join(old.file_name())))
+        });
+        removed.map_err(|error| self.fail(error))
+    }
+
+    /// Deletes the segments below `offset` that exceed `metadata.max.retention.bytes` or `metadata.max.retention.ms`.
+    pub(super) fn apply_retention(&mut self, offset: i64, now: i64) {
+        let deleted = self.log.delete_old_segments(offset, now);
+        let removed = deleted.and_then(|files| files.map_or(Ok(()), |files| andiron_storage::log::remove_deleted(&*self.disk, &files)));
+        if let Some(error) = removed.err().filter(|error| !error.is_no_space()) {
+            self.fail(error);
         }
     }
-    match controller.fault() {
-        Some((offset, fault)) => Err(NodeError::Replay(format!("offset {offset}: {fault}"))),
-        None => Ok(()),
+
+    /// Completes the installation of a fetched snapshot that a crash interrupted.
+    fn discard_if_behind(&mut self, id: SnapshotId, now: i64) -> Result<(), LogError> {
+        let last = self.log.read_batches(id.end_offset - 1, 1).unwrap_or_default();
+        let diverges = Batch::first(&last).is_ok_and(|batch| batch.header.partition_leader_epoch < id.epoch);
+        if diverges || self.log.log_end_offset() < id.end_offset {
+            self.log.truncate_fully_and_start_at(id.end_offset, now)?;
+        }
+        Ok(())
+    }
+
+    /// The stored snapshots, oldest first.
+    fn snapshots(&self) -> io::Result<Vec<SnapshotId>> {
+        Ok(self.disk.list(self.path())?.iter().filter_map(|entry| SnapshotId::from_file_name(&entry.name)).collect())
+    }
+
+    fn read_range(&self, id: SnapshotId, position: u64, bytes_max: usize) -> io::Result<(u64, Bytes)> {
+        let file = self.disk.open(&self.path().join(id.file_name()), OpenMode::Read)?;
+        let size = file.size()?;
+        let mut bytes = vec![0; size.saturating_sub(position).min(bytes_max as u64) as usize];
+        file.read_exact_at(&mut bytes, position)?;
+        Ok((size, bytes.into()))
+    }
+
+    fn replace(&mut self, name: &str, bytes: &[u8]) -> Result<(), StorageError> {
+        let written = replace_small(&*self.disk, &self.path().join(name), bytes);
+        self.is_full = written.as_ref().is_err_and(is_no_space);
+        written.map_err(|error| if self.is_full { StorageError } else { self.fail(error) })
+    }
+
+    fn fail(&mut self, reason: impl Display) -> StorageError {
+        self.log.set_offline();
+        self.failure.get_or_insert_with(|| reason.to_string());
+        StorageError
+    }
+}
+
+impl QuorumStorage for MetadataLog {
+    fn store_state(&mut self, state: &QuorumState) -> Result<(), StorageError> {
+        self.replace(QUORUM_STATE, state.to_json().as_bytes())
+    }
+
+    fn append(&mut self, batches: &[u8], now: i64) -> Result<(), StorageError> {
+        let appended = self.log.append_as_follower(batches, now);
+        self.is_full = appended.as_ref().is_err_and(|error| error.is_no_space()) && !self.log.is_offline();
+        appended.map(drop).map_err(|error| if self.is_full { StorageError } else { self.fail(error) })
+    }
+
+    fn durable_end(&self) -> i64 {
+        self.log.synced_offset()
+    }
+
+    fn read(&mut self, offset: i64, bytes_max: usize) -> Result<Bytes, StorageError> {
+        let bytes = self.log.read_batches(offset, bytes_max).map_err(|error| self.fail(error))?;
+        if bytes.is_empty() || Batches::new(&bytes).any(|batch| batch.and_then(|batch| batch.check_crc()).is_err()) {
+            return Err(self.fail(format!("a batch at or after offset {offset} is corrupt")));
+        }
+        Ok(bytes)
+    }
+
+    fn truncate(&mut self, offset: i64, now: i64) -> Result<i64, StorageError> {
+        tracing::info!(from = self.log.log_end_offset(), to = offset, "metadata log truncated");
+        self.log.truncate_to(offset, now).map_err(|error| self.fail(error))?;
+        Ok(self.log.log_end_offset())
+    }
+
+    fn read_snapshot(&mut self, id: SnapshotId, position: u64, bytes_max: usize) -> Option<(u64, Bytes)> {
+        self.read_range(id, position, bytes_max).ok()
+    }
+
+    fn install_snapshot(&mut self, id: SnapshotId, bytes: &[u8], now: i64) -> Result<(), StorageError> {
+        self.write_snapshot(id, bytes)?;
+        tracing::info!(end_offset = id.end_offset, bytes = bytes.len(), "metadata snapshot fetched");
+        self.log.truncate_fully_and_start_at(id.end_offset, now).map_err(|error| self.fail(error))
     }
 }

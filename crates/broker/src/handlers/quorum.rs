@@ -1,0 +1,54 @@
+//! The requests between the replicas of the metadata log, and an operator's changes of the voter set.
+
+use andiron_protocol::ErrorCode;
+use andiron_protocol::kafka::protocol::StrBytes;
+use andiron_protocol::messages::{AddRaftVoterRequest, AddRaftVoterResponse, RemoveRaftVoterRequest, RemoveRaftVoterResponse};
+use andiron_replication::quorum::wire::QuorumRpc;
+use andiron_replication::quorum::{Request, Response};
+
+use super::{Call, Responder};
+use crate::authorize::{Operation, Resource, authorize};
+use crate::node::{LeaderRequest, LeaderResponse};
+
+pub(super) fn handle<R: QuorumRpc>(call: &Call<'_>, rpc: R, responder: Responder) {
+    let respond = move |response| responder.send(&R::write_response(response));
+    if !authorize(&call.session.principal, Operation::ClusterAction, Resource::Cluster) {
+        return respond(Response::refusal(ErrorCode::ClusterAuthorizationFailed));
+    }
+    let request = rpc.read_request();
+    if let Some(Request::Fetch(fetch)) = &request {
+        call.session.set_peer_node(fetch.replica.id);
+    }
+    call.node.submit_to_replica(rpc.cluster_id(), request, respond);
+}
+
+pub(super) fn add_voter(call: &Call<'_>, request: AddRaftVoterRequest, responder: Responder) {
+    change_voters(call, request.cluster_id.clone(), LeaderRequest::AddVoter(request), |code, message| {
+        responder.send(&AddRaftVoterResponse::default().with_error_code(code).with_error_message(message));
+    });
+}
+
+pub(super) fn remove_voter(call: &Call<'_>, request: RemoveRaftVoterRequest, responder: Responder) {
+    change_voters(call, request.cluster_id.clone(), LeaderRequest::RemoveVoter(request), |code, message| {
+        responder.send(&RemoveRaftVoterResponse::default().with_error_code(code).with_error_message(message));
+    });
+}
+
+fn change_voters(
+    call: &Call<'_>,
+    cluster_id: Option<StrBytes>,
+    request: LeaderRequest,
+    respond: impl FnOnce(i16, Option<StrBytes>) + Send + 'static,
+) {
+    let waiter = move |answer: Result<LeaderResponse, ErrorCode>| match answer {
+        Ok(LeaderResponse::VotersChanged(error, message)) => respond(error.code(), message.map(StrBytes::from_string)),
+        other => respond(other.err().unwrap_or(ErrorCode::UnknownServerError).code(), None),
+    };
+    if !authorize(&call.session.principal, Operation::Alter, Resource::Cluster) {
+        waiter(Err(ErrorCode::ClusterAuthorizationFailed));
+    } else if call.node.is_foreign(cluster_id.as_deref()) {
+        waiter(Err(ErrorCode::InconsistentClusterId));
+    } else {
+        call.node.submit_to_leader(request, Box::new(waiter));
+    }
+}

@@ -1,0 +1,183 @@
+//! The active controller. It exists only on the quorum's leader, is built from the committed image once the leader's whole log
+//! is committed, and is dropped with the leadership, so that no uncommitted state is ever rolled back.
+
+use std::error::Error;
+use std::sync::Arc;
+
+use andiron_metadata::controller::{Controller, Request, Response};
+use andiron_metadata::features::KRAFT_VERSION;
+use andiron_metadata::records::{BeginTransactionRecord, EndTransactionRecord, Record};
+use andiron_protocol::ErrorCode;
+use andiron_protocol::batch::{BatchBuilder, BatchOptions};
+use andiron_protocol::kafka::protocol::StrBytes;
+use andiron_protocol::messages::UpdateFeaturesResponse;
+use andiron_replication::machine::{Outcome, ReplicatedMachine, StateMachine as _, Ticket};
+use andiron_replication::quorum::{Event, LogPosition, Replica};
+
+use super::{Driver, LeaderResponse, NEVER};
+use crate::limits::METADATA_BATCH_BYTES_MAX;
+use crate::node::Node;
+use crate::node::metadata_log::MetadataLog;
+
+/// How long the controller's timers pause after an append has failed.
+const APPEND_RETRY_MS: i64 = 1_000;
+
+pub(super) struct ActiveController {
+    epoch: i32,
+    machine: ReplicatedMachine<Controller>,
+    paused_until: i64,
+}
+
+impl ActiveController {
+    pub(super) fn next_deadline(&self) -> i64 {
+        self.machine.next_deadline().unwrap_or(NEVER).max(self.paused_until)
+    }
+}
+
+impl Driver {
+    pub(super) fn poll_controller(&mut self, node: &Node) {
+        let epoch = self.replica.is_leader().then(|| self.replica.epoch());
+        if let Some(active) = &mut self.controller {
+            // In a later epoch the high watermark may cover other records at the same offsets.
+            let committed = if active.epoch == self.replica.epoch() { self.loader.end() } else { 0 };
+            for (ticket, response) in active.machine.committed(committed) {
+                self.on_answer(node, ticket, Ok(LeaderResponse::Controller(response)));
+            }
+        }
+        if let Some(resigned) = self.controller.take_if(|active| Some(active.epoch) != epoch) {
+            for ticket in resigned.machine.resign().1 {
+                self.on_answer(node, ticket, Err(ErrorCode::NotController));
+            }
+        }
+        let is_loaded = self.replica.is_established_leader() && self.loader.end() == self.replica.log().end().offset;
+        if self.controller.is_none() && is_loaded {
+            self.activate(node);
+        }
+        let now = self.now;
+        while let Some(active) = self.controller.as_mut().filter(|active| active.next_deadline() <= now)
+            && let Some(outcome) = active.machine.deadline(now, |records| append(&mut self.replica, now, records))
+        {
+            self.on_outcome(node, outcome);
+        }
+    }
+
+    fn activate(&mut self, node: &Node) {
+        let end = self.replica.log().end();
+        let mut controller = Controller::new(self.loader.image().clone(), Arc::clone(&node.config.settings));
+        controller.set_controller_id(Some(node.config.node_id));
+        if self.loader.is_in_transaction() {
+            // The controller aborts what its predecessor left open.
+            controller.replay(end.offset - 1, &BeginTransactionRecord::default().into());
+        }
+        let mut machine = ReplicatedMachine::new(controller, end.offset);
+        let request = Request::Activate { bootstrap: self.bootstrap.clone() };
+        let outcome = machine.request(self.now, Ticket::UNSOLICITED, request, |records| append(&mut self.replica, self.now, records));
+        if outcome.failed.is_some() {
+            return self.step(Event::Resign);
+        }
+        self.controller = Some(ActiveController { epoch: end.epoch, machine, paused_until: self.now });
+        self.probes.suspect_all(self.now);
+    }
+
+    /// Lets the active controller decide; the call with this ticket gets the response once that is committed.
+    pub(super) fn decide(&mut self, node: &Node, ticket: Ticket, request: Request) {
+        if let Err(refusal) = self.upgrade_kraft_version(&request) {
+            return self.on_answer(node, ticket, Ok(LeaderResponse::Controller(Response::UpdateFeatures(refusal))));
+        }
+        let (Some(active), now) = (&mut self.controller, self.now) else { return };
+        // Voter changes take offsets too, and a broker's epoch is the offset of its registration.
+        active.machine.latest_mut().advance(self.replica.log().end().offset - 1, active.epoch);
+        let outcome = active.machine.request(now, ticket, request, |records| append(&mut self.replica, now, records));
+        self.on_outcome(node, outcome);
+    }
+
+    /// This feature's level is kept by the quorum and not by metadata records.
+    fn upgrade_kraft_version(&mut self, request: &Request) -> Result<(), UpdateFeaturesResponse> {
+        let (Request::UpdateFeatures(update), Some(active)) = (request, &mut self.controller) else { return Ok(()) };
+        if !update.feature_updates.iter().any(|one| one.feature.as_str() == KRAFT_VERSION && one.max_version_level == 1) {
+            return Ok(());
+        }
+        // All features change or none does.
+        let trial = active.machine.latest_mut().handle(self.now, Ticket::UNSOLICITED, request.clone());
+        let is_valid = matches!(&trial.parked[..], [(_, Response::UpdateFeatures(response))] if response.error_code == 0);
+        self.replica.make_voters_dynamic(self.now, update.validate_only || !is_valid).map_err(|(error, message)| {
+            UpdateFeaturesResponse::default().with_error_code(error.code()).with_error_message(Some(StrBytes::from_string(message)))
+        })
+    }
+
+    fn on_outcome(&mut self, node: &Node, outcome: Outcome<Response>) {
+        self.run_again = true;
+        for (ticket, response) in outcome.replies {
+            self.on_answer(node, ticket, Ok(LeaderResponse::Controller(response)));
+        }
+        let Some((error, tickets)) = outcome.failed else { return };
+        if let Some(active) = &mut self.controller {
+            active.paused_until = self.now + APPEND_RETRY_MS;
+        }
+        if error == ErrorCode::KafkaStorageError {
+            // Another voter may have space.
+            self.step(Event::Resign);
+        }
+        let error = if self.replica.is_leader() { error } else { ErrorCode::NotController };
+        tickets.into_iter().for_each(|ticket| self.on_answer(node, ticket, Err(error)));
+    }
+}
+
+/// Appends the records of one decision. Returns the base offset at which they would end with the log, so that the decision
+/// counts as committed only with the end of a transaction around them.
+fn append(replica: &mut Replica<MetadataLog>, now: i64, records: &[Record]) -> Result<i64, ErrorCode> {
+    let batches = encode(records, replica.log().end(), now, METADATA_BATCH_BYTES_MAX).map_err(|error| {
+        tracing::error!(%error, "failed to encode a metadata record");
+        ErrorCode::UnknownServerError
+    })?;
+    replica.append(now, &batches)?;
+    Ok(replica.log().end().offset - records.len() as i64)
+}
+
+/// One batch, or if that would exceed `bytes_max`, several in a metadata transaction (KIP-868).
+fn encode(records: &[Record], at: LogPosition, now: i64, bytes_max: usize) -> Result<Vec<u8>, Box<dyn Error>> {
+    let mut values = records.iter().map(Record::encode).collect::<Result<Vec<_>, _>>()?;
+    let has_transaction = records.iter().any(|record| matches!(record, Record::BeginTransaction(_)));
+    if values.iter().map(Vec::len).sum::<usize>() > bytes_max && !has_transaction {
+        values.insert(0, Record::from(BeginTransactionRecord::default()).encode()?);
+        values.push(Record::from(EndTransactionRecord {}).encode()?);
+    }
+    let options = BatchOptions { base_offset: at.offset, partition_leader_epoch: at.epoch, ..BatchOptions::default() };
+    let (mut builder, mut batches, mut size) = (BatchBuilder::new(options), Vec::new(), 0);
+    for (offset, value) in (at.offset..).zip(&values) {
+        if size > 0 && size + value.len() > bytes_max {
+            builder.build_into(&mut batches)?;
+            (builder.options.base_offset, size) = (offset, 0);
+        }
+        builder.append(now, None, Some(value));
+        size += value.len();
+    }
+    builder.build_into(&mut batches)?;
+    Ok(batches)
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use andiron_metadata::records::NoOpRecord;
+    use andiron_protocol::batch::Batches;
+
+    use super::*;
+
+    /// The base offset and the record types of each batch, for four records of four bytes.
+    fn batches(bytes_max: usize) -> Vec<(i64, Vec<u32>)> {
+        let bytes = encode(&vec![NoOpRecord {}.into(); 4], LogPosition { epoch: 3, offset: 10 }, 0, bytes_max).unwrap();
+        let mut scratch = Vec::new();
+        let batches = Batches::new(&bytes).flatten().map(|batch| {
+            let records = batch.records(&mut scratch).unwrap().flatten();
+            (batch.header.base_offset, records.map(|record| Record::decode(record.value.unwrap()).unwrap().key()).collect())
+        });
+        batches.collect()
+    }
+
+    #[test]
+    fn a_decision_is_one_batch_or_one_transaction() {
+        assert_eq!(batches(16), [(10, vec![20; 4])]);
+        assert_eq!(batches(15), [(10, vec![23, 20, 20]), (13, vec![20, 20, 24])]);
+    }
+}

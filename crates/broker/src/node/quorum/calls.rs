@@ -1,0 +1,218 @@
+//! Requests for the quorum's leader, which is the active controller. Each is handled here if this node leads, is otherwise
+//! sent to the leader, and is tried again after a change of leader until its deadline.
+
+use andiron_metadata::controller::{Request, Response};
+use andiron_protocol::ErrorCode;
+use andiron_protocol::kafka::protocol::StrBytes;
+use andiron_protocol::messages::describe_quorum_response::{self, Listener, PartitionData, ReplicaState};
+use andiron_protocol::messages::{AddRaftVoterRequest, BrokerId, RemoveRaftVoterRequest};
+use andiron_replication::machine::Ticket;
+use andiron_replication::quorum::{Event, ReplicaKey, ReplicaProgress, Voter, VoterEndpoint};
+
+use super::forwarding::{self, Attempt};
+use super::{Driver, NEVER};
+use crate::limits::{CONTROLLER_CALLS_MAX, OWN_IMAGE_WAIT_MS_MAX};
+use crate::machine_runtime::Waiter;
+use crate::node::Node;
+
+/// The pause before a request is sent again.
+const RETRY_MS: i64 = 50;
+
+/// A request that only the leader can answer.
+#[derive(Clone, Debug)]
+pub(crate) enum LeaderRequest {
+    Controller(Request),
+    DescribeQuorum,
+    AddVoter(AddRaftVoterRequest),
+    RemoveVoter(RemoveRaftVoterRequest),
+}
+
+/// The response to a [`LeaderRequest`].
+#[derive(Debug)]
+pub(crate) enum LeaderResponse {
+    Controller(Response),
+    Quorum(PartitionData, Vec<describe_quorum_response::Node>),
+    VotersChanged(ErrorCode, Option<String>),
+}
+
+pub(super) type Answer = Result<LeaderResponse, ErrorCode>;
+
+type Completion = Box<dyn FnOnce(&mut Driver, &Node, Answer) + Send>;
+
+pub(super) struct PendingCall {
+    request: LeaderRequest,
+    deadline: i64,
+    may_forward: bool,
+    state: CallState,
+    done: Completion,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum CallState {
+    Waiting { not_before: i64 },
+    Local,
+    Sent { epoch: i32 },
+}
+
+fn of_controller(answer: Answer) -> Result<Response, ErrorCode> {
+    match answer? {
+        LeaderResponse::Controller(response) => Ok(response),
+        _ => Err(ErrorCode::UnknownServerError),
+    }
+}
+
+impl Driver {
+    pub(super) fn call(
+        &mut self,
+        node: &Node,
+        request: LeaderRequest,
+        timeout_ms: i64,
+        done: impl FnOnce(&mut Driver, &Node, Answer) + Send + 'static,
+    ) {
+        self.add_call(node, request, timeout_ms, true, Box::new(done));
+    }
+
+    pub(super) fn call_own_controller(&mut self, node: &Node, request: Request, waiter: Waiter<Response>) {
+        let done: Completion = Box::new(|_, _, answer| waiter(of_controller(answer)));
+        self.add_call(node, LeaderRequest::Controller(request), self.call_timeout_ms, false, done);
+    }
+
+    fn add_call(&mut self, node: &Node, request: LeaderRequest, timeout_ms: i64, may_forward: bool, done: Completion) {
+        // A flood of admin requests must not cost a broker its session.
+        if self.calls.len() >= CONTROLLER_CALLS_MAX && !matches!(request, LeaderRequest::Controller(Request::Heartbeat(_))) {
+            return done(self, node, Err(ErrorCode::ThrottlingQuotaExceeded));
+        }
+        let (ticket, state) = (self.ticket(), CallState::Waiting { not_before: self.now });
+        self.calls.insert(ticket, PendingCall { request, deadline: self.now + timeout_ms, may_forward, state, done });
+        self.run_again = true;
+    }
+
+    /// See [`Node::submit_to_controller`].
+    pub(super) fn submit(&mut self, node: &Node, request: Request, waiter: Waiter<Response>) {
+        let is_admin = forwarding::is_admin(&request);
+        self.call(node, LeaderRequest::Controller(request), self.call_timeout_ms, move |driver, node, answer| {
+            let awaits_image = is_admin && answer.is_ok() && !driver.replica.is_leader();
+            let callback = move || waiter(of_controller(answer));
+            if !awaits_image {
+                return node.publish_callback(callback);
+            }
+            // The response does not say at which offset the change is, but the leader's high watermark is past it.
+            driver.call(node, LeaderRequest::DescribeQuorum, OWN_IMAGE_WAIT_MS_MAX, |driver, node, answer| match answer {
+                Ok(LeaderResponse::Quorum(quorum, _)) => driver.loader.after(quorum.high_watermark, driver.now, callback),
+                _ => node.publish_callback(callback),
+            });
+        });
+    }
+
+    pub(super) fn poll_calls(&mut self, node: &Node) {
+        let due = self.calls.iter().filter(|(_, call)| self.due_time(call) <= self.now);
+        for ticket in due.map(|(ticket, _)| *ticket).collect::<Vec<_>>() {
+            let Some(call) = self.calls.get_mut(&ticket) else { continue };
+            if call.deadline <= self.now {
+                self.complete(node, ticket, Err(ErrorCode::RequestTimedOut));
+            } else if self.replica.is_leader() {
+                call.state = CallState::Local;
+                let request = call.request.clone();
+                self.handle_as_leader(node, ticket, request);
+            } else if !call.may_forward {
+                self.complete(node, ticket, Err(ErrorCode::NotController));
+            } else if let Some(leader) = self.replica.leader_address() {
+                let (epoch, timeout_ms) = (self.replica.epoch(), call.deadline - self.now);
+                call.state = CallState::Sent { epoch };
+                Attempt { node, to: leader.into(), ticket, epoch, timeout_ms }.send(&call.request);
+            }
+        }
+    }
+
+    pub(super) fn calls_deadline(&self) -> i64 {
+        self.calls.values().map(|call| self.due_time(call)).fold(NEVER, i64::min)
+    }
+
+    /// When a call is to be tried or to time out.
+    fn due_time(&self, call: &PendingCall) -> i64 {
+        let can_proceed = if self.replica.is_leader() {
+            self.controller.is_some()
+        } else {
+            self.replica.has_live_leader() || !call.may_forward
+        };
+        match call.state {
+            CallState::Waiting { not_before } if can_proceed => not_before.min(call.deadline),
+            CallState::Sent { epoch } if can_proceed && epoch != self.replica.epoch() => self.now,
+            _ => call.deadline,
+        }
+    }
+
+    /// Takes the outcome of a request that was sent in `epoch`, unless it has been tried again since.
+    pub(super) fn on_remote_answer(&mut self, node: &Node, ticket: Ticket, epoch: i32, answer: Answer) {
+        if self.calls.get(&ticket).is_some_and(|call| call.state == CallState::Sent { epoch }) {
+            self.on_answer(node, ticket, answer);
+        }
+    }
+
+    pub(super) fn on_answer(&mut self, node: &Node, ticket: Ticket, answer: Answer) {
+        use ErrorCode::{NotController, NotLeaderOrFollower};
+        let missed_leader = matches!(answer, Err(NotController) | Ok(LeaderResponse::VotersChanged(NotLeaderOrFollower, _)));
+        match self.calls.get_mut(&ticket).filter(|call| missed_leader && call.may_forward) {
+            Some(call) => call.state = CallState::Waiting { not_before: self.now + RETRY_MS },
+            None => self.complete(node, ticket, answer),
+        }
+    }
+
+    fn complete(&mut self, node: &Node, ticket: Ticket, answer: Answer) {
+        if let Some(call) = self.calls.remove(&ticket) {
+            self.run_again = true;
+            (call.done)(self, node, answer);
+        }
+    }
+
+    pub(super) fn fail_calls(&mut self, node: &Node, error: ErrorCode) {
+        for call in std::mem::take(&mut self.calls).into_values() {
+            (call.done)(self, node, Err(error));
+        }
+    }
+
+    fn handle_as_leader(&mut self, node: &Node, ticket: Ticket, request: LeaderRequest) {
+        match request {
+            LeaderRequest::Controller(request) => self.decide(node, ticket, request),
+            LeaderRequest::DescribeQuorum => self.on_answer(node, ticket, self.describe_quorum()),
+            LeaderRequest::AddVoter(request) => {
+                let listeners = request.listeners.iter();
+                let endpoints = listeners.map(|at| VoterEndpoint { name: at.name.to_string(), host: at.host.to_string(), port: at.port });
+                let voter = Voter::new(request.voter_id, request.voter_directory_id, endpoints.collect());
+                // The operator is to get the reason before the request itself times out.
+                let timeout_ms = i64::from(request.timeout_ms).min(self.call_timeout_ms) / 2;
+                self.step(Event::AddVoter(ticket, voter, timeout_ms));
+            }
+            LeaderRequest::RemoveVoter(request) => {
+                self.step(Event::RemoveVoter(ticket, ReplicaKey { id: request.voter_id, directory: request.voter_directory_id }));
+            }
+        }
+    }
+
+    fn describe_quorum(&self) -> Answer {
+        let (voters, observers) = self.replica.describe(self.now).ok_or(ErrorCode::NotController)?;
+        let state = |replica: ReplicaProgress| {
+            ReplicaState::default()
+                .with_replica_id(BrokerId(replica.key.id))
+                .with_replica_directory_id(replica.key.directory)
+                .with_log_end_offset(replica.end_offset)
+                .with_last_fetch_timestamp(replica.last_fetch)
+                .with_last_caught_up_timestamp(replica.last_caught_up)
+        };
+        let partition = PartitionData::default()
+            .with_leader_id(BrokerId(self.replica.config().key.id))
+            .with_leader_epoch(self.replica.epoch())
+            .with_high_watermark(self.replica.high_watermark())
+            .with_current_voters(voters.into_iter().map(state).collect())
+            .with_observers(observers.into_iter().map(state).collect());
+        let listener = |at: &VoterEndpoint| {
+            let [name, host] = [&at.name, &at.host].map(|text| StrBytes::from_string(text.clone()));
+            Listener::default().with_name(name).with_host(host).with_port(at.port)
+        };
+        let nodes = self.replica.voters().iter().map(|voter| {
+            let listeners = voter.endpoints.iter().map(listener).collect();
+            describe_quorum_response::Node::default().with_node_id(BrokerId(voter.voter_id)).with_listeners(listeners)
+        });
+        Ok(LeaderResponse::Quorum(partition, nodes.collect()))
+    }
+}

@@ -1,0 +1,219 @@
+//! Finds wrong configurations and tells the operator the setting and the remedy. They end a node that is starting; one that has
+//! joined the cluster only warns.
+
+use andiron_protocol::kafka::protocol::StrBytes;
+use andiron_protocol::messages::ApiVersionsRequest;
+use andiron_protocol::messages::describe_quorum_response::PartitionData;
+use andiron_protocol::{ErrorCode, Uuid};
+use andiron_replication::quorum::{Address, Fault, QuorumConfig, Voter};
+
+use super::{Driver, NEVER, NodeStatus};
+use crate::config::BrokerConfig;
+use crate::config::quorum::{BOOTSTRAP_SERVERS, VOTERS};
+use crate::network::Endpoint;
+use crate::node::Node;
+use crate::node::metadata_log::StoredMetadata;
+
+/// How often a lasting fault is logged.
+const WARNING_INTERVAL_MS: i64 = 10_000;
+
+#[derive(Default)]
+pub(super) struct Checks {
+    pub(super) leaderless_since: Option<i64>,
+    /// Since when the current controller refuses the registration as a duplicate.
+    pub(super) duplicate_since: Option<i64>,
+    next_leader_warning: i64,
+    next_warning: i64,
+    /// Whether a request of `check_is_self` has arrived at this process.
+    reached_itself: bool,
+}
+
+fn ids(voters: &[Voter]) -> Vec<i32> {
+    voters.iter().map(|voter| voter.voter_id).collect()
+}
+
+/// Compares the configured voters with the stored ones. A single node that has neither becomes its own static voter.
+pub(super) fn reconcile_voters(config: &BrokerConfig, quorum: &mut QuorumConfig, stored: &StoredMetadata) -> Result<(), String> {
+    let (me, listed) = (config.node_id, ids(&quorum.static_voters));
+    let has_records = stored.index.end().offset > 0;
+    let earlier = stored.state.as_ref().and_then(|state| state.static_voters.as_deref()).filter(|_| has_records);
+    let others = earlier.filter(|earlier| *earlier != [me]);
+    match (stored.index.voters(), others) {
+        (Some([only]), _) if only.voter_id == me && !config.is_controller => {
+            Err(format!("node {me} is the only voter of its quorum: process.roles must contain controller"))
+        }
+        (Some([only]), _) if only.voter_id == me && listed.len() > 1 => Err(format!(
+            "{VOTERS} lists the nodes {listed:?}, but this node is the only voter of a dynamic quorum: replace the setting by {BOOTSTRAP_SERVERS} and add the others with `andiron kafka-metadata-quorum add-controller`"
+        )),
+        (None, Some(earlier)) if listed == [me] => {
+            Err(format!("{VOTERS} lists only this node, but its metadata log belongs to the voters {earlier:?}: list all of them"))
+        }
+        (None, None) if listed.is_empty() && !config.has_peers() && (has_records || quorum.bootstrap_servers.is_empty()) => {
+            quorum.static_voters = vec![Voter::new(me, Uuid::nil(), quorum.endpoints.clone())];
+            Ok(())
+        }
+        (None, _) if listed.is_empty() && quorum.bootstrap_servers.is_empty() => {
+            Err(format!("this node knows no voter: name the other controllers in {BOOTSTRAP_SERVERS}, or all in {VOTERS}"))
+        }
+        _ => Ok(()),
+    }
+}
+
+impl Node {
+    /// Takes the software version of an ApiVersions request, by which a node recognizes its own.
+    pub(crate) fn note_software_version(&self, version: &str) {
+        if Uuid::try_parse(version) == Ok(self.quorum.incarnation) {
+            self.post(|driver, _| driver.checks.reached_itself = true);
+        }
+    }
+}
+
+impl Driver {
+    fn refuse(&mut self, node: &Node, reason: String) {
+        if node.status() == NodeStatus::Starting { self.fail(node, reason) } else { self.warn_rarely(reason) }
+    }
+
+    pub(super) fn warn_rarely(&mut self, message: impl std::fmt::Display) {
+        if self.now >= self.checks.next_warning {
+            self.checks.next_warning = self.now + WARNING_INTERVAL_MS;
+            tracing::warn!(node_id = self.replica.config().key.id, "{message}");
+        }
+    }
+
+    /// The setting that says where the quorum is, and the addresses that are tried.
+    fn quorum_location(&self) -> (&'static str, String) {
+        let peers: Vec<String> = self.replica.peers().iter().map(|peer| Endpoint::from(peer).to_string()).collect();
+        (if self.replica.config().static_voters.is_empty() { BOOTSTRAP_SERVERS } else { VOTERS }, peers.join(","))
+    }
+
+    fn unreachable_quorum(&self) -> String {
+        let (setting, peers) = self.quorum_location();
+        format!("no leader of the controller quorum can be reached at {peers}: start a majority of the controllers, or correct {setting}")
+    }
+
+    /// Warns while there is no leader. Returns when to be called again.
+    pub(super) fn watch_leader(&mut self, node: &Node) -> i64 {
+        if self.replica.has_live_leader() {
+            self.checks.leaderless_since = None;
+            return NEVER;
+        }
+        if self.checks.leaderless_since.is_none() {
+            self.checks.leaderless_since = Some(self.now);
+        } else if self.now >= self.checks.next_leader_warning {
+            tracing::warn!(node_id = node.config.node_id, "{}", self.unreachable_quorum());
+        } else {
+            return self.checks.next_leader_warning;
+        }
+        self.checks.next_leader_warning = self.now + WARNING_INTERVAL_MS;
+        self.checks.next_leader_warning
+    }
+
+    pub(super) fn on_registration_timeout(&mut self, node: &Node) {
+        let cause = if self.checks.duplicate_since.is_some() { duplicate_id(node, "another broker") } else { self.unreachable_quorum() };
+        self.fail(node, format!("the broker was not registered within initial.broker.registration.timeout.ms; {cause}"));
+    }
+
+    pub(super) fn on_fault(&mut self, node: &Node, fault: Fault) {
+        match fault {
+            Fault::ForeignCluster => {
+                let ((setting, peers), own) = (self.quorum_location(), node.cluster_id());
+                let reason = format!(
+                    "the controllers at {peers} belong to another cluster than cluster.id={own} in this node's meta.properties: correct {setting}, or format empty log.dirs with their cluster id"
+                );
+                self.refuse(node, reason);
+            }
+            Fault::UnknownVoter(id) => self.warn_rarely(format_args!(
+                "node {id} acts as a voter but is not among this node's: {VOTERS} must be the same on all nodes"
+            )),
+            Fault::LeaderWithOwnId(address) => self.check_controller_address(node, &address),
+            Fault::ConflictingLeader(leader) => {
+                let reason = format!(
+                    "node {leader} leads the quorum without metadata that is committed on this node: check {}; if the other controllers are new, stop them, format them again, and start this node first",
+                    self.quorum_location().0
+                );
+                self.fail(node, reason);
+            }
+        }
+    }
+
+    /// Compares a static voter list with the leader's.
+    pub(super) fn check_voter_list(&mut self, node: &Node, quorum: &PartitionData) {
+        let is_static = self.replica.log().voters().is_none() && quorum.current_voters.iter().all(|voter| voter.replica_directory_id.is_nil());
+        let listed = ids(&self.replica.config().static_voters);
+        let mut actual: Vec<i32> = quorum.current_voters.iter().map(|voter| voter.replica_id.0).collect();
+        actual.sort_unstable();
+        if is_static && listed != actual && (!listed.is_empty() || actual.contains(&node.config.node_id)) {
+            let reason = format!(
+                "{VOTERS} lists the nodes {listed:?}, but the quorum's leader, node {}, has {actual:?}: give all nodes the same list",
+                quorum.leader_id.0
+            );
+            self.refuse(node, reason);
+        }
+    }
+
+    pub(super) fn on_registration_refused(&mut self, node: &Node, error: ErrorCode) {
+        let reason = match error {
+            ErrorCode::DuplicateBrokerRegistration => {
+                // The session of an earlier process ends by itself.
+                let since = *self.checks.duplicate_since.get_or_insert(self.now);
+                if self.now - since <= 2 * node.config.settings.long("broker.session.timeout.ms") {
+                    return self.check_registered_address(node);
+                }
+                duplicate_id(node, "another node")
+            }
+            ErrorCode::InconsistentClusterId => return self.on_fault(node, Fault::ForeignCluster),
+            ErrorCode::InvalidRegistration => {
+                "a directory of log.dirs has the directory.id of another one in the cluster: use an empty, newly formatted directory in place of a copy".to_owned()
+            }
+            ErrorCode::UnsupportedVersion => {
+                "the cluster has a feature level that this version does not support: compare them with `andiron kafka-features describe`".to_owned()
+            }
+            other => return self.warn_rarely(format_args!("the controller refused to register the broker: {other}")),
+        };
+        self.refuse(node, reason);
+    }
+
+    /// Checks that the address which the static voter list has for this node is this node's.
+    pub(super) fn check_own_address(&mut self, node: &Node) {
+        let config = self.replica.config();
+        let own = config.static_voters.iter().find(|voter| voter.voter_id == config.key.id);
+        let listed = own.and_then(|voter| Address::of(&voter.endpoints, &config.listener));
+        if let Some(address) = listed.filter(|_| config.static_voters.len() > 1) {
+            self.check_controller_address(node, &address);
+        }
+    }
+
+    fn check_controller_address(&self, node: &Node, address: &Address) {
+        if !node.config.endpoints(true).iter().any(|own| own.host == address.host && own.port == address.port) {
+            self.check_is_self(node, address.into());
+        }
+    }
+
+    fn check_registered_address(&self, node: &Node) {
+        let registered = self.loader.image().broker(node.config.node_id).and_then(|broker| node.endpoint_of(broker));
+        let is_own = |at: &Endpoint| node.config.endpoints(false).iter().any(|own| *own.host == *at.host && own.port == at.port);
+        if let Some(endpoint) = registered.filter(|at| !is_own(at)) {
+            self.check_is_self(node, endpoint);
+        }
+    }
+
+    /// The cluster has this address for this node's id. Since a node can have many addresses, only a request shows whether
+    /// another process is there.
+    fn check_is_self(&self, node: &Node, endpoint: Endpoint) {
+        let request = ApiVersionsRequest::default()
+            .with_client_software_name(StrBytes::from_static_str("andiron"))
+            .with_client_software_version(StrBytes::from_string(node.quorum.incarnation.to_string()));
+        let reason = duplicate_id(node, &format!("the node at {endpoint}"));
+        node.send(&endpoint, 3, &request, self.replica.config().request_timeout_ms, move |node, result, _| {
+            node.post(move |driver, node| {
+                if result.is_ok() && !driver.checks.reached_itself {
+                    driver.refuse(node, reason);
+                }
+            });
+        });
+    }
+}
+
+fn duplicate_id(node: &Node, owner: &str) -> String {
+    format!("node.id={} is in use by {owner}: give this node another node.id and format it again, or stop the other", node.config.node_id)
+}

@@ -1,0 +1,237 @@
+//! Runs this node's replica of the metadata log, and after each of its steps everything that depends on it.
+
+use std::collections::BTreeMap;
+
+use andiron_metadata::records::Record;
+use andiron_protocol::{ErrorCode, Uuid};
+use andiron_replication::machine::Ticket;
+use andiron_replication::quorum::wire::{self, QuorumRpc, RpcSender};
+use andiron_replication::quorum::{Address, Effect, Event, QuorumStorage as _, Replica, Request, RequestId, Response, SendError};
+
+use super::active::ActiveController;
+use super::calls::{LeaderResponse, PendingCall};
+use super::checks::{self, Checks};
+use super::lifecycle::Lifecycle;
+use super::loader::Loader;
+use super::probes::Probes;
+use super::{NEVER, NodeStatus, QuorumStatus, Task};
+use crate::config::BrokerConfig;
+use crate::network::{Endpoint, NetworkError};
+use crate::node::metadata_log::{MetadataLog, StoredMetadata};
+use crate::node::{Node, NodeError};
+
+type Respond = Box<dyn FnOnce(Response) + Send>;
+
+/// The state of the metadata thread.
+pub(in crate::node) struct Driver {
+    pub(super) replica: Replica<MetadataLog>,
+    pub(super) loader: Loader,
+    pub(super) controller: Option<ActiveController>,
+    /// The records with which an empty log begins.
+    pub(super) bootstrap: Vec<Record>,
+    pub(super) calls: BTreeMap<Ticket, PendingCall>,
+    pub(super) call_timeout_ms: i64,
+    pub(super) lifecycle: Lifecycle,
+    pub(super) probes: Probes,
+    pub(super) checks: Checks,
+    pub(super) now: i64,
+    /// Set by a step that may have made work for an earlier one.
+    pub(super) run_again: bool,
+    /// After a failure the node takes no further part in the quorum.
+    pub(super) halted: bool,
+    responders: BTreeMap<Ticket, Respond>,
+    tickets: u64,
+    /// The role and epoch that were logged last.
+    logged: (&'static str, i32),
+}
+
+impl From<&Address> for Endpoint {
+    fn from(address: &Address) -> Endpoint {
+        Endpoint { host: address.host.as_str().into(), port: address.port }
+    }
+}
+
+impl Driver {
+    /// `directory` is the id of the metadata log directory, `log_dirs` are those that the broker registers.
+    pub(in crate::node) fn new(
+        config: &BrokerConfig,
+        stored: StoredMetadata,
+        directory: Uuid,
+        log_dirs: Vec<Uuid>,
+        seed: u64,
+        now: i64,
+    ) -> Result<Driver, NodeError> {
+        let mut settings = config.quorum(directory, stored.index.voters());
+        checks::reconcile_voters(config, &mut settings, &stored).map_err(NodeError::Cluster)?;
+        let StoredMetadata { log, index, state, image, bootstrap } = stored;
+        Ok(Driver {
+            replica: Replica::new(settings, log, index, state, seed, now),
+            loader: Loader::new(config, image, now),
+            controller: None,
+            bootstrap,
+            calls: BTreeMap::new(),
+            call_timeout_ms: config.settings.long("request.timeout.ms").max(1),
+            lifecycle: Lifecycle::new(config, log_dirs, now),
+            probes: Probes::default(),
+            checks: Checks::default(),
+            now,
+            run_again: false,
+            halted: false,
+            responders: BTreeMap::new(),
+            tickets: 0,
+            logged: ("", -1),
+        })
+    }
+
+    /// Runs the tasks and all that is due. Returns when to run again if no task arrives.
+    pub(super) fn run(&mut self, node: &Node, now: i64, tasks: Vec<Task>) -> i64 {
+        self.now = now;
+        tasks.into_iter().for_each(|task| task(self, node));
+        self.run_again = true;
+        while std::mem::take(&mut self.run_again) && !self.halted {
+            self.poll_replica(node);
+            self.load_committed(node);
+            self.poll_controller(node);
+            self.poll_lifecycle(node);
+            self.poll_calls(node);
+            self.poll_probes(node);
+            // Followers get new records while the leader syncs them.
+            self.poll_replica(node);
+            self.sync_log(node);
+        }
+        if self.halted {
+            self.fail_calls(node, ErrorCode::KafkaStorageError);
+            self.responders.clear();
+            self.end_shutdown_of_halted(node);
+            return NEVER;
+        }
+        let deadlines = [
+            self.watch_leader(node),
+            self.replica.next_deadline(),
+            self.loader.next_deadline(),
+            self.controller.as_ref().map_or(NEVER, ActiveController::next_deadline),
+            self.lifecycle_deadline(),
+            self.calls_deadline(),
+            self.probes.next_deadline(),
+        ];
+        deadlines.into_iter().fold(NEVER, i64::min).max(now + 1)
+    }
+
+    pub(super) fn step(&mut self, event: Event) {
+        if !self.halted {
+            self.replica.step(self.now, event);
+        }
+    }
+
+    pub(super) fn ticket(&mut self) -> Ticket {
+        self.tickets += 1;
+        Ticket(self.tickets)
+    }
+
+    pub(super) fn on_request(&mut self, request: Request, respond: Respond) {
+        let ticket = self.ticket();
+        self.responders.insert(ticket, respond);
+        self.step(Event::Request(ticket, request));
+    }
+
+    /// Ends this node's membership; the server then exits with `reason`.
+    pub(super) fn fail(&mut self, node: &Node, reason: String) {
+        if !std::mem::replace(&mut self.halted, true) {
+            node.set_status(NodeStatus::Failed(reason));
+        }
+    }
+
+    pub(super) fn drop_pending(&mut self) {
+        self.calls.clear();
+        self.responders.clear();
+        self.loader.drop_waiters();
+    }
+
+    /// Whether this node is the only voter and no other broker is running.
+    pub(super) fn is_alone(&self) -> bool {
+        let me = self.replica.config().key.id;
+        self.replica.is_only_voter() && self.loader.image().live_brokers().all(|broker| broker.id == me)
+    }
+
+    fn poll_replica(&mut self, node: &Node) {
+        for effect in self.replica.poll(self.now) {
+            match effect {
+                Effect::Send(id, to, request) => {
+                    let timeout_ms = self.replica.config().request_timeout_ms;
+                    let sender = Sender { node, id, to: Endpoint::from(&to), timeout_ms };
+                    wire::send(request, self.loader.image().cluster_id(), sender);
+                }
+                Effect::Respond(ticket, response) => {
+                    if let Some(respond) = self.responders.remove(&ticket) {
+                        respond(response);
+                    }
+                }
+                Effect::VotersChanged(ticket, result) => {
+                    let (error, message) = result.err().unzip();
+                    self.on_answer(node, ticket, Ok(LeaderResponse::VotersChanged(error.unwrap_or(ErrorCode::None), message)));
+                }
+                Effect::Fault(fault) => self.on_fault(node, fault),
+            }
+        }
+        let status = QuorumStatus {
+            epoch: self.replica.epoch(),
+            leader: self.replica.leader(),
+            is_leader: self.replica.is_leader(),
+            high_watermark: self.replica.high_watermark(),
+            log_end: self.replica.log().end().offset,
+            kraft_version: self.replica.log().voters().is_some().into(),
+        };
+        let before = std::mem::replace(&mut *node.quorum.quorum_status.lock(), status);
+        self.run_again |= status != before;
+        if status.leader.is_some() && (status.epoch, status.leader) != (before.epoch, before.leader) {
+            self.on_new_leader();
+        }
+        self.log_role(node, status);
+    }
+
+    /// A replica without a leader changes its role several times a second, of which only the first in an epoch is logged.
+    fn log_role(&mut self, node: &Node, QuorumStatus { epoch, leader, .. }: QuorumStatus) {
+        let role = self.replica.role_name();
+        let state = (if self.replica.has_live_leader() { role } else { "" }, epoch);
+        if (leader.is_none() || self.replica.has_live_leader()) && std::mem::replace(&mut self.logged, state) != state {
+            tracing::info!(node_id = node.config.node_id, role, epoch, leader, "quorum role changed");
+        }
+    }
+
+    fn sync_log(&mut self, node: &Node) {
+        let log = self.replica.storage();
+        let durable = log.durable_end();
+        log.sync();
+        self.run_again |= log.durable_end() > durable;
+        let Some(failure) = &log.failure else { return };
+        let reason = format!("the metadata log in {} has failed: {failure}", log.path().display());
+        if self.is_alone() && node.status() == NodeStatus::Ready {
+            // No other node can take over its partitions, so they stay in service.
+            tracing::error!("{reason}; metadata cannot change until a restart");
+            self.halted = true;
+        } else {
+            self.fail(node, reason);
+        }
+    }
+}
+
+/// Sends one request of the replica and posts its outcome.
+struct Sender<'a> {
+    node: &'a Node,
+    id: RequestId,
+    to: Endpoint,
+    timeout_ms: i64,
+}
+
+impl RpcSender for Sender<'_> {
+    fn send<R: QuorumRpc>(self, request: R) {
+        let Sender { node, id, to, timeout_ms } = self;
+        node.send(&to, R::VERSION, &request, timeout_ms, move |node, result, _| {
+            let result = result.map(R::read_response).map_err(|error| match error {
+                NetworkError::Refused => SendError::Refused,
+                _ => SendError::Lost,
+            });
+            node.post(move |driver, _| driver.step(Event::Response(id, result)));
+        });
+    }
+}

@@ -1,0 +1,132 @@
+//! Sends a request to a leader on another node: a node's own requests as they are, admin requests in an Envelope (KIP-590).
+
+use bytes::Bytes;
+
+use andiron_metadata::controller::{Request, Response};
+use andiron_protocol::ErrorCode;
+use andiron_protocol::kafka::protocol::{Request as Rpc, StrBytes};
+use andiron_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
+use andiron_protocol::messages::{DescribeQuorumRequest, DescribeQuorumResponse, EnvelopeRequest, UpdateFeaturesRequest};
+use andiron_replication::machine::Ticket;
+use andiron_replication::quorum::wire;
+
+use super::calls::{Answer, LeaderRequest, LeaderResponse};
+use crate::network::{Endpoint, NetworkError, decode_response, encode_request};
+use crate::node::Node;
+
+/// `User:ANONYMOUS`, the principal of every PLAINTEXT connection, as version 0 of Kafka's `DefaultPrincipalData`.
+const ANONYMOUS: &[u8] = b"\0\0\x05User\x0aANONYMOUS\0\0";
+
+/// A request that does no harm when it is repeated is sent again if it has no response after so long.
+const RESEND_MS: i64 = 5_000;
+
+/// Whether a request comes from a client and not from the node itself.
+pub(super) fn is_admin(request: &Request) -> bool {
+    !matches!(request, Request::AlterPartition(_) | Request::AllocateProducerIds(_) | Request::AssignReplicasToDirs(_))
+}
+
+/// One try of a call.
+pub(super) struct Attempt<'a> {
+    pub(super) node: &'a Node,
+    pub(super) to: Endpoint,
+    pub(super) ticket: Ticket,
+    pub(super) epoch: i32,
+    pub(super) timeout_ms: i64,
+}
+
+impl Attempt<'_> {
+    pub(super) fn send(self, request: &LeaderRequest) {
+        let changed = |code, message: Option<StrBytes>| Ok(LeaderResponse::VotersChanged(error(code), message.map(|text| text.to_string())));
+        match request {
+            LeaderRequest::Controller(request) => self.send_to_controller(request),
+            LeaderRequest::DescribeQuorum => {
+                let topic = TopicData::default().with_topic_name(wire::topic_name()).with_partitions(vec![PartitionData::default()]);
+                self.repeatable().rpc(2, &DescribeQuorumRequest::default().with_topics(vec![topic]), described);
+            }
+            LeaderRequest::AddVoter(request) => self.rpc(0, request, move |r| changed(r.error_code, r.error_message)),
+            LeaderRequest::RemoveVoter(request) => self.rpc(0, request, move |r| changed(r.error_code, r.error_message)),
+        }
+    }
+
+    fn send_to_controller(self, request: &Request) {
+        match request {
+            Request::RegisterController(request) => self.direct(0, request, |r| (r.error_code, Response::RegisterController(r))),
+            Request::RegisterBroker(request) => self.direct(4, request, |r| (r.error_code, Response::RegisterBroker(r))),
+            Request::Heartbeat(request) => self.direct(1, request, |r| (r.error_code, Response::Heartbeat(r))),
+            Request::AlterPartition(request) => self.direct(3, request, |r| (r.error_code, Response::AlterPartition(r))),
+            Request::AllocateProducerIds(request) => self.direct(0, request, |r| (r.error_code, Response::AllocateProducerIds(r))),
+            Request::AssignReplicasToDirs(request) => self.direct(0, request, |r| (r.error_code, Response::AssignReplicasToDirs(r))),
+            Request::CreateTopics { request, .. } => self.envelope(7, request, Response::CreateTopics),
+            Request::DeleteTopics(request) => self.envelope(6, request, Response::DeleteTopics),
+            Request::CreatePartitions(request) => self.envelope(3, request, Response::CreatePartitions),
+            Request::AlterConfigs(request) => self.envelope(2, request, Response::AlterConfigs),
+            Request::IncrementalAlterConfigs(request) => self.envelope(1, request, Response::IncrementalAlterConfigs),
+            Request::UpdateFeatures(request) => self.envelope(version_of(request), request, Response::UpdateFeatures),
+            Request::ElectLeaders(request) => self.envelope(2, request, Response::ElectLeaders),
+            Request::AlterPartitionReassignments(request) => self.envelope(1, request, Response::AlterPartitionReassignments),
+            Request::AlterClientQuotas(request) => self.envelope(1, request, Response::AlterClientQuotas),
+            Request::AlterUserScramCredentials(request) => self.envelope(0, request, Response::AlterUserScramCredentials),
+            Request::UnregisterBroker(request) => self.envelope(0, request, Response::UnregisterBroker),
+            Request::Activate { .. } | Request::BrokerUnreachable { .. } | Request::NoOp => self.refuse(),
+        }
+    }
+
+    fn repeatable(self) -> Self {
+        Attempt { timeout_ms: self.timeout_ms.min(RESEND_MS), ..self }
+    }
+
+    fn direct<R: Rpc + 'static>(self, version: i16, request: &R, read: fn(R::Response) -> (i16, Response)) {
+        self.repeatable().rpc(version, request, move |response| match read(response) {
+            (code, _) if error(code) == ErrorCode::NotController => Err(ErrorCode::NotController),
+            (_, response) => Ok(LeaderResponse::Controller(response)),
+        });
+    }
+
+    fn envelope<R: Rpc + 'static>(self, version: i16, request: &R, wrap: fn(R::Response) -> Response) {
+        let client_id = StrBytes::from_string(format!("node-{}", self.node.config.node_id));
+        let Ok(frame) = encode_request(client_id, version, request) else { return self.refuse() };
+        let envelope = EnvelopeRequest::default()
+            .with_request_data(frame)
+            .with_request_principal(Some(Bytes::from_static(ANONYMOUS)))
+            .with_client_host_address(Bytes::from_static(&[0; 4]));
+        self.rpc(0, &envelope, move |response| {
+            if response.error_code != 0 {
+                return Err(error(response.error_code));
+            }
+            let inner = decode_response::<R>(version, response.response_data.unwrap_or_default());
+            inner.map(|inner| LeaderResponse::Controller(wrap(inner))).map_err(|_| ErrorCode::UnknownServerError)
+        });
+    }
+
+    fn rpc<R: Rpc + 'static>(self, version: i16, request: &R, read: impl FnOnce(R::Response) -> Answer + Send + 'static) {
+        let Attempt { node, to, ticket, epoch, timeout_ms } = self;
+        node.send(&to, version, request, timeout_ms, move |node, result, _| {
+            let answer = match result {
+                Ok(response) => read(response),
+                Err(NetworkError::Invalid(_)) => Err(ErrorCode::UnknownServerError),
+                Err(_) => Err(ErrorCode::NotController),
+            };
+            node.post(move |driver, node| driver.on_remote_answer(node, ticket, epoch, answer));
+        });
+    }
+
+    fn refuse(self) {
+        let ticket = self.ticket;
+        self.node.post(move |driver, node| driver.on_answer(node, ticket, Err(ErrorCode::InvalidRequest)));
+    }
+}
+
+pub(super) fn error(code: i16) -> ErrorCode {
+    ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError)
+}
+
+/// Only version 0 has `allow_downgrade`, and version 2 lacks the results that older clients expect.
+fn version_of(request: &UpdateFeaturesRequest) -> i16 {
+    i16::from(!request.feature_updates.iter().any(|update| update.allow_downgrade))
+}
+
+fn described(response: DescribeQuorumResponse) -> Answer {
+    let partition = response.topics.into_iter().flat_map(|topic| topic.partitions).next();
+    let partition = partition.filter(|partition| partition.error_code == 0 && partition.high_watermark >= 0);
+    Ok(LeaderResponse::Quorum(partition.ok_or(ErrorCode::NotController)?, response.nodes))
+}

@@ -1,0 +1,316 @@
+//! A node's membership: it checks its voter list, registers, sends heartbeats, and shuts down under the controller's direction.
+//! One request is in flight at a time.
+
+use std::sync::atomic::Ordering;
+
+use andiron_metadata::controller::{Request, Response};
+use andiron_metadata::features;
+use andiron_metadata::image::{Broker, Image};
+use andiron_protocol::kafka::protocol::StrBytes;
+use andiron_protocol::messages::{
+    BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerId, BrokerRegistrationRequest, ControllerRegistrationRequest,
+    broker_registration_request, controller_registration_request,
+};
+use andiron_protocol::{ErrorCode, Uuid};
+use andiron_replication::machine::Ticket;
+use andiron_replication::quorum::Event;
+
+use super::calls::Answer;
+use super::forwarding::error;
+use super::{Driver, LeaderRequest, LeaderResponse, NEVER, NodeStatus};
+use crate::config::BrokerConfig;
+use crate::limits::{SHUTDOWN_MS_MAX, SHUTDOWN_WITHOUT_LEADER_MS_MAX};
+use crate::node::Node;
+
+/// The pause after a failed request, and between the heartbeats of a broker that waits to be unfenced.
+const RETRY_MS: i64 = 200;
+
+/// The pause between the heartbeats of a controlled shutdown.
+const SHUTDOWN_HEARTBEAT_MS: i64 = 20;
+
+pub(super) struct Lifecycle {
+    log_dirs: Vec<Uuid>,
+    heartbeat_interval_ms: i64,
+    request_timeout_ms: i64,
+    /// When a broker gives up that has never been registered.
+    registration_deadline: i64,
+    voters_checked: bool,
+    broker_registered: bool,
+    controller_registered: bool,
+    /// Whether the committed image has had this process's registration. Earlier images describe an earlier process.
+    caught_up: bool,
+    in_flight: bool,
+    next_request: i64,
+    shutdown: Shutdown,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Shutdown {
+    NotRequested,
+    /// The controller moves the broker's partitions.
+    Broker { since: i64 },
+    Quorum,
+    Done,
+}
+
+impl Lifecycle {
+    pub(super) fn new(config: &BrokerConfig, log_dirs: Vec<Uuid>, now: i64) -> Lifecycle {
+        let setting = |key: &str| config.settings.long(key).max(1);
+        let timeout = if config.is_broker { setting("initial.broker.registration.timeout.ms") } else { NEVER };
+        Lifecycle {
+            log_dirs,
+            heartbeat_interval_ms: setting("broker.heartbeat.interval.ms"),
+            request_timeout_ms: (setting("broker.session.timeout.ms") / 3).max(RETRY_MS),
+            registration_deadline: now.saturating_add(timeout),
+            voters_checked: false,
+            broker_registered: false,
+            controller_registered: false,
+            caught_up: !config.is_broker,
+            in_flight: false,
+            next_request: now,
+            shutdown: Shutdown::NotRequested,
+        }
+    }
+}
+
+impl Node {
+    /// This process's registration in an image.
+    fn own_registration<'a>(&self, image: &'a Image) -> Option<&'a Broker> {
+        let broker = image.broker(self.config.node_id)?;
+        (broker.incarnation_id == self.quorum.incarnation).then_some(broker)
+    }
+
+    fn is_unfenced_in(&self, image: &Image) -> bool {
+        self.own_registration(image).is_some_and(|broker| !broker.fenced)
+    }
+}
+
+impl Driver {
+    pub(super) fn heartbeat_soon(&mut self) {
+        self.lifecycle.next_request = self.now;
+    }
+
+    pub(super) fn on_new_leader(&mut self) {
+        self.checks.duplicate_since = None;
+        self.heartbeat_soon();
+    }
+
+    /// Returns whether the loader's new image is to be applied.
+    pub(super) fn on_image_loaded(&mut self, node: &Node) -> bool {
+        if let Some(broker) = node.own_registration(self.loader.image()) {
+            node.broker_epoch.fetch_max(broker.epoch, Ordering::AcqRel);
+            self.lifecycle.caught_up = true;
+        }
+        self.lifecycle.caught_up
+    }
+
+    pub(super) fn on_image_applied(&mut self, node: &Node) {
+        let image = &node.snapshot().image;
+        // Another broker's shutdown waits until all have reported that they know the new leaders.
+        if !node.is_unfenced_in(image) || image.live_brokers().any(|broker| broker.in_controlled_shutdown) {
+            self.heartbeat_soon();
+        }
+    }
+
+    pub(super) fn poll_lifecycle(&mut self, node: &Node) {
+        if self.lifecycle.shutdown != Shutdown::NotRequested {
+            self.poll_shutdown(node);
+        } else if self.now >= self.lifecycle.registration_deadline {
+            self.on_registration_timeout(node);
+        } else if node.status() == NodeStatus::Starting {
+            let is_ready = if node.config.is_broker { node.is_unfenced_in(&node.snapshot().image) } else { self.lifecycle.voters_checked };
+            if is_ready {
+                node.set_status(NodeStatus::Ready);
+            }
+        }
+        if self.lifecycle.in_flight || self.now < self.lifecycle.next_request {
+            return;
+        }
+        self.lifecycle.next_request = NEVER;
+        if let Some(request) = self.next_request(node) {
+            self.lifecycle.in_flight = true;
+            self.call(node, request, self.lifecycle.request_timeout_ms, Driver::on_lifecycle_answer);
+        }
+    }
+
+    pub(super) fn lifecycle_deadline(&self) -> i64 {
+        let lifecycle = &self.lifecycle;
+        let limit = match lifecycle.shutdown {
+            Shutdown::NotRequested => lifecycle.registration_deadline,
+            Shutdown::Broker { since } => self.shutdown_deadline(since),
+            Shutdown::Quorum | Shutdown::Done => NEVER,
+        };
+        if lifecycle.in_flight { limit } else { limit.min(lifecycle.next_request) }
+    }
+
+    fn next_request(&mut self, node: &Node) -> Option<LeaderRequest> {
+        let (lifecycle, config) = (&self.lifecycle, &node.config);
+        let broker_is_due = config.is_broker && !lifecycle.broker_registered;
+        // Only a broker's registration is refused if its id is in use, so that comes first unless this node leads.
+        let controller_is_due = config.is_controller && !lifecycle.controller_registered && (!broker_is_due || self.replica.is_leader());
+        let request = match lifecycle.shutdown {
+            Shutdown::Quorum | Shutdown::Done => return None,
+            Shutdown::Broker { .. } => heartbeat(node, true),
+            Shutdown::NotRequested if !lifecycle.voters_checked => return Some(LeaderRequest::DescribeQuorum),
+            Shutdown::NotRequested if controller_is_due => Request::RegisterController(self.controller_registration(node)),
+            Shutdown::NotRequested if broker_is_due => Request::RegisterBroker(self.broker_registration(node)),
+            Shutdown::NotRequested if config.is_broker => heartbeat(node, false),
+            Shutdown::NotRequested => return None,
+        };
+        Some(LeaderRequest::Controller(request))
+    }
+
+    fn on_lifecycle_answer(&mut self, node: &Node, answer: Answer) {
+        let pause = match answer {
+            Ok(LeaderResponse::Quorum(quorum, _)) => {
+                self.lifecycle.voters_checked = true;
+                self.check_voter_list(node, &quorum);
+                0
+            }
+            Ok(LeaderResponse::Controller(Response::RegisterController(response))) => {
+                // Old metadata versions have no controller registrations.
+                let is_done = matches!(error(response.error_code), ErrorCode::None | ErrorCode::UnsupportedVersion);
+                self.lifecycle.controller_registered = is_done;
+                if is_done { 0 } else { RETRY_MS }
+            }
+            Ok(LeaderResponse::Controller(Response::RegisterBroker(response))) if response.error_code == 0 => {
+                node.broker_epoch.fetch_max(response.broker_epoch, Ordering::AcqRel);
+                (self.lifecycle.broker_registered, self.lifecycle.registration_deadline) = (true, NEVER);
+                0
+            }
+            Ok(LeaderResponse::Controller(Response::RegisterBroker(response))) => {
+                self.on_registration_refused(node, error(response.error_code));
+                RETRY_MS
+            }
+            Ok(LeaderResponse::Controller(Response::Heartbeat(response))) => self.on_heartbeat_response(node, &response),
+            _ => RETRY_MS,
+        };
+        self.lifecycle.in_flight = false;
+        self.lifecycle.next_request = self.lifecycle.next_request.min(self.now.saturating_add(pause));
+    }
+
+    /// Returns the pause before the next request.
+    fn on_heartbeat_response(&mut self, node: &Node, response: &BrokerHeartbeatResponse) -> i64 {
+        let (image, interval) = (self.loader.image(), self.lifecycle.heartbeat_interval_ms);
+        if response.error_code != 0 {
+            // Another process has registered with this id while this one had no session. An unregistered broker stays so.
+            let is_replaced = image.broker(node.config.node_id).is_some_and(|broker| broker.epoch > node.broker_epoch());
+            self.lifecycle.broker_registered = !is_replaced;
+            self.warn_rarely(format_args!("the controller refuses this broker's heartbeats: {}", error(response.error_code)));
+            interval
+        } else if self.lifecycle.shutdown != Shutdown::NotRequested {
+            SHUTDOWN_HEARTBEAT_MS
+        } else if self.replica.is_only_voter() && image.brokers().count() == 1 {
+            // The active controller's own broker has no session.
+            if response.is_fenced { RETRY_MS } else { NEVER }
+        } else if node.offline_directories().len() >= node.config.log_dirs.len() {
+            self.fail(node, "all directories of log.dirs have failed: repair or replace them and restart the node".to_owned());
+            NEVER
+        } else if response.is_fenced {
+            RETRY_MS.min(interval)
+        } else {
+            interval
+        }
+    }
+
+    pub(super) fn begin_shutdown(&mut self) {
+        if self.lifecycle.shutdown == Shutdown::NotRequested {
+            self.lifecycle.shutdown = Shutdown::Broker { since: self.now };
+            self.heartbeat_soon();
+        }
+    }
+
+    fn shutdown_deadline(&self, since: i64) -> i64 {
+        let without_leader = self.checks.leaderless_since.map_or(NEVER, |lost| lost + SHUTDOWN_WITHOUT_LEADER_MS_MAX);
+        without_leader.min(since + SHUTDOWN_MS_MAX)
+    }
+
+    fn poll_shutdown(&mut self, node: &Node) {
+        if let Shutdown::Broker { since } = self.lifecycle.shutdown {
+            // The controller fences a broker when it may stop. Clients are sent to the new leaders once that is applied here.
+            let is_fenced = !node.is_unfenced_in(self.loader.image()) && !node.is_unfenced_in(&node.snapshot().image);
+            let is_futile = self.is_alone() || self.replica.is_majority_down();
+            if !is_fenced && !is_futile && node.config.settings.bool("controlled.shutdown.enable") {
+                if self.now < self.shutdown_deadline(since) {
+                    return;
+                }
+                tracing::warn!("controlled shutdown timed out");
+            }
+            self.lifecycle.shutdown = Shutdown::Quorum;
+            self.step(Event::Shutdown);
+        }
+        if self.lifecycle.shutdown == Shutdown::Quorum && !self.replica.is_handing_over() {
+            self.lifecycle.shutdown = Shutdown::Done;
+            node.set_status(NodeStatus::ShutDown);
+        }
+    }
+
+    pub(super) fn end_shutdown_of_halted(&self, node: &Node) {
+        if self.lifecycle.shutdown != Shutdown::NotRequested && node.status() == NodeStatus::Ready {
+            node.set_status(NodeStatus::ShutDown);
+        }
+    }
+
+    /// A single node serves its partitions to the end and records its shutdown when it closes. Returns the resulting image.
+    pub(super) fn leave_alone(&mut self, node: &Node, now: i64) -> Option<Image> {
+        if self.halted || !self.is_alone() || !node.is_unfenced_in(self.loader.image()) {
+            return None;
+        }
+        (self.now, self.lifecycle.shutdown) = (now, Shutdown::Done);
+        // The first heartbeat begins the controlled shutdown, the second fences the broker.
+        for _ in 0..2 {
+            self.decide(node, Ticket::UNSOLICITED, heartbeat(node, true));
+        }
+        self.run(node, now, Vec::new());
+        Some(self.loader.image().clone())
+    }
+
+    fn broker_registration(&self, node: &Node) -> BrokerRegistrationRequest {
+        use broker_registration_request::{Feature, Listener};
+        let listeners = node.config.endpoints(false).into_iter();
+        let listeners = listeners.map(|at| Listener::default().with_name(text(&at.name)).with_host(text(&at.host)).with_port(at.port));
+        let features = features::SUPPORTED.iter().map(|feature| {
+            Feature::default().with_name(text(feature.name)).with_min_supported_version(feature.min).with_max_supported_version(feature.max)
+        });
+        // The controller keeps a broker eligible to lead only if every directory was closed cleanly in its last epoch.
+        let previous_epoch = node.dirs.iter().take(node.config.log_dirs.len()).map(|dir| dir.clean_shutdown_epoch()).min();
+        BrokerRegistrationRequest::default()
+            .with_broker_id(BrokerId(node.config.node_id))
+            .with_cluster_id(text(self.loader.image().cluster_id()))
+            .with_incarnation_id(node.quorum.incarnation)
+            .with_listeners(listeners.collect())
+            .with_features(features.collect())
+            .with_rack(node.config.settings.get("broker.rack").map(StrBytes::from_string))
+            .with_log_dirs(self.lifecycle.log_dirs.clone())
+            .with_previous_broker_epoch(previous_epoch.unwrap_or(-1))
+    }
+
+    fn controller_registration(&self, node: &Node) -> ControllerRegistrationRequest {
+        use controller_registration_request::{Feature, Listener};
+        let listeners = self.replica.config().endpoints.iter();
+        let listeners = listeners.map(|at| Listener::default().with_name(text(&at.name)).with_host(text(&at.host)).with_port(at.port));
+        let features = features::SUPPORTED.iter().map(|feature| {
+            Feature::default().with_name(text(feature.name)).with_min_supported_version(feature.min).with_max_supported_version(feature.max)
+        });
+        ControllerRegistrationRequest::default()
+            .with_controller_id(node.config.node_id)
+            .with_incarnation_id(node.quorum.incarnation)
+            .with_listeners(listeners.collect())
+            .with_features(features.collect())
+    }
+}
+
+/// Reports the offset that is applied, so that the broker is unfenced only when its logs are open.
+fn heartbeat(node: &Node, want_shut_down: bool) -> Request {
+    let request = BrokerHeartbeatRequest::default()
+        .with_broker_id(BrokerId(node.config.node_id))
+        .with_broker_epoch(node.broker_epoch())
+        .with_current_metadata_offset(node.snapshot().image.offset())
+        .with_want_shut_down(want_shut_down)
+        .with_offline_log_dirs(node.offline_directories());
+    Request::Heartbeat(request)
+}
+
+fn text(text: &str) -> StrBytes {
+    StrBytes::from_string(text.to_owned())
+}

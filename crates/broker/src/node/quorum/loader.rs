@@ -1,0 +1,155 @@
+//! Replays committed records into an image, publishes it, and takes snapshots of it. Every node does this, the leader too.
+
+use std::error::Error;
+use std::sync::Arc;
+
+use andiron_metadata::controller::Controller;
+use andiron_metadata::image::Image;
+use andiron_metadata::records::Record;
+use andiron_metadata::snapshot;
+use andiron_protocol::batch::{Batch, Batches};
+use andiron_replication::machine::StateMachine as _;
+use andiron_replication::quorum::{Event, QuorumStorage as _};
+
+use super::{Driver, NEVER, Publication};
+use crate::config::BrokerConfig;
+use crate::limits::{OWN_IMAGE_WAIT_MS_MAX, REPLAY_STEP_BYTES};
+use crate::node::Node;
+
+pub(super) struct Loader {
+    /// A controller that only replays.
+    standby: Controller,
+    /// Its image without an open transaction.
+    image: Image,
+    last_timestamp: i64,
+    bytes_since_snapshot: i64,
+    last_snapshot: i64,
+    waiters: Vec<OffsetWaiter>,
+}
+
+struct OffsetWaiter {
+    end_offset: i64,
+    deadline: i64,
+    callback: Box<dyn FnOnce() + Send>,
+}
+
+impl Loader {
+    pub(super) fn new(config: &BrokerConfig, image: Image, now: i64) -> Loader {
+        let standby = Controller::new(image.clone(), Arc::clone(&config.settings));
+        Loader { standby, image, last_timestamp: now, bytes_since_snapshot: 0, last_snapshot: now, waiters: Vec::new() }
+    }
+
+    /// The committed metadata.
+    pub(super) fn image(&self) -> &Image {
+        &self.image
+    }
+
+    /// The offset after the last replayed record.
+    pub(super) fn end(&self) -> i64 {
+        self.standby.image().offset() + 1
+    }
+
+    pub(super) fn is_in_transaction(&self) -> bool {
+        self.image.offset() + 1 < self.end()
+    }
+
+    /// Runs `callback` on the publishing thread once the records below `end_offset` are applied, or after a bounded wait.
+    pub(super) fn after(&mut self, end_offset: i64, now: i64, callback: impl FnOnce() + Send + 'static) {
+        self.waiters.push(OffsetWaiter { end_offset, deadline: now + OWN_IMAGE_WAIT_MS_MAX, callback: Box::new(callback) });
+    }
+
+    pub(super) fn drop_waiters(&mut self) {
+        self.waiters.clear();
+    }
+
+    pub(super) fn next_deadline(&self) -> i64 {
+        self.waiters.first().map_or(NEVER, |waiter| waiter.deadline)
+    }
+
+    fn replay(&mut self, batch: &Batch<'_>) -> Result<(), Box<dyn Error>> {
+        let header = &batch.header;
+        if !header.attributes.is_control() {
+            for record in batch.records(&mut Vec::new())? {
+                let record = record?;
+                self.standby.replay(record.offset, &Record::decode(record.value.unwrap_or_default())?);
+            }
+        }
+        self.standby.advance(header.next_offset() - 1, header.partition_leader_epoch);
+        self.last_timestamp = header.max_timestamp;
+        self.bytes_since_snapshot += batch.bytes.len() as i64;
+        self.standby.fault().map_or(Ok(()), |(_, fault)| Err(fault.clone().into()))
+    }
+}
+
+impl Driver {
+    pub(super) fn load_committed(&mut self, node: &Node) {
+        let before = self.loader.end();
+        if let Err(error) = self.replay_committed(node) {
+            return self.fail(node, format!("the metadata log cannot be replayed: offset {}: {error}", self.loader.end()));
+        }
+        if self.loader.end() > before {
+            self.loader.image = self.loader.standby.view();
+            self.loader.image.set_controller_id(self.replica.leader().or(node.snapshot.load().image.controller_id()));
+            if self.on_image_loaded(node) {
+                node.quorum.publications.push(Publication::Image(Box::new(self.loader.image.clone())));
+            }
+            if node.config.is_controller {
+                self.probes.track(node, &self.loader.image, self.now);
+            }
+        }
+        let (end, now) = (self.loader.end(), self.now);
+        for waiter in self.loader.waiters.extract_if(.., |waiter| waiter.end_offset <= end || waiter.deadline <= now) {
+            node.publish_callback(waiter.callback);
+        }
+    }
+
+    fn replay_committed(&mut self, node: &Node) -> Result<(), Box<dyn Error>> {
+        let (snapshot, committed) = (self.replica.log().snapshot(), self.replica.high_watermark());
+        let (log, loader) = (self.replica.storage(), &mut self.loader);
+        if loader.end() < snapshot.end_offset {
+            let image = log.load_snapshot(snapshot, loader.image.cluster_id())?.image;
+            loader.standby = Controller::new(image, Arc::clone(&node.config.settings));
+        }
+        // The log keeps the cause of a failed read.
+        while loader.end() < committed
+            && let Ok(batches) = log.read(loader.end(), REPLAY_STEP_BYTES)
+        {
+            for batch in Batches::new(&batches).flatten() {
+                if batch.header.base_offset != loader.end() {
+                    return Err("the next batch has another offset".into());
+                } else if batch.header.next_offset() > committed {
+                    return Ok(());
+                }
+                loader.replay(&batch)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Takes a snapshot when the log has grown enough or enough time has passed, and applies the log's retention.
+    pub(super) fn maintain_log(&mut self, node: &Node, now: i64) {
+        if self.halted {
+            return;
+        }
+        let (settings, loader) = (&node.config.settings, &self.loader);
+        let interval = settings.long("metadata.log.max.snapshot.interval.ms");
+        let is_due = loader.bytes_since_snapshot >= settings.long("metadata.log.max.record.bytes.between.snapshots")
+            || (interval > 0 && now - loader.last_snapshot >= interval);
+        if is_due && loader.end() > self.replica.log().snapshot().end_offset && !loader.is_in_transaction() {
+            self.take_snapshot(now);
+        }
+        let start = self.replica.log().start_offset();
+        self.replica.storage().apply_retention(start, now);
+    }
+
+    fn take_snapshot(&mut self, now: i64) {
+        let loader = &mut self.loader;
+        (loader.bytes_since_snapshot, loader.last_snapshot) = (0, now);
+        let id = snapshot::id(&loader.image);
+        let bytes = snapshot::write(&loader.image, loader.last_timestamp, now, self.replica.log().voters_at(id.end_offset));
+        let bytes = bytes.inspect_err(|error| tracing::error!(%error, "cannot write a snapshot of the metadata"));
+        if bytes.is_ok_and(|bytes| self.replica.storage().write_snapshot(id, &bytes).is_ok()) {
+            self.step(Event::SnapshotTaken(id));
+        }
+    }
+}

@@ -1,0 +1,85 @@
+//! Fast failure detection. A broker whose endpoint has answered before and now refuses connections has no process any more, so
+//! the active controller fences it without waiting for its session to expire. Standby controllers probe each registration until
+//! it answers, to know that when they take over.
+
+use std::collections::BTreeMap;
+
+use andiron_metadata::controller::Request;
+use andiron_metadata::image::Image;
+use andiron_protocol::messages::ApiVersionsRequest;
+
+use super::{Driver, NEVER};
+use crate::network::{Endpoint, NetworkError};
+use crate::node::Node;
+
+const TIMEOUT_MS: i64 = 2_000;
+
+/// The first and the longest pause after a probe that showed nothing. A dying process may still accept a connection.
+const RETRY_MS_MIN: i64 = 20;
+const RETRY_MS_MAX: i64 = 30_000;
+
+/// The other unfenced brokers by id.
+#[derive(Default)]
+pub(super) struct Probes(BTreeMap<i32, Target>);
+
+struct Target {
+    epoch: i64,
+    endpoint: Endpoint,
+    has_answered: bool,
+    due: i64,
+    pause_ms: i64,
+}
+
+impl Probes {
+    pub(super) fn track(&mut self, node: &Node, image: &Image, now: i64) {
+        self.0.retain(|id, target| image.broker(*id).is_some_and(|broker| broker.epoch == target.epoch && !broker.fenced));
+        for broker in image.live_brokers().filter(|broker| broker.id != node.config.node_id) {
+            if !self.0.contains_key(&broker.id)
+                && let Some(endpoint) = node.endpoint_of(broker)
+            {
+                let target = Target { epoch: broker.epoch, endpoint, has_answered: false, due: now, pause_ms: RETRY_MS_MIN };
+                self.0.insert(broker.id, target);
+            }
+        }
+    }
+
+    pub(super) fn suspect(&mut self, broker: i32, now: i64) {
+        if let Some(target) = self.0.get_mut(&broker) {
+            (target.due, target.pause_ms) = (now, RETRY_MS_MIN);
+        }
+    }
+
+    pub(super) fn suspect_all(&mut self, now: i64) {
+        self.0.values_mut().for_each(|target| (target.due, target.pause_ms) = (now, RETRY_MS_MIN));
+    }
+
+    pub(super) fn next_deadline(&self) -> i64 {
+        self.0.values().map(|target| target.due).fold(NEVER, i64::min)
+    }
+}
+
+impl Driver {
+    pub(super) fn poll_probes(&mut self, node: &Node) {
+        for (&broker, target) in self.probes.0.iter_mut().filter(|(_, target)| target.due <= self.now) {
+            target.due = NEVER;
+            let epoch = target.epoch;
+            node.send(&target.endpoint, 0, &ApiVersionsRequest::default(), TIMEOUT_MS, move |node, result, _| {
+                node.post(move |driver, node| driver.on_probed(node, broker, epoch, result.err()));
+            });
+        }
+    }
+
+    fn on_probed(&mut self, node: &Node, broker: i32, epoch: i64, error: Option<NetworkError>) {
+        let Some(target) = self.probes.0.get_mut(&broker).filter(|target| target.epoch == epoch) else { return };
+        match error {
+            None => target.has_answered = true,
+            Some(NetworkError::Refused) if target.has_answered => {
+                self.call_own_controller(node, Request::BrokerUnreachable { broker, epoch }, Box::new(drop));
+            }
+            Some(_) => {
+                target.due = target.due.min(self.now + target.pause_ms);
+                target.pause_ms = (target.pause_ms * 2).min(RETRY_MS_MAX);
+            }
+        }
+    }
+}
