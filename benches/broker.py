@@ -1,6 +1,5 @@
-"""One broker beside Apache Kafka 4.3, in turns in one run: records of three sizes by Apache Kafka's own perf tools, latency
-at two steady rates by a client of ours that takes little time itself, memory, and how long a start takes that must recover a
-log after kill -9."""
+"""One broker beside Apache Kafka 4.3, in turns in one run: records of three sizes by Apache Kafka's own perf tools, memory,
+and how long a start takes that must recover a log after kill -9."""
 import os
 import pathlib
 import shutil
@@ -12,14 +11,13 @@ import time
 import measure
 from confluent_kafka import KafkaException, TopicPartition
 from confluent_kafka.admin import AdminClient, OffsetSpec
-from perf import Topic, consume, latency, needs_kafka, produce
+from perf import Topic, consume, needs_kafka, produce
 
 from peers import ApacheKafka
 from server import Andiron, free_port
 
-ROUNDS, RATE_ROUNDS = 5, 3
+ROUNDS = 5
 SIZES = {100: 2_000_000, 1024: 1_000_000, 10_240: 100_000}
-RATES, SECONDS = (5_000, 20_000), 15
 RECOVERED_BYTES, RECOVERED_SIZE = 5_000_000_000, 10_240
 SAME = {"group.initial.rebalance.delay.ms": 0, "log.segment.bytes": 1 << 30}
 
@@ -50,19 +48,6 @@ def recover(server):
     # A kill takes nothing that was answered: the page cache is the system's.
     assert end == records, f"{end} of {records} records are there"
     return took
-
-
-def disk_latency(folder):
-    """p99 in ms of writing 16 KiB and waiting for fdatasync, two hundred times a second: what the disk itself takes."""
-    block, times = os.urandom(16_384), []
-    with open(folder / "probe", "wb", buffering=0) as file:
-        for _ in range(2_000):
-            began = time.monotonic()
-            file.write(block)
-            os.fdatasync(file.fileno())
-            times.append(time.monotonic() - began)
-            time.sleep(max(0.0, 0.005 - times[-1]))
-    return statistics.quantiles(times, n=100)[98] * 1e3
 
 
 def turn(server, topic):
@@ -100,24 +85,13 @@ def main():
             for at, what, form in [(0, "produced, records/s", "{:,.0f}"), (2, "broker CPU per produced record, us", "{:.2f}"),
                                    (3, "consumed, records/s", "{:,.0f}"), (4, "broker CPU per consumed record, us", "{:.2f}")]:
                 row(f"{size} B: {what}", {name: figures[at] for name, figures in best.items()}, form)
-        for rate in RATES:
-            p99 = {name: [] for name in servers}
-            for n in range(RATE_ROUNDS):
-                for name, server in servers.items():
-                    with turn(server, f"rate-{rate}-{n}") as topic:
-                        p99[name].append(latency(server, topic, rate, SECONDS))
-            for at, what in enumerate(("send to read", "send to acknowledgement")):
-                median = {name: statistics.median(turn[at] for turn in turns) for name, turns in p99.items()}
-                row(f"{rate:,} records/s of 1 KiB: {what}, p99 in ms", median, "{:.1f}")
-        disk = disk_latency(folder)
-        row("fdatasync of the disk itself, p99 in ms", dict.fromkeys(servers, disk), "{:.1f}")
         row("peak resident, MB", {n: measure.memory_mb(s.process.pid, "VmHWM") for n, s in servers.items()}, "{:.0f}")
         row("recovery of 5 GB after kill -9, s", {name: recover(server) for name, server in servers.items()}, "{:.1f}")
     finally:
         for server in servers.values():
             server.stop()
         shutil.rmtree(folder, ignore_errors=True)
-    measure.table(f"bench broker: acks=all, three partitions, median of {ROUNDS} rounds in turns after a warm-up, p99s of {RATE_ROUNDS}", list(servers), rows)
+    measure.table(f"bench broker: acks=all, three partitions, median of {ROUNDS} rounds in turns after a warm-up", list(servers), rows)
 
 
 main()

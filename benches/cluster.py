@@ -33,7 +33,7 @@ def latencies(cluster: Cluster) -> Figures:
     for rate in RATES:
         with Topic(cluster, f"latency-{time.time_ns()}") as topic:
             cluster.wait_until_in_sync(topic)
-            read, acknowledged = latency(cluster, topic, rate, SECONDS)
+            read, acknowledged, _ = latency(cluster, topic, rate, SECONDS)
         yield f"{rate:,} records/s: send to read, p99 in ms", read
         yield f"{rate:,} records/s: send to acknowledgement, p99 in ms", acknowledged
 

@@ -47,12 +47,12 @@ def consume(server, topic, records):
 
 
 def latency(server, topic, rate, seconds):
-    """(p99 from send to read, p99 from send to acknowledgement) in ms"""
+    """p99 in ms: (from send to read, from send to acknowledgement, of how late the client sent)"""
     command = [os.environ["ANDIRON_LATENCY"], server.bootstrap, topic, str(rate), str(seconds)]
     out = subprocess.run(command, capture_output=True, text=True, timeout=seconds + 120)
     if out.returncode:
         sys.exit(f"the latency at {rate} records/s could not be measured: {out.stderr}")
-    return tuple(float(re.search(rf"{what}: .*p99 ([\d.]+) ms", out.stdout)[1]) for what in ("send to read", "send to acknowledgement"))
+    return tuple(float(re.search(rf"{what}: .*p99 ([\d.]+) ms", out.stdout)[1]) for what in ("send to read", "send to acknowledgement", "sent late"))
 
 
 class Topic:

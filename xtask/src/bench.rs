@@ -24,8 +24,10 @@ enum Benchmark {
     Flights,
     /// producer-perf-test and consumer-perf-test, in turns with Apache Kafka
     Produce,
-    /// Records of three sizes, latency at steady rates, memory and recovery, in turns with Apache Kafka
+    /// Records of three sizes, memory and recovery, in turns with Apache Kafka
     Broker,
+    /// From sending a record to reading it and to its acknowledgement, at steady rates, in turns with Apache Kafka
+    Latency,
     /// Three brokers with replication: CPU per record, latency, failover, reassignment; in turns with Apache Kafka
     Cluster,
     /// 10,000 connections, 10,000 partitions, 500 members of a group, a reader that hardly reads: the broker's memory
@@ -59,7 +61,7 @@ pub fn run(bench: &Bench) -> anyhow::Result<()> {
         None if matches!(bench.what, Benchmark::Scale) => command.arg(scripts.join("crowd.py")).arg(binary),
         None => command.arg(scripts.join(format!("{what}.py"))).arg(binary),
     };
-    if matches!(bench.what, Benchmark::Broker | Benchmark::Cluster) {
+    if matches!(bench.what, Benchmark::Latency | Benchmark::Cluster) {
         command.env("ANDIRON_LATENCY", crate::python::latency()?);
     }
     crate::python::run(command.env("ANDIRON_CACHE", crate::python::cache()?))

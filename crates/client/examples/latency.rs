@@ -12,10 +12,9 @@ use std::time::{Duration, Instant};
 
 use andiron_client::{Client, ClientConfig, Delivery, ProducerRecord, TopicPartition};
 use tokio::sync::mpsc;
-use tokio::time::MissedTickBehavior;
 
 /// Records that are due are sent together, this often.
-const TICK: Duration = Duration::from_micros(500);
+const TICK: Duration = Duration::from_micros(250);
 
 /// Latencies in microseconds of the records that count.
 struct Latencies {
@@ -44,8 +43,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let rate: u64 = arguments.next().ok_or(usage)?.parse()?;
     let seconds: u64 = arguments.next().ok_or(usage)?.parse()?;
     let size: usize = arguments.next_if(|argument| !argument.contains('=')).map_or(Ok(1024), |n| n.parse())?;
-    let mut properties =
-        vec![("bootstrap.servers".to_owned(), bootstrap), ("auto.offset.reset".to_owned(), "earliest".to_owned())];
+    let defaults = [("bootstrap.servers", bootstrap.as_str()), ("auto.offset.reset", "earliest"), ("linger.ms", "0")];
+    let mut properties = defaults.map(|(name, value)| (name.to_owned(), value.to_owned())).to_vec();
     for property in arguments {
         let (name, value) = property.split_once('=').ok_or("a property is name=value")?;
         properties.push((name.to_owned(), value.to_owned()));
@@ -103,11 +102,11 @@ async fn main() -> Result<(), Box<dyn Error>> {
 
     let producer = client.producer()?;
     let mut value = vec![b'a'; size.max(8)];
-    let mut ticks = tokio::time::interval(TICK);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
+    let mut late = Latencies { name: "sent late", micros: Vec::new() };
     let mut sent = 0;
     while sent < count {
-        ticks.tick().await;
+        // Tokio's timers round up to a millisecond. No other task runs on this thread.
+        std::thread::sleep(TICK);
         while sent < count && due(sent) <= Instant::now() {
             value[..8].copy_from_slice(&sent.to_le_bytes());
             let partition = (sent % lanes.len() as u64) as usize;
@@ -119,6 +118,9 @@ async fn main() -> Result<(), Box<dyn Error>> {
             };
             let delivery = producer.send(&record).await?;
             lanes[partition].send((sent, delivery)).map_err(|_| "the program is ending")?;
+            if sent >= skipped {
+                late.micros.push(due(sent).elapsed().as_micros() as u64);
+            }
             sent += 1;
         }
     }
@@ -134,5 +136,6 @@ async fn main() -> Result<(), Box<dyn Error>> {
     }
     reader.await??.print();
     latencies.print();
+    late.print();
     Ok(())
 }

@@ -1,0 +1,62 @@
+"""Latency from sending a record to reading it and to its acknowledgement at two steady rates, in turns with Apache Kafka 4.3.
+
+It is apart from the throughput benchmark, whose deleted gigabytes would keep the disk busy."""
+import contextlib
+import os
+import pathlib
+import statistics
+import sys
+import tempfile
+import time
+
+import measure
+from peers import ApacheKafka
+from perf import Topic, latency, needs_kafka
+from server import Andiron
+
+RATES, SECONDS, ROUNDS = (5_000, 20_000), 8, 3
+FIGURES = ("send to read", "send to acknowledgement", "of which the client sent late")
+
+
+def disk_latency(folder: pathlib.Path) -> float:
+    """p99 in ms of writing 16 KiB and waiting for fdatasync, two hundred times a second."""
+    block, times = os.urandom(16_384), []
+    with open(folder / "probe", "wb", buffering=0) as file:
+        for _ in range(2_000):
+            began = time.monotonic()
+            file.write(block)
+            os.fdatasync(file.fileno())
+            times.append(time.monotonic() - began)
+            time.sleep(max(0.0, 0.005 - times[-1]))
+    return statistics.quantiles(times, n=100)[98] * 1e3
+
+
+def main(binary: str, folder: pathlib.Path, cleanup: contextlib.ExitStack) -> None:
+    needs_kafka("latency")
+    servers = {"Andiron": Andiron(binary, folder / "andiron"),
+               "andiron.fsync=false": Andiron(binary, folder / "unsynced", overrides=["andiron.fsync=false"]),
+               "Apache Kafka 4.3.1": ApacheKafka(folder / "kafka")}
+    for server in servers.values():
+        cleanup.callback(server.start().stop)
+
+    def turn(name: str, rate: int) -> tuple[float, ...]:
+        topic = cleanup.enter_context(Topic(servers[name], f"latency-{time.time_ns()}"))
+        # An fdatasync would wait for what the previous turn has left unwritten.
+        os.sync()
+        return latency(servers[name], topic, rate, SECONDS)
+
+    for name in [*servers, "Apache Kafka 4.3.1"]:
+        turn(name, max(RATES))
+    rows = []
+    for rate in RATES:
+        rounds = [{name: turn(name, rate) for name in servers} for _ in range(ROUNDS)]
+        for at, what in enumerate(FIGURES):
+            rows.append([f"{rate:,} records/s: {what}", *(f"{statistics.median(r[name][at] for r in rounds):.2f}" for name in servers)])
+    os.sync()
+    rows.append(["fdatasync of the disk itself", f"{disk_latency(folder):.2f}", "", ""])
+    measure.table(f"bench latency: p99 in ms, 1 KiB, acks=all, three partitions, median of {ROUNDS} rounds after a warm-up", list(servers), rows)
+
+
+if __name__ == "__main__":
+    with tempfile.TemporaryDirectory(prefix="andiron-bench-") as scratch, contextlib.ExitStack() as stack:
+        main(sys.argv[1], pathlib.Path(scratch), stack)
