@@ -215,3 +215,20 @@ impl Offsets {
         *self = Self::default();
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn offsets_of_deleted_and_recreated_topics_get_tombstones() {
+        let mut offsets = Offsets::default();
+        for (topic, id) in [("deleted", 0), ("recreated", 1), ("unchanged", 2), ("without-id", 0)] {
+            let value = OffsetCommitValue { topic_id: Uuid::from_u128(id), ..OffsetCommitValue::default() };
+            offsets.replay(0, &OffsetCommitKey::new("g", topic, 0), Some(&value));
+        }
+        let tombstones = offsets.tombstones_of_deleted_topics(|name| (name != "deleted").then(|| Uuid::from_u128(2)));
+        let expected = ["deleted", "recreated"].map(|topic| Record::offset_tombstone("g", topic, 0));
+        assert_eq!(tombstones.collect::<Vec<_>>(), expected);
+    }
+}
