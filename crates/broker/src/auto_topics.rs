@@ -60,6 +60,7 @@ fn wanted_replicas(node: &Node, topic: &str) -> Option<i32> {
 
 /// Whether an internal topic has too few brokers while more of a new cluster may be about to register.
 fn awaits_brokers(node: &Node, topic: &str, now: i64) -> bool {
+    node.auto_topics().observe_brokers(&node.snapshot().image, now);
     let (brokers, since) = *node.auto_topics().0.lock();
     if wanted_replicas(node, topic).is_none_or(|wanted| wanted <= brokers) {
         return false;

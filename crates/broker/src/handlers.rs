@@ -59,6 +59,7 @@ use andiron_protocol::messages::{ApiKey, SaslAuthenticateRequest, SaslHandshakeR
 
 use crate::node::Node;
 use crate::quotas::{Flow, Quotas};
+use crate::registry;
 use crate::response::{Reply, ResponseFrame};
 use crate::session::{ListenerType, Session};
 use crate::topics::MetadataCache;
@@ -122,6 +123,9 @@ impl Responder {
 
 /// Takes one request: decides at once whether it can be answered at all.
 pub(crate) fn handle(node: &Arc<Node>, session: &Session, frame: Bytes, now: i64, reply: Reply) -> Result<(), Refusal> {
+    if registry::forwarding::accepts(session, &frame) {
+        return registry::forwarding::handle(node, &frame, now, reply);
+    }
     let frame_bytes = frame.len();
     let (header, body) = frame::read(frame)?;
     let table: &'static [SupportedApi] = match session.listener_type {

@@ -23,6 +23,7 @@ use andiron_metadata::image::Image;
 use andiron_storage::{Disk, LogDir, LogError};
 
 use crate::alarm::Alarm;
+use crate::auto_topics::AutoTopics;
 use crate::cleaner::Cleaners;
 use crate::config::BrokerConfig;
 use crate::connections::{Admission, Connections};
@@ -44,6 +45,7 @@ use crate::sync::SyncQueue;
 use crate::timers::Timers;
 use crate::topics::MetadataCache;
 use crate::transactions;
+use crate::transactions::channel::Channels;
 use crate::transactions::producer_queue::ProducerQueue;
 
 pub(crate) use andiron_replication::quorum::wire::TOPIC as METADATA_TOPIC;
@@ -77,6 +79,8 @@ pub struct Node {
     fetch_sessions: FetchSessions,
     coordinators: groups::Coordinators,
     transactions: transactions::Coordinators,
+    transaction_channels: Channels,
+    auto_topics: AutoTopics,
     registry: Schemas,
     producer_queue: ProducerQueue,
     loggers: Loggers,
@@ -237,6 +241,7 @@ Some(self.quorum.next_deadline()),
         self.timers.clear();
 self.quorum.stop();
         self.syncs.stop();
+        self.transaction_channels.clear();
         self.alarm.wake();
         *self.stopped.lock() = true;
         self.stopping.notify_all();
@@ -301,6 +306,14 @@ self.quorum.stop();
 
     pub(crate) fn transactions(&self) -> &transactions::Coordinators {
         &self.transactions
+    }
+
+    pub(crate) fn transaction_channels(&self) -> &Channels {
+        &self.transaction_channels
+    }
+
+    pub(crate) fn auto_topics(&self) -> &AutoTopics {
+        &self.auto_topics
     }
 
     pub(crate) fn registry(&self) -> &Schemas {

@@ -458,11 +458,8 @@ fn check_schemas(node: &Node, entry: &TopicEntry, batch: &mut PartitionAppend) -
     if entry.schemas.is_off() {
         return Ok(());
     }
-    let state = node.schemas().map_err(|error| {
-        tracing::warn!(topic = %entry.name, %error, "records cannot be checked: the schema registry does not answer");
-        PartitionAppendError::Gone
-    })?;
-    batch.facts = entry.schemas.check(&state, &batch.records).map_err(PartitionAppendError::Log)?;
+    let checked = node.check_with_schemas(batch.header.crc, |state| entry.schemas.check(state, &batch.records));
+    batch.facts = checked.ok_or(PartitionAppendError::Gone)?.map_err(PartitionAppendError::Log)?;
     Ok(())
 }
 

@@ -160,6 +160,8 @@ Ok(node)
             purgatory: Purgatory::default(),
             fetch_sessions: FetchSessions::new(seed, fetch_sessions_max),
             coordinators: Default::default(),
+            transaction_channels: Default::default(),
+            auto_topics: Default::default(),
             registry: Default::default(),
             transactions: Default::default(),
             producer_queue: Default::default(),
