@@ -8,6 +8,7 @@ mod metadata_log;
 mod open;
 mod quorum;
 mod recovery;
+mod strays;
 
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
@@ -39,6 +40,7 @@ use crate::producer_ids::ProducerIdManager;
 use crate::purgatory::{DelayedOperation, Purgatory, Ticket};
 use crate::quotas::Quotas;
 use crate::registry::Schemas;
+use crate::replication::Replication;
 use crate::response::Reply;
 use crate::session::{ListenerType, Session};
 use crate::sync::SyncQueue;
@@ -77,6 +79,7 @@ pub struct Node {
     journals: Journals<Partition>,
     purgatory: Purgatory,
     fetch_sessions: FetchSessions,
+    replication: Replication,
     coordinators: groups::Coordinators,
     transactions: transactions::Coordinators,
     transaction_channels: Channels,
@@ -290,6 +293,10 @@ self.quorum.stop();
 
     pub(crate) fn purgatory(&self) -> &Purgatory {
         &self.purgatory
+    }
+
+    pub(crate) fn replication(&self) -> &Replication {
+        &self.replication
     }
 
     pub(crate) fn fetch_sessions(&self) -> &FetchSessions {

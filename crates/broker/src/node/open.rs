@@ -26,6 +26,7 @@ use crate::network::NoNetwork;
 use crate::node::metadata_log;
 use crate::purgatory::Purgatory;
 use crate::quotas::{Quotas, Windows};
+use crate::replication::Replication;
 use crate::sync::SyncQueue;
 use crate::topics::MetadataCache;
 
@@ -159,6 +160,7 @@ Ok(node)
             journals,
             purgatory: Purgatory::default(),
             fetch_sessions: FetchSessions::new(seed, fetch_sessions_max),
+            replication: Replication::new(&config),
             coordinators: Default::default(),
             transaction_channels: Default::default(),
             auto_topics: Default::default(),

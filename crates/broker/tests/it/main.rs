@@ -2,12 +2,14 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod admin;
+mod brokers;
 mod cleaning;
 mod full_disk;
 mod journal;
 mod node;
 mod produce_and_fetch;
 mod refusals;
+mod replication;
 mod topics;
 mod transactions;
 mod versions;

@@ -81,21 +81,8 @@ impl Fixture {
 
     /// Sends a request; the answer comes out of the receiver when it is given.
     pub(crate) fn send<R: Request>(&self, version: i16, request: &R) -> Receiver<ResponseFrame> {
-        let mut frame = BytesMut::new();
-        let header = RequestHeader::default()
-            .with_request_api_key(R::KEY)
-            .with_request_api_version(version)
-            .with_correlation_id(77)
-            .with_client_id(Some(StrBytes::from_static_str("it")));
-        header.encode(&mut frame, R::header_version(version)).unwrap();
-        request.encode(&mut frame, version).unwrap();
-        let (answered, answer) = channel();
-        let reply = Reply::new(move |answer| {
-            let _ = answered.send(answer);
-        });
-        self.node.handle(&self.session, frame.freeze(), self.now, reply).unwrap();
-        answer
-    }
+send_to(&self.node, &self.session, self.now, version, request)
+}
 
     /// Asks and has the answer at once.
     pub(crate) fn ask<R: Request>(&self, version: i16, request: &R) -> R::Response {
@@ -114,6 +101,23 @@ impl Fixture {
     }
 }
 
+pub(crate) fn send_to<R: Request>(node: &Arc<Node>, session: &Session, now: i64, version: i16, request: &R) -> Receiver<ResponseFrame> {
+        let mut frame = BytesMut::new();
+        let header = RequestHeader::default()
+            .with_request_api_key(R::KEY)
+            .with_request_api_version(version)
+            .with_correlation_id(77)
+            .with_client_id(Some(StrBytes::from_static_str("it")));
+        header.encode(&mut frame, R::header_version(version)).unwrap();
+        request.encode(&mut frame, version).unwrap();
+        let (answered, answer) = channel();
+        let reply = Reply::new(move |answer| {
+            let _ = answered.send(answer);
+        });
+        node.handle(session, frame.freeze(), now, reply).unwrap();
+        answer
+    }
+
 pub(crate) fn name_of(name: &str) -> TopicName {
     TopicName(StrBytes::from_string(name.to_owned()))
 }
@@ -122,8 +126,7 @@ pub(crate) fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
 }
 
-pub(crate) fn decode<R: Request>(version: i16, answer: ResponseFrame) -> R::Response {
-    let ResponseFrame::Frame(parts) = answer else { panic!("version {version}: {answer:?}") };
+pub(crate) fn frame_bytes(parts: Vec<FramePart>) -> Bytes {
     let mut frame = BytesMut::new();
     for part in parts {
         match part {
@@ -135,7 +138,12 @@ pub(crate) fn decode<R: Request>(version: i16, answer: ResponseFrame) -> R::Resp
             }
         }
     }
-    let mut frame: Bytes = frame.freeze();
+frame.freeze()
+}
+
+pub(crate) fn decode<R: Request>(version: i16, answer: ResponseFrame) -> R::Response {
+    let ResponseFrame::Frame(parts) = answer else { panic!("version {version}: {answer:?}") };
+    let mut frame = frame_bytes(parts);
     assert_eq!(frame.get_i32() as usize, frame.len(), "the size of the frame");
     assert_eq!(frame.get_i32(), 77, "the correlation id");
     if R::Response::header_version(version) >= 1 {

@@ -1,0 +1,138 @@
+//! A controller (node 0) and three brokers in one thread, with the test's clock and a network without delay.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, Sender, channel};
+
+use andiron_broker::config::BrokerConfig;
+use andiron_broker::{Endpoint, Environment, ListenerType, Network, NetworkError, Node, NodeStatus, RealDisk, Reply, ResponseCallback, ResponseFrame, Session};
+use andiron_protocol::kafka::protocol::Request;
+use bytes::Bytes;
+
+use crate::node::{START, decode, frame_bytes, send_to};
+
+const STEP_MS: i64 = 10;
+const PORT: i32 = 20_000;
+
+enum Message {
+    Request { from: i32, to: i32, frame: Bytes, done: ResponseCallback },
+    Response { frame: ResponseFrame, done: ResponseCallback },
+}
+
+struct Link(i32, Sender<Message>);
+
+impl Network for Link {
+    fn send(&self, to: &Endpoint, frame: Bytes, _timeout_ms: i64, done: ResponseCallback) {
+        let _ = self.1.send(Message::Request { from: self.0, to: i32::from(to.port) - PORT, frame, done });
+    }
+}
+
+pub(crate) struct Brokers {
+    pub(crate) nodes: BTreeMap<i32, Arc<Node>>,
+    pub(crate) now: i64,
+    /// Brokers whose requests to other brokers fail.
+    pub(crate) isolated: BTreeSet<i32>,
+    messages: (Sender<Message>, Receiver<Message>),
+    folder: tempfile::TempDir,
+    settings: String,
+}
+
+fn session(node: i32) -> Session {
+    let (name, kind) = if node == 0 { ("CONTROLLER", ListenerType::Controller) } else { ("PLAINTEXT", ListenerType::Broker) };
+    Session::new("127.0.0.1:50000".parse().unwrap(), name, kind)
+}
+
+impl Brokers {
+    /// `settings` are lines of a properties file, in which `DIR` stands for the node's folder.
+    pub(crate) fn new(settings: &str) -> Brokers {
+        let (folder, settings) = (tempfile::tempdir().unwrap(), settings.to_owned());
+        let mut brokers = Brokers { nodes: BTreeMap::new(), now: START, isolated: BTreeSet::new(), messages: channel(), folder, settings };
+        (0..=3).for_each(|id| brokers.start(id));
+        brokers
+    }
+
+    pub(crate) fn dir(&self, id: i32) -> PathBuf {
+        self.folder.path().join(id.to_string())
+    }
+
+    pub(crate) fn start(&mut self, id: i32) {
+        let (role, listener) = (if id == 0 { "controller" } else { "broker" }, session(id).listener);
+        let text = format!(
+            "node.id={id}\nprocess.roles={role}\nlisteners={listener}://localhost:{}\ncontroller.listener.names=CONTROLLER\n\
+             controller.quorum.voters=0@localhost:{PORT}\nlog.dirs=DIR\nbroker.rack=rack{id}\nreplica.lag.time.max.ms=2000\n{}",
+            PORT + id,
+            self.settings
+        );
+        let text = text.replace("DIR", &self.dir(id).display().to_string());
+        let mut config = BrokerConfig::from_properties(Some(&text), Vec::new()).unwrap();
+        config.cluster_id = Some("AAAAAAAAAAAAAAAAAAAAQQ".to_owned());
+        let network = Arc::new(Link(id, self.messages.0.clone()));
+        let seed = Some(self.now as u64 * 4 + id as u64);
+        let environment = Environment { disk: Arc::new(RealDisk::new()), network, seed };
+        self.nodes.insert(id, Node::open_in(config, environment, self.now).unwrap());
+        self.until(|brokers| brokers.nodes[&id].status() == NodeStatus::Ready);
+    }
+
+    /// Ends a broker without a clean shutdown, and waits until the others know that it is fenced.
+    pub(crate) fn kill(&mut self, id: i32) {
+        let node = self.nodes.remove(&id).unwrap();
+        node.drain();
+        node.stop();
+        self.until(|brokers| brokers.nodes.values().all(|node| node.image().broker(id).unwrap().fenced));
+    }
+
+    fn deliver(&self, message: Message) {
+        let broken = || Err(NetworkError::Disconnected("closed".to_owned()));
+        match message {
+            Message::Request { to, done, .. } if !self.nodes.contains_key(&to) => done(Err(NetworkError::Refused), self.now),
+            Message::Request { from, to: 1.., done, .. } if self.isolated.contains(&from) => done(broken(), self.now),
+            Message::Request { to, frame, done, .. } => {
+                let responses = self.messages.0.clone();
+                let reply = Reply::new(move |frame| _ = responses.send(Message::Response { frame, done }));
+                self.nodes[&to].handle(&session(to), frame, self.now, reply).unwrap();
+            }
+            Message::Response { frame: ResponseFrame::Frame(parts), done } => done(Ok(frame_bytes(parts).slice(4..)), self.now),
+            Message::Response { done, .. } => done(broken(), self.now),
+        }
+    }
+
+    /// Delivers messages until there are none, without running timers or syncs.
+    pub(crate) fn deliver_all(&self) {
+        self.messages.1.try_iter().for_each(|message| self.deliver(message));
+    }
+
+    #[track_caller]
+    pub(crate) fn until(&mut self, mut condition: impl FnMut(&Brokers) -> bool) {
+        let deadline = self.now + 60_000;
+        while !condition(self) {
+            assert!(self.now < deadline, "not within a minute");
+            self.now += STEP_MS;
+            for node in self.nodes.values() {
+                node.tick(self.now);
+                node.run_maintenance(self.now);
+                while node.metadata_due(self.now) | node.sync_due(self.now) {}
+                self.deliver_all();
+            }
+        }
+    }
+
+    pub(crate) fn run_for(&mut self, ms: i64) {
+        let end = self.now + ms;
+        self.until(|brokers| brokers.now >= end);
+    }
+
+    pub(crate) fn send<R: Request>(&self, id: i32, version: i16, request: &R) -> Receiver<ResponseFrame> {
+        send_to(&self.nodes[&id], &session(id), self.now, version, request)
+    }
+
+    #[track_caller]
+    pub(crate) fn ask<R: Request>(&mut self, id: i32, version: i16, request: &R) -> R::Response {
+        let (pending, mut response) = (self.send(id, version, request), None);
+        self.until(|_| {
+            response = pending.try_recv().ok();
+            response.is_some()
+        });
+        decode::<R>(version, response.unwrap())
+    }
+}

@@ -1,0 +1,277 @@
+//! One partition, `orders-0`, on three brokers.
+
+use std::os::unix::fs::FileExt as _;
+
+use andiron_protocol::ErrorCode;
+use andiron_protocol::batch::BatchOptions;
+use andiron_protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
+use andiron_protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig};
+use andiron_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
+use andiron_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use andiron_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use andiron_protocol::messages::{AlterPartitionReassignmentsRequest, BrokerId, CreateTopicsRequest, DeleteRecordsRequest, DeleteTopicsRequest, ElectLeadersRequest, IncrementalAlterConfigsRequest, ListOffsetsRequest, ProduceRequest};
+use bytes::Bytes;
+
+use crate::brokers::Brokers;
+use crate::node::{START, name_of, text};
+use crate::produce_and_fetch::{batch, count, fetch_request, produce_request};
+
+const ALL: i16 = -1;
+const SEGMENT: &str = "orders-0/00000000000000000000.log";
+
+fn ids(brokers: &[i32]) -> Vec<BrokerId> {
+    brokers.iter().copied().map(BrokerId).collect()
+}
+
+fn records(count: usize) -> Bytes {
+    batch(BatchOptions::default(), &vec![START; count])
+}
+
+fn with_orders(settings: &str, replicas: &[i32], configs: &[(&str, &str)]) -> Brokers {
+    let mut brokers = Brokers::new(settings);
+    brokers.create("orders", replicas, configs);
+    brokers
+}
+
+impl Brokers {
+    fn create(&mut self, name: &str, replicas: &[i32], configs: &[(&str, &str)]) {
+        let config = |(key, value): &(&str, &str)| CreatableTopicConfig::default().with_name(text(key)).with_value(Some(text(value)));
+        let topic = CreatableTopic::default()
+            .with_name(name_of(name))
+            .with_num_partitions(-1)
+            .with_replication_factor(-1)
+            .with_assignments(vec![CreatableReplicaAssignment::default().with_broker_ids(ids(replicas))])
+            .with_configs(configs.iter().map(config).collect());
+        assert_eq!(self.ask(1, 7, &CreateTopicsRequest::default().with_topics(vec![topic])).topics[0].error_code, 0);
+        self.run_for(100);
+    }
+
+    fn reassign(&mut self, replicas: &[i32]) {
+        let partition = ReassignablePartition::default().with_replicas(Some(ids(replicas)));
+        let topic = ReassignableTopic::default().with_name(name_of("orders")).with_partitions(vec![partition]);
+        let response = self.ask(1, 0, &AlterPartitionReassignmentsRequest::default().with_topics(vec![topic]));
+        assert_eq!(response.responses[0].partitions[0].error_code, 0);
+    }
+
+    /// The base offset, or the error.
+    fn write(&mut self, broker: i32, request: &ProduceRequest) -> Result<i64, ErrorCode> {
+        let response = &self.ask(broker, 9, request).responses[0].partition_responses[0];
+        if response.error_code == 0 { Ok(response.base_offset) } else { Err(ErrorCode::from_code(response.error_code).unwrap()) }
+    }
+
+    fn produce(&mut self, broker: i32, acks: i16, count: usize) -> Result<i64, ErrorCode> {
+        self.write(broker, &produce_request(acks, records(count)).with_timeout_ms(30_000))
+    }
+
+    /// Stops the fetches of brokers, and waits for those in flight.
+    fn isolate(&mut self, brokers: &[i32]) {
+        self.isolated = brokers.iter().copied().collect();
+        self.run_for(600);
+    }
+
+    #[track_caller]
+    fn await_isr(&mut self, isr: &[i32]) {
+        self.until(|brokers| {
+            brokers.nodes.values().all(|node| {
+                let mut found = node.image().partition("orders", 0).unwrap().isr.clone();
+                found.sort_unstable();
+                found == isr
+            })
+        });
+    }
+
+    fn segment(&self, broker: i32) -> Vec<u8> {
+        std::fs::read(self.dir(broker).join(SEGMENT)).unwrap()
+    }
+
+    fn corrupt(&self, broker: i32, mask: u8) {
+        let file = std::fs::OpenOptions::new().write(true).open(self.dir(broker).join(SEGMENT)).unwrap();
+        file.write_all_at(&[self.segment(broker)[70] ^ mask], 70).unwrap();
+    }
+}
+
+#[test]
+fn acks_all_waits_for_a_sync_only_if_fsync_is_always() {
+    for (fsync, without_sync) in [("true", true), ("always", false)] {
+        let mut brokers = with_orders(&format!("andiron.fsync={fsync}"), &[1, 2, 3], &[]);
+        let pending = brokers.send(1, 9, &produce_request(ALL, records(3)));
+        brokers.nodes[&1].sync_due(brokers.now);
+        assert!(pending.try_recv().is_err());
+        brokers.deliver_all();
+        assert_eq!(pending.try_recv().is_ok(), without_sync);
+        brokers.run_for(60);
+        assert_eq!(brokers.nodes[&3].replica_status("orders", 0).unwrap().high_watermark, 3);
+        assert_eq!(brokers.segment(3), brokers.segment(1));
+    }
+}
+
+#[test]
+fn a_new_partition_does_not_wait_for_the_long_poll_in_flight() {
+    let mut brokers = Brokers::new("replica.fetch.wait.max.ms=2000");
+    brokers.create("idle", &[1, 2, 3], &[]);
+    brokers.create("orders", &[1, 2, 3], &[]);
+    assert_eq!(brokers.write(1, &produce_request(ALL, records(1)).with_timeout_ms(50)), Ok(0));
+}
+
+#[test]
+fn the_isr_shrinks_and_expands_and_min_insync_replicas_holds() {
+    let mut brokers = with_orders("", &[1, 2, 3], &[("min.insync.replicas", "2")]);
+    brokers.isolate(&[3]);
+    assert_eq!(brokers.produce(1, ALL, 1), Ok(0));
+    brokers.await_isr(&[1, 2]);
+    brokers.isolate(&[2, 3]);
+    assert_eq!(brokers.produce(1, ALL, 1), Err(ErrorCode::NotEnoughReplicasAfterAppend));
+    assert_eq!(brokers.produce(1, ALL, 1), Err(ErrorCode::NotEnoughReplicas));
+    assert_eq!(brokers.produce(1, 1, 1), Ok(2));
+    assert_eq!(count(&brokers.ask(1, 11, &fetch_request(0, 0, (0, -1)))), 1);
+    brokers.isolate(&[]);
+    brokers.await_isr(&[1, 2, 3]);
+    assert_eq!(count(&brokers.ask(1, 11, &fetch_request(0, 0, (0, -1)))), 3);
+}
+
+#[test]
+fn a_new_leader_acknowledges_a_duplicate_and_lists_the_end_only_when_they_are_committed() {
+    let mut brokers = with_orders("replica.lag.time.max.ms=60000", &[1, 2, 3], &[]);
+    let options = BatchOptions { producer_id: 7, producer_epoch: 0, base_sequence: 0, ..BatchOptions::default() };
+    let request = produce_request(ALL, batch(options, &[START; 2]));
+    let latest = vec![ListOffsetsPartition::default().with_timestamp(-1)];
+    let latest = ListOffsetsTopic::default().with_name(name_of("orders")).with_partitions(latest);
+    let latest = ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(vec![latest]);
+    brokers.isolate(&[3]);
+    assert_eq!(brokers.write(1, &request), Err(ErrorCode::RequestTimedOut));
+    brokers.kill(1);
+    assert_eq!(brokers.write(2, &request), Err(ErrorCode::RequestTimedOut));
+    assert_eq!(brokers.ask(2, 7, &latest).topics[0].partitions[0].error_code, ErrorCode::OffsetNotAvailable.code());
+    brokers.isolate(&[]);
+    assert_eq!(brokers.write(2, &request), Ok(0));
+    assert_eq!(brokers.ask(2, 7, &latest).topics[0].partitions[0].offset, 2);
+}
+
+#[test]
+fn a_deposed_leader_truncates_and_its_journal_does_not_bring_the_records_back() {
+    let mut brokers = with_orders("andiron.fsync=always\nreplica.lag.time.max.ms=60000", &[1, 2, 3], &[]);
+    assert_eq!(brokers.produce(1, ALL, 2), Ok(0));
+    brokers.isolate(&[2, 3]);
+    assert_eq!(brokers.produce(1, 1, 5), Ok(2));
+    brokers.reassign(&[2, 1, 3]);
+    brokers.ask(1, 2, &ElectLeadersRequest::default().with_topic_partitions(None));
+    brokers.until(|brokers| brokers.segment(1) == brokers.segment(2));
+    brokers.isolate(&[1]);
+    brokers.kill(1);
+    brokers.start(1);
+    assert_eq!(brokers.nodes[&1].replica_status("orders", 0).unwrap().log_end, 2);
+}
+
+#[test]
+fn clients_are_referred_to_the_leader_and_to_a_follower_in_their_rack() {
+    let selector = "replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector";
+    let mut brokers = with_orders(selector, &[1, 2], &[]);
+    let refused = brokers.ask(2, 10, &produce_request(ALL, records(1)));
+    assert_eq!(refused.responses[0].partition_responses[0].current_leader.leader_id.0, 1);
+    assert_eq!(refused.node_endpoints[0].rack, Some(text("rack1")));
+    assert_eq!(brokers.produce(1, ALL, 4), Ok(0));
+    let mut fetch = fetch_request(0, 5_000, (0, -1)).with_rack_id(text("rack2"));
+    fetch.topics[0].topic_id = brokers.nodes[&1].image().topic("orders").unwrap().id;
+    let refused = brokers.ask(3, 16, &fetch);
+    assert_eq!((refused.responses[0].partitions[0].current_leader.leader_id.0, refused.node_endpoints.len()), (1, 1));
+    let referred = brokers.ask(1, 16, &fetch);
+    assert_eq!((referred.responses[0].partitions[0].preferred_read_replica.0, count(&referred)), (2, 0));
+    assert_eq!(count(&brokers.ask(2, 16, &fetch)), 4);
+}
+
+#[test]
+fn delete_records_waits_for_a_follower_that_is_out_of_range() {
+    let mut brokers = with_orders("", &[1, 2, 3], &[]);
+    brokers.isolate(&[3]);
+    assert_eq!([brokers.produce(1, ALL, 10), brokers.produce(1, ALL, 10)], [Ok(0), Ok(10)]);
+    let partitions = vec![DeleteRecordsPartition::default().with_offset(15)];
+    let topic = DeleteRecordsTopic::default().with_name(name_of("orders")).with_partitions(partitions);
+    let request = DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(2_000);
+    assert_eq!(brokers.ask(1, 2, &request).topics[0].partitions[0].error_code, ErrorCode::RequestTimedOut.code());
+    brokers.isolated.clear();
+    assert_eq!(brokers.ask(1, 2, &request).topics[0].partitions[0].low_watermark, 15);
+    brokers.await_isr(&[1, 2, 3]);
+    let status = brokers.nodes[&3].replica_status("orders", 0).unwrap();
+    assert_eq!((status.log_start, status.log_end), (15, 20));
+}
+
+#[test]
+fn reassigned_replicas_are_deleted_also_if_their_broker_was_down() {
+    let mut brokers = with_orders("", &[1, 2, 3], &[]);
+    assert_eq!(brokers.produce(1, ALL, 2), Ok(0));
+    brokers.kill(3);
+    brokers.reassign(&[2]);
+    brokers.await_isr(&[2]);
+    brokers.start(3);
+    assert_eq!([1, 2, 3].map(|id| brokers.dir(id).join(SEGMENT).exists()), [false, true, false]);
+}
+
+#[test]
+fn a_topic_created_again_while_a_broker_was_down_has_none_of_the_old_records() {
+    let mut brokers = with_orders("", &[1, 2, 3], &[]);
+    assert_eq!(brokers.produce(1, ALL, 2), Ok(0));
+    brokers.kill(3);
+    brokers.ask(1, 5, &DeleteTopicsRequest::default().with_topic_names(vec![name_of("orders")]).with_timeout_ms(5_000));
+    brokers.create("orders", &[1, 2, 3], &[]);
+    assert_eq!(brokers.produce(1, ALL, 5), Ok(0));
+    brokers.start(3);
+    brokers.await_isr(&[1, 2, 3]);
+    assert_eq!(brokers.segment(3), brokers.segment(1));
+}
+
+#[test]
+fn a_throttle_on_either_side_slows_a_new_replica() {
+    for (side, broker) in [("leader", "1"), ("follower", "2")] {
+        let replicas = (format!("{side}.replication.throttled.replicas"), format!("0:{broker}"));
+        let settings = "replica.fetch.max.bytes=1\nreplication.quota.window.num=2";
+        let mut brokers = with_orders(settings, &[1], &[(&replicas.0, &replicas.1)]);
+        let rate = AlterableConfig::default().with_name(text(&format!("{side}.replication.throttled.rate")));
+        let rate = rate.with_value(Some(text(&(records(1).len() * 10).to_string())));
+        let resource = AlterConfigsResource::default().with_resource_type(4).with_resource_name(text(broker));
+        let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource.with_configs(vec![rate])]);
+        assert_eq!(brokers.ask(broker.parse().unwrap(), 1, &request).responses[0].error_code, 0);
+        (0..60).for_each(|offset| assert_eq!(brokers.produce(1, 1, 1), Ok(offset)));
+        let began = brokers.now;
+        brokers.reassign(&[1, 2]);
+        brokers.await_isr(&[1, 2]);
+        assert!((4_000..8_000).contains(&(brokers.now - began)), "{side}: {} ms", brokers.now - began);
+    }
+}
+
+#[test]
+fn corruption_is_found_by_a_read_or_by_the_scrub_and_repaired_from_another_replica() {
+    let mut brokers = with_orders("", &[1, 2, 3], &[]);
+    assert_eq!(brokers.produce(1, ALL, 5), Ok(0));
+    brokers.run_for(100);
+    let intact = brokers.segment(1);
+    brokers.corrupt(1, 0xff);
+    let refused = brokers.ask(1, 11, &fetch_request(0, 0, (0, -1)));
+    assert_eq!(refused.responses[0].partitions[0].error_code, ErrorCode::KafkaStorageError.code());
+    brokers.run_for(100);
+    assert_eq!(brokers.segment(1), intact);
+    brokers.corrupt(2, 0xff);
+    brokers.until(|brokers| brokers.segment(2) == intact);
+}
+
+#[test]
+fn a_flipped_bit_in_a_batch_that_is_not_yet_replicated_is_corrected() {
+    let mut brokers = with_orders("", &[1, 2], &[]);
+    brokers.isolate(&[2]);
+    assert_eq!(brokers.produce(1, 1, 5), Ok(0));
+    let intact = brokers.segment(1);
+    brokers.corrupt(1, 0x10);
+    brokers.isolated.clear();
+    brokers.until(|brokers| brokers.segment(2) == intact);
+}
+
+#[test]
+fn a_failed_directory_gives_up_only_its_partitions() {
+    let mut brokers = Brokers::new("log.dirs=DIR/a,DIR/b");
+    brokers.create("other", &[1, 2], &[]);
+    brokers.create("orders", &[1, 2], &[]);
+    std::fs::remove_dir_all(brokers.dir(1).join("b")).unwrap();
+    assert_eq!(brokers.produce(1, ALL, 1), Err(ErrorCode::KafkaStorageError));
+    brokers.await_isr(&[2]);
+    assert_eq!(brokers.produce(2, ALL, 1), Ok(0));
+    assert_eq!(brokers.nodes[&1].replica_status("other", 0).unwrap().leader_epoch, Some(0));
+}
