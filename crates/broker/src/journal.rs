@@ -1,6 +1,6 @@
 //! Tracks which logs have records in a directory's journal. Those logs must be synced before a journal file is reused.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
 use andiron_protocol::Uuid;
@@ -9,6 +9,7 @@ use andiron_storage::{Journal, JournalRecovery, LogDir, LogDirError, Tail};
 use parking_lot::Mutex;
 
 use crate::config::BrokerConfig;
+use crate::limits::JOURNALED_BYTES_MAX;
 
 /// A log whose tail can be made durable in the journal.
 pub(crate) trait JournaledLog {
@@ -21,9 +22,14 @@ pub(crate) trait JournaledLog {
     fn is_offline(&self) -> bool;
 }
 
-/// The number of the journal file that last took records of a log.
+/// What the journal keeps for each log.
 #[derive(Default)]
-pub(crate) struct JournalMark(AtomicU64);
+pub(crate) struct JournalMark {
+    /// The number of the file that last took its records.
+    file: AtomicU64,
+    /// Bytes journaled since they last caused a sync of the log.
+    bytes: AtomicUsize,
+}
 
 /// The journals of a node's log directories, by their places.
 pub(crate) struct Journals<L> {
@@ -152,10 +158,15 @@ if partition.has_tail(&tail) && journal.add(&tail).is_ok() { taken.push((partiti
             return alone;
         }
         for (partition, tail) in taken {
-            if partition.journal_mark().0.swap(*file, Ordering::Relaxed) != *file {
+            let mark = partition.journal_mark();
+            if mark.file.swap(*file, Ordering::Relaxed) != *file {
                 current.push(Arc::downgrade(&partition));
             }
             partition.journaled(&tail);
+            if mark.bytes.fetch_add(tail.bytes(), Ordering::Relaxed) + tail.bytes() >= JOURNALED_BYTES_MAX {
+                mark.bytes.store(0, Ordering::Relaxed);
+                settle(vec![partition]);
+            }
         }
         alone
     }

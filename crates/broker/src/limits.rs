@@ -54,6 +54,9 @@ pub(crate) const GROUP_COMMIT_GATHER_MAX: std::time::Duration = std::time::Durat
 /// A tail that is longer is not written twice: one fdatasync is little beside it.
 pub(crate) const JOURNAL_TAIL_BYTES_MAX: usize = 128 << 10;
 
+/// A log is synced in the background after so many journaled bytes. A larger flush would stall the journal's own fdatasync.
+pub(crate) const JOURNALED_BYTES_MAX: usize = 1 << 20;
+
 /// Threads that open or close logs at the same time.
 const LOG_THREADS_MAX: usize = 8;
 
