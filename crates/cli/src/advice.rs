@@ -62,8 +62,7 @@ pub(crate) fn of_zookeeper(text: &str, overrides: &[(String, String)]) -> Option
     Some(format!("{why} For a single node, these lines are missing:\n  {}", lines.join("\n  ")))
 }
 
-/// Settings that ask for more replicas than a single node has, so that consumer groups, transactions or producers would wait
-/// for ever.
+/// Settings that ask for more replicas than a single node has.
 pub(crate) fn replication(config: &BrokerConfig) -> Option<String> {
     const KEYS: [&str; 5] = [
         "offsets.topic.replication.factor",
@@ -72,7 +71,7 @@ pub(crate) fn replication(config: &BrokerConfig) -> Option<String> {
         "default.replication.factor",
         "min.insync.replicas",
     ];
-    if andiron_server::names_other_nodes(config) {
+    if config.has_peers() {
         return None;
     }
     let wrong: Vec<&str> = KEYS.into_iter().filter(|key| config.settings.long(key) > 1).collect();
@@ -80,7 +79,7 @@ pub(crate) fn replication(config: &BrokerConfig) -> Option<String> {
     let remedy: Vec<String> = wrong.iter().map(|key| format!("{key}=1")).collect();
     (!wrong.is_empty()).then(|| {
         format!(
-            "one broker cannot keep the replicas that {} asks for: consumer groups, transactions or new topics will fail; set {}",
+            "one broker cannot keep the replicas that {} asks for: internal topics will get one after a delay, other new topics may fail; set {}",
             now.join(", "),
             remedy.join(", ")
         )

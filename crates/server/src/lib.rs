@@ -18,7 +18,7 @@ pub use andiron_broker::config::{BrokerConfig, ConfigError};
 pub use andiron_broker::{Level, Loggers, ROOT_LOGGER};
 pub use error::StartError;
 pub use instance::{Instance, Starter};
-pub use node::{Address, Running, SPARK_CONNECT, SPARK_CONNECT_PORT, names_other_nodes, start, start_for_script};
+pub use node::{Address, Running, SPARK_CONNECT, SPARK_CONNECT_PORT, start, start_for_script};
 pub use registry::{SCHEMA_REGISTRY, SCHEMA_REGISTRY_LISTENERS};
 
 /// The wall clock in milliseconds since 1970, which every room below gets as an argument.

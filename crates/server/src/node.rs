@@ -303,18 +303,12 @@ fn bind_spark(config: &BrokerConfig) -> Result<Option<(Listener, ListenerSockets
     match net::bind(&listener) {
         Ok(at) => Ok(Some((listener, at))),
         // Kafka's files for several brokers on one machine do not set this port.
-        Err(StartError::PortInUse { address, .. }) if !is_given && names_other_nodes(config) => {
+        Err(StartError::PortInUse { address, .. }) if !is_given && config.has_peers() => {
             tracing::warn!(%address, "the port is in use; this node serves no Spark Connect ({SPARK_CONNECT_PORT})");
             Ok(None)
         }
         Err(error) => Err(error),
     }
-}
-
-/// Whether the settings show that this node is one of several.
-pub fn names_other_nodes(config: &BrokerConfig) -> bool {
-    let lists = ["controller.quorum.voters", "controller.quorum.bootstrap.servers"];
-    !(config.is_broker && config.is_controller) || lists.iter().any(|key| config.settings.list(key).len() > 1)
 }
 
 fn address(listener: &Listener, at: &ListenerSockets) -> Address {

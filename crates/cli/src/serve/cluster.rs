@@ -25,7 +25,7 @@ pub(super) fn configs(
     brokers: u16,
 ) -> anyhow::Result<Vec<BrokerConfig>> {
     ensure!(
-        !andiron_server::names_other_nodes(single),
+        !single.has_peers(),
         "--brokers takes the settings of a single node, but process.roles or controller.quorum.voters describe one node of a \
          cluster; start that without --brokers"
     );
