@@ -357,6 +357,11 @@ self.quorum.stop();
         snapshot.image.topic(topic).map(|topic| i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX))
     }
 
+    /// Whether an image has been applied.
+    pub(crate) fn has_metadata(&self) -> bool {
+        self.snapshot.load().image.offset() >= 0
+    }
+
     /// The offset of the last record of the image that is in force.
     pub(crate) fn metadata_offset(&self) -> i64 {
         self.snapshot.load().image.offset().max(0)

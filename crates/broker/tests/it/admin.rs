@@ -144,6 +144,14 @@ pub(crate) fn try_version(f: &Fixture, key: ApiKey, v: i16) -> bool {
             let answer = f.ask(v, &UpdateFeaturesRequest::default().with_feature_updates(vec![update]));
             assert_eq!(answer.error_code, 0);
         }
+        ApiKey::AddRaftVoter => {
+            let request = AddRaftVoterRequest::default().with_cluster_id(Some(text("another")));
+            assert_eq!(f.ask(v, &request).error_code, ErrorCode::InconsistentClusterId.code());
+        }
+        ApiKey::RemoveRaftVoter => {
+            let request = RemoveRaftVoterRequest::default().with_cluster_id(None).with_voter_directory_id(uuid::Uuid::max());
+            assert_eq!(f.ask(v, &request).error_code, ErrorCode::VoterNotFound.code());
+        }
         ApiKey::UnregisterBroker => {
             let answer = f.ask(v, &UnregisterBrokerRequest::default().with_broker_id(BrokerId(7)));
             assert_eq!(answer.error_code, ErrorCode::BrokerIdNotRegistered.code());

@@ -1,6 +1,8 @@
 //! The guard agrees with the decoder on every request it lets through, and refuses the lies.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
+mod cluster;
+
 use bytes::{BufMut, Bytes, BytesMut};
 use uuid::Uuid;
 
@@ -16,10 +18,10 @@ fn text(s: &'static str) -> StrBytes {
 
 #[test]
 fn every_offered_request_has_a_layout_that_ends_where_its_encoding_ends() {
-    for offered in api::BROKER {
+    for offered in api::BROKER.iter().chain(api::CONTROLLER) {
         for version in offered.min..=offered.max {
             let mut body = BytesMut::new();
-            RequestKind::default_of(offered.key).encode(&mut body, version).unwrap();
+            cluster::sample(offered.key, version).unwrap_or_else(|| RequestKind::default_of(offered.key)).encode(&mut body, version).unwrap();
             assert_eq!(check(offered.key, version, &body), Ok(body.len()), "{:?} version {version}", offered.key);
         }
     }
