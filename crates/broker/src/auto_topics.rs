@@ -87,12 +87,16 @@ pub(crate) fn create(node: &Node, mut names: Vec<String>, now: i64, then: Creati
         let mut errors = BTreeMap::new();
         match answered {
             Ok(controller::Response::CreateTopics(answer)) => errors.extend(answer.topics.iter().map(|topic| {
-                (topic.name.to_string(), ErrorCode::from_code(topic.error_code).unwrap_or(ErrorCode::UnknownServerError))
+                (
+                    topic.name.to_string(),
+                    ErrorCode::from_code(topic.error_code).unwrap_or(ErrorCode::UnknownServerError),
+                )
             })),
             Ok(_) => tracing::error!("unexpected response type from the controller"),
             Err(error) => errors.extend(names.into_iter().map(|name| (name, error))),
         }
-        let harmless = [ErrorCode::None, ErrorCode::TopicAlreadyExists, ErrorCode::NotController, ErrorCode::RequestTimedOut];
+        let harmless =
+            [ErrorCode::None, ErrorCode::TopicAlreadyExists, ErrorCode::NotController, ErrorCode::RequestTimedOut];
         errors.retain(|_, error| !harmless.contains(error));
         then(errors);
     });
@@ -124,33 +128,30 @@ fn definition(node: &Node, name: &str) -> CreatableTopic {
     let factor = wanted.map_or_else(|| own_default("default.replication.factor"), |wanted| wanted.min(brokers));
     let topic = CreatableTopic::default()
         .with_name(TopicName(StrBytes::from_string(name.to_owned())))
-        .with_num_partitions(own_default("num.partitions")).with_replication_factor(i16::try_from(factor).unwrap_or(i16::MAX));
+        .with_num_partitions(own_default("num.partitions"))
+        .with_replication_factor(i16::try_from(factor).unwrap_or(i16::MAX));
     let config = |name: &'static str, value: String| {
         CreatableTopicConfig::default()
             .with_name(StrBytes::from_static_str(name))
             .with_value(Some(StrBytes::from_string(value)))
     };
     match name {
-        OFFSETS_TOPIC => topic
-            .with_num_partitions(settings.int("offsets.topic.num.partitions"))
-            .with_configs(vec![
-                config("cleanup.policy", "compact".to_owned()),
-                config("compression.type", "producer".to_owned()),
-                config("segment.bytes", settings.int("offsets.topic.segment.bytes").to_string()),
-            ]),
-        TRANSACTION_STATE_TOPIC => topic
-            .with_num_partitions(settings.int("transaction.state.log.num.partitions"))
-            .with_configs(vec![
+        OFFSETS_TOPIC => topic.with_num_partitions(settings.int("offsets.topic.num.partitions")).with_configs(vec![
+            config("cleanup.policy", "compact".to_owned()),
+            config("compression.type", "producer".to_owned()),
+            config("segment.bytes", settings.int("offsets.topic.segment.bytes").to_string()),
+        ]),
+        TRANSACTION_STATE_TOPIC => {
+            topic.with_num_partitions(settings.int("transaction.state.log.num.partitions")).with_configs(vec![
                 config("cleanup.policy", "compact".to_owned()),
                 config("compression.type", "uncompressed".to_owned()),
                 config("min.insync.replicas", settings.int("transaction.state.log.min.isr").min(factor).to_string()),
                 config("segment.bytes", settings.int("transaction.state.log.segment.bytes").to_string()),
                 config("unclean.leader.election.enable", "false".to_owned()),
-            ]),
+            ])
+        }
         andiron_registry::TOPIC => {
-            topic
-                .with_num_partitions(1)
-                .with_configs(vec![config("cleanup.policy", "compact".to_owned())])
+            topic.with_num_partitions(1).with_configs(vec![config("cleanup.policy", "compact".to_owned())])
         }
         _ => topic,
     }

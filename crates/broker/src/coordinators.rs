@@ -62,7 +62,8 @@ fn update_topics(node: &Node, before: &Image, image: &Image, now: i64) {
             changed.insert(&topic.name);
         }
     }
-    let partitions = deleted.iter().flat_map(|topic| (0..).zip(&topic.partitions).map(|(index, _)| (&*topic.name, index)));
+    let partitions =
+        deleted.iter().flat_map(|topic| (0..).zip(&topic.partitions).map(|(index, _)| (&*topic.name, index)));
     let partitions: Vec<(&str, i32)> = partitions.collect();
     for coordinator in coordinators {
         coordinator.decide(now, |machine| {

@@ -58,7 +58,8 @@ pub(crate) fn load(node: &Node, log: MachineLog, image: &Image, now: i64) -> Res
     })?;
     machine.set_image(image.clone(), &BTreeSet::new(), false);
     let loaded = machine.loaded(now);
-    let runtime = MachineRuntime::new(log, ReplicatedMachine::with_uncommitted(machine, end, (), 0), encode, None, None);
+    let runtime =
+        MachineRuntime::new(log, ReplicatedMachine::with_uncommitted(machine, end, (), 0), encode, None, None);
     runtime.decide(now, |_| loaded);
     loop {
         let before = runtime.end();

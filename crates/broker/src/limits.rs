@@ -86,6 +86,9 @@ pub(crate) const THROTTLE_CHECK_MS: i64 = 300;
 /// How much of a machine's log is read at a time when it is replayed.
 pub(crate) const REPLAY_STEP_BYTES: usize = 1024 * 1024;
 
+/// How long a coordinator's timers pause after the log refused their records.
+pub(crate) const TIMER_APPEND_RETRY_MS: i64 = 100;
+
 /// Requests of one kind that transactions have in flight to one broker.
 pub(crate) const TRANSACTION_REQUESTS_IN_FLIGHT_MAX: usize = 8;
 

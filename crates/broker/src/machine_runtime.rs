@@ -15,7 +15,7 @@ use andiron_storage::TransactionProof;
 
 use crate::errors;
 use crate::events::LogEvent;
-use crate::limits::REPLAY_STEP_BYTES;
+use crate::limits::{REPLAY_STEP_BYTES, TIMER_APPEND_RETRY_MS};
 use crate::partition::{HighWatermarkListener, Partition, PartitionAppendError};
 
 /// Encodes the records of one decision as a batch with the given timestamp.
@@ -230,13 +230,17 @@ where
         unsolicited: Option<UnsolicitedHandler<M::Response>>,
     ) -> Arc<MachineRuntime<M>> {
         let runtime = Arc::new(MachineRuntime {
-partition: log.partition, leader_epoch: log.leader_epoch, commit_timeout_ms: AtomicI64::new(log.commit_timeout_ms.unwrap_or(NEVER)), next_timeout: AtomicI64::new(NEVER),
+            partition: log.partition,
+            leader_epoch: log.leader_epoch,
+            commit_timeout_ms: AtomicI64::new(log.commit_timeout_ms.unwrap_or(NEVER)),
+            next_timeout: AtomicI64::new(NEVER),
             encode,
             published,
             unsolicited,
             next_deadline: AtomicI64::new(replicated.next_deadline().unwrap_or(NEVER)),
             end: AtomicI64::new(replicated.end()),
-overtaken: AtomicBool::new(false), caught_up: AtomicBool::new(false),
+            overtaken: AtomicBool::new(false),
+            caught_up: AtomicBool::new(false),
             replicated: Mutex::new(replicated),
             waiting: Mutex::new(Some(BTreeMap::new())),
             next_ticket: AtomicU64::new(1),
@@ -255,7 +259,9 @@ overtaken: AtomicBool::new(false), caught_up: AtomicBool::new(false),
 
     /// Whether the machine was loaded from this log and still takes requests.
     pub(crate) fn runs_on(&self, log: &MachineLog) -> bool {
-        Arc::ptr_eq(&self.partition, &log.partition) && self.leader_epoch == log.leader_epoch && self.waiting.lock().is_some()
+        Arc::ptr_eq(&self.partition, &log.partition)
+            && self.leader_epoch == log.leader_epoch
+            && self.waiting.lock().is_some()
     }
 
     /// Whether the published view has every change that earlier leaders committed.
@@ -336,7 +342,12 @@ overtaken: AtomicBool::new(false), caught_up: AtomicBool::new(false),
         self.next_timeout.store(NEVER, Ordering::Relaxed);
         let expired = replicated.expire(now.saturating_sub(self.commit_timeout_ms.load(Ordering::Relaxed)));
         let outcome = replicated.deadline(now, |records| self.append(now, records, TransactionProof::None));
-        self.finish(replicated, now, outcome.unwrap_or_else(no_outcome));
+        let outcome = outcome.unwrap_or_else(no_outcome);
+        let has_failed = outcome.failed.is_some();
+        self.finish(replicated, now, outcome);
+        if has_failed {
+            self.next_deadline.fetch_max(now.saturating_add(TIMER_APPEND_RETRY_MS), Ordering::AcqRel);
+        }
         expired.into_iter().for_each(|ticket| self.complete(ticket, Err(ErrorCode::CoordinatorNotAvailable)));
     }
 
@@ -372,7 +383,9 @@ overtaken: AtomicBool::new(false), caught_up: AtomicBool::new(false),
 
     fn note_deadline(&self, replicated: &ReplicatedMachine<M>) {
         let mut timeout = self.next_timeout.load(Ordering::Relaxed);
-        if timeout == NEVER && let Some(since) = replicated.waiting_since() {
+        if timeout == NEVER
+            && let Some(since) = replicated.waiting_since()
+        {
             timeout = since.saturating_add(self.commit_timeout_ms.load(Ordering::Relaxed));
             self.next_timeout.store(timeout, Ordering::Relaxed);
         }

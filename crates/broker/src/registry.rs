@@ -8,8 +8,8 @@ pub(crate) mod forwarding;
 
 use std::sync::Arc;
 
-use andiron_protocol::{ErrorCode, Uuid};
 use andiron_protocol::batch::{self, BatchOptions};
+use andiron_protocol::{ErrorCode, Uuid};
 use andiron_registry::{Change, Record, Registry, RegistryError, Reply, State, TOPIC};
 use andiron_replication::machine::{ReplicatedMachine, StateMachine as _};
 use andiron_storage::TransactionProof;
@@ -94,7 +94,9 @@ impl Schemas {
     fn load_if_leader(&self, partition: &Arc<Partition>) -> Result<Option<Arc<LoadedRegistry>>, String> {
         let mut slot = self.leader.lock();
         let log = MachineLog::if_leader(partition);
-        let is_current = |runtime: &MachineRuntime<Registry>| log.as_ref().is_some_and(|log| runtime.runs_on(log)) && !runtime.is_overtaken();
+        let is_current = |runtime: &MachineRuntime<Registry>| {
+            log.as_ref().is_some_and(|log| runtime.runs_on(log)) && !runtime.is_overtaken()
+        };
         if let Some(old) = slot.take_if(|loaded| !is_current(&loaded.runtime)) {
             old.runtime.abandon();
         }
@@ -128,7 +130,9 @@ fn decode(record: &batch::Record<'_>) -> Record {
 fn refused(error: ErrorCode) -> RegistryError {
     match error {
         ErrorCode::NotLeaderOrFollower => unknown_leader(),
-        ErrorCode::NotCoordinator => RegistryError::Timeout(format!("The leader of {TOPIC} changed before the write was committed")),
+        ErrorCode::NotCoordinator => {
+            RegistryError::Timeout(format!("The leader of {TOPIC} changed before the write was committed"))
+        }
         ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge => RegistryError::SchemaTooLarge,
         error => RegistryError::Store(format!("Error while writing to {TOPIC}: {}", error.message())),
     }
@@ -184,7 +188,11 @@ impl Node {
 
     /// Checks a batch against the registered schemas. Returns `None` if the producer must retry: the registry is
     /// unavailable, or this node may not know the batch's schema yet and catches up first.
-    pub(crate) fn check_with_schemas<T, E>(&self, checksum: u32, check: impl Fn(&State) -> Result<T, E>) -> Option<Result<T, E>> {
+    pub(crate) fn check_with_schemas<T, E>(
+        &self,
+        checksum: u32,
+        check: impl Fn(&State) -> Result<T, E>,
+    ) -> Option<Result<T, E>> {
         let follower = &self.registry().follower;
         let attempt = || match self.schemas() {
             Ok(state) => Some(check(&state)),

@@ -10,9 +10,7 @@ use std::sync::Arc;
 
 use andiron_coordinator::StateMachine;
 use andiron_coordinator::routing::partition_for;
-use andiron_coordinator::transactions::{
-    Call, Request, Response, TransactionCoordinator, TransactionRecord,
-};
+use andiron_coordinator::transactions::{Call, Request, Response, TransactionCoordinator, TransactionRecord};
 use andiron_metadata::features::TRANSACTION_VERSION;
 use andiron_metadata::image::Image;
 use andiron_protocol::ErrorCode;
@@ -21,7 +19,9 @@ use andiron_protocol::topic::TRANSACTION_STATE_TOPIC;
 use andiron_replication::machine::ReplicatedMachine;
 use andiron_storage::TransactionProof;
 
-use crate::machine_runtime::{MachineLog, MachineRuntime, MachineRuntimes, UnsolicitedHandler, Waiter, batch, read_log};
+use crate::machine_runtime::{
+    MachineLog, MachineRuntime, MachineRuntimes, UnsolicitedHandler, Waiter, batch, read_log,
+};
 use crate::node::Node;
 use completion::TransactionCompletion;
 
@@ -33,7 +33,8 @@ pub(crate) type Coordinators = MachineRuntimes<TransactionCoordinator>;
 
 /// Loads the coordinator of a partition from its log and resumes prepared transactions.
 pub(crate) fn load(node: &Node, log: MachineLog, image: &Image, now: i64) -> Result<(), String> {
-    let mut machine = TransactionCoordinator::new(node.config().transaction_config(), image.feature(TRANSACTION_VERSION));
+    let mut machine =
+        TransactionCoordinator::new(node.config().transaction_config(), image.feature(TRANSACTION_VERSION));
     let (partition, index, coordinator_epoch) = (&log.partition, log.partition.index, log.leader_epoch);
     let end = read_log(partition, |header, record| {
         if header.attributes.is_control() {
@@ -50,7 +51,8 @@ pub(crate) fn load(node: &Node, log: MachineLog, image: &Image, now: i64) -> Res
     let weak = node.weak();
     let unsolicited: UnsolicitedHandler<Response> = Box::new(move |response| {
         if let Response::WriteMarkers(markers) = response {
-            TransactionCompletion { node: weak.clone(), state_partition: index, coordinator_epoch, markers }.write_markers();
+            TransactionCompletion { node: weak.clone(), state_partition: index, coordinator_epoch, markers }
+                .write_markers();
         }
     });
     let replicated = ReplicatedMachine::with_uncommitted(machine, end, (), 0);

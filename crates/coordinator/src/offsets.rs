@@ -138,11 +138,15 @@ impl Offsets {
     }
 
     /// Removes the committed offsets of topics that are gone or were created again. `topic_id` looks up a name.
-    pub fn tombstones_of_deleted_topics(&self, topic_id: impl Fn(&str) -> Option<Uuid>) -> impl Iterator<Item = Record> {
+    pub fn tombstones_of_deleted_topics(
+        &self,
+        topic_id: impl Fn(&str) -> Option<Uuid>,
+    ) -> impl Iterator<Item = Record> {
         let all = self.groups.keys().flat_map(|group| self.of_group(group).map(move |offset| (group, offset)));
         all.filter_map(move |(group, (topic, partition, offset))| {
             // A tombstone would also remove what an open transaction has committed for the new topic.
-            let is_kept = |id| offset.topic_id.is_nil() || offset.topic_id == id || self.is_open(group, topic, partition);
+            let is_kept =
+                |id| offset.topic_id.is_nil() || offset.topic_id == id || self.is_open(group, topic, partition);
             (!topic_id(topic).is_some_and(is_kept)).then(|| Record::offset_tombstone(group, topic, partition))
         })
     }

@@ -3,17 +3,17 @@
 
 mod alter_partition;
 mod brokers;
-mod directories;
-mod partition_change;
-mod placement;
-mod sessions;
 mod configs;
+mod directories;
 mod elections;
 mod features;
+mod partition_change;
 mod partitions;
+mod placement;
 mod quotas;
 mod reassignments;
 mod scram;
+mod sessions;
 mod topics;
 
 pub use quotas::{CLIENT_ID, IP, USER};
@@ -28,13 +28,14 @@ use andiron_protocol::Uuid;
 use andiron_protocol::kafka::protocol::StrBytes;
 use andiron_protocol::messages::{
     AllocateProducerIdsRequest, AllocateProducerIdsResponse, AlterClientQuotasRequest, AlterClientQuotasResponse,
-    AlterConfigsRequest, AlterConfigsResponse, AlterPartitionRequest, AlterPartitionResponse, AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse,
-    AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse, AssignReplicasToDirsRequest,
-    AssignReplicasToDirsResponse, BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerRegistrationRequest,
-    BrokerRegistrationResponse, ControllerRegistrationRequest, ControllerRegistrationResponse, CreatePartitionsRequest,
-    CreatePartitionsResponse, CreateTopicsRequest, CreateTopicsResponse, DeleteTopicsRequest, DeleteTopicsResponse,
-    ElectLeadersRequest, ElectLeadersResponse, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
-    UnregisterBrokerRequest, UnregisterBrokerResponse, UpdateFeaturesRequest, UpdateFeaturesResponse,
+    AlterConfigsRequest, AlterConfigsResponse, AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse,
+    AlterPartitionRequest, AlterPartitionResponse, AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse,
+    AssignReplicasToDirsRequest, AssignReplicasToDirsResponse, BrokerHeartbeatRequest, BrokerHeartbeatResponse,
+    BrokerRegistrationRequest, BrokerRegistrationResponse, ControllerRegistrationRequest,
+    ControllerRegistrationResponse, CreatePartitionsRequest, CreatePartitionsResponse, CreateTopicsRequest,
+    CreateTopicsResponse, DeleteTopicsRequest, DeleteTopicsResponse, ElectLeadersRequest, ElectLeadersResponse,
+    IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse, UnregisterBrokerRequest, UnregisterBrokerResponse,
+    UpdateFeaturesRequest, UpdateFeaturesResponse,
 };
 use andiron_replication::machine::{Decision, StateMachine, Ticket};
 
@@ -57,7 +58,10 @@ pub enum Request {
     RegisterBroker(BrokerRegistrationRequest),
     Heartbeat(BrokerHeartbeatRequest),
     /// The process of this registration is known to be gone: its session ends at once.
-    BrokerUnreachable { broker: i32, epoch: i64 },
+    BrokerUnreachable {
+        broker: i32,
+        epoch: i64,
+    },
     AlterPartition(AlterPartitionRequest),
     /// `ids` are random UUIDs, one for each topic of the request.
     CreateTopics {
@@ -122,7 +126,7 @@ impl Controller {
     /// A controller that starts from an image (an empty one, or a snapshot's) and replays the log behind it.
     pub fn new(image: Image, config: Arc<BrokerConfig>) -> Self {
         let (sessions, elections) = (Sessions::new(&config), PeriodicElections::default());
-Self { image, config, sessions, elections, before_transaction: None, fault: None }
+        Self { image, config, sessions, elections, before_transaction: None, fault: None }
     }
 
     /// The image with all that was replayed. For the committed image, use `ReplicatedMachine::view`.
@@ -149,9 +153,10 @@ Self { image, config, sessions, elections, before_transaction: None, fault: None
         let image = self.view();
         self.sessions.activate(&image, now);
         self.elections = PeriodicElections::start(&self.config, now);
-        let abort = self.before_transaction.is_some().then(|| {
-            AbortTransactionRecord { reason: Some("Controller failover".into()) }.into()
-        });
+        let abort = self
+            .before_transaction
+            .is_some()
+            .then(|| AbortTransactionRecord { reason: Some("Controller failover".into()) }.into());
         abort.into_iter().chain(features::bootstrap(&image, &self.config, bootstrap)).collect()
     }
 }
@@ -172,26 +177,51 @@ impl StateMachine for Controller {
             Request::Activate { bootstrap } => (self.activate(bootstrap, now), Response::Activate),
             Request::BrokerUnreachable { broker, epoch } => {
                 let is_current = brokers::registered(image, broker, epoch).is_ok();
-                let records = if is_current { brokers::end_session(image, config, sessions, broker) } else { Vec::new() };
+                let records =
+                    if is_current { brokers::end_session(image, config, sessions, broker) } else { Vec::new() };
                 (records, Response::BrokerUnreachable)
             }
-            Request::CreateTopics { request, ids } => wrap(Response::CreateTopics, topics::create(image, config, &request, &ids)),
-Request::RegisterController(request) => wrap(Response::RegisterController, brokers::register_controller(&request)),
-Request::RegisterBroker(request) => wrap(Response::RegisterBroker, brokers::register(image, config, sessions, &request, now)),
-Request::Heartbeat(request) => wrap(Response::Heartbeat, brokers::heartbeat(image, config, sessions, &request, now)),
-Request::AlterPartition(request) => wrap(Response::AlterPartition, alter_partition::alter(image, config, &request)),
-Request::DeleteTopics(request) => wrap(Response::DeleteTopics, topics::delete(image, config, &request)),
-Request::CreatePartitions(request) => wrap(Response::CreatePartitions, partitions::create(image, &request)),
-Request::AlterConfigs(request) => wrap(Response::AlterConfigs, configs::alter(image, config, &request)),
-Request::IncrementalAlterConfigs(request) => wrap(Response::IncrementalAlterConfigs, configs::alter_incrementally(image, config, &request)),
-Request::AllocateProducerIds(request) => wrap(Response::AllocateProducerIds, brokers::allocate_producer_ids(image, &request)),
-Request::UpdateFeatures(request) => wrap(Response::UpdateFeatures, features::update(image, config, &request)),
-Request::ElectLeaders(request) => wrap(Response::ElectLeaders, elections::elect(image, config, &request)),
-Request::AlterPartitionReassignments(request) => wrap(Response::AlterPartitionReassignments, reassignments::alter(image, config, &request)),
-Request::AlterClientQuotas(request) => wrap(Response::AlterClientQuotas, quotas::alter(image, &request)),
-Request::AlterUserScramCredentials(request) => wrap(Response::AlterUserScramCredentials, scram::alter(image, &request)),
-Request::UnregisterBroker(request) => wrap(Response::UnregisterBroker, brokers::unregister(image, config, &request)),
-Request::AssignReplicasToDirs(request) => wrap(Response::AssignReplicasToDirs, directories::assign(image, config, &request)),
+            Request::CreateTopics { request, ids } => {
+                wrap(Response::CreateTopics, topics::create(image, config, &request, &ids))
+            }
+            Request::RegisterController(request) => {
+                wrap(Response::RegisterController, brokers::register_controller(&request))
+            }
+            Request::RegisterBroker(request) => {
+                wrap(Response::RegisterBroker, brokers::register(image, config, sessions, &request, now))
+            }
+            Request::Heartbeat(request) => {
+                wrap(Response::Heartbeat, brokers::heartbeat(image, config, sessions, &request, now))
+            }
+            Request::AlterPartition(request) => {
+                wrap(Response::AlterPartition, alter_partition::alter(image, config, &request))
+            }
+            Request::DeleteTopics(request) => wrap(Response::DeleteTopics, topics::delete(image, config, &request)),
+            Request::CreatePartitions(request) => wrap(Response::CreatePartitions, partitions::create(image, &request)),
+            Request::AlterConfigs(request) => wrap(Response::AlterConfigs, configs::alter(image, config, &request)),
+            Request::IncrementalAlterConfigs(request) => {
+                wrap(Response::IncrementalAlterConfigs, configs::alter_incrementally(image, config, &request))
+            }
+            Request::AllocateProducerIds(request) => {
+                wrap(Response::AllocateProducerIds, brokers::allocate_producer_ids(image, &request))
+            }
+            Request::UpdateFeatures(request) => {
+                wrap(Response::UpdateFeatures, features::update(image, config, &request))
+            }
+            Request::ElectLeaders(request) => wrap(Response::ElectLeaders, elections::elect(image, config, &request)),
+            Request::AlterPartitionReassignments(request) => {
+                wrap(Response::AlterPartitionReassignments, reassignments::alter(image, config, &request))
+            }
+            Request::AlterClientQuotas(request) => wrap(Response::AlterClientQuotas, quotas::alter(image, &request)),
+            Request::AlterUserScramCredentials(request) => {
+                wrap(Response::AlterUserScramCredentials, scram::alter(image, &request))
+            }
+            Request::UnregisterBroker(request) => {
+                wrap(Response::UnregisterBroker, brokers::unregister(image, config, &request))
+            }
+            Request::AssignReplicasToDirs(request) => {
+                wrap(Response::AssignReplicasToDirs, directories::assign(image, config, &request))
+            }
             Request::NoOp => (vec![NoOpRecord {}.into()], Response::NoOp),
         };
         Decision::change(ticket, records, answer)

@@ -153,7 +153,12 @@ impl<M: StateMachine> ReplicatedMachine<M> {
     pub fn with_uncommitted(machine: M, end: i64, view: M::View, high_watermark: i64) -> Self {
         let mut parked = VecDeque::new();
         if high_watermark < end {
-            parked.push_back(PendingCommit { until: end, decided_at: i64::MIN, answers: Vec::new(), view: Some(machine.view()) });
+            parked.push_back(PendingCommit {
+                until: end,
+                decided_at: i64::MIN,
+                answers: Vec::new(),
+                view: Some(machine.view()),
+            });
         }
         Self { machine, end, loaded_end: end, high_watermark, view, parked, waiting: 0, followed: false }
     }
@@ -295,7 +300,8 @@ impl<M: StateMachine> ReplicatedMachine<M> {
     /// so unsolicited responses keep waiting.
     pub fn expire(&mut self, decided_by: i64) -> Vec<Ticket> {
         let old = self.parked.iter_mut().take_while(|pending| pending.decided_at <= decided_by);
-        let expired = old.flat_map(|pending| pending.answers.extract_if(.., |(ticket, _)| *ticket != Ticket::UNSOLICITED));
+        let expired =
+            old.flat_map(|pending| pending.answers.extract_if(.., |(ticket, _)| *ticket != Ticket::UNSOLICITED));
         let tickets: Vec<Ticket> = expired.map(|(ticket, _)| ticket).collect();
         self.waiting -= tickets.len();
         self.parked.retain(|pending| pending.view.is_some() || !pending.answers.is_empty());

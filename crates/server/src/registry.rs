@@ -21,8 +21,8 @@ use andiron_registry::limits::BODY_BYTES_MAX;
 use andiron_registry::rest::{self, HttpAnswer, HttpRequest, Media, Next};
 
 use crate::limits::{
-    ACCEPT_RETRY_MS, REGISTRY_ANSWER_MS_MAX, REGISTRY_BODY_DRAINED_MAX, REGISTRY_BODY_MS_MAX, REGISTRY_CONNECTIONS_MAX,
-REGISTRY_CATCH_UP_MAX, REGISTRY_LEADER_WAIT_MAX, REGISTRY_RETRY, REGISTRY_WORKERS_MAX,
+    ACCEPT_RETRY_MS, REGISTRY_ANSWER_MS_MAX, REGISTRY_BODY_DRAINED_MAX, REGISTRY_BODY_MS_MAX, REGISTRY_CATCH_UP_MAX,
+    REGISTRY_CONNECTIONS_MAX, REGISTRY_LEADER_WAIT_MAX, REGISTRY_RETRY, REGISTRY_WORKERS_MAX,
 };
 use crate::net::{self, ListenerSockets};
 use crate::{StartError, now_ms};
@@ -216,7 +216,11 @@ async fn answer(request: Request<Incoming>, context: &Arc<Context>) -> HttpAnswe
 }
 
 /// Catches up with the leader of `_schemas`, then answers from the state or makes the change.
-async fn attempt(request: &Arc<Request<Vec<u8>>>, context: &Arc<Context>, began: Instant) -> Result<HttpAnswer, RegistryError> {
+async fn attempt(
+    request: &Arc<Request<Vec<u8>>>,
+    context: &Arc<Context>,
+    began: Instant,
+) -> Result<HttpAnswer, RegistryError> {
     let is_current = catch_up(&context.node).await;
     // A lookup is done at once; what parses schemas gets a thread.
     let routing = if request.method() == Method::GET && !request.uri().query().unwrap_or_default().contains("format") {

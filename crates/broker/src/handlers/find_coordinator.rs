@@ -39,7 +39,7 @@ pub(super) fn handle(call: &Call<'_>, request: FindCoordinatorRequest, responder
         };
         let found = |key: StrBytes| {
             let located = allowed(&key).and(locate(&key).ok_or(ErrorCode::CoordinatorNotAvailable));
-let error = located.err().unwrap_or(ErrorCode::None);
+            let error = located.err().unwrap_or(ErrorCode::None);
             let message = if (GROUP..=SHARE).contains(&key_type) { String::new() } else { error.message() };
             let mut coordinator = Coordinator::default()
                 .with_key(key)

@@ -313,7 +313,8 @@ pub(super) fn offset_delete(call: &Call<'_>, mut request: OffsetDeleteRequest, r
 /// Every coordinator lists its own groups.
 pub(super) fn list(call: &Call<'_>, request: ListGroupsRequest, responder: Responder) {
     if call.node.coordinators().is_loading() {
-        return responder.send(&ListGroupsResponse::default().with_error_code(ErrorCode::CoordinatorLoadInProgress.code()));
+        return responder
+            .send(&ListGroupsResponse::default().with_error_code(ErrorCode::CoordinatorLoadInProgress.code()));
     }
     let coordinators = groups::coordinators(call.node);
     let gather = Gather::new(coordinators.len(), move |answers: Vec<ListGroupsResponse>| {

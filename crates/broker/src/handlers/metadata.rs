@@ -166,8 +166,9 @@ fn one(
 fn topic(snapshot: &MetadataCache, name: &str, question: &MetadataQuery) -> Option<MetadataResponseTopic> {
     let operations = question.request.include_topic_authorized_operations;
     let topic = snapshot.image.topic(name)?;
-    let partitions =
-        (0..).zip(&topic.partitions).map(|(index, partition)| described_partition(&snapshot.image, index, partition, question));
+    let partitions = (0..)
+        .zip(&topic.partitions)
+        .map(|(index, partition)| described_partition(&snapshot.image, index, partition, question));
     let answer = MetadataResponseTopic::default()
         .with_name(Some(TopicName(StrBytes::from_string(topic.name.to_string()))))
         .with_topic_id(topic.id)
@@ -177,13 +178,20 @@ fn topic(snapshot: &MetadataCache, name: &str, question: &MetadataQuery) -> Opti
     Some(answer)
 }
 
-fn described_partition(image: &Image, index: i32, partition: &Partition, question: &MetadataQuery) -> MetadataResponsePartition {
+fn described_partition(
+    image: &Image,
+    index: i32,
+    partition: &Partition,
+    question: &MetadataQuery,
+) -> MetadataResponsePartition {
     let leader = reachable_leader(image, partition, &question.listener);
     // Version 0 lists only live replicas.
     let is_listed = |id: &i32| question.version > 0 || is_reachable(image, *id, &question.listener);
     let listed = |ids: &[i32]| ids.iter().copied().filter(is_listed).map(BrokerId).collect();
     let error = match leader {
-        NO_LEADER if partition.leader != NO_LEADER && question.version >= LISTENER_NOT_FOUND_FROM => ErrorCode::ListenerNotFound,
+        NO_LEADER if partition.leader != NO_LEADER && question.version >= LISTENER_NOT_FOUND_FROM => {
+            ErrorCode::ListenerNotFound
+        }
         NO_LEADER => ErrorCode::LeaderNotAvailable,
         _ if !partition.replicas.iter().all(is_listed) => ErrorCode::ReplicaNotAvailable,
         _ => ErrorCode::None,
@@ -213,7 +221,9 @@ pub(super) fn reachable_leader(image: &Image, partition: &Partition, listener: &
 
 /// The replicas on unreachable brokers or in failed log directories.
 pub(super) fn offline(image: &Image, partition: &Partition, listener: &str) -> Vec<BrokerId> {
-    let is_online = |id| is_reachable(image, id, listener) && image.broker(id).is_some_and(|broker| broker.has_online_replica(partition));
+    let is_online = |id| {
+        is_reachable(image, id, listener) && image.broker(id).is_some_and(|broker| broker.has_online_replica(partition))
+    };
     partition.replicas.iter().copied().filter(|id| !is_online(*id)).map(BrokerId).collect()
 }
 

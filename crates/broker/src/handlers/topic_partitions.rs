@@ -78,7 +78,8 @@ fn refused(name: &str, error: ErrorCode) -> DescribeTopicPartitionsResponseTopic
 
 /// Partitions from `from` on, as many as there is room for, and where the next page begins.
 fn described(
-snapshot: &MetadataCache, listener: &str,
+    snapshot: &MetadataCache,
+    listener: &str,
     name: &str,
     from: i32,
     room: usize,

@@ -214,11 +214,12 @@ fn list_end_offset(node: &Node, leader: RemoteLeader) {
         ListOffsetsPartition::default().with_current_leader_epoch(leader.epoch).with_timestamp(LATEST_TIMESTAMP);
     let topic = ListOffsetsTopic::default().with_name(topic_name()).with_partitions(vec![partition]);
     let request = ListOffsetsRequest::default().with_replica_id(CONSUMER).with_topics(vec![topic]);
-    node.send(&endpoint, LIST_OFFSETS_VERSION, &request, REGISTRY_READ_MS_MAX, move |node, response, _| {
-        match response.ok().and_then(|mut response| response.topics.pop()?.partitions.pop()) {
-            Some(listed) if listed.error_code == 0 => read_up_to(node, leader, listed.offset),
-            _ => end_round(node, false),
-        }
+    node.send(&endpoint, LIST_OFFSETS_VERSION, &request, REGISTRY_READ_MS_MAX, move |node, response, _| match response
+        .ok()
+        .and_then(|mut response| response.topics.pop()?.partitions.pop())
+    {
+        Some(listed) if listed.error_code == 0 => read_up_to(node, leader, listed.offset),
+        _ => end_round(node, false),
     });
 }
 

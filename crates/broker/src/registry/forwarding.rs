@@ -7,8 +7,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use andiron_protocol::frame::FrameError;
-use andiron_protocol::{ErrorCode, message};
 use andiron_protocol::schema::Message as _;
+use andiron_protocol::{ErrorCode, message};
 use andiron_registry::rest::{self, HttpAnswer, HttpRequest, Media, Next};
 use andiron_registry::{RegistryError, TOPIC};
 
@@ -114,7 +114,8 @@ pub(crate) fn handle(node: &Arc<Node>, mut frame: &[u8], now: i64, reply: Reply)
     let forwarded = ForwardedRequest::decode(VERSION, &mut frame).ok().filter(|request| request.api_version == VERSION);
     let ForwardedRequest { correlation_id, method, path, query, body, .. } = forwarded.ok_or(FrameError::Header)?;
     let respond = move |answer: Result<HttpAnswer, u16>| {
-        let (status, body) = answer.map_or_else(|status| (status, Bytes::new()), |answer| (answer.status, answer.body.into()));
+        let (status, body) =
+            answer.map_or_else(|status| (status, Bytes::new()), |answer| (answer.status, answer.body.into()));
         reply.send(match (ForwardedResponse { correlation_id, status, body }).to_vec(VERSION) {
             Ok(frame) => ResponseFrame::bytes([&(frame.len() as u32).to_be_bytes()[..], &frame].concat().into()),
             Err(_) => ResponseFrame::Close,

@@ -89,7 +89,13 @@ impl TransactionCompletion {
             Ok(_) | Err(ErrorCode::CoordinatorNotAvailable | ErrorCode::NotCoordinator) => {}
             Err(_) => self.retry(),
         };
-        submit_to(&node, &coordinator, node.now(), Request::Completed { transactional_id, producer }, Box::new(completed));
+        submit_to(
+            &node,
+            &coordinator,
+            node.now(),
+            Request::Completed { transactional_id, producer },
+            Box::new(completed),
+        );
     }
 
     fn retry(self) {

@@ -8,20 +8,20 @@ use parking_lot::Mutex;
 
 use andiron_coordinator::transactions::effects::TopicPartition;
 use andiron_coordinator::{Call as GroupCall, EndOfTransaction, Request as GroupRequest, RequestContext};
+use andiron_protocol::batch::{BatchBuilder, BatchOptions, ControlType, EndTxnMarker, control_key};
 use andiron_protocol::messages::ProducerId;
 use andiron_protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
-use andiron_protocol::batch::{BatchBuilder, BatchOptions, ControlType, EndTxnMarker, control_key};
 use andiron_protocol::topic::OFFSETS_TOPIC;
 use andiron_protocol::{ErrorCode, Uuid};
 use andiron_storage::{AppendOrigin, TransactionProof};
 
+use super::channel::by_topic;
 use crate::errors;
 use crate::gather::Gather;
 use crate::groups;
 use crate::machine_runtime::is_logged_elsewhere;
 use crate::node::Node;
 use crate::partition::{CommitListener, PendingAppend};
-use super::channel::by_topic;
 
 /// A tagged field of a marker with its transaction version, by which a leader recognises a late copy (KIP-1228). Version 1
 /// of WriteTxnMarkers has no field for that, and Kafka ignores the tag.

@@ -8,7 +8,9 @@ use andiron_coordinator::transactions::effects::TopicPartition;
 use andiron_coordinator::transactions::{AddPartitions, Producer, Request, Response};
 use andiron_protocol::ErrorCode;
 use andiron_protocol::kafka::protocol::StrBytes;
-use andiron_protocol::messages::add_partitions_to_txn_request::{AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction};
+use andiron_protocol::messages::add_partitions_to_txn_request::{
+    AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
+};
 use andiron_protocol::messages::{ProducerId, TransactionalId};
 use andiron_protocol::topic::TRANSACTION_STATE_TOPIC;
 use andiron_storage::{TransactionProof, VerificationGuard};
@@ -174,7 +176,8 @@ fn verify_with_coordinator(
     then: impl FnOnce(Result<BTreeSet<TopicPartition>, ErrorCode>) + Send + 'static,
 ) {
     let VerificationRequest { node, transactional_id, .. } = verification;
-    let coordinator = coordinators::find(&node.snapshot().image, TRANSACTION_STATE_TOPIC, transactional_id).map(|broker| broker.id);
+    let coordinator =
+        coordinators::find(&node.snapshot().image, TRANSACTION_STATE_TOPIC, transactional_id).map(|broker| broker.id);
     if let Some(remote) = coordinator.filter(|id| *id != node.config().node_id) {
         return verify_remotely(verification, remote, partitions, then);
     }
@@ -215,7 +218,10 @@ fn verify_remotely(
 }
 
 /// The partitions that are not in the transaction, by a remote coordinator's response.
-fn not_added(partitions: BTreeSet<TopicPartition>, results: &PartitionResults) -> Result<BTreeSet<TopicPartition>, ErrorCode> {
+fn not_added(
+    partitions: BTreeSet<TopicPartition>,
+    results: &PartitionResults,
+) -> Result<BTreeSet<TopicPartition>, ErrorCode> {
     let mut missing = BTreeSet::new();
     for partition in partitions {
         match results.get(&partition) {

@@ -29,7 +29,9 @@ fn check_listeners(config: &BrokerConfig) -> Result<(), String> {
         (true, false) if !of_controller.is_empty() => {
             "controller.listener.names must not contain a value appearing in the 'listeners' configuration when running KRaft with just the broker role"
         }
-        (true, false) if of_broker.is_empty() => "listeners must contain at least one listener when process.roles=broker",
+        (true, false) if of_broker.is_empty() => {
+            "listeners must contain at least one listener when process.roles=broker"
+        }
         _ => return check_inter_broker_listener(config, &of_broker),
     };
     let (controller_names, listeners) = (controller_names.join(","), listeners.join(","));

@@ -4,10 +4,9 @@ use std::collections::BTreeSet;
 
 use andiron_protocol::ErrorCode;
 use andiron_protocol::messages::{
-    AllocateProducerIdsRequest, AllocateProducerIdsResponse,
-    BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerRegistrationRequest, BrokerRegistrationResponse,
-    ControllerRegistrationRequest, ControllerRegistrationResponse, ProducerId, UnregisterBrokerRequest,
-    UnregisterBrokerResponse,
+    AllocateProducerIdsRequest, AllocateProducerIdsResponse, BrokerHeartbeatRequest, BrokerHeartbeatResponse,
+    BrokerRegistrationRequest, BrokerRegistrationResponse, ControllerRegistrationRequest,
+    ControllerRegistrationResponse, ProducerId, UnregisterBrokerRequest, UnregisterBrokerResponse,
 };
 
 use super::partition_change::{self, BrokerChange};
@@ -90,7 +89,8 @@ fn check_registration(
     if let Some(old) = image.broker(id).filter(|old| old.incarnation_id != request.incarnation_id) {
         // A restarted broker need not wait for its session to expire: it holds the lock of the previous process's
         // directory. A copy of that directory shows by other endpoints while the original sends heartbeats.
-        let is_restart = shares_directory(old, request) && (old.endpoints == record.end_points || !sessions.has_heartbeat(id));
+        let is_restart =
+            shares_directory(old, request) && (old.endpoints == record.end_points || !sessions.has_heartbeat(id));
         if sessions.is_valid(id, now) && !is_restart {
             return Err(ErrorCode::DuplicateBrokerRegistration);
         }
@@ -102,7 +102,8 @@ fn check_registration(
     if id < 0 || repeats_directory || image.brokers().any(|other| other.id != id && shares_directory(other, request)) {
         return Err(ErrorCode::InvalidRegistration);
     }
-    if image.features().iter().any(|(name, level)| !features::supported_levels(&record.features, name).contains(level)) {
+    if image.features().iter().any(|(name, level)| !features::supported_levels(&record.features, name).contains(level))
+    {
         return Err(ErrorCode::UnsupportedVersion);
     }
     Ok(())
@@ -204,7 +205,11 @@ pub(super) fn no_change(broker: &Broker) -> BrokerRegistrationChangeRecord {
 }
 
 /// A broker is forgotten: what it led goes on without it.
-pub(super) fn unregister(image: &Image, config: &BrokerConfig, request: &UnregisterBrokerRequest) -> (Vec<Record>, UnregisterBrokerResponse) {
+pub(super) fn unregister(
+    image: &Image,
+    config: &BrokerConfig,
+    request: &UnregisterBrokerRequest,
+) -> (Vec<Record>, UnregisterBrokerResponse) {
     let id = request.broker_id.0;
     let Some(broker) = image.broker(id) else {
         let message = format!("Broker ID {id} is not currently registered");

@@ -6,16 +6,20 @@ use andiron_protocol::messages::elect_leaders_response::{PartitionResult, Replic
 use andiron_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse, TopicName};
 
 use super::partition_change::{Election, PartitionChangeBuilder, elect_where};
-use crate::config::BrokerConfig;
-use crate::limits::{ELECTIONS_PER_ROUND_MAX, ELECTION_PAUSE_MS};
 use super::{Refusal, words};
+use crate::config::BrokerConfig;
 use crate::image::{Image, NO_LEADER, Partition};
+use crate::limits::{ELECTION_PAUSE_MS, ELECTIONS_PER_ROUND_MAX};
 use crate::records::{PartitionChangeRecord, Record};
 
 const PREFERRED: i8 = 0;
 const UNCLEAN: i8 = 1;
 
-pub(super) fn elect(image: &Image, config: &BrokerConfig, request: &ElectLeadersRequest) -> (Vec<Record>, ElectLeadersResponse) {
+pub(super) fn elect(
+    image: &Image,
+    config: &BrokerConfig,
+    request: &ElectLeadersRequest,
+) -> (Vec<Record>, ElectLeadersResponse) {
     let mut records = Vec::new();
     let mut results = Vec::new();
     let is_known = matches!(request.election_type, PREFERRED | UNCLEAN);
@@ -63,7 +67,13 @@ pub(super) fn elect(image: &Image, config: &BrokerConfig, request: &ElectLeaders
     (records, ElectLeadersResponse::default().with_error_code(error.code()).with_replica_election_results(results))
 }
 
-fn elect_one(image: &Image, config: &BrokerConfig, name: &str, number: i32, kind: i8) -> Result<PartitionChangeRecord, Refusal> {
+fn elect_one(
+    image: &Image,
+    config: &BrokerConfig,
+    name: &str,
+    number: i32,
+    kind: i8,
+) -> Result<PartitionChangeRecord, Refusal> {
     if !matches!(kind, PREFERRED | UNCLEAN) {
         return Err((ErrorCode::InvalidRequest, Some(format!("Unknown election type {kind}"))));
     }

@@ -10,7 +10,9 @@ use super::{Refusal, words};
 use crate::config::BrokerConfig;
 use crate::features::{ELR_VERSION, KRAFT_VERSION, METADATA_VERSION, SUPPORTED};
 use crate::image::{Image, Resource, ResourceKind};
-use crate::records::{BeginTransactionRecord, ConfigRecord, EndTransactionRecord, FeatureLevelRecord, Record, SupportedFeature};
+use crate::records::{
+    BeginTransactionRecord, ConfigRecord, EndTransactionRecord, FeatureLevelRecord, Record, SupportedFeature,
+};
 
 /// The records with which the log begins, in one transaction. With eligible leader replicas min.insync.replicas is a
 /// matter of the whole cluster, so it is written down.
@@ -18,7 +20,9 @@ pub(super) fn bootstrap(image: &Image, config: &BrokerConfig, bootstrap: Vec<Rec
     if image.feature(METADATA_VERSION) > 0 {
         return Vec::new();
     }
-    let elr = bootstrap.iter().any(|record| matches!(record, Record::FeatureLevel(level) if level.name == ELR_VERSION && level.feature_level > 0));
+    let elr = bootstrap.iter().any(
+        |record| matches!(record, Record::FeatureLevel(level) if level.name == ELR_VERSION && level.feature_level > 0),
+    );
     let mut records = vec![BeginTransactionRecord { name: Some("Bootstrap records".into()) }.into()];
     records.extend(bootstrap);
     if elr {

@@ -112,7 +112,8 @@ impl<'a> PartitionChangeBuilder<'a> {
     fn elect(&self, target: &mut Partition) {
         let complete = if target.isr.is_empty() { &target.elr } else { &target.isr };
         let preferred = target.replicas.first().filter(|_| self.election == Election::Preferred);
-        let mut candidates = preferred.into_iter().chain([&target.leader]).chain(&target.replicas).copied();
+        let mut candidates =
+            preferred.copied().into_iter().chain([target.leader]).chain(target.replicas.iter().copied());
         if let Some(leader) = candidates.find(|id| complete.contains(id) && self.may_lead(target, *id)) {
             target.leader = leader;
             if target.isr.is_empty() {

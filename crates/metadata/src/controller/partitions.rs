@@ -7,8 +7,8 @@ use andiron_protocol::messages::create_partitions_request::CreatePartitionsTopic
 use andiron_protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
 use andiron_protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
 
-use super::topics::{check_manual_replicas, new_partition};
 use super::placement::ReplicaPlacer;
+use super::topics::{check_manual_replicas, new_partition};
 use super::{Refusal, words};
 use crate::image::{Image, Topic};
 use crate::limits::PARTITIONS_PER_REQUEST_MAX;
@@ -67,7 +67,8 @@ fn create_one(image: &Image, request: &CreatePartitionsTopic, before: usize) -> 
         // Kafka has a complaint of its own for CreateTopics, but stumbles here.
         return Err((ErrorCode::UnknownServerError, None));
     }
-    let replicas_of_first = topic.partitions.first().map_or(1, |first| first.replicas.len() - first.removing_replicas.len());
+    let replicas_of_first =
+        topic.partitions.first().map_or(1, |first| first.replicas.len() - first.removing_replicas.len());
     let placements = match &request.assignments {
         Some(assignments) => {
             if assignments.len() != more {

@@ -10,15 +10,16 @@ use andiron_protocol::messages::alter_partition_reassignments_response::{
 };
 use andiron_protocol::messages::{AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse};
 
-use super::topics::check_manual_replicas;
 use super::partition_change::{Election, PartitionChangeBuilder};
-use crate::config::BrokerConfig;
+use super::topics::check_manual_replicas;
 use super::{Refusal, words};
+use crate::config::BrokerConfig;
 use crate::image::{Image, Partition};
 use crate::records::{PartitionChangeRecord, Record};
 
 pub(super) fn alter(
-    image: &Image, config: &BrokerConfig,
+    image: &Image,
+    config: &BrokerConfig,
     request: &AlterPartitionReassignmentsRequest,
 ) -> (Vec<Record>, AlterPartitionReassignmentsResponse) {
     let mut records = Vec::new();
@@ -54,7 +55,8 @@ pub(super) fn alter(
 }
 
 fn alter_one(
-    image: &Image, config: &BrokerConfig,
+    image: &Image,
+    config: &BrokerConfig,
     name: &str,
     asked: &ReassignablePartition,
     may_change_factor: bool,

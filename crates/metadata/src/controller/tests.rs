@@ -41,7 +41,8 @@ struct Cluster {
 impl Cluster {
     fn new(bootstrap: Vec<Record>) -> Self {
         let controller = Controller::new(Image::new("cluster"), Arc::new(BrokerConfig::without_file()));
-        let mut cluster = Self { replicated: ReplicatedMachine::new(controller, 0), log: Vec::new(), topics_made: 100, now: 0 };
+        let mut cluster =
+            Self { replicated: ReplicatedMachine::new(controller, 0), log: Vec::new(), topics_made: 100, now: 0 };
         cluster.ask(Request::Activate { bootstrap });
         cluster
     }
@@ -127,14 +128,20 @@ fn append(log: &mut Vec<Record>, records: &[Record]) -> Result<i64, ErrorCode> {
 }
 
 fn registration(id: i32, incarnation: u128) -> BrokerRegistrationRequest {
-        let listener = Listener::default().with_name(text("PLAINTEXT")).with_host(text("localhost")).with_port(9092);
-        let features = features::SUPPORTED.iter().map(|known| Feature::default().with_name(text(known.name)).with_min_supported_version(known.min).with_max_supported_version(known.max));
-BrokerRegistrationRequest::default()
-            .with_broker_id(BrokerId(id))
-            .with_cluster_id(text("cluster"))
-            .with_incarnation_id(Uuid::from_u128(incarnation))
-            .with_listeners(vec![listener])
-            .with_log_dirs(vec![Uuid::from_u128(49 + id as u128)]).with_features(features.collect())
+    let listener = Listener::default().with_name(text("PLAINTEXT")).with_host(text("localhost")).with_port(9092);
+    let features = features::SUPPORTED.iter().map(|known| {
+        Feature::default()
+            .with_name(text(known.name))
+            .with_min_supported_version(known.min)
+            .with_max_supported_version(known.max)
+    });
+    BrokerRegistrationRequest::default()
+        .with_broker_id(BrokerId(id))
+        .with_cluster_id(text("cluster"))
+        .with_incarnation_id(Uuid::from_u128(incarnation))
+        .with_listeners(vec![listener])
+        .with_log_dirs(vec![Uuid::from_u128(49 + id as u128)])
+        .with_features(features.collect())
 }
 
 fn topic(name: &str, partitions: i32, factor: i16) -> CreatableTopic {

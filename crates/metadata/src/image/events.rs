@@ -145,7 +145,9 @@ impl Image {
             }
         }
         events.extend(leader_events(leaders));
-        events.extend(others.into_iter().map(|(event, partitions)| MetadataEvent::PartitionsChanged { event, partitions }));
+        events.extend(
+            others.into_iter().map(|(event, partitions)| MetadataEvent::PartitionsChanged { event, partitions }),
+        );
         if !self.configs.ptr_eq(&before.configs) {
             self.config_events(before, &mut events);
         }
@@ -171,7 +173,8 @@ impl Image {
         });
         let removed = before.brokers().filter(|old| self.broker(old.id).is_none());
         let all = changed.chain(removed.map(|old| (old, BrokerEvent::Unregistered)));
-        all.map(|(broker, event)| MetadataEvent::BrokerChanged { broker: broker.id, epoch: broker.epoch, event }).collect()
+        all.map(|(broker, event)| MetadataEvent::BrokerChanged { broker: broker.id, epoch: broker.epoch, event })
+            .collect()
     }
 
     fn config_events(&self, before: &Image, events: &mut Vec<MetadataEvent>) {

@@ -262,7 +262,8 @@ fn a_failed_directory_moves_only_its_own_partitions() {
         let topic = assign::TopicData::default().with_topic_id(id).with_partitions(vec![partition]);
         assign::DirectoryData::default().with_id(directory).with_topics(vec![topic])
     });
-    let request = AssignReplicasToDirsRequest::default().with_broker_id(BrokerId(2)).with_broker_epoch(cluster.epoch(2));
+    let request =
+        AssignReplicasToDirsRequest::default().with_broker_id(BrokerId(2)).with_broker_epoch(cluster.epoch(2));
     cluster.ask(Request::AssignReplicasToDirs(request.with_directories(assignments.collect())));
     for (failed, leaders, live) in [(1, [1, 2], vec![1, 2]), (2, [1, 1], vec![1])] {
         let request = BrokerHeartbeatRequest::default().with_broker_id(BrokerId(2)).with_broker_epoch(cluster.epoch(2));
