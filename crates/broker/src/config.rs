@@ -130,7 +130,10 @@ impl BrokerConfig {
         let moves_listeners = is_overridden("listeners") && !is_overridden(quorum::BOOTSTRAP_SERVERS);
         let (settings, warnings) = config::BrokerConfig::new(file, overrides)?;
         let is_sample = settings.node_id() == 1 && settings.given(quorum::BOOTSTRAP_SERVERS) == Some("localhost:9093");
-        let config = BrokerConfig { keeps_sample_server: moves_listeners || is_sample, ..BrokerConfig::new(settings, warnings)? };
+        let config = BrokerConfig {
+            keeps_sample_server: moves_listeners || is_sample,
+            ..BrokerConfig::new(settings, warnings)?
+        };
         config.check_bootstrap_servers()?;
         Ok(config)
     }
@@ -148,8 +151,11 @@ impl BrokerConfig {
         }
         Ok(BrokerConfig {
             node_id: settings.node_id(),
-is_broker: settings.has_role("broker"), is_controller: settings.has_role("controller"), cluster_id: None,
-host_name: "localhost".to_owned(), keeps_sample_server: false,
+            is_broker: settings.has_role("broker"),
+            is_controller: settings.has_role("controller"),
+            cluster_id: None,
+            host_name: "localhost".to_owned(),
+            keeps_sample_server: false,
             listeners: parsed(settings.list("listeners"), "listeners")?,
             advertised: parsed(settings.advertised_listeners(), "advertised.listeners")?,
             controller_listeners: settings.list("controller.listener.names"),
@@ -157,7 +163,7 @@ host_name: "localhost".to_owned(), keeps_sample_server: false,
             metadata_log_dir: PathBuf::from(settings.metadata_log_dir()),
             socket_request_max_bytes: bytes("socket.request.max.bytes"),
             fsync: settings.bool("andiron.fsync"),
-fsync_always: settings.get("andiron.fsync").as_deref() == Some("always"),
+            fsync_always: settings.get("andiron.fsync").as_deref() == Some("always"),
             fetch_max_bytes: bytes("fetch.max.bytes"),
             auto_create_topics_enable: settings.bool("auto.create.topics.enable"),
             delete_topic_enable: settings.bool("delete.topic.enable"),
@@ -324,7 +330,7 @@ fsync_always: settings.get("andiron.fsync").as_deref() == Some("always"),
 
 /// Whether a host stands for all addresses.
 fn is_wildcard(host: &str) -> bool {
- matches!(host, "" | "0.0.0.0" | "::")
+    matches!(host, "" | "0.0.0.0" | "::")
 }
 
 /// What a listener speaks. A name that the map does not have is a protocol itself, or the controller's, which is plain

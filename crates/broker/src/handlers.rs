@@ -34,11 +34,11 @@ mod named;
 mod offset_for_leader_epoch;
 mod partition_reassignments;
 mod produce;
-mod replica_choice;
 mod quorum;
+mod replica_choice;
 mod sasl;
-mod to_controller;
 mod scram_credentials;
+mod to_controller;
 mod topic_partitions;
 mod txn_offset_commit;
 mod unregister_broker;
@@ -55,7 +55,10 @@ use andiron_protocol::ErrorCode;
 use andiron_protocol::api::{self, SupportedApi};
 use andiron_protocol::frame::{self, FrameError, Header};
 use andiron_protocol::kafka::protocol::{Encodable, HeaderVersion, Request, StrBytes};
-use andiron_protocol::messages::{ApiKey, SaslAuthenticateRequest, SaslHandshakeRequest, VoteRequest, BeginQuorumEpochRequest, EndQuorumEpochRequest, FetchRequest, FetchSnapshotRequest, UpdateRaftVoterRequest};
+use andiron_protocol::messages::{
+    ApiKey, BeginQuorumEpochRequest, EndQuorumEpochRequest, FetchRequest, FetchSnapshotRequest,
+    SaslAuthenticateRequest, SaslHandshakeRequest, UpdateRaftVoterRequest, VoteRequest,
+};
 
 use crate::node::Node;
 use crate::quotas::{Flow, Quotas};
@@ -277,19 +280,19 @@ fn dispatch_controller(key: ApiKey, call: &Call<'_>, body: Bytes, responder: Res
     use controller::Request;
     let decide = |request, responder| to_controller::handle(call, key, request, responder);
     match key {
-ApiKey::Vote => quorum::handle::<VoteRequest>(call, decoded(call, body)?, responder),
-ApiKey::BeginQuorumEpoch => quorum::handle::<BeginQuorumEpochRequest>(call, decoded(call, body)?, responder),
-ApiKey::EndQuorumEpoch => quorum::handle::<EndQuorumEpochRequest>(call, decoded(call, body)?, responder),
-ApiKey::Fetch => quorum::handle::<FetchRequest>(call, decoded(call, body)?, responder),
-ApiKey::FetchSnapshot => quorum::handle::<FetchSnapshotRequest>(call, decoded(call, body)?, responder),
-ApiKey::UpdateRaftVoter => quorum::handle::<UpdateRaftVoterRequest>(call, decoded(call, body)?, responder),
-ApiKey::ControllerRegistration => decide(Request::RegisterController(decoded(call, body)?), responder),
-ApiKey::BrokerRegistration => decide(Request::RegisterBroker(decoded(call, body)?), responder),
-ApiKey::BrokerHeartbeat => decide(Request::Heartbeat(decoded(call, body)?), responder),
-ApiKey::AlterPartition => decide(Request::AlterPartition(decoded(call, body)?), responder),
-ApiKey::AllocateProducerIds => decide(Request::AllocateProducerIds(decoded(call, body)?), responder),
-ApiKey::AssignReplicasToDirs => decide(Request::AssignReplicasToDirs(decoded(call, body)?), responder),
-ApiKey::Envelope => to_controller::envelope(call, decoded(call, body)?, responder)?,
+        ApiKey::Vote => quorum::handle::<VoteRequest>(call, decoded(call, body)?, responder),
+        ApiKey::BeginQuorumEpoch => quorum::handle::<BeginQuorumEpochRequest>(call, decoded(call, body)?, responder),
+        ApiKey::EndQuorumEpoch => quorum::handle::<EndQuorumEpochRequest>(call, decoded(call, body)?, responder),
+        ApiKey::Fetch => quorum::handle::<FetchRequest>(call, decoded(call, body)?, responder),
+        ApiKey::FetchSnapshot => quorum::handle::<FetchSnapshotRequest>(call, decoded(call, body)?, responder),
+        ApiKey::UpdateRaftVoter => quorum::handle::<UpdateRaftVoterRequest>(call, decoded(call, body)?, responder),
+        ApiKey::ControllerRegistration => decide(Request::RegisterController(decoded(call, body)?), responder),
+        ApiKey::BrokerRegistration => decide(Request::RegisterBroker(decoded(call, body)?), responder),
+        ApiKey::BrokerHeartbeat => decide(Request::Heartbeat(decoded(call, body)?), responder),
+        ApiKey::AlterPartition => decide(Request::AlterPartition(decoded(call, body)?), responder),
+        ApiKey::AllocateProducerIds => decide(Request::AllocateProducerIds(decoded(call, body)?), responder),
+        ApiKey::AssignReplicasToDirs => decide(Request::AssignReplicasToDirs(decoded(call, body)?), responder),
+        ApiKey::Envelope => to_controller::envelope(call, decoded(call, body)?, responder)?,
         other => dispatch(other, call, body, responder, api::CONTROLLER)?,
     }
     Ok(())

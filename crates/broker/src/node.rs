@@ -144,7 +144,9 @@ impl Node {
     /// A connection that was let in is gone.
     pub fn disconnected(&self, session: &Session) {
         self.connections(session.listener_type).left(&session.listener, session.ip);
- if let Some(peer) = session.peer_node() { self.peer_disconnected(peer); }
+        if let Some(peer) = session.peer_node() {
+            self.peer_disconnected(peer);
+        }
     }
 
     fn connections(&self, listener_type: ListenerType) -> &Connections {
@@ -165,14 +167,16 @@ impl Node {
         if let Some(node) = self.me.upgrade() {
             self.timers.run_due(&node, now);
         }
-if self.quorum.next_deadline() <= now { self.metadata_due(now); }
+        if self.quorum.next_deadline() <= now {
+            self.metadata_due(now);
+        }
         self.purgatory.expire(now);
         self.coordinators.deadline(now);
         self.transactions.deadline(now);
         self.alarm.set(|| {
             let deadlines = [
                 self.timers.next_deadline(),
-Some(self.quorum.next_deadline()),
+                Some(self.quorum.next_deadline()),
                 self.purgatory.next_deadline(),
                 self.coordinators.next_deadline(),
                 self.transactions.next_deadline(),
@@ -242,7 +246,7 @@ Some(self.quorum.next_deadline()),
     pub fn stop(&self) {
         self.running.store(false, Ordering::Release);
         self.timers.clear();
-self.quorum.stop();
+        self.quorum.stop();
         self.syncs.stop();
         self.transaction_channels.clear();
         self.alarm.wake();
@@ -344,11 +348,6 @@ self.quorum.stop();
             self.alarm_before(deadline);
         }
         ticket
-    }
-
-    /// Returns the advertised address of a listener.
-    pub(crate) fn address_for(&self, listener: &str) -> (String, u16) {
-        self.config.advertised(listener)
     }
 
     /// Returns the partition count of a topic if it exists.

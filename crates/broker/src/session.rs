@@ -66,7 +66,7 @@ impl Session {
             principal: Principal::anonymous(),
             software: Mutex::new(None),
             muted_until: AtomicI64::new(0),
- peer_node: AtomicI32::new(-1),
+            peer_node: AtomicI32::new(-1),
         }
     }
 

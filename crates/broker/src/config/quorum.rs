@@ -37,7 +37,11 @@ impl BrokerConfig {
         let voter = |text: &String| {
             let (id, at) = text.split_once('@')?;
             let Address { host, port } = address(at)?;
-            Some(Voter::new(id.parse().ok()?, Uuid::nil(), vec![VoterEndpoint { name: self.quorum_listener(), host, port }]))
+            Some(Voter::new(
+                id.parse().ok()?,
+                Uuid::nil(),
+                vec![VoterEndpoint { name: self.quorum_listener(), host, port }],
+            ))
         };
         let mut voters: Vec<Voter> = self.settings.list(VOTERS).iter().filter_map(voter).collect();
         voters.sort_by_key(|voter| voter.voter_id);
@@ -62,8 +66,11 @@ impl BrokerConfig {
     fn is_own_controller(&self, server: &Address) -> bool {
         let own = || self.listeners.iter().chain(&self.advertised);
         let has_port = own().any(|at| self.is_controller_listener(&at.name) && at.port == server.port);
-        let is_local = |at: &Listener| is_loopback(&server.host) && (is_wildcard(&at.host) || at.host == "localhost" || server.host == "localhost");
-        (has_port || server.port == 0) && (server.host == self.host_name || own().any(|at| at.host == server.host || is_local(at)))
+        let is_local = |at: &Listener| {
+            is_loopback(&server.host) && (is_wildcard(&at.host) || at.host == "localhost" || server.host == "localhost")
+        };
+        (has_port || server.port == 0)
+            && (server.host == self.host_name || own().any(|at| at.host == server.host || is_local(at)))
     }
 
     /// The controller listeners as other nodes reach them. One that is bound to all addresses and not advertised keeps the host

@@ -1,11 +1,11 @@
 //! DescribeQuorum: the voters of the metadata log, its leader and each replica's log end offset.
 
-use andiron_protocol::{ErrorCode, Uuid};
-use andiron_replication::quorum::wire;
 use andiron_protocol::kafka::protocol::StrBytes;
 use andiron_protocol::messages::describe_quorum_request::TopicData as Asked;
 use andiron_protocol::messages::describe_quorum_response::{PartitionData, TopicData};
 use andiron_protocol::messages::{DescribeQuorumRequest, DescribeQuorumResponse};
+use andiron_protocol::{ErrorCode, Uuid};
+use andiron_replication::quorum::wire;
 
 use super::{Call, Responder};
 use crate::authorize::{Operation, Resource, authorize};
@@ -42,7 +42,10 @@ pub(super) fn handle(call: &Call<'_>, request: DescribeQuorumRequest, responder:
         return;
     }
     let version = call.version;
-    call.node.submit_to_leader(LeaderRequest::DescribeQuorum, Box::new(move |answer| responder.send(&response(answer, version))));
+    call.node.submit_to_leader(
+        LeaderRequest::DescribeQuorum,
+        Box::new(move |answer| responder.send(&response(answer, version))),
+    );
 }
 
 fn response(answer: Result<LeaderResponse, ErrorCode>, version: i16) -> DescribeQuorumResponse {

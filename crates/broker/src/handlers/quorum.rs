@@ -2,7 +2,9 @@
 
 use andiron_protocol::ErrorCode;
 use andiron_protocol::kafka::protocol::StrBytes;
-use andiron_protocol::messages::{AddRaftVoterRequest, AddRaftVoterResponse, RemoveRaftVoterRequest, RemoveRaftVoterResponse};
+use andiron_protocol::messages::{
+    AddRaftVoterRequest, AddRaftVoterResponse, RemoveRaftVoterRequest, RemoveRaftVoterResponse,
+};
 use andiron_replication::quorum::wire::QuorumRpc;
 use andiron_replication::quorum::{Request, Response};
 

@@ -34,7 +34,9 @@ pub(super) fn handle(call: &Call<'_>, key: ApiKey, request: Request, responder: 
 fn refuse(key: ApiKey, error: ErrorCode, responder: Responder) {
     let code = error.code();
     match key {
-        ApiKey::ControllerRegistration => responder.send(&ControllerRegistrationResponse::default().with_error_code(code)),
+        ApiKey::ControllerRegistration => {
+            responder.send(&ControllerRegistrationResponse::default().with_error_code(code))
+        }
         ApiKey::BrokerRegistration => responder.send(&BrokerRegistrationResponse::default().with_error_code(code)),
         ApiKey::BrokerHeartbeat => responder.send(&BrokerHeartbeatResponse::default().with_error_code(code)),
         ApiKey::AlterPartition => responder.send(&AlterPartitionResponse::default().with_error_code(code)),

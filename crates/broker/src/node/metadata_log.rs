@@ -75,7 +75,12 @@ pub(super) fn format(config: &BrokerConfig, dir: &LogDir, directory_id: Uuid, no
 }
 
 /// Opens the log, loads its latest snapshot and indexes the records after it.
-pub(super) fn open(config: &BrokerConfig, dir: &LogDir, cluster_id: &str, now: i64) -> Result<StoredMetadata, NodeError> {
+pub(super) fn open(
+    config: &BrokerConfig,
+    dir: &LogDir,
+    cluster_id: &str,
+    now: i64,
+) -> Result<StoredMetadata, NodeError> {
     let disk = Arc::clone(dir.disk());
     let partition = TopicPartition::new(TOPIC, 0);
     let path = dir.partition_dir(&partition);
@@ -91,7 +96,8 @@ pub(super) fn open(config: &BrokerConfig, dir: &LogDir, cluster_id: &str, now: i
     };
     let (mut log, _) = Log::open(Arc::clone(&disk), partition, open)?;
     log.set_free_space(Arc::clone(dir.free_space()));
-    let state = read_file(&*disk, &path.join(QUORUM_STATE), |bytes| QuorumState::from_json(&String::from_utf8_lossy(bytes)))?;
+    let state =
+        read_file(&*disk, &path.join(QUORUM_STATE), |bytes| QuorumState::from_json(&String::from_utf8_lossy(bytes)))?;
     let bootstrap = read_file(&*disk, &dir.path().join(BOOTSTRAP), snapshot::read_bootstrap)?;
     let mut log = MetadataLog { disk, log, failure: None, is_full: false };
     let (mut index, mut image) = (LogIndex::new(INITIAL, None), Image::new(cluster_id));
@@ -113,7 +119,11 @@ pub(super) fn open(config: &BrokerConfig, dir: &LogDir, cluster_id: &str, now: i
     Ok(StoredMetadata { log, index, state, image, bootstrap: bootstrap.unwrap_or_else(features::fresh) })
 }
 
-fn read_file<T, E: Display>(disk: &dyn Disk, path: &Path, parse: impl FnOnce(&[u8]) -> Result<T, E>) -> Result<Option<T>, NodeError> {
+fn read_file<T, E: Display>(
+    disk: &dyn Disk,
+    path: &Path,
+    parse: impl FnOnce(&[u8]) -> Result<T, E>,
+) -> Result<Option<T>, NodeError> {
     let bytes = read_small(disk, path).map_err(|e| wrong(path, e))?;
     bytes.map(|bytes| parse(&bytes).map_err(|e| wrong(path, e))).transpose()
 }
@@ -170,7 +180,8 @@ impl MetadataLog {
     /// Deletes the segments below `offset` that exceed `metadata.max.retention.bytes` or `metadata.max.retention.ms`.
     pub(super) fn apply_retention(&mut self, offset: i64, now: i64) {
         let deleted = self.log.delete_old_segments(offset, now);
-        let removed = deleted.and_then(|files| files.map_or(Ok(()), |files| andiron_storage::log::remove_deleted(&*self.disk, &files)));
+        let removed = deleted
+            .and_then(|files| files.map_or(Ok(()), |files| andiron_storage::log::remove_deleted(&*self.disk, &files)));
         if let Some(error) = removed.err().filter(|error| !error.is_no_space()) {
             self.fail(error);
         }

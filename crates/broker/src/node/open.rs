@@ -11,10 +11,10 @@ use andiron_metadata::image::Image;
 use andiron_protocol::{KafkaUuid, Uuid};
 use andiron_storage::{Disk, LogDir, LogDirError, LogError, MetaProperties};
 
-use super::{METADATA_TOPIC, Node};
-use super::quorum::{Driver, QuorumRuntime};
 use super::apply::Checkpoints;
 use super::maintenance::Maintenance;
+use super::quorum::{Driver, QuorumRuntime};
+use super::{METADATA_TOPIC, Node};
 use crate::cleaner::Cleaners;
 use crate::config::BrokerConfig;
 use crate::connections::Connections;
@@ -50,7 +50,9 @@ pub enum NodeError {
         wanted: i32,
     },
     /// The folders belong to different clusters.
-    #[error("{path} belongs to cluster {found}, another folder of log.dirs to cluster {wanted}: remove one of them from log.dirs")]
+    #[error(
+        "{path} belongs to cluster {found}, another folder of log.dirs to cluster {wanted}: remove one of them from log.dirs"
+    )]
     OtherCluster {
         /// The folder.
         path: PathBuf,
@@ -117,8 +119,8 @@ impl Node {
     /// Opens a node that has no peers. It needs no thread for [`Node::run_metadata`]: callers do that work themselves.
     pub fn open(config: BrokerConfig, disk: Arc<dyn Disk>, now: i64) -> Result<Arc<Node>, NodeError> {
         let node = Node::open_in(config, Environment { disk, network: Arc::new(NoNetwork), seed: None }, now)?;
-node.quorum.run_inline();
-Ok(node)
+        node.quorum.run_inline();
+        Ok(node)
     }
 
     /// Opens a node. The caller starts its background threads afterwards.
@@ -126,7 +128,8 @@ Ok(node)
         let Environment { disk, network, seed } = environment;
         let random = Random::new(seed);
         let separate = Some(&config.metadata_log_dir).filter(|path| !config.log_dirs.contains(path));
-        let dirs = config.log_dirs.iter().chain(separate).map(|path| LogDir::open(Arc::clone(&disk), path).map(Arc::new));
+        let dirs =
+            config.log_dirs.iter().chain(separate).map(|path| LogDir::open(Arc::clone(&disk), path).map(Arc::new));
         let dirs = dirs.collect::<Result<Vec<_>, _>>()?;
         let identity = identify(&config, &dirs, &random)?;
         let quorum = open_quorum(&config, &dirs, &identity, &random, now)?;
@@ -192,7 +195,13 @@ Ok(node)
 }
 
 /// Formats the directories that are new and opens the metadata log.
-fn open_quorum(config: &BrokerConfig, dirs: &[Arc<LogDir>], identity: &Identity, random: &Random, now: i64) -> Result<QuorumRuntime, NodeError> {
+fn open_quorum(
+    config: &BrokerConfig,
+    dirs: &[Arc<LogDir>],
+    identity: &Identity,
+    random: &Random,
+    now: i64,
+) -> Result<QuorumRuntime, NodeError> {
     let at = dirs.iter().position(|dir| dir.path() == config.metadata_log_dir).unwrap_or(0);
     let (dir, directory_id) = (&dirs[at], identity.directories[at]);
     if identity.unformatted.contains(&at) {
@@ -216,7 +225,11 @@ fn identify(config: &BrokerConfig, dirs: &[Arc<LogDir>], random: &Random) -> Res
         Some(id) => id.clone(),
         None if config.has_peers() => {
             let is_dynamic_controller = config.is_controller && config.static_voters().is_empty();
-            let options = if is_dynamic_controller { " --standalone|--initial-controllers LIST|--no-initial-controllers" } else { "" };
+            let options = if is_dynamic_controller {
+                " --standalone|--initial-controllers LIST|--no-initial-controllers"
+            } else {
+                ""
+            };
             return Err(NodeError::Unformatted { path: config.metadata_log_dir.clone(), options });
         }
         None => random.uuid().to_kafka(),

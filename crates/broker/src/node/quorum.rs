@@ -159,11 +159,12 @@ impl Node {
         let _runner = self.quorum.runner.lock();
         self.quorum.deadline.store(NEVER, Ordering::Release);
         std::thread::scope(|scope| {
-            let publisher = std::thread::Builder::new().name("andiron-publisher".to_owned()).spawn_scoped(scope, || {
-                while self.quorum.publications.wait(Duration::MAX) {
-                    self.run_publications();
-                }
-            });
+            let publisher =
+                std::thread::Builder::new().name("andiron-publisher".to_owned()).spawn_scoped(scope, || {
+                    while self.quorum.publications.wait(Duration::MAX) {
+                        self.run_publications();
+                    }
+                });
             if let Err(error) = publisher {
                 return self.set_status(NodeStatus::Failed(format!("cannot start a thread: {error}")));
             }
@@ -264,7 +265,12 @@ impl Node {
 
     /// Submits a request to the active controller, wherever it is, and retries while there is none. The waiter of an admin
     /// request runs once this node's image has the change.
-    pub(crate) fn submit_to_controller(&self, now: i64, request: controller::Request, waiter: Waiter<controller::Response>) {
+    pub(crate) fn submit_to_controller(
+        &self,
+        now: i64,
+        request: controller::Request,
+        waiter: Waiter<controller::Response>,
+    ) {
         self.advance_clock(now);
         self.post(|driver, node| driver.submit(node, request, waiter));
     }

@@ -149,7 +149,8 @@ pub(crate) fn try_version(f: &Fixture, key: ApiKey, v: i16) -> bool {
             assert_eq!(f.ask(v, &request).error_code, ErrorCode::InconsistentClusterId.code());
         }
         ApiKey::RemoveRaftVoter => {
-            let request = RemoveRaftVoterRequest::default().with_cluster_id(None).with_voter_directory_id(uuid::Uuid::max());
+            let request =
+                RemoveRaftVoterRequest::default().with_cluster_id(None).with_voter_directory_id(uuid::Uuid::max());
             assert_eq!(f.ask(v, &request).error_code, ErrorCode::VoterNotFound.code());
         }
         ApiKey::UnregisterBroker => {

@@ -93,7 +93,8 @@ impl Admin {
             Listener::default().with_name(text(name)).with_host(text(host)).with_port(*port)
         };
         let answer = call_any_broker(&self.client, "addRaftVoter", true, |_| {
-            AddRaftVoterRequest::default().with_cluster_id(None)
+            AddRaftVoterRequest::default()
+                .with_cluster_id(None)
                 .with_timeout_ms(self.client.config().request_timeout_ms)
                 .with_voter_id(node)
                 .with_voter_directory_id(directory)
@@ -106,7 +107,12 @@ impl Admin {
 
     /// Makes a voter an observer.
     pub async fn remove_voter(&self, node: i32, directory: Uuid) -> Result<Result<(), Refusal>, AdminError> {
-        let request = |_| RemoveRaftVoterRequest::default().with_cluster_id(None).with_voter_id(node).with_voter_directory_id(directory);
+        let request = |_| {
+            RemoveRaftVoterRequest::default()
+                .with_cluster_id(None)
+                .with_voter_id(node)
+                .with_voter_directory_id(directory)
+        };
         let answer = call_any_broker(&self.client, "removeRaftVoter", true, request).await?;
         let code = error_code(answer.error_code);
         Ok(if code.is_none() { Ok(()) } else { Err((code, words(answer.error_message))) })

@@ -21,7 +21,10 @@ fn every_offered_request_has_a_layout_that_ends_where_its_encoding_ends() {
     for offered in api::BROKER.iter().chain(api::CONTROLLER) {
         for version in offered.min..=offered.max {
             let mut body = BytesMut::new();
-            cluster::sample(offered.key, version).unwrap_or_else(|| RequestKind::default_of(offered.key)).encode(&mut body, version).unwrap();
+            cluster::sample(offered.key, version)
+                .unwrap_or_else(|| RequestKind::default_of(offered.key))
+                .encode(&mut body, version)
+                .unwrap();
             assert_eq!(check(offered.key, version, &body), Ok(body.len()), "{:?} version {version}", offered.key);
         }
     }

@@ -197,12 +197,20 @@ pub struct Replica<S> {
 
 impl<S: QuorumStorage> Replica<S> {
     /// Starts a replica from its stored log and election state.
-    pub fn new(config: QuorumConfig, storage: S, log: LogIndex, state: Option<QuorumState>, seed: u64, now: i64) -> Self {
+    pub fn new(
+        config: QuorumConfig,
+        storage: S,
+        log: LogIndex,
+        state: Option<QuorumState>,
+        seed: u64,
+        now: i64,
+    ) -> Self {
         let was_alone = state.as_ref().is_some_and(|state| state.static_voters.as_deref() == Some(&[config.key.id]));
         let stored = state.filter(|state| state.leader_epoch >= log.end().epoch).map(|state| Election {
             epoch: state.leader_epoch,
             leader: Some(state.leader_id).filter(|id| *id >= 0),
-            voted: (state.voted_id >= 0).then_some(ReplicaKey { id: state.voted_id, directory: state.voted_directory_id }),
+            voted: (state.voted_id >= 0)
+                .then_some(ReplicaKey { id: state.voted_id, directory: state.voted_directory_id }),
         });
         let mut replica = Replica {
             must_lead: was_alone && log.end().offset > 0 && log.voters().is_none() && config.static_voters.len() > 1,

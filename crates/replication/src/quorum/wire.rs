@@ -51,13 +51,19 @@ macro_rules! build {
 
 macro_rules! write_endpoints {
     ($type:ty, $endpoints:expr) => {
-        $endpoints.iter().map(|at| build!($type { name: text(&at.name), host: text(&at.host), port: at.port })).collect()
+        $endpoints
+            .iter()
+            .map(|at| build!($type { name: text(&at.name), host: text(&at.host), port: at.port }))
+            .collect()
     };
 }
 
 macro_rules! read_endpoints {
     ($endpoints:expr) => {
-        $endpoints.iter().map(|at| VoterEndpoint { name: at.name.to_string(), host: at.host.to_string(), port: at.port }).collect()
+        $endpoints
+            .iter()
+            .map(|at| VoterEndpoint { name: at.name.to_string(), host: at.host.to_string(), port: at.port })
+            .collect()
     };
 }
 
@@ -157,7 +163,9 @@ pub fn send(request: Request, cluster_id: &str, sender: impl RpcSender) {
             let request = write_fetch_snapshot(epoch, replica, id, position);
             sender.send(request.with_max_bytes(bytes_max).with_cluster_id(cluster_id));
         }
-        Request::UpdateVoter { epoch, voter } => sender.send(write_update_voter(epoch, &voter).with_cluster_id(cluster_id)),
+        Request::UpdateVoter { epoch, voter } => {
+            sender.send(write_update_voter(epoch, &voter).with_cluster_id(cluster_id))
+        }
     }
 }
 
@@ -204,7 +212,12 @@ impl QuorumRpc for VoteRequest {
     }
 }
 
-fn write_begin_epoch(epoch: i32, leader: i32, endpoints: &[VoterEndpoint], voter: ReplicaKey) -> BeginQuorumEpochRequest {
+fn write_begin_epoch(
+    epoch: i32,
+    leader: i32,
+    endpoints: &[VoterEndpoint],
+    voter: ReplicaKey,
+) -> BeginQuorumEpochRequest {
     use begin_quorum_epoch_request::{LeaderEndpoint, PartitionData, TopicData};
     let partition =
         build!(PartitionData { voter_directory_id: voter.directory, leader_id: BrokerId(leader), leader_epoch: epoch });
@@ -243,10 +256,16 @@ impl QuorumRpc for BeginQuorumEpochRequest {
     }
 }
 
-fn write_end_epoch(epoch: i32, leader: i32, endpoints: &[VoterEndpoint], successors: &[ReplicaKey]) -> EndQuorumEpochRequest {
+fn write_end_epoch(
+    epoch: i32,
+    leader: i32,
+    endpoints: &[VoterEndpoint],
+    successors: &[ReplicaKey],
+) -> EndQuorumEpochRequest {
     use end_quorum_epoch_request::{LeaderEndpoint, PartitionData, ReplicaInfo, TopicData};
-    let candidate =
-        |key: &ReplicaKey| build!(ReplicaInfo { candidate_id: BrokerId(key.id), candidate_directory_id: key.directory });
+    let candidate = |key: &ReplicaKey| {
+        build!(ReplicaInfo { candidate_id: BrokerId(key.id), candidate_directory_id: key.directory })
+    };
     let partition = build!(PartitionData {
         leader_id: BrokerId(leader),
         leader_epoch: epoch,
@@ -344,11 +363,13 @@ impl QuorumRpc for FetchRequest {
                 partition.diverging_epoch = build!(EpochEndOffset { epoch: end.epoch, end_offset: end.offset });
             }
             Body::Snapshot(id) => {
-                partition.snapshot_id = build!(fetch_response::SnapshotId { end_offset: id.end_offset, epoch: id.epoch });
+                partition.snapshot_id =
+                    build!(fetch_response::SnapshotId { end_offset: id.end_offset, epoch: id.epoch });
             }
             _ => {}
         }
-        let topic = build!(FetchableTopicResponse { topic: topic_name(), topic_id: TOPIC_ID, partitions: vec![partition] });
+        let topic =
+            build!(FetchableTopicResponse { topic: topic_name(), topic_id: TOPIC_ID, partitions: vec![partition] });
         build!(FetchResponse { responses: vec![topic], node_endpoints: write_leader!(fetch_response, response) })
     }
 

@@ -71,7 +71,8 @@ impl Driver {
         }
         let mut machine = ReplicatedMachine::new(controller, end.offset);
         let request = Request::Activate { bootstrap: self.bootstrap.clone() };
-        let outcome = machine.request(self.now, Ticket::UNSOLICITED, request, |records| append(&mut self.replica, self.now, records));
+        let outcome = machine
+            .request(self.now, Ticket::UNSOLICITED, request, |records| append(&mut self.replica, self.now, records));
         if outcome.failed.is_some() {
             return self.step(Event::Resign);
         }
@@ -94,14 +95,18 @@ impl Driver {
     /// This feature's level is kept by the quorum and not by metadata records.
     fn upgrade_kraft_version(&mut self, request: &Request) -> Result<(), UpdateFeaturesResponse> {
         let (Request::UpdateFeatures(update), Some(active)) = (request, &mut self.controller) else { return Ok(()) };
-        if !update.feature_updates.iter().any(|one| one.feature.as_str() == KRAFT_VERSION && one.max_version_level == 1) {
+        if !update.feature_updates.iter().any(|one| one.feature.as_str() == KRAFT_VERSION && one.max_version_level == 1)
+        {
             return Ok(());
         }
         // All features change or none does.
         let trial = active.machine.latest_mut().handle(self.now, Ticket::UNSOLICITED, request.clone());
-        let is_valid = matches!(&trial.parked[..], [(_, Response::UpdateFeatures(response))] if response.error_code == 0);
+        let is_valid =
+            matches!(&trial.parked[..], [(_, Response::UpdateFeatures(response))] if response.error_code == 0);
         self.replica.make_voters_dynamic(self.now, update.validate_only || !is_valid).map_err(|(error, message)| {
-            UpdateFeaturesResponse::default().with_error_code(error.code()).with_error_message(Some(StrBytes::from_string(message)))
+            UpdateFeaturesResponse::default()
+                .with_error_code(error.code())
+                .with_error_message(Some(StrBytes::from_string(message)))
         })
     }
 
@@ -170,7 +175,10 @@ mod tests {
         let mut scratch = Vec::new();
         let batches = Batches::new(&bytes).flatten().map(|batch| {
             let records = batch.records(&mut scratch).unwrap().flatten();
-            (batch.header.base_offset, records.map(|record| Record::decode(record.value.unwrap()).unwrap().key()).collect())
+            (
+                batch.header.base_offset,
+                records.map(|record| Record::decode(record.value.unwrap()).unwrap().key()).collect(),
+            )
         });
         batches.collect()
     }

@@ -79,7 +79,9 @@ impl Driver {
 
     fn add_call(&mut self, node: &Node, request: LeaderRequest, timeout_ms: i64, may_forward: bool, done: Completion) {
         // A flood of admin requests must not cost a broker its session.
-        if self.calls.len() >= CONTROLLER_CALLS_MAX && !matches!(request, LeaderRequest::Controller(Request::Heartbeat(_))) {
+        if self.calls.len() >= CONTROLLER_CALLS_MAX
+            && !matches!(request, LeaderRequest::Controller(Request::Heartbeat(_)))
+        {
             return done(self, node, Err(ErrorCode::ThrottlingQuotaExceeded));
         }
         let (ticket, state) = (self.ticket(), CallState::Waiting { not_before: self.now });
@@ -97,10 +99,17 @@ impl Driver {
                 return node.publish_callback(callback);
             }
             // The response does not say at which offset the change is, but the leader's high watermark is past it.
-            driver.call(node, LeaderRequest::DescribeQuorum, OWN_IMAGE_WAIT_MS_MAX, |driver, node, answer| match answer {
-                Ok(LeaderResponse::Quorum(quorum, _)) => driver.loader.after(quorum.high_watermark, driver.now, callback),
-                _ => node.publish_callback(callback),
-            });
+            driver.call(
+                node,
+                LeaderRequest::DescribeQuorum,
+                OWN_IMAGE_WAIT_MS_MAX,
+                |driver, node, answer| match answer {
+                    Ok(LeaderResponse::Quorum(quorum, _)) => {
+                        driver.loader.after(quorum.high_watermark, driver.now, callback)
+                    }
+                    _ => node.publish_callback(callback),
+                },
+            );
         });
     }
 
@@ -151,7 +160,8 @@ impl Driver {
 
     pub(super) fn on_answer(&mut self, node: &Node, ticket: Ticket, answer: Answer) {
         use ErrorCode::{NotController, NotLeaderOrFollower};
-        let missed_leader = matches!(answer, Err(NotController) | Ok(LeaderResponse::VotersChanged(NotLeaderOrFollower, _)));
+        let missed_leader =
+            matches!(answer, Err(NotController) | Ok(LeaderResponse::VotersChanged(NotLeaderOrFollower, _)));
         match self.calls.get_mut(&ticket).filter(|call| missed_leader && call.may_forward) {
             Some(call) => call.state = CallState::Waiting { not_before: self.now + RETRY_MS },
             None => self.complete(node, ticket, answer),
@@ -177,14 +187,21 @@ impl Driver {
             LeaderRequest::DescribeQuorum => self.on_answer(node, ticket, self.describe_quorum()),
             LeaderRequest::AddVoter(request) => {
                 let listeners = request.listeners.iter();
-                let endpoints = listeners.map(|at| VoterEndpoint { name: at.name.to_string(), host: at.host.to_string(), port: at.port });
+                let endpoints = listeners.map(|at| VoterEndpoint {
+                    name: at.name.to_string(),
+                    host: at.host.to_string(),
+                    port: at.port,
+                });
                 let voter = Voter::new(request.voter_id, request.voter_directory_id, endpoints.collect());
                 // The operator is to get the reason before the request itself times out.
                 let timeout_ms = i64::from(request.timeout_ms).min(self.call_timeout_ms) / 2;
                 self.step(Event::AddVoter(ticket, voter, timeout_ms));
             }
             LeaderRequest::RemoveVoter(request) => {
-                self.step(Event::RemoveVoter(ticket, ReplicaKey { id: request.voter_id, directory: request.voter_directory_id }));
+                self.step(Event::RemoveVoter(
+                    ticket,
+                    ReplicaKey { id: request.voter_id, directory: request.voter_directory_id },
+                ));
             }
         }
     }

@@ -33,7 +33,11 @@ fn ids(voters: &[Voter]) -> Vec<i32> {
 }
 
 /// Compares the configured voters with the stored ones. A single node that has neither becomes its own static voter.
-pub(super) fn reconcile_voters(config: &BrokerConfig, quorum: &mut QuorumConfig, stored: &StoredMetadata) -> Result<(), String> {
+pub(super) fn reconcile_voters(
+    config: &BrokerConfig,
+    quorum: &mut QuorumConfig,
+    stored: &StoredMetadata,
+) -> Result<(), String> {
     let (me, listed) = (config.node_id, ids(&quorum.static_voters));
     let has_records = stored.index.end().offset > 0;
     let earlier = stored.state.as_ref().and_then(|state| state.static_voters.as_deref()).filter(|_| has_records);
@@ -45,16 +49,18 @@ pub(super) fn reconcile_voters(config: &BrokerConfig, quorum: &mut QuorumConfig,
         (Some([only]), _) if only.voter_id == me && listed.len() > 1 => Err(format!(
             "{VOTERS} lists the nodes {listed:?}, but this node is the only voter of a dynamic quorum: replace the setting by {BOOTSTRAP_SERVERS} and add the others with `andiron kafka-metadata-quorum add-controller`"
         )),
-        (None, Some(earlier)) if listed == [me] => {
-            Err(format!("{VOTERS} lists only this node, but its metadata log belongs to the voters {earlier:?}: list all of them"))
-        }
-        (None, None) if listed.is_empty() && !config.has_peers() && (has_records || quorum.bootstrap_servers.is_empty()) => {
+        (None, Some(earlier)) if listed == [me] => Err(format!(
+            "{VOTERS} lists only this node, but its metadata log belongs to the voters {earlier:?}: list all of them"
+        )),
+        (None, None)
+            if listed.is_empty() && !config.has_peers() && (has_records || quorum.bootstrap_servers.is_empty()) =>
+        {
             quorum.static_voters = vec![Voter::new(me, Uuid::nil(), quorum.endpoints.clone())];
             Ok(())
         }
-        (None, _) if listed.is_empty() && quorum.bootstrap_servers.is_empty() => {
-            Err(format!("this node knows no voter: name the other controllers in {BOOTSTRAP_SERVERS}, or all in {VOTERS}"))
-        }
+        (None, _) if listed.is_empty() && quorum.bootstrap_servers.is_empty() => Err(format!(
+            "this node knows no voter: name the other controllers in {BOOTSTRAP_SERVERS}, or all in {VOTERS}"
+        )),
         _ => Ok(()),
     }
 }
@@ -88,7 +94,9 @@ impl Driver {
 
     fn unreachable_quorum(&self) -> String {
         let (setting, peers) = self.quorum_location();
-        format!("no leader of the controller quorum can be reached at {peers}: start a majority of the controllers, or correct {setting}")
+        format!(
+            "no leader of the controller quorum can be reached at {peers}: start a majority of the controllers, or correct {setting}"
+        )
     }
 
     /// Warns while there is no leader. Returns when to be called again.
@@ -109,8 +117,15 @@ impl Driver {
     }
 
     pub(super) fn on_registration_timeout(&mut self, node: &Node) {
-        let cause = if self.checks.duplicate_since.is_some() { duplicate_id(node, "another broker") } else { self.unreachable_quorum() };
-        self.fail(node, format!("the broker was not registered within initial.broker.registration.timeout.ms; {cause}"));
+        let cause = if self.checks.duplicate_since.is_some() {
+            duplicate_id(node, "another broker")
+        } else {
+            self.unreachable_quorum()
+        };
+        self.fail(
+            node,
+            format!("the broker was not registered within initial.broker.registration.timeout.ms; {cause}"),
+        );
     }
 
     pub(super) fn on_fault(&mut self, node: &Node, fault: Fault) {
@@ -138,7 +153,8 @@ impl Driver {
 
     /// Compares a static voter list with the leader's.
     pub(super) fn check_voter_list(&mut self, node: &Node, quorum: &PartitionData) {
-        let is_static = self.replica.log().voters().is_none() && quorum.current_voters.iter().all(|voter| voter.replica_directory_id.is_nil());
+        let is_static = self.replica.log().voters().is_none()
+            && quorum.current_voters.iter().all(|voter| voter.replica_directory_id.is_nil());
         let listed = ids(&self.replica.config().static_voters);
         let mut actual: Vec<i32> = quorum.current_voters.iter().map(|voter| voter.replica_id.0).collect();
         actual.sort_unstable();
@@ -191,7 +207,8 @@ impl Driver {
 
     fn check_registered_address(&self, node: &Node) {
         let registered = self.loader.image().broker(node.config.node_id).and_then(|broker| node.endpoint_of(broker));
-        let is_own = |at: &Endpoint| node.config.endpoints(false).iter().any(|own| *own.host == *at.host && own.port == at.port);
+        let is_own =
+            |at: &Endpoint| node.config.endpoints(false).iter().any(|own| *own.host == *at.host && own.port == at.port);
         if let Some(endpoint) = registered.filter(|at| !is_own(at)) {
             self.check_is_self(node, endpoint);
         }
@@ -215,5 +232,8 @@ impl Driver {
 }
 
 fn duplicate_id(node: &Node, owner: &str) -> String {
-    format!("node.id={} is in use by {owner}: give this node another node.id and format it again, or stop the other", node.config.node_id)
+    format!(
+        "node.id={} is in use by {owner}: give this node another node.id and format it again, or stop the other",
+        node.config.node_id
+    )
 }

@@ -6,7 +6,9 @@ use andiron_metadata::records::Record;
 use andiron_protocol::{ErrorCode, Uuid};
 use andiron_replication::machine::Ticket;
 use andiron_replication::quorum::wire::{self, QuorumRpc, RpcSender};
-use andiron_replication::quorum::{Address, Effect, Event, QuorumStorage as _, Replica, Request, RequestId, Response, SendError};
+use andiron_replication::quorum::{
+    Address, Effect, Event, QuorumStorage as _, Replica, Request, RequestId, Response, SendError,
+};
 
 use super::active::ActiveController;
 use super::calls::{LeaderResponse, PendingCall};
@@ -168,7 +170,11 @@ impl Driver {
                 }
                 Effect::VotersChanged(ticket, result) => {
                     let (error, message) = result.err().unzip();
-                    self.on_answer(node, ticket, Ok(LeaderResponse::VotersChanged(error.unwrap_or(ErrorCode::None), message)));
+                    self.on_answer(
+                        node,
+                        ticket,
+                        Ok(LeaderResponse::VotersChanged(error.unwrap_or(ErrorCode::None), message)),
+                    );
                 }
                 Effect::Fault(fault) => self.on_fault(node, fault),
             }

@@ -6,7 +6,9 @@ use andiron_metadata::controller::{Request, Response};
 use andiron_protocol::ErrorCode;
 use andiron_protocol::kafka::protocol::{Request as Rpc, StrBytes};
 use andiron_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
-use andiron_protocol::messages::{DescribeQuorumRequest, DescribeQuorumResponse, EnvelopeRequest, UpdateFeaturesRequest};
+use andiron_protocol::messages::{
+    DescribeQuorumRequest, DescribeQuorumResponse, EnvelopeRequest, UpdateFeaturesRequest,
+};
 use andiron_replication::machine::Ticket;
 use andiron_replication::quorum::wire;
 
@@ -36,26 +38,42 @@ pub(super) struct Attempt<'a> {
 
 impl Attempt<'_> {
     pub(super) fn send(self, request: &LeaderRequest) {
-        let changed = |code, message: Option<StrBytes>| Ok(LeaderResponse::VotersChanged(error(code), message.map(|text| text.to_string())));
+        let changed = |code, message: Option<StrBytes>| {
+            Ok(LeaderResponse::VotersChanged(error(code), message.map(|text| text.to_string())))
+        };
         match request {
             LeaderRequest::Controller(request) => self.send_to_controller(request),
             LeaderRequest::DescribeQuorum => {
-                let topic = TopicData::default().with_topic_name(wire::topic_name()).with_partitions(vec![PartitionData::default()]);
+                let topic = TopicData::default()
+                    .with_topic_name(wire::topic_name())
+                    .with_partitions(vec![PartitionData::default()]);
                 self.repeatable().rpc(2, &DescribeQuorumRequest::default().with_topics(vec![topic]), described);
             }
             LeaderRequest::AddVoter(request) => self.rpc(0, request, move |r| changed(r.error_code, r.error_message)),
-            LeaderRequest::RemoveVoter(request) => self.rpc(0, request, move |r| changed(r.error_code, r.error_message)),
+            LeaderRequest::RemoveVoter(request) => {
+                self.rpc(0, request, move |r| changed(r.error_code, r.error_message))
+            }
         }
     }
 
     fn send_to_controller(self, request: &Request) {
         match request {
-            Request::RegisterController(request) => self.direct(0, request, |r| (r.error_code, Response::RegisterController(r))),
-            Request::RegisterBroker(request) => self.direct(4, request, |r| (r.error_code, Response::RegisterBroker(r))),
+            Request::RegisterController(request) => {
+                self.direct(0, request, |r| (r.error_code, Response::RegisterController(r)))
+            }
+            Request::RegisterBroker(request) => {
+                self.direct(4, request, |r| (r.error_code, Response::RegisterBroker(r)))
+            }
             Request::Heartbeat(request) => self.direct(1, request, |r| (r.error_code, Response::Heartbeat(r))),
-            Request::AlterPartition(request) => self.direct(3, request, |r| (r.error_code, Response::AlterPartition(r))),
-            Request::AllocateProducerIds(request) => self.direct(0, request, |r| (r.error_code, Response::AllocateProducerIds(r))),
-            Request::AssignReplicasToDirs(request) => self.direct(0, request, |r| (r.error_code, Response::AssignReplicasToDirs(r))),
+            Request::AlterPartition(request) => {
+                self.direct(3, request, |r| (r.error_code, Response::AlterPartition(r)))
+            }
+            Request::AllocateProducerIds(request) => {
+                self.direct(0, request, |r| (r.error_code, Response::AllocateProducerIds(r)))
+            }
+            Request::AssignReplicasToDirs(request) => {
+                self.direct(0, request, |r| (r.error_code, Response::AssignReplicasToDirs(r)))
+            }
             Request::CreateTopics { request, .. } => self.envelope(7, request, Response::CreateTopics),
             Request::DeleteTopics(request) => self.envelope(6, request, Response::DeleteTopics),
             Request::CreatePartitions(request) => self.envelope(3, request, Response::CreatePartitions),
@@ -63,9 +81,13 @@ impl Attempt<'_> {
             Request::IncrementalAlterConfigs(request) => self.envelope(1, request, Response::IncrementalAlterConfigs),
             Request::UpdateFeatures(request) => self.envelope(version_of(request), request, Response::UpdateFeatures),
             Request::ElectLeaders(request) => self.envelope(2, request, Response::ElectLeaders),
-            Request::AlterPartitionReassignments(request) => self.envelope(1, request, Response::AlterPartitionReassignments),
+            Request::AlterPartitionReassignments(request) => {
+                self.envelope(1, request, Response::AlterPartitionReassignments)
+            }
             Request::AlterClientQuotas(request) => self.envelope(1, request, Response::AlterClientQuotas),
-            Request::AlterUserScramCredentials(request) => self.envelope(0, request, Response::AlterUserScramCredentials),
+            Request::AlterUserScramCredentials(request) => {
+                self.envelope(0, request, Response::AlterUserScramCredentials)
+            }
             Request::UnregisterBroker(request) => self.envelope(0, request, Response::UnregisterBroker),
             Request::Activate { .. } | Request::BrokerUnreachable { .. } | Request::NoOp => self.refuse(),
         }
@@ -98,7 +120,12 @@ impl Attempt<'_> {
         });
     }
 
-    fn rpc<R: Rpc + 'static>(self, version: i16, request: &R, read: impl FnOnce(R::Response) -> Answer + Send + 'static) {
+    fn rpc<R: Rpc + 'static>(
+        self,
+        version: i16,
+        request: &R,
+        read: impl FnOnce(R::Response) -> Answer + Send + 'static,
+    ) {
         let Attempt { node, to, ticket, epoch, timeout_ms } = self;
         node.send(&to, version, request, timeout_ms, move |node, result, _| {
             let answer = match result {

@@ -8,8 +8,8 @@ use andiron_metadata::features;
 use andiron_metadata::image::{Broker, Image};
 use andiron_protocol::kafka::protocol::StrBytes;
 use andiron_protocol::messages::{
-    BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerId, BrokerRegistrationRequest, ControllerRegistrationRequest,
-    broker_registration_request, controller_registration_request,
+    BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerId, BrokerRegistrationRequest,
+    ControllerRegistrationRequest, broker_registration_request, controller_registration_request,
 };
 use andiron_protocol::{ErrorCode, Uuid};
 use andiron_replication::machine::Ticket;
@@ -48,7 +48,9 @@ pub(super) struct Lifecycle {
 enum Shutdown {
     NotRequested,
     /// The controller moves the broker's partitions.
-    Broker { since: i64 },
+    Broker {
+        since: i64,
+    },
     Quorum,
     Done,
 }
@@ -118,7 +120,11 @@ impl Driver {
         } else if self.now >= self.lifecycle.registration_deadline {
             self.on_registration_timeout(node);
         } else if node.status() == NodeStatus::Starting {
-            let is_ready = if node.config.is_broker { node.is_unfenced_in(&node.snapshot().image) } else { self.lifecycle.voters_checked };
+            let is_ready = if node.config.is_broker {
+                node.is_unfenced_in(&node.snapshot().image)
+            } else {
+                self.lifecycle.voters_checked
+            };
             if is_ready {
                 node.set_status(NodeStatus::Ready);
             }
@@ -147,12 +153,15 @@ impl Driver {
         let (lifecycle, config) = (&self.lifecycle, &node.config);
         let broker_is_due = config.is_broker && !lifecycle.broker_registered;
         // Only a broker's registration is refused if its id is in use, so that comes first unless this node leads.
-        let controller_is_due = config.is_controller && !lifecycle.controller_registered && (!broker_is_due || self.replica.is_leader());
+        let controller_is_due =
+            config.is_controller && !lifecycle.controller_registered && (!broker_is_due || self.replica.is_leader());
         let request = match lifecycle.shutdown {
             Shutdown::Quorum | Shutdown::Done => return None,
             Shutdown::Broker { .. } => heartbeat(node, true),
             Shutdown::NotRequested if !lifecycle.voters_checked => return Some(LeaderRequest::DescribeQuorum),
-            Shutdown::NotRequested if controller_is_due => Request::RegisterController(self.controller_registration(node)),
+            Shutdown::NotRequested if controller_is_due => {
+                Request::RegisterController(self.controller_registration(node))
+            }
             Shutdown::NotRequested if broker_is_due => Request::RegisterBroker(self.broker_registration(node)),
             Shutdown::NotRequested if config.is_broker => heartbeat(node, false),
             Shutdown::NotRequested => return None,
@@ -182,7 +191,9 @@ impl Driver {
                 self.on_registration_refused(node, error(response.error_code));
                 RETRY_MS
             }
-            Ok(LeaderResponse::Controller(Response::Heartbeat(response))) => self.on_heartbeat_response(node, &response),
+            Ok(LeaderResponse::Controller(Response::Heartbeat(response))) => {
+                self.on_heartbeat_response(node, &response)
+            }
             _ => RETRY_MS,
         };
         self.lifecycle.in_flight = false;
@@ -194,9 +205,13 @@ impl Driver {
         let (image, interval) = (self.loader.image(), self.lifecycle.heartbeat_interval_ms);
         if response.error_code != 0 {
             // Another process has registered with this id while this one had no session. An unregistered broker stays so.
-            let is_replaced = image.broker(node.config.node_id).is_some_and(|broker| broker.epoch > node.broker_epoch());
+            let is_replaced =
+                image.broker(node.config.node_id).is_some_and(|broker| broker.epoch > node.broker_epoch());
             self.lifecycle.broker_registered = !is_replaced;
-            self.warn_rarely(format_args!("the controller refuses this broker's heartbeats: {}", error(response.error_code)));
+            self.warn_rarely(format_args!(
+                "the controller refuses this broker's heartbeats: {}",
+                error(response.error_code)
+            ));
             interval
         } else if self.lifecycle.shutdown != Shutdown::NotRequested {
             SHUTDOWN_HEARTBEAT_MS
@@ -204,7 +219,10 @@ impl Driver {
             // The active controller's own broker has no session.
             if response.is_fenced { RETRY_MS } else { NEVER }
         } else if node.offline_directories().len() >= node.config.log_dirs.len() {
-            self.fail(node, "all directories of log.dirs have failed: repair or replace them and restart the node".to_owned());
+            self.fail(
+                node,
+                "all directories of log.dirs have failed: repair or replace them and restart the node".to_owned(),
+            );
             NEVER
         } else if response.is_fenced {
             RETRY_MS.min(interval)
@@ -268,12 +286,17 @@ impl Driver {
     fn broker_registration(&self, node: &Node) -> BrokerRegistrationRequest {
         use broker_registration_request::{Feature, Listener};
         let listeners = node.config.endpoints(false).into_iter();
-        let listeners = listeners.map(|at| Listener::default().with_name(text(&at.name)).with_host(text(&at.host)).with_port(at.port));
+        let listeners = listeners
+            .map(|at| Listener::default().with_name(text(&at.name)).with_host(text(&at.host)).with_port(at.port));
         let features = features::SUPPORTED.iter().map(|feature| {
-            Feature::default().with_name(text(feature.name)).with_min_supported_version(feature.min).with_max_supported_version(feature.max)
+            Feature::default()
+                .with_name(text(feature.name))
+                .with_min_supported_version(feature.min)
+                .with_max_supported_version(feature.max)
         });
         // The controller keeps a broker eligible to lead only if every directory was closed cleanly in its last epoch.
-        let previous_epoch = node.dirs.iter().take(node.config.log_dirs.len()).map(|dir| dir.clean_shutdown_epoch()).min();
+        let previous_epoch =
+            node.dirs.iter().take(node.config.log_dirs.len()).map(|dir| dir.clean_shutdown_epoch()).min();
         BrokerRegistrationRequest::default()
             .with_broker_id(BrokerId(node.config.node_id))
             .with_cluster_id(text(self.loader.image().cluster_id()))
@@ -288,9 +311,13 @@ impl Driver {
     fn controller_registration(&self, node: &Node) -> ControllerRegistrationRequest {
         use controller_registration_request::{Feature, Listener};
         let listeners = self.replica.config().endpoints.iter();
-        let listeners = listeners.map(|at| Listener::default().with_name(text(&at.name)).with_host(text(&at.host)).with_port(at.port));
+        let listeners = listeners
+            .map(|at| Listener::default().with_name(text(&at.name)).with_host(text(&at.host)).with_port(at.port));
         let features = features::SUPPORTED.iter().map(|feature| {
-            Feature::default().with_name(text(feature.name)).with_min_supported_version(feature.min).with_max_supported_version(feature.max)
+            Feature::default()
+                .with_name(text(feature.name))
+                .with_min_supported_version(feature.min)
+                .with_max_supported_version(feature.max)
         });
         ControllerRegistrationRequest::default()
             .with_controller_id(node.config.node_id)

@@ -55,7 +55,11 @@ impl Loader {
 
     /// Runs `callback` on the publishing thread once the records below `end_offset` are applied, or after a bounded wait.
     pub(super) fn after(&mut self, end_offset: i64, now: i64, callback: impl FnOnce() + Send + 'static) {
-        self.waiters.push(OffsetWaiter { end_offset, deadline: now + OWN_IMAGE_WAIT_MS_MAX, callback: Box::new(callback) });
+        self.waiters.push(OffsetWaiter {
+            end_offset,
+            deadline: now + OWN_IMAGE_WAIT_MS_MAX,
+            callback: Box::new(callback),
+        });
     }
 
     pub(super) fn drop_waiters(&mut self) {
@@ -85,7 +89,8 @@ impl Driver {
     pub(super) fn load_committed(&mut self, node: &Node) {
         let before = self.loader.end();
         if let Err(error) = self.replay_committed(node) {
-            return self.fail(node, format!("the metadata log cannot be replayed: offset {}: {error}", self.loader.end()));
+            return self
+                .fail(node, format!("the metadata log cannot be replayed: offset {}: {error}", self.loader.end()));
         }
         if self.loader.end() > before {
             self.loader.image = self.loader.standby.view();
@@ -146,7 +151,8 @@ impl Driver {
         let loader = &mut self.loader;
         (loader.bytes_since_snapshot, loader.last_snapshot) = (0, now);
         let id = snapshot::id(&loader.image);
-        let bytes = snapshot::write(&loader.image, loader.last_timestamp, now, self.replica.log().voters_at(id.end_offset));
+        let bytes =
+            snapshot::write(&loader.image, loader.last_timestamp, now, self.replica.log().voters_at(id.end_offset));
         let bytes = bytes.inspect_err(|error| tracing::error!(%error, "cannot write a snapshot of the metadata"));
         if bytes.is_ok_and(|bytes| self.replica.storage().write_snapshot(id, &bytes).is_ok()) {
             self.step(Event::SnapshotTaken(id));

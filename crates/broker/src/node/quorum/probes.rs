@@ -32,12 +32,15 @@ struct Target {
 
 impl Probes {
     pub(super) fn track(&mut self, node: &Node, image: &Image, now: i64) {
-        self.0.retain(|id, target| image.broker(*id).is_some_and(|broker| broker.epoch == target.epoch && !broker.fenced));
+        self.0.retain(|id, target| {
+            image.broker(*id).is_some_and(|broker| broker.epoch == target.epoch && !broker.fenced)
+        });
         for broker in image.live_brokers().filter(|broker| broker.id != node.config.node_id) {
             if !self.0.contains_key(&broker.id)
                 && let Some(endpoint) = node.endpoint_of(broker)
             {
-                let target = Target { epoch: broker.epoch, endpoint, has_answered: false, due: now, pause_ms: RETRY_MS_MIN };
+                let target =
+                    Target { epoch: broker.epoch, endpoint, has_answered: false, due: now, pause_ms: RETRY_MS_MIN };
                 self.0.insert(broker.id, target);
             }
         }

@@ -44,7 +44,9 @@ pub(super) fn sample(key: ApiKey, version: i16) -> Option<RequestKind> {
         ApiKey::BrokerRegistration => K::BrokerRegistration(with(|r: &mut BrokerRegistrationRequest| {
             _ = (add(&mut r.listeners), add(&mut r.features), add(&mut r.log_dirs));
         })),
-        ApiKey::BrokerHeartbeat => K::BrokerHeartbeat(BrokerHeartbeatRequest::default().with_offline_log_dirs(vec![Uuid::max()])),
+        ApiKey::BrokerHeartbeat => {
+            K::BrokerHeartbeat(BrokerHeartbeatRequest::default().with_offline_log_dirs(vec![Uuid::max()]))
+        }
         ApiKey::AllocateProducerIds => K::AllocateProducerIds(AllocateProducerIdsRequest::default()),
         ApiKey::ControllerRegistration => K::ControllerRegistration(with(|r: &mut ControllerRegistrationRequest| {
             _ = (add(&mut r.listeners), add(&mut r.features));

@@ -32,7 +32,12 @@ impl<S: QuorumStorage> Replica<S> {
     }
 
     /// Takes in another replica's epoch and leader. Returns whether the role has changed.
-    pub(super) fn learn(&mut self, epoch: i32, leader: Option<i32>, told: Option<Address>) -> Result<bool, StorageError> {
+    pub(super) fn learn(
+        &mut self,
+        epoch: i32,
+        leader: Option<i32>,
+        told: Option<Address>,
+    ) -> Result<bool, StorageError> {
         let (me, is_newer) = (self.config.key.id, epoch > self.election.epoch);
         if leader == Some(me) && is_newer {
             self.effects.extend(told.clone().map(|address| Effect::Fault(Fault::LeaderWithOwnId(address))));

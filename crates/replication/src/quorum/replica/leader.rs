@@ -76,7 +76,8 @@ impl<S: QuorumStorage> Replica<S> {
             other => other,
         });
         let observers = leadership.replicas.values().filter(|replica| {
-            now - replica.last_fetch < OBSERVER_SESSION_MS && self.voters().iter().all(|voter| voter.key() != replica.key)
+            now - replica.last_fetch < OBSERVER_SESSION_MS
+                && self.voters().iter().all(|voter| voter.key() != replica.key)
         });
         Some((voters.collect(), observers.copied().collect()))
     }
@@ -107,7 +108,8 @@ impl<S: QuorumStorage> Replica<S> {
                 records.extend(dynamic_voters(&voters));
             }
         }
-        let leadership = Leadership { epoch_start: self.log.end().offset, elected_at: self.now, ..Leadership::default() };
+        let leadership =
+            Leadership { epoch_start: self.log.end().offset, elected_at: self.now, ..Leadership::default() };
         self.append_control(&records).inspect_err(|_| self.become_unattached())?;
         self.leader_address = self.voter(me.id).and_then(|voter| self.address(&voter.endpoints));
         self.attempts = 0;
@@ -145,7 +147,8 @@ impl<S: QuorumStorage> Replica<S> {
         for (ticket, ..) in leadership.delayed {
             self.respond(ticket, Err(error));
         }
-        let failed = leadership.change.map(|change| Effect::VotersChanged(change.ticket, Err((error, error.message()))));
+        let failed =
+            leadership.change.map(|change| Effect::VotersChanged(change.ticket, Err((error, error.message()))));
         self.effects.extend(failed);
     }
 
@@ -275,7 +278,8 @@ impl<S: QuorumStorage> Replica<S> {
             }
             progress.end_offset = offset;
         }
-        (progress.last_fetch, progress.leader_end_at_last_fetch, progress.directory) = (now, log_end, replica.directory);
+        (progress.last_fetch, progress.leader_end_at_last_fetch, progress.directory) =
+            (now, log_end, replica.directory);
     }
 
     fn complete_fetches(&mut self) {
@@ -289,7 +293,10 @@ impl<S: QuorumStorage> Replica<S> {
             let bytes_max = fetch.bytes_max.min(self.config.fetch_max_bytes).max(1) as usize;
             let offset = fetch.log_end.offset;
             let read = if offset < end { self.storage.read(offset, bytes_max) } else { Ok(Bytes::new()) };
-            self.respond(ticket, read.map(|batches| Body::Records { high_watermark, batches }).map_err(ErrorCode::from));
+            self.respond(
+                ticket,
+                read.map(|batches| Body::Records { high_watermark, batches }).map_err(ErrorCode::from),
+            );
         }
     }
 

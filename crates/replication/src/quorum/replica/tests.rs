@@ -54,7 +54,11 @@ fn all_replicas_learn_of_a_commit_without_the_fetch_wait() {
 fn a_leader_that_is_killed_or_shuts_down_is_replaced_without_a_timeout() {
     for seed in 0..20 {
         let (mut cluster, [leader, ..]) = settled(seed, false);
-        if seed % 2 == 0 { cluster.kill(leader) } else { cluster.step(leader, Event::Shutdown) }
+        if seed % 2 == 0 {
+            cluster.kill(leader)
+        } else {
+            cluster.step(leader, Event::Shutdown)
+        }
         assert!(cluster.run(150).leader().is_some_and(|new| new != leader), "seed {seed}");
         cluster.run(500).assert_converged();
     }
@@ -135,7 +139,8 @@ fn a_new_replica_starts_from_a_snapshot() {
 fn voters_change_one_at_a_time_and_a_removed_leader_hands_over() {
     use ErrorCode::{DuplicateVoter, InvalidRequest, RequestTimedOut, UnsupportedVersion, VoterNotFound};
     let mut cluster = Cluster::new(1, 1, 3, false);
-    let (add, remove) = (|voter| Event::AddVoter(TICKET, voter, 1_000), |id| Event::RemoveVoter(TICKET, voter(id).key()));
+    let (add, remove) =
+        (|voter| Event::AddVoter(TICKET, voter, 1_000), |id| Event::RemoveVoter(TICKET, voter(id).key()));
     cluster.run(1_000).step(1, add(voter(2)));
     assert_eq!(cluster.changes.pop(), Some(Err(UnsupportedVersion)));
     let now = cluster.now;

@@ -114,7 +114,8 @@ impl<S: QuorumStorage> Replica<S> {
             return Err(ErrorCode::InvalidRequest);
         }
         let mut voters = self.voters().to_vec();
-        let voter = voters.iter_mut().find(|voter| voter.key().matches(update.key())).ok_or(ErrorCode::VoterNotFound)?;
+        let voter =
+            voters.iter_mut().find(|voter| voter.key().matches(update.key())).ok_or(ErrorCode::VoterNotFound)?;
         if self.log.voters().is_some() && *voter != update {
             *voter = update;
             self.check_no_change_pending().and_then(|()| self.append_voters(voters)).map_err(|(error, _)| error)?;
@@ -123,7 +124,9 @@ impl<S: QuorumStorage> Replica<S> {
     }
 
     pub(super) fn poll_voter_change(&mut self) {
-        let Some((stage, deadline)) = self.change().map(|change| (change.stage.clone(), change.deadline)) else { return };
+        let Some((stage, deadline)) = self.change().map(|change| (change.stage.clone(), change.deadline)) else {
+            return;
+        };
         match stage {
             Stage::Committing if self.high_watermark >= self.log.voters_end() => self.end_change(Ok(())),
             Stage::CatchingUp(voter) if self.is_caught_up(voter.key()) => {

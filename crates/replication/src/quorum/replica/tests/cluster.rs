@@ -36,7 +36,8 @@ impl MemoryStorage {
     }
 
     fn index(&self) -> LogIndex {
-        let latest = self.snapshots.last_key_value().map(|(id, bytes)| (*id, SnapshotReader::read(bytes).unwrap().voters));
+        let latest =
+            self.snapshots.last_key_value().map(|(id, bytes)| (*id, SnapshotReader::read(bytes).unwrap().voters));
         let (id, voters) = latest.unwrap_or((INITIAL, None));
         let mut index = LogIndex::new(id, voters);
         for (_, batch) in self.batches.range(id.end_offset + 1..) {
@@ -56,7 +57,9 @@ impl QuorumStorage for MemoryStorage {
     }
 
     fn append(&mut self, batches: &[u8], _now: i64) -> Result<(), StorageError> {
-        let batches = Batches::new(batches).flatten().map(|batch| (batch.header.next_offset(), Bytes::copy_from_slice(batch.bytes)));
+        let batches = Batches::new(batches)
+            .flatten()
+            .map(|batch| (batch.header.next_offset(), Bytes::copy_from_slice(batch.bytes)));
         self.check_space().map(|()| self.batches.extend(batches))
     }
 
@@ -169,7 +172,11 @@ impl Cluster {
             key: voter(id).key(),
             endpoints: voter(id).endpoints,
             listener: "CONTROLLER".into(),
-            static_voters: self.static_voters.iter().map(|id| Voter { voter_directory_id: Uuid::nil(), ..voter(*id) }).collect(),
+            static_voters: self
+                .static_voters
+                .iter()
+                .map(|id| Voter { voter_directory_id: Uuid::nil(), ..voter(*id) })
+                .collect(),
             bootstrap_servers: (1..=5).map(|port| Address { host: "node".into(), port }).collect(),
             election_timeout_ms: 1_000,
             election_backoff_max_ms: 1_000,
@@ -211,7 +218,8 @@ impl Cluster {
     pub(super) fn write(&mut self, id: i32) {
         let Some(replica) = self.running.get_mut(&id) else { return };
         let (base_offset, partition_leader_epoch) = (replica.log().end().offset, replica.epoch());
-        let mut builder = BatchBuilder::new(BatchOptions { base_offset, partition_leader_epoch, ..BatchOptions::default() });
+        let mut builder =
+            BatchBuilder::new(BatchOptions { base_offset, partition_leader_epoch, ..BatchOptions::default() });
         builder.append(self.now, None, Some(&self.sequence.to_be_bytes()));
         let _ = replica.append(self.now, &builder.build().unwrap());
         self.poll(id);
@@ -239,7 +247,9 @@ impl Cluster {
         while let Some(entry) = self.steps.first_entry().filter(|entry| entry.key().0 <= end) {
             self.now = entry.key().0;
             match entry.remove() {
-                Step::Deliver(to, ticket, request) if self.running.contains_key(&to) => self.step(to, Event::Request(ticket, request)),
+                Step::Deliver(to, ticket, request) if self.running.contains_key(&to) => {
+                    self.step(to, Event::Request(ticket, request))
+                }
                 Step::Deliver(_, ticket, _) => self.schedule(1, Step::Complete(ticket, Err(SendError::Refused))),
                 Step::Complete(ticket, result) => {
                     if let Some((from, _, id, _)) = self.requests.remove(&ticket) {
@@ -262,7 +272,11 @@ impl Cluster {
         let leader = &self.running[&self.leader().unwrap()];
         for (id, replica) in &self.running {
             let (end, own) = (leader.log().end(), replica.log().end());
-            assert_eq!((replica.leader(), own, replica.high_watermark()), (leader.leader(), end, end.offset), "node {id}");
+            assert_eq!(
+                (replica.leader(), own, replica.high_watermark()),
+                (leader.leader(), end, end.offset),
+                "node {id}"
+            );
             assert_eq!(replica.voters(), leader.voters());
         }
         assert_eq!(self.faults, []);
