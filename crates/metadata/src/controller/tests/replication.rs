@@ -184,11 +184,11 @@ fn replicas_are_eligible_only_while_nothing_can_be_committed_without_them() {
     cluster.set_isr(&[2]);
     assert_eq!(cluster.partition().elr, [3, 4]);
     cluster.set_isr(&[2, 3]);
-    assert_eq!(cluster.partition().elr, []);
+    assert!(cluster.partition().elr.is_empty());
     cluster.set_isr(&[2]);
     assert_eq!(cluster.partition().elr, [3]);
     cluster.alter(ResourceKind::TOPIC, "t", &[("min.insync.replicas", 0, Some("1"))]);
-    assert_eq!(cluster.partition().elr, []);
+    assert!(cluster.partition().elr.is_empty());
 }
 
 #[test]
