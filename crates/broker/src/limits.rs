@@ -98,6 +98,9 @@ pub(crate) const TRANSACTIONS_PER_REQUEST_MAX: usize = 1_000;
 /// The timeout of such a request. The next attempt may find a new leader.
 pub(crate) const TRANSACTION_REQUEST_MS_MAX: i64 = 5_000;
 
+/// Producers whose last retried marker a broker remembers.
+pub(crate) const RETRIED_PRODUCERS_MAX: usize = 10_000;
+
 /// How long a response waits for the controller to create a missing topic.
 pub(crate) const AUTO_CREATION_WAIT_MS: i64 = 2_000;
 

@@ -272,8 +272,11 @@ where
     /// The committed offset; 0 after this leader epoch, when other records may have replaced the machine's.
     fn committed_offset(&self) -> i64 {
         let committed = self.partition.committed();
-        let still_leads = self.partition.bounds().is_some_and(|bounds| bounds.leader_epoch == self.leader_epoch);
-        if still_leads { committed } else { 0 }
+        if self.still_leads() { committed } else { 0 }
+    }
+
+    fn still_leads(&self) -> bool {
+        self.partition.bounds().is_some_and(|bounds| bounds.leader_epoch == self.leader_epoch)
     }
 
     /// When `deadline` is to be called next.
@@ -459,6 +462,9 @@ where
     }
 
     fn committed(&self) {
+        if !self.still_leads() {
+            return self.abandon();
+        }
         let replicated = self.replicated.lock();
         self.finish(replicated, self.now.load(Ordering::Relaxed), no_outcome());
     }

@@ -1,5 +1,6 @@
 //! The transaction coordinators of this node: one per partition of `__transaction_state`, selected by transactional id.
 
+mod attempts;
 pub(crate) mod channel;
 mod completion;
 pub(crate) mod markers;
@@ -51,8 +52,14 @@ pub(crate) fn load(node: &Node, log: MachineLog, image: &Image, now: i64) -> Res
     let weak = node.weak();
     let unsolicited: UnsolicitedHandler<Response> = Box::new(move |response| {
         if let Response::WriteMarkers(markers) = response {
-            TransactionCompletion { node: weak.clone(), state_partition: index, coordinator_epoch, markers }
-                .write_markers();
+            TransactionCompletion {
+                node: weak.clone(),
+                state_partition: index,
+                coordinator_epoch,
+                markers,
+                retries: 0,
+            }
+            .write_markers();
         }
     });
     let replicated = ReplicatedMachine::with_uncommitted(machine, end, (), 0);

@@ -30,8 +30,16 @@ pub(super) fn handle(call: &Call<'_>, mut request: WriteTxnMarkersRequest, respo
     for (place, marker) in request.markers.into_iter().enumerate() {
         let gather = gather.clone();
         let partitions = partitions(&marker);
-        if !allowed || marker.producer_id.0 == -1 || marker.producer_epoch == -1 {
-            let error = if allowed { ErrorCode::UnknownServerError } else { ErrorCode::ClusterAuthorizationFailed };
+        let refusal = if !allowed {
+            Some(ErrorCode::ClusterAuthorizationFailed)
+        } else if marker.producer_id.0 == -1 || marker.producer_epoch == -1 {
+            Some(ErrorCode::UnknownServerError)
+        } else if !call.node.transaction_channels().received_retries.admit(&marker) {
+            Some(ErrorCode::RequestTimedOut)
+        } else {
+            None
+        };
+        if let Some(error) = refusal {
             let codes = vec![error; partitions.len()];
             gather.put(place, result(&marker, codes));
             continue;

@@ -16,6 +16,7 @@ use andiron_protocol::messages::{
     AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, TopicName, WriteTxnMarkersRequest, WriteTxnMarkersResponse,
 };
 
+use super::attempts::MarkerRetries;
 use crate::limits::{TRANSACTION_REQUEST_MS_MAX, TRANSACTION_REQUESTS_IN_FLIGHT_MAX, TRANSACTIONS_PER_REQUEST_MAX};
 use crate::node::Node;
 
@@ -24,9 +25,10 @@ pub(super) type PartitionResults = BTreeMap<TopicPartition, ErrorCode>;
 
 type Callback = Box<dyn FnOnce(PartitionResults) + Send>;
 
-/// The queues of a node.
+/// A node's state of these requests.
 #[derive(Default)]
 pub(crate) struct Channels {
+    pub(crate) received_retries: MarkerRetries,
     markers: Queues<WritableTxnMarker>,
     additions: Queues<AddPartitionsToTxnTransaction>,
 }

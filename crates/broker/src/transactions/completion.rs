@@ -9,6 +9,7 @@ use andiron_coordinator::transactions::effects::TopicPartition;
 use andiron_coordinator::transactions::{Markers, Request, Response};
 use andiron_protocol::ErrorCode;
 
+use super::attempts::Attempt;
 use super::channel::{self, PartitionResults};
 use super::markers::{self, Marker};
 use super::{Coordinator, submit_to};
@@ -24,6 +25,7 @@ pub(super) struct TransactionCompletion {
     pub(super) coordinator_epoch: i32,
     /// Its partitions are those that still lack a committed marker.
     pub(super) markers: Markers,
+    pub(super) retries: i64,
 }
 
 impl TransactionCompletion {
@@ -35,7 +37,8 @@ impl TransactionCompletion {
     }
 
     pub(super) fn write_markers(mut self) {
-        let Some((node, _)) = self.coordinator() else { return };
+        let Some((node, coordinator)) = self.coordinator() else { return };
+        let attempt = Attempt { log_end: coordinator.end(), retries: self.retries };
         let Markers { producer, commit, transaction_version, .. } = self.markers;
         let end = EndOfTransaction {
             producer_id: producer.id,
@@ -59,7 +62,8 @@ impl TransactionCompletion {
                 let written = move |codes| gather.put(slot, partitions.into_iter().zip(codes).collect());
                 markers::write(&node, node.now(), marker, &listed, written);
             } else {
-                channel::send(&node, leader, marker.to_wire(&partitions), move |results| gather.put(slot, results));
+                let marker = attempt.tag(marker.to_wire(&partitions));
+                channel::send(&node, leader, marker, move |results| gather.put(slot, results));
             }
         }
     }
@@ -98,7 +102,8 @@ impl TransactionCompletion {
         );
     }
 
-    fn retry(self) {
+    fn retry(mut self) {
+        self.retries += 1;
         if let Some(node) = self.node.upgrade() {
             node.schedule(node.now().saturating_add(MARKER_RETRY_MS), move |_, _| self.write_markers());
         }
