@@ -22,6 +22,7 @@ use andiron_protocol::messages::produce_response::{PartitionProduceResponse, Top
 use andiron_protocol::messages::*;
 use bytes::{BufMut, Bytes, BytesMut};
 use parking_lot::Mutex;
+use tokio::time::Instant;
 
 /// What becomes of a request.
 pub enum Reply {
@@ -43,6 +44,8 @@ pub struct Call {
     pub node: i32,
     pub version: i16,
     pub request: RequestKind,
+    /// The time since the previous request of its connection.
+    pub idle: Duration,
 }
 
 type Script = Box<dyn FnMut(&mut Cluster, &Call) -> Option<Reply> + Send>;
@@ -288,7 +291,12 @@ impl Transport for Broker {
         if !self.with(|cluster| cluster.nodes.contains(&node)) {
             return Err(TransportError::Connect { address: address.clone(), reason: "Connection refused".into() });
         }
-        Ok(Arc::new(Link { broker: self.clone(), node, closed: AtomicBool::new(false) }))
+        Ok(Arc::new(Link {
+            broker: self.clone(),
+            node,
+            closed: AtomicBool::new(false),
+            used: Mutex::new(Instant::now()),
+        }))
     }
 }
 
@@ -296,6 +304,7 @@ struct Link {
     broker: Broker,
     node: i32,
     closed: AtomicBool,
+    used: Mutex<Instant>,
 }
 
 /// Whether a response to a fetch holds nothing, so that the broker would have waited for records.
@@ -320,7 +329,8 @@ impl Connection for Link {
         let (version, id) = (frame.api_version, frame.correlation_id);
         RequestHeader::decode(&mut bytes, key.request_header_version(version)).unwrap();
         let request = RequestKind::decode(key, &mut bytes, version).unwrap();
-        let reply = self.broker.reply(&Call { node: self.node, version, request }, key);
+        let idle = std::mem::replace(&mut *self.used.lock(), Instant::now()).elapsed();
+        let reply = self.broker.reply(&Call { node: self.node, version, request, idle }, key);
         let (sender, pending) = PendingResponse::channel();
         let wait = if is_empty(&reply) { Duration::from_millis(500) } else { Duration::from_millis(1) };
         let answer = match reply {

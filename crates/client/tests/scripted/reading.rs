@@ -107,8 +107,8 @@ async fn no_partition_starves_behind_the_backlog_of_others() {
             (0..400).for_each(|_| cluster.append("t", partition, 1, 1_000, 0));
         }
     });
-    // Room for one batch in a response, and a second for each partition to get one.
-    let client = broker.client(&[("fetch.max.bytes", "1000"), ("default.api.timeout.ms", "1000")]);
+    // Room for one batch in a response, and half the time of one backlog for each partition to get its first.
+    let client = broker.client(&[("fetch.max.bytes", "1000"), ("default.api.timeout.ms", "200")]);
     let ranges = (0..3).map(|partition| range(partition, 400)).collect();
     let mut reads = Vec::new();
     for reader in client.read(ranges, Isolation::ReadUncommitted) {

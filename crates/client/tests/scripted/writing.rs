@@ -61,17 +61,8 @@ async fn a_transaction_is_aborted_on_kafka_2_4() {
 
 #[tokio::test(start_paused = true)]
 async fn a_connection_that_was_idle_too_long_is_not_sent_on() {
-    // The load balancer has forgotten the producer's connection by then.
-    let began = Instant::now();
-    let mut produced = 0;
-    let broker = Broker::new(1, move |cluster, call| {
-        if !matches!(call.request, RequestKind::Produce(_)) {
-            return None;
-        }
-        produced += 1;
-        let connected = cluster.calls.iter().filter(|(_, key, _)| *key == ApiKey::ApiVersions).count();
-        (produced == 2 && connected < 3 && began.elapsed() > Duration::from_secs(240)).then_some(Reply::Silence)
-    });
+    // A load balancer forgets a connection after four idle minutes.
+    let broker = Broker::new(1, |_, call| (call.idle > Duration::from_secs(240)).then_some(Reply::Silence));
     let producer = broker.client(&[("connections.max.idle.ms", "180000")]).producer().unwrap();
     assert!(send(&producer).await);
     sleep(Duration::from_secs(250)).await;
