@@ -99,7 +99,7 @@ impl Peer {
             match tokio::time::timeout(PEER_CONNECT_MAX, TcpStream::connect(address)).await {
                 // TCP connects a socket to itself if it is given the unused local port that it asks for.
                 Ok(Ok(stream)) if stream.local_addr().is_ok_and(|local| local == address) => refused = true,
-                Ok(Ok(stream)) => return stream.set_nodelay(true).map(|()| stream).map_err(failed),
+                Ok(Ok(stream)) => return configure(&stream).map(|()| stream).map_err(failed),
                 Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused => refused = true,
                 Ok(Err(error)) => other = error,
                 Err(_) => timed_out = true,
@@ -111,6 +111,12 @@ impl Peer {
             (false, false) => failed(other),
         })
     }
+}
+
+/// Closing discards what is unsent. Otherwise a request that timed out could arrive after its retry, when a partition heals.
+fn configure(stream: &TcpStream) -> io::Result<()> {
+    rustix::net::sockopt::set_socket_linger(stream, Some(Duration::ZERO))?;
+    stream.set_nodelay(true)
 }
 
 /// Writes a request and reads its response.
