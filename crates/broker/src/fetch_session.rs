@@ -21,7 +21,7 @@ pub(crate) const FINAL_EPOCH: i32 = -1;
 
 /// The epoch of a session's next request.
 pub(crate) fn next_epoch(epoch: i32) -> i32 {
- epoch.checked_add(1).unwrap_or(1)
+    epoch.checked_add(1).unwrap_or(1)
 }
 
 /// What a reader wants of one partition.
@@ -260,7 +260,7 @@ impl FetchContext {
             let news = records
                 || !partition.error.is_none()
                 || partition.diverging.is_some()
-|| partition.preferred_read_replica.is_some()
+                || partition.preferred_read_replica.is_some()
                 || cached.high_watermark != partition.high_watermark
                 || cached.log_start != partition.log_start_offset;
             // An error is said again and again until it is gone.

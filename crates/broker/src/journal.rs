@@ -139,7 +139,11 @@ impl<L: JournaledLog> DirJournal<L> {
             settle(previous.iter().filter_map(Weak::upgrade).collect());
         }
         for (partition, tail) in tails {
-if partition.has_tail(&tail) && journal.add(&tail).is_ok() { taken.push((partition, tail)); } else { alone.push(partition); }
+            if partition.has_tail(&tail) && journal.add(&tail).is_ok() {
+                taken.push((partition, tail));
+            } else {
+                alone.push(partition);
+            }
         }
         written = written.and_then(|()| match journal.write() {
             // It can be used again when there is space; this time the logs are synced.
@@ -173,7 +177,12 @@ if partition.has_tail(&tail) && journal.add(&tail).is_ok() { taken.push((partiti
 
     /// Runs `remove_records` while the journal has no entries of `log`, because recovery would append them again. If it has
     /// any, `sync` is called for all logs with entries and the journal is cleared.
-    pub(crate) fn without_entries_of<T>(&self, log: &L, sync: impl Fn(&L), remove_records: impl FnOnce() -> T) -> std::io::Result<T> {
+    pub(crate) fn without_entries_of<T>(
+        &self,
+        log: &L,
+        sync: impl Fn(&L),
+        remove_records: impl FnOnce() -> T,
+    ) -> std::io::Result<T> {
         let mut state = self.state.lock();
         let State { journal, current, previous, file } = &mut *state;
         let listed = || current.iter().chain(previous.iter());

@@ -367,7 +367,7 @@ where
             tracing::error!(topic = %self.partition.topic, %error, "failed to encode a state machine record");
             ErrorCode::UnknownServerError
         })?;
-        match self.partition.append_in_epoch(now, &batch, proof, 1, self.leader_epoch) {
+        match self.partition.append_in_epoch(now, &batch, proof, self.leader_epoch) {
             Ok(appended) => Ok(appended.base_offset),
             Err(refused) => {
                 let (topic, partition) = (&self.partition.topic, self.partition.index);

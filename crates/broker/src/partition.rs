@@ -118,7 +118,12 @@ pub(crate) struct LogOffsetSnapshot {
 impl LogOffsetSnapshot {
     /// A Fetch response with these offsets and no records.
     pub(crate) fn response<F>(&self, partition: i32) -> FetchPartition<F> {
-        FetchPartition { high_watermark: self.high_watermark, last_stable_offset: self.last_stable, log_start_offset: self.log_start, ..FetchPartition::refused(partition, ErrorCode::None) }
+        FetchPartition {
+            high_watermark: self.high_watermark,
+            last_stable_offset: self.last_stable,
+            log_start_offset: self.log_start,
+            ..FetchPartition::refused(partition, ErrorCode::None)
+        }
     }
 }
 
@@ -215,12 +220,12 @@ impl DeferredActions {
         }
         for session in self.followers.iter().flat_map(|all| all.iter()).filter_map(Weak::upgrade) {
             session.changed(partition.id());
-match self.appended {
-// The Produce handler polls after the last partition of its request.
-Some(AppendOrigin::Client) => {}
-Some(_) => session.poll(now),
-None => session.poll_soon(now),
-}
+            match self.appended {
+                // The Produce handler polls after the last partition of its request.
+                Some(AppendOrigin::Client) => {}
+                Some(_) => session.poll(now),
+                None => session.poll_soon(now),
+            }
         }
         if self.isr_proposed {
             partition.notify(|node, id| node.isr_proposed(id));
@@ -250,7 +255,7 @@ impl State {
                         log.on_high_watermark(high_watermark);
                     }
                     deferred.readers.append(&mut self.readers);
-deferred.followers.clone_from(&self.followers);
+                    deferred.followers.clone_from(&self.followers);
                 }
                 Effect::Committed(_) => deferred.committed.clone_from(&self.listener),
                 Effect::Reply { token } => deferred.replies.push(token),
@@ -285,8 +290,8 @@ deferred.followers.clone_from(&self.followers);
     }
 
     fn bounds(&self) -> Option<LogOffsetSnapshot> {
- self.replica.leader_epoch().and_then(|_| self.local_bounds())
-}
+        self.replica.leader_epoch().and_then(|_| self.local_bounds())
+    }
 
     fn local_bounds(&self) -> Option<LogOffsetSnapshot> {
         let log = self.log.as_ref()?;
@@ -307,7 +312,7 @@ impl Partition {
     pub(crate) fn new(
         log: Log,
         replica: ReplicaState<PendingAppend>,
-node: Weak<dyn ReplicaListener>,
+        node: Weak<dyn ReplicaListener>,
         syncs: Option<Arc<SyncQueue<Partition>>>,
         journal: Option<Arc<DirJournal<Partition>>>,
         touched: bool,
@@ -316,16 +321,27 @@ node: Weak<dyn ReplicaListener>,
         Arc::new(Partition {
             topic: name.topic,
             index: name.partition,
-topic_id: log.topic_id().unwrap_or_default(),
-replicated: AtomicBool::new(false),
-node,
+            topic_id: log.topic_id().unwrap_or_default(),
+            replicated: AtomicBool::new(false),
+            node,
             sync_mark: SyncMark::default(),
             journal_mark: JournalMark::default(),
             syncs,
             maintenance: Mutex::new(()),
             retired: AtomicBool::new(false),
             uncleanable: AtomicBool::new(false),
-            core: Mutex::new(State { integrity: read::Integrity::new(log.log_end_offset()), log: Some(log), replica, following: None, followers: None, truncating_to: Vec::new(), readers: Vec::new(), listener: None, journal, touched }),
+            core: Mutex::new(State {
+                integrity: read::Integrity::new(log.log_end_offset()),
+                log: Some(log),
+                replica,
+                following: None,
+                followers: None,
+                truncating_to: Vec::new(),
+                readers: Vec::new(),
+                listener: None,
+                journal,
+                touched,
+            }),
         })
     }
 
@@ -418,7 +434,6 @@ node,
     pub(crate) fn log_end(&self) -> i64 {
         self.core.lock().log.as_ref().map_or(0, Log::log_end_offset)
     }
-
 }
 
 impl JournaledLog for Partition {
@@ -427,8 +442,8 @@ impl JournaledLog for Partition {
     }
 
     fn has_tail(&self, tail: &Tail) -> bool {
- self.core.lock().log.as_ref().is_some_and(|log| log.has_tail(tail))
-}
+        self.core.lock().log.as_ref().is_some_and(|log| log.has_tail(tail))
+    }
 
     fn journaled(&self, tail: &Tail) {
         if let Some(log) = self.core.lock().log.as_mut() {
@@ -476,9 +491,9 @@ impl SyncedLog for Partition {
             }
             Err(error) => {
                 tracing::error!(topic = %self.topic, partition = self.index, %error, "fdatasync failed; partition taken offline until restart");
-self.set_offline(now());
-}
-}
+                self.set_offline(now());
+            }
+        }
         (u64::try_from(ticket.end_offset() - durable).unwrap_or(0), ticket.files() as u64)
     }
 }

@@ -84,7 +84,7 @@ impl<L: SyncedLog> Round<L> {
         for (partition, end) in self.ends {
             partition.commit(end, now());
         }
-self.then.into_iter().for_each(|job| job(now()));
+        self.then.into_iter().for_each(|job| job(now()));
     }
 }
 
@@ -118,8 +118,8 @@ impl<L: SyncedLog> SyncQueue<L> {
             unfinished: 0,
             settling: VecDeque::new(),
             unsettled: 0,
-jobs: VecDeque::new(),
-after_round: Vec::new(),
+            jobs: VecDeque::new(),
+            after_round: Vec::new(),
             led: false,
             stopped: false,
         };
@@ -207,9 +207,9 @@ after_round: Vec::new(),
 
     fn begin_round(&self) -> Round<L> {
         let (due, then) = {
-let mut queue = self.queue.lock();
-(std::mem::take(&mut queue.dirty), std::mem::take(&mut queue.after_round))
-};
+            let mut queue = self.queue.lock();
+            (std::mem::take(&mut queue.dirty), std::mem::take(&mut queue.after_round))
+        };
         for partition in &due {
             // Whatever is appended from here on finds its place in the next round, though this one may serve it too.
             partition.sync_mark().0.store(false, Ordering::Release);

@@ -15,8 +15,6 @@ use crate::schema_check::SchemaCheck;
 pub(crate) struct TopicEntry {
     pub(crate) name: Arc<str>,
     pub(crate) id: Uuid,
-    /// `min.insync.replicas`.
-    pub(crate) min_isr: usize,
     pub(crate) schemas: SchemaCheck,
     pub(crate) throttled_leaders: ThrottledReplicas,
     pub(crate) throttled_followers: ThrottledReplicas,
@@ -36,9 +34,9 @@ impl TopicEntry {
     pub(crate) fn served(&self, partition: i32) -> Result<&Arc<Partition>, ErrorCode> {
         self.partition(partition).ok_or(if self.unopened.contains(&partition) {
             ErrorCode::KafkaStorageError
-} else if usize::try_from(partition).is_ok_and(|index| index < self.partitions.len()) {
-ErrorCode::NotLeaderOrFollower
-} else {
+        } else if usize::try_from(partition).is_ok_and(|index| index < self.partitions.len()) {
+            ErrorCode::NotLeaderOrFollower
+        } else {
             ErrorCode::UnknownTopicOrPartition
         })
     }

@@ -244,11 +244,9 @@ impl<T> ReplicaState<T> {
     }
 
     /// Checks the preconditions of an append and returns the leader epoch.
-    pub fn check_append(&self, acks: Acks, min_isr: usize) -> Result<i32, Refusal> {
+    pub fn check_append(&self, acks: Acks) -> Result<i32, Refusal> {
         let Some(lead) = &self.lead else { return Err(Refusal::NotLeader) };
-        let isr = lead.leadership.isr.len();
-        // Kafka caps min.insync.replicas at the replication factor.
-        let min = min_isr.min(lead.leadership.replicas.len());
+        let (isr, min) = (lead.leadership.isr.len(), lead.min_isr());
         if acks == Acks::All && isr < min {
             return Err(Refusal::NotEnoughReplicas { isr, min });
         }

@@ -61,6 +61,19 @@ impl LeaderEpochs {
         true
     }
 
+    /// Adds `epoch` at `start`, or moves its start back there, if that keeps the entries in order. Returns whether it did.
+    pub fn backdate(&mut self, epoch: i32, start: i64) -> bool {
+        let at = self.entries.partition_point(|(_, s)| *s < start);
+        let (before, after) = self.entries.split_at(at);
+        let after = &after[usize::from(after.first().is_some_and(|(e, s)| *s == start && *e < epoch))..];
+        if before.last().is_some_and(|(e, _)| *e >= epoch) || after.first().is_some_and(|(e, _)| *e < epoch) {
+            return false;
+        }
+        let later = after.iter().filter(|(e, _)| *e > epoch);
+        self.entries = before.iter().chain(&[(epoch, start)]).chain(later).copied().collect();
+        true
+    }
+
     /// The largest epoch at or below `epoch`, and its end offset.
     pub fn end_offset_for(&self, epoch: i32, log_end: i64) -> Option<(i32, i64)> {
         let (latest, _) = self.latest()?;

@@ -114,8 +114,8 @@ impl LogDir {
 
     /// The `directory.id`, which stays known if the disk fails; nil until `meta.properties` has been read or written.
     pub fn id(&self) -> Uuid {
- self.id.get().copied().unwrap_or_default()
-}
+        self.id.get().copied().unwrap_or_default()
+    }
 
     /// The disk.
     pub fn disk(&self) -> &Arc<dyn Disk> {
@@ -161,7 +161,7 @@ impl LogDir {
             .and_then(|v| base64::engine::general_purpose::URL_SAFE_NO_PAD.decode(v).ok())
             .and_then(|b| Uuid::from_slice(&b).ok())
             .ok_or_else(|| malformed("directory.id is missing"))?;
-self.id.get_or_init(|| directory_id);
+        self.id.get_or_init(|| directory_id);
         Ok(Some(MetaProperties { cluster_id, node_id, directory_id }))
     }
 
@@ -172,7 +172,7 @@ self.id.get_or_init(|| directory_id);
             "#\nnode.id={}\ndirectory.id={directory}\nversion=1\ncluster.id={}\n",
             meta.node_id, meta.cluster_id
         );
-self.id.get_or_init(|| meta.directory_id);
+        self.id.get_or_init(|| meta.directory_id);
         self.replace(META_PROPERTIES, text.as_bytes())
     }
 

@@ -77,8 +77,8 @@ pub(crate) fn truncate(disk: &dyn Disk, path: &Path, offset: i64) -> io::Result<
     let keep = entries.iter().take_while(|e| e.last_offset < offset).count();
     if keep < entries.len() {
         let file = disk.open(path, OpenMode::Write)?;
-file.set_len((keep * ENTRY_BYTES) as u64)?;
-file.sync_data()?;
+        file.set_len((keep * ENTRY_BYTES) as u64)?;
+        file.sync_data()?;
     }
     Ok(())
 }

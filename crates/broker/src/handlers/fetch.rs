@@ -95,7 +95,7 @@ impl DelayedFetch {
         for item in &self.items {
             let left = self.bytes_max.saturating_sub(pass.bytes);
             let bytes_max = left.min(usize::try_from(item.wanted.bytes_max).unwrap_or(0));
-let partition = self.read_one(item, ReadLimits { bytes_max, at_least_one: pass.bytes == 0, size_only });
+            let partition = self.read_one(item, ReadLimits { bytes_max, at_least_one: pass.bytes == 0, size_only });
             pass.bytes += partition.record_bytes();
             pass.urgent |= !partition.error.is_none() || partition.diverging.is_some() || item.preferred.is_some();
             pass.partitions.push(partition);
@@ -113,12 +113,22 @@ let partition = self.read_one(item, ReadLimits { bytes_max, at_least_one: pass.b
             Ok(diverging) => diverging,
             Err(error) => return PartitionResponse::refused(wanted.partition, error),
         };
-        if (diverging.is_some() || item.preferred.is_some()) && let Some(bounds) = partition.bounds() {
-            return PartitionResponse { diverging, preferred_read_replica: item.preferred, ..bounds.response(wanted.partition) };
+        if (diverging.is_some() || item.preferred.is_some())
+            && let Some(bounds) = partition.bounds()
+        {
+            return PartitionResponse {
+                diverging,
+                preferred_read_replica: item.preferred,
+                ..bounds.response(wanted.partition)
+            };
         }
         let epoch = (wanted.leader_epoch >= 0).then_some(wanted.leader_epoch);
         match partition.read(wanted.offset, limits, self.isolation, epoch, self.any_replica) {
-            Ok(read) => PartitionResponse { aborted: read.aborted, records: read.parts, ..read.bounds.response(wanted.partition) },
+            Ok(read) => PartitionResponse {
+                aborted: read.aborted,
+                records: read.parts,
+                ..read.bounds.response(wanted.partition)
+            },
             Err(refused) => {
                 if matches!(refused, PartitionReadError::Log(_)) {
                     tracing::debug!(topic = %item.name, partition = wanted.partition, ?refused, "read refused");
@@ -144,9 +154,9 @@ let partition = self.read_one(item, ReadLimits { bytes_max, at_least_one: pass.b
 
     fn complete(&self, mut pass: Pass, now: i64) {
         let Some(pending) = self.pending.lock().take() else { return };
-if self.bytes_min > 1 && self.partitions().any(|partition| partition.is_replicated()) {
-pass = self.read_all(false);
-}
+        if self.bytes_min > 1 && self.partitions().any(|partition| partition.is_replicated()) {
+            pass = self.read_all(false);
+        }
         let pass_bytes = pass.bytes;
         if pending.waits {
             if let Some(ticket) = pending.ticket {
@@ -159,16 +169,16 @@ pass = self.read_all(false);
         let session_id = pending.context.session_id();
         let wanted = pending.context.changed(&pass.partitions, self.items.iter().map(|i| &i.wanted), now);
         let mut topics: Vec<Topic> = Vec::new();
-let (snapshot, mut hints) = (self.node.snapshot(), LeaderHints::default());
+        let (snapshot, mut hints) = (self.node.snapshot(), LeaderHints::default());
         for (index, (item, mut response)) in self.items.iter().zip(pass.partitions).enumerate() {
             if !wanted.get(index).copied().unwrap_or(true) {
                 continue;
             }
-let moved = matches!(response.error, ErrorCode::NotLeaderOrFollower | ErrorCode::FencedLeaderEpoch);
-if moved && self.version >= LEADER_HINTS_FROM {
-let topic = snapshot.image.topic_by_id(item.wanted.topic_id);
-response.current_leader = topic.and_then(|topic| hints.add(topic, response.partition));
-}
+            let moved = matches!(response.error, ErrorCode::NotLeaderOrFollower | ErrorCode::FencedLeaderEpoch);
+            if moved && self.version >= LEADER_HINTS_FROM {
+                let topic = snapshot.image.topic_by_id(item.wanted.topic_id);
+                response.current_leader = topic.and_then(|topic| hints.add(topic, response.partition));
+            }
             match topics.last_mut() {
                 Some(last) if last.id == item.wanted.topic_id && last.name == item.name => {
                     last.partitions.push(response);
@@ -179,8 +189,9 @@ response.current_leader = topic.and_then(|topic| hints.add(topic, response.parti
             }
         }
         self.count(&snapshot, pass_bytes, now);
-let node_endpoints = hints.endpoints(&snapshot.image, &self.listener);
-        let answer = FetchResponseData { throttle_time_ms: 0, error: ErrorCode::None, session_id, topics, node_endpoints };
+        let node_endpoints = hints.endpoints(&snapshot.image, &self.listener);
+        let answer =
+            FetchResponseData { throttle_time_ms: 0, error: ErrorCode::None, session_id, topics, node_endpoints };
         let Responder { correlation_id, version, reply, .. } = pending.responder;
         reply.send(ResponseFrame::Frame(encode(correlation_id, version, answer)));
     }
@@ -248,7 +259,8 @@ fn refuse(request: &FetchRequest, error: ErrorCode, responder: Responder) {
         partitions: topic.partitions.iter().map(|wanted| not_read(wanted.partition, error)).collect(),
     });
     let (session_id, topics) = (request.session_id, topics.collect());
-    let response = FetchResponseData { throttle_time_ms: throttle_ms, error, session_id, topics, node_endpoints: Vec::new() };
+    let response =
+        FetchResponseData { throttle_time_ms: throttle_ms, error, session_id, topics, node_endpoints: Vec::new() };
     reply.send(ResponseFrame::Frame(encode(correlation_id, version, response)));
 }
 
@@ -260,7 +272,10 @@ pub(super) fn handle(call: &Call<'_>, mut request: FetchRequest, responder: Resp
     };
     let snapshot = call.node.snapshot();
     let replica = if request.replica_id.0 == -1 { request.replica_state.replica_id.0 } else { request.replica_id.0 };
-    if replica != call.node.config().node_id && call.version >= TOPIC_IDS_FROM && snapshot.image.broker(replica).is_some() {
+    if replica != call.node.config().node_id
+        && call.version >= TOPIC_IDS_FROM
+        && snapshot.image.broker(replica).is_some()
+    {
         if !authorize(&call.session.principal, Operation::ClusterAction, Resource::Cluster) {
             return refuse(&request, ErrorCode::ClusterAuthorizationFailed, responder);
         }
@@ -291,8 +306,8 @@ pub(super) fn handle(call: &Call<'_>, mut request: FetchRequest, responder: Resp
         responder.nothing(ErrorCode::None, context.session_id());
         return;
     }
-let rack_aware = call.node.replication().rack_aware && call.version >= FOLLOWER_READS_FROM;
-let rack = Some(request.rack_id.as_str()).filter(|rack| rack_aware && !rack.is_empty());
+    let rack_aware = call.node.replication().rack_aware && call.version >= FOLLOWER_READS_FROM;
+    let rack = Some(request.rack_id.as_str()).filter(|rack| rack_aware && !rack.is_empty());
     let items = context.wanted().into_iter().map(|wanted| find(call, &snapshot, wanted, rack)).collect();
     let bytes_max = usize::try_from(request.max_bytes).unwrap_or(0).min(call.node.config().fetch_max_bytes);
     let fetch = Arc::new(DelayedFetch {
@@ -302,8 +317,8 @@ let rack = Some(request.rack_id.as_str()).filter(|rack| rack_aware && !rack.is_e
         bytes_min: usize::try_from(request.min_bytes).unwrap_or(0).min(bytes_max),
         isolation,
         from_follower: replica >= 0,
-any_replica: rack_aware || replica == DEBUGGING_REPLICA,
-listener: call.session.listener.clone(),
+        any_replica: rack_aware || replica == DEBUGGING_REPLICA,
+        listener: call.session.listener.clone(),
         version: call.version,
         // Owned on its own: a client's id as it came keeps the whole frame in memory.
         reader: (Arc::clone(&call.session.principal.name), StrBytes::from_string(call.client_id.to_string())),
@@ -322,7 +337,8 @@ impl Responder {
     pub(crate) fn nothing(self, error: ErrorCode, session_id: i32) {
         let Responder { correlation_id, version, throttle_ms, reply } = self;
         let topics = Vec::<Topic>::new();
-        let answer = FetchResponseData { throttle_time_ms: throttle_ms, error, session_id, topics, node_endpoints: Vec::new() };
+        let answer =
+            FetchResponseData { throttle_time_ms: throttle_ms, error, session_id, topics, node_endpoints: Vec::new() };
         reply.send(ResponseFrame::Frame(encode(correlation_id, version, answer)));
     }
 }
@@ -355,6 +371,7 @@ fn find(call: &Call<'_>, snapshot: &MetadataCache, wanted: PartitionFetch, rack:
         }
         entry.served(wanted.partition).cloned()
     });
-let preferred = rack.and_then(|rack| follower_in_rack(&snapshot.image, partition.as_ref().ok()?, rack, wanted.offset));
+    let preferred =
+        rack.and_then(|rack| follower_in_rack(&snapshot.image, partition.as_ref().ok()?, rack, wanted.offset));
     Item { name: wanted.name.clone(), wanted, partition, preferred }
 }

@@ -47,7 +47,9 @@ pub(super) fn handle(call: &Call<'_>, mut request: ListOffsetsRequest, responder
     let snapshot = call.node.snapshot();
     let end = match (request.replica_id.0, request.isolation_level) {
         (DEBUGGING_REPLICA, _) => End::Local,
-(replica, _) if replica != call.node.config().node_id && snapshot.image.broker(replica).is_some() => End::Written,
+        (replica, _) if replica != call.node.config().node_id && snapshot.image.broker(replica).is_some() => {
+            End::Written
+        }
         (_, 1) => End::Stable,
         _ => End::Committed,
     };

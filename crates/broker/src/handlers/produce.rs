@@ -140,7 +140,8 @@ impl DelayedProduce {
             self.node.purgatory().remove(ticket);
         }
         let failed = topics.iter().flat_map(|topic| &topic.partition_responses).any(|one| one.error_code != 0);
-        let mut response = ProduceResponse::default().with_responses(topics).with_throttle_time_ms(responder.throttle_ms);
+        let mut response =
+            ProduceResponse::default().with_responses(topics).with_throttle_time_ms(responder.throttle_ms);
         if failed && self.version >= LEADER_HINTS_FROM {
             replica_choice::add_produce_hints(&mut response, &self.node.snapshot().image, &self.listener);
         }
@@ -182,7 +183,6 @@ struct PartitionAppend {
     records: Bytes,
     /// Known if the schema check has walked the records.
     facts: Option<RecordFacts>,
-    min_isr: usize,
     at: ResponseIndex,
     /// Its slot in the delayed response, if that waits for verification or for the commit.
     slot: Option<usize>,
@@ -224,7 +224,7 @@ pub(super) fn handle(call: &Call<'_>, mut request: ProduceRequest, responder: Re
         node: Arc::clone(call.node),
         version: call.version,
         acks,
-listener: call.session.listener.clone(),
+        listener: call.session.listener.clone(),
         state: Mutex::new(State {
             topics: request.topic_data.iter().map(|topic| blank(topic, call.version)).collect(),
             slots: Vec::new(),
@@ -258,7 +258,7 @@ listener: call.session.listener.clone(),
                     } else {
                         batch.slot = (acks == ALL).then(|| delayed.wait_for(t, p));
                         append(&delayed, call.now, &batch, TransactionProof::None);
-replicated.extend(batch.partition.is_replicated().then_some(batch.partition));
+                        replicated.extend(batch.partition.is_replicated().then_some(batch.partition));
                     }
                 }
                 Err(error) => {
@@ -268,7 +268,7 @@ replicated.extend(batch.partition.is_replicated().then_some(batch.partition));
             }
         }
     }
-replicated.iter().for_each(|partition| partition.poll_followers(call.now));
+    replicated.iter().for_each(|partition| partition.poll_followers(call.now));
     if let (Ok(Some(producer)), false, Some(transactional_id)) = (checked, in_transaction.is_empty(), transactional_id)
     {
         let verification = VerificationRequest {
@@ -299,7 +299,7 @@ fn prepare(
         return Err(ErrorCode::InvalidRequiredAcks);
     }
     may_write(call, entry)?;
-    Ok(PartitionAppend { partition, header, records, facts: None, min_isr: entry.min_isr, at, slot: None })
+    Ok(PartitionAppend { partition, header, records, facts: None, at, slot: None })
 }
 
 /// Verifies that the partitions belong to the transaction, then appends to them.
@@ -322,7 +322,7 @@ fn append_in_transaction(delayed: Arc<DelayedProduce>, verification: Verificatio
                 }
             }
         }
-all.iter().for_each(|one| one.partition.poll_followers(now));
+        all.iter().for_each(|one| one.partition.poll_followers(now));
         let mut state = delayed.state.lock();
         state.open -= 1;
         delayed.finish_if_settled(state);
@@ -416,11 +416,11 @@ fn batch_size(bytes: &[u8]) -> Result<Option<usize>, String> {
 
 /// Appends a batch and records the result in the response.
 fn append(delayed: &Arc<DelayedProduce>, now: i64, batch: &PartitionAppend, proof: TransactionProof) {
-    let PartitionAppend { ref partition, ref records, min_isr, at, slot, .. } = *batch;
+    let PartitionAppend { ref partition, ref records, at, slot, .. } = *batch;
     let token = slot.filter(|_| delayed.acks == ALL);
     let token = token.map(|slot| PendingAppend { waiter: Arc::<DelayedProduce>::clone(delayed), slot });
     let records = AppendData { bytes: records, facts: batch.facts };
-    match partition.append_in_transaction(now, records, AppendOrigin::Client, proof, min_isr, token) {
+    match partition.append_in_transaction(now, records, AppendOrigin::Client, proof, token) {
         Ok(appended) => {
             let mut state = delayed.state.lock();
             if let Some(answer) = state.answer_at(at.topic, at.partition)

@@ -25,7 +25,8 @@ impl LeaderHints {
         let endpoint = |id| {
             let broker = image.broker(id)?;
             let endpoint = broker.endpoint(listener)?;
-            let node = fetch_response::NodeEndpoint::default().with_node_id(BrokerId(id)).with_port(endpoint.port.into());
+            let node =
+                fetch_response::NodeEndpoint::default().with_node_id(BrokerId(id)).with_port(endpoint.port.into());
             Some(node.with_host(endpoint.host.clone().into()).with_rack(broker.rack.clone().map(StrBytes::from_string)))
         };
         self.0.into_iter().filter_map(endpoint).collect()
@@ -47,7 +48,11 @@ pub(super) fn add_produce_hints(response: &mut ProduceResponse, image: &Image, l
         }
     }
     let convert = |node: fetch_response::NodeEndpoint| {
-        produce_response::NodeEndpoint::default().with_node_id(node.node_id).with_host(node.host).with_port(node.port).with_rack(node.rack)
+        produce_response::NodeEndpoint::default()
+            .with_node_id(node.node_id)
+            .with_host(node.host)
+            .with_port(node.port)
+            .with_rack(node.rack)
     };
     response.node_endpoints = hints.endpoints(image, listener).into_iter().map(convert).collect();
 }
@@ -59,7 +64,8 @@ pub(super) fn follower_in_rack(image: &Image, partition: &Partition, rack: &str,
     if in_rack(&registration.leader) {
         return None;
     }
-    let followers = registration.isr.iter().copied().filter(in_rack).filter_map(|id| Some((id, partition.follower(id)?)));
+    let followers =
+        registration.isr.iter().copied().filter(in_rack).filter_map(|id| Some((id, partition.follower(id)?)));
     let usable = followers.filter(|(_, position)| (position.log_start.max(0)..=position.log_end).contains(&offset));
     usable.max_by_key(|(_, position)| position.log_end).map(|(id, _)| id)
 }

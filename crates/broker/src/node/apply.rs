@@ -77,7 +77,8 @@ impl Node {
     fn reconcile(&self, image: &Image, before: &MetadataCache, now: i64) {
         // A topic that was deleted and created again needs the same directories.
         let is_replaced = |old: &Arc<Partition>| image.topic(&old.topic).is_some_and(|topic| topic.id != old.id().0);
-        let (replaced, removed): (Vec<_>, Vec<_>) = self.removed_replicas(image, before).into_iter().partition(is_replaced);
+        let (replaced, removed): (Vec<_>, Vec<_>) =
+            self.removed_replicas(image, before).into_iter().partition(is_replaced);
         self.retire(image, &replaced, now);
         let mut opened = self.open_missing(image, before, now);
         let any_opened = !opened.is_empty();
@@ -117,7 +118,15 @@ impl Node {
         removed
     }
 
-    fn entry<'a>(&self, image: &Image, topic: &'a Arc<Topic>, before: &MetadataCache, now: i64, opened: &mut OpenedPartitions, changed: &mut ChangedReplicas<'a>) -> Arc<TopicEntry> {
+    fn entry<'a>(
+        &self,
+        image: &Image,
+        topic: &'a Arc<Topic>,
+        before: &MetadataCache,
+        now: i64,
+        opened: &mut OpenedPartitions,
+        changed: &mut ChangedReplicas<'a>,
+    ) -> Arc<TopicEntry> {
         let known = before.topic_by_id(topic.id);
         let same_configs = !self.config.configs_changed(&before.image, image, &topic.name);
         if let Some(known) = known.filter(|_| same_configs && has_unchanged(&before.image, topic)) {
@@ -155,11 +164,11 @@ impl Node {
             }
         }
         let effective = Effective::new(&self.config.settings, image);
-        let throttled = |key| ThrottledReplicas::parse(&effective.topic(&topic.name, key).unwrap_or_default(), self.config.node_id);
+        let throttled =
+            |key| ThrottledReplicas::parse(&effective.topic(&topic.name, key).unwrap_or_default(), self.config.node_id);
         Arc::new(TopicEntry {
             name: Arc::clone(&topic.name),
             id: topic.id,
-            min_isr,
             schemas: SchemaCheck::new(&topic.name, self.config.schema_validation(image, &topic.name)),
             throttled_leaders: throttled("leader.replication.throttled.replicas"),
             throttled_followers: throttled("follower.replication.throttled.replicas"),
@@ -268,10 +277,10 @@ impl Node {
             tracing::info!(%partition, bytes = recovered.restored_bytes, "restored log tail from the journal");
         }
         let durability = match (self.config.fsync, self.config.fsync_always) {
-(false, _) => Durability::Appended,
-(true, false) => Durability::Replicated,
-(true, true) => Durability::Synced,
-};
+            (false, _) => Durability::Appended,
+            (true, false) => Durability::Replicated,
+            (true, true) => Durability::Synced,
+        };
         let replica = ReplicaState::new(self.config.node_id, durability);
         let syncs = self.config.fsync.then(|| Arc::clone(&self.syncs));
         Ok(Partition::new(log, replica, self.weak(), syncs, journal, known && !clean))

@@ -41,11 +41,11 @@ impl Node {
     /// The directories of `log.dirs` with what lies in them.
     pub(crate) fn describe_log_dirs(&self) -> Vec<LogDirDescription> {
         let snapshot = self.snapshot();
-let offline = self.offline_directories();
+        let offline = self.offline_directories();
         let mut described: Vec<LogDirDescription> = (self.dirs.iter())
             .map(|dir| LogDirDescription {
                 path: absolute(dir.path()).display().to_string(),
-offline: offline.contains(&dir.id()),
+                offline: offline.contains(&dir.id()),
                 space: self.disk.space(dir.path()),
                 partitions: Vec::new(),
                 coming: Vec::new(),
@@ -71,9 +71,9 @@ offline: offline.contains(&dir.id()),
     pub(crate) fn begin_move(&self, topic: &str, index: i32, dir: &str) -> Result<(), ErrorCode> {
         let place = self.config.log_dirs.iter().position(|known| absolute(known).as_path() == Path::new(dir));
         let to = place.ok_or(ErrorCode::LogDirNotFound)?;
-if self.maintenance.lock().failed_dirs.contains(&to) {
-return Err(ErrorCode::KafkaStorageError);
-}
+        if self.maintenance.lock().failed_dirs.contains(&to) {
+            return Err(ErrorCode::KafkaStorageError);
+        }
         let snapshot = self.snapshot();
         let partition = snapshot.topic(topic).and_then(|topic| topic.partition(index));
         let partition = partition.ok_or(ErrorCode::ReplicaNotAvailable)?;
@@ -226,7 +226,9 @@ return Err(ErrorCode::KafkaStorageError);
         maintenance.reporting_directories = !misplaced.is_empty();
         drop(maintenance);
         if !misplaced.is_empty() {
-            self.assign_directories(misplaced, now, |node| node.schedule(node.now() + OPEN_RETRY_MS, Node::report_misplaced));
+            self.assign_directories(misplaced, now, |node| {
+                node.schedule(node.now() + OPEN_RETRY_MS, Node::report_misplaced)
+            });
         }
     }
 
@@ -234,10 +236,14 @@ return Err(ErrorCode::KafkaStorageError);
     fn assign_directories(&self, assignments: Vec<(Uuid, PartitionId)>, now: i64, done: fn(&Node)) {
         let mut by_directory: BTreeMap<Uuid, Vec<_>> = BTreeMap::new();
         for (directory, (topic, index)) in assignments {
-            by_directory.entry(directory).or_default().push((topic, PartitionData::default().with_partition_index(index)));
+            by_directory
+                .entry(directory)
+                .or_default()
+                .push((topic, PartitionData::default().with_partition_index(index)));
         }
         let directories = by_directory.into_iter().map(|(directory, partitions)| {
-            let topics = by_topic(partitions).map(|(id, all)| TopicData::default().with_topic_id(id).with_partitions(all));
+            let topics =
+                by_topic(partitions).map(|(id, all)| TopicData::default().with_topic_id(id).with_partitions(all));
             DirectoryData::default().with_id(directory).with_topics(topics.collect())
         });
         let request = AssignReplicasToDirsRequest::default()

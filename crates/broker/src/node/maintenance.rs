@@ -91,7 +91,7 @@ impl Node {
         }
         if high_watermarks {
             self.write_high_watermarks();
-self.scrub(now);
+            self.scrub(now);
         }
         self.snapshot_metadata(now);
         self.remove_deleted(now);
@@ -256,7 +256,12 @@ self.scrub(now);
     }
 
     /// Writes a checkpoint file in every log directory. Returns the offsets if all were written.
-    fn write_checkpoint(&self, file: &str, of: Select, write: fn(&LogDir, &Offsets) -> Result<(), LogDirError>) -> Option<Vec<Offsets>> {
+    fn write_checkpoint(
+        &self,
+        file: &str,
+        of: Select,
+        write: fn(&LogDir, &Offsets) -> Result<(), LogDirError>,
+    ) -> Option<Vec<Offsets>> {
         // Before the first image no log is open, and the files of the previous run are still needed.
         if self.snapshot().image.offset() < 0 {
             return Some(Vec::new());

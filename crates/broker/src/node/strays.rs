@@ -44,7 +44,9 @@ impl Node {
         let node = self.config.node_id;
         let registration = image.partition(&name.topic, name.partition);
         let assigned = registration.is_some_and(|partition| partition.replicas.contains(&node));
-        let alone = self.config.is_controller && image.brokers().all(|broker| broker.id == node) && image.controllers().count() < 2;
+        let alone = self.config.is_controller
+            && image.brokers().all(|broker| broker.id == node)
+            && image.controllers().count() < 2;
         if alone || !self.config.is_broker {
             // The metadata cannot have changed without this node.
             return if assigned { Disposition::Keep } else { Disposition::SetAside };
@@ -54,9 +56,9 @@ impl Node {
             Ok(stored) if assigned && stored == topic_id => Disposition::Keep,
             // Opening the log reports the error.
             Err(_) if assigned => Disposition::Keep,
-            Ok(Some(_)) => Disposition::Delete,
-            // The records may be those of an earlier topic of this name.
-            Ok(None) | Err(_) => Disposition::SetAside,
+            Ok(Some(stored)) if Some(stored) == topic_id => Disposition::Delete,
+            // The topic was probably deleted, but it is also unknown if the controllers have lost their metadata.
+            Ok(_) | Err(_) => Disposition::SetAside,
         }
     }
 

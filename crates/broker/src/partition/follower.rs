@@ -68,7 +68,12 @@ impl Partition {
         core.following.filter(|role| role.leader_epoch == leader_epoch)?;
         let log = core.log.as_ref().filter(|log| !log.is_offline())?;
         let last_epoch = log.last_record_epoch().unwrap_or(-1);
-        Some(FetchPosition { leader_epoch, log_start: log.log_start_offset(), offset: log.log_end_offset(), last_epoch })
+        Some(FetchPosition {
+            leader_epoch,
+            log_start: log.log_start_offset(),
+            offset: log.log_end_offset(),
+            last_epoch,
+        })
     }
 
     /// Whether this node is an in-sync follower.
@@ -78,14 +83,26 @@ impl Partition {
 
     /// Whether the log is online and has records that are not durable.
     pub(crate) fn has_unsynced_records(&self) -> bool {
-        self.core.lock().log.as_ref().is_some_and(|log| !log.is_offline() && log.durable_offset() < log.log_end_offset())
+        self.core
+            .lock()
+            .log
+            .as_ref()
+            .is_some_and(|log| !log.is_offline() && log.durable_offset() < log.log_end_offset())
     }
 
     /// Appends the leader's records and adopts its high watermark and log start offset.
-    pub(crate) fn append_fetched(&self, from: FetchPosition, records: &[u8], high_watermark: i64, log_start: i64, now: i64) -> Result<(), AppendError> {
+    pub(crate) fn append_fetched(
+        &self,
+        from: FetchPosition,
+        records: &[u8],
+        high_watermark: i64,
+        log_start: i64,
+        now: i64,
+    ) -> Result<(), AppendError> {
         self.update(now, |core, deferred| {
             let Some(log) = core.log_at(from) else { return Ok(()) };
-            let appended = if records.is_empty() { Ok(()) } else { log.append_fetched(records, from.leader_epoch, now) };
+            let appended =
+                if records.is_empty() { Ok(()) } else { log.append_fetched(records, from.leader_epoch, now) };
             // Also after a failed append: on a full disk, this is what frees space.
             let advanced = log.delete_records(log_start.min(high_watermark));
             core.touched |= !records.is_empty() || log_start > from.log_start;
@@ -113,8 +130,10 @@ impl Partition {
     pub(crate) fn truncate(&self, from: FetchPosition, truncation: Truncation, now: i64) -> bool {
         // The cleaner reads committed records without the partition's lock.
         let maintenance = self.try_lock_maintenance();
-        let allowed = maintenance.is_some() || matches!(truncation, Truncation::To(offset) if offset >= self.committed());
-        let done = allowed && self.without_journal_entries(now, || self.truncate_log(from, truncation, now)) == Some(true);
+        let allowed =
+            maintenance.is_some() || matches!(truncation, Truncation::To(offset) if offset >= self.committed());
+        let done =
+            allowed && self.without_journal_entries(now, || self.truncate_log(from, truncation, now)) == Some(true);
         let mut core = self.core.lock();
         if let Some(at) = core.truncating_to.iter().position(|offset| *offset == truncation.offset()) {
             core.truncating_to.swap_remove(at);

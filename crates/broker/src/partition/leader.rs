@@ -5,9 +5,14 @@ use std::sync::{Arc, Weak};
 
 use andiron_protocol::ErrorCode;
 use andiron_replication::partition::{Acks, Event, FollowerPosition, IsrProposal, Leadership, Refusal};
-use andiron_storage::{AppendData, AppendError, AppendInfo, AppendOrigin, Log, ProducerEntry, TransactionProof, VerificationGuard};
+use andiron_storage::{
+    AppendData, AppendError, AppendInfo, AppendOrigin, Log, ProducerEntry, TransactionProof, VerificationGuard,
+};
 
-use super::{DeferredActions, FetchPosition, FollowerListener, LogOffsetSnapshot, Partition, PartitionAppendError, PendingAppend, ReadLimits, State, check_epoch};
+use super::{
+    DeferredActions, FetchPosition, FollowerListener, LogOffsetSnapshot, Partition, PartitionAppendError,
+    PendingAppend, ReadLimits, State, check_epoch,
+};
 use crate::errors;
 use crate::response::FramePart;
 
@@ -23,7 +28,11 @@ pub(crate) struct FollowerRead {
 
 impl State {
     /// Validates a follower's position. Returns the leader's offsets and where the logs diverge.
-    fn check_follower(&self, replica: i32, position: FetchPosition) -> Result<(LogOffsetSnapshot, Option<(i32, i64)>), ErrorCode> {
+    fn check_follower(
+        &self,
+        replica: i32,
+        position: FetchPosition,
+    ) -> Result<(LogOffsetSnapshot, Option<(i32, i64)>), ErrorCode> {
         self.online().map_err(|error| errors::log(&error))?;
         let (Some(log), Some(bounds)) = (&self.log, self.bounds()) else { return Err(ErrorCode::NotLeaderOrFollower) };
         check_epoch(bounds.leader_epoch, Some(position.leader_epoch))?;
@@ -80,36 +89,52 @@ impl Partition {
         batches: impl Into<AppendData<'a>>,
         origin: AppendOrigin,
         proof: TransactionProof,
-        min_isr: usize,
         token: Option<PendingAppend>,
     ) -> Result<AppendInfo, PartitionAppendError> {
         self.update(now, |core, deferred| {
             let acks = if token.is_some() { Acks::All } else { Acks::Leader };
-            let epoch = check_append(core, acks, min_isr)?;
+            let epoch = check_append(core, acks)?;
             self.append_checked(core, deferred, now, batches.into(), epoch, origin, proof, token)
         })
     }
 
     /// Appends the records of a state machine that was loaded in `leader_epoch`.
-    pub(crate) fn append_in_epoch(self: &Arc<Self>, now: i64, batch: &[u8], proof: TransactionProof, min_isr: usize, leader_epoch: i32) -> Result<AppendInfo, PartitionAppendError> {
+    pub(crate) fn append_in_epoch(
+        self: &Arc<Self>,
+        now: i64,
+        batch: &[u8],
+        proof: TransactionProof,
+        leader_epoch: i32,
+    ) -> Result<AppendInfo, PartitionAppendError> {
         self.update(now, |core, deferred| {
-            if check_append(core, Acks::All, min_isr)? != leader_epoch {
+            if check_append(core, Acks::All)? != leader_epoch {
                 return Err(PartitionAppendError::Partition(Refusal::NotLeader));
             }
             self.append_checked(core, deferred, now, batch.into(), leader_epoch, AppendOrigin::Coordinator, proof, None)
         })
     }
 
-    fn append_checked(self: &Arc<Self>, core: &mut State, deferred: &mut DeferredActions, now: i64, batches: AppendData<'_>, epoch: i32, origin: AppendOrigin, proof: TransactionProof, token: Option<PendingAppend>) -> Result<AppendInfo, PartitionAppendError> {
+    fn append_checked(
+        self: &Arc<Self>,
+        core: &mut State,
+        deferred: &mut DeferredActions,
+        now: i64,
+        batches: AppendData<'_>,
+        epoch: i32,
+        origin: AppendOrigin,
+        proof: TransactionProof,
+        token: Option<PendingAppend>,
+    ) -> Result<AppendInfo, PartitionAppendError> {
         core.touched = true;
         let log = core.log.as_mut().ok_or(PartitionAppendError::Gone)?;
-        let appended = log.append_in_transaction(batches, epoch, origin, proof, now).map_err(PartitionAppendError::Log)?;
+        let appended =
+            log.append_in_transaction(batches, epoch, origin, proof, now).map_err(PartitionAppendError::Log)?;
         // A duplicate waits too: the original may not be committed yet.
         let end = log.log_end_offset();
         core.step(now, Event::Appended { end, token }, deferred);
         self.sync_if_required(core);
-deferred.appended = Some(origin);
-if origin != AppendOrigin::Client {
+        deferred.appended = Some(origin);
+        if origin != AppendOrigin::Client {
             // The machine itself appends and asks what is committed when it is done; it cannot be told in between.
             deferred.committed = None;
         }
@@ -175,7 +200,13 @@ if origin != AppendOrigin::Client {
     }
 
     /// Records a follower's position if it is valid, which may commit records and expand the ISR.
-    pub(crate) fn record_fetch(&self, (replica, broker_epoch): (i32, i64), eligible: bool, from: FetchPosition, now: i64) {
+    pub(crate) fn record_fetch(
+        &self,
+        (replica, broker_epoch): (i32, i64),
+        eligible: bool,
+        from: FetchPosition,
+        now: i64,
+    ) {
         self.update(now, |core, deferred| {
             if let Ok((_, None)) = core.check_follower(replica, from) {
                 let position = FollowerPosition { broker_epoch, log_start: from.log_start, log_end: from.offset };
@@ -186,7 +217,14 @@ if origin != AppendOrigin::Client {
 
     /// Reads up to the log end for a follower, and registers its session for later changes. A `throttled` follower gets
     /// records only if it is in sync.
-    pub(crate) fn read_for_follower(&self, replica: i32, from: FetchPosition, limits: ReadLimits, throttled: bool, session: &Weak<dyn FollowerListener>) -> Result<FollowerRead, ErrorCode> {
+    pub(crate) fn read_for_follower(
+        &self,
+        replica: i32,
+        from: FetchPosition,
+        limits: ReadLimits,
+        throttled: bool,
+        session: &Weak<dyn FollowerListener>,
+    ) -> Result<FollowerRead, ErrorCode> {
         let mut core = self.core.lock();
         let (bounds, diverging) = core.check_follower(replica, from)?;
         core.add_follower_listener(session);
@@ -226,7 +264,7 @@ if origin != AppendOrigin::Client {
 }
 
 /// Returns the leader epoch if an append is allowed.
-fn check_append(core: &State, acks: Acks, min_isr: usize) -> Result<i32, PartitionAppendError> {
+fn check_append(core: &State, acks: Acks) -> Result<i32, PartitionAppendError> {
     core.online().map_err(|error| PartitionAppendError::Log(AppendError::Log(error)))?;
-    core.replica.check_append(acks, min_isr).map_err(PartitionAppendError::Partition)
+    core.replica.check_append(acks).map_err(PartitionAppendError::Partition)
 }

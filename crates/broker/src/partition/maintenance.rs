@@ -5,7 +5,9 @@ use std::sync::atomic::Ordering;
 
 use parking_lot::MutexGuard;
 
-use andiron_storage::{CleanError, CleanJob, Cleanable, CleanedGroup, DeletedFiles, Log, LogConfig, LogError, TopicPartition};
+use andiron_storage::{
+    CleanError, CleanJob, Cleanable, CleanedGroup, DeletedFiles, Log, LogConfig, LogError, TopicPartition,
+};
 
 use super::{Partition, State};
 use crate::journal::DirJournal;

@@ -49,12 +49,21 @@ fn file_part(FileRange { file, position, len }: FileRange) -> FramePart {
 
 impl Partition {
     /// Reads from `offset` on for a consumer. With `any_replica`, an in-sync follower serves the offsets that it has.
-    pub(crate) fn read(&self, offset: i64, limits: ReadLimits, isolation: Isolation, reader_epoch: Option<i32>, any_replica: bool) -> Result<LogRead, PartitionReadError> {
+    pub(crate) fn read(
+        &self,
+        offset: i64,
+        limits: ReadLimits,
+        isolation: Isolation,
+        reader_epoch: Option<i32>,
+        any_replica: bool,
+    ) -> Result<LogRead, PartitionReadError> {
         let mut core = self.core.lock();
         core.online()?;
         let bounds = match core.following {
             // Only the leader can tell that an offset is out of range.
-            Some(role) if any_replica && role.in_sync => core.local_bounds().filter(|bounds| (bounds.log_start..=bounds.log_end).contains(&offset)),
+            Some(role) if any_replica && role.in_sync => {
+                core.local_bounds().filter(|bounds| (bounds.log_start..=bounds.log_end).contains(&offset))
+            }
             _ => core.bounds(),
         };
         let bounds = bounds.ok_or(PartitionReadError::NotLeader)?;
@@ -76,9 +85,16 @@ impl Partition {
         Ok(LogRead { bounds, parts, aborted })
     }
 
-    pub(super) fn read_records(&self, core: &mut State, offset: i64, below: i64, limits: ReadLimits) -> Result<Vec<FramePart>, PartitionReadError> {
+    pub(super) fn read_records(
+        &self,
+        core: &mut State,
+        offset: i64,
+        below: i64,
+        limits: ReadLimits,
+    ) -> Result<Vec<FramePart>, PartitionReadError> {
         let log = core.log.as_ref().ok_or(PartitionReadError::NotLeader)?;
-        let outcome = log.read(offset, limits.bytes_max, below, limits.at_least_one).map_err(PartitionReadError::Log)?;
+        let outcome =
+            log.read(offset, limits.bytes_max, below, limits.at_least_one).map_err(PartitionReadError::Log)?;
         let recent = offset >= core.integrity.previous_ends[0] && core.integrity.corrupt.is_none();
         if !self.is_replicated() || limits.size_only || (recent && outcome.len > COPIED_READ_BYTES_MAX) {
             return Ok(outcome.ranges.into_iter().map(file_part).collect());
@@ -91,7 +107,14 @@ impl Partition {
     }
 
     /// Returns the batches before the first corrupt one, and starts the repair of that. Fails if there are none.
-    pub(super) fn read_verified(&self, core: &mut State, offset: i64, bytes_max: usize, below: i64, at_least_one: bool) -> Result<VerifiedRead, PartitionReadError> {
+    pub(super) fn read_verified(
+        &self,
+        core: &mut State,
+        offset: i64,
+        bytes_max: usize,
+        below: i64,
+        at_least_one: bool,
+    ) -> Result<VerifiedRead, PartitionReadError> {
         let log = core.log.as_ref().ok_or(PartitionReadError::NotLeader)?;
         let read = log.read_verified(offset, bytes_max, below, at_least_one)?;
         let Some(corrupt) = read.corrupt_offset() else { return Ok(read) };
@@ -110,7 +133,8 @@ impl Partition {
     pub(crate) fn read_batches(&self, offset: i64, mut bytes_max: usize) -> Result<Bytes, PartitionReadError> {
         let mut core = self.core.lock();
         if self.is_replicated() {
-            bytes_max = self.read_verified(&mut core, offset, bytes_max, i64::MAX, true)?.range.map_or(0, |range| range.len);
+            bytes_max =
+                self.read_verified(&mut core, offset, bytes_max, i64::MAX, true)?.range.map_or(0, |range| range.len);
         }
         let log = core.log.as_ref().ok_or(PartitionReadError::NotLeader)?;
         log.read_batches(offset, bytes_max).map_err(PartitionReadError::Log)
@@ -194,5 +218,4 @@ impl Partition {
     pub(crate) fn epoch_for_offset(&self, offset: i64) -> Option<i32> {
         self.core.lock().log.as_ref().and_then(|log| log.epoch_for_offset(offset))
     }
-
 }

@@ -84,7 +84,10 @@ fn request(node: &Node, batch: &Batch) -> AlterPartitionRequest {
         (topic, data)
     });
     let topics = by_topic(partitions).map(|(id, all)| TopicData::default().with_topic_id(id).with_partitions(all));
-    AlterPartitionRequest::default().with_broker_id(BrokerId(leader)).with_broker_epoch(leader_broker_epoch).with_topics(topics.collect())
+    AlterPartitionRequest::default()
+        .with_broker_id(BrokerId(leader))
+        .with_broker_epoch(leader_broker_epoch)
+        .with_topics(topics.collect())
 }
 
 /// Removes the decided proposals from `batch`.

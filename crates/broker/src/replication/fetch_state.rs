@@ -119,7 +119,12 @@ impl FetchState {
     }
 
     /// The session and partitions of the next request; `None` if all partitions are backing off.
-    pub(super) fn request(&mut self, bytes_max: i32, is_throttled: impl Fn(&Partition) -> bool, now: i64) -> Option<FetchRequest> {
+    pub(super) fn request(
+        &mut self,
+        bytes_max: i32,
+        is_throttled: impl Fn(&Partition) -> bool,
+        now: i64,
+    ) -> Option<FetchRequest> {
         if self.session_epoch == INITIAL_EPOCH {
             self.forgotten.clear();
             self.partitions.values_mut().for_each(|followed| followed.sent = None);

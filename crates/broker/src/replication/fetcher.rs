@@ -161,7 +161,9 @@ impl Fetcher {
             return self.back_off(node, &mut state, &"the broker is not registered", now);
         };
         let held_back = |partition: &Partition| {
-            is_throttled(node, partition) && !partition.follows_in_sync() && node.replication().follower_throttle.is_exceeded(node, now)
+            is_throttled(node, partition)
+                && !partition.follows_in_sync()
+                && node.replication().follower_throttle.is_exceeded(node, now)
         };
         let request = state.partitions.request(self.partition_bytes_max, held_back, now);
         let retry_at = state.partitions.next_retry();
@@ -177,7 +179,13 @@ impl Fetcher {
             .with_min_bytes(self.bytes_min)
             .with_max_bytes(self.response_bytes_max);
         let (fetcher, attempt) = (Arc::clone(self), state.attempt);
-        node.send(state.endpoint.insert(endpoint), FETCH_VERSION, &request, self.timeout_ms + wait_ms, move |node, response, now| fetcher.on_response(node, attempt, response, now));
+        node.send(
+            state.endpoint.insert(endpoint),
+            FETCH_VERSION,
+            &request,
+            self.timeout_ms + wait_ms,
+            move |node, response, now| fetcher.on_response(node, attempt, response, now),
+        );
     }
 
     /// With `andiron.fsync=always` a fetch may report only what is durable. Returns true if the fetch must wait for a sync.
@@ -203,7 +211,13 @@ impl Fetcher {
         }
     }
 
-    fn on_response(self: Arc<Self>, node: &Node, attempt: u64, response: Result<FetchResponse, NetworkError>, now: i64) {
+    fn on_response(
+        self: Arc<Self>,
+        node: &Node,
+        attempt: u64,
+        response: Result<FetchResponse, NetworkError>,
+        now: i64,
+    ) {
         let mut state = self.state.lock();
         if state.attempt != attempt {
             return;
@@ -229,7 +243,14 @@ impl Fetcher {
         }
     }
 
-    fn on_partition(&self, node: &Node, id: PartitionId, data: &PartitionData, divergences: &mut Divergences, now: i64) {
+    fn on_partition(
+        &self,
+        node: &Node,
+        id: PartitionId,
+        data: &PartitionData,
+        divergences: &mut Divergences,
+        now: i64,
+    ) {
         let Some((partition, position)) = self.state.lock().partitions.responded(id) else { return };
         match error_code(data.error_code) {
             ErrorCode::None if data.diverging_epoch.epoch >= 0 => {
@@ -281,7 +302,9 @@ impl Fetcher {
             let name = TopicName(StrBytes::from_string(same_topic[0].0.topic.to_string()));
             ListOffsetsTopic::default().with_name(name).with_partitions(partitions.collect())
         });
-        let request = ListOffsetsRequest::default().with_replica_id(BrokerId(node.config().node_id)).with_topics(topics.collect());
+        let request = ListOffsetsRequest::default()
+            .with_replica_id(BrokerId(node.config().node_id))
+            .with_topics(topics.collect());
         node.send(&endpoint, LIST_OFFSETS_VERSION, &request, self.timeout_ms, move |node, response, now| {
             divergences.restart_at_log_starts(&response.unwrap_or_default());
             self.truncate(node, divergences, now);
@@ -302,7 +325,9 @@ impl Fetcher {
                 node.renew_checkpoints();
             }
             for (partition, position, truncation) in truncations {
-                if partition.truncate(position, truncation, now) && node.cleaned_to(&partition) > Some(partition.log_end()) {
+                if partition.truncate(position, truncation, now)
+                    && node.cleaned_to(&partition) > Some(partition.log_end())
+                {
                     node.note_cleaned(&partition, None);
                 }
             }
@@ -330,7 +355,9 @@ impl Divergences {
 }
 
 fn is_throttled(node: &Node, partition: &Partition) -> bool {
-    node.snapshot().topic_by_id(partition.id().0).is_some_and(|topic| topic.throttled_followers.contains(partition.index))
+    node.snapshot()
+        .topic_by_id(partition.id().0)
+        .is_some_and(|topic| topic.throttled_followers.contains(partition.index))
 }
 
 fn error_code(code: i16) -> ErrorCode {

@@ -129,7 +129,12 @@ impl State {
         for topic in &request.topics {
             for asked in &topic.partitions {
                 let id = (topic.topic_id, asked.partition);
-                let position = FetchPosition { leader_epoch: asked.current_leader_epoch, log_start: asked.log_start_offset, offset: asked.fetch_offset, last_epoch: asked.last_fetched_epoch };
+                let position = FetchPosition {
+                    leader_epoch: asked.current_leader_epoch,
+                    log_start: asked.log_start_offset,
+                    offset: asked.fetch_offset,
+                    last_epoch: asked.last_fetched_epoch,
+                };
                 let bytes_max = usize::try_from(asked.partition_max_bytes).unwrap_or(0);
                 let new = CachedPartition { position, bytes_max, sent: None, active: false };
                 let cached = self.partitions.entry(id).or_insert(new);
@@ -163,7 +168,13 @@ impl FollowerSession {
         self.try_complete(node, state, now);
     }
 
-    fn record_positions(&self, snapshot: &MetadataCache, broker_epoch: i64, positions: Vec<(PartitionId, FetchPosition)>, now: i64) {
+    fn record_positions(
+        &self,
+        snapshot: &MetadataCache,
+        broker_epoch: i64,
+        positions: Vec<(PartitionId, FetchPosition)>,
+        now: i64,
+    ) {
         let Some(broker) = snapshot.image.broker(self.replica) else { return };
         // A delayed request of the broker's previous run says nothing about its logs now. Old versions send no epoch.
         if (0..broker.epoch).contains(&broker_epoch) {
@@ -211,15 +222,22 @@ impl FollowerSession {
     }
 
     fn wait(self: &Arc<Self>, node: &Node, state: &mut State, fetch: WaitingFetch) {
-            if state.timer.is_none_or(|(at, _)| at > fetch.deadline) {
-                state.timer.iter().for_each(|(_, ticket)| node.purgatory().remove(*ticket));
-                state.timer = Some((fetch.deadline, node.wait_until(fetch.deadline, Arc::<Self>::clone(self))));
-            }
-            state.waiting = Some(fetch);
-}
+        if state.timer.is_none_or(|(at, _)| at > fetch.deadline) {
+            state.timer.iter().for_each(|(_, ticket)| node.purgatory().remove(*ticket));
+            state.timer = Some((fetch.deadline, node.wait_until(fetch.deadline, Arc::<Self>::clone(self))));
+        }
+        state.waiting = Some(fetch);
+    }
 
     /// Reads the active partitions. Returns those with something to report, and deactivates the idle ones.
-    fn read_changes(&self, node: &Node, snapshot: &MetadataCache, state: &mut State, bytes_max: usize, now: i64) -> Vec<(PartitionId, PartitionResponse)> {
+    fn read_changes(
+        &self,
+        node: &Node,
+        snapshot: &MetadataCache,
+        state: &mut State,
+        bytes_max: usize,
+        now: i64,
+    ) -> Vec<(PartitionId, PartitionResponse)> {
         let listener: Weak<dyn FollowerListener> = Weak::<Self>::clone(&self.me);
         let (mut changes, mut bytes, mut over_quota) = (Vec::new(), 0, None);
         state.active.retain(|&(topic_id, index)| {
@@ -238,7 +256,9 @@ impl FollowerSession {
                     cached.active = !idle;
                     return cached.active;
                 }
-                Ok(read) => PartitionResponse { diverging: read.diverging, records: read.parts, ..read.bounds.response(index) },
+                Ok(read) => {
+                    PartitionResponse { diverging: read.diverging, records: read.parts, ..read.bounds.response(index) }
+                }
                 Err(error) => PartitionResponse::refused(index, error),
             };
             bytes += response.record_bytes();

@@ -42,14 +42,15 @@ impl Node {
             partitions.iter().for_each(|partition| partition.age_tail());
         }
         let elapsed_ms = (now - std::mem::replace(&mut progress.last_run, now)).clamp(0, RECENT_RECORDS_MS);
-        let mut budget = self.config().settings.long("andiron.scrub.bytes.per.second").saturating_mul(elapsed_ms) / 1_000;
+        let mut budget =
+            self.config().settings.long("andiron.scrub.bytes.per.second").saturating_mul(elapsed_ms) / 1_000;
         partitions.retain(|partition| partition.id() >= progress.partition);
         partitions.sort_by_key(|partition| partition.id());
         for partition in partitions {
             if progress.partition != partition.id() {
                 (progress.partition, progress.offset, progress.end) = (partition.id(), 0, partition.log_end());
-}
-while progress.offset < progress.end {
+            }
+            while progress.offset < progress.end {
                 if budget <= 0 || !self.is_running() {
                     return;
                 }
@@ -100,7 +101,10 @@ impl Repair {
     fn request(&self) -> FetchRequest {
         let (topic, index) = self.partition.id();
         let log_start = self.partition.local_bounds().map_or(0, |bounds| bounds.log_start);
-        let asked = FetchPartition::default().with_partition(index).with_fetch_offset(self.offset.max(log_start)).with_partition_max_bytes(REPAIR_BYTES_MAX);
+        let asked = FetchPartition::default()
+            .with_partition(index)
+            .with_fetch_offset(self.offset.max(log_start))
+            .with_partition_max_bytes(REPAIR_BYTES_MAX);
         FetchRequest::default()
             .with_replica_state(ReplicaState::default().with_replica_id(BrokerId(DEBUGGING_REPLICA)))
             .with_topics(vec![FetchTopic::default().with_topic_id(topic).with_partitions(vec![asked])])

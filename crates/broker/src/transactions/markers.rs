@@ -118,7 +118,7 @@ fn append(
     let token = PendingAppend { waiter: Arc::<PendingMarker>::clone(&appending), slot: 0 };
     let proof = TransactionProof::Marker(marker.transaction_version);
     let origin = AppendOrigin::Coordinator;
-    if let Err(refused) = partition.append_in_transaction(now, &batch, origin, proof, entry.min_isr, Some(token)) {
+    if let Err(refused) = partition.append_in_transaction(now, &batch, origin, proof, Some(token)) {
         if !is_logged_elsewhere(&refused) {
             tracing::warn!(%topic, partition = index, ?refused, "a transaction marker was refused");
         }

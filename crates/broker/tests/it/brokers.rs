@@ -6,7 +6,10 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
 
 use andiron_broker::config::BrokerConfig;
-use andiron_broker::{Endpoint, Environment, ListenerType, Network, NetworkError, Node, NodeStatus, RealDisk, Reply, ResponseCallback, ResponseFrame, Session};
+use andiron_broker::{
+    Endpoint, Environment, ListenerType, Network, NetworkError, Node, NodeStatus, RealDisk, Reply, ResponseCallback,
+    ResponseFrame, Session,
+};
 use andiron_protocol::kafka::protocol::Request;
 use bytes::Bytes;
 
@@ -39,7 +42,8 @@ pub(crate) struct Brokers {
 }
 
 fn session(node: i32) -> Session {
-    let (name, kind) = if node == 0 { ("CONTROLLER", ListenerType::Controller) } else { ("PLAINTEXT", ListenerType::Broker) };
+    let (name, kind) =
+        if node == 0 { ("CONTROLLER", ListenerType::Controller) } else { ("PLAINTEXT", ListenerType::Broker) };
     Session::new("127.0.0.1:50000".parse().unwrap(), name, kind)
 }
 
@@ -47,7 +51,14 @@ impl Brokers {
     /// `settings` are lines of a properties file, in which `DIR` stands for the node's folder.
     pub(crate) fn new(settings: &str) -> Brokers {
         let (folder, settings) = (tempfile::tempdir().unwrap(), settings.to_owned());
-        let mut brokers = Brokers { nodes: BTreeMap::new(), now: START, isolated: BTreeSet::new(), messages: channel(), folder, settings };
+        let mut brokers = Brokers {
+            nodes: BTreeMap::new(),
+            now: START,
+            isolated: BTreeSet::new(),
+            messages: channel(),
+            folder,
+            settings,
+        };
         (0..=3).for_each(|id| brokers.start(id));
         brokers
     }
@@ -85,14 +96,18 @@ impl Brokers {
     fn deliver(&self, message: Message) {
         let broken = || Err(NetworkError::Disconnected("closed".to_owned()));
         match message {
-            Message::Request { to, done, .. } if !self.nodes.contains_key(&to) => done(Err(NetworkError::Refused), self.now),
+            Message::Request { to, done, .. } if !self.nodes.contains_key(&to) => {
+                done(Err(NetworkError::Refused), self.now)
+            }
             Message::Request { from, to: 1.., done, .. } if self.isolated.contains(&from) => done(broken(), self.now),
             Message::Request { to, frame, done, .. } => {
                 let responses = self.messages.0.clone();
                 let reply = Reply::new(move |frame| _ = responses.send(Message::Response { frame, done }));
                 self.nodes[&to].handle(&session(to), frame, self.now, reply).unwrap();
             }
-            Message::Response { frame: ResponseFrame::Frame(parts), done } => done(Ok(frame_bytes(parts).slice(4..)), self.now),
+            Message::Response { frame: ResponseFrame::Frame(parts), done } => {
+                done(Ok(frame_bytes(parts).slice(4..)), self.now)
+            }
             Message::Response { done, .. } => done(broken(), self.now),
         }
     }

@@ -81,8 +81,8 @@ impl Fixture {
 
     /// Sends a request; the answer comes out of the receiver when it is given.
     pub(crate) fn send<R: Request>(&self, version: i16, request: &R) -> Receiver<ResponseFrame> {
-send_to(&self.node, &self.session, self.now, version, request)
-}
+        send_to(&self.node, &self.session, self.now, version, request)
+    }
 
     /// Asks and has the answer at once.
     pub(crate) fn ask<R: Request>(&self, version: i16, request: &R) -> R::Response {
@@ -101,22 +101,28 @@ send_to(&self.node, &self.session, self.now, version, request)
     }
 }
 
-pub(crate) fn send_to<R: Request>(node: &Arc<Node>, session: &Session, now: i64, version: i16, request: &R) -> Receiver<ResponseFrame> {
-        let mut frame = BytesMut::new();
-        let header = RequestHeader::default()
-            .with_request_api_key(R::KEY)
-            .with_request_api_version(version)
-            .with_correlation_id(77)
-            .with_client_id(Some(StrBytes::from_static_str("it")));
-        header.encode(&mut frame, R::header_version(version)).unwrap();
-        request.encode(&mut frame, version).unwrap();
-        let (answered, answer) = channel();
-        let reply = Reply::new(move |answer| {
-            let _ = answered.send(answer);
-        });
-        node.handle(session, frame.freeze(), now, reply).unwrap();
-        answer
-    }
+pub(crate) fn send_to<R: Request>(
+    node: &Arc<Node>,
+    session: &Session,
+    now: i64,
+    version: i16,
+    request: &R,
+) -> Receiver<ResponseFrame> {
+    let mut frame = BytesMut::new();
+    let header = RequestHeader::default()
+        .with_request_api_key(R::KEY)
+        .with_request_api_version(version)
+        .with_correlation_id(77)
+        .with_client_id(Some(StrBytes::from_static_str("it")));
+    header.encode(&mut frame, R::header_version(version)).unwrap();
+    request.encode(&mut frame, version).unwrap();
+    let (answered, answer) = channel();
+    let reply = Reply::new(move |answer| {
+        let _ = answered.send(answer);
+    });
+    node.handle(session, frame.freeze(), now, reply).unwrap();
+    answer
+}
 
 pub(crate) fn name_of(name: &str) -> TopicName {
     TopicName(StrBytes::from_string(name.to_owned()))
@@ -138,7 +144,7 @@ pub(crate) fn frame_bytes(parts: Vec<FramePart>) -> Bytes {
             }
         }
     }
-frame.freeze()
+    frame.freeze()
 }
 
 pub(crate) fn decode<R: Request>(version: i16, answer: ResponseFrame) -> R::Response {

@@ -5,11 +5,16 @@ use std::os::unix::fs::FileExt as _;
 use andiron_protocol::ErrorCode;
 use andiron_protocol::batch::BatchOptions;
 use andiron_protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
-use andiron_protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig};
+use andiron_protocol::messages::create_topics_request::{
+    CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig,
+};
 use andiron_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use andiron_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use andiron_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use andiron_protocol::messages::{AlterPartitionReassignmentsRequest, BrokerId, CreateTopicsRequest, DeleteRecordsRequest, DeleteTopicsRequest, ElectLeadersRequest, IncrementalAlterConfigsRequest, ListOffsetsRequest, ProduceRequest};
+use andiron_protocol::messages::{
+    AlterPartitionReassignmentsRequest, BrokerId, CreateTopicsRequest, DeleteRecordsRequest, DeleteTopicsRequest,
+    ElectLeadersRequest, IncrementalAlterConfigsRequest, ListOffsetsRequest, ProduceRequest,
+};
 use bytes::Bytes;
 
 use crate::brokers::Brokers;
@@ -35,7 +40,9 @@ fn with_orders(settings: &str, replicas: &[i32], configs: &[(&str, &str)]) -> Br
 
 impl Brokers {
     fn create(&mut self, name: &str, replicas: &[i32], configs: &[(&str, &str)]) {
-        let config = |(key, value): &(&str, &str)| CreatableTopicConfig::default().with_name(text(key)).with_value(Some(text(value)));
+        let config = |(key, value): &(&str, &str)| {
+            CreatableTopicConfig::default().with_name(text(key)).with_value(Some(text(value)))
+        };
         let topic = CreatableTopic::default()
             .with_name(name_of(name))
             .with_num_partitions(-1)
@@ -56,7 +63,11 @@ impl Brokers {
     /// The base offset, or the error.
     fn write(&mut self, broker: i32, request: &ProduceRequest) -> Result<i64, ErrorCode> {
         let response = &self.ask(broker, 9, request).responses[0].partition_responses[0];
-        if response.error_code == 0 { Ok(response.base_offset) } else { Err(ErrorCode::from_code(response.error_code).unwrap()) }
+        if response.error_code == 0 {
+            Ok(response.base_offset)
+        } else {
+            Err(ErrorCode::from_code(response.error_code).unwrap())
+        }
     }
 
     fn produce(&mut self, broker: i32, acks: i16, count: usize) -> Result<i64, ErrorCode> {

@@ -70,8 +70,8 @@ impl<F> FetchPartition<F> {
             log_start_offset: -1,
             aborted: None,
             diverging: None,
-current_leader: None,
-preferred_read_replica: None,
+            current_leader: None,
+            preferred_read_replica: None,
             records: Vec::new(),
         }
     }

@@ -33,12 +33,12 @@ fn a_metadata_request_of_ten_bytes_cannot_ask_for_gigabytes() {
 fn fetch_answers_of_every_version_are_read_back() {
     for version in 4..=18 {
         let id = Uuid::from_u128(7);
-let leader = crate::messages::fetch_response::NodeEndpoint::default().with_host("b".into()).with_port(7);
+        let leader = crate::messages::fetch_response::NodeEndpoint::default().with_host("b".into()).with_port(7);
         let answer = FetchResponseData {
             throttle_time_ms: 0,
             error: ErrorCode::None,
             session_id: 9,
-node_endpoints: vec![leader.clone()],
+            node_endpoints: vec![leader.clone()],
             topics: vec![FetchTopic {
                 name: StrBytes::from_static_str("orders"),
                 id,
@@ -51,8 +51,8 @@ node_endpoints: vec![leader.clone()],
                         log_start_offset: 1,
                         aborted: Some(vec![(5, 6)]),
                         diverging: (version >= 12).then_some((2, 4)),
-current_leader: Some((6, 11)),
-preferred_read_replica: Some(2),
+                        current_leader: Some((6, 11)),
+                        preferred_read_replica: Some(2),
                         records: vec![
                             FramePart::Bytes(Bytes::from_static(b"one")),
                             FramePart::File { file: b"xxtwo", position: 2, len: 3 },
@@ -90,9 +90,9 @@ preferred_read_replica: Some(2),
         }
         if version >= 12 {
             assert_eq!((partition.diverging_epoch.epoch, partition.diverging_epoch.end_offset), (2, 4));
-assert_eq!((partition.current_leader.leader_id.0, partition.current_leader.leader_epoch), (6, 11));
-assert_eq!(partition.preferred_read_replica.0, 2);
-assert_eq!(read.node_endpoints.first(), (version >= 16).then_some(&leader));
+            assert_eq!((partition.current_leader.leader_id.0, partition.current_leader.leader_epoch), (6, 11));
+            assert_eq!(partition.preferred_read_replica.0, 2);
+            assert_eq!(read.node_endpoints.first(), (version >= 16).then_some(&leader));
         }
     }
 }

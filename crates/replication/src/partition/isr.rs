@@ -82,7 +82,13 @@ impl LeaderState {
         for &id in &self.leadership.replicas {
             if id != self.node && self.position(id).is_none() {
                 let position = FollowerPosition { broker_epoch: -1, log_start: -1, log_end: -1 };
-                self.followers.push(Follower { id, position, caught_up_at: now, fetched_at: now, end_at_fetch: log_end });
+                self.followers.push(Follower {
+                    id,
+                    position,
+                    caught_up_at: now,
+                    fetched_at: now,
+                    end_at_fetch: log_end,
+                });
             }
         }
         if self.leadership.recovering && self.pending.is_none() {
@@ -99,8 +105,13 @@ impl LeaderState {
         self.pending.as_ref().filter(|pending| pending.released).map(|pending| &pending.proposal)
     }
 
+    /// Kafka caps min.insync.replicas at the replication factor.
+    pub(super) fn min_isr(&self) -> usize {
+        self.leadership.min_isr.min(self.leadership.replicas.len())
+    }
+
     pub(super) fn is_under_min_isr(&self) -> bool {
-        self.leadership.isr.len() < self.leadership.min_isr.min(self.leadership.replicas.len())
+        self.leadership.isr.len() < self.min_isr()
     }
 
     /// Whether the current or the proposed ISR has no follower.

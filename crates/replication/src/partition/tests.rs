@@ -51,8 +51,8 @@ fn run(partition: &mut Option<ReplicaState<String>>, line: &str) -> String {
                 partition_epoch: directive.number("partition_epoch") as i32,
                 replicas: directive.ids("replicas"),
                 isr: directive.ids("isr"),
-min_isr: directive.number("min") as usize,
-recovering: directive.number("recovering") == 1,
+                min_isr: directive.number("min") as usize,
+                recovering: directive.number("recovering") == 1,
             },
             log_end: directive.number("end"),
             durable: directive.number("durable"),
@@ -65,17 +65,26 @@ recovering: directive.number("recovering") == 1,
         "synced" => Event::Synced { to: directive.number("to") },
         "fetch" => Event::FollowerFetch {
             replica: directive.number("replica") as i32,
-            position: FollowerPosition { broker_epoch: directive.number("broker_epoch"), log_start: 0, log_end: directive.number("offset") },
+            position: FollowerPosition {
+                broker_epoch: directive.number("broker_epoch"),
+                log_start: 0,
+                log_end: directive.number("offset"),
+            },
             eligible: directive.number("fenced") == 0,
         },
         "await" => Event::AwaitCommit { end: directive.number("end"), token: directive.values["id"].to_string() },
-        "replicated" => Event::Replicated { log_end: directive.number("end"), high_watermark: directive.number("high_watermark") },
-        "isr-accepted" => Event::IsrAccepted { isr: directive.ids("isr"), partition_epoch: directive.number("partition_epoch") as i32 },
+        "replicated" => {
+            Event::Replicated { log_end: directive.number("end"), high_watermark: directive.number("high_watermark") }
+        }
+        "isr-accepted" => Event::IsrAccepted {
+            isr: directive.ids("isr"),
+            partition_epoch: directive.number("partition_epoch") as i32,
+        },
         "isr-refused" => Event::IsrRefused,
         "tick" => Event::Tick { lag_time_ms_max: directive.number("lag_time_ms_max") },
         "resign" => Event::Resign,
         "check" => {
-            return match partition.check_append(directive.acks(), directive.number("min") as usize) {
+            return match partition.check_append(directive.acks()) {
                 Ok(epoch) => format!("may append in epoch {epoch}\n"),
                 Err(refusal) => format!("{refusal}\n"),
             };

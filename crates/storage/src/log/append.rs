@@ -162,7 +162,13 @@ impl Log {
         &mut self.segments[last]
     }
 
-    pub(super) fn roll_for(&mut self, bytes: usize, max_timestamp: i64, last_offset: i64, now: i64) -> Result<(), LogError> {
+    pub(super) fn roll_for(
+        &mut self,
+        bytes: usize,
+        max_timestamp: i64,
+        last_offset: i64,
+        now: i64,
+    ) -> Result<(), LogError> {
         let config = &self.config;
         let active = &self.segments[self.segments.len() - 1];
         let must = active.must_roll(bytes.min(u32::MAX as usize) as u32, max_timestamp, last_offset, config, now);
@@ -204,12 +210,20 @@ impl Log {
     }
 
     /// The transaction that a batch is about to abort.
-    pub(super) fn aborted_by(&self, header: &BatchHeader, marker: Option<(ControlType, EndTxnMarker)>) -> Option<AbortedTransaction> {
+    pub(super) fn aborted_by(
+        &self,
+        header: &BatchHeader,
+        marker: Option<(ControlType, EndTxnMarker)>,
+    ) -> Option<AbortedTransaction> {
         marker.filter(|(kind, _)| *kind == ControlType::Abort).and_then(|_| self.producers.to_be_aborted(header))
     }
 
     /// Writes batches and the index entry of the transaction that they abort. On a full disk it writes neither.
-    pub(super) fn write_indexed(&mut self, parts: &[IoSlice<'_>], aborted: Option<AbortedTransaction>) -> Result<(), LogError> {
+    pub(super) fn write_indexed(
+        &mut self,
+        parts: &[IoSlice<'_>],
+        aborted: Option<AbortedTransaction>,
+    ) -> Result<(), LogError> {
         let indexed = aborted.map(|aborted| self.index_aborted(&aborted)).transpose();
         let indexed = self.unless_full("indexing", indexed)?;
         let written = self.write_whole(parts);

@@ -20,6 +20,12 @@ impl Log {
         self.online()?;
         let read = self.read_verified(offset, 0, self.end, true)?;
         let Some(damage) = read.damage.filter(|_| read.range.is_none()) else { return Ok(true) };
+        if replica.is_none()
+            && let Some(header) = self.io("reading", self.unlisted_epoch(damage))?
+            && self.epochs.backdate(header.partition_leader_epoch, header.base_offset)
+        {
+            return self.write_epochs().map(|()| true);
+        }
         let patch = match replica {
             Some(batches) => self.matching_batches(damage, batches),
             None => self.corrected_batch(damage),
@@ -29,6 +35,19 @@ impl Log {
         self.unless_full("repairing", file.write_at(&[IoSlice::new(&patch)], damage.position))?;
         self.fail("repairing", file.sync_data())?;
         Ok(true)
+    }
+
+    /// The header at `damage` if the next batch confirms its leader epoch against an earlier one in the checkpoint. It is then the
+    /// checkpoint that is wrong.
+    fn unlisted_epoch(&self, damage: Cursor) -> io::Result<Option<BatchHeader>> {
+        let Some(header) = self.header_at(damage.segment, damage.position)? else { return Ok(None) };
+        let following = self.header_at(damage.segment, damage.position + header.size() as u64)?;
+        let following =
+            following.map(|next| next.partition_leader_epoch).or(self.epochs.epoch_for(header.next_offset()));
+        let listed = self.epochs.epoch_for(header.last_offset().max(damage.offset));
+        let in_order = header.base_offset >= damage.offset;
+        Ok((in_order && following == Some(header.partition_leader_epoch) && listed.is_some() && listed < following)
+            .then_some(header))
     }
 
     /// The shortest prefix of `batches` that exactly fills the space up to a later batch. A replica that was compacted

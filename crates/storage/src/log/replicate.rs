@@ -73,7 +73,8 @@ impl Log {
             }
             if batch.header.last_offset().saturating_sub(next) > i64::from(i32::MAX) {
                 let last = batch.header.last_offset();
-                let message = format!("Detected offset overflow at offset {last} in segment {next} of {}", self.partition);
+                let message =
+                    format!("Detected offset overflow at offset {last} in segment {next} of {}", self.partition);
                 return Err(AppendError::InvalidRecord { message, records: Vec::new() });
             }
             next = batch.header.next_offset();

@@ -52,7 +52,13 @@ struct ReadRequest {
 
 impl Log {
     /// Like [`Log::read`] for an offset within the log, but stops before the first corrupt batch.
-    pub fn read_verified(&self, offset: i64, max_bytes: usize, below: i64, at_least_one: bool) -> Result<VerifiedRead, LogError> {
+    pub fn read_verified(
+        &self,
+        offset: i64,
+        max_bytes: usize,
+        below: i64,
+        at_least_one: bool,
+    ) -> Result<VerifiedRead, LogError> {
         let request = ReadRequest { offset, max_bytes, below, at_least_one };
         if offset < below.min(self.end) && (at_least_one || max_bytes >= HEADER_BYTES) {
             for segment in self.floor_segment(offset)..self.segments.len() {
@@ -91,13 +97,14 @@ impl Log {
             return Ok(Some(Cursor { segment: at, position: position.into(), offset }));
         }
         let mut next = segment.base;
-        let found = find_header(&**segment.log()?, segment.floor_position(offset - 1)?, segment.size.into(), |header, _| {
-            let reached = header.last_offset() >= offset;
-            if !reached {
-                next = header.next_offset();
-            }
-            reached
-        })?;
+        let found =
+            find_header(&**segment.log()?, segment.floor_position(offset - 1)?, segment.size.into(), |header, _| {
+                let reached = header.last_offset() >= offset;
+                if !reached {
+                    next = header.next_offset();
+                }
+                reached
+            })?;
         let found = found.filter(|(_, header)| header.base_offset <= offset);
         Ok(found.map(|(position, _)| Cursor { segment: at, position, offset: next }))
     }
@@ -166,8 +173,11 @@ impl Log {
         if position == u64::from(self.segments[at].size) {
             return Ok(Some(self.segment_end(at)));
         }
-        let bytes = self.bytes_at(at, position, HEADER_BYTES)?;
-        Ok(bytes.and_then(|bytes| BatchHeader::read(&bytes).ok()).map(|header| header.base_offset))
+        Ok(self.header_at(at, position)?.map(|header| header.base_offset))
+    }
+
+    pub(super) fn header_at(&self, at: usize, position: u64) -> io::Result<Option<BatchHeader>> {
+        Ok(self.bytes_at(at, position, HEADER_BYTES)?.and_then(|bytes| BatchHeader::read(&bytes).ok()))
     }
 
     /// `None` if the range is not within the segment.

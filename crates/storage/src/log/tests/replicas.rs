@@ -99,7 +99,7 @@ fn a_flipped_bit_anywhere_in_a_batch_is_never_read_and_is_repaired() {
             // Every repair syncs, so only a sample is repaired.
             if bit % 13 == damaged {
                 let replica = (bit % 2 == 0).then_some(&from[damaged][..]);
-                assert!(log.repair(offset, replica, ).unwrap(), "batch {damaged}, bit {bit}");
+                assert!(log.repair(offset, replica,).unwrap(), "batch {damaged}, bit {bit}");
                 assert_eq!(all_bytes(&log), from[0]);
             }
             overwrite(&log, at, &[from[0][at]]);
@@ -119,4 +119,18 @@ fn a_zeroed_sector_is_repaired_only_with_the_same_batches() {
     assert!(!log.repair(10, Some(&later)).unwrap());
     assert!(log.repair(10, Some(&same)).unwrap());
     assert_eq!(all_bytes(&log), whole);
+}
+
+#[test]
+fn a_checkpoint_that_starts_an_epoch_too_late_is_repaired_instead_of_the_batches() {
+    let place = Fixture::new();
+    let mut log = new_log(&place);
+    fill_epochs(&mut log, [1, 3, 3, 3, 5]);
+    let whole = all_bytes(&log);
+    log.close_clean().unwrap();
+    std::fs::write(place.file("leader-epoch-checkpoint"), "0\n3\n1 0\n3 30\n5 40\n").unwrap();
+    let mut log = new_log(&place);
+    assert!(log.repair(10, None).unwrap());
+    assert_eq!(log.read_verified(0, usize::MAX, 50, true).unwrap().copy, whole);
+    assert_eq!([1, 3].map(|epoch| log.epoch_end(epoch)), [(1, 10), (3, 40)]);
 }
