@@ -166,6 +166,9 @@ pub(crate) fn handle(node: &Arc<Node>, session: &Session, frame: Bytes, now: i64
 impl Call<'_> {
     /// Counts towards a quota of the client's, does not read from it while it is over it, and says for how many milliseconds.
     fn over_quota(&self, flow: Flow, amount: f64) -> i32 {
+        if self.session.listener_type == ListenerType::Controller || self.session.is_quota_exempt() {
+            return 0;
+        }
         let snapshot = self.node.snapshot();
         let user = &self.session.principal.name;
         self.wait(self.node.quotas().record(&snapshot.image, flow, user, &self.client_id, amount, self.now))

@@ -68,6 +68,7 @@ impl<L: JournaledLog> Journals<L> {
             let Some(journal_recovery) = dir.journal_recovery.lock().take() else { continue };
             if !journal_recovery.logs().all(|(topic_id, index)| is_recovered(topic_id, index)) {
                 tracing::warn!("keeping the previous journal: a log with records in it failed to open");
+                *dir.journal_recovery.lock() = Some(journal_recovery);
             } else if let Err(error) = journal_recovery.remove() {
                 tracing::warn!(%error, "cannot remove the previous journal");
             }

@@ -188,6 +188,7 @@ struct State {
     integrity: read::Integrity,
     /// The targets of truncations that are about to happen. Checkpoints must not exceed them.
     truncating_to: Vec<i64>,
+    failure_reported: bool,
     readers: Vec<Weak<dyn ReadListener>>,
     listener: Option<Weak<dyn HighWatermarkListener>>,
     /// None too once the log lies in another directory than at the start.
@@ -337,6 +338,7 @@ impl Partition {
                 following: None,
                 followers: None,
                 truncating_to: Vec::new(),
+                failure_reported: false,
                 readers: Vec::new(),
                 listener: None,
                 journal,
@@ -364,12 +366,13 @@ impl Partition {
     fn update<T>(&self, now: i64, change: impl FnOnce(&mut State, &mut DeferredActions) -> T) -> T {
         let mut deferred = DeferredActions::default();
         let mut core = self.core.lock();
-        let was_online = core.online().is_ok();
         let result = change(&mut core, &mut deferred);
-        let failed = was_online && core.online().is_err();
+        // The periodic lag check also comes here, and so finds failures of retention and compaction.
+        let failed =
+            self.is_replicated() && core.online().is_err() && !std::mem::replace(&mut core.failure_reported, true);
         drop(core);
         deferred.run(self, now);
-        if failed && self.is_replicated() {
+        if failed {
             self.notify(|node, id| node.log_failed(id));
         }
         result

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use std::sync::atomic::{AtomicI32, AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, Ordering};
 
 use parking_lot::Mutex;
 
@@ -51,6 +51,7 @@ pub struct Session {
     software: Mutex<Option<(StrBytes, StrBytes)>>,
     muted_until: AtomicI64,
     peer_node: AtomicI32,
+    quota_exempt: AtomicBool,
 }
 
 impl Session {
@@ -67,6 +68,7 @@ impl Session {
             software: Mutex::new(None),
             muted_until: AtomicI64::new(0),
             peer_node: AtomicI32::new(-1),
+            quota_exempt: AtomicBool::new(false),
         }
     }
 
@@ -78,6 +80,16 @@ impl Session {
     /// The id of the node at the other end, if it has fetched the metadata log.
     pub(crate) fn peer_node(&self) -> Option<i32> {
         Some(self.peer_node.load(Ordering::Relaxed)).filter(|id| *id >= 0)
+    }
+
+    /// Exempts a follower's connection from client quotas, which would otherwise slow down replication.
+    pub(crate) fn exempt_from_quotas(&self) {
+        self.quota_exempt.store(true, Ordering::Relaxed);
+        self.muted_until.store(0, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_quota_exempt(&self) -> bool {
+        self.quota_exempt.load(Ordering::Relaxed)
     }
 
     /// Nothing is to be read from the connection before then.

@@ -279,6 +279,7 @@ pub(super) fn handle(call: &Call<'_>, mut request: FetchRequest, responder: Resp
         if !authorize(&call.session.principal, Operation::ClusterAction, Resource::Cluster) {
             return refuse(&request, ErrorCode::ClusterAuthorizationFailed, responder);
         }
+        call.session.exempt_from_quotas();
         return call.node.replication().sessions.fetch(call.node, replica, &request, responder, call.now);
     }
     // A session has each partition once already.

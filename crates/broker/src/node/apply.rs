@@ -72,6 +72,9 @@ impl Node {
         let (image, topics, by_id) =
             (Image::new(before.image.cluster_id()), before.topics.clone(), before.by_id.clone());
         self.reconcile(&before.image, &MetadataCache { image, topics, by_id }, now);
+        if self.unopened.lock().is_none() {
+            self.finish_journal_recovery(now);
+        }
     }
 
     fn reconcile(&self, image: &Image, before: &MetadataCache, now: i64) {

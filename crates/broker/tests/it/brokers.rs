@@ -103,7 +103,9 @@ impl Brokers {
             Message::Request { to, frame, done, .. } => {
                 let responses = self.messages.0.clone();
                 let reply = Reply::new(move |frame| _ = responses.send(Message::Response { frame, done }));
-                self.nodes[&to].handle(&session(to), frame, self.now, reply).unwrap();
+                let session = session(to);
+                self.nodes[&to].handle(&session, frame, self.now, reply).unwrap();
+                assert_eq!(session.muted_until(), 0, "a connection between nodes is throttled");
             }
             Message::Response { frame: ResponseFrame::Frame(parts), done } => {
                 done(Ok(frame_bytes(parts).slice(4..)), self.now)

@@ -4,6 +4,7 @@ use std::os::unix::fs::FileExt as _;
 
 use andiron_protocol::ErrorCode;
 use andiron_protocol::batch::BatchOptions;
+use andiron_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use andiron_protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
 use andiron_protocol::messages::create_topics_request::{
     CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig,
@@ -12,8 +13,8 @@ use andiron_protocol::messages::delete_records_request::{DeleteRecordsPartition,
 use andiron_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use andiron_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use andiron_protocol::messages::{
-    AlterPartitionReassignmentsRequest, BrokerId, CreateTopicsRequest, DeleteRecordsRequest, DeleteTopicsRequest,
-    ElectLeadersRequest, IncrementalAlterConfigsRequest, ListOffsetsRequest, ProduceRequest,
+    AlterClientQuotasRequest, AlterPartitionReassignmentsRequest, BrokerId, CreateTopicsRequest, DeleteRecordsRequest,
+    DeleteTopicsRequest, ElectLeadersRequest, IncrementalAlterConfigsRequest, ListOffsetsRequest, ProduceRequest,
 };
 use bytes::Bytes;
 
@@ -285,4 +286,18 @@ fn a_failed_directory_gives_up_only_its_partitions() {
     brokers.await_isr(&[2]);
     assert_eq!(brokers.produce(2, ALL, 1), Ok(0));
     assert_eq!(brokers.nodes[&1].replica_status("other", 0).unwrap().leader_epoch, Some(0));
+}
+
+#[test]
+fn client_quotas_do_not_apply_to_followers() {
+    let mut brokers = with_orders("", &[1, 2], &[]);
+    let any_user = EntityData::default().with_entity_type(text("user")).with_entity_name(None);
+    let limit = OpData::default().with_key(text("consumer_byte_rate")).with_value(1.0);
+    let entry = EntryData::default().with_entity(vec![any_user]).with_ops(vec![limit]);
+    brokers.ask(1, 1, &AlterClientQuotasRequest::default().with_entries(vec![entry]));
+    assert_eq!(brokers.produce(1, ALL, 5), Ok(0));
+    let fetch = fetch_request(0, 0, (0, -1));
+    assert_eq!(count(&brokers.ask(1, 11, &fetch)), 5);
+    assert!(brokers.ask(1, 11, &fetch).throttle_time_ms > 0);
+    assert_eq!(brokers.produce(1, ALL, 1), Ok(5));
 }

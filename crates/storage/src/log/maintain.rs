@@ -93,8 +93,12 @@ impl Log {
         self.give_up_roll()?;
         self.generation += 1;
         self.marks.clear();
-        self.drop_segments_from(0)?;
-        self.begin_at(offset, now)?;
+        let restarted = self.drop_segments_from(0).and_then(|()| self.begin_at(offset, now));
+        if self.segments.is_empty() {
+            // The log is offline now, but its offsets and size are still asked for.
+            self.segments.push(Segment::existing(self.disk.clone(), &self.dir, offset, 0, now));
+        }
+        restarted?;
         self.epochs.clear();
         self.write_truncated_epochs()?;
         self.producers.clear();
