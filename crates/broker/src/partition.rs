@@ -270,6 +270,11 @@ impl State {
         }
     }
 
+    /// Completes the producer state of a log that was opened or truncated, now that its high watermark is known.
+    fn restore_unreplicated(&mut self) {
+        self.log.iter_mut().for_each(|log| log.restore_unreplicated(self.replica.high_watermark()));
+    }
+
     /// Stops leading or following, and completes everything that waits.
     fn resign(&mut self, now: i64, deferred: &mut DeferredActions) {
         if self.replica.leader_epoch().is_some() {

@@ -129,8 +129,10 @@ pub enum Event<T> {
         /// Its partition epoch.
         partition_epoch: i32,
     },
-    /// The controller rejected the pending proposal because a replica is ineligible.
+    /// The controller rejected the pending proposal.
     IsrRefused,
+    /// An append failed for lack of space.
+    DiskFull,
     /// A periodic check that removes lagging followers from the ISR.
     Tick {
         /// replica.lag.time.max.ms.
@@ -294,6 +296,7 @@ impl<T> ReplicaState<T> {
                 }
             }
             (Event::IsrAccepted { isr, partition_epoch }, Some(lead)) => lead.accepted(isr, partition_epoch),
+            (Event::DiskFull, Some(lead)) => lead.step_down(self.log_end, now),
             (Event::IsrRefused, Some(lead)) => lead.refused(now),
             (Event::Tick { lag_time_ms_max }, Some(lead)) => lead.shrink(self.log_end, lag_time_ms_max, now),
             // The event is for the other role.

@@ -51,6 +51,8 @@ pub struct Log {
     producers: ProducerState,
     /// The offsets of the producer snapshots on disk.
     snapshots: BTreeSet<i64>,
+    /// The offset of the snapshot that the producer state was loaded from, until [`Log::restore_unreplicated`] has run.
+    loaded_snapshot: Option<i64>,
     epochs: LeaderEpochs,
     pending: PendingSync,
     /// Cached batch boundaries as (offset, segment base offset, position), ascending.

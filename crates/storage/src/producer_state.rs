@@ -374,6 +374,11 @@ impl ProducerState {
         }
     }
 
+    /// Adds the ended transactions that `other` remembers.
+    pub fn merge_unreplicated(&mut self, other: ProducerState) {
+        self.unreplicated.extend(other.unreplicated);
+    }
+
     /// Invalidates all verification guards.
     pub fn cancel_verifications(&mut self) {
         self.verifying.clear();

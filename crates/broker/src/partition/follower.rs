@@ -43,6 +43,7 @@ impl State {
         let Some(log) = &self.log else { return };
         let (log_end, high_watermark) = (log.log_end_offset(), high_watermark.max(log.log_start_offset()));
         self.step(now, Event::Replicated { log_end, high_watermark }, deferred);
+        self.restore_unreplicated();
     }
 }
 
@@ -79,6 +80,12 @@ impl Partition {
     /// Whether this node is an in-sync follower.
     pub(crate) fn follows_in_sync(&self) -> bool {
         self.core.lock().following.is_some_and(|role| role.in_sync)
+    }
+
+    /// Whether this node has just given up the partition because its disk is full. Until the new leader has more records, a
+    /// fetch would bring it back into the ISR.
+    pub(crate) fn stepped_down_recently(&self, now: i64) -> bool {
+        self.core.lock().log.as_ref().is_some_and(|log| log.refused_recently(now))
     }
 
     /// Whether the log is online and has records that are not durable.

@@ -69,6 +69,7 @@ impl Partition {
             let high_watermark = checkpointed.max(log.log_start_offset());
             core.following = None;
             core.step(now, Event::Lead { leadership, log_end, durable, high_watermark }, deferred);
+            core.restore_unreplicated();
             self.sync_if_required(core);
             deferred.followers.clone_from(&core.followers);
         });
@@ -127,10 +128,13 @@ impl Partition {
     ) -> Result<AppendInfo, PartitionAppendError> {
         core.touched = true;
         let log = core.log.as_mut().ok_or(PartitionAppendError::Gone)?;
-        let appended =
-            log.append_in_transaction(batches, epoch, origin, proof, now).map_err(PartitionAppendError::Log)?;
+        let appended = log.append_in_transaction(batches, epoch, origin, proof, now);
+        if origin == AppendOrigin::Client && appended.as_ref().is_err_and(AppendError::is_no_space) {
+            core.step(now, Event::DiskFull, deferred);
+        }
+        let appended = appended.map_err(PartitionAppendError::Log)?;
         // A duplicate waits too: the original may not be committed yet.
-        let end = log.log_end_offset();
+        let end = core.replica.log_end().max(appended.last_offset + 1);
         core.step(now, Event::Appended { end, token }, deferred);
         self.sync_if_required(core);
         deferred.appended = Some(origin);

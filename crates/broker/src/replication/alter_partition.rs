@@ -99,7 +99,8 @@ fn apply_decisions(batch: &mut Batch, response: AlterPartitionResponse, now: i64
                     let isr = result.isr.iter().map(|id| id.0).collect();
                     Event::IsrAccepted { isr, partition_epoch: result.partition_epoch }
                 }
-                Some(ErrorCode::IneligibleReplica) => Event::IsrRefused,
+                // Apache Kafka's controller does not let a leader step down.
+                Some(ErrorCode::IneligibleReplica | ErrorCode::InvalidRequest) => Event::IsrRefused,
                 // A stale epoch may mean that an earlier attempt succeeded; the metadata will tell.
                 _ => continue,
             };

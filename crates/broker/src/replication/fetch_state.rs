@@ -122,7 +122,7 @@ impl FetchState {
     pub(super) fn request(
         &mut self,
         bytes_max: i32,
-        is_throttled: impl Fn(&Partition) -> bool,
+        is_held_back: impl Fn(&Partition) -> bool,
         now: i64,
     ) -> Option<FetchRequest> {
         if self.session_epoch == INITIAL_EPOCH {
@@ -135,7 +135,7 @@ impl FetchState {
             let Some(followed) = self.partitions.get_mut(&id) else { continue };
             match followed.partition.fetch_position(followed.leader_epoch) {
                 None => self.remove(id),
-                Some(_) if is_throttled(&followed.partition) => self.delay(id, now + REPLICATION_RETRY_MS),
+                Some(_) if is_held_back(&followed.partition) => self.delay(id, now + REPLICATION_RETRY_MS),
                 Some(position) if followed.sent == Some(position) => {}
                 Some(position) => {
                     followed.sent = Some(position);

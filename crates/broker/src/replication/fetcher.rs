@@ -161,9 +161,9 @@ impl Fetcher {
             return self.back_off(node, &mut state, &"the broker is not registered", now);
         };
         let held_back = |partition: &Partition| {
-            is_throttled(node, partition)
-                && !partition.follows_in_sync()
-                && node.replication().follower_throttle.is_exceeded(node, now)
+            let over_quota =
+                || is_throttled(node, partition) && node.replication().follower_throttle.is_exceeded(node, now);
+            !partition.follows_in_sync() && (over_quota() || partition.stepped_down_recently(now))
         };
         let request = state.partitions.request(self.partition_bytes_max, held_back, now);
         let retry_at = state.partitions.next_retry();

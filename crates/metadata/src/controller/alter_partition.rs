@@ -46,7 +46,7 @@ pub(super) fn alter(
             let change = change.unwrap_or_else(|| Partition::no_change(topic.id, index));
             partition.change(&change);
             records.push(change.into());
-            // The new ISR may complete a reassignment that removes the leader.
+            // The new ISR may lack the leader, or complete a reassignment that removes it.
             if partition.leader == leader { Ok(partition) } else { Err(ErrorCode::NewLeaderElected) }
         };
         let partitions = asked.partitions.iter().map(|proposal| result(proposal.partition_index, alter_one(proposal)));
@@ -81,7 +81,10 @@ fn proposed_isr(image: &Image, partition: &Partition, proposal: &Proposal) -> Re
         RECOVERING => partition.leader_recovery_state == RECOVERING && isr.len() == 1,
         _ => false,
     };
-    if !has_distinct_replicas || !has_valid_state || !isr.contains(&partition.leader) {
+    // A leader with a full disk steps down by leaving the ISR to followers that are in it.
+    let has_leader =
+        isr.contains(&partition.leader) || (isr.len() > 1 && isr.iter().all(|id| partition.isr.contains(id)));
+    if !has_distinct_replicas || !has_valid_state || !has_leader {
         return Err(ErrorCode::InvalidRequest);
     }
     // A follower that restarted since its last fetch may have lost what it had fetched (KIP-903).

@@ -1,7 +1,7 @@
 //! The leader's view of its followers, and the ISR changes that it proposes to the controller.
 
 use super::Leadership;
-use crate::limits::ISR_EXPANSION_BACKOFF_MS;
+use crate::limits::{ISR_EXPANSION_BACKOFF_MS, STEP_DOWN_INTERVAL_MS};
 
 /// What a follower reported in its last fetch. All fields are -1 before its first fetch in a leader epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,12 +55,14 @@ pub(super) struct LeaderState {
     followers: Vec<Follower>,
     pending: Option<PendingChange>,
     next_expansion: i64,
+    next_step_down: i64,
 }
 
 impl LeaderState {
     pub(super) fn new(node: i32, leadership: Leadership, log_end: i64, now: i64) -> Self {
-        let (followers, next_expansion) = (Vec::new(), i64::MIN);
-        let mut state = Self { node, leadership, epoch_start: log_end, followers, pending: None, next_expansion };
+        let (followers, next_expansion, next_step_down) = (Vec::new(), now, now);
+        let mut state =
+            Self { node, leadership, epoch_start: log_end, followers, pending: None, next_expansion, next_step_down };
         state.adopt_leadership(log_end, now);
         state
     }
@@ -167,6 +169,15 @@ impl LeaderState {
         if self.pending.is_none() && self.leadership.isr.iter().any(lags) {
             let isr = self.leadership.isr.iter().copied().filter(|id| !lags(id)).collect();
             self.propose(isr, None);
+        }
+    }
+
+    /// Proposes an ISR without the leader, if the followers have its whole log and are enough to commit by replication.
+    pub(super) fn step_down(&mut self, log_end: i64, now: i64) {
+        let replaceable = self.leadership.isr.len() > self.min_isr().max(2) && self.replicated_end(log_end) == log_end;
+        if replaceable && self.pending.is_none() && now >= self.next_step_down {
+            self.next_step_down = now + STEP_DOWN_INTERVAL_MS;
+            self.propose(self.leadership.isr.iter().copied().filter(|id| *id != self.node).collect(), None);
         }
     }
 

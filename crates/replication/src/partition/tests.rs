@@ -80,6 +80,7 @@ fn run(partition: &mut Option<ReplicaState<String>>, line: &str) -> String {
             isr: directive.ids("isr"),
             partition_epoch: directive.number("partition_epoch") as i32,
         },
+        "disk-full" => Event::DiskFull,
         "isr-refused" => Event::IsrRefused,
         "tick" => Event::Tick { lag_time_ms_max: directive.number("lag_time_ms_max") },
         "resign" => Event::Resign,

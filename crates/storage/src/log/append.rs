@@ -145,9 +145,14 @@ impl Log {
     /// Whether this batch may follow a new producer's first batch that was rejected on a full disk. Accepting it would make the
     /// retry of the first batch out of order.
     fn overtakes(&self, header: &BatchHeader, now: i64) -> bool {
-        self.refused_at.is_some_and(|at| now.saturating_sub(at) < REFUSED_RETRY_MS)
+        self.refused_recently(now)
             && header.base_sequence > 0
             && !self.producers.producers().contains_key(&header.producer_id)
+    }
+
+    /// Whether a client's batch was rejected on a full disk so recently that its retry may still come.
+    pub fn refused_recently(&self, now: i64) -> bool {
+        self.refused_at.is_some_and(|at| now.saturating_sub(at) < REFUSED_RETRY_MS)
     }
 
     fn append_time(&self, time: i64) -> i64 {

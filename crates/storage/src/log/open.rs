@@ -81,6 +81,7 @@ impl Log {
             journaled: JournalPosition::default(),
             producers: ProducerState::default(),
             snapshots: found.snapshots,
+            loaded_snapshot: None,
             epochs,
             pending,
             marks: VecDeque::new(),

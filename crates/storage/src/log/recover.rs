@@ -223,6 +223,7 @@ impl Log {
             self.remove_snapshots(|o| o == offset)?;
         }
         let from = self.producers.map_end_offset;
+        self.loaded_snapshot = Some(from);
         self.recall_batches(from, now)?;
         let mut rebuilt = false;
         for at in self.floor_segment(from)..self.segments.len() {

@@ -1,12 +1,14 @@
 //! The follower's side of a log: appends the leader's batches unchanged and finds where two logs diverge.
 
-use std::io::IoSlice;
+use std::io::{self, IoSlice};
 
 use andiron_protocol::batch::{Batch, Batches, NO_TIMESTAMP};
 use andiron_protocol::topic::is_internal;
 
 use super::Log;
 use super::append::control_of;
+use crate::producer_state::{ProducerState, snapshot};
+use crate::scan::find_header;
 use crate::types::{AppendError, AppendInfo, LogError};
 
 impl Log {
@@ -24,6 +26,48 @@ impl Log {
     /// A recovery point that is valid both before and after a truncation to `offset`.
     pub fn recovery_point_below(&self, offset: i64) -> i64 {
         self.segments[self.floor_segment(offset)].base.min(offset).min(self.synced)
+    }
+
+    /// Finds the transactions whose markers are at or above `high_watermark`, after the log was opened or truncated. They hold
+    /// back the last stable offset, but a producer snapshot does not have them. Takes the log offline if it cannot be read.
+    pub fn restore_unreplicated(&mut self, high_watermark: i64) {
+        let Some(loaded) = self.loaded_snapshot.take().filter(|loaded| high_watermark < *loaded) else { return };
+        if self.producers.producers().values().all(|producer| producer.coordinator_epoch < 0) {
+            return;
+        }
+        match self.fail("reading", self.replay_transactions(high_watermark, loaded)) {
+            Ok(replayed) => self.producers.merge_unreplicated(replayed),
+            Err(error) => {
+                tracing::error!(partition = %self.partition, %error, "cannot determine the last stable offset")
+            }
+        }
+    }
+
+    /// The transactions as of offset `end`, replayed from the last snapshot at or below `high_watermark`.
+    fn replay_transactions(&self, high_watermark: i64, end: i64) -> io::Result<ProducerState> {
+        let (mut state, mut from) = (ProducerState::default(), self.start);
+        if let Some(&offset) = self.snapshots.range(..=high_watermark).next_back()
+            && let Some(entries) = snapshot::read(&*self.disk, &snapshot::path(&self.dir, offset))?
+        {
+            state.load(entries, 0, i64::MAX);
+            from = offset;
+        }
+        for segment in self.segments[self.floor_segment(from)..].iter().take_while(|segment| segment.base < end) {
+            find_header(&**segment.log()?, segment.floor_position(from)?, segment.size.into(), |header, _| {
+                if header.attributes.is_transactional() && header.last_offset() >= from {
+                    if header.attributes.is_control() {
+                        state.end_transaction(header, 0, false);
+                    } else {
+                        state.update(header);
+                    }
+                }
+                if header.last_offset() < high_watermark {
+                    state.on_high_watermark(high_watermark);
+                }
+                header.next_offset() >= end
+            })?;
+        }
+        Ok(state)
     }
 
     /// Appends the records of a partition's Fetch response from the leader of `leader_epoch`.

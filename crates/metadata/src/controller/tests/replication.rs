@@ -145,12 +145,23 @@ fn an_isr_change_needs_current_epochs_and_eligible_replicas() {
     assert_eq!(cluster.propose(&[2, 3], |p| p.partition_index = 1), ErrorCode::UnknownTopicOrPartition);
     assert_eq!(cluster.propose(&[2, 3], |p| p.new_isr_with_epochs[1].broker_epoch -= 1), ErrorCode::IneligibleReplica);
     assert_eq!(cluster.propose(&[2], |p| p.leader_recovery_state = RECOVERING), ErrorCode::InvalidRequest);
-    for isr in [[3, 4], [2, 2], [2, 5]] {
+    for isr in [[2, 2], [2, 5]] {
         assert_eq!(cluster.propose(&isr, |_| {}), ErrorCode::InvalidRequest);
     }
     cluster.set_isr(&[2, 3]);
     cluster.set_isr(&[2, 3]);
     assert_eq!((leads(&cluster), cluster.partition().partition_epoch), ((2, 0, vec![2, 3], vec![]), 2));
+}
+
+#[test]
+fn a_leader_may_step_down_in_favour_of_in_sync_followers() {
+    let mut cluster = Cluster::replicated(features::fresh());
+    cluster.set_isr(&[2, 3]);
+    assert_eq!(cluster.propose(&[3], |_| {}), ErrorCode::InvalidRequest);
+    assert_eq!(cluster.propose(&[3, 4], |_| {}), ErrorCode::InvalidRequest);
+    cluster.set_isr(&[2, 3, 4]);
+    assert_eq!(cluster.propose(&[3, 4], |_| {}), ErrorCode::NewLeaderElected);
+    assert_eq!(leads(&cluster), (3, 1, vec![3, 4], vec![]));
 }
 
 #[test]

@@ -134,3 +134,26 @@ fn a_checkpoint_that_starts_an_epoch_too_late_is_repaired_instead_of_the_batches
     assert_eq!(log.read_verified(0, usize::MAX, 50, true).unwrap().copy, whole);
     assert_eq!([1, 3].map(|epoch| log.epoch_end(epoch)), [(1, 10), (3, 40)]);
 }
+
+#[test]
+fn an_unreplicated_marker_holds_back_the_last_stable_offset_after_a_restart() {
+    let place = Fixture::new();
+    let mut log = new_log(&place);
+    let options = BatchOptions { producer_id: 7, producer_epoch: 0, transactional: true, ..BatchOptions::default() };
+    fill(&mut log, 1);
+    append(&mut log, &batch_of(BatchOptions { base_sequence: 0, ..options }, 10, 10));
+    fill(&mut log, 20);
+    let mut marker = BatchBuilder::new(BatchOptions { control: true, ..options });
+    marker.append(
+        NOW,
+        Some(&control_key(ControlType::Commit)),
+        Some(&EndTxnMarker { coordinator_epoch: 1 }.to_bytes()),
+    );
+    log.append_as_leader(&marker.build().unwrap(), 3, AppendOrigin::Coordinator, NOW).unwrap();
+    log.close_clean().unwrap();
+    for (high_watermark, last_stable) in [(30, 10), (220, 10), (221, 221)] {
+        let mut log = new_log(&place);
+        log.restore_unreplicated(high_watermark);
+        assert_eq!(log.last_stable_offset(high_watermark), last_stable);
+    }
+}
