@@ -1,5 +1,6 @@
 """Requests about topics, configurations, users and the cluster."""
 import pathlib
+import uuid
 
 from . import steps
 from .cases import Template, describe
@@ -97,6 +98,11 @@ def cluster():
     yield Template("DescribeQuorum", "plain", {"Topics": [{"TopicName": "__cluster_metadata", "Partitions": [{"PartitionIndex": 0}]}]},
                    volatile=["LeaderEpoch", "HighWatermark", "LogEndOffset"])
     yield Template("UnregisterBroker", "plain", {"BrokerId": NODE + 1})
+    # The only voter's id with another directory: no case changes the quorum or connects to the endpoint.
+    voter = {"ClusterId": None, "VoterId": NODE, "VoterDirectoryId": uuid.UUID(int=2**101), "TimeoutMs": 5000,
+             "Listeners": [{"Name": "CONTROLLER", "Host": "127.0.0.1", "Port": 0}]}
+    for api in "AddRaftVoter", "RemoveRaftVoter":
+        yield Template(api, "plain", voter, vary=["ClusterId", "VoterDirectoryId", "Listeners"])
     yield Template("DescribeLogDirs", "plain", {"Topics": [PARTITION]}, vary=["Topic", "Partitions"])
     yield Template("DescribeLogDirs", "all", {"Topics": [PARTITION]}, vary=["Topics"], volatile=["PartitionSize"])
     yield Template("AlterReplicaLogDirs", "plain", {"Dirs": [{"Path": "$log_dir", "Topics": [PARTITION]}]})

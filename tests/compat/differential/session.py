@@ -77,6 +77,7 @@ class Session:
                 return "id"
             text = value.replace(self.name, "$name").replace(self.variables["$log_dir"], "$log_dir")
             text = re.sub(r"within \[-?\d+, \d+\]", "within [times]", text)
+            text = re.sub(r"(directoryId=|cluster id \")[\w-]{22}(?![\w-])", r"\1$id", text)
             return MEMBER_ID.sub("$uuid", text).replace("x" * 250, "x...")
         if isinstance(value, int):
             if name == "ProducerId" and FIRST_PRODUCER_ID <= value < 2**31:
