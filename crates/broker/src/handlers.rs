@@ -291,7 +291,11 @@ fn dispatch_controller(key: ApiKey, call: &Call<'_>, body: Bytes, responder: Res
         ApiKey::UpdateRaftVoter => quorum::handle::<UpdateRaftVoterRequest>(call, decoded(call, body)?, responder),
         ApiKey::ControllerRegistration => decide(Request::RegisterController(decoded(call, body)?), responder),
         ApiKey::BrokerRegistration => decide(Request::RegisterBroker(decoded(call, body)?), responder),
-        ApiKey::BrokerHeartbeat => decide(Request::Heartbeat(decoded(call, body)?), responder),
+        ApiKey::BrokerHeartbeat => {
+            // Version 2 differs only by the tagged field of cordoned directories.
+            let version = call.version.min(1);
+            decide(Request::Heartbeat(frame::decode(version, body)?), Responder { version, ..responder });
+        }
         ApiKey::AlterPartition => decide(Request::AlterPartition(decoded(call, body)?), responder),
         ApiKey::AllocateProducerIds => decide(Request::AllocateProducerIds(decoded(call, body)?), responder),
         ApiKey::AssignReplicasToDirs => decide(Request::AssignReplicasToDirs(decoded(call, body)?), responder),

@@ -146,7 +146,8 @@ pub const CONTROLLER: &[SupportedApi] = &[
     SupportedApi::of::<FetchSnapshotRequest>(ApiKey::FetchSnapshot),
     SupportedApi::of::<DescribeClusterRequest>(ApiKey::DescribeCluster),
     SupportedApi::of::<BrokerRegistrationRequest>(ApiKey::BrokerRegistration),
-    SupportedApi::of::<BrokerHeartbeatRequest>(ApiKey::BrokerHeartbeat),
+    // Version 2, which Kafka 4.3 requires, only adds a tagged field and is handled as version 1.
+    SupportedApi { max: 2, ..SupportedApi::of::<BrokerHeartbeatRequest>(ApiKey::BrokerHeartbeat) },
     SupportedApi::of::<UnregisterBrokerRequest>(ApiKey::UnregisterBroker),
     SupportedApi::of::<AllocateProducerIdsRequest>(ApiKey::AllocateProducerIds),
     SupportedApi::of::<ControllerRegistrationRequest>(ApiKey::ControllerRegistration),

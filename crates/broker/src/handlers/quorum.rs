@@ -49,7 +49,9 @@ fn change_voters(
     if !authorize(&call.session.principal, Operation::Alter, Resource::Cluster) {
         waiter(Err(ErrorCode::ClusterAuthorizationFailed));
     } else if call.node.is_foreign(cluster_id.as_deref()) {
-        waiter(Err(ErrorCode::InconsistentClusterId));
+        let (given, own) = (cluster_id.unwrap_or_default(), call.node.cluster_id());
+        let message = format!("The given id \"{given}\" doesn't match the cluster id \"{own}\"");
+        waiter(Ok(LeaderResponse::VotersChanged(ErrorCode::InconsistentClusterId, Some(message))));
     } else {
         call.node.submit_to_leader(request, Box::new(waiter));
     }

@@ -122,6 +122,17 @@ impl QuorumRuntime {
     }
 }
 
+/// Fails the node if one of its metadata threads panics: it would otherwise serve stale metadata.
+struct PanicGuard<'a>(&'a Node);
+
+impl Drop for PanicGuard<'_> {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            self.0.set_status(NodeStatus::Failed("a metadata thread panicked".to_owned()));
+        }
+    }
+}
+
 impl Node {
     /// The state of this node's membership.
     pub fn status(&self) -> NodeStatus {
@@ -161,6 +172,7 @@ impl Node {
         std::thread::scope(|scope| {
             let publisher =
                 std::thread::Builder::new().name("andiron-publisher".to_owned()).spawn_scoped(scope, || {
+                    let _guard = PanicGuard(self);
                     while self.quorum.publications.wait(Duration::MAX) {
                         self.run_publications();
                     }
@@ -168,9 +180,14 @@ impl Node {
             if let Err(error) = publisher {
                 return self.set_status(NodeStatus::Failed(format!("cannot start a thread: {error}")));
             }
-            let mut deadline = now();
-            while self.quorum.tasks.wait(Duration::from_millis(deadline.saturating_sub(now()).max(0).unsigned_abs())) {
-                deadline = self.run_driver(now());
+            let _guard = PanicGuard(self);
+            let (mut last, mut lost, mut deadline) = (now(), 0, 0);
+            while self.quorum.tasks.wait(Duration::from_millis((deadline - now().max(last)).max(0).unsigned_abs())) {
+                // A clock that is set back must not suspend fetches and heartbeats, so the driver's time never goes back.
+                let time = now();
+                (lost, last) = (lost + (last - time).max(0), time);
+                self.advance_clock(time);
+                deadline = self.run_driver(time + lost) - lost;
             }
         });
     }
@@ -178,6 +195,7 @@ impl Node {
     /// Does the work of [`Node::run_metadata`] that is due, on this thread; false if there was none. [`Node::tick`] tells when
     /// more is due.
     pub fn metadata_due(&self, now: i64) -> bool {
+        self.advance_clock(now);
         let quorum = &self.quorum;
         let mut worked = false;
         while !quorum.tasks.is_empty() || (!worked && quorum.next_deadline() <= now) {
@@ -192,7 +210,6 @@ impl Node {
     }
 
     fn run_driver(&self, now: i64) -> i64 {
-        self.advance_clock(now);
         self.quorum.driver.lock().run(self, now, self.quorum.tasks.take())
     }
 

@@ -68,9 +68,14 @@ impl<S: QuorumStorage> Replica<S> {
 
     fn check_new_voter(&mut self, voter: Voter) -> Result<Stage, Refusal> {
         let key = voter.key();
-        self.check_change("adding", key)?;
+        self.check_change("Add", "adding", key)?;
         let Some(address) = self.address(&voter.endpoints).filter(|_| self.has_listener(&voter)) else {
-            let message = format!("The new voter has no endpoint for the listener {}", self.config.listener);
+            let given = voter.endpoints.iter().map(|at| format!("ListenerName({})={}:{}", at.name, at.host, at.port));
+            let message = format!(
+                "Add voter request didn't include the endpoint (Endpoints(endpoints={{{}}})) for the default listener ListenerName({})",
+                given.collect::<Vec<_>>().join(", "),
+                self.config.listener
+            );
             return Err((ErrorCode::InvalidRequest, message));
         };
         if self.voter(key.id).is_some() {
@@ -97,7 +102,7 @@ impl<S: QuorumStorage> Replica<S> {
     }
 
     pub(super) fn remove_voter(&mut self, ticket: Ticket, key: ReplicaKey) {
-        let stage = self.check_change("removing", key).and_then(|()| {
+        let stage = self.check_change("Remove", "removing", key).and_then(|()| {
             let rest: Vec<Voter> = self.voters().iter().filter(|voter| voter.key() != key).cloned().collect();
             if rest.is_empty() || rest.len() == self.voters().len() {
                 let message = format!("Cannot remove voter {key} from the set of voters {}", self.voter_keys());
@@ -153,9 +158,9 @@ impl<S: QuorumStorage> Replica<S> {
         voter.endpoints.iter().any(|endpoint| endpoint.name.eq_ignore_ascii_case(&self.config.listener))
     }
 
-    fn check_change(&mut self, verb: &str, key: ReplicaKey) -> Result<(), Refusal> {
+    fn check_change(&mut self, name: &str, verb: &str, key: ReplicaKey) -> Result<(), Refusal> {
         if key.id < 0 || key.directory.is_nil() {
-            return Err((ErrorCode::InvalidRequest, "The request has no valid voter id and directory id".to_owned()));
+            return Err((ErrorCode::InvalidRequest, format!("{name} voter request didn't include a valid voter")));
         }
         self.check_no_change_pending()?;
         if self.log.voters().is_none() {
