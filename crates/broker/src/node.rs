@@ -249,6 +249,8 @@ impl Node {
         self.quorum.stop();
         self.syncs.stop();
         self.transaction_channels.clear();
+        self.producer_queue.clear();
+        self.producer_ids.clear();
         self.alarm.wake();
         *self.stopped.lock() = true;
         self.stopping.notify_all();

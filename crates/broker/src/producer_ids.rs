@@ -67,6 +67,12 @@ impl ProducerIdManager {
         node.submit_to_controller(now, controller::Request::AllocateProducerIds(request), answered);
     }
 
+    /// Drops the waiting requests, which hold the node, at shutdown.
+    pub(crate) fn clear(&self) {
+        let waiting = std::mem::take(&mut self.block.lock().waiting);
+        drop(waiting);
+    }
+
     fn refill(&self, block: Result<(i64, i32), ErrorCode>) {
         let mut ids = self.block.lock();
         ids.requested = false;

@@ -53,6 +53,12 @@ impl ProducerQueue {
         }
     }
 
+    /// Drops the waiting requests, which hold the node, at shutdown.
+    pub(crate) fn clear(&self) {
+        let producers = std::mem::take(&mut *self.producers.lock());
+        drop(producers);
+    }
+
     fn drain(&self, producer_id: i64, mut task: Task) {
         loop {
             task();
