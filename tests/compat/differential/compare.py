@@ -20,7 +20,6 @@ LISTED = [
     ("duplicates in AlterClientQuotas", "^AlterClientQuotas .*=twice", ""),
     ("negative size limits of Fetch", "^Fetch .*MaxBytes=-", ""),
     ("leader epochs below -1", "^(ListOffsets|OffsetForLeaderEpoch) .*LeaderEpoch=-2", ""),
-    ("the current leader in error responses", "^Fetch .*ReplicaId=", r'(CurrentLeader|NodeEndpoints): .* -> "absent"'),
     ("a fetch session without partitions", "^Fetch .*ForgottenTopicsData.0.Partitions.0=0", "SessionId"),
     ("a topic with neither name nor id", r"^Metadata v1[23] .*(Name=None|TopicId=UUID\('0{8})", ""),
     ("an empty topic name in DescribeTopicPartitions", r"^DescribeTopicPartitions .*\.Name=''", "-1 -> 17$|AuthorizedOperations"),

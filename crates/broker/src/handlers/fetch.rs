@@ -189,7 +189,8 @@ impl DelayedFetch {
             }
         }
         self.count(&snapshot, pass_bytes, now);
-        let node_endpoints = hints.endpoints(&snapshot.image, &self.listener);
+        let node_endpoints =
+            if self.from_follower { Vec::new() } else { hints.endpoints(&snapshot.image, &self.listener) };
         let answer =
             FetchResponseData { throttle_time_ms: 0, error: ErrorCode::None, session_id, topics, node_endpoints };
         let Responder { correlation_id, version, reply, .. } = pending.responder;
