@@ -368,7 +368,11 @@ impl<S: QuorumStorage> Replica<S> {
     }
 
     fn is_voter(&self) -> bool {
-        !self.config.endpoints.is_empty() && self.voters().iter().any(|voter| voter.key().matches(self.config.key))
+        self.is_among(self.voters())
+    }
+
+    fn is_among(&self, voters: &[Voter]) -> bool {
+        !self.config.endpoints.is_empty() && voters.iter().any(|voter| voter.key().matches(self.config.key))
     }
 
     fn voter(&self, id: i32) -> Option<&Voter> {

@@ -182,8 +182,13 @@ impl<S: QuorumStorage> Replica<S> {
         if voter.id < 0 || voter.matches(self.config.key) { Ok(()) } else { Err(ErrorCode::InvalidVoterKey) }
     }
 
+    /// A voter whose removal may be uncommitted still stands, without a vote of its own: it may have the only log that can win.
     fn may_campaign(&self) -> bool {
-        self.is_voter() && !self.shutting_down && self.election.epoch < i32::MAX
+        let changed_at = self.log.voters_end();
+        let previous = self.log.voters_at(changed_at - 1).filter(|_| self.high_watermark < changed_at);
+        (self.is_voter() || previous.is_some_and(|voters| self.is_among(voters)))
+            && !self.shutting_down
+            && self.election.epoch < i32::MAX
     }
 
     fn is_majority(&self, count: usize) -> bool {
@@ -222,7 +227,7 @@ impl<S: QuorumStorage> Replica<S> {
 
     fn request_votes(&mut self, pre_vote: bool) {
         let (candidate, timeout) = (self.config.key, self.election_timeout());
-        let tally = Tally { granted: BTreeSet::from([candidate.id]), ..Tally::default() };
+        let tally = Tally { granted: BTreeSet::from_iter(self.is_voter().then_some(candidate.id)), ..Tally::default() };
         self.set_role(if pre_vote { Role::Prospective(tally) } else { Role::Candidate(tally) }, timeout);
         for (voter, address) in self.other_voters() {
             let vote = Vote { epoch: self.election.epoch, candidate, voter, log_end: self.log.end(), pre_vote };

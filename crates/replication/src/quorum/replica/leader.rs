@@ -13,7 +13,8 @@ use crate::limits::QUORUM_REPLICAS_MAX;
 use crate::machine::Ticket;
 use crate::quorum::voters::reached_by_majority;
 use crate::quorum::{
-    Body, ControlRecord, Fetch, ReplicaKey, Request, SnapshotId, Voter, control_batch, dynamic_voters, leader_change,
+    Body, ControlRecord, Fetch, ReplicaKey, Request, SnapshotId, Voter, VoterEndpoint, control_batch, dynamic_voters,
+    leader_change,
 };
 
 /// An observer that has not fetched for so long is forgotten, as in Kafka.
@@ -111,7 +112,7 @@ impl<S: QuorumStorage> Replica<S> {
         let leadership =
             Leadership { epoch_start: self.log.end().offset, elected_at: self.now, ..Leadership::default() };
         self.append_control(&records).inspect_err(|_| self.become_unattached())?;
-        self.leader_address = self.voter(me.id).and_then(|voter| self.address(&voter.endpoints));
+        self.leader_address = self.address(self.own_endpoints());
         self.attempts = 0;
         self.set_role(Role::Leader(Box::new(leadership)), NEVER);
         Ok(())
@@ -132,7 +133,7 @@ impl<S: QuorumStorage> Replica<S> {
         let request = Request::EndQuorumEpoch {
             epoch: self.election.epoch,
             leader: self.config.key.id,
-            endpoints: self.config.endpoints.clone(),
+            endpoints: self.own_endpoints().to_vec(),
             successors: voters.iter().map(|(key, _)| *key).collect(),
         };
         self.set_role(Role::Resigned, self.config.election_timeout_ms);
@@ -188,9 +189,13 @@ impl<S: QuorumStorage> Replica<S> {
         contact.unwrap_or(NEVER).max(leadership.elected_at).saturating_add(self.config.fetch_timeout_ms * 3 / 2)
     }
 
+    fn own_endpoints(&self) -> &[VoterEndpoint] {
+        self.voter(self.config.key.id).map_or(&self.config.endpoints, |own| &own.endpoints)
+    }
+
     pub(super) fn announcement(&self, voter: ReplicaKey) -> Request {
         let (epoch, leader) = (self.election.epoch, self.config.key.id);
-        let endpoints = self.voter(leader).map_or(&self.config.endpoints, |own| &own.endpoints).clone();
+        let endpoints = self.own_endpoints().to_vec();
         Request::BeginQuorumEpoch { epoch, leader, endpoints, voter }
     }
 

@@ -162,6 +162,18 @@ fn voters_change_one_at_a_time_and_a_removed_leader_hands_over() {
 }
 
 #[test]
+fn a_leader_that_alone_has_its_removal_is_elected_to_commit_it() {
+    let mut cluster = Cluster::new(1, 2, 2, true);
+    let leader = cluster.run(2_000).leader().unwrap();
+    cluster.isolate(leader);
+    cluster.step(leader, Event::RemoveVoter(TICKET, voter(leader).key()));
+    cluster.run(100).start(leader);
+    cluster.cut.clear();
+    cluster.run(8_000).assert_converged();
+    assert_eq!((cluster.leader(), cluster.running[&leader].voters().len()), (Some(3 - leader), 1));
+}
+
+#[test]
 fn a_voter_reports_its_new_endpoints() {
     let (mut cluster, [leader, follower, _]) = settled(1, true);
     replica(&mut cluster, follower).config.endpoints[0].host = "moved".into();
