@@ -56,7 +56,9 @@ fn every_offered_api_has_a_frame() {
     };
     if std::env::var_os("UPDATE").is_some() {
         let known = keys();
-        for offered in api::BROKER.iter().filter(|offered| !known.contains(&(offered.key as i16))) {
+        for offered in
+            api::BROKER.iter().chain(api::CONTROLLER).filter(|offered| !known.contains(&(offered.key as i16)))
+        {
             for version in BTreeSet::from([offered.min, offered.max]) {
                 let name = format!("made-api{:02}-v{version:02}", offered.key as i16);
                 let written = std::fs::write(folder("frame").join(name), made_frame(offered, version));
@@ -65,7 +67,12 @@ fn every_offered_api_has_a_frame() {
         }
     }
     let known = keys();
-    let missing: Vec<_> = api::BROKER.iter().map(|o| o.key).filter(|key| !known.contains(&(*key as i16))).collect();
+    let missing: Vec<_> = api::BROKER
+        .iter()
+        .chain(api::CONTROLLER)
+        .map(|o| o.key)
+        .filter(|key| !known.contains(&(*key as i16)))
+        .collect();
     assert!(missing.is_empty(), "no input of the corpus is a request of {missing:?}");
 }
 

@@ -36,7 +36,9 @@ pub fn frame(data: &[u8]) {
     let allowed = allowance(frame.len());
     let Ok((header, body)) = within(allowed, || frame::read(frame)) else { return };
     assert!(body.len() <= rest.len());
-    let Some(offered) = api::find(api::BROKER, header.key) else { return };
+    let Some(offered) = api::find(api::BROKER, header.key).or_else(|| api::find(api::CONTROLLER, header.key)) else {
+        return;
+    };
     for version in offered.min..=offered.max {
         within(allowed, || decode(offered.key, version, body.clone()));
     }
