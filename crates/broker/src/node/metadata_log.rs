@@ -54,18 +54,24 @@ fn wrong(path: &Path, reason: impl Display) -> NodeError {
     NodeError::Metadata { path: PathBuf::from(path), reason: reason.to_string() }
 }
 
-/// Writes what `kafka-storage format` writes, with `--standalone` if the settings name no other controller. A crash in between
+/// Writes what `kafka-storage format` writes, with `--standalone` unless there is another controller. A crash in between
 /// does no harm: `meta.properties` comes last.
-pub(super) fn format(config: &BrokerConfig, dir: &LogDir, directory_id: Uuid, now: i64) -> Result<(), NodeError> {
+pub(super) fn format(
+    config: &BrokerConfig,
+    dir: &LogDir,
+    directory_id: Uuid,
+    has_peers: bool,
+    now: i64,
+) -> Result<(), NodeError> {
     let disk = &**dir.disk();
     let path = dir.path().join(BOOTSTRAP);
-    let is_cluster = config.has_peers() || config.cluster_id.is_some();
+    let is_cluster = has_peers || config.cluster_id.is_some();
     let records = if is_cluster { features::fresh_cluster() } else { features::fresh() };
     let bytes = snapshot::bootstrap(&records, now).map_err(|e| wrong(&path, e))?;
     replace_small(disk, &path, &bytes).map_err(|e| wrong(&path, e))?;
     let log_dir = dir.partition_dir(&TopicPartition::new(TOPIC, 0));
     disk.create_dir_all(&log_dir).map_err(|e| wrong(&log_dir, e))?;
-    if !config.static_voters().is_empty() || (config.has_peers() && config.has_other_bootstrap_server()) {
+    if !config.static_voters().is_empty() || (has_peers && config.has_other_bootstrap_server()) {
         return Ok(());
     }
     let voter = Voter::new(config.node_id, directory_id, config.voter_endpoints(&[]));

@@ -94,6 +94,8 @@ impl NodeError {
 /// What `meta.properties` of all folders say, new ones formatted.
 struct Identity {
     cluster_id: String,
+    /// Whether the id is new, so that no other node can belong to the cluster.
+    is_new_cluster: bool,
     directories: Vec<Uuid>,
     /// Those of the folders that are new.
     unformatted: Vec<usize>,
@@ -205,7 +207,7 @@ fn open_quorum(
     let at = dirs.iter().position(|dir| dir.path() == config.metadata_log_dir).unwrap_or(0);
     let (dir, directory_id) = (&dirs[at], identity.directories[at]);
     if identity.unformatted.contains(&at) {
-        metadata_log::format(config, dir, directory_id, now)?;
+        metadata_log::format(config, dir, directory_id, config.has_peers() && !identity.is_new_cluster, now)?;
     }
     identity.write(config, dirs)?;
     let stored = metadata_log::open(config, dir, &identity.cluster_id, now)?;
@@ -223,7 +225,7 @@ fn identify(config: &BrokerConfig, dirs: &[Arc<LogDir>], random: &Random) -> Res
     let stored = known.iter().flatten().next().map(|meta| &meta.cluster_id);
     let cluster_id = match stored.or(config.cluster_id.as_ref()) {
         Some(id) => id.clone(),
-        None if config.has_peers() => {
+        None if !(config.is_broker && config.settings.is_standalone()) => {
             let is_dynamic_controller = config.is_controller && config.static_voters().is_empty();
             let options = if is_dynamic_controller {
                 " --standalone|--initial-controllers LIST|--no-initial-controllers"
@@ -234,6 +236,12 @@ fn identify(config: &BrokerConfig, dirs: &[Arc<LogDir>], random: &Random) -> Res
         }
         None => random.uuid().to_kafka(),
     };
+    let is_new_cluster = stored.is_none() && config.cluster_id.is_none();
+    if is_new_cluster && config.has_peers() {
+        tracing::warn!(
+            "starting a new cluster, although controller.quorum.bootstrap.servers seems to name another node; to join that one, empty log.dirs and run `andiron kafka-storage format --config FILE --cluster-id ID --no-initial-controllers`"
+        );
+    }
     let mut directories = Vec::new();
     let mut unformatted = Vec::new();
     for (at, (dir, meta)) in dirs.iter().zip(known).enumerate() {
@@ -248,7 +256,7 @@ fn identify(config: &BrokerConfig, dirs: &[Arc<LogDir>], random: &Random) -> Res
             }
         }
     }
-    Ok(Identity { cluster_id, directories, unformatted })
+    Ok(Identity { cluster_id, is_new_cluster, directories, unformatted })
 }
 
 fn check_identity(
