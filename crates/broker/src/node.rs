@@ -346,7 +346,10 @@ impl Node {
     /// Keeps `delayed` until its deadline.
     pub(crate) fn wait_until(&self, deadline: i64, delayed: Arc<dyn DelayedOperation>) -> Ticket {
         let (ticket, first) = self.purgatory.insert(deadline, delayed);
-        if first {
+        if self.is_draining() {
+            // The request was accepted before `drain`, which has missed it.
+            self.schedule(self.now(), |node, _| node.purgatory.expire(i64::MAX));
+        } else if first {
             self.alarm_before(deadline);
         }
         ticket

@@ -125,7 +125,7 @@ async fn connection(stream: TcpStream, peer: SocketAddr, context: Context) {
     let writer = tokio::spawn(write(Arc::clone(&stream), waiting, Arc::clone(&used)));
     let session = Session::new(peer, &context.listener, context.listener_type);
     let serves = context.listener_type == ListenerType::Controller
-        || tokio::time::timeout(JOIN_WAIT_MAX, context.status.joined()).await.is_ok();
+        || tokio::time::timeout(JOIN_WAIT_MAX, context.status.serves()).await == Ok(true);
     let ended = if serves { read(&stream, &session, &context, &slots, &used).await } else { CloseReason::NotJoined };
     drop(slots);
     match ended {

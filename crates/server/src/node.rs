@@ -100,6 +100,8 @@ impl Running {
         let Running { node, status, draining, accepting, helpers, registrations, .. } = self;
         node.begin_shutdown(now_ms());
         status.wait(|status| matches!(status, NodeStatus::ShutDown | NodeStatus::Failed(_)).then_some(())).await;
+        // It holds the node, and with it the locks of the log directories.
+        drop(status);
         let _ = draining.send(true);
         for task in accepting {
             let _ = task.await;

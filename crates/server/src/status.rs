@@ -32,6 +32,11 @@ impl StatusWatch {
         }
     }
 
+    /// Waits while the node is starting, and returns whether it then serves clients.
+    pub(crate) async fn serves(&self) -> bool {
+        self.wait(|status| (status != NodeStatus::Starting).then_some(status == NodeStatus::Ready)).await
+    }
+
     /// Waits until the node has joined its cluster. Before that it would answer from incomplete metadata.
     pub(crate) async fn joined(&self) {
         self.wait(|status| matches!(status, NodeStatus::Ready).then_some(())).await;
