@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -37,6 +38,17 @@ func client(options ...kgo.Opt) *kgo.Client {
 
 func admin() *kadm.Client {
 	return kadm.NewClient(client())
+}
+
+// franz-go does not try another seed when the one that it asks for a coordinator is down.
+func retried[T any](call func() (T, error)) (T, error) {
+	for {
+		result, err := call()
+		if err == nil || !strings.Contains(err.Error(), syscall.ECONNREFUSED.Error()) {
+			return result, err
+		}
+		time.Sleep(100 * time.Millisecond)
+	}
 }
 
 func create(ctx context.Context, topic string, partitions int32) {
@@ -94,7 +106,7 @@ func administer(ctx context.Context) {
 	commit := kadm.Offsets{}
 	commit.AddOffset("a", 0, 5, -1)
 	ok(a.CommitAllOffsets(ctx, "g", commit), "commit")
-	fetched, err := a.FetchOffsets(ctx, "g")
+	fetched, err := retried(func() (kadm.OffsetResponses, error) { return a.FetchOffsets(ctx, "g") })
 	ok(err, "offsets")
 	committed, _ := fetched.Lookup("a", 0)
 	that(committed.At == 5, "committed", committed)
@@ -220,7 +232,7 @@ func groups(ctx context.Context) {
 		}
 		a := admin()
 		for {
-			fetched, err := a.FetchOffsets(ctx, group)
+			fetched, err := retried(func() (kadm.OffsetResponses, error) { return a.FetchOffsets(ctx, group) })
 			ok(err, "offsets")
 			sum := int64(0)
 			fetched.Each(func(o kadm.OffsetResponse) { sum += o.At })
@@ -229,7 +241,7 @@ func groups(ctx context.Context) {
 			}
 			that(ctx.Err() == nil, "committed", sum)
 		}
-		described, err := a.DescribeGroups(ctx, group)
+		described, err := retried(func() (kadm.DescribedGroups, error) { return a.DescribeGroups(ctx, group) })
 		ok(err, "describe")
 		that(described[group].State == "Stable" && len(described[group].Members) == 2, described)
 		a.Close()
@@ -281,12 +293,12 @@ func transactions(ctx context.Context) {
 	}
 	a := admin()
 	defer a.Close()
-	fetched, err := a.FetchOffsets(ctx, "tg")
+	fetched, err := retried(func() (kadm.OffsetResponses, error) { return a.FetchOffsets(ctx, "tg") })
 	ok(err, "offsets")
 	sum := int64(0)
 	fetched.Each(func(o kadm.OffsetResponse) { sum += o.At })
 	that(sum == 200, "committed", sum)
-	described, err := a.DescribeTransactions(ctx, "t")
+	described, err := retried(func() (kadm.DescribedTransactions, error) { return a.DescribeTransactions(ctx, "t") })
 	ok(err, "describe")
 	that(described["t"].State == "CompleteCommit", described)
 }
