@@ -16,6 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
+use andiron_protocol::batch::Batches;
 use andiron_protocol::{ErrorCode, Uuid};
 
 use self::election::Tally;
@@ -58,8 +59,8 @@ pub struct StorageError;
 pub trait QuorumStorage {
     /// Replaces the election state.
     fn store_state(&mut self, state: &QuorumState) -> Result<(), StorageError>;
-    /// Appends batches that have their offsets and epochs.
-    fn append(&mut self, batches: &[u8], now: i64) -> Result<(), StorageError>;
+    /// Appends one batch, which has its offset and epoch.
+    fn append(&mut self, batch: &[u8], now: i64) -> Result<(), StorageError>;
     /// The offset below which the log is durable.
     fn durable_end(&self) -> i64;
     /// Reads complete batches from `offset` on, at least one.
@@ -503,15 +504,18 @@ impl<S: QuorumStorage> Replica<S> {
         }
     }
 
-    /// Appends to the index and the storage, or to neither.
+    /// Appends each batch to both the index and the storage, up to the first that fails.
     fn append_to_log(&mut self, batches: &[u8]) -> Result<(), StorageError> {
-        let end = self.log.end().offset;
-        let appended = match self.log.extend(batches, self.election.epoch) {
-            Ok(0) => Ok(()),
-            Ok(size) => self.storage.append(&batches[..size], self.now),
-            Err(_) => Err(StorageError),
-        };
-        appended.inspect_err(|_| self.log.truncate(end))
+        for batch in Batches::new(batches) {
+            let (batch, end) = (batch.map_err(|_| StorageError)?.bytes, self.log.end().offset);
+            let appended = match self.log.extend(batch, self.election.epoch) {
+                Ok(0) => break,
+                Ok(_) => self.storage.append(batch, self.now),
+                Err(_) => Err(StorageError),
+            };
+            appended.inspect_err(|_| self.log.truncate(end))?;
+        }
+        Ok(())
     }
 
     /// A random number below `bound`, from a linear congruential generator.

@@ -62,11 +62,17 @@ impl<S: QuorumStorage> Replica<S> {
         matches!(&self.role, Role::Leader(leadership) if self.high_watermark > leadership.epoch_start)
     }
 
-    /// Appends batches as the leader. They must have the current epoch and start at the end of the log.
+    /// Appends batches as the leader. They must have the current epoch and start at the end of the log. If only some
+    /// can be stored, the leadership ends.
     pub fn append(&mut self, now: i64, batches: &[u8]) -> Result<(), ErrorCode> {
         self.now = now;
         self.check_leader(self.election.epoch)?;
-        Ok(self.append_to_log(batches)?)
+        let end = self.log.end();
+        let appended = self.append_to_log(batches);
+        if appended.is_err() && self.log.end() != end {
+            self.become_unattached();
+        }
+        Ok(appended?)
     }
 
     /// The progress of the voters and of the observers; `None` unless this replica leads.

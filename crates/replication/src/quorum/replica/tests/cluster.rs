@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use andiron_protocol::batch::{Batch, BatchBuilder, BatchOptions, Batches};
+use andiron_protocol::batch::{Batch, BatchBuilder, BatchOptions};
 use andiron_protocol::kafka::protocol::{Decodable as _, Encodable as _};
 use andiron_protocol::{ErrorCode, Uuid, frame};
 use bytes::{Bytes, BytesMut};
@@ -56,11 +56,10 @@ impl QuorumStorage for MemoryStorage {
         self.check_space().map(|()| self.state = QuorumState::from_json(&state.to_json()).ok())
     }
 
-    fn append(&mut self, batches: &[u8], _now: i64) -> Result<(), StorageError> {
-        let batches = Batches::new(batches)
-            .flatten()
-            .map(|batch| (batch.header.next_offset(), Bytes::copy_from_slice(batch.bytes)));
-        self.check_space().map(|()| self.batches.extend(batches))
+    fn append(&mut self, bytes: &[u8], _now: i64) -> Result<(), StorageError> {
+        let batch = Batch::first(bytes).unwrap();
+        assert_eq!(batch.bytes, bytes, "only the append of one batch is atomic");
+        self.check_space().map(|()| _ = self.batches.insert(batch.header.next_offset(), Bytes::copy_from_slice(bytes)))
     }
 
     fn durable_end(&self) -> i64 {
@@ -68,7 +67,7 @@ impl QuorumStorage for MemoryStorage {
     }
 
     fn read(&mut self, offset: i64, _bytes_max: usize) -> Result<Bytes, StorageError> {
-        Ok(self.batches.range(offset + 1..).next().unwrap().1.clone())
+        Ok(self.batches.range(offset + 1..).take(2).flat_map(|(_, batch)| batch.clone()).collect())
     }
 
     fn truncate(&mut self, offset: i64, _now: i64) -> Result<i64, StorageError> {
