@@ -78,7 +78,8 @@ def test_a_single_node_becomes_the_first_of_three(new_cluster):
 
 
 def test_a_broker_is_added_and_another_removed(new_cluster):
-    cluster = new_cluster(roles=["controller", "broker", "broker"], settings={"replica.fetch.max.bytes": 30_000, "replication.quota.window.num": 2}).start()
+    small_bursts = {"replica.fetch.max.bytes": 30_000, "replication.quota.window.num": 2}
+    cluster = new_cluster(roles=["controller", "broker", "broker"], settings=small_bursts).start()
     cluster.create("orders", replica_assignment=[[2, 3]])
     assert not write(cluster.bootstrap, "orders")
     new, old = cluster.add(), cluster.nodes[2]

@@ -37,3 +37,6 @@ pub const METADATA_AGE_MS_MIN: i64 = 100;
 pub const COMMITS_PENDING_MAX: usize = 1_000;
 /// Errors kept for the next calls of `poll`; what comes beyond is only said again.
 pub const CONSUMER_ERRORS_KEPT_MAX: usize = 16;
+
+/// How long the other brokers are given to learn of a topic or partition that one has reported.
+pub const METADATA_LAG_MAX: std::time::Duration = std::time::Duration::from_secs(5);

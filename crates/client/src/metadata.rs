@@ -16,7 +16,7 @@ use crate::backoff::{Backoff, random_u32};
 use crate::cluster::{BrokerInfo, ClusterView, PartitionInfo, TopicInfo, TopicPartition};
 use crate::config::ClientConfig;
 use crate::error::MetadataError;
-use crate::limits::{METADATA_AGE_MS_MIN, TOPICS_CACHED_MAX, UNKNOWN_TOPIC_ATTEMPTS_MAX};
+use crate::limits::{METADATA_AGE_MS_MIN, METADATA_LAG_MAX, TOPICS_CACHED_MAX, UNKNOWN_TOPIC_ATTEMPTS_MAX};
 use crate::pool::{Pool, Purpose};
 use crate::transport::Address;
 use crate::wire::{BrokerConnection, CallError, error_code};
@@ -33,6 +33,8 @@ pub(crate) struct Leader {
 
 #[derive(Default)]
 struct Cache {
+    /// The broker that last reported a new topic or partition, and when. The others may not know of it yet.
+    most_recent: Option<(Address, Instant)>,
     brokers: HashMap<i32, BrokerInfo>,
     topics: HashMap<Arc<str>, (Arc<TopicInfo>, Instant)>,
 }
@@ -110,7 +112,13 @@ impl Metadata {
         });
         let request = MetadataRequest::default().with_topics(named).with_allow_auto_topic_creation(auto_create);
         let mut last = CallError::Protocol("no address to ask".to_owned());
-        for address in self.addresses() {
+        let mut addresses = self.addresses();
+        // A query would take a partition that appears and disappears again for lost data.
+        let most_recent = self.cache.lock().most_recent.clone().filter(|(_, at)| at.elapsed() < METADATA_LAG_MAX);
+        if let Some((first, _)) = most_recent {
+            addresses.sort_by_key(|address| *address != first);
+        }
+        for address in addresses {
             let answer = match broker(pool, &address).await {
                 Ok(connection) => {
                     let answer = connection.call(&request).await;
@@ -128,7 +136,7 @@ impl Metadata {
                     last = CallError::Protocol(format!("{address} does not know the cluster yet"));
                 }
                 Ok(answer) => {
-                    let view = self.learn(answer);
+                    let view = self.learn(&address, answer);
                     pool.learn(view.brokers.values());
                     return Ok(view);
                 }
@@ -160,7 +168,7 @@ impl Metadata {
         view.brokers.remove(&view.controller).map(|broker| broker.address)
     }
 
-    fn learn(&self, answer: MetadataResponse) -> ClusterView {
+    fn learn(&self, from: &Address, answer: MetadataResponse) -> ClusterView {
         let view = ClusterView {
             cluster_id: answer.cluster_id.map(|id| id.to_string()),
             controller: answer.controller_id.0,
@@ -175,7 +183,10 @@ impl Metadata {
         for (name, topic) in &view.topics {
             match topic {
                 Ok(topic) if cache.topics.len() < TOPICS_CACHED_MAX => {
-                    cache.topics.insert(name.clone(), (topic.clone(), now));
+                    let known = cache.topics.insert(name.clone(), (topic.clone(), now));
+                    if known.is_none_or(|(known, _)| known.partitions.len() < topic.partitions.len()) {
+                        cache.most_recent = Some((from.clone(), now));
+                    }
                 }
                 _ => {
                     cache.topics.remove(name);
@@ -198,7 +209,9 @@ impl Metadata {
 
     /// An answer has shown that what is known of the topic is wrong.
     pub(crate) fn invalidate(&self, topic: &str) {
-        self.cache.lock().topics.remove(topic);
+        let mut cache = self.cache.lock();
+        cache.topics.remove(topic);
+        cache.most_recent = None;
     }
 
     /// Asks for topics until each is known, surely absent, or the deadline has passed.

@@ -86,7 +86,7 @@ impl Cluster {
         self.topics.get_mut(topic)?.get_mut(partition as usize)
     }
 
-    fn metadata(&self, request: &MetadataRequest) -> MetadataResponse {
+    pub fn metadata(&self, request: &MetadataRequest) -> MetadataResponse {
         let broker = |node: &i32| {
             MetadataResponseBroker::default()
                 .with_node_id(BrokerId(*node))

@@ -263,3 +263,17 @@ async fn a_controllers_address_is_told_from_a_brokers() {
     let error = broker.client(&[]).topics(&Topics::All).await.unwrap_err().to_string();
     assert!(error.starts_with(words), "{error}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_new_topic_does_not_disappear_because_another_broker_lags() {
+    let broker = Broker::new(1, |cluster, call| match &call.request {
+        RequestKind::Metadata(request) if call.node == 2 => {
+            Some(cluster.metadata(request).with_topics(Vec::new()).into())
+        }
+        _ => None,
+    });
+    let client = broker.client(&[]);
+    for _ in 0..40 {
+        assert_eq!(client.topics(&Topics::All).await.unwrap().len(), 1);
+    }
+}
