@@ -11,6 +11,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use andiron_storage::disk::Space;
 use andiron_storage::{DirEntry, DirLock, Disk, DiskFile, OpenMode};
 
+use crate::random::Random;
+
 /// What is written at once: a torn write is torn between such pieces. Hardware's are 512 bytes and more; smaller ones tear the
 /// small batches of a test as large ones are torn.
 const SECTOR_BYTES: usize = 64;
@@ -33,7 +35,7 @@ pub struct SimDisk {
 #[derive(Debug)]
 struct Inner {
     nodes: Vec<Node>,
-    random: u64,
+    random: Random,
     operations: u64,
     tally: Tally,
     crash_at: Option<u64>,
@@ -154,15 +156,6 @@ fn not_found(path: &Path) -> io::Error {
 }
 
 impl Inner {
-    /// The next number of the seed's sequence (splitmix64).
-    fn draw(&mut self, below: u64) -> u64 {
-        self.random = self.random.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.random;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        (z ^ (z >> 31)) % below.max(1)
-    }
-
     fn alive(&self) -> io::Result<()> {
         if self.crashed { Err(power_lost()) } else { Ok(()) }
     }
@@ -211,22 +204,22 @@ impl Inner {
         match self.nodes[node].clone() {
             Node::Dir { mut durable, pending, .. } => {
                 // A journal keeps the changes of a directory in order.
-                let keep = self.draw(pending.len() as u64 + 1) as usize;
+                let keep = self.random.below(pending.len() as u64 + 1) as usize;
                 pending.iter().take(keep).for_each(|change| apply_name(&mut durable, change));
                 Node::Dir { current: durable.clone(), durable, pending: Vec::new() }
             }
             Node::File { mut durable, current, pending } => {
-                let mode = self.draw(4);
+                let mode = self.random.below(4);
                 match mode {
                     0 => {}
                     1 => durable = current,
                     2 => {
                         // Some first changes, the last of them torn.
-                        let keep = self.draw(pending.len() as u64 + 1) as usize;
+                        let keep = self.random.below(pending.len() as u64 + 1) as usize;
                         for (at, change) in pending.iter().take(keep).enumerate() {
                             match change {
                                 Change::Write(place, bytes) if at + 1 == keep => {
-                                    let torn = self.draw(bytes.len() as u64 + 1) as usize;
+                                    let torn = self.random.below(bytes.len() as u64 + 1) as usize;
                                     durable.write(*place, &bytes[..torn]);
                                 }
                                 whole => whole.apply(&mut durable),
@@ -242,17 +235,17 @@ impl Inner {
                                     while from < bytes.len() {
                                         let sector_end = ((place + from) / SECTOR_BYTES + 1) * SECTOR_BYTES - place;
                                         let to = sector_end.min(bytes.len());
-                                        if self.draw(2) == 0 {
+                                        if self.random.below(2) == 0 {
                                             durable.write(place + from, &bytes[from..to]);
                                         }
                                         from = to;
                                     }
                                 }
-                                Change::Len(len) if self.draw(2) == 0 => durable.set_len(*len),
+                                Change::Len(len) if self.random.below(2) == 0 => durable.set_len(*len),
                                 Change::Len(_) => {}
                             }
                         }
-                        if self.draw(2) == 0 && durable.len < current.len {
+                        if self.random.below(2) == 0 && durable.len < current.len {
                             durable.set_len(current.len);
                         }
                     }
@@ -288,7 +281,7 @@ impl SimDisk {
         SimDisk {
             inner: Arc::new(Mutex::new(Inner {
                 nodes: vec![root],
-                random: seed,
+                random: Random::new(seed),
                 operations: 0,
                 tally: Vec::new(),
                 crash_at: None,
@@ -328,6 +321,11 @@ impl SimDisk {
         self.lock().crash_at = Some(operation);
     }
 
+    /// Withdraws [`SimDisk::crash_at`]. Returns whether a crash was set.
+    pub fn cancel_crash(&self) -> bool {
+        self.lock().crash_at.take().is_some()
+    }
+
     /// All files together may take so many bytes, or any number; a write of more is cut off (ENOSPC).
     pub fn set_capacity(&self, bytes: Option<u64>) {
         self.lock().capacity = bytes;
@@ -353,6 +351,11 @@ impl SimDisk {
         self.lock().crashed
     }
 
+    /// Whether a clone of this disk or one of its open files still exists.
+    pub fn is_in_use(&self) -> bool {
+        Arc::strong_count(&self.inner) > 1
+    }
+
     /// The next sync of a file fails, once.
     pub fn fail_next_sync(&self) {
         self.lock().fail_next_sync = true;
@@ -376,7 +379,7 @@ impl SimDisk {
             Loss::Process => old.nodes.clone(),
             Loss::Power => (0..old.nodes.len()).map(|node| old.settle(node)).collect(),
         };
-        let random = old.draw(u64::MAX);
+        let random = Random::new(old.random.below(u64::MAX));
         let (capacity, tells_space) = (old.capacity, old.tells_space);
         SimDisk {
             inner: Arc::new(Mutex::new(Inner {
@@ -423,7 +426,7 @@ impl DiskFile for SimFile {
         let written = match &counted {
             Ok(()) => bytes.len(),
             Err(error) if error.kind() == io::ErrorKind::StorageFull => fitting,
-            Err(_) if inner.crash_at == Some(inner.operations) => inner.draw(bytes.len() as u64 + 1) as usize,
+            Err(_) if inner.crash_at == Some(inner.operations) => inner.random.below(bytes.len() as u64 + 1) as usize,
             Err(_) => 0,
         };
         if let Node::File { current, pending, .. } = &mut inner.nodes[self.node]

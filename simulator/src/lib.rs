@@ -1,10 +1,16 @@
-//! Simulated dependencies: a manually advanced clock, and a disk that loses unsynced data in a crash. With the same
-//! seed everything happens again in the same way. And choices read off bytes, of which arbitrary scenarios are made.
+//! Deterministic simulation: a manually advanced clock, a disk that loses unsynced data in a crash, and a whole cluster
+//! with its clients in one thread. The same seed gives the same run.
 
 pub mod choices;
 pub mod clock;
+#[cfg(feature = "cluster")]
+pub mod cluster;
 pub mod disk;
+mod random;
+#[cfg(feature = "cluster")]
+pub mod wire;
 
 pub use choices::{Choices, bytes_of};
 pub use clock::SimClock;
 pub use disk::{Loss, Operation, SimDisk, Tally};
+pub use random::Random;

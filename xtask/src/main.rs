@@ -6,6 +6,7 @@ mod fuzz;
 mod golden;
 mod mutants;
 mod python;
+mod simulate;
 mod tidy;
 mod verify;
 
@@ -64,7 +65,14 @@ enum Command {
     Bench(bench::Bench),
     /// Fuzz what faces a socket or a file, a minute each, from the committed corpus
     Fuzz(fuzz::Fuzz),
-    /// Apply mutations to a copy of the tree; the crash tests must detect each
+    /// Simulate clusters with faults: [--minutes N] [--seed S] [--jobs J] [--trace]
+    #[command(disable_help_flag = true)]
+    Simulate {
+        /// Options of the simulator; --help lists them
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+        options: Vec<String>,
+    },
+    /// Apply mutations to a copy of the tree; the crash tests or the simulation must detect each
     #[command(alias = "mistakes")]
     Mutants(mutants::Mutants),
 }
@@ -84,6 +92,7 @@ fn main() -> anyhow::Result<()> {
         Command::Golden { rest } => golden::record(&rest),
         Command::Bench(what) => bench::run(&what),
         Command::Fuzz(what) => fuzz::run(&what),
+        Command::Simulate { options } => simulate::run(&options),
         Command::Mutants(what) => mutants::run(&what),
     }
 }

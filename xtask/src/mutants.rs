@@ -1,5 +1,7 @@
-//! Checks the crash tests: applies each mutation to a copy of the source tree, runs the test meant to catch it, and fails
-//! if that test still passes. See docs/crashes.md.
+//! Checks the crash tests and the simulation: applies each mutation to a copy of the source tree, runs the test meant to
+//! catch it, and fails if that test still passes. See docs/crashes.md and docs/simulation.md.
+
+mod cluster;
 
 use std::fs;
 use std::path::Path;
@@ -12,21 +14,41 @@ use clap::Args;
 /// The first seed of the power-loss simulation, so that the same crashes find a mutant again.
 const SEED: &str = "1";
 
+/// How long the cluster simulation may search for a mutant.
+const SEARCH_MINUTES: u32 = 5;
+
 struct Mutant {
     name: &'static str,
     file: &'static str,
     /// Stands exactly once in the file.
     original: &'static str,
     mutated: &'static str,
-    /// The tests of the simulator that must fail, by the begin of their names.
-    found_by: &'static str,
+    found_by: Check,
 }
 
-const POWER: &str = "power_loss::power_lost";
-const LOG: &str = "storage_crash";
-const CLEANER: &str = "cleaning_crash";
-const DELETION: &str = "deletion_crash";
-const JOURNAL: &str = "journal_crash";
+/// What must fail with a mutant.
+#[derive(Clone, Copy, PartialEq)]
+enum Check {
+    /// The simulator's tests whose names contain this.
+    Tests(&'static str),
+    /// The cluster simulation with this seed. A change of the broker changes what a seed does, so later ones are tried too.
+    Seed(u64),
+}
+
+impl Check {
+    fn name(self) -> &'static str {
+        match self {
+            Check::Tests(name) => name,
+            Check::Seed(_) => "cluster",
+        }
+    }
+}
+
+const POWER: Check = Check::Tests("power_loss::power_lost");
+const LOG: Check = Check::Tests("storage_crash");
+const CLEANER: Check = Check::Tests("cleaning_crash");
+const DELETION: Check = Check::Tests("deletion_crash");
+const JOURNAL: Check = Check::Tests("journal_crash");
 
 const MUTANTS: [Mutant; 31] = [
     Mutant {
@@ -80,7 +102,7 @@ const MUTANTS: [Mutant; 31] = [
     },
     Mutant {
         name: "the end is told before it is known",
-        file: "crates/broker/src/partition.rs",
+        file: "crates/broker/src/partition/leader.rs",
         original: "let waits = core.replica.committed() < end;",
         mutated: "let waits = core.replica.committed() > end;",
         found_by: POWER,
@@ -235,7 +257,7 @@ const MUTANTS: [Mutant; 31] = [
     Mutant {
         name: "of two places of a partition both stay",
         file: "crates/broker/src/node/open.rs",
-        original: "let aside = dir.set_aside(&partition, Uuid::new_v4())?;",
+        original: "let aside = dir.set_aside(&partition, random.uuid())?;",
         mutated: "let aside = dir.partition_dir(&partition);",
         found_by: POWER,
     },
@@ -248,25 +270,30 @@ const MUTANTS: [Mutant; 31] = [
     },
 ];
 
+fn all() -> impl Iterator<Item = &'static Mutant> {
+    MUTANTS.iter().chain(cluster::MUTANTS)
+}
+
 /// Which mutants to try.
 #[derive(Args)]
 pub struct Mutants {
-    /// Those whose names have this in them; else all
+    /// Those whose names contain this, or `cluster` for those of the cluster simulation (default: all)
     only: Option<String>,
 }
 
 /// Applies each mutant to a copy of the tree and prints how it is found. Fails when one is not.
 pub fn run(what: &Mutants) -> anyhow::Result<()> {
-    let chosen: Vec<&Mutant> =
-        MUTANTS.iter().filter(|m| what.only.as_deref().is_none_or(|only| m.name.contains(only))).collect();
+    let chosen: Vec<&Mutant> = all()
+        .filter(|m| what.only.as_deref().is_none_or(|only| m.name.contains(only) || m.found_by.name() == only))
+        .collect();
     ensure!(!chosen.is_empty(), "no mutant has that in its name");
     let folder = crate::python::cache()?.join("mutants");
     let tree = folder.join("tree");
     copy_tree(&crate::tidy::root()?, &tree)?;
     for found_by in [POWER, LOG, CLEANER, DELETION, JOURNAL] {
         if chosen.iter().any(|m| m.found_by == found_by) {
-            let original = test(&tree, &folder, found_by)?;
-            ensure!(original.status.success(), "{found_by} fails without a mutant:\n{}", words(&original));
+            let original = test(&tree, &folder, found_by, 0)?;
+            ensure!(original.status.success(), "{} fails without a mutant:\n{}", found_by.name(), words(&original));
         }
     }
     let mut missed = Vec::new();
@@ -278,7 +305,7 @@ pub fn run(what: &Mutants) -> anyhow::Result<()> {
             Ok(None) => "NOT FOUND".to_owned(),
             Err(why) => format!("NOT TRIED: {why}"),
         };
-        println!("{} ({}, {:.0} s): {how}", mutant.name, mutant.found_by, begun.elapsed().as_secs_f64());
+        println!("{} ({}, {:.0} s): {how}", mutant.name, mutant.found_by.name(), begun.elapsed().as_secs_f64());
         if !matches!(found, Ok(Some(_))) {
             missed.push(mutant.name);
         }
@@ -297,23 +324,44 @@ fn make(mutant: &Mutant, tree: &Path, folder: &Path) -> anyhow::Result<Option<St
     let places = text.matches(mutant.original).count();
     ensure!(places == 1, "{}: {} has {places} places of {:?}", mutant.name, mutant.file, mutant.original);
     fs::write(&path, text.replace(mutant.original, mutant.mutated))?;
-    let tried = test(tree, folder, mutant.found_by);
+    let tried = test(tree, folder, mutant.found_by, SEARCH_MINUTES);
     fs::write(&path, text)?;
     let tried = tried?;
     if tried.status.success() {
         return Ok(None);
     }
     let words = words(&tried);
+    if let Some((seed, reason)) = words.lines().find_map(|line| line.strip_prefix("seed ")?.split_once(" failed: ")) {
+        let original = test(tree, folder, Check::Seed(seed.parse()?), 0)?;
+        ensure!(original.status.success(), "seed {seed} fails without the mutant too");
+        return Ok(Some(format!("seed {seed}: {reason}")));
+    }
     let said = words.lines().skip_while(|line| !line.contains("panicked at")).nth(1);
     let said = said.with_context(|| format!("{}: the tests did not run:\n{words}", mutant.name))?;
     let at = words.lines().find(|line| line.contains("failed after"));
     Ok(Some([at, Some(said)].into_iter().flatten().collect::<Vec<_>>().join(": ")))
 }
 
-/// Runs tests of the simulator in the copy.
-fn test(tree: &Path, folder: &Path, which: &str) -> anyhow::Result<Output> {
-    let arguments = ["test", "--quiet", "--package", "andiron-simulator", "--test", "it", "--", "--nocapture", which];
-    let mut cargo = crate::verify::command(&arguments)?;
+/// Runs a check in the copy. The cluster simulation tries further seeds for `minutes`.
+fn test(tree: &Path, folder: &Path, check: Check, minutes: u32) -> anyhow::Result<Output> {
+    let mut cargo = match check {
+        Check::Tests(name) => crate::verify::command(&[
+            "test",
+            "--quiet",
+            "--package",
+            "andiron-simulator",
+            "--test",
+            "it",
+            "--",
+            "--nocapture",
+            name,
+        ])?,
+        Check::Seed(seed) => {
+            let mut cargo = crate::simulate::command()?;
+            cargo.args(["--jobs", "1", "--seed", &seed.to_string(), "--minutes", &minutes.to_string()]);
+            cargo
+        }
+    };
     cargo.current_dir(tree).env("CARGO_TARGET_DIR", folder.join("target"));
     cargo.env("ANDIRON_SEED", SEED).env("RUST_BACKTRACE", "0").env("RUSTFLAGS", "--cap-lints warn");
     cargo.output().context("starting cargo")
@@ -349,7 +397,7 @@ mod tests {
 
     #[test]
     fn every_pattern_occurs_once_in_its_file() -> anyhow::Result<()> {
-        for mutant in MUTANTS {
+        for mutant in all() {
             let text = fs::read_to_string(crate::tidy::root()?.join(mutant.file))?;
             assert_eq!(text.matches(mutant.original).count(), 1, "{}: {}", mutant.file, mutant.name);
         }

@@ -3,6 +3,7 @@
 
 mod apply;
 mod dirs;
+mod discard;
 mod maintenance;
 mod metadata_log;
 mod open;

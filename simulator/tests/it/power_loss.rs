@@ -19,7 +19,7 @@ use andiron_broker::{Node, NodeError};
 use andiron_protocol::ErrorCode;
 use andiron_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use andiron_protocol::messages::{CreateTopicsRequest, FindCoordinatorRequest, ListOffsetsRequest, ProduceRequest};
-use andiron_simulator::{Loss, SimClock, SimDisk};
+use andiron_simulator::{Loss, Random, SimClock, SimDisk};
 use andiron_storage::disk::Disk as _;
 use bytes::Bytes;
 
@@ -28,7 +28,7 @@ use mover::{DIRS, Mover, to_move};
 use operator::{Operator, record};
 use transactional::Transactional;
 use truth::{Outcome, PARTITIONS, TOPIC, Truth, offset_request};
-use wire::{Draw, Wire, decode, text, topic};
+use wire::{Wire, decode, text, topic};
 
 const START: i64 = 1_700_000_000_000;
 /// So many crashes are of one scenario; more of them are more scenarios, so that no log grows too long to be read each time.
@@ -129,7 +129,7 @@ impl World {
             Box::new(Operator::default()),
             Box::new(Mover::default()),
         ];
-        let wire = Wire::new(node, disk, clock.now(), Draw::new(seed ^ 0xa5a5));
+        let wire = Wire::new(node, disk, clock.now(), Random::new(seed ^ 0xa5a5));
         let mut world = World {
             wire,
             clock,

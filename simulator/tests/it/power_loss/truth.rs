@@ -1,14 +1,14 @@
 //! What the clients were told, and how the log is held against it.
 
-use std::collections::{BTreeMap, BTreeSet, HashSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use andiron_protocol::ErrorCode;
-use andiron_protocol::batch::{Batches, ControlType, control_key};
 use andiron_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use andiron_protocol::messages::fetch_response::PartitionData;
 use andiron_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use andiron_protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use andiron_protocol::messages::{FetchRequest, GroupId, ListOffsetsRequest, OffsetFetchRequest};
+use andiron_simulator::wire;
 
 use super::operator::Scratch;
 use super::wire::{Wire, text, topic};
@@ -80,36 +80,12 @@ fn fetch_request_of(name: &str, partition: usize, offset: i64, committed: bool) 
 }
 
 /// Walks over what a fetch from `at` brought as a consumer does; returns where it goes on.
-pub(crate) fn consume(data: &PartitionData, mut at: i64, mut each: impl FnMut(i64, String, bool)) -> i64 {
-    let from = at;
-    let mut aborted: Vec<_> =
-        data.aborted_transactions.iter().flatten().map(|a| (a.first_offset, a.producer_id.0)).collect();
-    aborted.sort_unstable();
-    let (mut aborted, mut aborting) = (VecDeque::from(aborted), HashSet::new());
-    let records = data.records.clone().unwrap_or_default();
-    for batch in Batches::new(&records) {
-        let batch = batch.unwrap();
-        batch.check_crc().unwrap();
-        let header = batch.header;
-        assert!(header.next_offset() > at, "offset {} comes after {at}", header.base_offset);
-        at = header.next_offset();
-        while let Some((_, producer)) = aborted.pop_front_if(|(first, _)| *first <= header.last_offset()) {
-            aborting.insert(producer);
-        }
-        let mut scratch = Vec::new();
-        for record in batch.records(&mut scratch).unwrap() {
-            let record = record.unwrap();
-            if header.attributes.is_control() {
-                if record.key == Some(&control_key(ControlType::Abort)) {
-                    aborting.remove(&header.producer_id);
-                }
-            } else if record.offset >= from {
-                let hidden = header.attributes.is_transactional() && aborting.contains(&header.producer_id);
-                each(record.offset, String::from_utf8(record.value.unwrap().to_vec()).unwrap(), !hidden);
-            }
-        }
+pub(crate) fn consume(data: &PartitionData, at: i64, mut each: impl FnMut(i64, String, bool)) -> i64 {
+    let (records, next) = wire::consume(data, at).unwrap();
+    for record in records {
+        each(record.offset, String::from_utf8(record.value).unwrap(), !record.aborted);
     }
-    at
+    next
 }
 
 /// Reads a partition of a topic from its begin, or `at`; returns where its reader comes to.

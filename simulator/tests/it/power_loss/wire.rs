@@ -3,35 +3,13 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
-use andiron_broker::{FramePart, ListenerType, Node, Reply, ResponseFrame, Session};
-use andiron_protocol::kafka::protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes};
-use andiron_protocol::messages::{RequestHeader, TopicName};
-use andiron_simulator::SimDisk;
-use bytes::{Buf as _, Bytes, BytesMut};
+use andiron_broker::{ListenerType, Node, Reply, ResponseFrame, Session};
+use andiron_protocol::kafka::protocol::Request;
+pub(crate) use andiron_simulator::wire::{text, topic};
+use andiron_simulator::{Random, SimDisk, wire};
+use bytes::Bytes;
 
 use super::truth::PARTITIONS;
-
-/// splitmix64.
-#[derive(Debug)]
-pub(crate) struct Draw(u64);
-
-impl Draw {
-    pub(crate) fn new(seed: u64) -> Draw {
-        Draw(seed)
-    }
-
-    pub(crate) fn below(&mut self, below: u64) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        (z ^ (z >> 31)) % below.max(1)
-    }
-
-    pub(crate) fn one_in(&mut self, n: u64) -> bool {
-        self.below(n) == 0
-    }
-}
 
 /// A request that was sent and not answered.
 #[derive(Clone, Copy, Debug)]
@@ -55,7 +33,7 @@ pub(crate) struct Wire {
     pub(crate) node: Arc<Node>,
     pub(crate) disk: SimDisk,
     pub(crate) now: i64,
-    pub(crate) draw: Draw,
+    pub(crate) draw: Random,
     /// Up to where partitions have been read.
     pub(crate) read: [i64; PARTITIONS],
     session: Session,
@@ -64,16 +42,8 @@ pub(crate) struct Wire {
     answers: Arc<Mutex<Vec<(i32, ResponseFrame)>>>,
 }
 
-pub(crate) fn text(text: &str) -> StrBytes {
-    StrBytes::from_string(text.to_owned())
-}
-
-pub(crate) fn topic(name: &str) -> TopicName {
-    TopicName(text(name))
-}
-
 impl Wire {
-    pub(crate) fn new(node: Arc<Node>, disk: SimDisk, now: i64, draw: Draw) -> Wire {
+    pub(crate) fn new(node: Arc<Node>, disk: SimDisk, now: i64, draw: Random) -> Wire {
         let session = Session::new(([127, 0, 0, 1], 50_000).into(), "PLAINTEXT", ListenerType::Broker);
         let (sent, answers) = (BTreeMap::new(), Arc::default());
         Wire { node, disk, now, draw, read: [0; PARTITIONS], session, correlation: 0, sent, answers }
@@ -83,20 +53,14 @@ impl Wire {
     pub(crate) fn reconnect(&mut self, node: Arc<Node>, disk: SimDisk) {
         self.sent.clear();
         self.answers = Arc::default();
-        (self.node, self.disk) = (node, disk);
+        std::mem::replace(&mut self.node, node).discard();
+        let old = std::mem::replace(&mut self.disk, disk);
+        assert!(!old.is_in_use(), "a stopped node is not freed");
     }
 
     fn frame<R: Request>(&mut self, version: i16, request: &R) -> Bytes {
         self.correlation += 1;
-        let mut frame = BytesMut::new();
-        let header = RequestHeader::default()
-            .with_request_api_key(R::KEY)
-            .with_request_api_version(version)
-            .with_correlation_id(self.correlation)
-            .with_client_id(Some(StrBytes::from_static_str("sim")));
-        header.encode(&mut frame, R::header_version(version)).unwrap();
-        request.encode(&mut frame, version).unwrap();
-        frame.freeze()
+        wire::encode("sim", self.correlation, version, request).unwrap()
     }
 
     fn hand_over(&mut self, frame: Bytes) {
@@ -124,7 +88,7 @@ impl Wire {
         let mut answers = self.answers.lock().unwrap();
         let at = answers.iter().position(|(correlation, _)| *correlation == self.correlation)?;
         let (_, answer) = answers.remove(at);
-        Some(decode::<R>(version, &bytes(answer)?))
+        Some(decode::<R>(version, &wire::flatten(answer)?))
     }
 
     /// What was answered since it was asked last.
@@ -132,38 +96,19 @@ impl Wire {
         let answers = std::mem::take(&mut *self.answers.lock().unwrap());
         let known = answers.into_iter().filter_map(|(correlation, answer)| {
             let InFlightRequest { client, what, read } = self.sent.remove(&correlation)?;
-            Some(ClientResponse { client, what, read, frame: bytes(answer)? })
+            Some(ClientResponse { client, what, read, frame: wire::flatten(answer)? })
         });
         known.collect()
     }
 }
 
-/// The whole frame; none if the power went while it was read from the disk, or if the connection was closed.
-fn bytes(answer: ResponseFrame) -> Option<Bytes> {
-    let ResponseFrame::Frame(parts) = answer else { return None };
-    let mut frame = BytesMut::new();
-    for part in parts {
-        match part {
-            FramePart::Bytes(bytes) => frame.extend_from_slice(&bytes),
-            FramePart::File { file, position, len } => {
-                let mut bytes = vec![0; len];
-                file.read_exact_at(&mut bytes, position).ok()?;
-                frame.extend_from_slice(&bytes);
-            }
-        }
+impl Drop for Wire {
+    fn drop(&mut self) {
+        wire::discard(&self.node);
     }
-    Some(frame.freeze())
 }
 
-/// Reads the answer to a request of this kind.
+/// Decodes the response to a request of this kind.
 pub(crate) fn decode<R: Request>(version: i16, frame: &Bytes) -> R::Response {
-    let mut frame = frame.clone();
-    assert_eq!(frame.get_i32() as usize, frame.len(), "the size of the frame");
-    frame.get_i32();
-    if R::Response::header_version(version) >= 1 {
-        assert_eq!(frame.get_u8(), 0, "tagged fields of the header");
-    }
-    let answer = R::Response::decode(&mut frame, version).unwrap();
-    assert!(frame.is_empty(), "{} bytes behind the answer", frame.len());
-    answer
+    wire::decode::<R>(version, frame.clone()).unwrap()
 }

@@ -1,0 +1,184 @@
+//! Administration during the faults: topics, reassignments, elections and voters.
+
+use andiron_protocol::ErrorCode;
+use andiron_protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
+use andiron_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use andiron_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
+use andiron_protocol::messages::delete_topics_request::DeleteTopicState;
+use andiron_protocol::messages::{
+    AddRaftVoterRequest, AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, BrokerId,
+    CreateTopicsRequest, DeleteRecordsRequest, DeleteTopicsRequest, DescribeQuorumRequest, DescribeQuorumResponse,
+    ElectLeadersRequest, ProduceRequest, RemoveRaftVoterRequest, add_raft_voter_request, describe_quorum_request,
+};
+use anyhow::Result;
+
+use super::Phase;
+use super::connection::{Client, Route, TIMEOUT_MS, check_error};
+use super::producer::Producer;
+use crate::cluster::Topology;
+use crate::cluster::invariants::Observation;
+use crate::cluster::plan::{
+    BALANCES, CLUSTER_ID, CONTROLLER_PORT, OFFSETS, ORDERS, ORDERS_PARTITIONS, PARTITIONS, SCRATCH, host_name,
+};
+use crate::wire;
+
+/// Creates the topics, including the internal ones, and grows a dynamic quorum to three voters.
+pub(super) async fn set_up(mut client: Client) -> Result<()> {
+    create_topic(&mut client, ORDERS, ORDERS_PARTITIONS, "delete").await?;
+    create_topic(&mut client, BALANCES, 1, "compact").await?;
+    for route in [Route::Group(client.name.clone()), Route::Transaction(client.name.clone())] {
+        while client.find(&route).await?.is_none() {
+            client.back_off(&route).await;
+        }
+    }
+    while client.plan().topology == Topology::Dynamic && !resize_quorum(&mut client, 3).await? {
+        client.sleep(200).await;
+    }
+    Ok(())
+}
+
+async fn create_topic(client: &mut Client, name: &str, partitions: i32, policy: &str) -> Result<()> {
+    let policy =
+        CreatableTopicConfig::default().with_name(wire::text("cleanup.policy")).with_value(Some(wire::text(policy)));
+    let topic = CreatableTopic::default()
+        .with_name(wire::topic(name))
+        .with_num_partitions(partitions)
+        .with_replication_factor(3)
+        .with_configs(vec![policy]);
+    let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS);
+    let expected = [ErrorCode::TopicAlreadyExists, ErrorCode::InvalidReplicationFactor];
+    client.call(&Route::Any, 7, &request, &expected, |response| response.topics[0].error_code).await?;
+    Ok(())
+}
+
+/// Creates a topic, writes to it, deletes its first records and then the topic, again and again.
+pub(super) async fn recreate_topic(mut client: Client) -> Result<()> {
+    let (mut producer, route) = (Producer::new(13), Route::Leader((SCRATCH, 0)));
+    while client.phase() == Phase::Faults {
+        create_topic(&mut client, SCRATCH, 1, "delete").await?;
+        for _ in 0..client.random.between(2, 40) {
+            client.back_off(&route).await;
+            if client.phase() > Phase::Faults {
+                return Ok(());
+            } else if let Some(leader) = client.find(&route).await? {
+                write_and_truncate(&mut client, &mut producer, leader).await?;
+            }
+        }
+        let topic = DeleteTopicState::default().with_name(None).with_topic_id(client.topic_id(SCRATCH));
+        if !topic.topic_id.is_nil() {
+            let request = DeleteTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS);
+            let expected = [ErrorCode::UnknownTopicId];
+            let deleted = client.call(&Route::Any, 6, &request, &expected, |response| response.responses[0].error_code);
+            if deleted.await?.0.is_none() {
+                client.report(Observation::Operation("topic deletions"));
+            }
+        }
+    }
+    Ok(())
+}
+
+async fn write_and_truncate(client: &mut Client, producer: &mut Producer, leader: i32) -> Result<()> {
+    let (request, records) = producer.next_batch(client, (SCRATCH, 0))?;
+    let Some(response) = client.send(leader, 13, &request).await? else { return Ok(()) };
+    let response = &response.responses[0].partition_responses[0];
+    if !check_error::<ProduceRequest>(response.error_code, &[])?.is_none() {
+        return Ok(());
+    }
+    let offset = response.base_offset;
+    client.report(Observation::Acknowledgement { partition: (client.topic_id(SCRATCH), 0), offset, records });
+    if client.random.one_in(5) {
+        let partition = DeleteRecordsPartition::default().with_offset(offset + client.random.between(0, 1));
+        let topic = DeleteRecordsTopic::default().with_name(wire::topic(SCRATCH)).with_partitions(vec![partition]);
+        let request = DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(500);
+        client.send(leader, 2, &request).await?;
+    }
+    Ok(())
+}
+
+/// Reassigns partitions, cancels reassignments and elects preferred leaders.
+pub(super) async fn move_partitions(mut client: Client) -> Result<()> {
+    let internal = [(OFFSETS, 0), (OFFSETS, 1), ("__transaction_state", 0), ("__transaction_state", 1)];
+    let partitions = [&PARTITIONS[..], &PARTITIONS, &internal].concat();
+    while client.phase() == Phase::Faults {
+        let partition = client.random.pick(&partitions);
+        let brokers = client.plan().topology.brokers().map(BrokerId).collect();
+        let count = client.random.pick(&[2, 3, 3, 3, 4]);
+        let replicas = client.random.sample(brokers, count);
+        reassign(&mut client, partition, Some(replicas)).await?;
+        client.sleep(300).await;
+        if client.random.one_in(4) {
+            reassign(&mut client, partition, None).await?;
+        } else if client.random.one_in(2) {
+            let request = ElectLeadersRequest::default().with_topic_partitions(None).with_timeout_ms(TIMEOUT_MS);
+            client.call(&Route::Any, 2, &request, &[], |response| response.error_code).await?;
+        }
+        client.sleep(5_000).await;
+    }
+    Ok(())
+}
+
+async fn reassign(client: &mut Client, (topic, index): (&str, i32), replicas: Option<Vec<BrokerId>>) -> Result<()> {
+    let partition = ReassignablePartition::default().with_partition_index(index).with_replicas(replicas);
+    let topic = ReassignableTopic::default().with_name(wire::topic(topic)).with_partitions(vec![partition]);
+    let request = AlterPartitionReassignmentsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS);
+    let code = |response: &AlterPartitionReassignmentsResponse| match response.error_code {
+        0 => response.responses[0].partitions[0].error_code,
+        code => code,
+    };
+    let expected = [ErrorCode::NoReassignmentInProgress, ErrorCode::InvalidReplicaAssignment];
+    if client.call(&Route::Any, 0, &request, &expected, code).await?.0.is_none() {
+        client.report(Observation::Operation("reassignments"));
+    }
+    Ok(())
+}
+
+/// Adds and removes voters.
+pub(super) async fn change_voters(mut client: Client) -> Result<()> {
+    while client.phase() == Phase::Faults {
+        let voters = client.random.pick(&[1, 2, 3, 4, 4]);
+        resize_quorum(&mut client, voters).await?;
+        client.sleep(5_000).await;
+    }
+    Ok(())
+}
+
+/// Tries to add or remove one voter. Returns true if the quorum already has the wanted size.
+async fn resize_quorum(client: &mut Client, voters: usize) -> Result<bool> {
+    let topic = describe_quorum_request::TopicData::default()
+        .with_topic_name(wire::topic("__cluster_metadata"))
+        .with_partitions(vec![describe_quorum_request::PartitionData::default()]);
+    let request = DescribeQuorumRequest::default().with_topics(vec![topic]);
+    let code = |response: &DescribeQuorumResponse| match response.error_code {
+        0 => response.topics[0].partitions[0].error_code,
+        code => code,
+    };
+    let (_, response) = client.call(&Route::Any, 2, &request, &[], code).await?;
+    let (quorum, broker) = (&response.topics[0].partitions[0], client.any_broker());
+    let code = if quorum.current_voters.len() > voters {
+        let voter = client.random.pick(&quorum.current_voters);
+        let request = RemoveRaftVoterRequest::default()
+            .with_cluster_id(Some(wire::text(CLUSTER_ID)))
+            .with_voter_id(voter.replica_id.0)
+            .with_voter_directory_id(voter.replica_directory_id);
+        client.send(broker, 0, &request).await?.map(|response| response.error_code)
+    } else if quorum.current_voters.len() < voters && !quorum.observers.is_empty() {
+        let observer = client.random.pick(&quorum.observers);
+        let listener = add_raft_voter_request::Listener::default()
+            .with_name(wire::text("CONTROLLER"))
+            .with_host(wire::text(&host_name(observer.replica_id.0)))
+            .with_port(CONTROLLER_PORT);
+        let request = AddRaftVoterRequest::default()
+            .with_cluster_id(Some(wire::text(CLUSTER_ID)))
+            .with_timeout_ms(TIMEOUT_MS)
+            .with_voter_id(observer.replica_id.0)
+            .with_voter_directory_id(observer.replica_directory_id)
+            .with_listeners(vec![listener]);
+        client.send(broker, 0, &request).await?.map(|response| response.error_code)
+    } else {
+        None
+    };
+    if code == Some(0) {
+        client.report(Observation::Operation("voter changes"));
+    }
+    Ok(quorum.current_voters.len() == voters)
+}

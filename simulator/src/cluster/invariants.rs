@@ -1,0 +1,242 @@
+//! The invariants, one in each file. After every event this module reads what has changed on the node that handled it, or
+//! takes what a client has observed, and passes that to the invariants concerned.
+
+mod acknowledged_records;
+mod atomic_transactions;
+mod committed_offsets;
+mod committed_records;
+mod history;
+mod no_duplicates;
+mod recovery;
+mod single_leader;
+mod single_metadata_log;
+mod single_owner;
+mod stable_reads;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use andiron_broker::{Node, ReplicaStatus};
+use andiron_metadata::Image;
+use andiron_protocol::Uuid;
+use anyhow::{Context as _, Result};
+
+use super::Counts;
+use super::plan::OFFSETS;
+use super::trace::trace;
+use atomic_transactions::{AtomicTransactions, TransactionId};
+use committed_offsets::CommittedOffsets;
+use history::History;
+pub(super) use history::RecordId;
+use no_duplicates::NoDuplicates;
+use single_leader::SingleLeader;
+use single_metadata_log::SingleMetadataLog;
+pub(super) use single_owner::Ownership;
+use single_owner::SingleOwner;
+pub(super) use stable_reads::Fetch;
+
+/// A topic id and a partition index. A topic that is created again has another id.
+pub(super) type PartitionId = (Uuid, i32);
+
+/// Stands for the metadata log.
+const METADATA: PartitionId = (Uuid::nil(), 0);
+
+/// A successful response that a client has received, or a request that it is about to send.
+pub(super) enum Observation {
+    Acknowledgement {
+        partition: PartitionId,
+        offset: i64,
+        records: Vec<RecordId>,
+    },
+    ProducerEpoch {
+        id: i64,
+        epoch: i16,
+    },
+    Fetch(Fetch),
+    CommitRequest {
+        transaction: TransactionId,
+    },
+    TransactionEnd {
+        transaction: TransactionId,
+        committed: bool,
+    },
+    Assignment(Ownership),
+    OwnerCommit {
+        ownership: Ownership,
+        sent_at: i64,
+    },
+    OffsetCommit {
+        group: String,
+        partition: i32,
+        offset: i64,
+    },
+    OffsetFetch {
+        group: String,
+        partition: i32,
+        offset: i64,
+        broker: i32,
+        sent_at: i64,
+    },
+    /// An administrative change, which is only counted.
+    Operation(&'static str),
+}
+
+/// A replica with a flipped bit below the offset `end`. That part is checked again as a condition of recovery.
+#[derive(Clone, Copy)]
+pub(super) struct Corruption {
+    pub(super) node: i32,
+    pub(super) partition: PartitionId,
+    pub(super) end: i64,
+}
+
+#[derive(Default)]
+pub(super) struct Invariants {
+    pub(super) corruption: Option<Corruption>,
+    /// The state of each running node's replicas when they were last checked.
+    replicas: BTreeMap<(i32, PartitionId), ReplicaStatus>,
+    /// The replicas whose high watermark was last seen above their durable end.
+    unsynced: BTreeSet<(i32, PartitionId)>,
+    histories: BTreeMap<PartitionId, History>,
+    leaders: SingleLeader,
+    metadata: SingleMetadataLog,
+    duplicates: NoDuplicates,
+    transactions: AtomicTransactions,
+    owners: SingleOwner,
+    offsets: CommittedOffsets,
+    checked: Counts,
+}
+
+impl Invariants {
+    pub(super) fn newest_image(&self) -> &Image {
+        self.metadata.newest()
+    }
+
+    pub(super) fn quorum_leader(&self) -> i32 {
+        self.leaders.newest(METADATA).map_or(-1, |(_, leader)| leader)
+    }
+
+    pub(super) fn committed_end(&self, partition: PartitionId) -> i64 {
+        self.histories.get(&partition).map_or(0, History::end)
+    }
+
+    /// Whether a leader whose commits wait for the disk lets consumers read records that it has neither synced nor
+    /// acknowledged. A power loss may take those back (docs/decisions/0005-read-before-durable.md).
+    pub(super) fn serves_unsynced(&self, id: i32) -> bool {
+        self.unsynced.iter().any(|(node, _)| *node == id)
+    }
+
+    /// Makes the next check of a node read its logs from their start.
+    pub(super) fn forget_node(&mut self, id: i32) {
+        self.replicas.retain(|(node, _), _| *node != id);
+        self.metadata.forget_node(id);
+    }
+
+    pub(super) fn check_node(&mut self, node: &Node, now: i64) -> Result<()> {
+        let (id, quorum, image) = (node.config().node_id, node.quorum_status(), node.image());
+        if quorum.is_leader {
+            self.leaders.check(METADATA, quorum.epoch, id).context("single_leader: the quorum")?;
+        }
+        self.metadata.check(id, quorum, &image).with_context(|| format!("single_metadata_log: node{id}"))?;
+        for topic in image.topics() {
+            for index in 0..topic.partitions.len() as i32 {
+                let partition = (topic.id, index);
+                let Some(status) = node.replica_status(&topic.name, index) else {
+                    self.replicas.remove(&(id, partition));
+                    continue;
+                };
+                let before = self.replicas.insert((id, partition), status);
+                if before != Some(status) {
+                    trace!("node{id} {}-{index} {status:?}", topic.name);
+                    self.check_replica(node, &topic.name, partition, before, status)
+                        .with_context(|| format!("{}-{index} on node{id}", topic.name))?;
+                }
+                if &*topic.name == OFFSETS
+                    && status.leader_epoch.is_some_and(|epoch| self.leaders.is_deposed(partition, epoch))
+                {
+                    self.offsets.note_deposed(id, now);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn check_replica(
+        &mut self,
+        node: &Node,
+        topic: &str,
+        partition: PartitionId,
+        before: Option<ReplicaStatus>,
+        status: ReplicaStatus,
+    ) -> Result<()> {
+        let id = node.config().node_id;
+        let history = self.histories.entry(partition).or_insert_with(|| History::new(topic, partition.1));
+        if let Some(epoch) = status.leader_epoch {
+            self.leaders.check(partition, epoch, id).context("single_leader")?;
+            if !self.leaders.is_deposed(partition, epoch) {
+                committed_records::check_leader(history, status).context("committed_records")?;
+            }
+        }
+        if status.committed < status.high_watermark {
+            self.unsynced.insert((id, partition));
+        } else {
+            self.unsynced.remove(&(id, partition));
+        }
+        let corruption =
+            self.corruption.filter(|corruption| (corruption.node, corruption.partition) == (id, partition));
+        let from =
+            before.map_or(0, |before| before.high_watermark).max(corruption.map_or(0, |corruption| corruption.end));
+        for entry in committed_records::check_replica(history, node, from, status).context("committed_records")? {
+            self.duplicates.check_record(partition, &entry).context("no_duplicates")?;
+            for (record, committed) in history.append(entry) {
+                self.transactions
+                    .check_outcome((record.producer, record.transaction), committed)
+                    .context("atomic_transactions")?;
+            }
+        }
+        stable_reads::check_replica(history, status).context("stable_reads")
+    }
+
+    pub(super) fn check_observation(&mut self, observation: &Observation, now: i64) -> Result<()> {
+        let history = |partition| self.histories.get(partition).context("a response for a partition without replicas");
+        let (name, count) = match observation {
+            Observation::Acknowledgement { partition, offset, records } => {
+                acknowledged_records::check(history(partition)?, *offset, records).context("acknowledged_records")?;
+                ("acknowledged records", records.len())
+            }
+            Observation::Fetch(fetch) => {
+                stable_reads::check_fetch(history(&fetch.partition)?, fetch).context("stable_reads")?;
+                ("fetched records", fetch.records.len())
+            }
+            Observation::ProducerEpoch { id, epoch } => {
+                return self.duplicates.check_producer(*id, *epoch).context("no_duplicates");
+            }
+            Observation::CommitRequest { transaction } => {
+                self.transactions.note_commit_request(transaction.clone());
+                return Ok(());
+            }
+            Observation::TransactionEnd { transaction, committed } => {
+                self.transactions.check_outcome(transaction.clone(), *committed).context("atomic_transactions")?;
+                ("transactions", 1)
+            }
+            Observation::Assignment(ownership) => {
+                return self.owners.check_assignment(ownership, now).context("single_owner");
+            }
+            Observation::OwnerCommit { ownership, sent_at } => {
+                return self.owners.check_commit(ownership, *sent_at).context("single_owner");
+            }
+            Observation::OffsetCommit { group, partition, offset } => {
+                self.offsets.note_commit(group, *partition, *offset, now);
+                ("offset commits", 1)
+            }
+            Observation::OffsetFetch { group, partition, offset, broker, sent_at } => {
+                self.transactions.check_offset(group, *offset).context("atomic_transactions")?;
+                return self
+                    .offsets
+                    .check_fetch(group, *partition, *offset, *broker, *sent_at)
+                    .context("committed_offsets");
+            }
+            Observation::Operation(name) => (*name, 1),
+        };
+        *self.checked.entry(name.to_owned()).or_default() += count as u64;
+        Ok(())
+    }
+}

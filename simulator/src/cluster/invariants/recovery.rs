@@ -1,0 +1,97 @@
+//! Liveness. Within a bounded time after the faults stop, every node is ready and every partition has a leader and a full
+//! ISR. Then every client completes an operation, all replicas have the same end, and no transaction stays open.
+
+use andiron_broker::NodeStatus;
+use anyhow::{Context as _, Result, ensure};
+
+use super::{Corruption, committed_records};
+use crate::Loss;
+use crate::cluster::clients::Phase;
+use crate::cluster::{Cluster, Summary};
+
+/// The bound for each step. A request that was lost just before the faults stopped takes 30 seconds to time out.
+const RECOVERY_MS_MAX: i64 = 60_000;
+
+impl Cluster {
+    /// Stops the faults, requires full recovery, checks every replica from its start, and requires that stopped nodes
+    /// are freed.
+    pub fn finish(mut self) -> Result<Summary> {
+        self.heal();
+        let healed_at = self.now();
+        self.clients.begin(Phase::Recovery);
+        self.run_until(RECOVERY_MS_MAX, Cluster::check_healthy).context("recovery")?;
+        let recovery_ms_max = self.now() - healed_at;
+        self.clients.begin(Phase::Finish);
+        self.run_until(RECOVERY_MS_MAX, |cluster| cluster.clients.check_finished()).context("recovery")?;
+        self.run_until(RECOVERY_MS_MAX, Cluster::check_converged).context("recovery")?;
+        for id in self.plan.topology.nodes() {
+            self.invariants.forget_node(id);
+            self.run_on(id, |_, _| ())?;
+            self.crash(id, Loss::Process);
+            self.machine(id).check_freed()?;
+        }
+        let Cluster { queue, events, faults, invariants, .. } = self;
+        let mut checked = invariants.checked;
+        checked.insert("leader epochs".to_owned(), invariants.leaders.epochs() as u64);
+        Ok(Summary {
+            seeds: 1,
+            simulated_ms: queue.now,
+            recovery_ms_max,
+            events,
+            faults,
+            checked,
+            failures: Vec::new(),
+        })
+    }
+
+    /// Succeeds if every node is ready and every partition has an acting leader, a full ISR, no reassignment and no
+    /// corrupt replica.
+    pub fn check_healthy(&self) -> Result<()> {
+        for (id, machine) in (0..).zip(&self.machines) {
+            let node = machine.node().with_context(|| format!("node{id} is down"))?;
+            ensure!(machine.pending_stop.is_none(), "node{id} is stopping");
+            ensure!(node.status() == NodeStatus::Ready, "node{id} is {:?}", node.status());
+        }
+        for id in self.plan.topology.brokers() {
+            ensure!(self.image().broker(id).is_some_and(|broker| broker.is_active()), "node{id} is fenced");
+        }
+        for topic in self.image().topics() {
+            for (index, partition) in (0..).zip(&topic.partitions) {
+                let (name, isr, replicas) = (&topic.name, &partition.isr, &partition.replicas);
+                let leader = self.invariants.replicas.get(&(partition.leader, (topic.id, index)));
+                let leads = leader.is_some_and(|status| status.leader_epoch == Some(partition.leader_epoch));
+                ensure!(leads, "{name}-{index} has no acting leader; the metadata names {}", partition.leader);
+                ensure!(isr.len() == replicas.len(), "{name}-{index} has the ISR {isr:?} of {replicas:?}");
+                let is_settled = partition.adding_replicas.is_empty() && partition.removing_replicas.is_empty();
+                ensure!(is_settled, "{name}-{index} is being reassigned");
+            }
+        }
+        if let Some(Corruption { node: id, partition, .. }) = self.invariants.corruption
+            && let Some(node) = self.machines[id as usize].node()
+            && let Some(status) = self.invariants.replicas.get(&(id, partition))
+        {
+            committed_records::check_replica(&self.invariants.histories[&partition], node, 0, *status)
+                .with_context(|| format!("the flipped bit on node{id} is not repaired"))?;
+        }
+        Ok(())
+    }
+
+    fn check_converged(&self) -> Result<()> {
+        self.check_healthy()?;
+        for (id, node) in self.machines.iter().filter_map(|machine| machine.node()).enumerate() {
+            let (offset, newest) = (node.image().offset(), self.image().offset());
+            ensure!(offset == newest, "node{id} has the metadata up to {offset} of {newest}");
+        }
+        for topic in self.image().topics() {
+            for (index, partition) in (0..).zip(&topic.partitions) {
+                let end = self.invariants.committed_end((topic.id, index));
+                for id in &partition.replicas {
+                    let status = self.invariants.replicas.get(&(*id, (topic.id, index)));
+                    let is_stable = status.is_some_and(|status| status.last_stable == end && status.log_end == end);
+                    ensure!(is_stable, "{}-{index} is committed up to {end}, but node{id} has {status:?}", topic.name);
+                }
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,149 @@
+//! The simulated cluster: new seeds, determinism and scripted scenarios. In all of them the clients are at work and the
+//! invariants are checked after every event.
+
+use std::time::Duration;
+
+use andiron_simulator::Loss;
+use andiron_simulator::cluster::{Cluster, FaultKind, ORDERS, Plan, Search, Topology, new_seed, trace};
+use anyhow::{Result, ensure};
+
+#[test]
+fn a_minute_of_new_seeds_violates_no_invariant() {
+    let (duration, faults) = (Duration::from_secs(60), FaultKind::defaults());
+    let summary = Search { first_seed: new_seed(), duration, jobs: 1, faults, keep_going: false }.run();
+    println!("{summary}");
+    assert!(summary.failures.is_empty(), "failed seeds: {:?}", summary.failures);
+    for name in ["acknowledged records", "fetched records", "transactions"] {
+        assert!(summary.checked[name] > 0, "no {name}");
+    }
+}
+
+#[test]
+fn the_same_seed_gives_the_same_trace() -> Result<()> {
+    for (seed, topology) in [(1, Topology::Separate(3)), (2, Topology::Dynamic)] {
+        let plan = Plan { topology, operator: true, ..Plan::random(seed, &FaultKind::defaults()) };
+        let run = || {
+            let mut cluster = Cluster::start(plan.clone())?;
+            cluster.inject_faults(4_000)?;
+            cluster.inject(FaultKind::Restart, cluster.controller(), 500)?;
+            cluster.inject_faults(4_000)
+        };
+        let ((first_result, first), (second_result, second)) = (trace::record(run), trace::record(run));
+        first_result.and(second_result)?;
+        assert!(first.contains("FAULT") && first.contains("Produce") && first.contains("INFO"));
+        assert_eq!(first.lines().zip(second.lines()).find(|(first, second)| first != second), None);
+        assert_eq!(first.len(), second.len());
+    }
+    Ok(())
+}
+
+/// A cluster whose clients have worked for two seconds.
+fn start(plan: Plan) -> Result<Cluster> {
+    let mut cluster = Cluster::start(plan)?;
+    cluster.run_for(2_000)?;
+    Ok(cluster)
+}
+
+/// Requires that a node leads nothing after at most `timeout_ms`, and that other nodes do.
+fn await_failover(cluster: &mut Cluster, id: i32, timeout_ms: i64) -> Result<()> {
+    cluster.run_until(timeout_ms, |cluster| {
+        let mut partitions = cluster.image().topics().flat_map(|topic| &topic.partitions);
+        ensure!(cluster.controller() != id, "node{id} is still the controller");
+        ensure!(partitions.all(|partition| ![id, -1].contains(&partition.leader)), "a partition has no new leader");
+        Ok(())
+    })
+}
+
+#[test]
+fn any_killed_node_is_replaced_within_two_seconds() -> Result<()> {
+    for id in 0..3 {
+        let mut cluster = start(Plan::scripted(Topology::Combined(3)))?;
+        cluster.crash(id, Loss::Process);
+        await_failover(&mut cluster, id, 2_000)?;
+        cluster.finish()?;
+    }
+    Ok(())
+}
+
+#[test]
+fn an_isolated_leader_commits_nothing_and_is_replaced() -> Result<()> {
+    let mut cluster = start(Plan::scripted(Topology::Separate(3)))?;
+    let leader = cluster.leader(ORDERS, 0);
+    cluster.isolate(&[leader], 12_000);
+    cluster.run_for(100)?;
+    let committed = cluster.committed_end(ORDERS, 0);
+    cluster.run_for(5_000)?;
+    assert_eq!(cluster.committed_end(ORDERS, 0), committed);
+    await_failover(&mut cluster, leader, 5_000)?;
+    cluster.finish().map(drop)
+}
+
+#[test]
+fn a_voter_that_was_isolated_does_not_depose_the_controller() -> Result<()> {
+    let mut cluster = start(Plan::scripted(Topology::Separate(3)))?;
+    let (controller, epoch) = (cluster.controller(), cluster.image().epoch());
+    cluster.isolate(&[(controller + 1) % 3], 6_000);
+    cluster.run_for(9_000)?;
+    assert_eq!((cluster.controller(), cluster.image().epoch()), (controller, epoch));
+    cluster.finish().map(drop)
+}
+
+#[test]
+fn brokers_commit_records_without_a_controller() -> Result<()> {
+    let mut cluster = start(Plan::scripted(Topology::Separate(1)))?;
+    cluster.crash(cluster.controller(), Loss::Power);
+    cluster.run_for(10_000)?;
+    let committed = cluster.committed_end(ORDERS, 0);
+    cluster.run_for(4_000)?;
+    assert!(cluster.committed_end(ORDERS, 0) > committed);
+    cluster.finish().map(drop)
+}
+
+#[test]
+fn a_rolling_restart_moves_the_leaders_first() -> Result<()> {
+    let mut cluster = start(Plan::scripted(Topology::Dynamic))?;
+    for id in Topology::Dynamic.nodes() {
+        cluster.inject(FaultKind::Restart, id, 2_000)?;
+        await_failover(&mut cluster, id, 2_000)?;
+        cluster.run_until(15_000, Cluster::check_healthy)?;
+    }
+    cluster.finish().map(drop)
+}
+
+#[test]
+fn records_survive_the_replacement_of_every_disk_in_turn() -> Result<()> {
+    let mut cluster = start(Plan { short_timeouts: true, ..Plan::scripted(Topology::Separate(1)) })?;
+    for id in Topology::Separate(1).brokers() {
+        cluster.inject(FaultKind::ReplacedDisk, id, 100)?;
+        cluster.run_until(15_000, Cluster::check_healthy)?;
+    }
+    cluster.finish().map(drop)
+}
+
+#[test]
+fn records_survive_the_power_loss_of_each_machine_with_min_isr_1() -> Result<()> {
+    let mut cluster = start(Plan { min_isr: 1, short_timeouts: true, ..Plan::scripted(Topology::Combined(3)) })?;
+    for id in 0..3 {
+        cluster.inject(FaultKind::PowerLoss, id, 100)?;
+        cluster.run_until(15_000, Cluster::check_healthy)?;
+    }
+    cluster.finish().map(drop)
+}
+
+#[test]
+fn records_survive_a_blackout_with_fsync_always() -> Result<()> {
+    let mut cluster = start(Plan { fsync_always: true, ..Plan::scripted(Topology::Combined(3)) })?;
+    cluster.inject(FaultKind::Blackout, 0, 500)?;
+    cluster.finish().map(drop)
+}
+
+#[test]
+fn the_loss_of_all_disks_at_once_violates_an_invariant() -> Result<()> {
+    let mut cluster = start(Plan::scripted(Topology::Separate(1)))?;
+    for id in Topology::Separate(1).brokers() {
+        cluster.inject(FaultKind::ReplacedDisk, id, 100)?;
+    }
+    let error = format!("{:#}", cluster.finish().unwrap_err());
+    assert!(error.contains("records were committed") || error.contains("no acting leader"), "{error}");
+    Ok(())
+}

@@ -1,0 +1,89 @@
+//! Mistakes of the kinds that other Kafka implementations and message brokers have made. See docs/simulation.md.
+
+use super::{Check, Mutant};
+
+pub(super) const MUTANTS: &[Mutant] = &[
+    Mutant {
+        name: "a new leader appends a replicated batch again",
+        file: "crates/storage/src/log/replicate.rs",
+        original: "self.note(&batch.header, control_of(&batch))?;",
+        mutated: "let mut header = batch.header;
+            if !header.attributes.is_transactional() { header.producer_id = -1; }
+            self.note(&header, control_of(&batch))?;",
+        found_by: Check::Seed(1),
+    },
+    Mutant {
+        name: "a fetch that reaches its byte limit skips offsets",
+        file: "crates/broker/src/partition/read.rs",
+        original: "let parts = self.read_records(&mut core, offset, below, limits)?;",
+        mutated: "let mut parts = self.read_records(&mut core, offset, below, limits)?;
+            if offset + 9 < below && limits.bytes_max < 1000 {
+                parts.extend(self.read_records(&mut core, below - 1, below, limits)?);
+            }",
+        found_by: Check::Seed(1),
+    },
+    Mutant {
+        name: "a coordinator responds at the local append",
+        file: "crates/broker/src/machine_runtime.rs",
+        original: "let committed = self.partition.committed();",
+        mutated: "let committed = self.partition.log_end();",
+        found_by: Check::Seed(2),
+    },
+    Mutant {
+        name: "a transaction marker is acknowledged before it is replicated",
+        file: "crates/broker/src/transactions/markers.rs",
+        original: "appending.settle(errors::append(&refused).0);",
+        mutated: "appending.settle(errors::append(&refused).0); } else { appending.settle(ErrorCode::None);",
+        found_by: Check::Seed(4),
+    },
+    Mutant {
+        name: "records count as replicated in the fetch that returns them",
+        file: "crates/broker/src/partition/leader.rs",
+        original: "log_end: from.offset }",
+        mutated: "log_end: core.replica.log_end() }",
+        found_by: Check::Seed(2),
+    },
+    Mutant {
+        name: "AlterPartition reaches only a controller on the same node",
+        file: "crates/broker/src/replication/alter_partition.rs",
+        original: "node.submit_to_controller(now, request, Box::new(done));",
+        mutated: "if !node.quorum_status().is_leader { return done(Err(ErrorCode::NotController)); }
+            node.submit_to_controller(now, request, Box::new(done));",
+        found_by: Check::Seed(1),
+    },
+    Mutant {
+        name: "a batch with a gap in its sequence is accepted",
+        file: "crates/storage/src/producer_state.rs",
+        original: "if !in_order {",
+        mutated: "if !in_order && first < current {",
+        found_by: Check::Seed(1),
+    },
+    Mutant {
+        name: "a follower does not index aborted transactions",
+        file: "crates/storage/src/log/replicate.rs",
+        original: "self.aborted_by(&header, control_of(first))",
+        mutated: "None",
+        found_by: Check::Seed(1),
+    },
+    Mutant {
+        name: "a retried batch is acknowledged at offset zero",
+        file: "crates/storage/src/log/append.rs",
+        original: "base_offset: seen.first_offset(),",
+        mutated: "base_offset: 0,",
+        found_by: Check::Seed(1),
+    },
+    Mutant {
+        name: "a follower acknowledges before fsync despite andiron.fsync=always",
+        file: "crates/broker/src/replication/fetcher.rs",
+        original: "node.config().fsync_always &&",
+        mutated: "false &&",
+        found_by: Check::Seed(16),
+    },
+    Mutant {
+        name: "a batch with a flipped bit is served and replicated",
+        file: "crates/storage/src/log/verify.rs",
+        original: "|| batch.check_crc().is_err()",
+        mutated: "",
+        found_by: Check::Seed(4),
+    },
+];
