@@ -139,12 +139,12 @@ impl Log {
             if noted.is_err() {
                 break;
             }
-            next = header.next_offset();
             epoch = header.partition_leader_epoch;
-            // An epoch that is known may have begun in an earlier segment.
+            // A known epoch may have begun in an earlier segment. A new one includes the gap before its first batch.
             if self.epochs.latest().is_none_or(|(_, start)| start < header.base_offset) {
-                self.epochs.assign(epoch, header.base_offset);
+                self.epochs.assign(epoch, next);
             }
+            next = header.next_offset();
         }
         let found = u64::from(self.segments[at].size);
         if let Some(journal) = journal {

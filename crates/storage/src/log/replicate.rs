@@ -168,7 +168,8 @@ impl Log {
                 return self.unless_full("writing leader-epoch-checkpoint", Err(error));
             }
         }
-        self.begin_epoch(header.partition_leader_epoch, header.base_offset)?;
+        // Compaction may have removed whole epochs from a gap, so the previous epoch must not extend over it.
+        self.begin_epoch(header.partition_leader_epoch, self.end)?;
         self.write_indexed(&[IoSlice::new(&batches[..len])], self.aborted_by(&header, control_of(first)))?;
         for batch in Batches::new(&batches[..len]).flatten() {
             self.note(&batch.header, control_of(&batch))?;

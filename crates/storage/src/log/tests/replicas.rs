@@ -157,3 +157,15 @@ fn an_unreplicated_marker_holds_back_the_last_stable_offset_after_a_restart() {
         assert_eq!(log.last_stable_offset(high_watermark), last_stable);
     }
 }
+
+#[test]
+fn an_epoch_does_not_extend_over_a_gap_that_compaction_left() {
+    let places = [Fixture::new(), Fixture::new()];
+    let [mut leader, mut follower] = places.each_ref().map(new_log);
+    fill_epochs(&mut leader, [0, 3, 7]);
+    for offset in [0, 20] {
+        follower.append_fetched(&leader.read_batches(offset, 1).unwrap(), 7, NOW).unwrap();
+    }
+    assert_eq!(follower.epoch_end(0), (0, 10));
+    assert_eq!(places[1].open(small(), false, 0).0.epoch_end(0), (0, 10));
+}
