@@ -99,10 +99,11 @@ impl Log {
     /// the new ones, the next startup would find a valid epoch checkpoint and not rescan the segment.
     fn gather_epochs(&mut self, at: usize) -> Result<(), LogError> {
         let segment = &self.segments[at];
-        let epochs = &mut self.epochs;
+        let (epochs, mut next) = (&mut self.epochs, segment.base);
         let walked = segment.log().and_then(|file| {
             find_header(&**file, 0, u64::from(segment.size), |header, _| {
-                epochs.assign(header.partition_leader_epoch, header.base_offset);
+                epochs.assign(header.partition_leader_epoch, next);
+                next = header.next_offset();
                 false
             })
         });

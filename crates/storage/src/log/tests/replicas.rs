@@ -168,4 +168,6 @@ fn an_epoch_does_not_extend_over_a_gap_that_compaction_left() {
     }
     assert_eq!(follower.epoch_end(0), (0, 10));
     assert_eq!(places[1].open(small(), false, 0).0.epoch_end(0), (0, 10));
+    std::fs::write(places[1].file("leader-epoch-checkpoint"), "").unwrap();
+    assert_eq!(new_log(&places[1]).epoch_end(0), (0, 10));
 }
