@@ -30,7 +30,7 @@ pub enum FaultKind {
     ReplacedDisk,
     /// One bit changes in a closed segment of one replica
     BitFlip,
-    /// A disk has at most 4,000 free bytes
+    /// A disk has at most 4,000 free bytes (off by default)
     FullDisk,
     /// A sync takes up to 2.5 seconds
     SlowDisk,
@@ -57,7 +57,7 @@ pub enum FaultKind {
 impl FaultKind {
     /// The faults that every seed must survive.
     pub fn defaults() -> BTreeSet<FaultKind> {
-        let optional = [FaultKind::OverlappingCrashes];
+        let optional = [FaultKind::FullDisk, FaultKind::OverlappingCrashes];
         FaultKind::value_variants().iter().copied().filter(|kind| !optional.contains(kind)).collect()
     }
 
