@@ -10,7 +10,8 @@ use anyhow::{Result, ensure};
 #[test]
 fn a_minute_of_new_seeds_violates_no_invariant() {
     let (duration, faults) = (Duration::from_secs(60), FaultKind::defaults());
-    let summary = Search { first_seed: new_seed(), duration, jobs: 1, faults, keep_going: false }.run();
+    let first_seed = std::env::var("SIMULATION_SEED").ok().and_then(|seed| seed.parse().ok()).unwrap_or_else(new_seed);
+    let summary = Search { first_seed, duration, jobs: 1, faults, keep_going: false }.run();
     println!("{summary}");
     assert!(summary.failures.is_empty(), "failed seeds: {:?}", summary.failures);
     for name in ["acknowledged records", "fetched records", "transactions"] {
