@@ -18,13 +18,13 @@ ONLY_4 = "# Only PySpark 4"
 def answered(text, remote):
     """The lines of the file, with the answers of the server at `remote`."""
     from pyspark.errors import PySparkException
-    from pyspark.sql import Observation, SparkSession, Window, functions
+    from pyspark.sql import Observation, SparkSession, Window, functions, types
 
     spark = SparkSession.builder.remote(remote).create()
     spark.conf.set("spark.sql.session.timeZone", "UTC")
     rows = [(1, "a", 1.5), (2, "a", float("nan")), (3, None, None), (4, "b", -2.0)]
     names = {"spark": spark, "sql": spark.sql, "catalog": spark.catalog, "F": functions}
-    names |= {"Window": Window, "Observation": Observation}
+    names |= {"Window": Window, "Observation": Observation, "types": types}
     names["t"] = spark.createDataFrame(rows, "id int, g string, d double").coalesce(1)
     names["u"] = spark.createDataFrame([(1, "one"), (1, "one"), (5, "five")], "id int, w string").coalesce(1)
     for line in text.splitlines():
@@ -53,6 +53,26 @@ def test_answers_are_sparks(tmp_path, monkeypatch, start):
     got = [case.replace("\n\t", "\t") for case in answered(text, start().remote)]
     differences = [f"Spark: {wanted[at]}\nhere:  {case}" for at, case in enumerate(got) if case != wanted[at]]
     assert not differences, "\n".join(differences)
+
+
+def test_rows_know_their_file(tmp_path, start):
+    from pyspark.sql import SparkSession, functions
+
+    spark = SparkSession.builder.remote(start().remote).create()
+    for kind in "json", "parquet", "delta":
+        folder = tmp_path / f"my {kind}"
+        spark.range(2).selectExpr("id", "id AS p").write.format(kind).partitionBy("p").save(str(folder))
+        files = sorted(folder.glob("p=*/part-*"))
+        names = [f"file://{file}".replace(" ", "%20") for file in files]
+        read = spark.read.format(kind).load(str(folder)).select("id")
+        named = read.union(spark.range(2, 3)).withColumn("file", functions.input_file_name())
+        assert sorted(named.collect()) == list(enumerate([*names, ""]))
+        assert read.filter(functions.input_file_name() == names[1]).collect() == [(1,)]
+        assert sorted(read.groupBy(functions.input_file_name()).count().collect()) == [(name, 1) for name in names]
+        if kind != "delta":
+            blocks = read.selectExpr("id", "input_file_block_start()", "input_file_block_length()")
+            assert sorted(blocks.collect()) == [(at, 0, file.stat().st_size) for at, file in enumerate(files)]
+    spark.stop()
 
 
 if __name__ == "__main__":

@@ -26,6 +26,8 @@ public class Answers {
 
     static void serve(SparkSession spark, Socket socket) {
         SparkSession.setActiveSession(spark);
+        // Tasks do not see the session's settings here, and would compile code for every query.
+        spark.sparkContext().setLocalProperty("spark.sql.codegen.factoryMode", spark.conf().get("spark.sql.codegen.factoryMode"));
         try (socket) {
             BufferedReader in = new BufferedReader(new InputStreamReader(socket.getInputStream(), StandardCharsets.UTF_8));
             for (String line; (line = in.readLine()) != null; ) {

@@ -44,8 +44,8 @@ pub(crate) fn context(engine: &Engine) -> SessionContext {
     // `from_json` for every field, so they are left out.
     let mut rules = Optimizer::new().rules;
     rules.retain(|rule| !matches!(rule.name(), "extract_leaf_expressions" | "push_down_leaf_projections"));
-    for rule in rules.iter_mut().filter(|rule| rule.name() == "push_down_filter") {
-        *rule = Arc::new(crate::filter_pushdown::FilterPushdown::default());
+    for rule in rules.iter_mut().filter(|rule| matches!(rule.name(), "push_down_filter" | "push_down_limit")) {
+        *rule = Arc::new(crate::pushdown::Pushdown(Arc::clone(rule)));
     }
     rules.push(Arc::new(prune::PruneJsonFields));
     let state = SessionStateBuilder::new()

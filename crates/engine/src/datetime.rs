@@ -115,12 +115,38 @@ impl Zone {
 
     /// The zone's short name at an instant, as Java prints it: `CET`, `CEST`.
     pub(crate) fn short_name(self, utc_us: i64) -> String {
-        match self {
-            Self::Fixed(_) => self.id(),
-            Self::Named(tz) => naive(utc_us)
-                .and_then(|utc| tz.offset_from_utc_datetime(&utc).abbreviation().map(str::to_owned))
-                .unwrap_or_else(|| self.id()),
+        let Self::Named(tz) = self else { return self.id() };
+        let name_at = |us: i64| tz.offset_from_utc_datetime(&naive(us)?).abbreviation().map(str::to_owned);
+        // Java has no name for the local mean time before there were zones.
+        name_at(utc_us).filter(|name| name != "LMT").or_else(|| name_at(0)).unwrap_or_else(|| self.id())
+    }
+
+    /// The English name for the pattern `zzzz`; the short name for other zones than these.
+    pub(crate) fn long_name(self, utc_us: i64) -> String {
+        let short = self.short_name(utc_us);
+        match (short.as_str(), self.offset_at(utc_us) / 3600) {
+            ("UTC", _) => "Coordinated Universal Time",
+            ("GMT", _) => "Greenwich Mean Time",
+            ("BST", 1) => "British Summer Time",
+            ("WET", _) => "Western European Standard Time",
+            ("WEST", _) => "Western European Summer Time",
+            ("CET", _) => "Central European Standard Time",
+            ("CEST", _) => "Central European Summer Time",
+            ("EET", _) => "Eastern European Standard Time",
+            ("EEST", _) => "Eastern European Summer Time",
+            ("EST", -5) => "Eastern Standard Time",
+            ("EDT", -4) => "Eastern Daylight Time",
+            ("CST", -6) => "Central Standard Time",
+            ("CDT", -5) => "Central Daylight Time",
+            ("MST", -7) => "Mountain Standard Time",
+            ("MDT", -6) => "Mountain Daylight Time",
+            ("PST", -8) => "Pacific Standard Time",
+            ("PDT", -7) => "Pacific Daylight Time",
+            ("IST", 5) => "India Standard Time",
+            ("JST", _) => "Japan Standard Time",
+            (other, _) => other,
         }
+        .to_owned()
     }
 
     /// The zone's identifier: `Europe/Berlin`, `+02:00`, `UTC`.

@@ -465,7 +465,11 @@ impl From<andiron_plan::PlanError> for SparkError {
         let exception = match &error {
             PlanError::Unsupported { .. } => Exception::Unsupported,
             PlanError::Invalid { .. } | PlanError::TooDeep { .. } => Exception::InvalidPlan,
-            PlanError::Syntax { .. } | PlanError::DataType { .. } | PlanError::TypedLiteral { .. } => Exception::Parse,
+            PlanError::Syntax { .. }
+            | PlanError::DataType { .. }
+            | PlanError::TypedLiteral { .. }
+            | PlanError::NumberRange { .. }
+            | PlanError::DecimalPrecision { .. } => Exception::Parse,
             PlanError::JsonDataType { .. } | PlanError::AttributeName { .. } | PlanError::UnboundParameter { .. } => {
                 Exception::Analysis
             }

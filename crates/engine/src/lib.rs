@@ -12,7 +12,6 @@ mod databases;
 pub mod datetime;
 pub mod engine;
 pub mod error;
-mod filter_pushdown;
 pub mod formats;
 pub mod functions;
 #[cfg(test)]
@@ -25,6 +24,7 @@ pub mod memory;
 mod number;
 pub mod options;
 mod physical;
+mod pushdown;
 pub mod python;
 pub mod query;
 pub mod resolve;

@@ -8,6 +8,9 @@ pub(crate) fn write_double(out: &mut String, value: f64) {
         let size = value.abs();
         if size == 0.0 || (1e-3..1e7).contains(&size) {
             plain(out, |out| write!(out, "{value}"));
+        } else if size.to_bits() < 10 {
+            // Java prints at least two digits, which only here can be closer than one.
+            scientific(out, &format!("{value:.1e}"));
         } else {
             scientific(out, &format!("{value:e}"));
         }
@@ -22,6 +25,9 @@ pub(crate) fn write_float(out: &mut String, value: f32) {
         let size = value.abs();
         if size == 0.0 || (1e-3..1e7).contains(&size) {
             plain(out, |out| write!(out, "{value}"));
+        } else if size.to_bits() < 10 {
+            // Java prints at least two digits, which only here can be closer than one.
+            scientific(out, &format!("{value:.1e}"));
         } else {
             scientific(out, &format!("{value:e}"));
         }

@@ -37,6 +37,8 @@ pub struct OutputColumn {
     pub plan_ids: Vec<i64>,
     /// Metadata as Spark keeps it in a field.
     pub metadata: andiron_plan::types::Metadata,
+    /// The fields of an interval, which its Arrow type does not hold.
+    pub interval_fields: Option<types::IntervalFields>,
 }
 
 /// A relation that can be run, or whose streaming sources can be bounded and then run.
@@ -54,7 +56,7 @@ impl Resolved {
         let fields = self.plan.schema().fields().iter().zip(&self.columns).map(|(field, column)| {
             Ok(StructField {
                 name: column.name.clone(),
-                data_type: types::from_arrow(field)?,
+                data_type: types::with_interval_fields(types::from_arrow(field)?, column.interval_fields),
                 nullable: field.is_nullable(),
                 metadata: column.metadata.clone(),
             })

@@ -9,6 +9,7 @@ use futures::TryStreamExt;
 use crate::datetime::Zone;
 use crate::functions::cast::Printer;
 use crate::limits::SHOW_ROWS_MAX;
+use crate::resolved::OutputColumn;
 use crate::{ExplainMode, Resolved, Session, SparkError};
 
 /// What `explain` prints.
@@ -51,13 +52,12 @@ async fn cells(session: &Session, rows: &Resolved, num_rows: i32, truncate: usiz
     let plan = LogicalPlanBuilder::from(rows.plan.clone()).limit(0, Some(wanted + 1))?.build()?;
     let limited = Resolved { plan, columns: rows.columns.clone() };
     let batches: Vec<RecordBatch> = session.run(&limited).await?.try_collect().await?;
-    let header = rows.columns.iter().map(|c| escaped(&c.name)).collect();
-    cells_of(&batches, header, wanted, truncate, Zone::of_session(&session.conf().time_zone_name())?)
+    cells_of(&batches, &rows.columns, wanted, truncate, Zone::of_session(&session.conf().time_zone_name())?)
 }
 
 fn cells_of(
     batches: &[RecordBatch],
-    header: Vec<String>,
+    columns: &[OutputColumn],
     wanted: usize,
     truncate: usize,
     zone: Zone,
@@ -65,7 +65,12 @@ fn cells_of(
     let mut shown = Vec::new();
     let mut more = false;
     for batch in batches {
-        let printers = batch.columns().iter().map(|c| Printer::new(c, zone, true)).collect::<Result<Vec<_>, _>>()?;
+        let printers = batch
+            .columns()
+            .iter()
+            .zip(columns)
+            .map(|(c, of)| Printer::of_column(c, zone, of.interval_fields))
+            .collect::<Result<Vec<_>, _>>()?;
         for row in 0..batch.num_rows() {
             if shown.len() == wanted {
                 more = true;
@@ -79,7 +84,7 @@ fn cells_of(
             shown.push(line.collect());
         }
     }
-    Ok(Cells { header, rows: shown, more })
+    Ok(Cells { header: columns.iter().map(|c| escaped(&c.name)).collect(), rows: shown, more })
 }
 
 /// What `show()` prints.
@@ -98,13 +103,12 @@ pub async fn show_string(
 /// What `show()` prints of rows that are there already: the console sink's table.
 pub fn show_batches(
     batches: &[RecordBatch],
-    names: &[String],
+    columns: &[OutputColumn],
     num_rows: usize,
     truncate: usize,
     zone: &str,
 ) -> Result<String, SparkError> {
-    let header = names.iter().map(|n| escaped(n)).collect();
-    let cells = cells_of(batches, header, num_rows, truncate, Zone::of_session(zone)?)?;
+    let cells = cells_of(batches, columns, num_rows, truncate, Zone::of_session(zone)?)?;
     Ok(table_text(&cells, truncate))
 }
 

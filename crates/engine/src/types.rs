@@ -31,6 +31,26 @@ pub fn nullable_schema(schema: &StructType) -> StructType {
     StructType::new(schema.fields.iter().map(field))
 }
 
+/// The numbers of the first and last field of an interval's type.
+pub type IntervalFields = [u8; 2];
+
+/// The fields of a type, if it is a year-month or day-time interval.
+pub(crate) fn interval_fields(of: &SparkType) -> Option<IntervalFields> {
+    match *of {
+        SparkType::YearMonthInterval { start, end } | SparkType::DayTimeInterval { start, end } => Some([start, end]),
+        _ => None,
+    }
+}
+
+/// An interval's type with these fields; any other type as it is.
+pub(crate) fn with_interval_fields(of: SparkType, fields: Option<IntervalFields>) -> SparkType {
+    match (of, fields) {
+        (SparkType::YearMonthInterval { .. }, Some([start, end])) => SparkType::YearMonthInterval { start, end },
+        (SparkType::DayTimeInterval { .. }, Some([start, end])) => SparkType::DayTimeInterval { start, end },
+        (other, _) => other,
+    }
+}
+
 /// Arrow's type for a Spark type.
 pub fn to_arrow(data_type: &SparkType) -> Result<DataType, SparkError> {
     Ok(match data_type {

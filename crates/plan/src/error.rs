@@ -51,6 +51,22 @@ pub enum PlanError {
         /// The text of the literal, quoted.
         value: String,
     },
+    /// A number that its type cannot hold.
+    #[error(
+        "[INVALID_NUMERIC_LITERAL_RANGE] Numeric literal {value} is outside the valid range for its type. SQLSTATE: 22003"
+    )]
+    NumberRange {
+        /// The literal.
+        value: String,
+    },
+    /// A decimal with too many digits.
+    #[error(
+        "[DECIMAL_PRECISION_EXCEEDS_MAX_PRECISION] Decimal precision {precision} exceeds max precision 38. SQLSTATE: 22003"
+    )]
+    DecimalPrecision {
+        /// The number of digits.
+        precision: usize,
+    },
     /// The plan nests deeper than [`crate::limits::PLAN_DEPTH_MAX`] or the schema than its own limit.
     #[error("[PLAN_TOO_DEEP] The plan nests more than {depth_max} levels deep.")]
     TooDeep {
@@ -111,6 +127,8 @@ impl PlanError {
             Self::DataType { .. } => "UNSUPPORTED_DATATYPE",
             Self::JsonDataType { .. } => "INVALID_JSON_DATA_TYPE",
             Self::TypedLiteral { .. } => "INVALID_TYPED_LITERAL",
+            Self::NumberRange { .. } => "INVALID_NUMERIC_LITERAL_RANGE",
+            Self::DecimalPrecision { .. } => "DECIMAL_PRECISION_EXCEEDS_MAX_PRECISION",
             Self::TooDeep { .. } => "PLAN_TOO_DEEP",
             Self::AttributeName { .. } => "INVALID_ATTRIBUTE_NAME_SYNTAX",
             Self::UnboundParameter { .. } => "UNBOUND_SQL_PARAMETER",
@@ -128,6 +146,7 @@ impl PlanError {
             Self::JsonDataType { .. } => "2203G",
             Self::TypedLiteral { .. } => "42604",
             Self::TooDeep { .. } => "54000",
+            Self::NumberRange { .. } | Self::DecimalPrecision { .. } => "22003",
             Self::AttributeName { .. } => "42604",
             Self::UnboundParameter { .. } => "42P02",
         }
@@ -167,7 +186,11 @@ impl PlanError {
         match self {
             Self::Unsupported { .. } => UNSUPPORTED,
             Self::Invalid { .. } | Self::TooDeep { .. } => INVALID,
-            Self::Syntax { .. } | Self::DataType { .. } | Self::TypedLiteral { .. } => PARSE,
+            Self::Syntax { .. }
+            | Self::DataType { .. }
+            | Self::TypedLiteral { .. }
+            | Self::NumberRange { .. }
+            | Self::DecimalPrecision { .. } => PARSE,
             Self::JsonDataType { .. } | Self::AttributeName { .. } | Self::UnboundParameter { .. } => ANALYSIS,
         }
     }
@@ -186,6 +209,8 @@ impl PlanError {
             Self::TypedLiteral { type_name, value } => {
                 vec![("valueType", type_name.clone()), ("value", value.clone())]
             }
+            Self::NumberRange { value } => vec![("rawStrippedQualifier", value.clone())],
+            Self::DecimalPrecision { precision } => vec![("precision", precision.to_string())],
             Self::TooDeep { depth_max } => vec![("depthMax", depth_max.to_string())],
             Self::AttributeName { name } | Self::UnboundParameter { name } => vec![("name", name.clone())],
         };

@@ -38,6 +38,14 @@ pub(crate) trait Aggregator: Debug + Clone + Eq + Hash + Send + Sync + 'static {
     }
 }
 
+/// Whether a function is computed from central moments, whose last digits depend on how the rows are partitioned.
+pub(crate) fn uses_moments(function: &AggregateUDF) -> bool {
+    use numeric::{CoMoments, Moments, Statistic};
+    let inner = function.inner();
+    inner.downcast_ref::<Function<Statistic<Moments, 5>>>().is_some()
+        || inner.downcast_ref::<Function<Statistic<CoMoments, 6>>>().is_some()
+}
+
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct Function<A>(A, Signature);
 

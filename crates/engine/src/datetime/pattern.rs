@@ -61,6 +61,8 @@ struct Fields {
     hour: u32,
     /// The hour counts from the last noon or midnight.
     half_day: bool,
+    minute: Option<u32>,
+    second: Option<u32>,
     us: i64,
     before_christ: bool,
     afternoon: Option<bool>,
@@ -111,6 +113,8 @@ impl Pattern {
             day_of_year: None,
             hour: 0,
             half_day: true,
+            minute: None,
+            second: None,
             us: 0,
             before_christ: false,
             afternoon: None,
@@ -128,7 +132,8 @@ impl Pattern {
         if fields.before_christ {
             fields.year = 1 - fields.year;
         }
-        let time = i64::from(hour) * 3600 * SECOND_US + fields.us;
+        let time = i64::from(hour * 3600 + fields.minute.unwrap_or(0) * 60 + fields.second.unwrap_or(0)) * SECOND_US
+            + fields.us;
         if hour > 23 || time >= DAY_US {
             return None;
         }
@@ -164,9 +169,14 @@ fn unknown(text: &str, c: char) -> SparkError {
         return SparkError::new(crate::Exception::Upgrade, class, "42K0B", message)
             .with("pattern", format!("'{text}'"));
     }
-    SparkError::new(
-        crate::Exception::IllegalArgument,
-        "INVALID_DATETIME_PATTERN.ILLEGAL_CHARACTER",
+    let class = match c {
+        'A' | 'B' | 'n' | 'N' | 'p' => "INVALID_DATETIME_PATTERN.ILLEGAL_CHARACTER",
+        'Q' | 'q' if text.to_lowercase().contains("qqqqq") => "INVALID_DATETIME_PATTERN.LENGTH",
+        'Q' | 'q' => "INVALID_DATETIME_PATTERN.ILLEGAL_CHARACTER",
+        'e' | 'c' => "INCONSISTENT_BEHAVIOR_CROSS_VERSION.DATETIME_WEEK_BASED_PATTERN",
+        _ => "INVALID_DATETIME_PATTERN.WITH_SUGGESTION",
+    };
+    SparkError::new(crate::Exception::IllegalArgument, class,
         "22007",
         format!("Unrecognized datetime pattern: {text}. Illegal pattern character found in datetime pattern: {c}. Please provide legal character."),
     )
@@ -244,6 +254,8 @@ fn read_parts(parts: &[Part], reader: &mut Reader<'_>, fields: &mut Fields, how:
                 // Numbers that follow without a separator keep their digits.
                 let following = parts[i + 1..].iter().map_while(|part| match part {
                     Part::Field('M' | 'L', 3..) => None,
+                    // Java reserves digits only for fields of a fixed width.
+                    Part::Field('y', 3..) | Part::Field('S', 2..) if how == Reading::Exact => None,
                     Part::Field(letter, count) if "yMLdDHhkKmsS".contains(*letter) => Some(*count),
                     _ => None,
                 });
@@ -265,6 +277,7 @@ fn read_field(
     let sign = if letter == 'y' && count != 2 { word(reader, ["-", "+"]) } else { None };
     let available = reader.rest.iter().take_while(|b| b.is_ascii_digit()).count();
     let (least, most) = match how {
+        Reading::Exact if letter == 'y' && count >= 4 && sign.is_none() && available > count + reserved => return None,
         Reading::Legacy if reserved == 0 => (1, 9),
         Reading::Exact if count == 1 || sign.is_some() || matches!((letter, count), ('y', 3) | ('D', 2)) => {
             (count, available.saturating_sub(reserved).clamp(count, 9))
@@ -289,8 +302,8 @@ fn read_field(
         'k' => (fields.hour, fields.half_day) = (number(1..=24)? % 24, false),
         'h' => fields.hour = number(1..=12)? % 12,
         'K' => fields.hour = number(0..=11)?,
-        'm' => fields.us += i64::from(number(0..=59)?) * 60 * SECOND_US,
-        's' => fields.us += i64::from(number(0..=59)?) * SECOND_US,
+        'm' => set_once(&mut fields.minute, number(0..=59)?)?,
+        's' => set_once(&mut fields.second, number(0..=59)?)?,
         'S' if how == Reading::Exact && available > 0 => {
             let (digits, rest) = reader.rest.split_at(available.min(count));
             fields.us += Reader { rest: digits }.fraction();
@@ -307,6 +320,11 @@ fn read_field(
         _ => return None,
     }
     Some(())
+}
+
+/// A field that occurs twice must have the same value both times.
+fn set_once(field: &mut Option<u32>, value: u32) -> Option<()> {
+    (*field.get_or_insert(value) == value).then_some(())
 }
 
 /// Which of the words comes next, in any case.
@@ -335,6 +353,8 @@ fn read_zone(letter: char, count: usize, reader: &mut Reader<'_>) -> Option<Zone
         ('X' | 'x', 1) => offset(&[3, 5]),
         ('X' | 'x', 2 | 4) | ('Z', 1..=3) => offset(&[5, 7]),
         ('O', _) | ('Z', 4) => text.starts_with("GMT"),
+        ('V' | 'z', _) if matches!(text.get(..4), Some("GMT+" | "GMT-" | "UTC+" | "UTC-")) => matches!(length, 9 | 12),
+        ('V', _) if length == 3 => text.parse::<chrono_tz::Tz>().is_ok(),
         ('V' | 'z', _) if !text.starts_with(['+', '-']) => true,
         _ => offset(&[6, 9]),
     };
@@ -427,6 +447,9 @@ fn write_field(letter: char, count: usize, out: &mut String, m: &Moment) {
         'S' => write!(out, "{}", &format!("{:06}000", m.micros)[..count.min(9)]),
         'a' => write!(out, "{}", if hour < 12 { "AM" } else { "PM" }),
         'V' if m.zone.is_some() => write!(out, "{}", m.zone.map_or_else(String::new, |(zone, _)| zone.id())),
+        'z' if m.zone.is_some() && count == 4 => {
+            write!(out, "{}", m.zone.map_or_else(String::new, |(zone, at)| zone.long_name(at)))
+        }
         'z' if m.zone.is_some() => write!(out, "{}", m.zone.map_or_else(String::new, |(zone, at)| zone.short_name(at))),
         _ => write_offset(letter, count, out, m.offset),
     };

@@ -5,6 +5,7 @@ pub mod csv;
 pub mod delta;
 pub mod files;
 mod noop;
+pub(crate) mod origin;
 
 use std::sync::Arc;
 

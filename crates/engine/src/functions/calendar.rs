@@ -388,6 +388,14 @@ pub(crate) fn make_timestamp(call: &Call<'_>, args: &[ArrayRef]) -> Out {
                     i64::from(days).checked_mul(DAY_US)?.checked_add(time).filter(|_| fits)
                 },
             );
+        if call.mode() == Mode::Ansi && us.is_some_and(|us| us > 60 * SECOND_US && us < 61 * SECOND_US) {
+            return Err(SparkError::new(
+                Exception::DateTime,
+                "INVALID_FRACTION_OF_SECOND",
+                "22023",
+                "Valid range for seconds is [0, 60] (inclusive).",
+            ));
+        }
         let Some(local) = local else {
             return if call.mode() == Mode::Ansi { Err(wrong_field("a field of a timestamp")) } else { Ok(None) };
         };

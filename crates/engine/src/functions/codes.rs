@@ -343,6 +343,8 @@ fn from_base32(_: &Call<'_>, args: &[ArrayRef]) -> Out {
                 out.push((bits >> count) as u8);
             }
         }
+        // Spark makes a byte of a single letter at the end.
+        out.extend((count == 5).then_some((bits >> 2) as u8));
         Ok(Some(out))
     })
 }

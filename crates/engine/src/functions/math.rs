@@ -5,7 +5,7 @@ use std::sync::Arc;
 use arrow::array::{Array, ArrayRef, AsArray, Int32Array, Int64Array};
 use arrow::datatypes::{DataType, Decimal128Type, Float32Type, Float64Type, Int8Type, Int16Type, Int32Type, Int64Type};
 
-use super::arithmetic::{out_of_range, overflow};
+use super::arithmetic::overflow;
 use super::intervals::{amounts, of_amounts};
 use super::table::{Arg, Call, Gives, Nulls, Out, Row, each, numbers};
 use crate::SparkError;
@@ -57,7 +57,7 @@ pub(crate) const TABLE: &[Row] = &[
     real!("cos", f64::cos),
     real!("cosh", libm::cosh),
     real!("cot", |x| 1.0 / x.tan()),
-    real!("csc", |x| 1.0 / x.sin()),
+    real!("csc", |x| 1.0 / libm::sin(x)),
     real!("degrees", |x| x * (180.0 / std::f64::consts::PI)),
     real!("exp", libm::exp),
     real!("expm1", libm::expm1),
@@ -65,7 +65,7 @@ pub(crate) const TABLE: &[Row] = &[
     real!("rint", f64::round_ties_even),
     real!("sec", |x| 1.0 / x.cos()),
     real!("signum", |x| if x == 0.0 || x.is_nan() { x } else { x.signum() }),
-    real!("sin", f64::sin),
+    real!("sin", libm::sin),
     real!("sinh", libm::sinh),
     real!("sqrt", f64::sqrt),
     real!("tan", f64::tan),
@@ -93,7 +93,15 @@ fn inverse_hyperbolic(call: &Call<'_>, args: &[ArrayRef]) -> Out {
     let function: fn(f64) -> f64 = match (call.name, call.settings.spark_4) {
         ("asinh", true) => libm::asinh,
         ("asinh", false) => |x| if x == f64::NEG_INFINITY { x } else { libm::log(x + (x * x + 1.0).sqrt()) },
-        (_, true) => |x| if x < 1.0 { f64::NAN } else { libm::acosh(x) },
+        (_, true) => |x| {
+            if x > 2.0 {
+                libm::acosh(x)
+            } else if x < 1.0 {
+                f64::NAN
+            } else {
+                libm::log(x + (x * x - 1.0).sqrt())
+            }
+        },
         (_, false) => |x| libm::log(x + (x * x - 1.0).sqrt()),
     };
     Ok(Arc::new(numbers::<Float64Type>(&args[0])?.unary::<_, Float64Type>(function)))
@@ -363,4 +371,10 @@ pub(crate) fn xor(call: &Call<'_>, args: &[ArrayRef]) -> Out {
         &numbers::<Int64Type>(&args[1])?,
     )?;
     Ok(arrow::compute::cast(&values, call.returns)?)
+}
+
+/// Rounding fails outside ANSI mode too, so the error suggests no setting.
+fn out_of_range(precision: u8, scale: i8) -> SparkError {
+    let message = format!("The rounded value cannot be represented as Decimal({precision}, {scale}).");
+    SparkError::new(crate::Exception::Arithmetic, "NUMERIC_VALUE_OUT_OF_RANGE.WITHOUT_SUGGESTION", "22003", message)
 }

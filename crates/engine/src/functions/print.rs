@@ -18,6 +18,7 @@ use super::interval_cast::interval_text;
 use crate::SparkError;
 use crate::datetime::{SECOND_US, Zone, write_date, write_local_timestamp};
 use crate::number::{write_decimal, write_double, write_float};
+use crate::types::{IntervalFields, with_interval_fields};
 
 /// Any column as text, as `CAST(.. AS STRING)` prints it.
 pub(crate) fn to_text(input: &ArrayRef, zone: Zone) -> Result<StringViewArray, SparkError> {
@@ -81,6 +82,7 @@ pub(crate) struct Printer {
     kind: Kind,
     zone: Zone,
     null: &'static str,
+    interval_fields: Option<IntervalFields>,
 }
 
 enum Kind {
@@ -156,7 +158,16 @@ impl Printer {
             DataType::Dictionary(_, value) => return Self::new(&compute::cast(input, value)?, zone, for_show),
             _ => Kind::Other(Arc::clone(input)),
         };
-        Ok(Self { kind, zone, null: if for_show { "NULL" } else { "null" } })
+        Ok(Self { kind, zone, interval_fields: None, null: if for_show { "NULL" } else { "null" } })
+    }
+
+    /// The printer of `show` for a column of a relation.
+    pub(crate) fn of_column(
+        input: &ArrayRef,
+        zone: Zone,
+        interval_fields: Option<IntervalFields>,
+    ) -> Result<Self, SparkError> {
+        Ok(Self { interval_fields, ..Self::new(input, zone, true)? })
     }
 
     /// The same with another word for null.
@@ -170,7 +181,7 @@ impl Printer {
             }
             other => other,
         };
-        Self { kind, null, zone: self.zone }
+        Self { kind, null, ..self }
     }
 
     fn is_null(&self, row: usize) -> bool {
@@ -269,10 +280,11 @@ impl Printer {
             }
             Kind::Duration(a, days_only) => {
                 let of = SparkType::DayTimeInterval { start: 0, end: if *days_only { 0 } else { 3 } };
-                out.push_str(&interval_text(a.value(row), &of));
+                out.push_str(&interval_text(a.value(row), &with_interval_fields(of, self.interval_fields)));
             }
             Kind::Months(a) => {
-                out.push_str(&interval_text(a.value(row).into(), &SparkType::YearMonthInterval { start: 0, end: 1 }))
+                let of = with_interval_fields(SparkType::YearMonthInterval { start: 0, end: 1 }, self.interval_fields);
+                out.push_str(&interval_text(a.value(row).into(), &of));
             }
             Kind::Interval(a) => write_interval(out, a.value(row)),
             Kind::Other(a) => {

@@ -224,8 +224,19 @@ pub(crate) fn pair_of(map: &DataType) -> (DataType, DataType) {
 
 /// A map's type.
 pub(crate) fn map_of(key: DataType, value: DataType) -> DataType {
-    let pair = vec![Field::new("key", key, false), Field::new("value", value, true)];
+    map_with(key, value, true)
+}
+
+/// A map's type whose values can be null or not.
+pub(crate) fn map_with(key: DataType, value: DataType, nullable: bool) -> DataType {
+    let pair = vec![Field::new("key", key, false), Field::new("value", value, nullable)];
     DataType::Map(Arc::new(Field::new("entries", DataType::Struct(pair.into()), false)), false)
+}
+
+/// Whether the values of a map can be null.
+pub(crate) fn has_nullable_values(map: &DataType) -> bool {
+    let DataType::Map(entries, _) = map else { return true };
+    matches!(entries.data_type(), DataType::Struct(pair) if pair.iter().any(|field| field.is_nullable()))
 }
 
 pub(crate) fn text(array: &ArrayRef) -> Result<StringViewArray, SparkError> {

@@ -178,7 +178,6 @@ impl Spec {
             ('c', Value::Whole(code)) => {
                 plain(u32::try_from(*code).ok().and_then(char::from_u32).ok_or_else(wrong)?.to_string(), out);
             }
-            ('c', Value::Text(text)) => plain(text.clone(), out),
             ('d', Value::Whole(v)) => self.signed(*v < 0, &v.unsigned_abs().to_string(), "", out),
             ('x' | 'o', Value::Whole(v)) => {
                 let bits = column.bits(*v);

@@ -70,7 +70,7 @@ impl Eq for TableKernel {}
 
 impl Hash for TableKernel {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        self.rules.hash(state);
+        (self.nulls, self.rules, self.settings).hash(state);
     }
 }
 
@@ -93,10 +93,12 @@ impl PartialEq for SparkFunction {
 
 impl Eq for SparkFunction {}
 
+// DataFusion takes two calls for a common subexpression if their names and hashes are equal, so the hash must cover all that `eq` does.
 impl Hash for SparkFunction {
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.name.hash(state);
         self.kernel.hash(state);
+        self.returns.hash(state);
     }
 }
 

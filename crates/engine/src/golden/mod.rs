@@ -42,7 +42,12 @@ async fn answer(session: &Session, text: &str) -> Result<String, SparkError> {
     ];
     let zone = Zone::of_session(&session.conf().time_zone_name())?;
     for batch in session.run(&resolved).await?.try_collect::<Vec<RecordBatch>>().await? {
-        let printers = batch.columns().iter().map(|c| Printer::new(c, zone, true)).collect::<Result<Vec<_>, _>>()?;
+        let printers = batch
+            .columns()
+            .iter()
+            .zip(&resolved.columns)
+            .map(|(c, of)| Printer::of_column(c, zone, of.interval_fields))
+            .collect::<Result<Vec<_>, _>>()?;
         let cell = |printer: &Printer, row: usize| {
             let mut text = String::new();
             printer.write_or_null(row, &mut text);
@@ -179,8 +184,8 @@ async fn every_function_has_cases_or_is_refused_by_name() {
         {
             continue;
         }
-        let refusal = SparkError::unsupported(format!("the function {name}"));
-        if answer(&session, &format!("SELECT {name}()")).await != Err(refusal) {
+        let is_refusal = |error: SparkError| error.message().contains(&format!("not supported: the function {name}"));
+        if !answer(&session, &format!("SELECT {name}()")).await.is_err_and(is_refusal) {
             missing.push(name);
         }
     }

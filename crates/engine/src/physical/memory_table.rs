@@ -37,6 +37,16 @@ impl MemoryTable {
         Self { schema, partitions: partitions.into() }
     }
 
+    /// A single batch in as many partitions as Spark makes of local rows on this number of cores.
+    pub(crate) fn sliced(&self, cores: usize) -> Option<Self> {
+        let [partition] = &*self.partitions else { return None };
+        let [batch] = partition.as_slice() else { return None };
+        let slices = cores.min(batch.num_rows());
+        let start = |slice: usize| slice * batch.num_rows() / slices;
+        let partitions = (0..slices).map(|slice| vec![batch.slice(start(slice), start(slice + 1) - start(slice))]);
+        Some(Self::new(Arc::clone(&self.schema), partitions.collect()))
+    }
+
     /// The plan that reads some of the columns.
     pub(crate) fn plan(&self, projection: Option<&Vec<usize>>) -> DataFusionResult<Arc<dyn ExecutionPlan>> {
         let schema = match projection {

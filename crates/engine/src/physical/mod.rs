@@ -7,6 +7,7 @@ mod join;
 pub(crate) mod layout;
 mod memory_table;
 mod order;
+mod outer_join;
 mod parallel;
 mod sort;
 mod stream_input;
@@ -36,6 +37,7 @@ pub(crate) fn planned(state: SessionStateBuilder) -> SessionStateBuilder {
     let first = rules.iter().position(|rule| rule.name() == "OutputRequirements").map_or(0, |at| at + 1);
     rules.insert(first, Arc::new(order::KeepSorts));
     rules.insert(first, Arc::new(crate::functions::per_partition::StatePerPartition));
+    rules.insert(0, Arc::new(outer_join::OuterJoinRule));
     // The last of DataFusion's changes is to pass on filters that only a running plan knows; they hang on the operators of the final
     // plan.
     let last = rules.iter().position(|rule| rule.name() == "FilterPushdown(Post)").unwrap_or(rules.len());

@@ -11,7 +11,7 @@ use datafusion::datasource::source::DataSourceExec;
 use datafusion::physical_expr::{Distribution, OrderingRequirements};
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_optimizer::output_requirements::OutputRequirementExec;
-use datafusion::physical_plan::aggregates::AggregateExec;
+use datafusion::physical_plan::aggregates::{AggregateExec, AggregateMode};
 use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
 use datafusion::physical_plan::joins::{CrossJoinExec, HashJoinExec, NestedLoopJoinExec};
 use datafusion::physical_plan::limit::{GlobalLimitExec, LocalLimitExec};
@@ -43,6 +43,12 @@ const DELTA_SCAN: &str = "DeltaScanExec";
 /// Whether an aggregation gives another result when its rows come in another order.
 fn is_ordered(aggregate: &AggregateExec) -> bool {
     aggregate.aggr_expr().iter().any(|call| ORDERED_FUNCTIONS.contains(&call.fun().name().to_lowercase().as_str()))
+}
+
+/// Whether an aggregation merges the moments of all partitions; the last digits depend on their order.
+fn merges_moments(aggregate: &AggregateExec) -> bool {
+    *aggregate.mode() == AggregateMode::Final
+        && aggregate.aggr_expr().iter().any(|call| crate::aggregates::uses_moments(call.fun()))
 }
 
 /// Whether a plan takes the first rows and leaves the others out.
@@ -129,7 +135,7 @@ impl KeepOrder {
             }
         }
         let below = match plan.downcast_ref::<AggregateExec>() {
-            Some(aggregate) => is_ordered(aggregate),
+            Some(aggregate) => is_ordered(aggregate) || merges_moments(aggregate),
             None if plan.is::<SortExec>() => false,
             None => matters || is_limit(plan.as_ref()),
         };

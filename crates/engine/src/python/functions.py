@@ -1,4 +1,4 @@
-"""Runs the functions of `udf` and `pandas_udf` for Andiron, in the user's own Python.
+"""Runs the functions of `udf`, `pandas_udf` and `udtf` for Andiron, in the user's own Python.
 
 It is started with `python -c` and speaks over its standard input and output: a request is a line of JSON, followed by the pickled
 function if the line says so and by Arrow streams of the arguments and of the result's type; an answer is a status, a length and
@@ -9,6 +9,8 @@ from __future__ import annotations
 
 import datetime
 import decimal
+import importlib
+import inspect
 import io
 import json
 import os
@@ -22,6 +24,7 @@ Convert = Optional[Callable[[Any], Any]]
 
 BATCHED, ARROW_BATCHED = 100, 101
 PANDAS, PANDAS_ITER, ARROW, ARROW_ITER = 200, 204, 250, 251
+TABLE, ARROW_TABLE, ARROW_UDTF = 300, 301, 302
 
 try:
     import pyarrow as pa
@@ -156,6 +159,14 @@ def plain_writer(of: pa.DataType, zone: datetime.tzinfo, is_strict: bool) -> Cal
     return lambda value: value
 
 
+def with_names(function: Callable[..., Any], names: list[str | None]) -> Callable[..., Any]:
+    """The function, taking by position the arguments that the call gave by name."""
+    keys = [name for name in names if name is not None]
+    if not keys:
+        return function
+    return lambda *row: function(*row[: -len(keys)], **dict(zip(keys, row[-len(keys) :])))
+
+
 def rows(function: Callable[..., Any], names: list[str | None], columns: list[pa.Array], count: int) -> Iterator[Any]:
     """The function's result for one row after the other."""
     converted = []
@@ -164,11 +175,50 @@ def rows(function: Callable[..., Any], names: list[str | None], columns: list[pa
         converted.append(values if convert is None else [convert(value) for value in values])
     if not converted:
         return (function() for _ in range(count))
-    if any(names):
-        positional = sum(name is None for name in names)
-        keys = [name for name in names if name is not None]
-        return (function(*row[:positional], **dict(zip(keys, row[positional:]))) for row in zip(*converted))
-    return map(function, *converted)
+    return map(with_names(function, names), *converted)
+
+
+def analyzed(handler: Any, names: list[str | None], columns: list[pa.Array]) -> Any:
+    """The result of a table function's `analyze`. The last column says which of the others are constant."""
+    from pyspark.sql.pandas.types import from_arrow_type
+
+    describe = importlib.import_module("pyspark.sql.udtf").AnalyzeArgument
+    values = next(rows(lambda *row: row, [], [column[:1] for column in columns], 1))
+    arguments = [
+        describe(from_arrow_type(column.type, True), value if flag == "1" else None, False, flag == "1")
+        for column, value, flag in zip(columns, values, values[-1])
+    ]
+    return with_names(handler.analyze, names)(*arguments)
+
+
+def tables(handler: Any, kind: int, names: list[str | None], columns: list[pa.Array]) -> list[list[Any]]:
+    """The rows that a table function yields for each input row. Those of `terminate` belong to the last."""
+
+    def listed(results: Any) -> list[Any]:
+        if kind == ARROW_UDTF:
+            return [row for batch in results or () for row in batch.to_pylist()]
+        found = [{} if row is None else row for row in results or ()]
+        if not all(isinstance(row, (tuple, list, dict)) or hasattr(row, "__dict__") for row in found):
+            raise TypeError("[UDTF_INVALID_OUTPUT_ROW_TYPE] Each row of a table function must be a tuple, list or dict.")
+        return found
+
+    arguments, count = columns[:-1], len(columns[-1])
+    if not count:
+        return []
+    takes_analysis = hasattr(handler, "analyze") and inspect.signature(handler).parameters
+    instance = handler(analyzed(handler, names, columns)) if takes_analysis else handler()
+    try:
+        if kind == ARROW_UDTF:
+            evaluate = with_names(instance.eval, names)
+            results = [listed(evaluate(*(column.slice(at, 1) for column in arguments))) for at in range(count)]
+        else:
+            results = [listed(result) for result in rows(instance.eval, names, arguments, count)]
+        if hasattr(instance, "terminate"):
+            results[-1] += listed(instance.terminate())
+        return results
+    finally:
+        if hasattr(instance, "cleanup"):
+            instance.cleanup()
 
 
 def to_pandas(column: pa.Array) -> Any:
@@ -279,7 +329,8 @@ class Worker:
                     sys.path.insert(1, folder)
             if request["forget"]:
                 self.functions.clear()
-            self.functions[key] = CloudPickleSerializer().loads(command)[0]
+            loaded = CloudPickleSerializer().loads(command)
+            self.functions[key] = loaded if request["kind"] >= TABLE else loaded[0]
         return self.functions[key]
 
     def run(self, request: dict[str, Any], command: bytes, arguments: bytes, result: bytes) -> bytes:
@@ -290,7 +341,12 @@ class Worker:
         columns = [column.combine_chunks() if isinstance(column, pa.ChunkedArray) else column for column in batches.columns]
         columns = [column.chunk(0) if isinstance(column, pa.ChunkedArray) else column for column in columns]
         kind, count, zone = request["kind"], request["rows"], zone_of(request["zone"])
-        if kind in (BATCHED, ARROW_BATCHED):
+        if kind >= TABLE and pa.types.is_string(of):
+            column = pa.array([analyzed(function, request["names"], columns).schema.json()])
+        elif kind >= TABLE:
+            convert = writer(of, zone, kind == TABLE)
+            column = pa.array([convert(table) for table in tables(function, kind, request["names"], columns)], type=of)
+        elif kind in (BATCHED, ARROW_BATCHED):
             convert = writer(of, zone, kind == BATCHED)
             values = [convert(value) for value in rows(function, request["names"], columns, count)]
             try:
@@ -300,7 +356,7 @@ class Worker:
                     raise
                 column = pa.array(values).cast(of)
         else:
-            column = vectors(function, kind, columns, of, zone)
+            column = vectors(with_names(function, request["names"]), kind, columns, of, zone)
         if len(column) != count:
             raise ValueError(f"Result vector from the function was not the required length: expected {count}, got {len(column)}")
         out = io.BytesIO()

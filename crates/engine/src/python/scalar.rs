@@ -46,7 +46,7 @@ pub(crate) struct PythonFunction {
 impl PythonFunction {
     /// A call with arguments of these names.
     pub(crate) fn new(session: &Session, udf: &PythonUdf, names: Vec<Option<String>>) -> Result<Self, SparkError> {
-        if !SCALAR.contains(&udf.eval_type) {
+        if !SCALAR.contains(&udf.eval_type) && !udf.is_table_function() {
             return Err(SparkError::unsupported(format!(
                 "the Python function {} of the kind {} in a select list: only functions of rows, series and arrays are",
                 udf.name, udf.eval_type

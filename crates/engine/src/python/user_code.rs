@@ -14,18 +14,25 @@ use crate::SparkError;
 #[derive(Debug, Clone, Default)]
 pub struct UserCode {
     functions: Arc<Mutex<HashMap<String, PythonUdf>>>,
+    table_functions: Arc<Mutex<HashMap<String, PythonUdf>>>,
     folder: Arc<Mutex<Option<Arc<TempDir>>>>,
 }
 
 impl UserCode {
     /// `spark.udf.register`: SQL finds the function by its name from now on.
     pub(crate) fn register(&self, function: PythonUdf) {
-        self.functions.lock().insert(function.name.to_lowercase(), function);
+        let functions = if function.is_table_function() { &self.table_functions } else { &self.functions };
+        functions.lock().insert(function.name.to_lowercase(), function);
     }
 
     /// The registered function of a name.
     pub(crate) fn function(&self, name: &str) -> Option<PythonUdf> {
         self.functions.lock().get(name).cloned()
+    }
+
+    /// The registered table function of a name.
+    pub(crate) fn table_function(&self, name: &str) -> Option<PythonUdf> {
+        self.table_functions.lock().get(name).cloned()
     }
 
     /// Keeps a file of `spark.addArtifact` where functions find it: `pyfiles/…` can be imported, `files/…` is in

@@ -73,6 +73,7 @@ fn kafka(options: &[(&str, &str)]) -> Resolved {
     let table = Arc::new(StreamingTable { source: Arc::new(source) });
     let plan = LogicalPlanBuilder::scan("s", provider_as_source(table), None).unwrap().build().unwrap();
     let columns = schema.fields().iter().map(|field| OutputColumn {
+        interval_fields: None,
         name: field.name().clone(),
         internal: field.name().clone(),
         qualifiers: Vec::new(),

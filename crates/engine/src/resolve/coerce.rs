@@ -9,7 +9,7 @@ use datafusion::logical_expr::{Expr, Operator, binary_expr};
 use super::operands::mismatch;
 use super::scope::{Scope, Typed, is_bytes, is_text};
 use crate::functions::cast::{can_cast, is_plain};
-use crate::functions::intervals::is_interval;
+use crate::functions::intervals::{CALENDAR, is_interval};
 use crate::functions::table::{map_of, pair_of};
 use crate::functions::udf::{ScalarKernel, SparkFunction};
 use crate::{SparkError, types};
@@ -48,6 +48,15 @@ pub(crate) fn as_decimal(data_type: &DataType) -> Option<(u8, i8)> {
 /// The type that holds values of both types without looking at text: Spark's tightest common type.
 pub(crate) fn tightest(a: &DataType, b: &DataType) -> Option<DataType> {
     merged(a, b, &tightest_leaf)
+}
+
+/// Whether two types have a common one for which no decimal changes its type.
+pub(super) fn has_exact_common_type(a: &DataType, b: &DataType) -> bool {
+    let leaf = |a: &DataType, b: &DataType| {
+        tightest_leaf(a, b)
+            .filter(|common| [a, b].into_iter().all(|own| own == common || !matches!(own, DataType::Decimal128(..))))
+    };
+    merged(a, b, &leaf).is_some()
 }
 
 /// The common type of nested types, by that of their leaves.
@@ -133,7 +142,7 @@ pub(super) fn cannot_cast(kind: &str, from: &DataType, to: &DataType) -> SparkEr
 
 /// Refuses a type whose values cannot be compared.
 pub(super) fn check_ordered(data_type: &DataType, sql: &str) -> Result<(), SparkError> {
-    match crate::keys::has_map(data_type) {
+    match crate::keys::has_map(data_type) || data_type == &CALENDAR {
         true => {
             Err(mismatch("INVALID_ORDERING_TYPE", sql, format!("the type \"{}\" has no ordering", sql_name(data_type))))
         }
@@ -230,6 +239,19 @@ impl Scope<'_> {
         })
     }
 
+    /// The error for the operands of arithmetic. It names their types after the casts that Spark tries first.
+    pub(super) fn operand_error(&self, sql: &str, left: &DataType, right: &DataType) -> SparkError {
+        let [left, right] =
+            [left, right].map(|own| if is_text(own) && !self.rules.ansi { &DataType::Float64 } else { own });
+        let has = |test: fn(&DataType) -> bool| test(left) || test(right);
+        let is_promoted = has(is_text)
+            || (has(|own| own == &DataType::Float64) && has(|own| matches!(own, DataType::Decimal128(..))));
+        match self.wider_type(left, right, true).filter(|_| is_promoted) {
+            Some(common) => operand_mismatch(sql, &common, &common),
+            None => operand_mismatch(sql, left, right),
+        }
+    }
+
     /// The value as a literal, if it is constant.
     pub(crate) fn folded(&self, value: &Typed) -> Result<Option<Typed>, SparkError> {
         Ok(self.evaluated(&value.expr)?.map(Typed::literal))
@@ -272,7 +294,7 @@ impl Scope<'_> {
             o if o.is_integer() || o.is_floating() => Some(if self.rules.ansi { DataType::Float64 } else { o.clone() }),
             DataType::Decimal128(..) => Some(DataType::Float64),
             DataType::Date32 | DataType::Timestamp(..) | DataType::Boolean => Some(other.clone()),
-            o if is_bytes(o) || is_interval(o) => Some(o.clone()),
+            o if is_bytes(o) => Some(o.clone()),
             _ => None,
         }
     }

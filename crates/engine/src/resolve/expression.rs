@@ -27,26 +27,17 @@ impl Scope<'_> {
                 if *is_metadata {
                     return Err(SparkError::unsupported("the column _metadata"));
                 }
-                Ok(self.attribute(name, *plan_id)?.0)
+                match self.bare_function(name) {
+                    Some(function) => self.call_named(function, Vec::new()),
+                    None => Ok(self.attribute(name, *plan_id)?.0),
+                }
             }
             E::Function(function) => self.function(function, expr),
             E::Cast { expr, data_type, mode } => self.written_cast(expr, data_type, *mode),
             E::Alias { expr, .. } => self.expr(expr),
             E::ExtractValue { child, extraction } => self.extract(self.expr(child)?, extraction),
             E::Case { operand, branches, otherwise } => {
-                let mut conditions = Vec::with_capacity(branches.len());
-                for (condition, _) in branches {
-                    let condition = match operand {
-                        Some(operand) => {
-                            self.compare(self.expr(operand)?, Operator::Eq, self.expr(condition)?, &pretty(expr))?
-                        }
-                        None => self.expr(condition)?,
-                    };
-                    conditions.push(self.boolean(condition, &pretty(expr))?);
-                }
-                let mut values = branches.iter().map(|(_, v)| self.expr(v)).collect::<Result<Vec<_>, _>>()?;
-                values.extend(otherwise.iter().map(|v| self.expr(v)).collect::<Result<Vec<_>, _>>()?);
-                self.case(conditions, values, &pretty(expr))
+                self.written_case(operand.as_deref(), branches, otherwise.as_deref(), expr)
             }
             E::NamedArgument { value, .. } => self.expr(value),
             E::SortOrder(order) => self.expr(&order.child),
@@ -70,6 +61,48 @@ impl Scope<'_> {
             )),
             other @ E::Extension(_) => Err(SparkError::unsupported(other.name())),
         }
+    }
+
+    /// The function that a name without parentheses calls, unless a column has that name.
+    pub(super) fn bare_function(&self, name: &[String]) -> Option<&'static str> {
+        let is_meant = |function: &&str| {
+            matches!(name, [word] if word.eq_ignore_ascii_case(function)) && self.attribute(name, None).is_err()
+        };
+        ["current_user", "session_user"].into_iter().find(is_meant)
+    }
+
+    fn written_case(
+        &self,
+        operand: Option<&spec::Expr>,
+        branches: &[(spec::Expr, spec::Expr)],
+        otherwise: Option<&spec::Expr>,
+        expr: &spec::Expr,
+    ) -> Result<Typed, SparkError> {
+        let mut conditions = Vec::with_capacity(branches.len());
+        for (condition, _) in branches {
+            let condition = match operand {
+                Some(operand) => {
+                    self.compare(self.expr(operand)?, Operator::Eq, self.expr(condition)?, &pretty(expr))?
+                }
+                None => self.expr(condition)?,
+            };
+            if condition.data_type.is_null() {
+                return Err(SparkError::unexpected_input_type(&pretty(expr), "first", "\"BOOLEAN\"", "NULL", "VOID"));
+            }
+            conditions.push(self.boolean(condition, &pretty(expr))?);
+        }
+        let mut values = branches.iter().map(|(_, v)| self.expr(v)).collect::<Result<Vec<_>, _>>()?;
+        values.extend(otherwise.iter().map(|v| self.expr(v)).collect::<Result<Vec<_>, _>>()?);
+        // Spark 4 takes the branch of a literal TRUE for the ELSE.
+        if let Some(last) = conditions.iter().position(|condition| *condition == datafusion::logical_expr::lit(true))
+            && self.settings().spark_4
+        {
+            values = self.unify(values, &pretty(expr))?;
+            conditions.truncate(last + 1);
+            values.truncate(last + 1);
+            values.push(values[last].clone());
+        }
+        self.case(conditions, values, &pretty(expr))
     }
 
     /// CASE over conditions; one value more than conditions is ELSE.
@@ -111,8 +144,20 @@ impl Scope<'_> {
                 if let (DataType::Struct(_), Some(name)) = (&element, index.as_text()) {
                     return self.field(child, name);
                 }
+                if index.is_text() {
+                    let sql = pretty(extraction);
+                    return Err(SparkError::unexpected_input_type(
+                        &format!("[{sql}]"),
+                        "second",
+                        "\"INTEGRAL\"",
+                        &sql,
+                        "STRING",
+                    ));
+                }
+                let nulls =
+                    if self.element_may_be_null(&child, index.as_integer()) { Nulls::Always } else { Nulls::Never };
                 let index = self.cast(index, &DataType::Int32)?;
-                Ok(self.run("array_item", lists::get, Nulls::Always, element, vec![child.expr, index.expr]))
+                Ok(self.run("array_item", lists::get, nulls, element, vec![child.expr, index.expr]))
             }
             DataType::Map(..) => {
                 let key = self.expr(extraction)?;

@@ -5,12 +5,14 @@ use std::sync::Arc;
 use andiron_plan::spec::{Expr as E, Literal};
 use arrow::array::Int32Array;
 use arrow::datatypes::{DataType, Float64Type};
-use datafusion::logical_expr::{Filter, LogicalPlan, lit};
+use datafusion::common::ScalarValue;
+use datafusion::logical_expr::utils::split_conjunction;
+use datafusion::logical_expr::{BinaryExpr, Expr, Filter, LogicalPlan, Operator, binary_expr, lit};
 
 use super::coerce::sql_name;
 use super::names::pretty;
 use super::operands::mismatch;
-use super::scope::{Typed, column, fresh};
+use super::scope::{Scope, Typed, column, fresh};
 use super::{Resolver, generators, subqueries, windows};
 use crate::functions::table::{Call, Nulls, Out, numbers};
 use crate::physical::layout;
@@ -32,6 +34,9 @@ impl Resolver<'_> {
                 .with("type", format!("\"{shown}\"")));
         }
         let condition = scope.boolean(value, &sql)?;
+        let bounds: Vec<Expr> =
+            split_conjunction(&condition).into_iter().filter_map(|part| scope.pruning_bound(part)).collect();
+        let condition = bounds.into_iter().fold(condition, Expr::and);
         let (plan, condition) = subqueries::in_condition(input.plan, condition)?;
         input.plan = LogicalPlan::Filter(Filter::try_new(condition, Arc::new(plan))?);
         Ok(input)
@@ -82,6 +87,23 @@ impl Resolver<'_> {
         );
         let list = scope.call_named("array_repeat", vec![Typed::literal(true.into()), copies])?;
         Ok(Resolved { plan: generators::unnested(input.plan, list.expr, &fresh())?, ..input })
+    }
+}
+
+impl Scope<'_> {
+    /// A condition that follows from a comparison of normalised floats and that the statistics of files can decide. There is none
+    /// for `>`: NaN is greater than every number, and statistics leave it out.
+    fn pruning_bound(&self, condition: &Expr) -> Option<Expr> {
+        let Expr::BinaryExpr(BinaryExpr { left, op, right }) = condition else { return None };
+        let (value, op, bound) = if left.any_column_refs() { (left, *op, right) } else { (right, op.swap()?, left) };
+        let (Expr::ScalarFunction(call), Operator::Eq | Operator::Lt | Operator::LtEq) = (&**value, op) else {
+            return None;
+        };
+        let ("normalize", [stored @ Expr::Column(_)]) = (call.name(), call.args.as_slice()) else { return None };
+        let bound = self.evaluated(bound).ok()??;
+        let is_ordinary =
+            matches!(bound.cast_to(&DataType::Float64), Ok(ScalarValue::Float64(Some(number))) if number.is_normal());
+        is_ordinary.then(|| binary_expr(stored.clone(), op, lit(bound)))
     }
 }
 

@@ -13,7 +13,7 @@ use super::project::Item;
 use super::scope::{Scope, Typed, column, fresh};
 use super::{Resolver, subqueries, windows};
 use crate::functions::new_lists;
-use crate::functions::table::{Nulls, element_of, list_of};
+use crate::functions::table::{Nulls, element_of, has_nullable_values, list_of};
 use crate::{Resolved, SparkError};
 
 /// The most rows of one call of `stack`.
@@ -59,17 +59,19 @@ pub(super) struct Generated {
     are_fields: bool,
 }
 
+fn has_nulls(scope: &Scope<'_>, list: &Typed, element: &Field) -> bool {
+    scope.nullable_elements(list).map_or(element.is_nullable(), |nullable| nullable.contains(&true))
+}
+
 fn explode(scope: &Scope<'_>, mut args: Vec<Typed>, sql: &str) -> Result<Generated, SparkError> {
     match args[0].data_type.clone() {
         DataType::List(element) => Ok(Generated {
+            columns: vec![("col".to_owned(), has_nulls(scope, &args[0], &element))],
             list: args.remove(0),
-            columns: vec![("col".to_owned(), element.is_nullable())],
             are_fields: false,
         }),
-        DataType::Map(entries, _) => {
-            let nullable =
-                matches!(entries.data_type(), DataType::Struct(pair) if pair.iter().any(|f| f.is_nullable()));
-            let columns = vec![("key".to_owned(), false), ("value".to_owned(), nullable)];
+        map @ DataType::Map(..) => {
+            let columns = vec![("key".to_owned(), false), ("value".to_owned(), has_nullable_values(&map))];
             Ok(Generated { list: scope.call_named("map_entries", args)?, columns, are_fields: true })
         }
         other => Err(SparkError::unexpected_input_type(sql, "first", "(\"ARRAY\" or \"MAP\")", sql, &sql_name(&other))),
@@ -91,11 +93,12 @@ fn posexplode(scope: &Scope<'_>, args: Vec<Typed>, sql: &str) -> Result<Generate
     Ok(Generated { list, columns, are_fields: true })
 }
 
-fn inline(_: &Scope<'_>, mut args: Vec<Typed>, sql: &str) -> Result<Generated, SparkError> {
+fn inline(scope: &Scope<'_>, mut args: Vec<Typed>, sql: &str) -> Result<Generated, SparkError> {
     if let DataType::List(element) = &args[0].data_type
         && let DataType::Struct(fields) = element.data_type()
     {
-        let columns = fields.iter().map(|f| (f.name().clone(), f.is_nullable() || element.is_nullable())).collect();
+        let columns =
+            fields.iter().map(|f| (f.name().clone(), f.is_nullable() || has_nulls(scope, &args[0], element))).collect();
         return Ok(Generated { list: args.remove(0), columns, are_fields: true });
     }
     Err(SparkError::unexpected_input_type(sql, "first", "\"ARRAY<STRUCT>\"", sql, &sql_name(&args[0].data_type)))
@@ -173,6 +176,18 @@ fn is_outer(call: &Function) -> bool {
 }
 
 impl Resolver<'_> {
+    /// A function in FROM as the call of a generator, if it is one or is a registered `udtf`.
+    pub(super) fn generator_call(&self, name: &str, arguments: &[spec::Expr]) -> Option<spec::Expr> {
+        let arguments = arguments.to_vec();
+        match self.session.user_code().table_function(name) {
+            Some(udtf) => Some(spec::Expr::function(
+                "inline",
+                vec![spec::Expr::PythonUdf(Box::new(spec::PythonUdf { arguments, ..udtf }))],
+            )),
+            None => is_generator(name).then(|| spec::Expr::function(name, arguments)),
+        }
+    }
+
     /// The plan with a generator's rows, and the generator's columns.
     pub(super) fn unnest(
         &self,

@@ -79,7 +79,10 @@ impl Resolver<'_> {
             exprs.push(scope.key(scope.typed(expr.clone())?).expr.alias(&own.internal));
         }
         let keyed = projected(subqueries::computed(input.plan.clone(), exprs.iter_mut())?, exprs)?;
-        let keyed = subqueries::computed(keyed, calls.iter_mut())?;
+        let mut keyed = subqueries::computed(keyed, calls.iter_mut())?;
+        if keys.is_empty() && calls.iter().any(uses_moments) {
+            keyed = self.in_local_partitions(&keyed).unwrap_or(keyed);
+        }
         let groups = if is_plain { key_columns(&keys) } else { vec![grouping_sets(aggregate, &of_expressions)] };
         let grouped = Aggregate::try_new(Arc::new(keyed), groups, calls)?;
         let mut plan =
@@ -157,16 +160,18 @@ impl Resolver<'_> {
                 }
                 _ => error,
             })?;
-            let keys = items.into_iter().map(|Item { value, name, qualifiers, plan_ids, metadata }| {
-                let internal =
-                    match (all.iter().flatten().find(|(known, _)| *known == value.expr), scope.key(value.clone()).expr)
-                    {
+            let keys =
+                items.into_iter().map(|Item { value, name, qualifiers, plan_ids, metadata, interval_fields }| {
+                    let internal = match (
+                        all.iter().flatten().find(|(known, _)| *known == value.expr),
+                        scope.key(value.clone()).expr,
+                    ) {
                         (Some((_, known)), _) => known.internal.clone(),
                         (None, Expr::Column(own)) if is_plain => own.name,
                         _ => fresh(),
                     };
-                (value.expr, OutputColumn { name, internal, qualifiers, plan_ids, metadata })
-            });
+                    (value.expr, OutputColumn { name, internal, qualifiers, plan_ids, metadata, interval_fields })
+                });
             all.push(keys.collect());
         }
         Ok(all)
@@ -290,6 +295,10 @@ impl Resolver<'_> {
         let everything = columns.iter().map(|c| column(&c.internal)).collect();
         Ok(Resolved { plan: LogicalPlanBuilder::from(plan).distinct_on(keys, everything, None)?.build()?, columns })
     }
+}
+
+fn uses_moments(call: &Expr) -> bool {
+    matches!(call.clone().unalias(), Expr::AggregateFunction(call) if crate::aggregates::uses_moments(&call.func))
 }
 
 fn key_columns(keys: &[Key]) -> Vec<Expr> {

@@ -113,14 +113,22 @@ fn carried(plan: &LogicalPlan, name: &str) -> Result<Option<LogicalPlan>, SparkE
     for at in 0..inputs.len() {
         let Some(input) = carried(&inputs[at], name)? else { continue };
         inputs[at] = input;
-        let mut exprs = if let P::Unnest(_) = plan { Vec::new() } else { plan.expressions() };
-        if let P::Projection(_) = plan {
-            exprs.push(column(name));
-        }
-        return Ok(Some(plan.with_new_exprs(exprs, inputs)?)
-            .filter(|plan| plan.schema().has_column_with_unqualified_name(name)));
+        return passing_on(plan, inputs, name);
     }
     Ok(None)
+}
+
+/// A node over new inputs, if it can pass on their additional column.
+pub(super) fn passing_on(
+    plan: &LogicalPlan,
+    inputs: Vec<LogicalPlan>,
+    name: &str,
+) -> Result<Option<LogicalPlan>, SparkError> {
+    let mut exprs = if let LogicalPlan::Unnest(_) = plan { Vec::new() } else { plan.expressions() };
+    if let LogicalPlan::Projection(_) = plan {
+        exprs.push(column(name));
+    }
+    Ok(Some(plan.with_new_exprs(exprs, inputs)?).filter(|plan| plan.schema().has_column_with_unqualified_name(name)))
 }
 
 pub(super) fn projected(plan: LogicalPlan, exprs: impl IntoIterator<Item = Expr>) -> Result<LogicalPlan, SparkError> {

@@ -12,7 +12,7 @@ use super::coerce::sql_name;
 use super::hidden::{Hidden, trimmed};
 use super::project::Item;
 use super::scope::{column, fresh, is_shown};
-use super::{Names, Resolver, decorrelate, generators, pretty};
+use super::{Names, Resolver, decorrelate, pretty};
 use crate::resolved::OutputColumn;
 use crate::{Resolved, SparkError};
 
@@ -106,10 +106,8 @@ impl Resolver<'_> {
             other => (other, None, &[][..]),
         };
         match node {
-            Node::TableFunction { name, arguments }
-                if generators::is_generator(name) && join.criteria == JoinCriteria::None =>
-            {
-                let call = spec::Expr::function(name, arguments.clone());
+            Node::TableFunction { name, arguments } if join.criteria == JoinCriteria::None => {
+                let Some(call) = self.generator_call(name, arguments) else { return Ok(None) };
                 self.lateral_view(left.clone(), &call, kind == JoinType::Left, alias, columns).map(Some)
             }
             _ => Ok(None),

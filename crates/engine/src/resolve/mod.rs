@@ -10,6 +10,8 @@ mod filters;
 mod generators;
 mod grouping;
 mod hidden;
+mod input_files;
+mod interval_fields;
 mod joins;
 mod missing_values;
 mod names;
@@ -173,6 +175,7 @@ impl<'a> Resolver<'a> {
                     let (input, hidden) = self.with_hidden(below, names, depth).await?;
                     let (before, expressions) = (input.columns.clone(), node.expressions());
                     let input = self.revealed(input, &hidden, node, &expressions)?;
+                    let input = self.with_file_properties(input, &expressions).boxed().await?;
                     self.subqueries(&input, &expressions, names, depth).boxed().await?;
                     let output = hidden::trimmed(self.unary(node, input, names, depth).boxed().await?)?;
                     let hidden = hidden.above(node, before, &output.columns);

@@ -213,7 +213,11 @@ pub(crate) fn pretty(expr: &Expr) -> String {
 }
 
 fn cast_type(data_type: &DataType) -> String {
-    sql_string(data_type)
+    sql_string(if matches!(data_type, DataType::Char(_) | DataType::VarChar(_)) {
+        &DataType::String
+    } else {
+        data_type
+    })
 }
 
 fn list(exprs: &[Expr]) -> String {

@@ -142,6 +142,19 @@ impl Scope<'_> {
         value.expr.nullable(self.schema).unwrap_or(true)
     }
 
+    /// For a call of `array`, whether each element can be null.
+    pub(super) fn nullable_elements(&self, list: &Typed) -> Option<Vec<bool>> {
+        let Expr::ScalarFunction(call) = &list.expr else { return None };
+        (call.name() == "array")
+            .then(|| call.args.iter().map(|element| element.nullable(self.schema).unwrap_or(true)).collect())
+    }
+
+    /// Whether the element at a constant position, counted from 0, can be null or missing.
+    pub(super) fn element_may_be_null(&self, list: &Typed, position: Option<i64>) -> bool {
+        let known = || self.nullable_elements(list)?.get(usize::try_from(position?).ok()?).copied();
+        self.is_nullable(list) || known().unwrap_or(true)
+    }
+
     /// The same value, declared nullable or not.
     pub(super) fn declared(&self, value: Typed, nullable: bool) -> Typed {
         if value.expr.nullable(self.schema).ok() == Some(nullable) {

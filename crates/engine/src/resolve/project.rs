@@ -13,7 +13,7 @@ use super::grouping::replace_aliases;
 
 use super::names::{column_name, pretty};
 use super::scope::{Scope, Typed, column, fresh, is_shown};
-use super::walk::parts;
+use super::walk::{parts, with_parts};
 use super::{subqueries, windows};
 use crate::functions::regex::Patterns;
 use crate::resolved::OutputColumn;
@@ -26,6 +26,7 @@ pub(super) struct Item {
     pub(super) qualifiers: Vec<String>,
     pub(super) plan_ids: Vec<i64>,
     pub(super) metadata: andiron_plan::types::Metadata,
+    pub(super) interval_fields: Option<types::IntervalFields>,
 }
 
 impl Item {
@@ -36,6 +37,7 @@ impl Item {
             qualifiers: Vec::new(),
             plan_ids: Vec::new(),
             metadata: andiron_plan::types::Metadata::new(),
+            interval_fields: None,
         }
     }
 
@@ -47,6 +49,7 @@ impl Item {
             qualifiers: of.qualifiers.clone(),
             plan_ids: of.plan_ids.clone(),
             metadata: of.metadata.clone(),
+            interval_fields: of.interval_fields,
         }
     }
 }
@@ -54,6 +57,11 @@ impl Item {
 impl Scope<'_> {
     pub(super) fn column_value(&self, of: &OutputColumn) -> Result<Typed, SparkError> {
         Ok(Typed { expr: column(&of.internal), data_type: self.type_of(of)? })
+    }
+
+    /// The column for an expression and its value.
+    fn item(&self, name: String, expr: &spec::Expr, value: Typed) -> Item {
+        Item { interval_fields: self.interval_fields([expr], &value.data_type), ..Item::new(name, value) }
     }
 
     /// All columns as they are.
@@ -67,6 +75,16 @@ fn is_random(expr: &spec::Expr) -> bool {
     let random = ["rand", "random", "randn", "uuid", "shuffle"];
     matches!(expr, spec::Expr::Function(f) if random.iter().any(|name| f.name.eq_ignore_ascii_case(name)))
         || parts(expr).into_iter().any(is_random)
+}
+
+/// The expression as Spark prints it when it refers to aliases of its own select list.
+fn with_lateral_references(expr: &spec::Expr, is_column: &dyn Fn(&[String]) -> bool) -> spec::Expr {
+    match expr {
+        spec::Expr::Attribute { name, .. } if !is_column(name) => {
+            spec::Expr::attribute([format!("lateralAliasReference({})", name.join("."))])
+        }
+        other => with_parts(other, &|part| with_lateral_references(part, is_column)),
+    }
 }
 
 impl Resolver<'_> {
@@ -98,7 +116,8 @@ impl Resolver<'_> {
             whole.push(match element {
                 _ if replaced == *element => replaced,
                 spec::Expr::Alias { .. } => replaced,
-                other => replaced.alias(column_name(other)),
+                spec::Expr::Attribute { .. } => replaced.alias(column_name(element)),
+                other => replaced.alias(column_name(&with_lateral_references(other, &is_column))),
             });
         }
         if whole == list {
@@ -158,7 +177,7 @@ impl Resolver<'_> {
                 let matching = scope.columns.iter().filter(|c| regex.is_match(&c.name).unwrap_or(false));
                 matching.map(|c| Ok(Item::kept(c, scope.type_of(c)?))).collect()
             }
-            spec::Expr::Attribute { name, plan_id, .. } => {
+            spec::Expr::Attribute { name, plan_id, .. } if scope.bare_function(name).is_none() => {
                 let (value, of) = scope.attribute(name, *plan_id)?;
                 // A column or field is called as it was asked for, whatever its own case.
                 let asked = column_name(expression);
@@ -172,9 +191,9 @@ impl Resolver<'_> {
             spec::Expr::Alias { expr, names, metadata } => {
                 let value = scope.expr(expr)?;
                 let name = names.first().cloned().unwrap_or_else(|| pretty(expr));
-                let mut item = Item::new(name, value);
+                let mut item = scope.item(name, expr, value);
                 if let spec::Expr::Attribute { name, plan_id, .. } = expr.as_ref()
-                    && let (_, Some(of)) = scope.attribute(name, *plan_id)?
+                    && let Ok((_, Some(of))) = scope.attribute(name, *plan_id)
                 {
                     item.metadata = of.metadata.clone();
                 }
@@ -185,7 +204,7 @@ impl Resolver<'_> {
             }
             other => {
                 let value = scope.expr(other)?;
-                Ok(vec![Item::new(scope.name_of(other), value)])
+                Ok(vec![scope.item(scope.name_of(other), other, value)])
             }
         }
     }
@@ -213,6 +232,7 @@ impl Resolver<'_> {
                 qualifiers: item.qualifiers,
                 plan_ids: item.plan_ids,
                 metadata: item.metadata,
+                interval_fields: item.interval_fields,
             });
         }
         let plan = LogicalPlan::Projection(Projection::try_new(exprs, Arc::new(plan))?);

@@ -9,7 +9,7 @@ use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use arrow::ipc::reader::StreamReader;
 use datafusion::catalog::TableProvider;
 use datafusion::common::{DFSchema, ScalarValue};
-use datafusion::datasource::DefaultTableSource;
+use datafusion::datasource::{provider_as_source, source_as_provider};
 use datafusion::logical_expr::{EmptyRelation, Expr, LogicalPlan, LogicalPlanBuilder, Projection, TableScanBuilder};
 
 use super::project::Item;
@@ -29,7 +29,7 @@ impl Resolver<'_> {
     pub(super) fn table_rows(&self, table: Arc<dyn TableProvider>) -> Result<Resolved, SparkError> {
         let name = format!("t{}", fresh_number());
         let schema = table.schema();
-        let scan = TableScanBuilder::new(name.as_str(), Arc::new(DefaultTableSource::new(table))).build()?;
+        let scan = TableScanBuilder::new(name.as_str(), provider_as_source(table)).build()?;
         let mut columns = Vec::with_capacity(schema.fields().len());
         let mut exprs = Vec::with_capacity(schema.fields().len());
         for field in schema.fields() {
@@ -42,6 +42,7 @@ impl Resolver<'_> {
                 qualifiers: Vec::new(),
                 plan_ids: Vec::new(),
                 metadata: field_metadata(field),
+                interval_fields: None,
             });
         }
         let plan = LogicalPlan::Projection(Projection::try_new(exprs, Arc::new(LogicalPlan::TableScan(scan)))?);
@@ -51,6 +52,23 @@ impl Resolver<'_> {
     /// Batches as a relation.
     pub(super) fn rows(&self, schema: SchemaRef, batches: Vec<RecordBatch>) -> Result<Resolved, SparkError> {
         self.table_rows(Arc::new(MemoryTable::new(schema, vec![batches])))
+    }
+
+    /// Local rows in Spark's partitions; none if the plan is more than projections of such rows.
+    pub(super) fn in_local_partitions(&self, plan: &LogicalPlan) -> Option<LogicalPlan> {
+        let mut plan = plan.clone();
+        match &mut plan {
+            LogicalPlan::Projection(projection) => {
+                projection.input = Arc::new(self.in_local_partitions(&projection.input)?)
+            }
+            LogicalPlan::TableScan(scan) => {
+                let table = source_as_provider(&scan.source).ok()?;
+                let table = (&*table as &dyn std::any::Any).downcast_ref::<MemoryTable>()?;
+                scan.source = provider_as_source(Arc::new(table.sliced(self.state.config().target_partitions())?));
+            }
+            _ => return None,
+        }
+        Some(plan)
     }
 
     pub(super) fn one_row(&self) -> Result<Resolved, SparkError> {
@@ -233,6 +251,7 @@ impl Resolver<'_> {
             c.name.clone_from(target.field(i).name());
             if let Some(field) = local.schema.as_ref().and_then(|s| s.fields.get(i)) {
                 c.metadata = field.metadata.clone();
+                c.interval_fields = types::interval_fields(&field.data_type);
             }
         }
         Ok(rows)
@@ -273,7 +292,12 @@ impl Resolver<'_> {
         }
         if arrays.len() == width {
             let batch = RecordBatch::try_from_iter_with_nullable(arrays)?;
-            return self.rows(batch.schema(), vec![batch]);
+            let mut table = self.rows(batch.schema(), vec![batch])?;
+            for (at, column) in table.columns.iter_mut().enumerate() {
+                column.interval_fields =
+                    scope.interval_fields(rows.iter().map(|row| &row[at]), &by_column[at][0].data_type);
+            }
+            return Ok(table);
         }
         // Some value, such as the current time, is known only when the query runs.
         let rows =
@@ -328,14 +352,8 @@ impl Resolver<'_> {
     }
 
     pub(super) fn table_function(&self, name: &str, arguments: &[spec::Expr]) -> Result<Resolved, SparkError> {
-        if super::generators::is_generator(name) {
-            return self.lateral_view(
-                self.one_row()?,
-                &spec::Expr::function(name, arguments.to_vec()),
-                false,
-                None,
-                &[],
-            );
+        if let Some(call) = self.generator_call(name, arguments) {
+            return self.lateral_view(self.one_row()?, &call, false, None, &[]);
         }
         if matches!(
             name,

@@ -41,11 +41,15 @@ impl Resolver<'_> {
         let (scope, right_items) = (self.scope(&left), self.scope(&right).kept_items()?);
         let pairs = match by_name {
             true => scope.paired_by_name(scope.kept_items()?, right_items, allow_missing)?,
-            false => scope.kept_items()?.into_iter().zip(right_items.into_iter().map(|item| item.value)).collect(),
+            false => scope.kept_items()?.into_iter().zip(right_items).collect(),
         };
         let is_compared = kind != SetOperationKind::Union || !all;
         let (mut columns, mut sides) = (Vec::new(), [Vec::new(), Vec::new()]);
-        for (place, (Item { value, name, qualifiers, plan_ids, metadata }, other)) in pairs.into_iter().enumerate() {
+        for (place, (Item { value, name, qualifiers, plan_ids, metadata, interval_fields }, other)) in
+            pairs.into_iter().enumerate()
+        {
+            let (interval_fields, other) =
+                (super::interval_fields::widest(interval_fields, other.interval_fields), other.value);
             let (first, second) = (sql_name(&value.data_type), sql_name(&other.data_type));
             if is_compared && crate::keys::has_map(&value.data_type) {
                 let message = format!(
@@ -63,7 +67,14 @@ impl Resolver<'_> {
             for ((side, value), name) in sides.iter_mut().zip(values).zip(names) {
                 side.push(if is_compared { scope.key(value) } else { value }.expr.alias(name));
             }
-            columns.push(crate::resolved::OutputColumn { name, internal, qualifiers, plan_ids, metadata });
+            columns.push(crate::resolved::OutputColumn {
+                name,
+                internal,
+                qualifiers,
+                plan_ids,
+                metadata,
+                interval_fields,
+            });
         }
         let [left_exprs, right_exprs] = sides;
         let (left, right) = (projected(left.plan, left_exprs)?, projected(right.plan, right_exprs)?);
@@ -120,32 +131,32 @@ impl Scope<'_> {
         left: Vec<Item>,
         mut right: Vec<Item>,
         allow_missing: bool,
-    ) -> Result<Vec<(Item, Typed)>, SparkError> {
+    ) -> Result<Vec<(Item, Item)>, SparkError> {
         let known: Vec<String> = right.iter().map(|item| item.name.clone()).collect();
         let null = || Typed::literal(ScalarValue::Null);
         let mut pairs = Vec::with_capacity(left.len());
         for mut item in left {
             let mut other = match right.iter().position(|other| self.same_name(&item.name, &other.name)) {
-                Some(at) => right.remove(at).value,
-                None if allow_missing => null(),
+                Some(at) => right.remove(at),
+                None if allow_missing => Item::new(&item.name, null()),
                 None => return Err(SparkError::unresolved_column(&item.name, &known)),
             };
-            if item.value.data_type != other.data_type
-                && let (Some(a), Some(b)) = (self.members(&item.value)?, self.members(&other)?)
+            if item.value.data_type != other.value.data_type
+                && let (Some(a), Some(b)) = (self.members(&item.value)?, self.members(&other.value)?)
             {
                 let fields = self.paired_by_name(a, b, allow_missing)?.into_iter();
-                let (a, b) = fields.map(|(a, b)| ((a.name.clone(), a.value), (a.name, b))).unzip();
+                let (a, b) = fields.map(|(a, b)| ((a.name.clone(), a.value), (a.name, b.value))).unzip();
                 let rebuilt = |old: Typed, members| {
                     self.case(vec![old.expr.is_not_null()], vec![self.named_struct(members)?], "UNION")
                 };
-                (item.value, other) = (rebuilt(item.value, a)?, rebuilt(other, b)?);
+                (item.value, other.value) = (rebuilt(item.value, a)?, rebuilt(other.value, b)?);
             }
             pairs.push((item, other));
         }
         if let Some(extra) = right.first().filter(|_| !allow_missing) {
             return Err(SparkError::unresolved_column(&extra.name, &[]));
         }
-        pairs.extend(right.into_iter().map(|item| (Item::new(item.name, null()), item.value)));
+        pairs.extend(right.into_iter().map(|item| (Item::new(&item.name, null()), item)));
         Ok(pairs)
     }
 

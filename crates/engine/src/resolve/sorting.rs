@@ -3,14 +3,12 @@
 use std::sync::Arc;
 
 use andiron_plan::spec::{self, Literal, RelationNode as Node, SortOrder};
-use datafusion::common::tree_node::TreeNode;
 use datafusion::logical_expr::{LogicalPlan, Sort};
 
 use super::aggregates::has_aggregate;
 use super::grouping::replace_aliases;
 use super::scope::{HIDDEN, fresh, is_shown};
 use super::{Names, Resolver, subqueries, windows};
-use crate::functions::table::Nulls;
 use crate::physical::layout;
 use crate::{Resolved, SparkError};
 
@@ -39,16 +37,6 @@ impl Resolver<'_> {
             };
             for value in values {
                 sorts.push(scope.sort_key(value, order)?);
-            }
-        }
-        if input.plan.exists(|node| Ok(matches!(node, LogicalPlan::Join(join) if join.join_type.is_outer())))? {
-            // DataFusion drops a key that was constant below an outer join, although the join adds nulls. It does not take an
-            // expression with a random argument for constant.
-            for sort in &mut sorts {
-                let key = scope.typed(sort.expr.clone())?;
-                let args = vec![key.expr, datafusion::functions::math::expr_fn::random()];
-                sort.expr =
-                    scope.run("varying", |_, args| Ok(Arc::clone(&args[0])), Nulls::Always, key.data_type, args).expr;
             }
         }
         let plan = subqueries::computed(input.plan, sorts.iter_mut().map(|sort| &mut sort.expr))?;

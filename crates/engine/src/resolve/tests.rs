@@ -337,3 +337,25 @@ async fn views_show_and_the_schema_tree() {
         "root\n |-- id: integer (nullable = false)\n |-- name: string (nullable = true)\n |-- score: double (nullable = true)\n"
     );
 }
+
+#[tokio::test]
+async fn a_bound_on_a_float_prunes_parquet_files() {
+    let (session, folder) = (session(), tempfile::tempdir().unwrap());
+    let values: arrow::array::ArrayRef = Arc::new(arrow::array::Float64Array::from(vec![1.0, f64::NAN, -f64::NAN]));
+    let batch = RecordBatch::try_from_iter([("d", values)]).unwrap();
+    let file = std::fs::File::create(folder.path().join("a.parquet")).unwrap();
+    let mut writer = parquet::arrow::ArrowWriter::try_new(file, batch.schema(), None).unwrap();
+    writer.write(&batch).unwrap();
+    writer.close().unwrap();
+    let filtered = |condition: &str| format!("select d from parquet.`{}` where {condition}", folder.path().display());
+    assert_eq!(sorted(&session, &filtered("d < 5")).await, ["1.0"]);
+    assert_eq!(sorted(&session, &filtered("d > 5")).await, ["NaN", "NaN"]);
+    let plan = session.physical_plan(&session.resolve(&query(&filtered("d < 5"))).await.unwrap()).await.unwrap();
+    let plan = datafusion::physical_plan::get_plan_string(&plan).concat();
+    assert!(plan.contains("d_min"), "{plan}");
+}
+
+#[tokio::test]
+async fn moments_of_local_rows_have_the_digits_of_spark_on_two_cores() {
+    assert_eq!(sorted(&session(), "select kurtosis(c) from values (1), (1), (2) t(c)").await, ["-1.5"]);
+}

@@ -6,7 +6,7 @@ use arrow::datatypes::DataType;
 
 use super::coerce::sql_name;
 use super::names::{column_name, pretty};
-use super::scope::{Scope, is_bytes};
+use super::scope::{Scope, is_bytes, is_text};
 use super::walk::with_parts;
 use crate::functions::intervals::{CALENDAR, WHOLE_DAYS, is_interval};
 
@@ -40,6 +40,7 @@ impl Scope<'_> {
             inner = match inner {
                 Expr::Cast { expr, .. } => expr,
                 Expr::Function(f) if f.arguments.len() == 1 && cast_by_name(&f.name).is_some() => &f.arguments[0],
+                Expr::Attribute { name, .. } if self.bare_function(name).is_some() => return self.printed(expr),
                 Expr::Attribute { .. } | Expr::Alias { .. } => return column_name(inner),
                 _ => return self.printed(expr),
             };
@@ -57,7 +58,7 @@ impl Scope<'_> {
         }
     }
 
-    fn type_or_null(&self, expr: &Expr) -> DataType {
+    pub(super) fn type_or_null(&self, expr: &Expr) -> DataType {
         self.expr(expr).map_or(DataType::Null, |value| value.data_type)
     }
 
@@ -89,9 +90,73 @@ impl Scope<'_> {
                 let text = crate::functions::cast::to_text(&literal.to_array().ok()?, self.rules.zone).ok()?;
                 Some(format!("{} '{}'", sql_name(&value.data_type), text.value(0)))
             }
-            Expr::Function(call) => self.call_name(call),
+            Expr::Attribute { name, .. } => self.bare_function(name).map(|_| "current_user()".to_owned()),
+            Expr::PythonUdf(udf) => Some(self.python_name(&udf.name, &udf.arguments)),
+            Expr::Function(call) => match self.session.user_code().function(&call.name.to_lowercase()) {
+                Some(udf) => Some(self.python_name(&udf.name, &call.arguments)),
+                None => self.rewritten_name(call).or_else(|| self.call_name(call)),
+            },
             _ => None,
         }
+    }
+
+    fn python_name(&self, name: &str, arguments: &[Expr]) -> String {
+        let arguments = arguments.iter().map(|argument| match argument {
+            Expr::NamedArgument { name, value } => format!("{name} => {}", self.printed(value)),
+            other => self.printed(other),
+        });
+        format!("{name}({})", arguments.collect::<Vec<_>>().join(", "))
+    }
+
+    /// The name of a call that Spark replaces by another before it names the column.
+    fn rewritten_name(&self, call: &Function) -> Option<String> {
+        let name = call.name.as_str();
+        let rounded = |unscaled: i128, scale: i8, up: bool| {
+            let unit = 10i128.pow(scale.unsigned_abs().into());
+            unscaled.div_euclid(unit) + i128::from(up && unscaled % unit != 0)
+        };
+        Some(match (name, call.arguments.as_slice()) {
+            ("<" | "<=" | ">" | ">=", [a, Expr::Literal(Literal::Decimal { unscaled, scale: scale @ 0..=38, .. })])
+                if self.type_or_null(a).is_integer() =>
+            {
+                format!("({} {name} {})", self.printed(a), rounded(*unscaled, *scale, matches!(name, "<" | ">=")))
+            }
+            ("<" | "<=" | ">" | ">=", [Expr::Literal(Literal::Decimal { unscaled, scale: scale @ 0..=38, .. }), b])
+                if self.type_or_null(b).is_integer() =>
+            {
+                format!("({} {name} {})", rounded(*unscaled, *scale, matches!(name, ">" | "<=")), self.printed(b))
+            }
+            ("to_char" | "to_varchar", [value, format]) if is_bytes(&self.type_or_null(value)) => {
+                let format = pretty(format);
+                let (function, charset) = if format == "utf-8" { ("decode", ", utf-8") } else { (format.as_str(), "") };
+                format!("{}({}{charset})", if name == "to_char" { function } else { name }, self.printed(value))
+            }
+            ("transform" | "filter" | "exists" | "forall", [list, body]) if !matches!(body, Expr::Lambda { .. }) => {
+                format!("{name}({}, lambdafunction({}, namedlambdavariable()))", self.printed(list), self.printed(body))
+            }
+            ("struct", fields) if call.is_internal => {
+                let fields = fields.iter().enumerate().map(|(at, field)| match field {
+                    Expr::Attribute { .. } | Expr::Alias { .. } => {
+                        format!("{}, {}", column_name(field), self.printed(field))
+                    }
+                    _ => format!("col{}, {}", at + 1, self.printed(field)),
+                });
+                format!("named_struct({})", fields.collect::<Vec<_>>().join(", "))
+            }
+            ("likeany" | "likeall" | "notlikeany" | "notlikeall", [value, ..]) => {
+                format!("{name}({})", self.printed(value))
+            }
+            ("isunknown" | "isnotunknown", [value]) => {
+                let word = if self.type_or_null(value).is_null() { "NULL" } else { "UNKNOWN" };
+                format!("({} IS {}{word})", self.printed(value), if name == "isunknown" { "" } else { "NOT " })
+            }
+            ("ilike" | "try_make_timestamp", [shown @ .., _])
+                if matches!((name, shown.len()), ("ilike", 2) | (_, 6)) =>
+            {
+                self.printed(&Expr::function(name, shown.to_vec()))
+            }
+            _ => return None,
+        })
     }
 
     fn call_name(&self, call: &Function) -> Option<String> {
@@ -138,8 +203,11 @@ impl Scope<'_> {
             (_, [_]) if cast_by_name(&name).is_some() => all(),
             (_, arguments) if arguments.iter().any(|part| matches!(part, Expr::Star { .. })) => {
                 let expanded = arguments.iter().flat_map(|part| match part {
-                    Expr::Star { .. } => {
-                        self.star(part).unwrap_or_default().into_iter().map(|(name, _)| name).collect()
+                    Expr::Star { target, .. } => {
+                        let of_struct = self.attribute(target, None).is_ok();
+                        let shown =
+                            |(name, _)| if of_struct { format!("{}.{name} AS {name}", target.join(".")) } else { name };
+                        self.star(part).unwrap_or_default().into_iter().map(shown).collect()
                     }
                     other => vec![self.printed(other)],
                 });
@@ -152,7 +220,7 @@ impl Scope<'_> {
     fn time_sum_name(&self, sign: &str, a: &Expr, b: &Expr) -> Option<String> {
         let (l, r) = (self.type_or_null(a), self.type_or_null(b));
         let is_time = |own: &DataType| matches!(own, DataType::Date32 | DataType::Timestamp(..));
-        if sign == "+" && is_time(&r) && !is_time(&l) {
+        if sign == "+" && ((is_time(&r) && !is_time(&l)) || (is_interval(&l) && is_text(&r))) {
             return self.time_sum_name(sign, b, a);
         }
         let (a, b) = (self.printed(a), self.printed(b));
@@ -161,7 +229,10 @@ impl Scope<'_> {
                 format!("date_add({a}, extractansiintervaldays({b}))")
             }
             DataType::Date32 if r == WHOLE_DAYS => format!("date_add({a}, (- extractansiintervaldays({b})))"),
-            DataType::Date32 if r.is_integer() => format!("date_{}({a}, {b})", if sign == "+" { "add" } else { "sub" }),
+            DataType::Date32 if r.is_integer() || (r.is_null() && sign == "+" && !self.settings().spark_4) => {
+                format!("date_{}({a}, {b})", if sign == "+" { "add" } else { "sub" })
+            }
+            _ if sign == "+" && is_time(&l) && r.is_null() => format!("{a} + {b}"),
             _ if is_interval(&r) && !is_interval(&l) => format!("{a} {sign} {b}"),
             _ => format!("({a} {sign} {b})"),
         })

@@ -46,9 +46,8 @@ impl MicroBatchSink for Console {
                     shown.push(part);
                 }
             }
-            let names: Vec<String> = batch.rows.columns.iter().map(|c| c.name.clone()).collect();
             let zone = batch.session.conf().time_zone_name();
-            let table = crate::show::show_batches(&shown, &names, self.rows, self.truncate, &zone)?;
+            let table = crate::show::show_batches(&shown, &batch.rows.columns, self.rows, self.truncate, &zone)?;
             let line = "-------------------------------------------";
             println!("{line}\nBatch: {}\n{line}\n{table}", batch.id);
             Ok(Some(total as i64))

@@ -52,7 +52,7 @@ impl Lower<'_> {
             CommandType::Extension(any) => {
                 Ok(Command::Extension(Extension { type_url: any.type_url.clone(), value: any.value.clone().into() }))
             }
-            CommandType::RegisterTableFunction(_) => other("RegisterTableFunction"),
+            CommandType::RegisterTableFunction(udtf) => Ok(Command::RegisterFunction(self.python_udtf(udtf)?)),
             CommandType::RegisterDataSource(_) => other("RegisterDataSource"),
             CommandType::CreateResourceProfileCommand(_) => other("CreateResourceProfileCommand"),
             CommandType::ExecuteExternalCommand(_) => other("ExecuteExternalCommand"),

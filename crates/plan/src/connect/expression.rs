@@ -271,6 +271,26 @@ impl Lower<'_> {
         }
     }
 
+    /// A `udtf`. Its type, if it declares one, is that of a row.
+    pub(super) fn python_udtf(
+        &mut self,
+        udtf: &proto::CommonInlineUserDefinedTableFunction,
+    ) -> Result<PythonUdf, PlanError> {
+        let proto::common_inline_user_defined_table_function::Function::PythonUdtf(python) =
+            required(udtf.function.as_ref(), "a table function's code")?;
+        Ok(PythonUdf {
+            name: udtf.function_name.clone(),
+            deterministic: udtf.deterministic,
+            arguments: self.expressions(&udtf.arguments)?,
+            output_type: python.return_type.as_ref().map(data_type_from_proto).transpose()?,
+            eval_type: python.eval_type,
+            command: python.command.clone(),
+            python_version: python.python_ver.clone(),
+            additional_includes: Vec::new(),
+            is_distinct: false,
+        })
+    }
+
     pub(super) fn named(&mut self, alias: &message::Alias) -> Result<NamedExpr, PlanError> {
         let message::Alias { expr, name, metadata } = alias;
         let [name] = name.as_slice() else {

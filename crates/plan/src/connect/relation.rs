@@ -92,6 +92,7 @@ impl Lower<'_> {
             RelType::ApproxQuantile(m) => self.approx_quantile(m)?,
             RelType::FreqItems(m) => self.freq_items(m)?,
             RelType::SampleBy(m) => self.sample_by(m)?,
+            RelType::CommonInlineUserDefinedTableFunction(m) => self.python_table_function(m)?,
             RelType::Catalog(m) => RelationNode::Catalog(catalog(m)?),
             RelType::Extension(any) => {
                 RelationNode::Extension(Extension { type_url: any.type_url.clone(), value: any.value.clone().into() })
@@ -99,7 +100,6 @@ impl Lower<'_> {
 
             RelType::CoGroupMap(_) => return other("CoGroupMap"),
             RelType::ApplyInPandasWithState(_) => return other("ApplyInPandasWithState"),
-            RelType::CommonInlineUserDefinedTableFunction(_) => return other("CommonInlineUserDefinedTableFunction"),
             RelType::CommonInlineUserDefinedDataSource(_) => return other("CommonInlineUserDefinedDataSource"),
             RelType::AsOfJoin(_) => return other("AsOfJoin"),
             RelType::RelationChanges(_) => return other("RelationChanges"),

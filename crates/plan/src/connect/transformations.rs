@@ -271,6 +271,15 @@ impl Lower<'_> {
         Ok(RelationNode::TableFunction { name: function_name.to_lowercase(), arguments: self.expressions(arguments)? })
     }
 
+    /// A call of a `udtf` gives an array of rows.
+    pub(super) fn python_table_function(
+        &mut self,
+        udtf: &proto::CommonInlineUserDefinedTableFunction,
+    ) -> Result<RelationNode, PlanError> {
+        let rows = crate::spec::Expr::PythonUdf(Box::new(self.python_udtf(udtf)?));
+        Ok(RelationNode::TableFunction { name: "inline".to_owned(), arguments: vec![rows] })
+    }
+
     pub(super) fn fill_na(&mut self, message: &proto::NaFill) -> Result<RelationNode, PlanError> {
         let proto::NaFill { input, cols, values } = message;
         Ok(RelationNode::FillNa {

@@ -246,6 +246,14 @@ pub struct PythonUdf {
     pub is_distinct: bool,
 }
 
+impl PythonUdf {
+    /// Whether it is a `udtf` or an `arrow_udtf`.
+    #[must_use]
+    pub fn is_table_function(&self) -> bool {
+        (300..=302).contains(&self.eval_type)
+    }
+}
+
 impl Expr {
     /// A function call without any of SQL's extras.
     #[must_use]

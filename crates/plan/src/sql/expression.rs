@@ -27,6 +27,14 @@ fn not(expr: Expr) -> Expr {
     Expr::function("not", vec![expr])
 }
 
+/// `(a, b)`: a struct that the user did not call by name.
+fn row(values: Vec<Expr>) -> Expr {
+    match Expr::function("struct", values) {
+        Expr::Function(call) => Expr::Function(Function { is_internal: true, ..call }),
+        other => other,
+    }
+}
+
 fn not_if(negated: bool, expr: Expr) -> Expr {
     if negated { not(expr) } else { expr }
 }
@@ -81,8 +89,8 @@ impl Lower<'_> {
             E::CompoundFieldAccess { root, access_chain } => self.access(root, access_chain)?,
             E::IsNull(e) => self.call("isnull", &[e])?,
             E::IsNotNull(e) => self.call("isnotnull", &[e])?,
-            E::IsUnknown(e) => self.call("isnull", &[e])?,
-            E::IsNotUnknown(e) => self.call("isnotnull", &[e])?,
+            E::IsUnknown(e) => self.call("isunknown", &[e])?,
+            E::IsNotUnknown(e) => self.call("isnotunknown", &[e])?,
             E::IsTrue(e) => self.is(e, true)?,
             E::IsFalse(e) => self.is(e, false)?,
             E::IsNotTrue(e) => not(self.is(e, true)?),
@@ -147,7 +155,7 @@ impl Lower<'_> {
                 kind: SubqueryKind::Scalar,
                 query: SubqueryRef::Relation(Box::new(self.query(subquery)?)),
             },
-            E::Tuple(values) => Expr::function("struct", self.exprs(values)?),
+            E::Tuple(values) => row(self.exprs(values)?),
             E::Struct { values, .. } => Expr::function("struct", self.exprs(values)?),
             E::Named { expr, name } => self.expr(expr)?.alias(name.value.clone()),
             E::Array(array) => Expr::function("array", self.exprs(&array.elem)?),
@@ -216,7 +224,7 @@ impl Lower<'_> {
         pattern: &ast::Expr,
         escape: Option<&ast::ValueWithSpan>,
     ) -> Lowered {
-        let patterns = match pattern {
+        let patterns: Vec<&ast::Expr> = match pattern {
             ast::Expr::Tuple(patterns) if any => patterns.iter().collect(),
             ast::Expr::Nested(pattern) if any => vec![&**pattern],
             ast::Expr::Function(ast::Function { name, args: FunctionArguments::List(list), .. })
@@ -228,17 +236,24 @@ impl Lower<'_> {
                 });
                 patterns.collect()
             }
-            pattern => vec![pattern],
+            pattern => return Ok(not_if(negated, self.like(name, expr, pattern, escape)?)),
         };
-        let mut lowered: Option<Expr> = None;
-        for pattern in patterns {
-            let one = not_if(negated, self.like(name, expr, pattern, escape)?);
-            lowered = Some(match lowered {
-                Some(before) => Expr::function(if any { "or" } else { "and" }, vec![before, one]),
-                None => one,
-            });
+        // Spark has functions of its own only for lists of strings.
+        let is_string = |pattern: &&ast::Expr| matches!(pattern, ast::Expr::Value(own) if own.value.clone().into_string().is_some());
+        if escape.is_some() || !patterns.iter().all(is_string) {
+            let each = patterns.into_iter().map(|pattern| Ok(not_if(negated, self.like(name, expr, pattern, escape)?)));
+            let all = each.reduce(|a, b| Ok(Expr::function(if any { "or" } else { "and" }, vec![a?, b?])));
+            return all.unwrap_or_else(|| Err(PlanError::unsupported("LIKE ANY without a pattern")));
         }
-        lowered.ok_or_else(|| PlanError::unsupported("LIKE ANY without a pattern"))
+        let mut arguments = Vec::new();
+        for argument in std::iter::once(expr).chain(patterns) {
+            let argument = self.expr(argument)?;
+            arguments.push(if name == "ilike" { Expr::function("lower", vec![argument]) } else { argument });
+        }
+        Ok(Expr::function(
+            format!("{}like{}", if negated { "not" } else { "" }, if any { "any" } else { "all" }),
+            arguments,
+        ))
     }
 
     fn like(
@@ -595,7 +610,10 @@ fn number(text: &str, is_long: bool) -> Lowered {
 }
 
 fn invalid_number(text: &str) -> PlanError {
-    PlanError::TypedLiteral { type_name: "\"DECIMAL\"".to_owned(), value: text.to_owned() }
+    if text.contains(char::is_alphabetic) {
+        return PlanError::NumberRange { value: text.to_owned() };
+    }
+    PlanError::DecimalPrecision { precision: text.bytes().filter(u8::is_ascii_digit).count() }
 }
 
 /// `1.5D`, `7S` and so on.

@@ -23,6 +23,11 @@ pub(super) fn rewritten(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     while let Some(token) = tokens.get(at) {
         let made = |new: Token| TokenWithSpan { token: new, span: token.span };
         at += 1;
+        let starts_query = out.last().is_none_or(|last: &TokenWithSpan| last.token == Token::LParen)
+            || matches!(keyword(out.last()), K::AS | K::UNION | K::ALL);
+        if starts_query && keyword(Some(token)) == K::VALUES && has_alias(&tokens[at..]) {
+            out.extend([Token::make_keyword("SELECT"), Token::Mul, Token::make_keyword("FROM")].map(made));
+        }
         match (keyword(out.last()), keyword(Some(token))) {
             (K::DESCRIBE | K::DESC, K::QUERY) | (K::EXPLAIN, K::FORMATTED) if at == 2 => {}
             (K::EXPLAIN, K::EXTENDED) if at == 2 => out.push(made(Token::make_keyword("VERBOSE"))),
@@ -54,6 +59,32 @@ pub(super) fn with_numbered_markers(mut tokens: Vec<TokenWithSpan>) -> Vec<Token
         marker.token = Token::Placeholder(format!("?{number}"));
     }
     tokens
+}
+
+/// Whether the tokens are rows of VALUES followed by an alias.
+fn has_alias(mut tokens: &[TokenWithSpan]) -> bool {
+    // `values - 1` is arithmetic on a column.
+    if tokens.first().is_some_and(|first| first.token == Token::Minus) {
+        return false;
+    }
+    while let Some(length) = bare_row(tokens).or_else(|| parenthesized_row(tokens)) {
+        match tokens.get(length).map(|next| &next.token) {
+            Some(Token::Comma) => tokens = &tokens[length + 1..],
+            Some(Token::Word(word)) => return !sqlparser::keywords::RESERVED_FOR_TABLE_ALIAS.contains(&word.keyword),
+            _ => break,
+        }
+    }
+    false
+}
+
+/// The number of tokens up to the parenthesis that closes the one at the start.
+fn parenthesized_row(tokens: &[TokenWithSpan]) -> Option<usize> {
+    let mut depth = 0;
+    let end = tokens.iter().position(|next| {
+        depth += i32::from(next.token == Token::LParen) - i32::from(next.token == Token::RParen);
+        depth <= 0
+    })?;
+    (end > 0).then_some(end + 1)
 }
 
 /// The number of tokens of a literal at the start.

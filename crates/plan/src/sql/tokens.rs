@@ -110,7 +110,12 @@ pub(super) fn plain_calls(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> 
             | (K::POSITION, K::IN, _)
                 if !matches!(before, K::DISTINCT | K::NOT) && !is_first && tokens[last].token != Token::Period =>
             {
-                tokens[i].token = Token::Comma
+                if matches!(function, K::SUBSTR | K::POSITION)
+                    && let Token::Word(word) = &mut tokens[at].token
+                {
+                    word.value = if function == K::SUBSTR { "substring" } else { "locate" }.to_owned();
+                }
+                tokens[i].token = Token::Comma;
             }
             _ => {}
         }

@@ -292,6 +292,7 @@ pub(crate) fn decimal(precision: i32, scale: i32) -> Result<DataType, PlanError>
         (Ok(precision @ 1..=38), Ok(scale)) if scale <= precision as i8 && scale >= -38 => {
             Ok(DataType::Decimal { precision, scale })
         }
+        (Ok(precision @ 39..), _) => Err(PlanError::DecimalPrecision { precision: precision.into() }),
         _ => Err(PlanError::DataType { name: format!("\"DECIMAL({precision},{scale})\"") }),
     }
 }

@@ -17,7 +17,7 @@ mod partition_values;
 mod plan;
 mod replace;
 mod rules;
-mod scan;
+pub(super) mod scan;
 mod schema;
 mod stats;
 mod write;

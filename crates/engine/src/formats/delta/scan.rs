@@ -82,27 +82,31 @@ async fn provider(
     with_file: bool,
 ) -> Result<Arc<dyn TableProvider>, SparkError> {
     let mut builder = table.table_provider();
-    if let Some(only) = only {
+    if let Some(only) = only.clone() {
         builder = builder.with_adds(only);
     }
     if with_file {
         builder = builder.with_file_column(FILE_COLUMN);
     }
-    Ok(Arc::new(Filtered(Arc::new(builder.build().await?))))
+    Ok(Arc::new(Filtered { rows: Arc::new(builder.build().await?), table: table.clone(), only }))
 }
 
 /// The library's table, whose filters are computed again over its rows: it says that it has done those over partition columns,
 /// and leaves out the ones that it cannot put to its own use.
 #[derive(Debug)]
-struct Filtered(Arc<dyn TableProvider>);
+pub(crate) struct Filtered {
+    rows: Arc<dyn TableProvider>,
+    table: DeltaTable,
+    only: Option<Vec<Add>>,
+}
 
 impl TableProvider for Filtered {
     fn schema(&self) -> SchemaRef {
-        self.0.schema()
+        self.rows.schema()
     }
 
     fn table_type(&self) -> TableType {
-        self.0.table_type()
+        self.rows.table_type()
     }
 
     fn supports_filters_pushdown(&self, filters: &[&Expr]) -> DataFusionResult<Vec<TableProviderFilterPushDown>> {
@@ -113,6 +117,11 @@ impl TableProvider for Filtered {
 }
 
 impl Filtered {
+    /// The same rows with the URL of their file in the last column.
+    pub(crate) async fn with_file_column(&self) -> Result<Arc<dyn TableProvider>, SparkError> {
+        provider(&self.table, self.only.clone(), true).await
+    }
+
     fn planned<'a>(
         &'a self,
         state: &'a dyn PlanSession,
@@ -120,7 +129,7 @@ impl Filtered {
         filters: &'a [Expr],
         limit: Option<usize>,
     ) -> Planned<'a> {
-        self.0.scan(state, projection, filters, limit.filter(|_| filters.is_empty()))
+        self.rows.scan(state, projection, filters, limit.filter(|_| filters.is_empty()))
     }
 }
 

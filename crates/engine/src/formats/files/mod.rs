@@ -7,7 +7,7 @@ pub mod input;
 mod json;
 mod legacy_calendar;
 pub mod options;
-mod parquet;
+pub(super) mod parquet;
 pub mod partitions;
 pub mod paths;
 pub mod scan;

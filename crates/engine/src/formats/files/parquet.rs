@@ -22,6 +22,7 @@ use object_store::{ObjectMeta, path::Path as ObjectPath};
 
 use super::paths::FoundFile;
 use super::scan::{TableFile, may_pass};
+use crate::formats::origin::FileProperty;
 use crate::table_scan::{Planned, table_scan};
 use crate::{Session, SparkError};
 
@@ -76,6 +77,15 @@ impl ParquetTable {
             .with_table_partition_cols(partitions.fields().clone())
             .build();
         Self { table, schema: Arc::new(Schema::new(all)), partitions, files }
+    }
+
+    pub(crate) fn with_property(&self, property: FileProperty, name: &str) -> Self {
+        let partitions = property.appended_to_schema(&self.partitions, name);
+        let table = TableSchema::builder(Arc::clone(self.table.file_schema()))
+            .with_table_partition_cols(partitions.fields().clone())
+            .build();
+        let files = self.files.iter().map(|file| property.appended_to_file(file)).collect();
+        Self { table, schema: property.appended_to_schema(&self.schema, name), partitions, files }
     }
 }
 

@@ -20,6 +20,7 @@ use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, Par
 
 use super::paths::FoundFile;
 use crate::SparkError;
+use crate::formats::origin::FileProperty;
 use crate::table_scan::{Planned, table_scan};
 
 /// Below this size two tasks are slower than one.
@@ -84,6 +85,15 @@ impl FileTable {
         let fields: Vec<_> = columns.fields().iter().chain(partitions.fields()).cloned().collect();
         let files = files.into_iter().map(Arc::new).collect();
         Self { schema: Arc::new(Schema::new(fields)), partitions, files, reader }
+    }
+
+    pub(crate) fn with_property(&self, property: FileProperty, name: &str) -> Self {
+        Self {
+            schema: property.appended_to_schema(&self.schema, name),
+            partitions: property.appended_to_schema(&self.partitions, name),
+            files: self.files.iter().map(|file| Arc::new(property.appended_to_file(file))).collect(),
+            reader: Arc::clone(&self.reader),
+        }
     }
 }
 

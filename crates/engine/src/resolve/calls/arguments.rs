@@ -69,7 +69,10 @@ impl<'a> Args<'a> {
 
     /// The error for the type of the argument that was taken last.
     pub(super) fn refuse(&self, wanted: &str, got: &DataType) -> SparkError {
-        let at = (self.count - self.values.len()).saturating_sub(1);
+        self.refuse_at((self.count - self.values.len()).saturating_sub(1), wanted, got)
+    }
+
+    pub(super) fn refuse_at(&self, at: usize, wanted: &str, got: &DataType) -> SparkError {
         let ordinal =
             ["first", "second", "third"].get(at).map_or_else(|| format!("{}th", at + 1), |word| (*word).to_owned());
         SparkError::unexpected_input_type(

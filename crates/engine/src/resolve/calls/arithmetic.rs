@@ -3,7 +3,7 @@
 use arrow::datatypes::DataType;
 use datafusion::logical_expr::{Operator, binary_expr};
 
-use super::super::coerce::{decimal_for, operand_mismatch, tightest};
+use super::super::coerce::{decimal_for, tightest};
 use super::super::scope::{Scope, Typed, is_text};
 use super::times::WALL_CLOCK;
 use super::{Args, Resolution, Rule, rule};
@@ -71,7 +71,7 @@ struct Operation<'a> {
 
 impl Operation<'_> {
     fn refuse(&self, left: &Typed, right: &Typed) -> Resolution {
-        Err(operand_mismatch(&self.args.sql(), &left.data_type, &right.data_type))
+        Err(self.scope.operand_error(&self.args.sql(), &left.data_type, &right.data_type))
     }
 
     fn nulls(&self) -> Nulls {
@@ -82,6 +82,7 @@ impl Operation<'_> {
     fn operand_type(&self, own: &DataType, other: &DataType) -> Option<DataType> {
         match own {
             _ if own.is_numeric() => Some(own.clone()),
+            _ if is_text(own) && self.scope.rules.ansi && !other.is_numeric() => None,
             DataType::Null if other.is_numeric() => Some(other.clone()),
             DataType::Null if self.operator == Arithmetic::Whole => Some(DataType::Int64),
             _ if is_text(own) && self.scope.rules.ansi && other.is_integer() => Some(DataType::Int64),
@@ -95,12 +96,15 @@ impl Operation<'_> {
         let Some((l, r)) = self.operand_type(l, r).zip(self.operand_type(r, l)) else {
             return self.refuse(&left, &right);
         };
+        if operator == Arithmetic::Whole && (l.is_floating() || r.is_floating()) {
+            return self.refuse(&left, &right);
+        }
+        let l = if operator == Arithmetic::Divide && left.data_type.is_null() { DataType::Float64 } else { l };
         let (left, right) =
             (scope.cast_by(left, &l, mode == Mode::Ansi)?, scope.cast_by(right, &r, mode == Mode::Ansi)?);
         let common = match (operator, scope.wider_type(&l, &r, false).unwrap_or(DataType::Float64)) {
             (_, DataType::Decimal128(..)) => return self.of_decimals(left, right),
             (Arithmetic::Divide, _) => DataType::Float64,
-            (Arithmetic::Whole, common) if common.is_floating() => return self.refuse(&left, &right),
             (Arithmetic::Whole, _) => DataType::Int64,
             (_, common) => common,
         };
@@ -151,9 +155,10 @@ impl Operation<'_> {
             return scope.apply(self.args.name, intervals::interval_sum, self.nulls(), common, values);
         }
         match (l, r) {
+            _ if is_interval(l) && r == &YEAR_MONTH && !minus => self.moved(right, left),
             _ if is_interval(r) => self.moved(left, right),
             _ if is_interval(l) && !minus => self.moved(right, left),
-            (DataType::Date32, DataType::Null) if !minus => scope.cast(right, &instant()),
+            (DataType::Date32, DataType::Null) if !minus && scope.settings().spark_4 => scope.cast(right, &instant()),
             (DataType::Date32, _) if !minus => scope.call("date_add", vec![left, right], self.args.whole),
             (_, DataType::Date32) if !minus => scope.call("date_add", vec![right, left], self.args.whole),
             (DataType::Date32, _) if r.is_numeric() => scope.call("date_sub", vec![left, right], self.args.whole),
@@ -166,6 +171,9 @@ impl Operation<'_> {
                 };
                 if let Some(number) = [l, r].into_iter().find(|own| own.is_numeric()) {
                     return Err(self.args.refuse("TIMESTAMP", number));
+                }
+                if is_text(l) && returns == DAY_TIME && !scope.rules.ansi {
+                    return Err(self.args.refuse_at(0, "TIMESTAMP", l));
                 }
                 let values = vec![scope.cast(left, &to)?, scope.cast(right, &to)?];
                 scope.apply("time_between", intervals::time_between, self.nulls(), returns, values)

@@ -8,16 +8,9 @@ use super::super::names::pretty;
 use super::super::scope::{Scope, Typed, is_text};
 use super::Resolution;
 use crate::functions::cast_rules::{can_cast, forces_nullable, is_ansi_cast, is_up_cast};
-use crate::functions::table::Nulls;
+use crate::functions::table::{Nulls, pair_of};
 use crate::functions::{cast, interval_cast};
 use crate::{SparkError, types};
-
-fn interval_fields(of: &SparkType) -> Option<[u8; 2]> {
-    match *of {
-        SparkType::YearMonthInterval { start, end } | SparkType::DayTimeInterval { start, end } => Some([start, end]),
-        _ => None,
-    }
-}
 
 impl Scope<'_> {
     pub(in crate::resolve) fn written_cast(&self, expr: &spec::Expr, target: &SparkType, mode: CastMode) -> Resolution {
@@ -29,7 +22,7 @@ impl Scope<'_> {
         if let (Some(word), DataType::Date32 | DataType::Timestamp(..)) = (value.as_text(), &to)
             && let Some(special) = self.special_time(word, &to)?
         {
-            return self.cast(special, &to);
+            return Ok(self.declared(self.cast(special, &to)?, mode != CastMode::Ansi));
         }
         if mode == CastMode::Ansi
             && let datafusion::logical_expr::Expr::Literal(literal, _) = &value.expr
@@ -44,6 +37,12 @@ impl Scope<'_> {
         }
         let ansi = if mode == CastMode::Session { self.rules.ansi } else { mode != CastMode::Legacy };
         let (from, is_try) = (&value.data_type, mode == CastMode::Try);
+        if (is_try || !ansi)
+            && matches!((from, &to), (DataType::Map(..), DataType::Map(..)))
+            && forces_nullable(&pair_of(from).0, &pair_of(&to).0)
+        {
+            return Err(cannot_cast("CAST_WITHOUT_SUGGESTION", from, &to));
+        }
         if !can_cast(from, &to) || (ansi && !is_ansi_cast(from, &to)) {
             let kind = match (from, &to) {
                 (DataType::Date32, other) | (other, DataType::Date32) if other.is_numeric() && ansi => {
@@ -54,9 +53,8 @@ impl Scope<'_> {
             };
             return Err(cannot_cast(kind, from, &to));
         }
-        let source_fields =
-            if let spec::Expr::Cast { data_type, .. } = expr { interval_fields(data_type) } else { None };
-        if let Some(fields) = interval_fields(target).or(source_fields).filter(|_| from != &DataType::Null) {
+        let source_fields = self.interval_fields([expr], from);
+        if let Some(fields) = types::interval_fields(target).or(source_fields).filter(|_| from != &DataType::Null) {
             let nulls = if (is_try && !is_up_cast(from, &to)) || forces_nullable(from, &to) {
                 Nulls::Always
             } else {
@@ -73,6 +71,10 @@ impl Scope<'_> {
         }
         if is_try && !is_up_cast(from, &to) {
             return self.apply("try_cast", cast::try_cast, Nulls::Always, to, vec![value]);
+        }
+        if is_try && from == &DataType::Date32 {
+            let nullable = self.may_be_null(&value);
+            return Ok(self.declared(self.cast_by(value, &to, ansi)?, nullable));
         }
         self.cast_by(value, &to, ansi)
     }

@@ -10,7 +10,9 @@ use super::arguments::type_of_first;
 use super::{Args, MANY, Resolution, Rule, rule};
 use crate::SparkError;
 use crate::functions::intervals::is_interval;
-use crate::functions::table::{Arg, Nulls, element_of, full_list_of, list_of, map_of, pair_of};
+use crate::functions::table::{
+    Arg, Nulls, element_of, full_list_of, has_nullable_values, list_of, map_of, map_with, pair_of,
+};
 use crate::functions::{lists, maps, new_lists};
 
 pub(super) const RULES: &[Rule] = &[
@@ -21,7 +23,7 @@ pub(super) const RULES: &[Rule] = &[
     rule(&["sequence"], 2..=3, sequence),
     rule(&["reverse"], 1..=1, reverse),
     rule(&["size"], 1..=1, size),
-    rule(&["element_at", "try_element_at"], 2..=2, element_at),
+    rule(&["element_at", "try_element_at", "get"], 2..=2, element_at),
     rule(&["map"], 0..=MANY, map),
     rule(&["map_keys", "map_values", "map_entries"], 1..=1, map_parts),
     rule(&["map_concat"], 0..=MANY, map_concat),
@@ -124,7 +126,14 @@ fn size(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
 }
 
 fn element_at(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
-    if matches!(args.peek(), DataType::Map(..)) { map_lookup(scope, args) } else { scope.tabled(args) }
+    if args.name != "get" && matches!(args.peek(), DataType::Map(..)) {
+        return map_lookup(scope, args);
+    }
+    let values = args.rest();
+    let position = values[1].as_integer().map(|index| index.saturating_sub((args.name != "get").into()));
+    let nullable = scope.element_may_be_null(&values[0], position);
+    let element = scope.tabled(&mut args.with(values))?;
+    Ok(if nullable { element } else { scope.declared(element, false) })
 }
 
 fn map_lookup(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
@@ -147,7 +156,11 @@ fn map(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
     let (keys, items) = (scope.unify(keys, &args.sql())?, scope.unify(items, &args.sql())?);
     check_ordered(&type_of_first(&keys), "")
         .map_err(|_| args.mismatch("INVALID_MAP_KEY_TYPE", "a key cannot contain a map"))?;
-    let returns = map_of(type_of_first(&keys), type_of_first(&items));
+    let returns = map_with(
+        type_of_first(&keys),
+        type_of_first(&items),
+        items.is_empty() || items.iter().any(|item| scope.is_nullable(item)),
+    );
     let values = keys.into_iter().zip(items).flat_map(<[Typed; 2]>::from).collect();
     scope.apply(args.name, maps::map_new, Nulls::Never, returns, values)
 }
@@ -156,7 +169,10 @@ fn map_parts(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
     let (key, value) = pair_of(&args.peek());
     let values = scope.take_all(args, &[Arg::Map])?;
     if args.name == "map_entries" {
-        let entry = DataType::Struct(vec![Field::new("key", key, false), Field::new("value", value, true)].into());
+        let entry = DataType::Struct(
+            vec![Field::new("key", key, false), Field::new("value", value, has_nullable_values(&values[0].data_type))]
+                .into(),
+        );
         return scope.apply(args.name, maps::map_entries, Nulls::Given, full_list_of(entry), values);
     }
     scope.apply(

@@ -12,8 +12,8 @@ use crate::functions::new_lists;
 use crate::functions::table::Nulls;
 
 pub(super) const RULES: &[Rule] = &[
-    rule(&["isnull"], 1..=1, |_, args| Ok(truth(args.next()?.expr.is_null()))),
-    rule(&["isnotnull"], 1..=1, |_, args| Ok(truth(args.next()?.expr.is_not_null()))),
+    rule(&["isnull", "isunknown"], 1..=1, |_, args| Ok(truth(args.next()?.expr.is_null()))),
+    rule(&["isnotnull", "isnotunknown"], 1..=1, |_, args| Ok(truth(args.next()?.expr.is_not_null()))),
     rule(&["coalesce"], 1..=MANY, coalesce),
     rule(&["nvl"], 2..=2, coalesce),
     rule(&["nvl2"], 3..=3, |scope, args| scope.case(vec![args.next()?.expr.is_not_null()], args.rest(), &args.sql())),

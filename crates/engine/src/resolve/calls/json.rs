@@ -7,6 +7,7 @@ use datafusion::logical_expr::Expr;
 
 use super::super::coerce::sql_name;
 use super::super::names::pretty;
+use super::super::operands::mismatch;
 use super::super::scope::{Scope, Typed, is_bytes};
 use crate::formats::csv::options::CsvReadOptions;
 use crate::formats::csv::{CsvWriteOptions, texts};
@@ -27,6 +28,9 @@ impl Scope<'_> {
         Ok(Some(match (name, arguments) {
             ("from_json", [value, schema, options @ ..]) => self.json_to_value(value, schema, options)?,
             ("to_json", [value, options @ ..]) => self.to_json(value, options, whole)?,
+            ("schema_of_json" | "schema_of_csv", [spec::Expr::Literal(spec::Literal::Null(_)), ..]) => {
+                return Err(mismatch("UNEXPECTED_NULL", &pretty(whole), "The input must not be null"));
+            }
             ("schema_of_json", [value, options @ ..]) => {
                 let read = JsonReadOptions::parse(&self.option_map(options)?, self.rules.zone)?;
                 let rules = InferRules::parse(&self.option_map(options)?, read)?;
@@ -169,7 +173,7 @@ impl Scope<'_> {
                     None => value,
                 }
             }
-            _ if value.is_text() || is_bytes(&value.data_type) || value.data_type == DataType::Null => value,
+            _ if value.is_text() || value.data_type == DataType::Null => value,
             _ => {
                 let shown = sql_name(&value.data_type);
                 return Err(SparkError::unexpected_input_type("from_json", "first", "\"STRING\"", "value", &shown));
@@ -187,18 +191,12 @@ impl Scope<'_> {
 
     fn to_json(&self, value: &spec::Expr, options: &[spec::Expr], whole: &spec::Expr) -> Result<Typed, SparkError> {
         let value = self.expr(value)?;
-        if !matches!(
-            value.data_type,
-            DataType::Struct(_) | DataType::List(_) | DataType::LargeList(_) | DataType::Map(..)
-        ) {
-            let shown = sql_name(&value.data_type);
-            return Err(SparkError::unexpected_input_type(
-                &pretty(whole),
-                "first",
-                "\"STRUCT\" or \"ARRAY\" or \"MAP\"",
-                &pretty(whole),
-                &shown,
-            ));
+        if value.data_type.is_null() {
+            return self.to_text(value);
+        }
+        if !value.data_type.is_nested() {
+            let reason = format!("Input schema \"{}\" must be a struct, an array or a map", sql_name(&value.data_type));
+            return Err(mismatch("INVALID_JSON_SCHEMA", &pretty(whole), reason));
         }
         let options = self.option_map(options)?;
         let mut written = JsonWriteOptions::parse(&options, self.rules.zone)?;

@@ -53,7 +53,10 @@ impl Scope<'_> {
             return Err(SparkError::wrong_num_args(name, &(kinds.len() + 1).to_string(), arguments.len()));
         }
         let mut args = Args::new(name, values.iter().map(|value| self.expr(value)).collect::<Result<_, _>>()?, whole);
-        if args.peek() == DataType::Null {
+        if !args.all(|own| !own.is_null())
+            && (kind != Kind::Aggregate || args.peek().is_null())
+            && matches!(functions[0], spec::Expr::Lambda { .. })
+        {
             return Err(args.refuse("ARRAY", &DataType::Null));
         }
         let mut values = self.take_all(&mut args, kinds)?;
@@ -67,8 +70,8 @@ impl Scope<'_> {
         }
         let (bodies, returns) = self.bodies(kind, &values, functions, &args)?;
         let nullable = values.iter().any(|value| self.may_be_null(value))
-            || (matches!(kind, Kind::Exists | Kind::ForAll | Kind::Aggregate)
-                && bodies.iter().any(|body| body.nullable));
+            || (kind == Kind::Aggregate && bodies.get(1).is_none_or(|finish| finish.nullable))
+            || (matches!(kind, Kind::Exists | Kind::ForAll) && bodies.iter().any(|body| body.nullable));
         let lambdas: Vec<Lambda> = bodies.into_iter().map(|body| body.lambda).collect();
         let captured = lambdas.iter().flat_map(|lambda| &lambda.captured).map(|(name, _)| super::column(name));
         let exprs = values.into_iter().map(|value| value.expr).chain(captured).collect();
@@ -200,6 +203,10 @@ impl Scope<'_> {
 fn loosened(data_type: &DataType) -> DataType {
     match data_type {
         DataType::List(element) => list_of(loosened(element.data_type())),
+        DataType::Map(..) => {
+            let (key, value) = pair_of(data_type);
+            map_of(key, loosened(&value))
+        }
         DataType::Struct(fields) => {
             DataType::Struct(fields.iter().map(|f| Field::new(f.name(), loosened(f.data_type()), true)).collect())
         }

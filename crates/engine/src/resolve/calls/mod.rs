@@ -13,6 +13,7 @@ mod numbers;
 mod operators;
 mod python;
 mod records;
+mod restrictions;
 mod texts;
 mod times;
 
@@ -38,10 +39,10 @@ use arguments::Args;
 
 /// Whether a name that no table has is one of Spark's functions, which is then refused by name.
 fn is_unsupported(name: &str) -> bool {
-    const FAMILIES: [&str; 12] =
-        ["aes", "hll", "kll", "nanos", "reflect", "sketch", "st", "theta", "tuple", "variant", "xml", "xpath"];
-    const OTHERS: &str = "approx_top_k collate collations current_time input_file_ java_method localtime make_time measure parse_json \
-        python_worker_logs sql_keywords time_diff time_from_ time_to_ time_trunc to_time unwrap_udt";
+    const FAMILIES: [&str; 11] =
+        ["aes", "hll", "kll", "nanos", "sketch", "st", "theta", "tuple", "variant", "xml", "xpath"];
+    const OTHERS: &str = "approx_top_k collate collations current_time localtime make_time measure parse_json \
+        python_worker_logs sql_keywords time_diff time_from_ time_to_ time_trunc to_time";
     name == "time"
         || name.split('_').any(|word| FAMILIES.contains(&word))
         || OTHERS.split(' ').any(|start| name.trim_start_matches("try_").starts_with(start))
@@ -185,6 +186,7 @@ impl Scope<'_> {
         for default in defaults(name, args.len()) {
             args.push(self.expr(&default)?);
         }
+        restrictions::check(self, name, &args, whole)?;
         self.call(name, args, whole)
     }
 
@@ -297,6 +299,9 @@ impl Scope<'_> {
         }
         match ROWS.get(name) {
             Some(row) => self.tabled(&mut Args::new(row.name, values, whole)),
+            None if matches!(name, "java_method" | "reflect" | "try_reflect") => {
+                Err(SparkError::unsupported(format!("the function {name}, which needs a JVM")))
+            }
             None if is_unsupported(name) => Err(SparkError::unsupported(format!("the function {name}"))),
             None => Err(SparkError::unresolved_routine(name)),
         }

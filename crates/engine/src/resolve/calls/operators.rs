@@ -14,6 +14,7 @@ pub(super) const RULES: &[Rule] = &[
     rule(&["and", "or"], 2..=2, logical),
     rule(&["not", "!"], 1..=1, |scope, args| Ok(truth(Expr::Not(Box::new(scope.take(args, Arg::Boolean)?.expr))))),
     rule(&["between"], 3..=3, between),
+    rule(&["likeany", "likeall", "notlikeany", "notlikeall"], 2..=MANY, like_several),
     rule(&["in"], 1..=MANY, is_in),
     rule(&["&", "|", "^"], 2..=2, bitwise),
 ];
@@ -32,7 +33,16 @@ fn comparison(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
         ">=" => Operator::GtEq,
         _ => Operator::IsNotDistinctFrom,
     };
-    let compared = scope.compare(args.next()?, operator, args.next()?, &args.sql())?;
+    let (left, right) = (args.next()?, args.next()?);
+    // Spark casts an integer literal to the narrowest decimal, and takes that cast for nullable.
+    let narrows = |a: &Typed, b: &Typed| {
+        a.as_integer().is_some() && a.data_type != DataType::Int8 && matches!(b.data_type, DataType::Decimal128(..))
+    };
+    let is_narrowed = narrows(&left, &right) || narrows(&right, &left);
+    let compared = scope.compare(left, operator, right, &args.sql())?;
+    if is_narrowed && matches!(operator, Operator::Eq | Operator::NotEq) && !scope.may_be_null(&compared) {
+        return Ok(scope.declared(compared, true));
+    }
     // The null-safe comparison is never null itself, which only this form says.
     Ok(if operator == Operator::IsNotDistinctFrom { truth(compared.expr.is_true()) } else { compared })
 }
@@ -48,7 +58,9 @@ fn operands(
     let common = match scope.wider_type(&left.data_type, &right.data_type, scope.rules.ansi) {
         Some(DataType::Null) => default,
         Some(common) if test(&common) => common,
-        Some(common) if common.is_floating() => return Err(operand_mismatch(&args.sql(), &common, &common)),
+        _ if scope.rules.ansi || default.is_integer() => {
+            return Err(scope.operand_error(&args.sql(), &left.data_type, &right.data_type));
+        }
         _ => return Err(operand_mismatch(&args.sql(), &left.data_type, &right.data_type)),
     };
     Ok((scope.cast(left, &common)?, scope.cast(right, &common)?))
@@ -61,6 +73,20 @@ fn logical(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
         if is_and { left.expr.clone().is_not_false() } else { left.expr.clone().is_not_true() }
     })?;
     Ok(truth(if is_and { left.expr.and(right) } else { left.expr.or(right) }))
+}
+
+fn like_several(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
+    let (value, mut conditions) = (args.next()?, Vec::new());
+    for pattern in args.rest() {
+        let matches = scope.call("like", vec![value.clone(), pattern], args.whole)?.expr;
+        conditions.push(if args.name.starts_with("not") { Expr::Not(Box::new(matches)) } else { matches });
+    }
+    Ok(truth(
+        conditions
+            .into_iter()
+            .reduce(if args.name.ends_with("any") { Expr::or } else { Expr::and })
+            .unwrap_or_default(),
+    ))
 }
 
 fn between(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {

@@ -6,7 +6,7 @@ use andiron_plan::spec;
 
 use super::super::scope::{Scope, Typed};
 use crate::SparkError;
-use crate::functions::job::Keyed;
+use crate::functions::job::{Job as _, Keyed};
 use crate::python::PythonFunction;
 
 impl Scope<'_> {
@@ -16,9 +16,43 @@ impl Scope<'_> {
             spec::Expr::NamedArgument { name, .. } => Some(name.clone()),
             _ => None,
         });
-        let function = PythonFunction::new(self.session, udf, names.collect())?;
-        let args = arguments.iter().map(|argument| Ok(self.expr(argument)?.expr)).collect::<Result<_, SparkError>>()?;
-        let returns = function.returns().clone();
+        let names: Vec<_> = names.collect();
+        let mut args = arguments.iter().map(|argument| self.expr(argument)).collect::<Result<Vec<_>, _>>()?;
+        let function = match udf.is_table_function() {
+            true => self.python_table_function(udf, names, &mut args)?,
+            false => PythonFunction::new(self.session, udf, names)?,
+        };
+        let (returns, args) = (function.returns().clone(), args.into_iter().map(|arg| arg.expr).collect());
         Ok(Typed { expr: Keyed::call(Arc::new(function), returns.clone(), args), data_type: returns })
+    }
+
+    /// A `udtf` as a function that gives an array of rows. An added argument has a 1 for each constant argument and a 0 for the others.
+    fn python_table_function(
+        &self,
+        udf: &spec::PythonUdf,
+        names: Vec<Option<String>>,
+        args: &mut Vec<Typed>,
+    ) -> Result<PythonFunction, SparkError> {
+        let constants = args.iter().map(|arg| Ok(if self.folded(arg)?.is_some() { '1' } else { '0' }));
+        args.push(Typed::text(&constants.collect::<Result<String, SparkError>>()?));
+        let returning = |of| {
+            PythonFunction::new(self.session, &spec::PythonUdf { output_type: Some(of), ..udf.clone() }, names.clone())
+        };
+        let row = match &udf.output_type {
+            Some(declared) => declared.clone(),
+            // Asked for a string, the worker answers with the schema that `analyze` gives.
+            None => {
+                let values = args.iter().map(|arg| {
+                    Ok(match self.evaluated(&arg.expr)? {
+                        Some(constant) => constant.to_array()?,
+                        None => arrow::array::new_null_array(&arg.data_type, 1),
+                    })
+                });
+                let schema =
+                    returning(spec::DataType::String)?.run(&values.collect::<Result<Vec<_>, SparkError>>()?, 1)?;
+                andiron_plan::types::schema_from_text(crate::functions::table::text(&schema)?.value(0))?
+            }
+        };
+        returning(spec::DataType::array(row, false))
     }
 }

@@ -7,6 +7,7 @@ use super::super::coerce::decimal_for;
 use super::super::scope::{Scope, Typed, is_bytes, is_text};
 use super::arguments::type_of_first;
 use super::{Args, MANY, Resolution, Rule, rule};
+use crate::formats::origin::FileProperty;
 use crate::functions::number_format::{self, NumberFormat};
 use crate::functions::table::{Arg, Nulls};
 use crate::functions::{codes, new_lists, text};
@@ -20,9 +21,13 @@ pub(super) const RULES: &[Rule] = &[
     rule(&["format_number"], 2..=2, format_number),
     rule(&["to_char"], 2..=2, to_char),
     rule(&["to_number", "try_to_number"], 2..=2, to_number),
-    rule(&["typeof"], 1..=1, |_, args| {
-        Ok(Typed::text(&andiron_plan::types::simple_string(&types::from_arrow_type(&args.peek())?)))
-    }),
+    rule(&["typeof"], 1..=1, type_name),
+    // A user-defined type is stored as its SQL type already.
+    rule(&["unwrap_udt"], 1..=1, |_, args| args.next()),
+    rule(&[FileProperty::Name.function()], 0..=0, |scope, _| Ok(scope.file_property(FileProperty::Name))),
+    rule(&[FileProperty::BlockStart.function()], 0..=0, |scope, _| Ok(scope.file_property(FileProperty::BlockStart))),
+    rule(&[FileProperty::BlockLength.function()], 0..=0, |scope, _| Ok(scope.file_property(FileProperty::BlockLength))),
+    rule(&["to_binary"], 1..=2, to_binary),
     rule(&["version"], 0..=0, |scope, _| {
         let version = scope.session.conf().version();
         Ok(Typed::text(&format!("{}.{}.0 andiron", version.major, version.minor)))
@@ -34,6 +39,24 @@ pub(super) const RULES: &[Rule] = &[
     }),
     rule(&["current_catalog"], 0..=0, |_, _| Ok(Typed::text("spark_catalog"))),
 ];
+
+fn type_name(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
+    let fields = scope.interval_fields([args.written(0)], &args.peek());
+    let own = types::with_interval_fields(types::from_arrow_type(&args.peek())?, fields);
+    Ok(Typed::text(&andiron_plan::types::simple_string(&own)))
+}
+
+fn to_binary(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
+    let values = args.rest();
+    let nullable = match values.get(1).and_then(Typed::as_text).map(str::to_lowercase).as_deref() {
+        Some("base64") => scope.may_be_null(&values[0]),
+        None | Some("hex" | "utf-8" | "utf8") => true,
+        Some(_) => {
+            return Err(args.mismatch("INVALID_ARG_VALUE", "the `fmt` must be 'hex', 'utf-8', 'utf8' or 'base64'"));
+        }
+    };
+    Ok(scope.declared(scope.tabled(&mut args.with(values))?, nullable))
+}
 
 fn concat(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
     if args.count == 0 {
@@ -92,7 +115,14 @@ fn to_char(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
         DataType::Date32 | DataType::Timestamp(..) => scope.call("date_format", args.rest(), args.whole),
         own if is_bytes(&own) => {
             let values = scope.take_all(args, &[Arg::Bytes, Arg::Text])?;
-            scope.apply(args.name, codes::bytes_to_char, Nulls::Given, DataType::Utf8View, values)
+            let decodes = values[1].as_text().is_some_and(|format| format.eq_ignore_ascii_case("utf-8"));
+            scope.apply(
+                args.name,
+                codes::bytes_to_char,
+                if decodes { Nulls::Always } else { Nulls::Given },
+                DataType::Utf8View,
+                values,
+            )
         }
         own => {
             let values = vec![scope.cast(args.next()?, &decimal_for(&own))?, scope.take(args, Arg::Text)?];

@@ -65,6 +65,11 @@ fn unix_timestamp(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
 fn to_timestamp(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
     let returns = result_type(args.name);
     let value = match args.peek() {
+        DataType::Date32 | DataType::Timestamp(..) if args.count == 2 => {
+            let value = args.next()?;
+            let nullable = scope.may_be_null(&value) || !scope.rules.ansi || args.name.starts_with("try_");
+            return Ok(scope.declared(scope.cast(value, &returns)?, nullable));
+        }
         DataType::Date32 | DataType::Timestamp(..) => args.next()?,
         _ if args.count == 2 => return parsed(scope, args, returns),
         own if own.is_numeric() && returns == instant() => args.next()?,

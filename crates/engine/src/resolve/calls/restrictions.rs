@@ -1,0 +1,112 @@
+//! Calls that Spark refuses although the usual implicit casts would give them a meaning. Only calls that a user wrote are checked.
+
+use andiron_plan::spec;
+use arrow::datatypes::DataType as T;
+
+use super::super::coerce::{has_exact_common_type, sql_name};
+use super::super::scope::{Scope, Typed, is_text};
+use super::Args;
+use crate::SparkError;
+use crate::functions::table::{element_of, invalid_parameter, pair_of};
+
+pub(super) fn check(scope: &Scope<'_>, name: &str, values: &[Typed], whole: &spec::Expr) -> Result<(), SparkError> {
+    let types: Vec<&T> = values.iter().map(|value| &value.data_type).collect();
+    let call = Args::new("", Vec::new(), whole);
+    if let Some((at, wanted)) = wrong_type(name, &types) {
+        return Err(call.refuse_at(at, wanted, types[at]));
+    }
+    if let Some(subclass) = mismatch(scope, name, &types) {
+        let types: Vec<String> = types.into_iter().map(sql_name).collect();
+        return Err(call.mismatch(subclass, &format!("`{name}` does not take arguments of the types {types:?}")));
+    }
+    let not_constant = |class: &str, state: &'static str, parameter: &str| {
+        Err(SparkError::analysis(
+            class,
+            state,
+            format!("The function `{name}` requires the parameter `{parameter}` to be a foldable expression."),
+        ))
+    };
+    match (name, values) {
+        ("mask", []) => Err(SparkError::analysis(
+            "REQUIRED_PARAMETER_NOT_FOUND",
+            "4274K",
+            "The function `mask` requires the parameter `str`.",
+        )),
+        ("format_string", [format, ..]) if format.as_text().is_some_and(|format| format.contains("%0$")) => {
+            Err(invalid_parameter("ZERO_INDEX", name, "strfmt", "expects %1$, %2$ and so on, but got %0$"))
+        }
+        ("sort_array", [_, order]) => scope.foldable(order, "ascendingOrder", &call.sql()).map(drop),
+        ("ceil" | "floor", [_, scale]) if scope.evaluated(&scale.expr)?.is_none_or(|scale| scale.is_null()) => {
+            not_constant("NON_FOLDABLE_ARGUMENT", "42K08", "scale")
+        }
+        ("date_part", [field, _]) if scope.folded(field)?.is_none() => {
+            not_constant("NON_FOLDABLE_ARGUMENT", "42K08", "field")
+        }
+        ("rand" | "randn", [seed]) if scope.folded(seed)?.is_none() => {
+            not_constant("SEED_EXPRESSION_IS_UNFOLDABLE", "42K08", "seed")
+        }
+        ("randstr", [length, ..]) if length.as_integer().is_some_and(i64::is_negative) => {
+            Err(call.mismatch("VALUE_OUT_OF_RANGE", "the `length` must not be negative"))
+        }
+        ("like" | "ilike", [_, _, escape]) if escape.as_text().is_some_and(|text| text.chars().count() != 1) => {
+            Err(SparkError::analysis("INVALID_ESC", "42604", "The escape string must contain only one character."))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// The position of an argument that Spark does not cast, and the type that it must have.
+fn wrong_type(name: &str, types: &[&T]) -> Option<(usize, &'static str)> {
+    let is_string = |own: &T| is_text(own) || own.is_null();
+    let is_int = |own: &T| matches!(own, T::Int8 | T::Int16 | T::Int32);
+    Some(match (name, types) {
+        ("array_sort", [T::Null])
+        | ("array_append" | "array_prepend" | "element_at" | "try_element_at" | "get", [T::Null, _]) => (0, "ARRAY"),
+        ("element_at" | "try_element_at", [T::List(_), index]) if !is_int(index) => (1, "INT"),
+        ("array_repeat", [_, count]) if !is_int(count) && !count.is_null() => (1, "INT"),
+        ("soundex" | "mask" | "json_array_length" | "json_object_keys", [value, ..]) if !is_string(value) => {
+            (0, "STRING")
+        }
+        ("unix_timestamp" | "to_unix_timestamp", [value, ..]) if value.is_numeric() => (0, "STRING"),
+        ("format_number", [value, _]) if is_text(value) => (0, "NUMERIC"),
+        ("vector_norm" | "vector_normalize", [_, degree]) if !matches!(degree, T::Float32 | T::Null) => (1, "FLOAT"),
+        ("isunknown" | "isnotunknown", [value]) if !matches!(value, T::Boolean | T::Null) => (0, "BOOLEAN"),
+        ("+", [T::Date32, days]) if is_text(days) => (1, "INT"),
+        _ => return None,
+    })
+}
+
+/// The subclass of DATATYPE_MISMATCH for arguments that do not fit one another.
+fn mismatch(scope: &Scope<'_>, name: &str, types: &[&T]) -> Option<&'static str> {
+    let has_null = types.contains(&&T::Null);
+    Some(match (name, types) {
+        ("array_contains" | "map_contains_key", [_, _]) if has_null => "NULL_TYPE",
+        ("array_position", [T::Null, _]) => "NULL_TYPE",
+        ("array_remove", [T::Null, _]) => "ARRAY_FUNCTION_DIFF_TYPES",
+        ("array_position" | "array_remove" | "array_append" | "array_prepend", [list @ T::List(_), value])
+            if !has_exact_common_type(&element_of(list), value) =>
+        {
+            "ARRAY_FUNCTION_DIFF_TYPES"
+        }
+        ("element_at" | "try_element_at", [map @ T::Map(..), key]) if !has_exact_common_type(&pair_of(map).0, key) => {
+            "MAP_FUNCTION_DIFF_TYPES"
+        }
+        ("array_union" | "array_except" | "array_intersect" | "arrays_overlap", [_, _]) if has_null => {
+            "BINARY_ARRAY_DIFF_TYPES"
+        }
+        ("concat", _) if has_null && types.iter().any(|own| matches!(own, T::List(_))) => "DATA_DIFF_TYPES",
+        ("coalesce" | "nvl" | "least" | "greatest", values) | ("if" | "nvl2", [_, values @ ..])
+            if values.windows(2).any(|pair| field_names_differ(scope, pair[0], pair[1])) =>
+        {
+            "DATA_DIFF_TYPES"
+        }
+        ("=" | "==" | "<=>" | "<" | "<=" | ">" | ">=", [a, b]) if a.is_nested() && !has_exact_common_type(a, b) => {
+            "BINARY_OP_DIFF_TYPES"
+        }
+        _ => return None,
+    })
+}
+
+fn field_names_differ(scope: &Scope<'_>, a: &T, b: &T) -> bool {
+    matches!((a, b), (T::Struct(a), T::Struct(b)) if a.iter().zip(b).any(|(a, b)| !scope.same_name(a.name(), b.name())))
+}
