@@ -23,6 +23,7 @@ use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
 use datafusion::execution::SessionStateBuilder;
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_optimizer::optimizer::PhysicalOptimizer;
+use datafusion::physical_plan::aggregates::AggregateExec;
 use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
 use datafusion::physical_plan::repartition::RepartitionExec;
 use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties};
@@ -34,6 +35,9 @@ pub(crate) use sort::compact;
 /// Adds the rules and the planner for operators of our own.
 pub(crate) fn planned(state: SessionStateBuilder) -> SessionStateBuilder {
     let mut rules = PhysicalOptimizer::new().rules;
+    for rule in rules.iter_mut().filter(|rule| rule.name() == "aggregate_statistics") {
+        *rule = Arc::new(UnfilteredAggregateStatistics(Arc::clone(rule)));
+    }
     let first = rules.iter().position(|rule| rule.name() == "OutputRequirements").map_or(0, |at| at + 1);
     rules.insert(first, Arc::new(order::KeepSorts));
     rules.insert(first, Arc::new(crate::functions::per_partition::StatePerPartition));
@@ -56,6 +60,32 @@ fn one_writer(plan: Arc<dyn ExecutionPlan>) -> DataFusionResult<Transformed<Arc<
     }
     let joined = Arc::new(CoalescePartitionsExec::new(Arc::clone(input)));
     Ok(Transformed::yes(Arc::new(RepartitionExec::try_new(joined, repartition.partitioning().clone())?)))
+}
+
+/// DataFusion's rule that answers aggregations from statistics. It would give one with FILTER the result of another one below it.
+#[derive(Debug)]
+struct UnfilteredAggregateStatistics(Arc<dyn PhysicalOptimizerRule + Send + Sync>);
+
+impl PhysicalOptimizerRule for UnfilteredAggregateStatistics {
+    fn optimize(
+        &self,
+        plan: Arc<dyn ExecutionPlan>,
+        config: &ConfigOptions,
+    ) -> DataFusionResult<Arc<dyn ExecutionPlan>> {
+        let has_filter = |aggregate: &AggregateExec| aggregate.filter_expr().iter().any(Option::is_some);
+        if plan.exists(|step| Ok(step.downcast_ref().is_some_and(has_filter)))? {
+            return Ok(plan);
+        }
+        self.0.optimize(plan, config)
+    }
+
+    fn name(&self) -> &str {
+        self.0.name()
+    }
+
+    fn schema_check(&self) -> bool {
+        self.0.schema_check()
+    }
 }
 
 /// Replaces operators that hold rows without a bound.

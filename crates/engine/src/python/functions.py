@@ -197,7 +197,7 @@ def tables(handler: Any, kind: int, names: list[str | None], columns: list[pa.Ar
     def listed(results: Any) -> list[Any]:
         if kind == ARROW_UDTF:
             return [row for batch in results or () for row in batch.to_pylist()]
-        found = [{} if row is None else row for row in results or ()]
+        found: list[Any] = [{} if row is None else row for row in results or ()]
         if not all(isinstance(row, (tuple, list, dict)) or hasattr(row, "__dict__") for row in found):
             raise TypeError("[UDTF_INVALID_OUTPUT_ROW_TYPE] Each row of a table function must be a tuple, list or dict.")
         return found

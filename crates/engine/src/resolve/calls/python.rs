@@ -12,6 +12,12 @@ use crate::python::PythonFunction;
 impl Scope<'_> {
     /// A call of a `udf` or `pandas_udf`, made in place or registered before.
     pub(crate) fn python_call(&self, udf: &spec::PythonUdf, arguments: &[spec::Expr]) -> Result<Typed, SparkError> {
+        if arguments
+            .iter()
+            .any(|argument| matches!(argument, spec::Expr::Subquery { kind: spec::SubqueryKind::TableArgument, .. }))
+        {
+            return Err(SparkError::unsupported("a table as the argument of a function"));
+        }
         let names = arguments.iter().map(|argument| match argument {
             spec::Expr::NamedArgument { name, .. } => Some(name.clone()),
             _ => None,
