@@ -94,13 +94,7 @@ fn inverse_hyperbolic(call: &Call<'_>, args: &[ArrayRef]) -> Out {
         ("asinh", true) => libm::asinh,
         ("asinh", false) => |x| if x == f64::NEG_INFINITY { x } else { libm::log(x + (x * x + 1.0).sqrt()) },
         (_, true) => |x| {
-            if x > 2.0 {
-                libm::acosh(x)
-            } else if x < 1.0 {
-                f64::NAN
-            } else {
-                libm::log(x + (x * x - 1.0).sqrt())
-            }
+            if x < 1.0 { f64::NAN } else { libm::acosh(x) }
         },
         (_, false) => |x| libm::log(x + (x * x - 1.0).sqrt()),
     };

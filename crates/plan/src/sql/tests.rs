@@ -198,7 +198,7 @@ fn expressions_as_programs_write_them() {
         ("extract(year from ts)", "extract('year', ts)"),
         ("-a", "-(a)"),
         ("trim('x', a)", "trim('x', a)"),
-        ("a like any ('x%', 'y%')", "or(like(a, 'x%'), like(a, 'y%'))"),
+        ("a like any ('x%', 'y%')", "likeany(a, 'x%', 'y%')"),
         ("year(ts)", "year(ts)"),
         (
             "named_struct('order_id', concat('A', id), 'amount', id / 4, 'quantity', int(id)) o",
@@ -216,7 +216,7 @@ fn expressions_as_programs_write_them() {
         ("date_format(ts, 'yyyy-MM-dd HH:mm')", "date_format(ts, 'yyyy-MM-dd HH:mm')"),
         ("headers[0].value", "headers[0]['value']"),
         ("replace(a, 'x', 'y')", "replace(a, 'x', 'y')"),
-        ("position('a' in b)", "position('a', b)"),
+        ("position('a' in b)", "locate('a', b)"),
         ("split(a, ',')[1]", "split(a, ',')[1]"),
         ("timestampadd(HOUR, 1, ts)", "timestampadd('HOUR', 1, ts)"),
         ("exists(xs, x -> x > 1)", "exists(xs, (x) -> >($x, 1))"),

@@ -47,7 +47,7 @@ fn what_is_wrong_is_said_with_its_place() {
         ("a int,", "PARSE_SYNTAX_ERROR", "at or near end of input"),
         ("a int b int", "PARSE_SYNTAX_ERROR", "at or near 'b'. SQLSTATE: 42601 (line 1, pos 6)"),
         ("a array<int", "PARSE_SYNTAX_ERROR", "expected '>'"),
-        ("a decimal(39,1)", "UNSUPPORTED_DATATYPE", "DECIMAL(39,1)"),
+        ("a decimal(39,1)", "DECIMAL_PRECISION_EXCEEDS_MAX_PRECISION", "precision 39"),
         ("a `int`", "PARSE_SYNTAX_ERROR", "'int'"),
         ("a int; b", "PARSE_SYNTAX_ERROR", "';'"),
     ] {
