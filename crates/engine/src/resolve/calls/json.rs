@@ -173,7 +173,8 @@ impl Scope<'_> {
                     None => value,
                 }
             }
-            _ if value.is_text() || value.data_type == DataType::Null => value,
+            // Spark refuses BINARY; programs written for Andiron may rely on it.
+            _ if value.is_text() || is_bytes(&value.data_type) || value.data_type == DataType::Null => value,
             _ => {
                 let shown = sql_name(&value.data_type);
                 return Err(SparkError::unexpected_input_type("from_json", "first", "\"STRING\"", "value", &shown));

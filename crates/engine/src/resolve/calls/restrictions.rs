@@ -62,6 +62,8 @@ fn wrong_type(name: &str, types: &[&T]) -> Option<(usize, &'static str)> {
     Some(match (name, types) {
         ("array_sort", [T::Null])
         | ("array_append" | "array_prepend" | "element_at" | "try_element_at" | "get", [T::Null, _]) => (0, "ARRAY"),
+        // Spark refuses this too; programs written for Andiron may rely on it.
+        ("element_at", [T::List(_), T::Int64]) => return None,
         ("element_at" | "try_element_at", [T::List(_), index]) if !is_int(index) => (1, "INT"),
         ("array_repeat", [_, count]) if !is_int(count) && !count.is_null() => (1, "INT"),
         ("soundex" | "mask" | "json_array_length" | "json_object_keys", [value, ..]) if !is_string(value) => {
