@@ -358,7 +358,7 @@ fn test(tree: &Path, folder: &Path, check: Check, minutes: u32) -> anyhow::Resul
         ])?,
         Check::Seed(seed) => {
             let mut cargo = crate::simulate::command()?;
-            cargo.args(["--with", "full-disk", "--jobs", "1"]);
+            cargo.args(["--jobs", "1"]);
             cargo.args(["--seed", &seed.to_string(), "--minutes", &minutes.to_string()]);
             cargo
         }

@@ -57,8 +57,7 @@ pub enum FaultKind {
 impl FaultKind {
     /// The faults that every seed must survive.
     pub fn defaults() -> BTreeSet<FaultKind> {
-        let optional = [FaultKind::FullDisk, FaultKind::OverlappingCrashes];
-        FaultKind::value_variants().iter().copied().filter(|kind| !optional.contains(kind)).collect()
+        FaultKind::value_variants().iter().copied().filter(|kind| *kind != FaultKind::OverlappingCrashes).collect()
     }
 
     /// Its name on the command line.

@@ -158,6 +158,9 @@ impl Partition {
                 return false;
             }
             let Some(log) = core.log_at(from) else { return false };
+            if log.check_space_for_segment().is_err_and(|error| error.is_no_space()) {
+                return false;
+            }
             let result = match truncation {
                 Truncation::To(offset) => log.truncate_to(offset, now),
                 Truncation::RestartAt(offset) => log.truncate_fully_and_start_at(offset, now),

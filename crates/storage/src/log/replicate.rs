@@ -7,6 +7,7 @@ use andiron_protocol::topic::is_internal;
 
 use super::Log;
 use super::append::control_of;
+use crate::disk::OpenMode;
 use crate::producer_state::{ProducerState, snapshot};
 use crate::scan::find_header;
 use crate::types::{AppendError, AppendInfo, LogError};
@@ -70,6 +71,14 @@ impl Log {
         Ok(state)
     }
 
+    /// Fails if no file can be created. A truncation may remove all segments, and a log that cannot start a new one goes offline.
+    pub fn check_space_for_segment(&mut self) -> Result<(), LogError> {
+        // If a crash leaves it behind, the next startup removes it.
+        let probe = self.dir.join("probe.deleted");
+        let created = self.disk.open(&probe, OpenMode::Truncate).and_then(|_| self.disk.remove_file(&probe));
+        self.unless_full("creating a file", created)
+    }
+
     /// Appends the records of a partition's Fetch response from the leader of `leader_epoch`.
     pub fn append_fetched(&mut self, batches: &[u8], leader_epoch: i32, now: i64) -> Result<(), AppendError> {
         // A deposed leader may truncate and rewrite a file range while it is being sent.
@@ -92,6 +101,7 @@ impl Log {
             && (first.header.base_offset.saturating_add(1)..first.header.next_offset()).contains(&start)
         {
             // DeleteRecords has put the leader's log start offset inside a batch.
+            self.check_space_for_segment()?;
             self.truncate_fully_and_start_at(first.header.base_offset, now)?;
         }
         self.append_as_follower(batches, now)?;
