@@ -61,8 +61,11 @@ pub(super) fn register(
         // A retry, which may arrive after later heartbeats and must not undo them.
         return (records, response.with_broker_epoch(old.epoch));
     }
-    let is_clean = old.is_some_and(|old| old.epoch == request.previous_broker_epoch);
-    let change = if is_clean { BrokerChange::Stopped } else { BrokerChange::LostRecords };
+    let change = match old {
+        Some(old) if old.epoch == request.previous_broker_epoch => BrokerChange::Stopped,
+        Some(old) if !old.log_dirs.is_empty() && !shares_directory(old, request) => BrokerChange::LostDisk,
+        _ => BrokerChange::LostRecords,
+    };
     records = partition_change::for_broker(image, config, change(record.broker_id));
     // A single missing directory may return with its replicas, so they stay offline while another broker can serve them.
     if let Some(old) = old.filter(|old| !shares_directory(old, request) || image.brokers().count() == 1) {

@@ -28,6 +28,8 @@ pub(super) enum BrokerChange {
     Stopped(i32),
     /// The broker leaves the ISR and the ELR, because its log may have lost records.
     LostRecords(i32),
+    /// As `LostRecords`, and the broker is no last known leader either: its followers would truncate to its empty log.
+    LostDisk(i32),
 }
 
 /// Builds the changes of one topic's partitions.
@@ -66,7 +68,10 @@ impl<'a> PartitionChangeBuilder<'a> {
         let current = self.topic.partition(index)?;
         let mut target = current.clone();
         edit(&mut target);
-        if let Some(BrokerChange::Stopped(broker) | BrokerChange::LostRecords(broker)) = self.broker_change {
+        if let Some(
+            BrokerChange::Stopped(broker) | BrokerChange::LostRecords(broker) | BrokerChange::LostDisk(broker),
+        ) = self.broker_change
+        {
             target.isr.retain(|id| *id != broker);
         }
         complete_reassignment(&mut target);
@@ -85,6 +90,7 @@ impl<'a> PartitionChangeBuilder<'a> {
             if current.leader != NO_LEADER {
                 target.last_known_elr = vec![current.leader];
             }
+            target.last_known_elr.retain(|id| self.broker_change != Some(BrokerChange::LostDisk(*id)));
         } else if target.isr.is_empty() {
             // Without ELR the last in-sync replica stays in the ISR, so that it can lead again.
             target.isr = current.isr.iter().copied().filter(|id| target.replicas.contains(id)).collect();
@@ -100,7 +106,7 @@ impl<'a> PartitionChangeBuilder<'a> {
             eligible.extend(&current.isr);
         }
         // A sole replica stays eligible: no other can have more records.
-        if let Some(BrokerChange::LostRecords(broker)) = self.broker_change
+        if let Some(BrokerChange::LostRecords(broker) | BrokerChange::LostDisk(broker)) = self.broker_change
             && target.replicas != [broker]
         {
             eligible.remove(&broker);
@@ -137,7 +143,9 @@ impl<'a> PartitionChangeBuilder<'a> {
         let Some(broker) = self.image.broker(id) else { return false };
         let is_active = match self.broker_change {
             Some(BrokerChange::Unfenced(changed)) if changed == id => true,
-            Some(BrokerChange::Stopped(changed) | BrokerChange::LostRecords(changed)) if changed == id => false,
+            Some(
+                BrokerChange::Stopped(changed) | BrokerChange::LostRecords(changed) | BrokerChange::LostDisk(changed),
+            ) if changed == id => false,
             _ => broker.is_active(),
         };
         is_active && broker.has_online_replica(partition)
@@ -200,6 +208,7 @@ pub(super) fn for_broker(image: &Image, config: &BrokerConfig, change: BrokerCha
         BrokerChange::Unfenced(_) => partition.leader == NO_LEADER,
         BrokerChange::Stopped(id) => partition.isr.contains(&id),
         BrokerChange::LostRecords(id) => partition.isr.contains(&id) || partition.elr.contains(&id),
+        BrokerChange::LostDisk(id) => partition.replicas.contains(&id),
     };
     let builder = |topic| PartitionChangeBuilder::new(image, config, topic).with_broker_change(change);
     elect_where(image, is_affected, builder).collect()

@@ -190,6 +190,18 @@ fn the_last_known_leader_is_elected_when_no_replica_is_eligible() {
 }
 
 #[test]
+fn a_last_known_leader_with_an_empty_disk_is_not_elected() {
+    let mut cluster = Cluster::replicated(features::fresh_cluster());
+    cluster.kill(&[2, 3, 4]);
+    cluster.join(registration(2, 2));
+    cluster.join(registration(3, 2));
+    cluster.join(registration(4, 2).with_log_dirs(vec![Uuid::from_u128(900)]));
+    assert_eq!(cluster.partition().leader, NO_LEADER);
+    assert_eq!(elect(&mut cluster, 1, "t", 0), 0);
+    assert_eq!(cluster.partition().leader, 2);
+}
+
+#[test]
 fn replicas_are_eligible_only_while_nothing_can_be_committed_without_them() {
     let mut cluster = Cluster::replicated(features::fresh_cluster());
     cluster.set_isr(&[2]);
