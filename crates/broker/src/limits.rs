@@ -149,3 +149,6 @@ pub(crate) const OWN_IMAGE_WAIT_MS_MAX: i64 = 5_000;
 /// How long a controlled shutdown may take, and how much of that without a quorum leader.
 pub(crate) const SHUTDOWN_MS_MAX: i64 = 30_000;
 pub(crate) const SHUTDOWN_WITHOUT_LEADER_MS_MAX: i64 = 5_000;
+
+/// How long after a retriable refusal a batch that is out of order gets that refusal too.
+pub(crate) const REPEATED_REFUSAL_MS: i64 = 5_000;

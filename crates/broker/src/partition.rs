@@ -189,6 +189,8 @@ struct State {
     /// The targets of truncations that are about to happen. Checkpoints must not exceed them.
     truncating_to: Vec<i64>,
     failure_reported: bool,
+    /// The last retriable refusal of an append to a replicated partition, and its time.
+    last_refusal: Option<(Refusal, i64)>,
     readers: Vec<Weak<dyn ReadListener>>,
     listener: Option<Weak<dyn HighWatermarkListener>>,
     /// None too once the log lies in another directory than at the start.
@@ -344,6 +346,7 @@ impl Partition {
                 followers: None,
                 truncating_to: Vec::new(),
                 failure_reported: false,
+                last_refusal: None,
                 readers: Vec::new(),
                 listener: None,
                 journal,

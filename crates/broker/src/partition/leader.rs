@@ -14,6 +14,7 @@ use super::{
     PendingAppend, ReadLimits, State, check_epoch,
 };
 use crate::errors;
+use crate::limits::REPEATED_REFUSAL_MS;
 use crate::response::FramePart;
 
 /// The result of a follower's read.
@@ -94,8 +95,12 @@ impl Partition {
     ) -> Result<AppendInfo, PartitionAppendError> {
         self.update(now, |core, deferred| {
             let acks = if token.is_some() { Acks::All } else { Acks::Leader };
-            let epoch = check_append(core, acks)?;
-            self.append_checked(core, deferred, now, batches.into(), epoch, origin, proof, token)
+            let appended = check_append(core, acks).and_then(|epoch| {
+                self.append_checked(core, deferred, now, batches.into(), epoch, origin, proof, token)
+            });
+            appended.map_err(|error| {
+                if self.replicated.load(Ordering::Relaxed) { repeat_refusal(core, error, now) } else { error }
+            })
         })
     }
 
@@ -271,4 +276,20 @@ impl Partition {
 fn check_append(core: &State, acks: Acks) -> Result<i32, PartitionAppendError> {
     core.online().map_err(|error| PartitionAppendError::Log(AppendError::Log(error)))?;
     core.replica.check_append(acks).map_err(PartitionAppendError::Partition)
+}
+
+/// Batches that were in flight behind a refused one are out of order if the partition has become writable in between. They get
+/// the same retriable error, because after OUT_OF_ORDER_SEQUENCE_NUMBER librdkafka bumps its epoch and sends all unacknowledged
+/// batches again, including those that are already in a log.
+fn repeat_refusal(core: &mut State, error: PartitionAppendError, now: i64) -> PartitionAppendError {
+    match (&error, core.last_refusal) {
+        (PartitionAppendError::Partition(refusal), _) => core.last_refusal = Some((*refusal, now)),
+        (PartitionAppendError::Log(AppendError::OutOfOrderSequence(_)), Some((refusal, at)))
+            if (now - at).abs() < REPEATED_REFUSAL_MS =>
+        {
+            return PartitionAppendError::Partition(refusal);
+        }
+        _ => {}
+    }
+    error
 }

@@ -142,6 +142,25 @@ fn the_isr_shrinks_and_expands_and_min_insync_replicas_holds() {
 }
 
 #[test]
+fn a_batch_behind_a_refused_one_gets_the_same_retriable_error() {
+    let mut brokers = with_orders("", &[1, 2, 3], &[]);
+    let [first, second, third] = [0, 1, 2].map(|base_sequence| {
+        let options = BatchOptions { producer_id: 7, producer_epoch: 0, base_sequence, ..BatchOptions::default() };
+        produce_request(ALL, batch(options, &[START]))
+    });
+    assert_eq!(brokers.write(1, &first), Ok(0));
+    assert_eq!(brokers.write(2, &second), Err(ErrorCode::NotLeaderOrFollower));
+    brokers.reassign(&[2, 1, 3]);
+    brokers.ask(2, 2, &ElectLeadersRequest::default().with_topic_partitions(None));
+    brokers.run_for(100);
+    assert_eq!(brokers.write(2, &first), Ok(0));
+    assert_eq!(brokers.write(2, &third), Err(ErrorCode::NotLeaderOrFollower));
+    brokers.run_for(5_000);
+    assert_eq!(brokers.write(2, &third), Err(ErrorCode::OutOfOrderSequenceNumber));
+    assert_eq!((brokers.write(2, &second), brokers.write(2, &third)), (Ok(1), Ok(2)));
+}
+
+#[test]
 fn a_new_leader_acknowledges_a_duplicate_and_lists_the_end_only_when_they_are_committed() {
     let mut brokers = with_orders("replica.lag.time.max.ms=60000", &[1, 2, 3], &[]);
     let options = BatchOptions { producer_id: 7, producer_epoch: 0, base_sequence: 0, ..BatchOptions::default() };
