@@ -165,6 +165,7 @@ fn open(disk: &SimDisk, config: &LogConfig, clean: bool) -> Log {
         log_start_offset: 0,
         recovery_point: 0,
         clean_shutdown: clean,
+        replicated: false,
         journal: None,
         now: NOW,
     };

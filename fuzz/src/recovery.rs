@@ -163,6 +163,7 @@ fn open(disk: &Arc<dyn Disk>, config: &LogConfig) -> Option<OpenedLog> {
         log_start_offset: point(&dir.log_start_offsets().ok()?),
         recovery_point,
         clean_shutdown: dir.was_clean(),
+        replicated: false,
         journal: Some(Arc::clone(&journal_recovery)),
         now: NOW,
     };

@@ -39,6 +39,7 @@ fn main() {
             log_start_offset: 0,
             recovery_point: 0,
             clean_shutdown: true,
+            replicated: false,
             journal: None,
             now: 0,
         };

@@ -24,6 +24,7 @@ fn main() {
             log_start_offset: 0,
             recovery_point: 0,
             clean_shutdown: clean,
+            replicated: false,
             journal: None,
             now: 0,
         };

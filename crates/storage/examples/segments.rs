@@ -40,6 +40,7 @@ fn write(dir: &Path) {
         log_start_offset: 0,
         recovery_point: 0,
         clean_shutdown: false,
+        replicated: false,
         journal: None,
         now: now(),
     };
@@ -122,6 +123,7 @@ fn open(dir: &Path) {
             log_start_offset: starts.get(&partition).copied().unwrap_or(0),
             recovery_point: points.get(&partition).copied().unwrap_or(0),
             clean_shutdown: log_dir.was_clean(),
+            replicated: false,
             journal: None,
             now: now(),
         };
@@ -177,6 +179,7 @@ fn touch(dir: &Path) {
             log_start_offset: starts.get(&partition).copied().unwrap_or(0),
             recovery_point: points.get(&partition).copied().unwrap_or(0),
             clean_shutdown: clean,
+            replicated: false,
             journal: None,
             now: now(),
         };

@@ -172,6 +172,7 @@ pub(crate) fn open_with(
         log_start_offset,
         recovery_point: if from_scratch { 0 } else { recovery_point },
         clean_shutdown: dir.was_clean() && !from_scratch,
+        replicated: false,
         journal: None,
         now: clock.now(),
     };

@@ -71,6 +71,7 @@ fn open(disk: &Arc<dyn Disk>, clock: &SimClock, epoch: i32) -> Result<(Scenario,
             log_start_offset: starts.get(&name(at)).copied().unwrap_or(0),
             recovery_point: points.get(&name(at)).copied().unwrap_or(0),
             clean_shutdown: dir.was_clean(),
+            replicated: false,
             journal: Some(Arc::clone(&journal_recovery)),
             now: clock.now(),
         };

@@ -74,6 +74,7 @@ pub(crate) fn open(
         log_start_offset,
         recovery_point: if from_scratch { 0 } else { recovery_point },
         clean_shutdown: dir.was_clean() && !from_scratch,
+        replicated: false,
         journal: None,
         now: clock.now(),
     };
@@ -440,4 +441,21 @@ fn a_directory_in_use_is_refused() {
     assert!(matches!(LogDir::open(shared.clone(), Path::new(ROOT)), Err(LogDirError::InUse(_))));
     drop(held);
     LogDir::open(shared, Path::new(ROOT)).unwrap();
+}
+
+#[test]
+fn the_topic_id_survives_a_kill_before_the_first_sync_and_a_later_power_loss() -> anyhow::Result<()> {
+    for seed in 0..20 {
+        let (mut disk, clock) = (SimDisk::new(seed), SimClock::new(0));
+        for loss in [Loss::Process, Loss::Power] {
+            let shared: Arc<dyn Disk> = Arc::new(disk.clone());
+            let Ok((mut scenario, _)) = open(&shared, &clock, false) else { panic!("the log does not open") };
+            if loss == Loss::Power {
+                scenario.log.sync_ticket().map(|ticket| ticket.run()).transpose()?;
+            }
+            disk = disk.restart(loss);
+        }
+        assert_eq!(Log::stored_topic_id(&disk, &Path::new(ROOT).join("t-0"))?, Some(Uuid::from_u128(5)));
+    }
+    Ok(())
 }

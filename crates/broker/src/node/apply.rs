@@ -147,7 +147,15 @@ impl Node {
             if slot.is_some() && old.and_then(|old| old.partition(number)) == Some(registration) {
                 continue;
             }
-            let open = || self.open_partition(&TopicPartition::new(&topic.name, number), topic.id, &log_config, now);
+            let open = || {
+                self.open_partition(
+                    &TopicPartition::new(&topic.name, number),
+                    topic.id,
+                    &log_config,
+                    registration.replicas.len() > 1,
+                    now,
+                )
+            };
             match slot.take().map(Ok).or_else(|| opened.remove(&(topic.id, number))).unwrap_or_else(open) {
                 Ok(partition) => {
                     partition.set_config(log_config.clone());
@@ -208,15 +216,20 @@ impl Node {
                 let here = partition.replicas.contains(&self.config.node_id);
                 if here && known.is_none_or(|entry| entry.partition(number).is_none()) {
                     let log_config = log_config.get_or_insert_with(|| self.config.topic(image, &topic.name).0);
-                    missing.push((TopicPartition::new(&topic.name, number), topic.id, log_config.clone()));
+                    missing.push((
+                        TopicPartition::new(&topic.name, number),
+                        topic.id,
+                        log_config.clone(),
+                        partition.replicas.len() > 1,
+                    ));
                 }
             }
         }
         let at_startup = self.snapshot.load().image.offset() < 0 && !missing.is_empty();
         let progress =
             at_startup.then(|| RecoveryProgress::start(missing.len(), self.maintenance.lock().checkpoints.clean));
-        let open_one = |(name, id, config): &(TopicPartition, Uuid, LogConfig)| {
-            let opened = self.open_partition(name, *id, config, now);
+        let open_one = |(name, id, config, replicated): &(TopicPartition, Uuid, LogConfig, bool)| {
+            let opened = self.open_partition(name, *id, config, *replicated, now);
             if let Some(progress) = &progress {
                 progress.advance();
             }
@@ -245,6 +258,7 @@ impl Node {
         partition: &TopicPartition,
         topic_id: Uuid,
         config: &LogConfig,
+        replicated: bool,
         now: i64,
     ) -> Result<Arc<Partition>, LogError> {
         let known = self.maintenance.lock().homes.contains_key(partition);
@@ -263,6 +277,7 @@ impl Node {
             log_start_offset,
             recovery_point,
             clean_shutdown: clean,
+            replicated,
             journal: journal_recovery.filter(|_| known),
             now,
         };

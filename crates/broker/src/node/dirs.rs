@@ -165,6 +165,7 @@ impl Node {
             log_start_offset: log.log_start_offset(),
             recovery_point: log.log_end_offset(),
             clean_shutdown: true,
+            replicated: false,
             journal: None,
             now,
         };

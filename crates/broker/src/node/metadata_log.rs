@@ -97,6 +97,7 @@ pub(super) fn open(
         log_start_offset: 0,
         recovery_point: 0,
         clean_shutdown: dir.was_clean(),
+        replicated: false,
         journal: None,
         now,
     };

@@ -34,6 +34,8 @@ pub struct OpenLog {
     pub recovery_point: i64,
     /// The last shutdown was clean ([`crate::LogDir::was_clean`]).
     pub clean_shutdown: bool,
+    /// Other replicas exist. A rebuild of indexes then leaves corrupt batches for [`Log::repair`] instead of truncating.
+    pub replicated: bool,
     /// The log directory's journal entries from the previous run.
     pub journal: Option<Arc<JournalRecovery>>,
     /// The time, in milliseconds.
@@ -54,7 +56,7 @@ impl Log {
         partition: TopicPartition,
         open: OpenLog,
     ) -> Result<(Log, RecoveryInfo), LogError> {
-        let dir = open.dir;
+        let dir = open.dir.clone();
         let at = |what: &'static str, path: &PathBuf| {
             let path = path.clone();
             move |source: io::Error| LogError::Io { what, path, source }
@@ -72,7 +74,7 @@ impl Log {
             disk,
             partition,
             dir,
-            config: open.config,
+            config: open.config.clone(),
             topic_id: None,
             segments: Vec::new(),
             start: 0,
@@ -92,6 +94,17 @@ impl Log {
             space: None,
         };
         log.topic_id = log.partition_metadata(open.topic_id, open.clean_shutdown)?;
+        let first_offset = open.log_start_offset.max(found.logs.keys().next().copied().unwrap_or(0));
+        if !open.clean_shutdown
+            && log.topic_id.is_some()
+            && log.pending.is_empty()
+            && open.recovery_point <= first_offset
+        {
+            // The process may have crashed before the log's first sync. A power loss would then leave it without a topic id.
+            let file = log.io("opening", log.disk.open(&log.dir.join(PARTITION_METADATA), OpenMode::Write))?;
+            log.pending.file(file);
+            log.pending.dir(&log.dir.clone());
+        }
         for (base, size) in found.logs {
             let size = u32::try_from(size).ok().filter(|s| i32::try_from(*s).is_ok()).ok_or_else(|| {
                 LogError::Inconsistent {
@@ -112,7 +125,7 @@ impl Log {
         }
         let journal = open.journal.as_deref().filter(|_| !open.clean_shutdown);
         let stored_epochs = log.epochs.clone();
-        log.recover(open.clean_shutdown, open.recovery_point, !epochs_whole, journal, &mut recovered)?;
+        log.recover(&open, !epochs_whole, journal, &mut recovered)?;
         log.start = open.log_start_offset.max(log.segments[0].base);
         if log.start > log.end {
             // The log start offset was checkpointed, but the records before it were not yet durable.

@@ -3,10 +3,10 @@
 
 use std::io::{self, IoSlice};
 
-use andiron_protocol::batch::Batches;
+use andiron_protocol::batch::{BatchHeader, Batches, HEADER_BYTES};
 
-use super::Log;
 use super::append::{control_of, end_transaction};
+use super::{Log, OpenLog};
 use crate::journal::JournalRecovery;
 use crate::limits::{PRODUCER_RECALL_MS, PRODUCER_RECALL_OFFSETS};
 use crate::producer_state::snapshot;
@@ -19,28 +19,35 @@ impl Log {
     /// log.
     pub(super) fn recover(
         &mut self,
-        clean: bool,
-        recovery_point: i64,
+        open: &OpenLog,
         epochs: bool,
         journal: Option<&JournalRecovery>,
         recovered: &mut RecoveryInfo,
     ) -> Result<(), LogError> {
+        let (clean, recovery_point) = (open.clean_shutdown, open.recovery_point);
         let last = self.segments.len() - 1;
         let mut first_scanned = if clean { self.segments.len() } else { self.floor_segment(recovery_point) };
         if !clean {
             // The checkpoint may be stale from the recovery point on; the scan rebuilds that part.
             self.epochs.truncate_from_end(recovery_point);
         }
+        // The end of the last batch that was read. A new epoch includes the gap that compaction left after it.
+        let mut last_end = None;
         for at in 0..first_scanned {
             if epochs {
-                self.gather_epochs(at)?;
+                self.gather_epochs(at, &mut last_end)?;
             }
             // After a clean shutdown only the active segment's index entries are checked, to keep startup fast with many
             // partitions.
             let sane = self.segments[at].indexes_are_sane(!clean || at == last);
             if !self.io("reading", sane)? {
                 recovered.rebuilt_indexes.push(self.segments[at].base);
-                self.scan_segment(at, false, None, recovered)?;
+                if open.replicated && at < last {
+                    let rebuilt = self.index_valid_batches(at);
+                    self.fail("recovering", rebuilt)?;
+                } else {
+                    self.scan_segment(at, false, None, &mut None, recovered)?;
+                }
                 let mut files = Vec::new();
                 let dirty = self.segments[at].dirty_files(true, &mut files);
                 self.fail("recovering", dirty)?;
@@ -52,7 +59,7 @@ impl Log {
             let (_, end) = self.io("reading", self.segments[last].read_next_offset())?;
             if end != self.segments[last].size {
                 // The active segment has a torn tail despite the clean-shutdown marker.
-                first_scanned = last;
+                (first_scanned, last_end) = (last, None);
             }
         }
         let mut at = first_scanned;
@@ -60,7 +67,7 @@ impl Log {
         recovered.first_scanned = self.segments.get(at).map(|s| s.base);
         let transactions = self.segments[at..].iter().any(|s| self.disk.exists(&s.path("txnindex")));
         while at < self.segments.len() {
-            let (next, torn) = self.scan_segment(at, true, journal, recovered)?;
+            let (next, torn) = self.scan_segment(at, true, journal, &mut last_end, recovered)?;
             // A gap in offsets: everything after it was written later and never acknowledged, so truncate here. Gaps in
             // compacted logs are expected.
             let hole = self.segments.get(at + 1).is_some_and(|s| s.base > next) && next >= recovery_point;
@@ -97,17 +104,46 @@ impl Log {
 
     /// Reads the leader epochs of a segment that needs no recovery. Its indexes are deliberately not rebuilt: if a crash lost
     /// the new ones, the next startup would find a valid epoch checkpoint and not rescan the segment.
-    fn gather_epochs(&mut self, at: usize) -> Result<(), LogError> {
+    fn gather_epochs(&mut self, at: usize, last_end: &mut Option<i64>) -> Result<(), LogError> {
         let segment = &self.segments[at];
-        let (epochs, mut next) = (&mut self.epochs, segment.base);
+        let epochs = &mut self.epochs;
         let walked = segment.log().and_then(|file| {
             find_header(&**file, 0, u64::from(segment.size), |header, _| {
-                epochs.assign(header.partition_leader_epoch, next);
-                next = header.next_offset();
+                epochs.assign(
+                    header.partition_leader_epoch,
+                    last_end.replace(header.next_offset()).unwrap_or(segment.base),
+                );
                 false
             })
         });
         self.io("reading", walked).map(|_| ())
+    }
+
+    /// Rebuilds the indexes of a closed, synced segment and leaves corrupt batches in it. Truncating there would make a gap that
+    /// no fetch fills.
+    fn index_valid_batches(&mut self, at: usize) -> io::Result<()> {
+        let (size, mut next) = (self.segments[at].size, self.segments[at].base);
+        let (file, len) = self.segments[at].restart(&self.config, false)?;
+        let mut scan = Scan::new(&*file, 0, len);
+        loop {
+            let batch = match scan.next() {
+                Ok(Some((_, batch))) => batch,
+                Ok(None) | Err(ScanError::Torn) => break,
+                Err(ScanError::Io(source)) => return Err(source),
+            };
+            let header = batch.header;
+            let in_order = header.base_offset == next
+                || (header.base_offset > next
+                    && self.is_compaction_gap(at, next, &header, self.header_after(at, &header, len)?));
+            if in_order && batch.check_crc().is_ok() {
+                self.segments[at].note(&header, &self.config)?;
+                next = header.next_offset();
+            } else {
+                self.segments[at].size += header.size() as u32;
+            }
+        }
+        self.segments[at].size = size;
+        self.segments[at].deactivate()
     }
 
     /// Validates every batch of a segment, rebuilds its indexes and truncates an invalid tail. Subsequent batches are restored
@@ -119,6 +155,7 @@ impl Log {
         at: usize,
         transactions: bool,
         journal: Option<&JournalRecovery>,
+        last_end: &mut Option<i64>,
         recovered: &mut RecoveryInfo,
     ) -> Result<(i64, bool), LogError> {
         let restarted = self.segments[at].restart(&self.config, transactions);
@@ -136,16 +173,31 @@ impl Log {
             if header.base_offset < next || header.last_offset_delta < 0 || batch.check_crc().is_err() {
                 break;
             }
+            // The checksum covers neither the base offset nor the leader epoch, so the following batch must confirm a jump.
+            let known_epoch = self.epochs.latest().map_or(0, |(epoch, _)| epoch);
+            let mut following = None;
+            if header.base_offset > next || header.partition_leader_epoch > known_epoch {
+                following = self.fail("recovering", self.header_after(at, &header, len))?;
+            }
+            if header.base_offset > next && !self.is_compaction_gap(at, next, &header, following) {
+                break;
+            }
             let noted = self.segments[at].note(&header, &self.config);
             if noted.is_err() {
                 break;
             }
             epoch = header.partition_leader_epoch;
-            // A known epoch may have begun in an earlier segment. A new one includes the gap before its first batch.
+            if let Some(following) = following.filter(|following| following.base_offset == header.next_offset())
+                && (known_epoch..epoch).contains(&following.partition_leader_epoch)
+            {
+                epoch = following.partition_leader_epoch;
+            }
+            // A known epoch may have begun in an earlier segment.
             if self.epochs.latest().is_none_or(|(_, start)| start < header.base_offset) {
-                self.epochs.assign(epoch, next);
+                self.epochs.assign(epoch, last_end.unwrap_or(next));
             }
             next = header.next_offset();
+            *last_end = Some(next);
         }
         let found = u64::from(self.segments[at].size);
         if let Some(journal) = journal {
@@ -153,6 +205,9 @@ impl Log {
             next = self.fail("recovering", restored)?;
         }
         let whole = u64::from(self.segments[at].size);
+        if whole > found {
+            *last_end = Some(next);
+        }
         recovered.restored_bytes += whole - found;
         recovered.truncated_bytes += len.saturating_sub(found);
         if whole != len || whole > found {
@@ -165,6 +220,33 @@ impl Log {
             self.fail("recovering", trimmed)?;
         }
         Ok((next, found < len && (gap || whole == found)))
+    }
+
+    /// The header after that of the batch which a scan of segment `at` has reached. `len` is the size of the segment's file.
+    fn header_after(&self, at: usize, header: &BatchHeader, len: u64) -> io::Result<Option<BatchHeader>> {
+        let position = u64::from(self.segments[at].size) + header.size() as u64;
+        if position + HEADER_BYTES as u64 > len {
+            return if at + 1 < self.segments.len() { self.header_at(at + 1, 0) } else { Ok(None) };
+        }
+        let mut bytes = [0; HEADER_BYTES];
+        self.segments[at].log()?.read_exact_at(&mut bytes, position)?;
+        Ok(BatchHeader::read(&bytes).ok())
+    }
+
+    /// Whether compaction can have removed the offsets from `expected` up to this batch. Otherwise its base offset is corrupt.
+    fn is_compaction_gap(
+        &self,
+        at: usize,
+        expected: i64,
+        header: &BatchHeader,
+        following: Option<BatchHeader>,
+    ) -> bool {
+        let following = following.map(|header| header.base_offset).filter(|base| *base > expected);
+        match following.or(self.segments.get(at + 1).map(|segment| segment.base)) {
+            Some(base) => base >= header.next_offset(),
+            // The topic may have been compacted earlier.
+            None => self.config.compact || (header.base_offset ^ expected).count_ones() > 1,
+        }
     }
 
     /// Appends journaled batches starting at offset `next` and returns the new next offset. Stops at an offset gap or an older

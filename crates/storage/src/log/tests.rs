@@ -46,6 +46,7 @@ impl Fixture {
             log_start_offset: 0,
             recovery_point,
             clean_shutdown: clean,
+            replicated: false,
             journal: None,
             now: NOW,
         };
@@ -671,6 +672,7 @@ fn another_topics_directory_is_refused() {
         log_start_offset: 0,
         recovery_point: 0,
         clean_shutdown: true,
+        replicated: false,
         journal: None,
         now: NOW,
     };

@@ -171,3 +171,62 @@ fn an_epoch_does_not_extend_over_a_gap_that_compaction_left() {
     std::fs::write(places[1].file("leader-epoch-checkpoint"), "").unwrap();
     assert_eq!(new_log(&places[1]).epoch_end(0), (0, 10));
 }
+
+#[test]
+fn an_epoch_does_not_extend_over_a_gap_at_the_end_of_a_segment() {
+    for clean in [true, false] {
+        let place = Fixture::new();
+        let mut log = new_log(&place);
+        fill_epochs(&mut log, [0]);
+        let first_batch = log.size();
+        while log.segment_count() == 1 {
+            fill_epochs(&mut log, [3]);
+        }
+        log.segments[0].log().unwrap().set_len(first_batch).unwrap();
+        std::fs::write(place.file("leader-epoch-checkpoint"), "").unwrap();
+        let (log, _) = place.open(LogConfig { compact: true, ..small() }, clean, 0);
+        assert_eq!((log.epoch_end(0), log.latest_epoch()), ((0, 10), Some(3)));
+    }
+}
+
+#[test]
+fn recovery_trusts_no_flipped_base_offset_or_leader_epoch() {
+    // The batch, the byte of its header, and the log end offset after recovery.
+    for (number, byte, end) in [(1, 7, 10), (2, 7, 20), (1, 15, 30)] {
+        let place = Fixture::new();
+        let mut log = new_log(&place);
+        fill_epochs(&mut log, vec![1; number]);
+        let position = log.size() as usize + byte;
+        fill_epochs(&mut log, vec![1; 3 - number]);
+        overwrite(&log, position, &[all_bytes(&log)[position] ^ 64]);
+        let (log, _) = place.open(small(), false, 0);
+        assert_eq!((log.log_end_offset(), log.latest_epoch()), (end, Some(1)));
+    }
+}
+
+#[test]
+fn a_rebuild_of_indexes_leaves_a_corrupt_batch_of_a_replica_to_be_repaired() {
+    // In the base offset, the length and the records.
+    for position in [7, 11, 70] {
+        let place = Fixture::new();
+        let mut log = new_log(&place);
+        fill_epochs(&mut log, [1; 22]);
+        let whole = all_bytes(&log);
+        overwrite(&log, position, &[whole[position] ^ 4]);
+        std::fs::remove_file(log.segments[0].path("index")).unwrap();
+        let open = OpenLog {
+            dir: log.dir.clone(),
+            config: small(),
+            topic_id: log.topic_id,
+            log_start_offset: 0,
+            recovery_point: 220,
+            clean_shutdown: false,
+            replicated: true,
+            journal: None,
+            now: NOW,
+        };
+        let (mut log, _) = Log::open(log.disk.clone(), log.partition.clone(), open).unwrap();
+        assert!(log.repair(0, Some(&whole)).unwrap());
+        assert_eq!(all_bytes(&log), whole);
+    }
+}
