@@ -303,6 +303,11 @@ impl<S: QuorumStorage> Replica<S> {
         for (ticket, fetch, _) in due.collect::<Vec<_>>() {
             let bytes_max = fetch.bytes_max.min(self.config.fetch_max_bytes).max(1) as usize;
             let offset = fetch.log_end.offset;
+            if offset < self.log.start_offset() {
+                // A snapshot was taken while the fetch waited.
+                self.respond(ticket, Ok(Body::Snapshot(self.log.snapshot())));
+                continue;
+            }
             let read = if offset < end { self.storage.read(offset, bytes_max) } else { Ok(Bytes::new()) };
             self.respond(
                 ticket,

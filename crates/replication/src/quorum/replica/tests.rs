@@ -136,6 +136,26 @@ fn a_new_replica_starts_from_a_snapshot() {
 }
 
 #[test]
+fn a_fetch_whose_records_are_deleted_before_its_response_gets_the_snapshot() {
+    let (mut cluster, [id, ..]) = settled(1, true);
+    let log_end = cluster.running[&id].log().end();
+    cluster.write(id);
+    cluster.run(50).take_snapshot(id);
+    cluster.write(id);
+    let leader = replica(cluster.run(50), id);
+    let (epoch, end_offset) = (leader.epoch(), leader.high_watermark());
+    let fetch = Fetch { epoch, replica: voter(5).key(), log_end, high_watermark: 0, wait_ms: 0, bytes_max: 1 };
+    leader.step(leader.now, Event::Request(TICKET, Request::Fetch(fetch)));
+    leader.step(leader.now, Event::SnapshotTaken(SnapshotId { end_offset, epoch }));
+    let effects = leader.poll(leader.now);
+    assert!(
+        effects
+            .iter()
+            .any(|effect| matches!(effect, Effect::Respond(TICKET, Response { body: Body::Snapshot(_), .. })))
+    );
+}
+
+#[test]
 fn voters_change_one_at_a_time_and_a_removed_leader_hands_over() {
     use ErrorCode::{DuplicateVoter, InvalidRequest, RequestTimedOut, UnsupportedVersion, VoterNotFound};
     let mut cluster = Cluster::new(1, 1, 3, false);
