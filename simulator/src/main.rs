@@ -22,11 +22,8 @@ struct Options {
     /// Print the faults, messages and log lines of the seed
     #[arg(long, requires = "seed", conflicts_with = "minutes")]
     trace: bool,
-    /// Also inject these faults, which are off by default
-    #[arg(long, value_delimiter = ',', value_name = "FAULTS")]
-    with: Vec<FaultKind>,
     /// Do not inject these faults
-    #[arg(long, value_delimiter = ',', value_name = "FAULTS", hide_possible_values = true)]
+    #[arg(long, value_delimiter = ',', value_name = "FAULTS")]
     without: Vec<FaultKind>,
     /// Continue after a seed has failed
     #[arg(long)]
@@ -40,7 +37,6 @@ fn minutes(text: &str) -> anyhow::Result<Duration> {
 fn main() -> ExitCode {
     let options = Options::parse();
     let mut faults = FaultKind::defaults();
-    faults.extend(options.with);
     faults.retain(|kind| !options.without.contains(kind));
     let single = options.seed.is_some() && options.minutes.is_none();
     let jobs = options.jobs.or(std::thread::available_parallelism().ok()).map_or(1, usize::from);

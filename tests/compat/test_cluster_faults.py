@@ -2,7 +2,9 @@
 and a consumer of committed records. `pytest -s` prints what the clients saw."""
 import collections
 import contextlib
+import os
 import random
+import re
 import signal
 import subprocess
 import time
@@ -80,6 +82,19 @@ def test_the_cluster_recovers_when_all_nodes_are_killed(new_cluster):
     with checked_load(cluster, "kill -9 of all nodes"):
         cluster.kill()
         cluster.start()
+
+
+@pytest.mark.parametrize("victim", [2, 3])
+def test_the_longest_log_leads_after_all_replicas_crashed_and_one_lost_its_tail(new_cluster, victim):
+    cluster = new_cluster(roles=["controller", "broker", "broker"]).start()
+    cluster.create("orders", replica_assignment=[[2, 3]])
+    values = "".join(f"{number}\n" for number in range(100))
+    cluster.tool("kafka-console-producer", "--topic", "orders", stdin=values)
+    cluster.kill()
+    os.truncate(next(cluster.nodes[victim].log_dir.glob("orders-0/*.log")), 30)
+    cluster.start()
+    assert cluster.partitions("orders")[0].leader != victim
+    assert cluster.tool("kafka-console-consumer", "--topic", "orders", "--partition", 0, "--offset", 0, "--max-messages", 100) == values
 
 
 @wide
@@ -170,10 +185,29 @@ def test_a_broker_that_only_clients_reach_acknowledges_nothing_that_is_lost(spre
 @wide
 def test_failover_on_a_network_that_loses_packets(spread):
     for node in spread.nodes:
-        run_or_skip(f"tc qdisc add dev andiron{node} root netem loss 5% delay 5ms 3ms")
+        for rule in ("table ip loss", "chain ip loss input { type filter hook input priority 0 ; }",
+                     "rule ip loss input numgen random mod 100 < 5 counter drop"):
+            run_or_skip(f"ip netns exec andiron{node} nft add {rule}")
     with checked_load(spread, "5 % loss and kill -9, 3 times") as progress:
         for node in victims(spread, 3):
             node.kill()
+            progress()
+    rules = [subprocess.check_output([*node.prefix, "nft", "list", "ruleset"], text=True) for node in spread.nodes.values()]
+    dropped = [int(re.search(r"packets (\d+)", rule)[1]) for rule in rules]
+    print(f"dropped packets: {dropped}")
+    assert all(dropped)
+
+
+@wide
+def test_a_cluster_is_upgraded_from_an_earlier_build_one_node_at_a_time(new_cluster):
+    cluster = new_cluster()
+    for node in cluster.nodes.values():
+        node.binary = os.environ.get("ANDIRON_EARLIER") or pytest.skip("ANDIRON_EARLIER names no binary")
+    with checked_load(cluster.start(), "rolling upgrade") as progress:
+        for node in cluster.nodes.values():
+            assert node.stop() == 0
+            node.binary = cluster.binary
+            cluster.start()
             progress()
 
 

@@ -14,6 +14,7 @@ use andiron_protocol::messages::create_topics_request::{CreatableTopic, Creatabl
 use andiron_protocol::messages::{CreateTopicsRequest, TopicName};
 use andiron_protocol::topic::{OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
 
+use crate::errors::error_code;
 use crate::limits::{AUTO_CREATION_WAIT_MS, MISSING_BROKERS_WAIT_MS, MISSING_BROKERS_WAIT_MS_ALONE};
 use crate::machine_runtime::Waiter;
 use crate::node::Node;
@@ -86,12 +87,9 @@ pub(crate) fn create(node: &Node, mut names: Vec<String>, now: i64, then: Creati
     let waiter: Waiter<controller::Response> = Box::new(move |answered| {
         let mut errors = BTreeMap::new();
         match answered {
-            Ok(controller::Response::CreateTopics(answer)) => errors.extend(answer.topics.iter().map(|topic| {
-                (
-                    topic.name.to_string(),
-                    ErrorCode::from_code(topic.error_code).unwrap_or(ErrorCode::UnknownServerError),
-                )
-            })),
+            Ok(controller::Response::CreateTopics(answer)) => {
+                errors.extend(answer.topics.iter().map(|topic| (topic.name.to_string(), error_code(topic.error_code))))
+            }
             Ok(_) => tracing::error!("unexpected response type from the controller"),
             Err(error) => errors.extend(names.into_iter().map(|name| (name, error))),
         }

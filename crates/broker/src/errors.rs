@@ -7,6 +7,11 @@ use andiron_storage::{AppendError, LogError, ReadError, RecordError};
 
 use crate::partition::{PartitionAppendError, PartitionReadError};
 
+/// The error in a response. An unknown code counts as UNKNOWN_SERVER_ERROR, as in Kafka.
+pub(crate) fn error_code(code: i16) -> ErrorCode {
+    ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError)
+}
+
 /// The code of a refused append, what to say about it, and which records are to blame.
 pub(crate) fn append(refused: &PartitionAppendError) -> (ErrorCode, Option<String>, Vec<RecordError>) {
     match refused {

@@ -7,6 +7,7 @@ use andiron_protocol::ErrorCode;
 use andiron_protocol::messages::{AllocateProducerIdsRequest, BrokerId};
 use parking_lot::Mutex;
 
+use crate::errors::error_code;
 use crate::machine_runtime::Waiter;
 use crate::node::Node;
 
@@ -46,12 +47,10 @@ impl ProducerIdManager {
         let owner = node.weak();
         let answered: Waiter<controller::Response> = Box::new(move |answered| {
             let block = match answered {
-                Ok(controller::Response::AllocateProducerIds(answer)) => {
-                    match ErrorCode::from_code(answer.error_code).unwrap_or(ErrorCode::UnknownServerError) {
-                        ErrorCode::None => Ok((answer.producer_id_start.0, answer.producer_id_len)),
-                        error => Err(error),
-                    }
-                }
+                Ok(controller::Response::AllocateProducerIds(answer)) => match error_code(answer.error_code) {
+                    ErrorCode::None => Ok((answer.producer_id_start.0, answer.producer_id_len)),
+                    error => Err(error),
+                },
                 Ok(_) => Err(ErrorCode::UnknownServerError),
                 Err(error) => Err(error),
             };

@@ -15,9 +15,11 @@ mod reassignments;
 mod scram;
 mod sessions;
 mod topics;
+mod unclean_recovery;
 
 pub use quotas::{CLIENT_ID, IP, USER};
 pub use topics::{METADATA_TOPIC, invalid_topic_name};
+pub use unclean_recovery::{ReplicaLogEnd, recovery_candidates};
 
 #[cfg(test)]
 mod tests;
@@ -62,6 +64,8 @@ pub enum Request {
         broker: i32,
         epoch: i64,
     },
+    /// Completes an unclean recovery with the reports of [`recovery_candidates`].
+    ElectLongestLogs(Vec<ReplicaLogEnd>),
     AlterPartition(AlterPartitionRequest),
     /// `ids` are random UUIDs, one for each topic of the request.
     CreateTopics {
@@ -93,6 +97,7 @@ pub enum Response {
     RegisterBroker(BrokerRegistrationResponse),
     Heartbeat(BrokerHeartbeatResponse),
     BrokerUnreachable,
+    ElectLongestLogs,
     AlterPartition(AlterPartitionResponse),
     CreateTopics(CreateTopicsResponse),
     DeleteTopics(DeleteTopicsResponse),
@@ -180,6 +185,9 @@ impl StateMachine for Controller {
                 let records =
                     if is_current { brokers::end_session(image, config, sessions, broker) } else { Vec::new() };
                 (records, Response::BrokerUnreachable)
+            }
+            Request::ElectLongestLogs(ends) => {
+                (unclean_recovery::elect(image, config, &ends), Response::ElectLongestLogs)
             }
             Request::CreateTopics { request, ids } => {
                 wrap(Response::CreateTopics, topics::create(image, config, &request, &ids))

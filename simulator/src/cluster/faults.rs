@@ -11,7 +11,7 @@ use clap::ValueEnum;
 use super::Cluster;
 use super::invariants::Corruption;
 use super::network::{Host, NetworkFaults};
-use super::plan::{DATA_DIR, ORDERS};
+use super::plan::ORDERS;
 use super::trace::trace;
 use crate::Loss;
 
@@ -26,11 +26,11 @@ pub enum FaultKind {
     Blackout,
     /// Controlled shutdown and start
     Restart,
-    /// A broker comes back with an empty log directory
+    /// A broker comes back with empty log directories
     ReplacedDisk,
     /// One bit changes in a closed segment of one replica
     BitFlip,
-    /// A disk has at most 4,000 free bytes (off by default)
+    /// A disk has at most 4,000 free bytes
     FullDisk,
     /// A sync takes up to 2.5 seconds
     SlowDisk,
@@ -50,14 +50,14 @@ pub enum FaultKind {
     MessageDelay,
     /// Requests arrive a second time, up to eight seconds later
     Duplication,
-    /// A power loss overlaps with kills of other nodes, or with any fault at min.insync.replicas=1 (off by default)
-    OverlappingCrashes,
+    /// All processes are killed at once, and one machine may lose power too
+    KillAll,
 }
 
 impl FaultKind {
     /// The faults that every seed must survive.
     pub fn defaults() -> BTreeSet<FaultKind> {
-        FaultKind::value_variants().iter().copied().filter(|kind| *kind != FaultKind::OverlappingCrashes).collect()
+        FaultKind::value_variants().iter().copied().collect()
     }
 
     /// Its name on the command line.
@@ -103,15 +103,13 @@ impl Cluster {
         let others = || (0..).zip(&self.machines).filter(|(other, _)| *other != id).map(|(_, machine)| machine);
         let other_lost_data = others().any(|other| other.unrecovered == Some(Loss::Power));
         let other_stopped = others().any(|other| other.unrecovered.is_some() || other.full_until > 0);
-        let overlap = self.plan.faults.contains(&FaultKind::OverlappingCrashes);
-        let may_stop = machine.pending_stop.is_none() && (overlap || !other_lost_data);
+        let may_stop = machine.pending_stop.is_none();
         match kind {
             FaultKind::Kill | FaultKind::FullDisk => may_stop,
             FaultKind::Restart => may_stop && machine.node().is_some() && machine.paused_until <= self.now(),
             FaultKind::PowerLoss => {
                 // With min.insync.replicas=1, any other fault can make this machine the last in-sync replica.
-                let has_other_copy = self.plan.min_isr > 1 && !other_stopped;
-                (has_other_copy || self.plan.fsync_always || overlap)
+                (self.plan.min_isr > 1 || self.plan.fsync_always)
                     && !other_lost_data
                     && !self.invariants.serves_unsynced(id)
             }
@@ -124,12 +122,11 @@ impl Cluster {
                 let is_replicated = self.plan.min_isr > 1 && !other_stopped && self.check_healthy().is_ok();
                 is_replicated && self.plan.topology.brokers().contains(&id)
             }
-            FaultKind::OverlappingCrashes => false,
             _ => true,
         }
     }
 
-    /// Starts a fault that lasts for `ms`. Blackouts and the faults of messages affect all nodes.
+    /// Starts a fault that lasts for `ms`. `Blackout`, `KillAll` and the faults of messages affect all nodes.
     pub fn inject(&mut self, kind: FaultKind, id: i32, ms: i64) -> Result<()> {
         trace!("FAULT {} of node{id} for {ms} ms", kind.name());
         *self.faults.entry(kind.name()).or_default() += 1;
@@ -144,6 +141,14 @@ impl Cluster {
                     self.start_after(id, downtime_ms);
                 }
             }
+            FaultKind::KillAll => {
+                let loses_power = self.allows(FaultKind::PowerLoss, id).then_some(id);
+                for id in self.plan.topology.nodes() {
+                    let downtime_ms = self.random.between(1, ms);
+                    self.crash(id, if loses_power == Some(id) { Loss::Power } else { Loss::Process });
+                    self.start_after(id, downtime_ms);
+                }
+            }
             FaultKind::Restart => {
                 self.machine(id).pending_stop = Some((Loss::Process, ms));
                 self.machine(id).unrecovered.get_or_insert(Loss::Process);
@@ -151,7 +156,9 @@ impl Cluster {
             }
             FaultKind::ReplacedDisk => {
                 self.crash(id, Loss::Power);
-                self.machine(id).disk.remove_dir_all(Path::new(DATA_DIR))?;
+                for dir in self.plan.log_dirs() {
+                    self.machine(id).disk.remove_dir_all(Path::new(dir))?;
+                }
                 self.machine(id).disk.sync_dir(Path::new("/"))?;
                 self.start_after(id, ms);
             }
@@ -173,8 +180,6 @@ impl Cluster {
             FaultKind::MessageLoss => self.network.faults.loss_until = until,
             FaultKind::MessageDelay => self.network.faults.delay_until = until,
             FaultKind::Duplication => self.network.faults.duplication_until = until,
-            // This only widens other faults.
-            FaultKind::OverlappingCrashes => {}
         }
         Ok(())
     }
@@ -223,7 +228,8 @@ impl Cluster {
 
     fn flip_bit(&mut self, id: i32) -> Result<()> {
         let disk = self.machine(id).disk.clone();
-        let dir = Path::new(DATA_DIR).join(format!("{ORDERS}-0"));
+        let mut dirs = self.plan.log_dirs().iter().map(|dir| Path::new(dir).join(format!("{ORDERS}-0")));
+        let Some(dir) = dirs.find(|dir| disk.exists(dir)) else { return Ok(()) };
         let Some(status) = self.machine(id).node().and_then(|node| node.replica_status(ORDERS, 0)) else {
             return Ok(());
         };

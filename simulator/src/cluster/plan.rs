@@ -24,7 +24,6 @@ pub(super) const PARTITIONS: [(&str, i32); 3] = [(ORDERS, 0), (ORDERS, 1), (BALA
 pub(super) const CLUSTER_ID: &str = "c2ltdWxhdGVkY2x1c3RlcQ";
 pub(super) const BROKER_PORT: u16 = 9092;
 pub(super) const CONTROLLER_PORT: u16 = 9093;
-pub(super) const DATA_DIR: &str = "/data";
 
 /// Makes segments, journals, checkpoints, compaction and snapshots happen within seconds.
 const SETTINGS: &str = "
@@ -121,6 +120,10 @@ pub struct Plan {
     pub operator: bool,
     /// The faults that [`super::Cluster::inject_faults`] chooses from.
     pub faults: Vec<FaultKind>,
+    /// `num.replica.fetchers`
+    pub fetchers: i32,
+    /// Whether each node has two log directories on its disk.
+    pub two_log_dirs: bool,
 }
 
 impl Plan {
@@ -137,6 +140,8 @@ impl Plan {
             latency_ms_max: 3,
             operator: false,
             faults: Vec::new(),
+            fetchers: 1,
+            two_log_dirs: false,
         }
     }
 
@@ -156,6 +161,8 @@ impl Plan {
             latency_ms_max: random.pick(&[2, 10, 40]),
             operator: !random.one_in(4),
             faults: kinds.filter(|kind| random.one_in(2) && enabled.contains(kind)).collect(),
+            fetchers: random.pick(&[1, 1, 3]),
+            two_log_dirs: random.one_in(4),
         }
     }
 
@@ -174,7 +181,8 @@ impl Plan {
             format!("node.id={id}"),
             format!("process.roles={}", roles.join(",")),
             format!("listeners={}", listeners.join(",")),
-            format!("log.dirs={DATA_DIR}"),
+            format!("log.dirs={}", self.log_dirs().join(",")),
+            format!("num.replica.fetchers={}", self.fetchers),
             format!("log.roll.ms={}", self.segment_ms),
             format!("min.insync.replicas={}", self.min_isr),
             self.quorum_setting(id),
@@ -197,6 +205,10 @@ impl Plan {
         let mut config = BrokerConfig::from_properties(Some(&lines.join("\n")), Vec::new())?;
         config.cluster_id = Some(CLUSTER_ID.to_owned());
         Ok(config)
+    }
+
+    pub(super) fn log_dirs(&self) -> &'static [&'static str] {
+        if self.two_log_dirs { &["/data", "/data2"] } else { &["/data"] }
     }
 
     /// Whether the metadata log survives the replacement of the data disk, as that of a static voter must.

@@ -123,8 +123,7 @@ impl Search {
 
     fn replay_command(&self, seed: u64) -> String {
         let defaults = FaultKind::defaults();
-        let added = self.faults.difference(&defaults).map(|kind| format!(" --with {}", kind.name()));
         let removed = defaults.difference(&self.faults).map(|kind| format!(" --without {}", kind.name()));
-        format!("cargo xtask simulate --seed {seed} --trace{}", added.chain(removed).collect::<String>())
+        format!("cargo xtask simulate --seed {seed} --trace{}", removed.collect::<String>())
     }
 }

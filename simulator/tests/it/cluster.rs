@@ -132,6 +132,20 @@ fn records_survive_the_power_loss_of_each_machine_with_min_isr_1() -> Result<()>
 }
 
 #[test]
+fn records_survive_a_leaders_power_loss_while_all_its_followers_crash() -> Result<()> {
+    let mut cluster = start(Plan::scripted(Topology::Separate(1)))?;
+    let leader = cluster.leader(ORDERS, 0);
+    for id in Topology::Separate(1).brokers().filter(|id| *id != leader) {
+        cluster.crash(id, Loss::Process);
+    }
+    // The controller removes the followers first, and the leader does not learn that it must sync.
+    cluster.inject(FaultKind::Pause, leader, 2_000)?;
+    cluster.run_for(1_500)?;
+    cluster.crash(leader, Loss::Power);
+    cluster.finish().map(drop)
+}
+
+#[test]
 fn records_survive_a_blackout_with_fsync_always() -> Result<()> {
     let mut cluster = start(Plan { fsync_always: true, ..Plan::scripted(Topology::Combined(3)) })?;
     cluster.inject(FaultKind::Blackout, 0, 500)?;

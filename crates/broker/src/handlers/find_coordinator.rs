@@ -11,6 +11,7 @@ use andiron_protocol::topic::{OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
 
 use super::{Call, Responder};
 use crate::authorize::{Operation, Resource, authorize};
+use crate::errors::error_code;
 use crate::{auto_topics, coordinators};
 
 const GROUP: i8 = 0;
@@ -67,7 +68,7 @@ pub(super) fn handle(call: &Call<'_>, request: FindCoordinatorRequest, responder
             if responder.version >= 1 {
                 // The old form repeats the error in words, and says "NONE" where there is none.
                 let words = one.error_message.filter(|words| !words.is_empty()).or_else(|| {
-                    let error = ErrorCode::from_code(one.error_code).unwrap_or(ErrorCode::UnknownServerError);
+                    let error = error_code(one.error_code);
                     Some(StrBytes::from_string(error.message()))
                 });
                 answer = answer.with_error_message(words);

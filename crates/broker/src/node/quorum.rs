@@ -12,6 +12,7 @@ mod lifecycle;
 mod loader;
 mod probes;
 mod queue;
+mod unclean_recovery;
 
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;

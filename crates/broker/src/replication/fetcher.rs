@@ -15,6 +15,7 @@ use andiron_protocol::messages::list_offsets_request::{ListOffsetsPartition, Lis
 use andiron_protocol::messages::{BrokerId, FetchResponse, ListOffsetsRequest, ListOffsetsResponse, TopicName};
 
 use super::fetch_state::{FetchState, backoff_ms};
+use crate::errors::error_code;
 use crate::limits::FULL_FETCH_PARTITIONS_PER_MS;
 use crate::network::{Endpoint, NetworkError};
 use crate::node::Node;
@@ -358,8 +359,4 @@ fn is_throttled(node: &Node, partition: &Partition) -> bool {
     node.snapshot()
         .topic_by_id(partition.id().0)
         .is_some_and(|topic| topic.throttled_followers.contains(partition.index))
-}
-
-fn error_code(code: i16) -> ErrorCode {
-    ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError)
 }

@@ -17,6 +17,7 @@ use andiron_protocol::messages::{
 };
 
 use super::attempts::MarkerRetries;
+use crate::errors::error_code;
 use crate::limits::{TRANSACTION_REQUEST_MS_MAX, TRANSACTION_REQUESTS_IN_FLIGHT_MAX, TRANSACTIONS_PER_REQUEST_MAX};
 use crate::node::Node;
 
@@ -106,7 +107,7 @@ pub(super) fn by_topic(partitions: &BTreeSet<TopicPartition>) -> impl Iterator<I
 }
 
 fn result(topic: &str, index: i32, code: i16) -> (TopicPartition, ErrorCode) {
-    ((Arc::from(topic), index), ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError))
+    ((Arc::from(topic), index), error_code(code))
 }
 
 impl Entry for WritableTxnMarker {

@@ -13,8 +13,10 @@ use crate::records::{PartitionChangeRecord, Record};
 pub(super) enum Election {
     /// As `Online`, but the first replica replaces a working leader.
     Preferred,
-    /// The current leader, else a replica that has all committed records, else the last known leader.
+    /// The current leader, else a replica that has all committed records, else the only one that had them before it crashed.
     Online,
+    /// As `Online`, else this replica, which has the longest log of those that had all committed records.
+    LongestLog(i32),
     /// As `Online`, else any replica that is up. Committed records may be lost.
     Unclean,
 }
@@ -28,7 +30,7 @@ pub(super) enum BrokerChange {
     Stopped(i32),
     /// The broker leaves the ISR and the ELR, because its log may have lost records.
     LostRecords(i32),
-    /// As `LostRecords`, and the broker is no last known leader either: its followers would truncate to its empty log.
+    /// As `LostRecords`, and the broker leaves the last known ELR too: its followers would truncate to its empty log.
     LostDisk(i32),
 }
 
@@ -59,6 +61,10 @@ impl<'a> PartitionChangeBuilder<'a> {
         Self { broker_change: Some(change), ..self }
     }
 
+    pub(super) fn min_isr(&self) -> usize {
+        self.min_isr
+    }
+
     pub(super) fn allows_unclean_election(&self) -> bool {
         self.election == Election::Unclean
     }
@@ -82,24 +88,32 @@ impl<'a> PartitionChangeBuilder<'a> {
         self.add_eligible_replicas(current, &mut target);
         self.elect(&mut target);
         if target.leader != NO_LEADER {
-            target.last_known_elr.clear();
+            target.last_known_elr.retain(|id| !target.isr.contains(id) && !target.elr.contains(id));
             if !self.image.elr_enabled() || target.isr.len() >= self.min_isr.min(target.replicas.len()) {
                 target.elr.clear();
+                target.last_known_elr.clear();
             }
         } else if self.image.elr_enabled() {
-            if current.leader != NO_LEADER {
-                target.last_known_elr = vec![current.leader];
+            // Apache Kafka takes the first entry for the last leader.
+            if self.keeps_log(&target, current.leader) {
+                target.last_known_elr.retain(|id| *id != current.leader);
+                target.last_known_elr.insert(0, current.leader);
             }
-            target.last_known_elr.retain(|id| self.broker_change != Some(BrokerChange::LostDisk(*id)));
         } else if target.isr.is_empty() {
             // Without ELR the last in-sync replica stays in the ISR, so that it can lead again.
-            target.isr = current.isr.iter().copied().filter(|id| target.replicas.contains(id)).collect();
+            target.isr = current.isr.iter().copied().filter(|id| self.keeps_log(&target, *id)).collect();
         }
         self.difference(index, current, target)
     }
 
+    /// Whether a broker is a replica that has not lost its disk, or the only replica.
+    fn keeps_log(&self, partition: &Partition, id: i32) -> bool {
+        let lost_disk = self.broker_change == Some(BrokerChange::LostDisk(id));
+        partition.replicas.contains(&id) && (!lost_disk || partition.replicas == [id])
+    }
+
     /// The high watermark does not advance while the ISR is below `min.insync.replicas`, so a replica that leaves such
-    /// an ISR keeps all committed records.
+    /// an ISR keeps all committed records. After an unclean stop it moves to the last known ELR.
     fn add_eligible_replicas(&self, current: &Partition, target: &mut Partition) {
         let mut eligible: BTreeSet<i32> = current.elr.iter().copied().collect();
         if self.image.elr_enabled() {
@@ -108,9 +122,13 @@ impl<'a> PartitionChangeBuilder<'a> {
         // A sole replica stays eligible: no other can have more records.
         if let Some(BrokerChange::LostRecords(broker) | BrokerChange::LostDisk(broker)) = self.broker_change
             && target.replicas != [broker]
+            && eligible.remove(&broker)
+            && !target.last_known_elr.contains(&broker)
         {
-            eligible.remove(&broker);
+            target.last_known_elr.push(broker);
         }
+        target.last_known_elr =
+            target.last_known_elr.iter().copied().filter(|id| self.keeps_log(target, *id)).collect();
         eligible.retain(|id| target.replicas.contains(id) && !target.isr.contains(id));
         target.elr = eligible.into_iter().collect();
     }
@@ -128,14 +146,21 @@ impl<'a> PartitionChangeBuilder<'a> {
             }
             return;
         }
-        let last_known = target.last_known_elr.first().filter(|_| complete.is_empty());
-        let any = target.replicas.iter().filter(|_| self.allows_unclean_election());
-        let leader = last_known.into_iter().chain(any).copied().find(|id| self.may_lead(target, *id));
+        let longest = match (self.election, &target.last_known_elr[..]) {
+            (Election::LongestLog(id), _) | (_, &[id]) if complete.is_empty() => Some(id),
+            _ => None,
+        };
+        let any = target.last_known_elr.iter().chain(&target.replicas).filter(|_| self.allows_unclean_election());
+        let leader = longest.into_iter().chain(any.copied()).find(|id| self.may_lead(target, *id));
         target.leader = leader.unwrap_or(NO_LEADER);
         if let Some(leader) = leader {
             target.isr = vec![leader];
             target.elr.clear();
             target.leader_recovery_state = RECOVERING;
+            if longest != Some(leader) {
+                // The other logs may diverge from this one below the high watermark.
+                target.last_known_elr.clear();
+            }
         }
     }
 

@@ -77,6 +77,10 @@ fn alter_one(
             );
             return Err((ErrorCode::InvalidReplicaAssignment, Some(message)));
         }
+        if needs_added_replicas(partition, builder.min_isr()) && !builder.allows_unclean_election() {
+            let original = without(&partition.replicas, &partition.adding_replicas);
+            return Ok(builder.build(number, |target| start(target, &original)));
+        }
         return Ok(builder.build(number, cancel));
     };
     let wanted: Vec<i32> = replicas.iter().map(|id| id.0).collect();
@@ -98,6 +102,13 @@ fn start(target: &mut Partition, wanted: &[i32]) {
     target.replicas = [wanted, &target.removing_replicas].concat();
     target.adding_replicas = without(&target.replicas, &original);
     target.adding_replicas.sort_unstable();
+}
+
+/// Whether removing the added replicas now would leave the committed records on fewer than `min.insync.replicas` brokers.
+fn needs_added_replicas(partition: &Partition, min_isr: usize) -> bool {
+    let copies = [&partition.isr[..], &partition.elr, &partition.last_known_elr].concat();
+    let original = without(&partition.replicas, &partition.adding_replicas);
+    without(&copies, &partition.adding_replicas).len() < min_isr.min(original.len()).min(copies.len())
 }
 
 fn cancel(target: &mut Partition) {

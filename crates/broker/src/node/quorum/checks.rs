@@ -17,11 +17,14 @@ use crate::node::metadata_log::StoredMetadata;
 /// How often a lasting fault is logged.
 const WARNING_INTERVAL_MS: i64 = 10_000;
 
+/// The most that the time between two refused registrations counts for.
+const REFUSAL_INTERVAL_MS_MAX: i64 = 500;
+
 #[derive(Default)]
 pub(super) struct Checks {
     pub(super) leaderless_since: Option<i64>,
-    /// Since when the current controller refuses the registration as a duplicate.
-    pub(super) duplicate_since: Option<i64>,
+    /// For how long the current controller has refused the registration as a duplicate, and when it last did.
+    pub(super) duplicate_for: Option<(i64, i64)>,
     next_leader_warning: i64,
     next_warning: i64,
     /// Whether a request of `check_is_self` has arrived at this process.
@@ -117,7 +120,7 @@ impl Driver {
     }
 
     pub(super) fn on_registration_timeout(&mut self, node: &Node) {
-        let cause = if self.checks.duplicate_since.is_some() {
+        let cause = if self.checks.duplicate_for.is_some() {
             duplicate_id(node, "another broker")
         } else {
             self.unreachable_quorum()
@@ -170,9 +173,10 @@ impl Driver {
     pub(super) fn on_registration_refused(&mut self, node: &Node, error: ErrorCode) {
         let reason = match error {
             ErrorCode::DuplicateBrokerRegistration => {
-                // The session of an earlier process ends by itself.
-                let since = *self.checks.duplicate_since.get_or_insert(self.now);
-                if self.now - since <= 2 * node.config.settings.long("broker.session.timeout.ms") {
+                // The session of an earlier process ends by itself. A pause of this process or a step of its clock does not count.
+                let (ms, last) = self.checks.duplicate_for.get_or_insert((0, self.now));
+                *ms += (self.now - std::mem::replace(last, self.now)).clamp(0, REFUSAL_INTERVAL_MS_MAX);
+                if *ms <= 2 * node.config.settings.long("broker.session.timeout.ms") {
                     return self.check_registered_address(node);
                 }
                 duplicate_id(node, "another node")

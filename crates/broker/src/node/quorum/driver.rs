@@ -16,6 +16,7 @@ use super::checks::{self, Checks};
 use super::lifecycle::Lifecycle;
 use super::loader::Loader;
 use super::probes::Probes;
+use super::unclean_recovery::UncleanRecovery;
 use super::{NEVER, NodeStatus, QuorumStatus, Task};
 use crate::config::BrokerConfig;
 use crate::network::{Endpoint, NetworkError};
@@ -35,6 +36,7 @@ pub(in crate::node) struct Driver {
     pub(super) call_timeout_ms: i64,
     pub(super) lifecycle: Lifecycle,
     pub(super) probes: Probes,
+    pub(super) recovery: UncleanRecovery,
     pub(super) checks: Checks,
     pub(super) now: i64,
     /// Set by a step that may have made work for an earlier one.
@@ -75,6 +77,7 @@ impl Driver {
             call_timeout_ms: config.settings.long("request.timeout.ms").max(1),
             lifecycle: Lifecycle::new(config, log_dirs, now),
             probes: Probes::default(),
+            recovery: UncleanRecovery::default(),
             checks: Checks::default(),
             now,
             run_again: false,
@@ -97,6 +100,7 @@ impl Driver {
             self.poll_lifecycle(node);
             self.poll_calls(node);
             self.poll_probes(node);
+            self.poll_unclean_recovery(node);
             // Followers get new records while the leader syncs them.
             self.poll_replica(node);
             self.sync_log(node);
@@ -115,6 +119,7 @@ impl Driver {
             self.lifecycle_deadline(),
             self.calls_deadline(),
             self.probes.next_deadline(),
+            self.recovery.next_deadline(),
         ];
         deadlines.into_iter().fold(NEVER, i64::min).max(now + 1)
     }

@@ -13,6 +13,7 @@ use andiron_replication::machine::Ticket;
 use andiron_replication::quorum::wire;
 
 use super::calls::{Answer, LeaderRequest, LeaderResponse};
+use crate::errors::error_code;
 use crate::network::{Endpoint, NetworkError, decode_response, encode_request};
 use crate::node::Node;
 
@@ -39,7 +40,7 @@ pub(super) struct Attempt<'a> {
 impl Attempt<'_> {
     pub(super) fn send(self, request: &LeaderRequest) {
         let changed = |code, message: Option<StrBytes>| {
-            Ok(LeaderResponse::VotersChanged(error(code), message.map(|text| text.to_string())))
+            Ok(LeaderResponse::VotersChanged(error_code(code), message.map(|text| text.to_string())))
         };
         match request {
             LeaderRequest::Controller(request) => self.send_to_controller(request),
@@ -89,7 +90,10 @@ impl Attempt<'_> {
                 self.envelope(0, request, Response::AlterUserScramCredentials)
             }
             Request::UnregisterBroker(request) => self.envelope(0, request, Response::UnregisterBroker),
-            Request::Activate { .. } | Request::BrokerUnreachable { .. } | Request::NoOp => self.refuse(),
+            Request::Activate { .. }
+            | Request::BrokerUnreachable { .. }
+            | Request::ElectLongestLogs(_)
+            | Request::NoOp => self.refuse(),
         }
     }
 
@@ -99,7 +103,7 @@ impl Attempt<'_> {
 
     fn direct<R: Rpc + 'static>(self, version: i16, request: &R, read: fn(R::Response) -> (i16, Response)) {
         self.repeatable().rpc(version, request, move |response| match read(response) {
-            (code, _) if error(code) == ErrorCode::NotController => Err(ErrorCode::NotController),
+            (code, _) if error_code(code) == ErrorCode::NotController => Err(ErrorCode::NotController),
             (_, response) => Ok(LeaderResponse::Controller(response)),
         });
     }
@@ -113,7 +117,7 @@ impl Attempt<'_> {
             .with_client_host_address(Bytes::from_static(&[0; 4]));
         self.rpc(0, &envelope, move |response| {
             if response.error_code != 0 {
-                return Err(error(response.error_code));
+                return Err(error_code(response.error_code));
             }
             let inner = decode_response::<R>(version, response.response_data.unwrap_or_default());
             inner.map(|inner| LeaderResponse::Controller(wrap(inner))).map_err(|_| ErrorCode::UnknownServerError)
@@ -141,10 +145,6 @@ impl Attempt<'_> {
         let ticket = self.ticket;
         self.node.post(move |driver, node| driver.on_answer(node, ticket, Err(ErrorCode::InvalidRequest)));
     }
-}
-
-pub(super) fn error(code: i16) -> ErrorCode {
-    ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError)
 }
 
 /// Only version 0 has `allow_downgrade`, and version 2 lacks the results that older clients expect.

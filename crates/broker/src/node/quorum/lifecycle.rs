@@ -16,9 +16,9 @@ use andiron_replication::machine::Ticket;
 use andiron_replication::quorum::Event;
 
 use super::calls::Answer;
-use super::forwarding::error;
 use super::{Driver, LeaderRequest, LeaderResponse, NEVER, NodeStatus};
 use crate::config::BrokerConfig;
+use crate::errors::error_code;
 use crate::limits::{SHUTDOWN_MS_MAX, SHUTDOWN_WITHOUT_LEADER_MS_MAX};
 use crate::node::Node;
 
@@ -93,7 +93,7 @@ impl Driver {
     }
 
     pub(super) fn on_new_leader(&mut self) {
-        self.checks.duplicate_since = None;
+        self.checks.duplicate_for = None;
         self.heartbeat_soon();
     }
 
@@ -178,7 +178,8 @@ impl Driver {
             }
             Ok(LeaderResponse::Controller(Response::RegisterController(response))) => {
                 // Old metadata versions have no controller registrations.
-                let is_done = matches!(error(response.error_code), ErrorCode::None | ErrorCode::UnsupportedVersion);
+                let is_done =
+                    matches!(error_code(response.error_code), ErrorCode::None | ErrorCode::UnsupportedVersion);
                 self.lifecycle.controller_registered = is_done;
                 if is_done { 0 } else { RETRY_MS }
             }
@@ -188,7 +189,7 @@ impl Driver {
                 0
             }
             Ok(LeaderResponse::Controller(Response::RegisterBroker(response))) => {
-                self.on_registration_refused(node, error(response.error_code));
+                self.on_registration_refused(node, error_code(response.error_code));
                 RETRY_MS
             }
             Ok(LeaderResponse::Controller(Response::Heartbeat(response))) => {
@@ -210,7 +211,7 @@ impl Driver {
             self.lifecycle.broker_registered = !is_replaced;
             self.warn_rarely(format_args!(
                 "the controller refuses this broker's heartbeats: {}",
-                error(response.error_code)
+                error_code(response.error_code)
             ));
             interval
         } else if self.lifecycle.shutdown != Shutdown::NotRequested {

@@ -75,6 +75,19 @@ impl Cluster {
         ErrorCode::from_code(response.topics[0].partitions[0].error_code).unwrap()
     }
 
+    /// The reports of these brokers with these log end offsets.
+    fn log_ends(&self, ends: &[(i32, i64)]) -> Request {
+        let (partition, leader_epoch) = ((self.image().topic("t").unwrap().id, 0), self.partition().leader_epoch);
+        let report = |&(broker, offset)| ReplicaLogEnd {
+            partition,
+            leader_epoch,
+            broker,
+            broker_epoch: self.epoch(broker),
+            offset,
+        };
+        Request::ElectLongestLogs(ends.iter().map(report).collect())
+    }
+
     fn set_isr(&mut self, isr: &[i32]) {
         assert_eq!(self.propose(isr, |_| {}), ErrorCode::None);
     }
@@ -176,29 +189,53 @@ fn an_eligible_replica_leads_in_place_of_one_that_stopped_uncleanly() {
     assert_eq!((leads(&cluster), cluster.partition().leader_recovery_state), ((3, 2, vec![3], vec![]), RECOVERED));
 }
 
-#[test]
-fn the_last_known_leader_is_elected_when_no_replica_is_eligible() {
+/// All replicas have restarted uncleanly. 4 was the last leader, and 3 was eligible.
+fn all_crashed() -> Cluster {
     let mut cluster = Cluster::replicated(features::fresh_cluster());
     cluster.kill(&[2, 3, 4]);
-    cluster.join(registration(2, 2));
-    cluster.join(registration(3, 2));
-    assert_eq!((cluster.partition().leader, cluster.partition().last_known_elr), (NO_LEADER, vec![4]));
-    cluster.join(registration(4, 2));
-    assert_eq!((cluster.partition().isr, cluster.partition().leader_recovery_state), (vec![4], RECOVERING));
-    cluster.set_isr(&[4]);
-    assert_eq!(cluster.partition().leader_recovery_state, RECOVERED);
+    (2..=4).for_each(|id| cluster.join(registration(id, 2)));
+    assert_eq!((cluster.partition().leader, cluster.partition().last_known_elr), (NO_LEADER, vec![4, 3]));
+    cluster
 }
 
 #[test]
-fn a_last_known_leader_with_an_empty_disk_is_not_elected() {
-    let mut cluster = Cluster::replicated(features::fresh_cluster());
-    cluster.kill(&[2, 3, 4]);
-    cluster.join(registration(2, 2));
-    cluster.join(registration(3, 2));
-    cluster.join(registration(4, 2).with_log_dirs(vec![Uuid::from_u128(900)]));
+fn the_longest_log_of_the_last_known_elr_is_elected() {
+    for (ends, leader) in [([(2, 99), (3, 50), (4, 49)], 3), ([(2, 99), (3, 50), (4, 50)], 4)] {
+        let mut cluster = all_crashed();
+        cluster.ask(cluster.log_ends(&ends));
+        assert_eq!((cluster.partition().isr, cluster.partition().leader_recovery_state), (vec![leader], RECOVERING));
+        cluster.set_isr(&[leader]);
+        assert_eq!(cluster.partition().leader_recovery_state, RECOVERED);
+        assert_eq!(cluster.partition().last_known_elr, [7 - leader], "the new leader may crash again");
+        cluster.set_isr(&[leader, 2]);
+        assert!(cluster.partition().last_known_elr.is_empty());
+    }
+}
+
+#[test]
+fn an_unclean_recovery_needs_a_current_report_of_every_registered_candidate() {
+    let mut cluster = all_crashed();
+    let before_restart = cluster.log_ends(&[(3, 50), (4, 49)]);
+    cluster.join(registration(3, 3));
+    cluster.ask(before_restart);
+    cluster.kill(&[3]);
+    cluster.ask(cluster.log_ends(&[(4, 49)]));
     assert_eq!(cluster.partition().leader, NO_LEADER);
-    assert_eq!(elect(&mut cluster, 1, "t", 0), 0);
-    assert_eq!(cluster.partition().leader, 2);
+    cluster.ask(Request::UnregisterBroker(UnregisterBrokerRequest::default().with_broker_id(BrokerId(3))));
+    cluster.ask(cluster.log_ends(&[(4, 49)]));
+    assert_eq!(cluster.partition().leader, 4);
+}
+
+#[test]
+fn a_last_leader_with_an_empty_disk_is_not_elected() {
+    for (bootstrap, leader) in [(features::fresh_cluster(), 3), (features::fresh(), NO_LEADER)] {
+        let mut cluster = Cluster::replicated(bootstrap);
+        cluster.kill(&[2, 3, 4]);
+        cluster.join(registration(2, 2));
+        cluster.join(registration(3, 2));
+        cluster.join(registration(4, 2).with_log_dirs(vec![Uuid::from_u128(900)]));
+        assert_eq!(cluster.partition().leader, leader);
+    }
 }
 
 #[test]
@@ -272,6 +309,17 @@ fn a_redirected_reassignment_is_cancelled_to_the_original_replicas_unless_record
     assert_eq!(reassign(&mut cluster, "t", 0, None).0, 0);
     let partition = cluster.partition();
     assert_eq!((partition.is_reassigning(), partition.leader, partition.replicas), (false, 2, vec![2]));
+}
+
+#[test]
+fn a_cancellation_keeps_an_added_replica_that_the_minimum_isr_needs() {
+    let mut cluster = Cluster::replicated(features::fresh_cluster());
+    reassign(&mut cluster, "t", 0, Some(&[2, 3, 5]));
+    cluster.set_isr(&[2, 5]);
+    assert_eq!(reassign(&mut cluster, "t", 0, None).0, 0);
+    assert_eq!((cluster.partition().isr, cluster.partition().removing_replicas), (vec![2, 5], vec![5]));
+    cluster.set_isr(&[2, 5, 3, 4]);
+    assert_eq!(cluster.partition().replicas, [2, 3, 4]);
 }
 
 #[test]

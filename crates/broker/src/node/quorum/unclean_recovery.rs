@@ -1,0 +1,134 @@
+//! Asks brokers for their log end offsets, so that the active controller can elect the longest log of a partition whose
+//! eligible replicas have all stopped uncleanly.
+
+use std::collections::BTreeMap;
+
+use andiron_metadata::controller::{ReplicaLogEnd, Request, recovery_candidates};
+use andiron_metadata::image::{Broker, Image};
+use andiron_protocol::kafka::protocol::StrBytes;
+use andiron_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use andiron_protocol::messages::{BrokerId, ListOffsetsRequest, ListOffsetsResponse, TopicName};
+
+use super::{Driver, NEVER};
+use crate::gather::Gather;
+use crate::node::Node;
+use crate::replication::DEBUGGING_REPLICA;
+
+const LIST_OFFSETS_VERSION: i16 = 7;
+const LATEST: i64 = -1;
+const TIMEOUT_MS: i64 = 5_000;
+const RETRY_MS: i64 = 500;
+const WARNING_INTERVAL_MS: i64 = 10_000;
+
+/// Runs one round of requests at a time.
+#[derive(Default)]
+pub(super) struct UncleanRecovery {
+    round: Round,
+    next_warning: i64,
+}
+
+#[derive(Default)]
+enum Round {
+    #[default]
+    Due,
+    /// The image at this offset has nothing to recover.
+    NotNeeded(i64),
+    InFlight,
+    RetryAt(i64),
+}
+
+impl UncleanRecovery {
+    pub(super) fn next_deadline(&self) -> i64 {
+        if let Round::RetryAt(at) = self.round { at } else { NEVER }
+    }
+}
+
+impl Driver {
+    pub(super) fn poll_unclean_recovery(&mut self, node: &Node) {
+        let image = self.loader.image();
+        match self.recovery.round {
+            Round::InFlight => return,
+            Round::NotNeeded(offset) if offset == image.offset() => return,
+            Round::RetryAt(at) if self.now < at => return,
+            _ => self.recovery.round = Round::Due,
+        }
+        if self.controller.is_none() || !image.elr_enabled() {
+            return;
+        }
+        let requests = requests(image);
+        if requests.is_empty() {
+            self.recovery.round = Round::NotNeeded(image.offset());
+            return;
+        }
+        self.recovery.round = Round::InFlight;
+        let weak = node.weak();
+        let gather = Gather::new(requests.len(), move |ends: Vec<Vec<ReplicaLogEnd>>| {
+            let Some(node) = weak.upgrade() else { return };
+            node.post(move |driver, node| {
+                driver.recovery.round = Round::RetryAt(driver.now + RETRY_MS);
+                driver.call_own_controller(node, Request::ElectLongestLogs(ends.concat()), Box::new(drop));
+            });
+        });
+        for (slot, (id, topics)) in requests.into_iter().enumerate() {
+            let Some((broker, to)) =
+                image.broker(id).and_then(|broker| Some((broker.clone(), node.endpoint_of(broker)?)))
+            else {
+                gather.put(slot, Vec::new());
+                continue;
+            };
+            let request =
+                ListOffsetsRequest::default().with_replica_id(BrokerId(DEBUGGING_REPLICA)).with_topics(topics);
+            let (gather, image) = (gather.clone(), image.clone());
+            node.send(&to, LIST_OFFSETS_VERSION, &request, TIMEOUT_MS, move |node, result, _| {
+                let ends = result.map(|response| log_ends(&image, &broker, &response)).unwrap_or_else(|error| {
+                    node.post(move |driver, _| {
+                        if driver.recovery.next_warning <= driver.now {
+                            driver.recovery.next_warning = driver.now + WARNING_INTERVAL_MS;
+                            tracing::warn!(broker = id, %error, "cannot compare logs; partitions have no leader until the controller reaches this broker");
+                        }
+                    });
+                    Vec::new()
+                });
+                gather.put(slot, ends);
+            });
+        }
+    }
+}
+
+/// The partitions to ask each broker about.
+fn requests(image: &Image) -> BTreeMap<i32, Vec<ListOffsetsTopic>> {
+    let mut requests: BTreeMap<i32, Vec<_>> = BTreeMap::new();
+    for topic in image.topics() {
+        let mut by_broker: BTreeMap<i32, Vec<_>> = BTreeMap::new();
+        for (index, partition) in (0..).zip(&topic.partitions) {
+            for broker in recovery_candidates(image, partition) {
+                let asked = ListOffsetsPartition::default().with_partition_index(index).with_timestamp(LATEST);
+                by_broker.entry(broker.id).or_default().push(asked.with_current_leader_epoch(partition.leader_epoch));
+            }
+        }
+        for (id, partitions) in by_broker {
+            let name = TopicName(StrBytes::from_string(topic.name.to_string()));
+            requests
+                .entry(id)
+                .or_default()
+                .push(ListOffsetsTopic::default().with_name(name).with_partitions(partitions));
+        }
+    }
+    requests
+}
+
+/// Reads the response to a request that was built from `image`. A partition with an error is asked for again.
+fn log_ends(image: &Image, broker: &Broker, response: &ListOffsetsResponse) -> Vec<ReplicaLogEnd> {
+    let results = response.topics.iter().flat_map(|topic| topic.partitions.iter().map(|result| (&topic.name, result)));
+    let ends = results.filter(|(_, result)| result.error_code == 0).filter_map(|(name, result)| {
+        let topic = image.topic(name)?;
+        Some(ReplicaLogEnd {
+            partition: (topic.id, result.partition_index),
+            leader_epoch: topic.partition(result.partition_index)?.leader_epoch,
+            broker: broker.id,
+            broker_epoch: broker.epoch,
+            offset: result.offset,
+        })
+    });
+    ends.collect()
+}
