@@ -98,6 +98,10 @@ fn print(kafka: &Kafka) {
         let error = dir.error.as_ref().map_or(String::new(), |error| format!(", offline: {error}"));
         say(format_args!("Data folder  {}: {} used{free}{error}", dir.path, bytes(dir.size)));
     }
+    let (under_replicated, offline) = kafka.unhealthy_partitions();
+    if kafka.brokers.len() > 1 || under_replicated + offline > 0 {
+        say(format_args!("Partitions   {under_replicated} under-replicated, {offline} offline"));
+    }
     say("");
     let topics: Vec<&Topic> = kafka.topics.iter().filter(|topic| !topic.internal).collect();
     if topics.is_empty() {
@@ -145,12 +149,15 @@ impl Kafka {
                 "partitions": topic.partitions.iter().map(partition).collect::<Vec<_>>()})
         };
         let group = |group: &kafka::Group| json!({"group": group.name, "state": group.state, "lag": group.lag, "topics": group.topics});
+        let (under_replicated, offline) = self.unhealthy_partitions();
         json!({
             "clusterId": self.cluster_id,
             "brokers": brokers.collect::<Vec<_>>(),
             "logDirs": self.dirs.iter().map(dir).collect::<Vec<_>>(),
             "topics": self.topics.iter().map(topic).collect::<Vec<_>>(),
             "groups": self.groups.iter().map(group).collect::<Vec<_>>(),
+            "underReplicatedPartitions": under_replicated,
+            "offlinePartitions": offline,
         })
     }
 }

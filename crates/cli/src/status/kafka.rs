@@ -49,6 +49,8 @@ pub(super) struct Partition {
     pub(super) number: i32,
     pub(super) start: Option<i64>,
     pub(super) end: Option<i64>,
+    pub(super) is_offline: bool,
+    pub(super) is_under_replicated: bool,
 }
 
 pub(super) struct Group {
@@ -89,6 +91,12 @@ pub(crate) fn admin(server: &Server) -> anyhow::Result<Admin> {
 }
 
 impl Kafka {
+    /// The numbers of under-replicated and of offline partitions, including those of internal topics.
+    pub(super) fn unhealthy_partitions(&self) -> (usize, usize) {
+        let all = || self.topics.iter().flat_map(|topic| &topic.partitions);
+        (all().filter(|p| p.is_under_replicated).count(), all().filter(|p| p.is_offline).count())
+    }
+
     pub(super) async fn ask(admin: &Admin) -> anyhow::Result<Kafka> {
         let cluster = admin.describe_cluster(false).await.context("the server does not answer as a Kafka broker")?;
         let (dirs, sizes) =
@@ -131,13 +139,20 @@ async fn topics(admin: &Admin, sizes: &HashMap<String, i64>) -> anyhow::Result<V
     let starts = known_offsets(admin, &led, OffsetSpec::Earliest).await;
     let ends = known_offsets(admin, &led, OffsetSpec::Latest).await;
     let topic = |topic: andiron_client::admin::TopicDescription| {
-        let partition = |number: i32| {
+        let partition = |described: &andiron_client::admin::PartitionDescription| {
+            let number = described.partition;
             let at = TopicPartition::new(topic.name.as_str(), number);
-            Partition { number, start: starts.get(&at).copied(), end: ends.get(&at).copied() }
+            Partition {
+                number,
+                start: starts.get(&at).copied(),
+                end: ends.get(&at).copied(),
+                is_offline: described.leader.is_none(),
+                is_under_replicated: described.isr.len() < described.replicas.len(),
+            }
         };
         Topic {
             internal: topic.internal,
-            partitions: topic.partitions.iter().map(|p| partition(p.partition)).collect(),
+            partitions: topic.partitions.iter().map(partition).collect(),
             size: sizes.get(&topic.name).copied().unwrap_or(0),
             name: topic.name,
         }
