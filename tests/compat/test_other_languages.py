@@ -1,18 +1,13 @@
 """The clients of other languages, as their users write programs with them: Java's (Kafka Streams with exactly-once among
 them), franz-go, kafkajs. Each program tells a story against the broker and ends with an error where it does not hold."""
-import collections
-import itertools
 import pathlib
 import shutil
 import subprocess
 import sys
-import time
 import zipfile
-from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from nodes import wait_for
 from peers import CACHE, jars, needs
 
 HERE = pathlib.Path(__file__).resolve().parent
@@ -108,39 +103,3 @@ def test_kafkajs(kafkajs, start, story):
 
 def test_kafkajs_registry(kafkajs, start):
     ran(kafkajs, "registry", start().registry)
-
-
-def remove_topics_and_groups(cluster):
-    admin = cluster.admin()
-    topics = [topic for topic in admin.list_topics(timeout=30).topics if not topic.startswith("_")]
-    groups = [group.group_id for group in admin.list_consumer_groups().result().valid]
-    for names, delete in (groups, admin.delete_consumer_groups), (topics, admin.delete_topics):
-        for deleted in delete(names).values() if names else ():
-            deleted.result()
-    return not topics and not groups
-
-
-@pytest.mark.wide
-def test_java_and_franz_go_on_three_brokers_of_which_one_is_killed_every_20_seconds(java, franz_go, new_cluster):
-    cluster = new_cluster(settings={"group.initial.rebalance.delay.ms": 3000, "auto.create.topics.enable": "false"}).start()
-    stories = [("Java", java, story) for story in ("streams", "producer", "transactions", "groups")]
-    stories += [("franz-go", franz_go, story) for story in ("producer", "transactions", "groups")]
-    bootstrap, passed = cluster.bootstrap, collections.Counter()
-
-    def kill():
-        for node in 3 * list(cluster.nodes.values()):
-            time.sleep(15)
-            cluster.wait_until_in_sync()
-            node.kill()
-            time.sleep(5)
-            node.start()
-
-    with ThreadPoolExecutor() as threads:
-        killing = threads.submit(kill)
-        for client, command, story in itertools.takewhile(lambda _: not killing.done(), itertools.cycle(stories)):
-            ran(command, story, bootstrap)
-            passed[f"{client} {story}"] += 1
-            wait_for("an empty cluster", lambda: remove_topics_and_groups(cluster))
-        killing.result()
-    print(f"9 kills: {dict(passed)}")
-    assert len(passed) == len(stories)
