@@ -115,6 +115,11 @@ impl LeaderEpochs {
         changed
     }
 
+    /// Removes and returns all epochs with their start offsets.
+    pub fn take(&mut self) -> Vec<(i32, i64)> {
+        std::mem::take(&mut self.entries)
+    }
+
     pub fn clear(&mut self) {
         self.entries.clear();
     }

@@ -134,6 +134,9 @@ impl Log {
             log.sync_names()?;
         }
         log.epochs.truncate_from_end(log.end);
+        if !open.clean_shutdown {
+            log.restore_first_epochs()?;
+        }
         log.epochs.truncate_from_start(log.start);
         // After a process crash, an entry above the recovery point may be only in the page cache.
         let unsynced = log.epochs.latest().is_some_and(|(_, start)| recovered.scanned && start >= log.synced);

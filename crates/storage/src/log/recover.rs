@@ -102,6 +102,22 @@ impl Log {
         Ok(())
     }
 
+    /// Reads the epochs of records before the checkpoint's first entry. A crash can undo a deletion of records after their
+    /// epochs were removed, and a follower that diverges among them would then not be told so.
+    pub(super) fn restore_first_epochs(&mut self) -> Result<(), LogError> {
+        if self.start == self.end || self.epochs.epoch_for(self.start).is_some() {
+            return Ok(());
+        }
+        let (listed, mut last_end) = (self.epochs.take(), None);
+        let listed_from = listed.first().map_or(self.end, |(_, start)| *start);
+        for at in self.floor_segment(self.start)..=self.floor_segment(listed_from) {
+            self.gather_epochs(at, &mut last_end)?;
+        }
+        self.epochs.truncate_from_end(listed_from);
+        listed.into_iter().for_each(|(epoch, start)| _ = self.epochs.assign(epoch, start));
+        Ok(())
+    }
+
     /// Reads the leader epochs of a segment that needs no recovery. Its indexes are deliberately not rebuilt: if a crash lost
     /// the new ones, the next startup would find a valid epoch checkpoint and not rescan the segment.
     fn gather_epochs(&mut self, at: usize, last_end: &mut Option<i64>) -> Result<(), LogError> {

@@ -230,3 +230,13 @@ fn a_rebuild_of_indexes_leaves_a_corrupt_batch_of_a_replica_to_be_repaired() {
         assert_eq!(all_bytes(&log), whole);
     }
 }
+
+#[test]
+fn records_whose_deletion_a_crash_undoes_get_their_epochs_back() {
+    let place = Fixture::new();
+    let mut log = new_log(&place);
+    fill_epochs(&mut log, [1, 3, 3, 5]);
+    log.delete_records(20).unwrap();
+    let (log, _) = place.open(small(), false, 40);
+    assert_eq!([0, 1, 3, 5].map(|epoch| log.epoch_end(epoch)), [(0, 0), (1, 10), (3, 30), (5, 40)]);
+}
