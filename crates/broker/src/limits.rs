@@ -26,8 +26,8 @@ pub(crate) const PARTITION_CHANGES_MAX: usize = 2_000;
 /// How often a waiting DeleteRecords request checks the followers' log start offsets.
 pub(crate) const LOW_WATERMARK_CHECK_MS: i64 = 20;
 
-/// Records count as recently written for one to two of these intervals.
-pub(crate) const RECENT_RECORDS_MS: i64 = 15_000;
+/// The longest time for which the scrub makes up in one run.
+pub(crate) const SCRUB_BURST_MS_MAX: i64 = 15_000;
 
 /// Bytes that the scrub verifies under a partition's lock at a time.
 pub(crate) const SCRUB_STEP_BYTES: usize = 224 << 10;

@@ -185,7 +185,8 @@ struct State {
     replica: ReplicaState<PendingAppend>,
     following: Option<Following>,
     followers: FollowerListeners,
-    integrity: read::Integrity,
+    /// The offset of a corrupt batch that is being repaired.
+    corrupt_offset: Option<i64>,
     /// The targets of truncations that are about to happen. Checkpoints must not exceed them.
     truncating_to: Vec<i64>,
     failure_reported: bool,
@@ -339,7 +340,7 @@ impl Partition {
             retired: AtomicBool::new(false),
             uncleanable: AtomicBool::new(false),
             core: Mutex::new(State {
-                integrity: read::Integrity::new(log.log_end_offset()),
+                corrupt_offset: None,
                 log: Some(log),
                 replica,
                 following: None,

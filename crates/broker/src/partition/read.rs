@@ -1,12 +1,10 @@
-//! Reads of a partition. Those of a replicated partition are verified, except large reads of recently written records, which
-//! come from the page cache and stay zero-copy.
+//! Reads of a partition. Those of a replicated partition are verified before they are sent.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 
-use andiron_storage::limits::COPIED_READ_BYTES_MAX;
 use andiron_storage::{FileRange, LogError, ReadError, TimestampAndOffset, VerifiedRead};
 
 use super::{Isolation, LogRead, Partition, PartitionReadError, ReadListener, State, check_epoch};
@@ -21,20 +19,6 @@ pub(crate) struct ReadLimits {
     pub(crate) at_least_one: bool,
     /// The caller only counts the bytes, so they need no verification.
     pub(crate) size_only: bool,
-}
-
-/// What is known about the integrity of a log.
-pub(super) struct Integrity {
-    /// The log end offset at the last two calls of [`Partition::age_tail`]. Records from the older one on count as recent.
-    previous_ends: [i64; 2],
-    /// The offset of a corrupt batch that is being repaired.
-    corrupt: Option<i64>,
-}
-
-impl Integrity {
-    pub(super) fn new(log_end: i64) -> Integrity {
-        Integrity { previous_ends: [log_end; 2], corrupt: None }
-    }
 }
 
 impl From<LogError> for PartitionReadError {
@@ -95,8 +79,7 @@ impl Partition {
         let log = core.log.as_ref().ok_or(PartitionReadError::NotLeader)?;
         let outcome =
             log.read(offset, limits.bytes_max, below, limits.at_least_one).map_err(PartitionReadError::Log)?;
-        let recent = offset >= core.integrity.previous_ends[0] && core.integrity.corrupt.is_none();
-        if !self.is_replicated() || limits.size_only || (recent && outcome.len > COPIED_READ_BYTES_MAX) {
+        if !self.is_replicated() || limits.size_only {
             return Ok(outcome.ranges.into_iter().map(file_part).collect());
         }
         let read = self.read_verified(core, offset, limits.bytes_max, below, limits.at_least_one)?;
@@ -118,8 +101,8 @@ impl Partition {
         let log = core.log.as_ref().ok_or(PartitionReadError::NotLeader)?;
         let read = log.read_verified(offset, bytes_max, below, at_least_one)?;
         let Some(corrupt) = read.corrupt_offset() else { return Ok(read) };
-        if core.integrity.corrupt.is_none() {
-            core.integrity.corrupt = Some(corrupt);
+        if core.corrupt_offset.is_none() {
+            core.corrupt_offset = Some(corrupt);
             self.notify(|node, id| node.corruption_found(id));
         }
         if read.range.is_some() {
@@ -157,15 +140,9 @@ impl Partition {
         Some((read.next_offset, read.range?.len))
     }
 
-    /// Makes all reads verify the records that were written before the previous call.
-    pub(crate) fn age_tail(&self) {
-        let mut core = self.core.lock();
-        core.integrity.previous_ends = [core.integrity.previous_ends[1], core.replica.log_end()];
-    }
-
     /// The offset of the corrupt batch that is being repaired.
     pub(crate) fn corrupt_offset(&self) -> Option<i64> {
-        self.core.lock().integrity.corrupt
+        self.core.lock().corrupt_offset
     }
 
     /// Calls [`andiron_storage::Log::repair`]; returns whether the batch is valid now.
@@ -175,7 +152,7 @@ impl Partition {
 
     /// Lets the next read that finds corruption start another repair, and the cleaner try again.
     pub(crate) fn end_repair(&self) {
-        self.core.lock().integrity.corrupt = None;
+        self.core.lock().corrupt_offset = None;
         self.uncleanable.store(false, Ordering::Release);
     }
 

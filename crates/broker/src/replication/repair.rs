@@ -10,7 +10,7 @@ use andiron_protocol::messages::{BrokerId, FetchRequest};
 
 use super::DEBUGGING_REPLICA;
 use super::fetcher::FETCH_VERSION;
-use crate::limits::{RECENT_RECORDS_MS, REPAIR_BYTES_MAX, REPAIR_TIMEOUT_MS, SCRUB_STEP_BYTES};
+use crate::limits::{REPAIR_BYTES_MAX, REPAIR_TIMEOUT_MS, SCRUB_BURST_MS_MAX, SCRUB_STEP_BYTES};
 use crate::node::Node;
 use crate::partition::{Partition, PartitionId};
 
@@ -28,7 +28,6 @@ struct Progress {
     last_run: i64,
     /// The log end offset when the scrub came to the partition. A log may grow faster than the scrub reads.
     end: i64,
-    last_aging: i64,
 }
 
 impl Node {
@@ -37,11 +36,7 @@ impl Node {
         let snapshot = self.snapshot();
         let mut partitions: Vec<&Arc<Partition>> = snapshot.partitions().filter(|p| p.is_replicated()).collect();
         let mut progress = self.replication().scrub.0.lock();
-        if (now - progress.last_aging).abs() >= RECENT_RECORDS_MS {
-            progress.last_aging = now;
-            partitions.iter().for_each(|partition| partition.age_tail());
-        }
-        let elapsed_ms = (now - std::mem::replace(&mut progress.last_run, now)).clamp(0, RECENT_RECORDS_MS);
+        let elapsed_ms = (now - std::mem::replace(&mut progress.last_run, now)).clamp(0, SCRUB_BURST_MS_MAX);
         let mut budget =
             self.config().settings.long("andiron.scrub.bytes.per.second").saturating_mul(elapsed_ms) / 1_000;
         partitions.retain(|partition| partition.id() >= progress.partition);
