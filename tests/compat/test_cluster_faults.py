@@ -92,7 +92,10 @@ def test_the_longest_log_leads_after_all_replicas_crashed_and_one_lost_its_tail(
     cluster.tool("kafka-console-producer", "--topic", "orders", stdin=values)
     cluster.kill()
     os.truncate(next(cluster.nodes[victim].log_dir.glob("orders-0/*.log")), 30)
+    recovery_points = cluster.nodes[victim].log_dir / "recovery-point-offset-checkpoint"
+    recovery_points.write_text("0\n1\norders 0 50\n")
     cluster.start()
+    assert "orders 0 50" not in recovery_points.read_text(), "the records that are fetched again are not synced"
     assert cluster.partitions("orders")[0].leader != victim
     assert cluster.tool("kafka-console-consumer", "--topic", "orders", "--partition", 0, "--offset", 0, "--max-messages", 100) == values
 

@@ -138,8 +138,8 @@ const MUTANTS: [Mutant; 31] = [
     Mutant {
         name: "a hole in the log is passed over",
         file: "crates/storage/src/log/recover.rs",
-        original: "if torn || (hole && !self.config.compact) {",
-        mutated: "if torn || (hole && self.config.compact) {",
+        original: "if hole && !self.config.compact {",
+        mutated: "if hole && self.config.compact {",
         found_by: LOG,
     },
     Mutant {

@@ -34,6 +34,8 @@ pub(super) struct Checkpoints {
     pub(super) high_watermarks: BTreeMap<TopicPartition, i64>,
     pub(super) log_starts: BTreeMap<TopicPartition, i64>,
     pub(super) clean: bool,
+    /// A log ends below its recovery point. Records that are appended there must not count as synced after the next crash.
+    pub(super) too_high: bool,
 }
 
 impl Node {
@@ -94,6 +96,9 @@ impl Node {
             by_id.insert(topic.id, entry);
         }
         self.snapshot.store(Arc::new(MetadataCache { image: image.clone(), topics, by_id }));
+        if std::mem::take(&mut self.maintenance.lock().checkpoints.too_high) {
+            self.renew_checkpoints();
+        }
         let any_replicated = changed.iter().any(|(_, registration)| registration.replicas.len() > 1);
         self.follow_leaders(changed, now);
         if any_replicated {
@@ -291,6 +296,7 @@ impl Node {
         }
         let (mut log, recovered) = opened?;
         log.set_free_space(space);
+        self.maintenance.lock().checkpoints.too_high |= log.log_end_offset() < recovery_point;
         if recovered.restored_bytes > 0 {
             tracing::info!(%partition, bytes = recovered.restored_bytes, "restored log tail from the journal");
         }

@@ -67,11 +67,11 @@ impl Log {
         recovered.first_scanned = self.segments.get(at).map(|s| s.base);
         let transactions = self.segments[at..].iter().any(|s| self.disk.exists(&s.path("txnindex")));
         while at < self.segments.len() {
-            let (next, torn) = self.scan_segment(at, true, journal, &mut last_end, recovered)?;
+            let next = self.scan_segment(at, true, journal, &mut last_end, recovered)?;
             // A gap in offsets: everything after it was written later and never acknowledged, so truncate here. Gaps in
             // compacted logs are expected.
             let hole = self.segments.get(at + 1).is_some_and(|s| s.base > next) && next >= recovery_point;
-            if torn || (hole && !self.config.compact) {
+            if hole && !self.config.compact {
                 recovered.dropped_segments.extend(self.segments[at + 1..].iter().map(|s| s.base));
                 self.drop_segments_from(at + 1)?;
             }
@@ -163,18 +163,17 @@ impl Log {
     }
 
     /// Validates every batch of a segment, rebuilds its indexes and truncates an invalid tail. Subsequent batches are restored
-    /// from the journal and synced. Returns the next offset and whether the tail was torn; it does not count as torn if the
-    /// journal filled the gap to the next segment. With `transactions`, removes the transaction index so that
-    /// [`Log::reload_producers`] can rebuild it.
+    /// from the journal and synced. Returns the next offset. If `crashed`, removes the transaction index so that
+    /// [`Log::reload_producers`] can rebuild it, and the segments after a torn tail unless the journal filled the gap.
     fn scan_segment(
         &mut self,
         at: usize,
-        transactions: bool,
+        crashed: bool,
         journal: Option<&JournalRecovery>,
         last_end: &mut Option<i64>,
         recovered: &mut RecoveryInfo,
-    ) -> Result<(i64, bool), LogError> {
-        let restarted = self.segments[at].restart(&self.config, transactions);
+    ) -> Result<i64, LogError> {
+        let restarted = self.segments[at].restart(&self.config, crashed);
         let (file, len) = self.fail("recovering", restarted)?;
         let mut scan = Scan::new(&*file, 0, len);
         let mut next = self.segments[at].base;
@@ -226,16 +225,23 @@ impl Log {
         }
         recovered.restored_bytes += whole - found;
         recovered.truncated_bytes += len.saturating_sub(found);
+        let gap = self.segments.get(at + 1).is_none_or(|following| following.base != next);
+        let torn = found < len && (gap || whole == found);
+        if torn && crashed && at + 1 < self.segments.len() {
+            // Before the cut, which removes the only sign that these segments follow a gap.
+            recovered.dropped_segments.extend(self.segments[at + 1..].iter().map(|s| s.base));
+            self.drop_segments_from(at + 1)?;
+            self.sync_names()?;
+        }
         if whole != len || whole > found {
             let cut = file.set_len(whole).and_then(|()| file.sync_data());
             self.fail("recovering", cut)?;
         }
-        let gap = self.segments.get(at + 1).is_none_or(|following| following.base != next);
         if at + 1 < self.segments.len() {
             let trimmed = self.segments[at].deactivate();
             self.fail("recovering", trimmed)?;
         }
-        Ok((next, found < len && (gap || whole == found)))
+        Ok(next)
     }
 
     /// The header after that of the batch which a scan of segment `at` has reached. `len` is the size of the segment's file.
