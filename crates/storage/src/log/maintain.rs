@@ -83,7 +83,7 @@ impl Log {
         if self.epochs.truncate_from_end(self.end) {
             self.write_truncated_epochs()?;
         }
-        self.reload_producers(now, None)?;
+        self.reload_producers(now, None, true)?;
         self.sync_names()
     }
 

@@ -144,7 +144,7 @@ impl Log {
             log.write_epochs()?;
         }
         log.remove_stray_snapshots()?;
-        log.reload_producers(open.now, recovered.first_scanned)?;
+        log.reload_producers(open.now, recovered.first_scanned, open.replicated)?;
         let config = log.config.clone();
         let active = log.active_mut();
         let activated = active.activate(&config).and_then(|()| active.load_first_timestamp());

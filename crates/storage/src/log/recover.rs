@@ -307,8 +307,8 @@ impl Log {
 
     /// Rebuilds producer state from the newest valid snapshot and the batches after it. Also rebuilds the transaction indexes
     /// of segments from `txn_from` onward and syncs them immediately: the log may roll before the next sync, and a later
-    /// recovery would then start at the new segment.
-    pub(super) fn reload_producers(&mut self, now: i64, txn_from: Option<i64>) -> Result<(), LogError> {
+    /// recovery would then start at the new segment. With `verify`, first corrects the batches that recovery has not checked.
+    pub(super) fn reload_producers(&mut self, now: i64, txn_from: Option<i64>, verify: bool) -> Result<(), LogError> {
         self.producers.clear();
         let (start, end) = (self.start, self.end);
         // Delete producer snapshots inside the replayed range; a stale one would contradict the rebuilt state at the
@@ -329,6 +329,9 @@ impl Log {
         }
         let from = self.producers.map_end_offset;
         self.loaded_snapshot = Some(from);
+        if verify {
+            self.correct_flipped_bits(from, usable)?;
+        }
         self.recall_batches(from, now)?;
         let mut rebuilt = false;
         for at in self.floor_segment(from)..self.segments.len() {

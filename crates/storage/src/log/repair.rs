@@ -37,6 +37,23 @@ impl Log {
         Ok(true)
     }
 
+    /// Corrects single flipped bits in a range of offsets, up to the first batch that needs another replica. A corrupt header
+    /// that is replayed would stay in the producer state after its repair, for example as a transaction that never ends.
+    pub(super) fn correct_flipped_bits(&mut self, mut offset: i64, below: i64) -> Result<(), LogError> {
+        let mut corrected = None;
+        loop {
+            let read = self.read_verified(offset, usize::MAX, below, true)?;
+            if read.range.is_some() {
+                offset = read.next_offset;
+            } else if read.damage.is_none()
+                || corrected.replace(offset) == Some(offset)
+                || !self.repair(offset, None)?
+            {
+                return Ok(());
+            }
+        }
+    }
+
     /// The header at `damage` if the next batch confirms its leader epoch against an earlier one in the checkpoint. It is then the
     /// checkpoint that is wrong.
     fn unlisted_epoch(&self, damage: Cursor) -> io::Result<Option<BatchHeader>> {

@@ -240,3 +240,15 @@ fn records_whose_deletion_a_crash_undoes_get_their_epochs_back() {
     let (log, _) = place.open(small(), false, 40);
     assert_eq!([0, 1, 3, 5].map(|epoch| log.epoch_end(epoch)), [(0, 0), (1, 10), (3, 30), (5, 40)]);
 }
+
+#[test]
+fn a_flipped_bit_does_not_get_into_the_producer_state() {
+    let place = Fixture::new();
+    let mut log = new_log(&place);
+    fill_epochs(&mut log, [1; 3]);
+    // The sign of the producer id -1.
+    overwrite(&log, 43, &[0x7f]);
+    log.truncate_to(20, NOW).unwrap();
+    assert!(log.producers().is_empty());
+    assert_eq!(log.read_verified(0, usize::MAX, 20, true).unwrap().next_offset, 20);
+}
