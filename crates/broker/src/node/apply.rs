@@ -85,6 +85,7 @@ impl Node {
         let (replaced, removed): (Vec<_>, Vec<_>) =
             self.removed_replicas(image, before).into_iter().partition(is_replaced);
         self.retire(image, &replaced, now);
+        self.remove_unopened(image, before, now);
         let mut opened = self.open_missing(image, before, now);
         let any_opened = !opened.is_empty();
         let mut topics = HashMap::with_capacity(image.topic_count());

@@ -225,6 +225,8 @@ impl Node {
     /// Forgets what the checkpoints say of partitions that have no directory any more: those of deleted topics, and those set
     /// aside. A topic of the same name may come.
     pub(super) fn forget_the_gone(&self) {
+        let checkpointing = Arc::clone(&self.maintenance.lock().checkpointing);
+        let _one_at_a_time = checkpointing.lock();
         let mut maintenance = self.maintenance.lock();
         let Maintenance { checkpoints, homes, .. } = &mut *maintenance;
         for (at, dir) in self.dirs.iter().enumerate() {

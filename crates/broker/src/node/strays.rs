@@ -6,6 +6,7 @@ use andiron_storage::{Log, LogDir, TopicPartition};
 
 use super::Node;
 use crate::sync::SyncedLog as _;
+use crate::topics::MetadataCache;
 
 /// What happens to a partition directory that is found at startup.
 enum Disposition {
@@ -22,22 +23,44 @@ impl Node {
         found.sort_unstable();
         for (name, at) in found {
             let Some(dir) = self.dirs.get(at) else { continue };
-            let removed = match self.disposition(image, dir, &name) {
-                Disposition::Keep => continue,
-                Disposition::Delete => dir.mark_deleted(&name, self.random.uuid()).map(|deleted| {
-                    tracing::info!(partition = %name, "replica is no longer assigned to this broker; deleting it");
-                    self.remove_later(deleted, now + self.config.settings.long("log.segment.delete.delay.ms"));
-                }),
-                Disposition::SetAside => dir.set_aside(&name, self.random.uuid()).map(|aside| {
-                    tracing::warn!(partition = %name, aside = %aside.display(), "partition is not in the metadata; renamed as stray");
-                }),
-            };
-            if let Err(error) = removed {
-                tracing::error!(partition = %name, %error, "cannot rename a stray partition");
-            }
-            self.maintenance.lock().homes.remove(&name);
+            self.dispose(dir, &name, self.disposition(image, dir, &name), now);
         }
         self.forget_the_gone();
+    }
+
+    /// Deletes the directories of replicas that could not be opened and have since been deleted or reassigned.
+    pub(super) fn remove_unopened(&self, image: &Image, before: &MetadataCache, now: i64) {
+        let unopened = before.image.topics().filter_map(|topic| before.topic_by_id(topic.id));
+        for (topic, index) in unopened.flat_map(|topic| topic.unopened.iter().map(move |index| (topic, *index))) {
+            let name = TopicPartition::new(&topic.name, index);
+            let registration = image.topic_by_id(topic.id).and_then(|topic| topic.partition(index));
+            if registration.is_some_and(|partition| partition.replicas.contains(&self.config.node_id)) {
+                continue;
+            }
+            let Some(dir) = self.home_of(&name).and_then(|at| self.dirs.get(at)) else { continue };
+            // Another topic's directory is one reason why a log does not open.
+            let is_own =
+                Log::stored_topic_id(&*self.disk, &dir.partition_dir(&name)).is_ok_and(|id| id == Some(topic.id));
+            self.dispose(dir, &name, if is_own { Disposition::Delete } else { Disposition::SetAside }, now);
+            self.forget_the_gone();
+        }
+    }
+
+    fn dispose(&self, dir: &LogDir, name: &TopicPartition, disposition: Disposition, now: i64) {
+        let removed = match disposition {
+            Disposition::Keep => return,
+            Disposition::Delete => dir.mark_deleted(name, self.random.uuid()).map(|deleted| {
+                tracing::info!(partition = %name, "replica is no longer assigned to this broker; deleting it");
+                self.remove_later(deleted, now + self.config.settings.long("log.segment.delete.delay.ms"));
+            }),
+            Disposition::SetAside => dir.set_aside(name, self.random.uuid()).map(|aside| {
+                tracing::warn!(partition = %name, aside = %aside.display(), "partition is not in the metadata; renamed as stray");
+            }),
+        };
+        if let Err(error) = removed {
+            tracing::error!(partition = %name, %error, "cannot rename a stray partition");
+        }
+        self.maintenance.lock().homes.remove(name);
     }
 
     fn disposition(&self, image: &Image, dir: &LogDir, name: &TopicPartition) -> Disposition {
