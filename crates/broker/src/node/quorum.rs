@@ -293,6 +293,11 @@ impl Node {
         self.post(|driver, node| driver.submit(node, request, waiter));
     }
 
+    /// Calls `then` with an image that has all that the quorum has committed by now; with `None` if that takes too long.
+    pub(crate) fn with_current_metadata(&self, then: impl FnOnce(Option<Image>) + Send + 'static) {
+        self.post(|driver, node| driver.catch_up(node, then));
+    }
+
     /// Submits another node's request, which fails with NOT_CONTROLLER unless this node is the active controller. The waiter
     /// must not block.
     pub(crate) fn submit_to_own_controller(&self, request: controller::Request, waiter: Waiter<controller::Response>) {

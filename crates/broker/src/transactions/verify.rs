@@ -4,8 +4,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use andiron_coordinator::routing::partition_for;
 use andiron_coordinator::transactions::effects::TopicPartition;
 use andiron_coordinator::transactions::{AddPartitions, Producer, Request, Response};
+use andiron_metadata::image::Image;
 use andiron_protocol::ErrorCode;
 use andiron_protocol::kafka::protocol::StrBytes;
 use andiron_protocol::messages::add_partitions_to_txn_request::{
@@ -116,7 +118,22 @@ impl Verification {
         }
         let names = guards.iter().filter_map(|(slot, _)| self.targets.get(*slot)).map(name).collect();
         let verification = self.verification.clone();
-        verify_with_coordinator(&verification, names, move |answer| self.on_response(guards, answer));
+        let epoch = replicated_coordinator_epoch(&verification.node.snapshot().image, &verification.transactional_id);
+        verify_with_coordinator(&verification, names, move |answer| {
+            let is_refusal = answer.as_ref().map_or_else(|error| !error.is_retriable(), |missing| !missing.is_empty());
+            if !is_refusal || epoch.is_none() {
+                return self.on_response(guards, answer);
+            }
+            // A refusal writes nothing, so a deposed coordinator can give one. It would end a producer that is in order.
+            Arc::clone(&self.verification.node).with_current_metadata(move |image| {
+                let current =
+                    image.and_then(|image| replicated_coordinator_epoch(&image, &self.verification.transactional_id));
+                self.on_response(
+                    guards,
+                    if current == epoch { answer } else { Err(ErrorCode::CoordinatorLoadInProgress) },
+                );
+            });
+        });
     }
 
     fn on_response(
@@ -145,6 +162,13 @@ impl Verification {
             *at = Some(found);
         }
     }
+}
+
+/// The epoch of a transactional id's coordinator; `None` if no other broker can take its place.
+fn replicated_coordinator_epoch(image: &Image, transactional_id: &str) -> Option<i32> {
+    let topic = image.topic(TRANSACTION_STATE_TOPIC)?;
+    let partition = topic.partition(partition_for(transactional_id, topic.partitions.len().try_into().ok()?))?;
+    (partition.replicas.len() > 1).then_some(partition.leader_epoch)
 }
 
 fn name((partition, _): &PartitionSequence) -> TopicPartition {

@@ -320,3 +320,22 @@ fn client_quotas_do_not_apply_to_followers() {
     assert!(brokers.ask(1, 11, &fetch).throttle_time_ms > 0);
     assert_eq!(brokers.produce(1, ALL, 1), Ok(5));
 }
+
+#[test]
+fn a_transactional_producer_is_refused_only_by_a_coordinator_that_is_known_to_be_current() {
+    let mut brokers = with_orders("", &[1, 2, 3], &[]);
+    brokers.create("__transaction_state", &[1, 2, 3], &[]);
+    let options = BatchOptions {
+        producer_id: 7,
+        producer_epoch: 0,
+        base_sequence: 0,
+        transactional: true,
+        ..BatchOptions::default()
+    };
+    let request = produce_request(ALL, batch(options, &[START]))
+        .with_timeout_ms(30_000)
+        .with_transactional_id(Some(text("unknown").into()));
+    assert_eq!(brokers.write(1, &request), Err(ErrorCode::InvalidProducerIdMapping));
+    brokers.nodes.remove(&0).unwrap().stop();
+    assert_eq!(brokers.write(1, &request), Err(ErrorCode::NotEnoughReplicas));
+}

@@ -2,6 +2,7 @@
 //! sent to the leader, and is tried again after a change of leader until its deadline.
 
 use andiron_metadata::controller::{Request, Response};
+use andiron_metadata::image::Image;
 use andiron_protocol::ErrorCode;
 use andiron_protocol::kafka::protocol::StrBytes;
 use andiron_protocol::messages::describe_quorum_response::{self, Listener, PartitionData, ReplicaState};
@@ -99,17 +100,18 @@ impl Driver {
                 return node.publish_callback(callback);
             }
             // The response does not say at which offset the change is, but the leader's high watermark is past it.
-            driver.call(
-                node,
-                LeaderRequest::DescribeQuorum,
-                OWN_IMAGE_WAIT_MS_MAX,
-                |driver, node, answer| match answer {
-                    Ok(LeaderResponse::Quorum(quorum, _)) => {
-                        driver.loader.after(quorum.high_watermark, driver.now, callback)
-                    }
-                    _ => node.publish_callback(callback),
-                },
-            );
+            driver.catch_up(node, |_| callback());
+        });
+    }
+
+    /// See [`Node::with_current_metadata`].
+    pub(super) fn catch_up(&mut self, node: &Node, then: impl FnOnce(Option<Image>) + Send + 'static) {
+        self.call(node, LeaderRequest::DescribeQuorum, OWN_IMAGE_WAIT_MS_MAX, |driver, node, answer| {
+            let Ok(LeaderResponse::Quorum(quorum, _)) = answer else { return node.publish_callback(|| then(None)) };
+            let (node, end) = (node.weak(), quorum.high_watermark);
+            let current =
+                move || Some(node.upgrade()?.snapshot().image.clone()).filter(|image| image.offset() + 1 >= end);
+            driver.loader.after(end, driver.now, move || then(current()));
         });
     }
 
