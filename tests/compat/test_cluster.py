@@ -1,4 +1,5 @@
 """What operators do with a cluster, and the mistakes that they make."""
+import os
 import re
 import shutil
 import subprocess
@@ -107,6 +108,60 @@ def test_acks_all_is_refused_below_the_minimum_and_a_new_disk_is_filled(new_clus
     cluster.tool("kafka-leader-election", "--election-type", "preferred", "--all-topic-partitions")
     wait_for("the preferred leader", lambda: cluster.partitions("orders")[0].leader == 2)
     assert read(cluster.bootstrap, "orders") == VALUES
+
+
+def test_one_of_two_log_directories_fails_and_is_replaced(new_cluster):
+    cluster = new_cluster(settings={"log.roll.ms": 1})
+    node = cluster.nodes[1]
+    disk = node.folder / "second"
+    node.properties["log.dirs"] = f"{node.log_dir},{disk}"
+    cluster.start()
+    for topic in "a", "b":
+        cluster.create(topic, replica_assignment=[[1, 2, 3]])
+        assert not write(cluster.bootstrap, topic)
+    lost, kept = "ab" if (disk / "a-0").exists() else "ba"
+    disk.rename(node.folder / "removed")
+    assert not write(cluster.bootstrap, lost)
+    wait_for("a new leader", lambda: cluster.partitions(lost)[0].leader == 2)
+    assert cluster.partitions(kept)[0].leader == 1
+    node.stop()
+    node.format("--ignore-formatted")
+    cluster.start()
+    assert read(cluster.bootstrap, lost, 600) == 2 * VALUES
+
+
+def test_a_topic_whose_replica_did_not_open_can_be_created_again(new_cluster):
+    cluster = new_cluster().start()
+    cluster.create("orders")
+    node = cluster.nodes[1]
+    node.stop()
+    os.truncate(next(node.log_dir.glob("orders-0/*.log")), 1 << 31)
+    node.start()
+    wait_for("the error", lambda: "cannot open the log" in node.output())
+    cluster.tool("kafka-topics", "--delete", "--topic", "orders")
+    cluster.create("orders", replica_assignment=[[2, 3, 1]])
+    assert not write(cluster.bootstrap, "orders")
+    wait_for("the replica", lambda: node.log_bytes("orders", 0) == cluster.nodes[2].log_bytes("orders", 0))
+
+
+def test_a_corrupt_metadata_log_is_fetched_again(new_cluster):
+    cluster = new_cluster().start()
+    cluster.create("orders")
+    node = cluster.nodes[1]
+    node.kill()
+    segment = next(node.log_dir.glob("__cluster_metadata-0/*.log"))
+    segment.write_bytes(segment.read_bytes().replace(b"orders", b"orderS"))
+    cluster.start().wait_until_in_sync("orders")
+    assert b"orderS" not in segment.read_bytes()
+
+
+def test_status_names_the_brokers_that_a_cluster_without_a_quorum_still_lists(new_cluster):
+    cluster = new_cluster(roles=["controller", "broker", "broker"]).start()
+    cluster.create("orders", replica_assignment=[[2, 3]])
+    for node in 1, 2:
+        cluster.nodes[node].kill()
+    status = subprocess.run([cluster.binary, "status", "--bootstrap-server", cluster.bootstrap], capture_output=True, text=True)
+    assert status.returncode == 1 and "(node 2, unreachable)" in status.stdout and "1 offline" in status.stdout, status
 
 
 def test_replicas_span_racks_and_a_consumer_reads_from_its_own(new_cluster, capfd):

@@ -66,7 +66,10 @@ def test_java_and_franz_go(java, franz_go, new_cluster):
 
 
 def test_librdkafka(new_cluster, monkeypatch):
-    cluster = new_cluster(settings={"auto.create.topics.enable": "false"}).start()
+    # Static members must expire before their coordinator moves, which starts their sessions again.
+    timers = {"session.timeout.ms": 10_000, "heartbeat.interval.ms": 1_000}
+    settings = {f"group.consumer.{bound}{key}": ms for key, ms in timers.items() for bound in ("", "min.")}
+    cluster = new_cluster(settings={**settings, "auto.create.topics.enable": "false"}).start()
     server, read = types.SimpleNamespace(bootstrap=cluster.bootstrap), transactions.read
 
     def read_after_markers(*arguments, **options):

@@ -72,7 +72,7 @@ impl Status {
                     }
                 }
             }
-            Ok(ExitCode::SUCCESS)
+            Ok(if kafka.unreachable.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
         })
     }
 }
@@ -91,7 +91,9 @@ fn with_queries(
 }
 
 fn print(kafka: &Kafka) {
-    let brokers: Vec<String> = kafka.brokers.iter().map(|(id, address)| format!("{address} (node {id})")).collect();
+    let state = |id| if kafka.unreachable.contains(id) { ", unreachable" } else { "" };
+    let brokers: Vec<String> =
+        kafka.brokers.iter().map(|(id, address)| format!("{address} (node {id}{})", state(id))).collect();
     say(format_args!("Kafka        {}", brokers.join(", ")));
     for dir in &kafka.dirs {
         let free = dir.space.map_or(String::new(), |(_, usable)| format!(", {} free on the disk", bytes(usable)));
@@ -120,7 +122,9 @@ fn print(kafka: &Kafka) {
         table(&["TOPIC", "PARTITIONS", "RECORDS", "SIZE"], &topics.iter().map(row).collect::<Vec<_>>());
     }
     say("");
-    if kafka.groups.is_empty() {
+    if !kafka.unreachable.is_empty() {
+        say("Consumer groups cannot be listed while a broker is unreachable");
+    } else if kafka.groups.is_empty() {
         say("No consumer groups");
     } else {
         let row = |group: &kafka::Group| {
@@ -158,6 +162,7 @@ impl Kafka {
             "groups": self.groups.iter().map(group).collect::<Vec<_>>(),
             "underReplicatedPartitions": under_replicated,
             "offlinePartitions": offline,
+            "unreachableBrokers": self.unreachable,
         })
     }
 }

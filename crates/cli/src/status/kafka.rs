@@ -4,6 +4,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::net::{TcpStream, ToSocketAddrs as _};
 use std::time::Duration;
 
+use andiron_client::admin::PartitionDescription;
 use andiron_client::{Admin, Client, ClientConfig, OffsetSpec, TopicPartition};
 use anyhow::{Context as _, bail};
 
@@ -20,6 +21,8 @@ pub(super) struct Kafka {
     pub(super) cluster_id: String,
     /// Node ids and addresses.
     pub(super) brokers: Vec<(i32, String)>,
+    /// The listed brokers that accept no connection. While there is one, the groups are not known.
+    pub(super) unreachable: Vec<i32>,
     pub(super) dirs: Vec<Dir>,
     pub(super) topics: Vec<Topic>,
     pub(super) groups: Vec<Group>,
@@ -77,10 +80,6 @@ pub(crate) fn admin(server: &Server) -> anyhow::Result<Admin> {
     }
     properties.push(("bootstrap.servers".to_owned(), server.bootstrap_server.clone()));
     let config = ClientConfig::from_properties(properties).context("--bootstrap-server")?;
-    let listens = |address: &andiron_client::Address| {
-        let found = (address.host.as_str(), address.port).to_socket_addrs().ok().into_iter().flatten();
-        found.into_iter().any(|address| TcpStream::connect_timeout(&address, CONNECT_MAX).is_ok())
-    };
     if !config.bootstrap.iter().any(listens) {
         bail!(
             "no server answers on {}; start one with `andiron serve`, or name another with --bootstrap-server",
@@ -88,6 +87,11 @@ pub(crate) fn admin(server: &Server) -> anyhow::Result<Admin> {
         );
     }
     Ok(Client::new(config).admin())
+}
+
+fn listens(address: &andiron_client::Address) -> bool {
+    let mut found = (address.host.as_str(), address.port).to_socket_addrs().ok().into_iter().flatten();
+    found.any(|address| TcpStream::connect_timeout(&address, CONNECT_MAX).is_ok())
 }
 
 impl Kafka {
@@ -99,12 +103,16 @@ impl Kafka {
 
     pub(super) async fn ask(admin: &Admin) -> anyhow::Result<Kafka> {
         let cluster = admin.describe_cluster(false).await.context("the server does not answer as a Kafka broker")?;
-        let (dirs, sizes) =
-            dirs(admin, &cluster.brokers.iter().map(|(broker, _)| broker.id).collect::<Vec<_>>()).await?;
-        let topics = topics(admin, &sizes).await?;
-        let groups = groups(admin, &topics).await?;
+        let (mut reachable, mut unreachable) = (Vec::new(), Vec::new());
+        for (broker, _) in &cluster.brokers {
+            let is_reachable = cluster.brokers.len() == 1 || listens(&broker.address);
+            if is_reachable { reachable.push(broker.id) } else { unreachable.push(broker.id) }
+        }
+        let (dirs, sizes) = dirs(admin, &reachable).await?;
+        let topics = topics(admin, &sizes, &unreachable).await?;
+        let groups = if unreachable.is_empty() { groups(admin, &topics).await? } else { Vec::new() };
         let brokers = cluster.brokers.iter().map(|(broker, _)| (broker.id, broker.address.to_string())).collect();
-        Ok(Kafka { cluster_id: cluster.cluster_id, brokers, dirs, topics, groups })
+        Ok(Kafka { cluster_id: cluster.cluster_id, brokers, unreachable, dirs, topics, groups })
     }
 }
 
@@ -126,27 +134,28 @@ async fn dirs(admin: &Admin, brokers: &[i32]) -> anyhow::Result<(Vec<Dir>, HashM
     Ok((dirs, sizes))
 }
 
-async fn topics(admin: &Admin, sizes: &HashMap<String, i64>) -> anyhow::Result<Vec<Topic>> {
+async fn topics(admin: &Admin, sizes: &HashMap<String, i64>, unreachable: &[i32]) -> anyhow::Result<Vec<Topic>> {
+    let is_led = |partition: &PartitionDescription| partition.leader.is_some_and(|id| !unreachable.contains(&id));
     let names: Vec<String> = admin.list_topics().await?.into_iter().map(|topic| topic.name).collect();
     let described = admin.describe_topics(&names, PARTITIONS_PER_ANSWER).await?;
     // One that was deleted meanwhile is left out.
     let described: Vec<_> = described.into_iter().filter_map(|(_, topic)| topic.ok()).collect();
     let led = described.iter().flat_map(|topic| {
-        let led = topic.partitions.iter().filter(|partition| partition.leader.is_some());
+        let led = topic.partitions.iter().filter(|partition| is_led(partition));
         led.map(|partition| TopicPartition::new(topic.name.as_str(), partition.partition))
     });
     let led: Vec<TopicPartition> = led.collect();
     let starts = known_offsets(admin, &led, OffsetSpec::Earliest).await;
     let ends = known_offsets(admin, &led, OffsetSpec::Latest).await;
     let topic = |topic: andiron_client::admin::TopicDescription| {
-        let partition = |described: &andiron_client::admin::PartitionDescription| {
+        let partition = |described: &PartitionDescription| {
             let number = described.partition;
             let at = TopicPartition::new(topic.name.as_str(), number);
             Partition {
                 number,
                 start: starts.get(&at).copied(),
                 end: ends.get(&at).copied(),
-                is_offline: described.leader.is_none(),
+                is_offline: !is_led(described),
                 is_under_replicated: described.isr.len() < described.replicas.len(),
             }
         };
