@@ -13,7 +13,9 @@ from confluent_kafka import Producer
 from nodes import Cluster, wait_for
 from perf import Topic, latency, needs_kafka, produce
 
-ROUNDS, RECORDS, RECORD_BYTES = 3, 300_000, 1024
+ROUNDS, RECORDS, RECORD_BYTES = 3, 500_000, 1024
+# Three JVMs that share two cores take minutes to compile their hot code.
+WARM_UP_ROUNDS = 3
 RATES, SECONDS = (5_000, 20_000), 10
 MOVED_BYTES, MOVED_RECORD_BYTES = 2_000_000_000, 100_000
 MANY_PARTITIONS = 10_000
@@ -103,7 +105,9 @@ def main(binary: str, folder: pathlib.Path) -> None:
     try:
         for cluster in clusters.values():
             cluster.start()
-            list(throughput(cluster))
+        for _ in range(WARM_UP_ROUNDS):
+            for name, cluster in clusters.items():
+                print(f"  {name}: warm-up: {[round(figure, 1) for _, figure in (*throughput(cluster), *latencies(cluster))]}", flush=True)
         for step in [*[throughput, latencies] * ROUNDS, memory, failover, move, many_partitions]:
             for name, cluster in clusters.items():
                 os.sync()
