@@ -70,7 +70,9 @@ impl Log {
             let next = self.scan_segment(at, true, journal, &mut last_end, recovered)?;
             // A gap in offsets: everything after it was written later and never acknowledged, so truncate here. Gaps in
             // compacted logs are expected.
-            let hole = self.segments.get(at + 1).is_some_and(|s| s.base > next) && next >= recovery_point;
+            // A follower's first batch may begin below its recovery point, if the log start offset is inside it.
+            let unsynced = next >= recovery_point || (open.replicated && at == 0 && self.segments[0].size == 0);
+            let hole = self.segments.get(at + 1).is_some_and(|s| s.base > next) && unsynced;
             if hole && !self.config.compact {
                 recovered.dropped_segments.extend(self.segments[at + 1..].iter().map(|s| s.base));
                 self.drop_segments_from(at + 1)?;
@@ -122,17 +124,34 @@ impl Log {
     /// the new ones, the next startup would find a valid epoch checkpoint and not rescan the segment.
     fn gather_epochs(&mut self, at: usize, last_end: &mut Option<i64>) -> Result<(), LogError> {
         let segment = &self.segments[at];
-        let epochs = &mut self.epochs;
+        let mut starts: Vec<(i32, i64)> = Vec::new();
         let walked = segment.log().and_then(|file| {
             find_header(&**file, 0, u64::from(segment.size), |header, _| {
-                epochs.assign(
-                    header.partition_leader_epoch,
-                    last_end.replace(header.next_offset()).unwrap_or(segment.base),
-                );
+                let start = last_end.replace(header.next_offset()).unwrap_or(segment.base);
+                // The first two batches of each epoch, so that the second can confirm it.
+                if starts.last_chunk().is_none_or(|[(a, _), (b, _)]| a != b || *b != header.partition_leader_epoch) {
+                    starts.push((header.partition_leader_epoch, start));
+                }
                 false
             })
         });
-        self.io("reading", walked).map(|_| ())
+        self.io("reading", walked)?;
+        let next_segment =
+            if at + 1 < self.segments.len() { self.io("reading", self.header_at(at + 1, 0))? } else { None };
+        for (index, &(epoch, start)) in starts.iter().enumerate() {
+            let following = starts
+                .get(index + 1)
+                .map(|(epoch, _)| *epoch)
+                .or(next_segment.map(|header| header.partition_leader_epoch));
+            self.epochs.assign(self.confirmed_epoch(epoch, following), start);
+        }
+        Ok(())
+    }
+
+    /// A batch's leader epoch, unless that of the following batch shows that a flipped bit has raised it.
+    fn confirmed_epoch(&self, epoch: i32, following: Option<i32>) -> i32 {
+        let known = self.latest_epoch().unwrap_or(0);
+        following.filter(|following| (known..epoch).contains(following)).unwrap_or(epoch)
     }
 
     /// Rebuilds the indexes of a closed, synced segment and leaves corrupt batches in it. Truncating there would make a gap that
@@ -201,12 +220,9 @@ impl Log {
             if noted.is_err() {
                 break;
             }
-            epoch = header.partition_leader_epoch;
-            if let Some(following) = following.filter(|following| following.base_offset == header.next_offset())
-                && (known_epoch..epoch).contains(&following.partition_leader_epoch)
-            {
-                epoch = following.partition_leader_epoch;
-            }
+            let following = following.filter(|following| following.base_offset == header.next_offset());
+            epoch =
+                self.confirmed_epoch(header.partition_leader_epoch, following.map(|next| next.partition_leader_epoch));
             // A known epoch may have begun in an earlier segment.
             if self.epochs.latest().is_none_or(|(_, start)| start < header.base_offset) {
                 self.epochs.assign(epoch, last_end.unwrap_or(next));

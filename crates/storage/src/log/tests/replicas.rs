@@ -8,6 +8,21 @@ fn new_log(place: &Fixture) -> Log {
     place.open(small(), true, 0).0
 }
 
+fn recover_replica(log: &Log, recovery_point: i64) -> Log {
+    let open = OpenLog {
+        dir: log.dir.clone(),
+        config: small(),
+        topic_id: log.topic_id,
+        log_start_offset: 0,
+        recovery_point,
+        clean_shutdown: false,
+        replicated: true,
+        journal: None,
+        now: NOW,
+    };
+    Log::open(log.disk.clone(), log.partition.clone(), open).unwrap().0
+}
+
 fn all_bytes(log: &Log) -> Bytes {
     log.read_batches(log.log_start_offset(), usize::MAX).unwrap()
 }
@@ -214,18 +229,7 @@ fn a_rebuild_of_indexes_leaves_a_corrupt_batch_of_a_replica_to_be_repaired() {
         let whole = all_bytes(&log);
         overwrite(&log, position, &[whole[position] ^ 4]);
         std::fs::remove_file(log.segments[0].path("index")).unwrap();
-        let open = OpenLog {
-            dir: log.dir.clone(),
-            config: small(),
-            topic_id: log.topic_id,
-            log_start_offset: 0,
-            recovery_point: 220,
-            clean_shutdown: false,
-            replicated: true,
-            journal: None,
-            now: NOW,
-        };
-        let (mut log, _) = Log::open(log.disk.clone(), log.partition.clone(), open).unwrap();
+        let mut log = recover_replica(&log, 220);
         assert!(log.repair(0, Some(&whole)).unwrap());
         assert_eq!(all_bytes(&log), whole);
     }
@@ -251,4 +255,23 @@ fn a_flipped_bit_does_not_get_into_the_producer_state() {
     log.truncate_to(20, NOW).unwrap();
     assert!(log.producers().is_empty());
     assert_eq!(log.read_verified(0, usize::MAX, 20, true).unwrap().next_offset, 20);
+}
+
+#[test]
+fn a_torn_epoch_checkpoint_is_not_rebuilt_from_a_flipped_epoch() {
+    let place = Fixture::new();
+    let mut log = new_log(&place);
+    fill_epochs(&mut log, [1; 22]);
+    overwrite(&log, 12, &[4]);
+    std::fs::write(place.file("leader-epoch-checkpoint"), "").unwrap();
+    assert_eq!(recover_replica(&log, 220).latest_epoch(), Some(1));
+}
+
+#[test]
+fn the_loss_of_a_first_batch_that_contains_the_recovery_point_leaves_no_gap() {
+    let place = Fixture::new();
+    let mut log = new_log(&place);
+    fill_epochs(&mut log, [1; 22]);
+    log.segments[0].log().unwrap().set_len(0).unwrap();
+    assert_eq!(recover_replica(&log, 5).log_end_offset(), 0);
 }
