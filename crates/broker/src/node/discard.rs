@@ -1,4 +1,4 @@
-//! Frees a node that is not closed, for callers that simulate its crash and keep running.
+//! Frees a node that is not closed, after a failed start or a simulated crash.
 
 use super::Node;
 

@@ -190,9 +190,10 @@ impl Node {
             cleaners: Cleaners::new(cleaned),
             config,
         });
-        node.join_cluster(now)?;
-        let unopened = node.unopened.lock().take();
-        unopened.map_or(Ok(node), |error| Err(error.into()))
+        let joined =
+            node.join_cluster(now).and_then(|()| node.unopened.lock().take().map_or(Ok(()), |error| Err(error.into())));
+        joined.inspect_err(|_| node.discard())?;
+        Ok(node)
     }
 }
 
