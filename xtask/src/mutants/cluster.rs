@@ -27,14 +27,14 @@ pub(super) const MUTANTS: &[Mutant] = &[
         file: "crates/broker/src/machine_runtime.rs",
         original: "let committed = self.partition.committed();",
         mutated: "let committed = self.partition.log_end();",
-        found_by: Check::Seed(2),
+        found_by: Check::Seed(3),
     },
     Mutant {
         name: "a transaction marker is acknowledged before it is replicated",
         file: "crates/broker/src/transactions/markers.rs",
         original: "appending.settle(errors::append(&refused).0);",
         mutated: "appending.settle(errors::append(&refused).0); } else { appending.settle(ErrorCode::None);",
-        found_by: Check::Seed(4),
+        found_by: Check::Seed(5),
     },
     Mutant {
         name: "records count as replicated in the fetch that returns them",
@@ -77,13 +77,13 @@ pub(super) const MUTANTS: &[Mutant] = &[
         file: "crates/broker/src/replication/fetcher.rs",
         original: "node.config().fsync_always &&",
         mutated: "false &&",
-        found_by: Check::Seed(16),
+        found_by: Check::Seed(17),
     },
     Mutant {
         name: "a batch with a flipped bit is served and replicated",
         file: "crates/storage/src/log/verify.rs",
         original: "|| batch.check_crc().is_err()",
         mutated: "",
-        found_by: Check::Seed(4),
+        found_by: Check::Seed(9),
     },
 ];
