@@ -2,7 +2,6 @@
 //! their first use.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use parking_lot::Mutex;
 
@@ -80,7 +79,8 @@ pub(crate) fn create(node: &Node, mut names: Vec<String>, now: i64, then: Creati
     if names.is_empty() {
         return then(BTreeMap::new());
     }
-    let then = if is_single_node(node) { then } else { with_deadline(node, now + AUTO_CREATION_WAIT_MS, then) };
+    let then =
+        if is_single_node(node) { then } else { Box::new(node.with_deadline(now + AUTO_CREATION_WAIT_MS, then)) };
     let ids = names.iter().map(|_| node.random().uuid()).collect();
     let topics = names.iter().map(|name| definition(node, name)).collect();
     let request = CreateTopicsRequest::default().with_topics(topics).with_timeout_ms(30_000);
@@ -99,20 +99,6 @@ pub(crate) fn create(node: &Node, mut names: Vec<String>, now: i64, then: Creati
         then(errors);
     });
     node.submit_to_controller(now, controller::Request::CreateTopics { request, ids }, waiter);
-}
-
-/// Calls `then` at the deadline at the latest, because a response that waits holds up its whole connection.
-fn with_deadline(node: &Node, deadline: i64, then: CreationCallback) -> CreationCallback {
-    let pending = Arc::new(Mutex::new(Some(then)));
-    let call_once = move |errors| {
-        let then = pending.lock().take();
-        if let Some(then) = then {
-            then(errors);
-        }
-    };
-    let expire = call_once.clone();
-    node.schedule(deadline, move |_, _| expire(BTreeMap::new()));
-    Box::new(call_once)
 }
 
 fn definition(node: &Node, name: &str) -> CreatableTopic {

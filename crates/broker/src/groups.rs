@@ -1,5 +1,7 @@
 //! The group coordinators of this node: one machine for each partition of `__consumer_offsets`, found by the group's name.
 
+pub(crate) mod deferred;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -136,10 +138,11 @@ pub(crate) fn partition_of(node: &Arc<Node>, group: &str) -> Option<i32> {
 }
 
 /// Hands a request about one group to the coordinator that keeps it.
-pub(crate) fn submit(call: &Call<'_>, group: &str, request: Request, waiter: Waiter<Response>) {
-    let found = partition_of(call.node, group).and_then(|partition| call.node.coordinators().get(partition));
-    match found {
-        Some(coordinator) => submit_to(&coordinator, call, request, waiter),
-        None => waiter(Err(ErrorCode::NotCoordinator)),
-    }
+pub(crate) fn submit(of: &Call<'_>, group: &str, request: Request, waiter: Waiter<Response>) {
+    let call = call(of, request);
+    deferred::with_coordinator(of.node, group, of.now, move |node, coordinator, now| {
+        let Some(coordinator) = coordinator else { return waiter(Err(ErrorCode::NotCoordinator)) };
+        coordinator.submit(now, call, TransactionProof::None, waiter);
+        node.alarm_before(coordinator.next_deadline());
+    });
 }

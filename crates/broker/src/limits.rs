@@ -104,6 +104,12 @@ pub(crate) const RETRIED_PRODUCERS_MAX: usize = 10_000;
 /// How long a response waits for the controller to create a missing topic.
 pub(crate) const AUTO_CREATION_WAIT_MS: i64 = 2_000;
 
+/// How long a request for a group without a coordinator on this node waits for current metadata.
+pub(crate) const COORDINATOR_WAIT_MS: i64 = 2_000;
+
+/// Groups whose requests may wait like that; those of others get NOT_COORDINATOR at once.
+pub(crate) const DEFERRED_GROUPS_MAX: usize = 1_000;
+
 /// How long after the last new broker an internal topic waits for enough brokers, before it is created with fewer replicas.
 pub(crate) const MISSING_BROKERS_WAIT_MS: i64 = 15_000;
 

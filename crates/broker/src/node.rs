@@ -32,6 +32,7 @@ use crate::connections::{Admission, Connections};
 use crate::environment::Random;
 use crate::fetch_session::FetchSessions;
 use crate::groups;
+use crate::groups::deferred::DeferredRequests;
 use crate::handlers::{self, Refusal};
 use crate::journal::Journals;
 use crate::loggers::Loggers;
@@ -82,6 +83,7 @@ pub struct Node {
     fetch_sessions: FetchSessions,
     replication: Replication,
     coordinators: groups::Coordinators,
+    deferred_group_requests: DeferredRequests,
     transactions: transactions::Coordinators,
     transaction_channels: Channels,
     auto_topics: AutoTopics,
@@ -192,6 +194,25 @@ impl Node {
         self.alarm_before(at);
     }
 
+    /// Wraps a callback so that it is called with the default value at `deadline`, unless it was called before. A response that
+    /// waits holds up its whole connection.
+    pub(crate) fn with_deadline<T: Default + 'static, F: FnOnce(T) + Send + 'static>(
+        &self,
+        deadline: i64,
+        then: F,
+    ) -> impl FnOnce(T) + Send + use<T, F> {
+        let pending = Arc::new(Mutex::new(Some(then)));
+        let call_once = move |value| {
+            let then = pending.lock().take();
+            if let Some(then) = then {
+                then(value);
+            }
+        };
+        let expire = call_once.clone();
+        self.schedule(deadline, move |_, _| expire(T::default()));
+        call_once
+    }
+
     /// Sleeps until a deadline is added that is earlier than the last `tick` returned, or `longest` has passed.
     pub fn sleep_until_alarm(&self, longest: Duration) {
         if self.is_running() {
@@ -238,6 +259,7 @@ impl Node {
     pub fn drain(&self) {
         self.draining.store(true, Ordering::Release);
         self.coordinators.abandon();
+        self.deferred_group_requests.abandon(self);
         self.transactions.abandon();
         self.registry.abandon();
         self.purgatory.expire(i64::MAX);
@@ -316,6 +338,10 @@ impl Node {
 
     pub(crate) fn coordinators(&self) -> &groups::Coordinators {
         &self.coordinators
+    }
+
+    pub(crate) fn deferred_group_requests(&self) -> &DeferredRequests {
+        &self.deferred_group_requests
     }
 
     pub(crate) fn transactions(&self) -> &transactions::Coordinators {

@@ -171,6 +171,7 @@ impl Node {
             auto_topics: Default::default(),
             registry: Default::default(),
             transactions: Default::default(),
+            deferred_group_requests: Default::default(),
             producer_queue: Default::default(),
             loggers: Loggers::default(),
             quotas,

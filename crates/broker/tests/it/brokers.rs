@@ -36,6 +36,8 @@ pub(crate) struct Brokers {
     pub(crate) now: i64,
     /// Brokers whose requests to other brokers fail.
     pub(crate) isolated: BTreeSet<i32>,
+    /// Brokers whose requests to the controller fail.
+    pub(crate) without_controller: BTreeSet<i32>,
     messages: (Sender<Message>, Receiver<Message>),
     folder: tempfile::TempDir,
     settings: String,
@@ -55,6 +57,7 @@ impl Brokers {
             nodes: BTreeMap::new(),
             now: START,
             isolated: BTreeSet::new(),
+            without_controller: BTreeSet::new(),
             messages: channel(),
             folder,
             settings,
@@ -100,6 +103,9 @@ impl Brokers {
                 done(Err(NetworkError::Refused), self.now)
             }
             Message::Request { from, to: 1.., done, .. } if self.isolated.contains(&from) => done(broken(), self.now),
+            Message::Request { from, to: 0, done, .. } if self.without_controller.contains(&from) => {
+                done(broken(), self.now)
+            }
             Message::Request { to, frame, done, .. } => {
                 let responses = self.messages.0.clone();
                 let reply = Reply::new(move |frame| _ = responses.send(Message::Response { frame, done }));

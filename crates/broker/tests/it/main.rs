@@ -4,6 +4,7 @@
 mod admin;
 mod brokers;
 mod cleaning;
+mod coordinators;
 mod full_disk;
 mod journal;
 mod node;

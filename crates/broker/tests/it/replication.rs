@@ -40,7 +40,7 @@ fn with_orders(settings: &str, replicas: &[i32], configs: &[(&str, &str)]) -> Br
 }
 
 impl Brokers {
-    fn create(&mut self, name: &str, replicas: &[i32], configs: &[(&str, &str)]) {
+    pub(crate) fn create(&mut self, name: &str, replicas: &[i32], configs: &[(&str, &str)]) {
         let config = |(key, value): &(&str, &str)| {
             CreatableTopicConfig::default().with_name(text(key)).with_value(Some(text(value)))
         };
