@@ -72,7 +72,7 @@ pub(super) fn register(
         records.extend(directories::relocate(image, old, &request.log_dirs));
     }
     record.broker_epoch = image.offset() + 1 + records.len() as i64;
-    sessions.renew(record.broker_id, None, now);
+    sessions.renew(record.broker_id, record.broker_epoch, None, now);
     let response = response.with_broker_epoch(record.broker_epoch);
     records.push(record.into());
     (records, response)
@@ -94,7 +94,7 @@ fn check_registration(
         // directory. A copy of that directory shows by other endpoints while the original sends heartbeats.
         let is_restart =
             shares_directory(old, request) && (old.endpoints == record.end_points || !sessions.has_heartbeat(id));
-        if sessions.is_valid(id, now) && !is_restart {
+        if sessions.is_valid(id, old.epoch, now) && !is_restart {
             return Err(ErrorCode::DuplicateBrokerRegistration);
         }
     }
@@ -156,7 +156,7 @@ pub(super) fn heartbeat(
         Err(code) => return (Vec::new(), BrokerHeartbeatResponse::default().with_error_code(code.code())),
     };
     let (id, failed) = (broker.id, &request.offline_log_dirs);
-    sessions.renew(id, Some(request.current_metadata_offset), now);
+    sessions.renew(id, broker.epoch, Some(request.current_metadata_offset), now);
     let is_caught_up = request.current_metadata_offset >= broker.epoch;
     let has_no_directory = !failed.is_empty() && broker.log_dirs.iter().all(|directory| failed.contains(directory));
     let must_fence = request.want_fence || has_no_directory;

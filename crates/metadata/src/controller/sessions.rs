@@ -18,6 +18,8 @@ pub(super) struct Sessions {
 
 #[derive(Debug)]
 struct Session {
+    /// The broker epoch. It is not the image's after a registration that could not be written.
+    epoch: i64,
     expires_at: i64,
     /// The metadata offset of the last heartbeat; `None` before the first.
     offset: Option<i64>,
@@ -36,13 +38,13 @@ impl Sessions {
     pub(super) fn activate(&mut self, image: &Image, now: i64) {
         self.sessions.clear();
         self.shutdown_offsets.clear();
-        image.live_brokers().for_each(|broker| self.renew(broker.id, None, now));
+        image.live_brokers().for_each(|broker| self.renew(broker.id, broker.epoch, None, now));
     }
 
     /// Starts or extends a session. `offset` is that of a heartbeat.
-    pub(super) fn renew(&mut self, broker: i32, offset: Option<i64>, now: i64) {
+    pub(super) fn renew(&mut self, broker: i32, epoch: i64, offset: Option<i64>, now: i64) {
         if self.local_broker != Some(broker) {
-            self.sessions.insert(broker, Session { expires_at: now.saturating_add(self.timeout_ms), offset });
+            self.sessions.insert(broker, Session { epoch, expires_at: now.saturating_add(self.timeout_ms), offset });
         }
     }
 
@@ -51,8 +53,8 @@ impl Sessions {
         self.shutdown_offsets.remove(&broker);
     }
 
-    pub(super) fn is_valid(&self, broker: i32, now: i64) -> bool {
-        self.sessions.get(&broker).is_some_and(|session| session.expires_at > now)
+    pub(super) fn is_valid(&self, broker: i32, epoch: i64, now: i64) -> bool {
+        self.sessions.get(&broker).is_some_and(|session| session.epoch == epoch && session.expires_at > now)
     }
 
     pub(super) fn has_heartbeat(&self, broker: i32) -> bool {

@@ -188,11 +188,7 @@ impl Driver {
             ErrorCode::UnsupportedVersion => {
                 "the cluster has a feature level that this version does not support: compare them with `andiron kafka-features describe`".to_owned()
             }
-            other => {
-                // The id was free, and a registration that could not be written has started a session.
-                self.checks.duplicate_for = None;
-                return self.warn_rarely(format_args!("the controller refused to register the broker: {other}"));
-            }
+            other => return self.warn_rarely(format_args!("the controller refused to register the broker: {other}")),
         };
         self.refuse(node, reason);
     }

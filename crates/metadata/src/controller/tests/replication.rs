@@ -136,6 +136,17 @@ fn a_second_process_cannot_take_an_id_or_a_directory() {
 }
 
 #[test]
+fn a_registration_that_could_not_be_written_does_not_make_its_retry_a_duplicate() {
+    let mut cluster = Cluster::replicated(features::fresh());
+    cluster.kill(&[2]);
+    let other_disk = registration(2, 2).with_log_dirs(vec![Uuid::from_u128(900)]);
+    let request = Request::RegisterBroker(other_disk.clone());
+    let outcome = cluster.replicated.request(cluster.now, Ticket(1), request, |_| Err(ErrorCode::KafkaStorageError));
+    assert!(outcome.failed.is_some());
+    assert_eq!(cluster.try_register(other_disk), ErrorCode::None);
+}
+
+#[test]
 fn a_controlled_shutdown_ends_when_all_brokers_know_the_new_leaders() {
     let mut cluster = Cluster::replicated(features::fresh());
     let epoch = cluster.epoch(2);
@@ -235,6 +246,9 @@ fn a_last_leader_with_an_empty_disk_is_not_elected() {
         cluster.join(registration(3, 2));
         cluster.join(registration(4, 2).with_log_dirs(vec![Uuid::from_u128(900)]));
         assert_eq!(cluster.partition().leader, leader);
+        if leader == NO_LEADER {
+            assert_eq!((elect(&mut cluster, 1, "t", 0), cluster.partition().leader), (0, 2), "an unclean election");
+        }
     }
 }
 
