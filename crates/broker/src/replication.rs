@@ -27,6 +27,9 @@ const RACK_AWARE_SELECTOR: &str = "org.apache.kafka.common.replica.RackAwareRepl
 /// The replica id of a tool that reads one particular replica.
 pub(crate) const DEBUGGING_REPLICA: i32 = -2;
 
+/// The version of ListOffsets that nodes send to each other.
+pub(crate) const LIST_OFFSETS_VERSION: i16 = 7;
+
 /// The replication state of a node.
 pub(crate) struct Replication {
     pub(crate) fetchers: fetcher::Fetchers,

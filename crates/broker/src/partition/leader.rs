@@ -98,9 +98,7 @@ impl Partition {
             let appended = check_append(core, acks).and_then(|epoch| {
                 self.append_checked(core, deferred, now, batches.into(), epoch, origin, proof, token)
             });
-            appended.map_err(|error| {
-                if self.replicated.load(Ordering::Relaxed) { repeat_refusal(core, error, now) } else { error }
-            })
+            appended.map_err(|error| if self.is_replicated() { repeat_refusal(core, error, now) } else { error })
         })
     }
 

@@ -77,11 +77,12 @@ impl Partition {
         limits: ReadLimits,
     ) -> Result<Vec<FramePart>, PartitionReadError> {
         let log = core.log.as_ref().ok_or(PartitionReadError::NotLeader)?;
-        let outcome =
-            log.read(offset, limits.bytes_max, below, limits.at_least_one).map_err(PartitionReadError::Log)?;
         if !self.is_replicated() || limits.size_only {
+            let outcome =
+                log.read(offset, limits.bytes_max, below, limits.at_least_one).map_err(PartitionReadError::Log)?;
             return Ok(outcome.ranges.into_iter().map(file_part).collect());
         }
+        log.check_in_range(offset).map_err(PartitionReadError::Log)?;
         let read = self.read_verified(core, offset, limits.bytes_max, below, limits.at_least_one)?;
         if read.copy.is_empty() {
             return Ok(read.range.into_iter().map(file_part).collect());

@@ -23,9 +23,9 @@ use crate::limits::{
 };
 use crate::node::Node;
 use crate::partition::Partition;
+use crate::replication::LIST_OFFSETS_VERSION;
 
 /// From version 5 on a new leader gives no latest offset until its high watermark has reached that of the old one.
-const LIST_OFFSETS_VERSION: i16 = 7;
 const FETCH_VERSION: i16 = 13;
 const LATEST_TIMESTAMP: i64 = -1;
 const CONSUMER: BrokerId = BrokerId(-1);

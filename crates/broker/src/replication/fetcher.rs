@@ -14,6 +14,7 @@ use andiron_protocol::messages::fetch_response::PartitionData;
 use andiron_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use andiron_protocol::messages::{BrokerId, FetchResponse, ListOffsetsRequest, ListOffsetsResponse, TopicName};
 
+use super::LIST_OFFSETS_VERSION;
 use super::fetch_state::{FetchState, backoff_ms};
 use crate::errors::error_code;
 use crate::limits::FULL_FETCH_PARTITIONS_PER_MS;
@@ -23,7 +24,6 @@ use crate::partition::{FetchPosition, Partition, PartitionId, Truncation};
 
 /// The first version that carries the follower's broker epoch (KIP-903).
 pub(super) const FETCH_VERSION: i16 = 15;
-const LIST_OFFSETS_VERSION: i16 = 7;
 const EARLIEST_TIMESTAMP: i64 = -2;
 /// An error is logged when it has occurred this many times in a row, which takes a few seconds.
 const FAILURES_TO_LOG: u32 = 10;

@@ -22,14 +22,7 @@ impl Log {
         below: i64,
         at_least_one: bool,
     ) -> Result<ReadOutcome, ReadError> {
-        if offset < self.start || offset > self.end {
-            return Err(ReadError::OffsetOutOfRange {
-                partition: self.partition.clone(),
-                offset,
-                start: self.start,
-                end: self.end,
-            });
-        }
+        self.check_in_range(offset)?;
         let mut outcome = ReadOutcome::default();
         if offset >= below.min(self.end) {
             return Ok(outcome);
@@ -75,6 +68,19 @@ impl Log {
             }
         }
         Ok(outcome)
+    }
+
+    /// Fails unless a read may start at `offset`.
+    pub fn check_in_range(&self, offset: i64) -> Result<(), ReadError> {
+        if offset < self.start || offset > self.end {
+            return Err(ReadError::OffsetOutOfRange {
+                partition: self.partition.clone(),
+                offset,
+                start: self.start,
+                end: self.end,
+            });
+        }
+        Ok(())
     }
 
     /// Segment and position at which the batches with offsets below `below` end.

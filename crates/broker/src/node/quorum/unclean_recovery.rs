@@ -12,23 +12,15 @@ use andiron_protocol::messages::{BrokerId, ListOffsetsRequest, ListOffsetsRespon
 use super::{Driver, NEVER};
 use crate::gather::Gather;
 use crate::node::Node;
-use crate::replication::DEBUGGING_REPLICA;
+use crate::replication::{DEBUGGING_REPLICA, LIST_OFFSETS_VERSION};
 
-const LIST_OFFSETS_VERSION: i16 = 7;
 const LATEST: i64 = -1;
 const TIMEOUT_MS: i64 = 5_000;
 const RETRY_MS: i64 = 500;
-const WARNING_INTERVAL_MS: i64 = 10_000;
 
 /// Runs one round of requests at a time.
 #[derive(Default)]
-pub(super) struct UncleanRecovery {
-    round: Round,
-    next_warning: i64,
-}
-
-#[derive(Default)]
-enum Round {
+pub(super) enum UncleanRecovery {
     #[default]
     Due,
     /// The image at this offset has nothing to recover.
@@ -39,33 +31,33 @@ enum Round {
 
 impl UncleanRecovery {
     pub(super) fn next_deadline(&self) -> i64 {
-        if let Round::RetryAt(at) = self.round { at } else { NEVER }
+        if let UncleanRecovery::RetryAt(at) = *self { at } else { NEVER }
     }
 }
 
 impl Driver {
     pub(super) fn poll_unclean_recovery(&mut self, node: &Node) {
         let image = self.loader.image();
-        match self.recovery.round {
-            Round::InFlight => return,
-            Round::NotNeeded(offset) if offset == image.offset() => return,
-            Round::RetryAt(at) if self.now < at => return,
-            _ => self.recovery.round = Round::Due,
+        match self.recovery {
+            UncleanRecovery::InFlight => return,
+            UncleanRecovery::NotNeeded(offset) if offset == image.offset() => return,
+            UncleanRecovery::RetryAt(at) if self.now < at => return,
+            _ => self.recovery = UncleanRecovery::Due,
         }
         if self.controller.is_none() || !image.elr_enabled() {
             return;
         }
         let requests = requests(image);
         if requests.is_empty() {
-            self.recovery.round = Round::NotNeeded(image.offset());
+            self.recovery = UncleanRecovery::NotNeeded(image.offset());
             return;
         }
-        self.recovery.round = Round::InFlight;
+        self.recovery = UncleanRecovery::InFlight;
         let weak = node.weak();
         let gather = Gather::new(requests.len(), move |ends: Vec<Vec<ReplicaLogEnd>>| {
             let Some(node) = weak.upgrade() else { return };
             node.post(move |driver, node| {
-                driver.recovery.round = Round::RetryAt(driver.now + RETRY_MS);
+                driver.recovery = UncleanRecovery::RetryAt(driver.now + RETRY_MS);
                 driver.call_own_controller(node, Request::ElectLongestLogs(ends.concat()), Box::new(drop));
             });
         });
@@ -82,10 +74,7 @@ impl Driver {
             node.send(&to, LIST_OFFSETS_VERSION, &request, TIMEOUT_MS, move |node, result, _| {
                 let ends = result.map(|response| log_ends(&image, &broker, &response)).unwrap_or_else(|error| {
                     node.post(move |driver, _| {
-                        if driver.recovery.next_warning <= driver.now {
-                            driver.recovery.next_warning = driver.now + WARNING_INTERVAL_MS;
-                            tracing::warn!(broker = id, %error, "cannot compare logs; partitions have no leader until the controller reaches this broker");
-                        }
+                        driver.warn_rarely(format_args!("cannot compare logs, and partitions have no leader, until the controller reaches broker {id}: {error}"));
                     });
                     Vec::new()
                 });
