@@ -28,11 +28,12 @@ def test_an_open_transaction_survives_the_loss_of_either_coordinator(new_cluster
     cluster = new_cluster(settings=ONE_COORDINATOR).start()
     cluster.create("orders", 3)
     consumer = new_consumer(cluster)
-    producer = Producer({**settings(cluster), "transactional.id": "checkout", "transaction.timeout.ms": 300_000})
-    producer.init_transactions(60)
-    steps = [(1, "__transaction_state", producer.commit_transaction, 1), (2, "__consumer_offsets", producer.abort_transaction, 1),
-             (3, "__consumer_offsets", producer.commit_transaction, 3)]
+    steps = [(1, "__transaction_state", Producer.commit_transaction, 1), (2, "__consumer_offsets", Producer.abort_transaction, 1),
+             (3, "__consumer_offsets", Producer.commit_transaction, 3)]
     for number, topic, end_transaction, offset in steps:
+        # librdkafka hangs in send_offsets_to_transaction if its cached group coordinator has left the metadata.
+        producer = Producer({**settings(cluster), "transactional.id": "checkout", "transaction.timeout.ms": 300_000})
+        producer.init_transactions(60)
         producer.begin_transaction()
         for partition in range(3):
             producer.produce("orders", str(number), partition=partition)
@@ -40,7 +41,7 @@ def test_an_open_transaction_survives_the_loss_of_either_coordinator(new_cluster
         producer.send_offsets_to_transaction([TopicPartition("orders", 0, number)], consumer.consumer_group_metadata(), 60)
         cluster.wait_until_in_sync(topic)
         coordinator(cluster, topic).kill()
-        end_transaction(60)
+        end_transaction(producer, 60)
         wait_for("the transaction's offset", lambda offset=offset: committed(consumer) == offset)
         cluster.start()
     consumer.assign([TopicPartition("orders", partition, 0) for partition in range(3)])

@@ -67,6 +67,7 @@ def test_a_change_at_any_broker_is_visible_at_all_at_once(new_cluster):
 def test_the_registry_survives_the_loss_of_its_leader(new_cluster):
     cluster = new_cluster().start()
     assert register(cluster.nodes[1], "before", 1) == 1
+    cluster.wait_until_in_sync("_schemas")
     leader = cluster.nodes[cluster.partitions("_schemas")[0].leader]
     leader.kill()
     first, second = cluster.running()

@@ -25,6 +25,10 @@ pub fn run(only: Option<&str>, release: bool, full: bool) -> anyhow::Result<()> 
         pytest.args(["-m", "pytest", "-q", "-rs", "--durations=5", "-p", "no:cacheprovider", "-m", &marks]).arg(&cases);
         // The tests mostly wait. The cases of a file share a server, so a file stays with one worker.
         pytest.args(["-n", WORKERS, "--dist", "loadfile"]);
+        if !full {
+            // A client that hangs in native code fails its test, with a traceback.
+            pytest.args(["-o", "faulthandler_timeout=900", "-o", "faulthandler_exit_on_timeout=true"]);
+        }
         if let Some(only) = only {
             pytest.args(["-k", only]);
         }
