@@ -27,7 +27,8 @@ const RACK_AWARE_SELECTOR: &str = "org.apache.kafka.common.replica.RackAwareRepl
 /// The replica id of a tool that reads one particular replica.
 pub(crate) const DEBUGGING_REPLICA: i32 = -2;
 
-/// The version of ListOffsets that nodes send to each other.
+/// The version of ListOffsets that nodes send to each other. From version 5 on a new leader gives no latest offset until
+/// its high watermark has reached that of the old one.
 pub(crate) const LIST_OFFSETS_VERSION: i16 = 7;
 
 /// The replication state of a node.

@@ -25,7 +25,6 @@ use crate::node::Node;
 use crate::partition::Partition;
 use crate::replication::LIST_OFFSETS_VERSION;
 
-/// From version 5 on a new leader gives no latest offset until its high watermark has reached that of the old one.
 const FETCH_VERSION: i16 = 13;
 const LATEST_TIMESTAMP: i64 = -1;
 const CONSUMER: BrokerId = BrokerId(-1);

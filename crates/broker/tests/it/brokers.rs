@@ -11,6 +11,7 @@ use andiron_broker::{
     ResponseFrame, Session,
 };
 use andiron_protocol::kafka::protocol::Request;
+use andiron_protocol::messages::ApiKey;
 use bytes::Bytes;
 
 use crate::node::{START, decode, frame_bytes, send_to};
@@ -38,6 +39,8 @@ pub(crate) struct Brokers {
     pub(crate) isolated: BTreeSet<i32>,
     /// Brokers whose requests to the controller fail.
     pub(crate) without_controller: BTreeSet<i32>,
+    /// An API whose requests between nodes fail.
+    pub(crate) failing_api: Option<ApiKey>,
     messages: (Sender<Message>, Receiver<Message>),
     folder: tempfile::TempDir,
     settings: String,
@@ -58,6 +61,7 @@ impl Brokers {
             now: START,
             isolated: BTreeSet::new(),
             without_controller: BTreeSet::new(),
+            failing_api: None,
             messages: channel(),
             folder,
             settings,
@@ -104,6 +108,11 @@ impl Brokers {
             }
             Message::Request { from, to: 1.., done, .. } if self.isolated.contains(&from) => done(broken(), self.now),
             Message::Request { from, to: 0, done, .. } if self.without_controller.contains(&from) => {
+                done(broken(), self.now)
+            }
+            Message::Request { frame, done, .. }
+                if self.failing_api.is_some_and(|key| frame.starts_with(&(key as i16).to_be_bytes())) =>
+            {
                 done(broken(), self.now)
             }
             Message::Request { to, frame, done, .. } => {

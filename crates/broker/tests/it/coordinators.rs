@@ -5,7 +5,7 @@ use std::sync::mpsc::Receiver;
 use andiron_broker::ResponseFrame;
 use andiron_protocol::ErrorCode;
 use andiron_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
-use andiron_protocol::messages::{FindCoordinatorRequest, GroupId, OffsetCommitRequest, OffsetFetchRequest};
+use andiron_protocol::messages::{ApiKey, FindCoordinatorRequest, GroupId, OffsetCommitRequest, OffsetFetchRequest};
 use andiron_protocol::topic::OFFSETS_TOPIC;
 
 use crate::brokers::Brokers;
@@ -42,8 +42,11 @@ fn requests_wait_for_the_metadata_and_keep_their_order() {
     let mut brokers = with_lagging_coordinator();
     let first = commit(&brokers, 5);
     brokers.without_controller.clear();
+    brokers.failing_api = Some(ApiKey::DescribeQuorum);
     brokers.until(|brokers| brokers.nodes[&2].image().topic(OFFSETS_TOPIC).is_some());
+    assert!(first.try_recv().is_err(), "the coordinator is loaded while the first commit waits");
     let second = commit(&brokers, 6);
+    brokers.failing_api = None;
     brokers.run_for(500);
     assert_eq!([commit_error(&first), commit_error(&second)], [0, 0]);
     assert_eq!(brokers.ask(2, 7, &fetch_request()).topics[0].partitions[0].committed_offset, 6);
