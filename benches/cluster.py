@@ -35,9 +35,10 @@ def latencies(cluster: Cluster) -> Figures:
     for rate in RATES:
         with Topic(cluster, f"latency-{time.time_ns()}") as topic:
             cluster.wait_until_in_sync(topic)
-            read, acknowledged, _ = latency(cluster, topic, rate, SECONDS)
+            read, acknowledged, late = latency(cluster, topic, rate, SECONDS)
         yield f"{rate:,} records/s: send to read, p99 in ms", read
         yield f"{rate:,} records/s: send to acknowledgement, p99 in ms", acknowledged
+        yield f"{rate:,} records/s: delay of the sending client, p99 in ms", late
 
 
 def memory(cluster: Cluster) -> Figures:
