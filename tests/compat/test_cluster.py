@@ -125,6 +125,13 @@ def test_one_of_two_log_directories_fails_and_is_replaced(new_cluster):
     wait_for("a new leader", lambda: cluster.partitions(lost)[0].leader == 2)
     assert cluster.partitions(kept)[0].leader == 1
     node.stop()
+    disk.touch()
+    node.start()
+    wait_for("the intact directory", lambda: node.output().count(" started ") == 2 and 1 in cluster.partitions(kept)[0].isrs)
+    wait_for("the failed directory", lambda: "KafkaStorageException" in cluster.tool("kafka-log-dirs", "--describe"))
+    assert 1 not in cluster.partitions(lost)[0].isrs
+    node.stop()
+    disk.unlink()
     node.format("--ignore-formatted")
     cluster.start()
     assert read(cluster.bootstrap, lost, 600) == 2 * VALUES

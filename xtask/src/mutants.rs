@@ -256,9 +256,9 @@ const MUTANTS: [Mutant; 31] = [
     },
     Mutant {
         name: "of two places of a partition both stay",
-        file: "crates/broker/src/node/open.rs",
-        original: "let aside = dir.set_aside(&partition, random.uuid())?;",
-        mutated: "let aside = dir.partition_dir(&partition);",
+        file: "crates/broker/src/node/strays.rs",
+        original: "for other in others {",
+        mutated: "for other in &others[..0] {",
         found_by: POWER,
     },
     Mutant {

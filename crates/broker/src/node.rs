@@ -12,6 +12,7 @@ mod recovery;
 mod strays;
 
 use std::net::IpAddr;
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -75,6 +76,8 @@ pub struct Node {
     random: Random,
     timers: Timers,
     dirs: Vec<Arc<LogDir>>,
+    /// The directories of `log.dirs` that had failed at startup.
+    unopened_dirs: Vec<PathBuf>,
     snapshot: ArcSwap<MetadataCache>,
     applying: Mutex<()>,
     syncs: Arc<SyncQueue<Partition>>,

@@ -49,6 +49,7 @@ impl Node {
         // The first image is the state at startup, not a change.
         if before.image.offset() < 0 {
             self.remove_strays(image, now);
+            self.note_missing_logs(image);
             self.reconcile(image, &before, now);
             self.finish_journal_recovery(now);
         } else {
@@ -173,7 +174,7 @@ impl Node {
                 Err(error) => {
                     if error.is_no_space() {
                         *self.unopened.lock() = Some(error);
-                    } else {
+                    } else if !matches!(error, LogError::Offline(_)) {
                         tracing::error!(topic = %topic.name, partition = number, %error, "cannot open the log");
                     }
                     unopened.push(number);
@@ -267,6 +268,9 @@ impl Node {
         replicated: bool,
         now: i64,
     ) -> Result<Arc<Partition>, LogError> {
+        if self.maintenance.lock().missing.contains(partition) {
+            return Err(LogError::Offline(partition.clone()));
+        }
         let known = self.maintenance.lock().homes.contains_key(partition);
         let (home, dir) = self.dir_of(partition);
         let (journal, journal_recovery) = self.journals.of(home);

@@ -19,6 +19,7 @@ use crate::partition::{Partition, PartitionId};
 use crate::replication::by_topic;
 
 /// A log directory as clients are told of it.
+#[derive(Default)]
 pub(crate) struct LogDirDescription {
     /// Where it is, from the root on.
     pub(crate) path: String,
@@ -63,14 +64,22 @@ impl Node {
         }
         // One that has nothing but the metadata log is not among them.
         described.truncate(self.config.log_dirs.len());
+        described.extend(self.unopened_dirs.iter().map(|path| LogDirDescription {
+            path: absolute(path).display().to_string(),
+            offline: true,
+            ..LogDirDescription::default()
+        }));
         described
     }
 
     /// A partition is to lie in another of the log directories. The move is housekeeping; until it is over the partition is
     /// told to be on its way.
     pub(crate) fn begin_move(&self, topic: &str, index: i32, dir: &str) -> Result<(), ErrorCode> {
-        let place = self.config.log_dirs.iter().position(|known| absolute(known).as_path() == Path::new(dir));
-        let to = place.ok_or(ErrorCode::LogDirNotFound)?;
+        let is_named = |known: &PathBuf| absolute(known).as_path() == Path::new(dir);
+        if self.unopened_dirs.iter().any(is_named) {
+            return Err(ErrorCode::KafkaStorageError);
+        }
+        let to = self.config.log_dirs.iter().position(is_named).ok_or(ErrorCode::LogDirNotFound)?;
         if self.maintenance.lock().failed_dirs.contains(&to) {
             return Err(ErrorCode::KafkaStorageError);
         }

@@ -10,6 +10,7 @@ use andiron_storage::{DeletedFiles, LogDir, LogDirError, TopicPartition};
 
 use super::Node;
 use super::apply::Checkpoints;
+use super::strays::FoundLog;
 use crate::config::BrokerConfig;
 use crate::limits::{DELETIONS_PER_ROUND_MAX, MOVE_RETRY_MS, OPEN_RETRY_MS};
 use crate::partition::Partition;
@@ -27,6 +28,10 @@ pub(super) struct Maintenance {
     pub(super) checkpoints: Checkpoints,
     /// Which of the log directories a partition lives in.
     pub(super) homes: HashMap<TopicPartition, usize>,
+    /// The logs on disk at startup, until the first image.
+    pub(super) found: BTreeMap<TopicPartition, Vec<FoundLog>>,
+    /// Replicas that may be in a directory that could not be opened, and so are not created in another.
+    pub(super) missing: BTreeSet<TopicPartition>,
     /// The partitions that are to lie in another of them.
     pub(super) moves: BTreeMap<TopicPartition, usize>,
     pub(super) deleted_dirs: Vec<(i64, PathBuf)>,

@@ -14,6 +14,7 @@ use andiron_storage::{Disk, LogDir, LogDirError, LogError, MetaProperties};
 use super::apply::Checkpoints;
 use super::maintenance::Maintenance;
 use super::quorum::{Driver, QuorumRuntime};
+use super::strays::FoundLog;
 use super::{METADATA_TOPIC, Node};
 use crate::cleaner::Cleaners;
 use crate::config::BrokerConfig;
@@ -126,17 +127,14 @@ impl Node {
     }
 
     /// Opens a node. The caller starts its background threads afterwards.
-    pub fn open_in(config: BrokerConfig, environment: Environment, now: i64) -> Result<Arc<Node>, NodeError> {
+    pub fn open_in(mut config: BrokerConfig, environment: Environment, now: i64) -> Result<Arc<Node>, NodeError> {
         let Environment { disk, network, seed } = environment;
         let random = Random::new(seed);
-        let separate = Some(&config.metadata_log_dir).filter(|path| !config.log_dirs.contains(path));
-        let dirs =
-            config.log_dirs.iter().chain(separate).map(|path| LogDir::open(Arc::clone(&disk), path).map(Arc::new));
-        let dirs = dirs.collect::<Result<Vec<_>, _>>()?;
+        let (dirs, unopened_dirs) = open_dirs(&mut config, &disk)?;
         let identity = identify(&config, &dirs, &random)?;
         let quorum = open_quorum(&config, &dirs, &identity, &random, now)?;
         let journals = Journals::open(&config, &dirs)?;
-        let mut maintenance = maintenance(&dirs, &random)?;
+        let mut maintenance = maintenance(&dirs)?;
         maintenance.schedule(&config, now);
         let cleaned = dirs.iter().map(|dir| dir.cleaner_offsets()).collect::<Result<Vec<_>, _>>()?;
         let empty = MetadataCache {
@@ -159,6 +157,7 @@ impl Node {
             random,
             timers: Default::default(),
             dirs,
+            unopened_dirs,
             snapshot: ArcSwap::from_pointee(empty),
             applying: Mutex::new(()),
             syncs: Arc::new(SyncQueue::new()),
@@ -196,6 +195,26 @@ impl Node {
         joined.inspect_err(|_| node.discard())?;
         Ok(node)
     }
+}
+
+/// Opens the log directories, then a separate metadata log directory. A node with peers goes on without failed directories as long
+/// as it has its metadata log and one log directory; their paths are removed from `config` and returned.
+fn open_dirs(config: &mut BrokerConfig, disk: &Arc<dyn Disk>) -> Result<(Vec<Arc<LogDir>>, Vec<PathBuf>), LogDirError> {
+    let (mut dirs, mut failed) = (Vec::new(), Vec::new());
+    let separate = Some(&config.metadata_log_dir).filter(|path| !config.log_dirs.contains(path));
+    for path in config.log_dirs.iter().chain(separate) {
+        let may_fail =
+            config.has_peers() && *path != config.metadata_log_dir && failed.len() + 1 < config.log_dirs.len();
+        match LogDir::open(Arc::clone(disk), path).and_then(|dir| dir.meta_properties().map(|_| dir)) {
+            Err(error @ LogDirError::Io { .. }) if may_fail && !error.is_no_space() => {
+                tracing::error!(%error, "cannot open a directory of log.dirs; its partitions are offline until restart");
+                failed.push(path.clone());
+            }
+            opened => dirs.push(Arc::new(opened?)),
+        }
+    }
+    config.log_dirs.retain(|path| !failed.contains(path));
+    Ok((dirs, failed))
 }
 
 /// Formats the directories that are new and opens the metadata log.
@@ -279,26 +298,21 @@ fn check_identity(
 }
 
 /// What the folders hold: checkpoints, partitions, and what an unfinished deletion left.
-fn maintenance(dirs: &[Arc<LogDir>], random: &Random) -> Result<Maintenance, NodeError> {
+fn maintenance(dirs: &[Arc<LogDir>]) -> Result<Maintenance, NodeError> {
     let mut maintenance = Maintenance::default();
     let mut checkpoints = Checkpoints { clean: true, ..Checkpoints::default() };
     for (at, dir) in dirs.iter().enumerate() {
         checkpoints.clean &= dir.was_clean();
-        checkpoints.recovery_points.extend(dir.recovery_points()?);
-        checkpoints.high_watermarks.extend(dir.high_watermarks()?);
-        checkpoints.log_starts.extend(dir.log_start_offsets()?);
-        for partition in dir.partitions()? {
-            if &*partition.topic == METADATA_TOPIC {
-                continue;
-            }
-            // A move was interrupted between its two renames, so both copies are identical.
-            if maintenance.homes.contains_key(&partition) {
-                let aside = dir.set_aside(&partition, random.uuid())?;
-                tracing::warn!(%partition, aside = %aside.display(), "partition found in two log directories; one copy renamed as stray");
-                continue;
-            }
-            maintenance.homes.insert(partition, at);
+        let (recovery_points, high_watermarks, log_starts) =
+            (dir.recovery_points()?, dir.high_watermarks()?, dir.log_start_offsets()?);
+        for partition in dir.partitions()?.into_iter().filter(|partition| &*partition.topic != METADATA_TOPIC) {
+            let offsets = [&recovery_points, &high_watermarks, &log_starts].map(|all| all.get(&partition).copied());
+            maintenance.homes.entry(partition.clone()).or_insert(at);
+            maintenance.found.entry(partition).or_default().push(FoundLog { dir: at, offsets });
         }
+        checkpoints.recovery_points.extend(recovery_points);
+        checkpoints.high_watermarks.extend(high_watermarks);
+        checkpoints.log_starts.extend(log_starts);
         maintenance.moves.extend(dir.coming()?.into_iter().map(|partition| (partition, at)));
         maintenance.deleted_dirs.extend(dir.deleted_dirs()?.into_iter().map(|path| (0, path)));
     }

@@ -1,10 +1,13 @@
 //! Compares the log directories with the first metadata image. While the node was down, replicas may have been reassigned,
 //! and topics deleted or created again under the same name.
 
+use std::cmp::Reverse;
+
 use andiron_metadata::image::Image;
 use andiron_storage::{Log, LogDir, TopicPartition};
 
 use super::Node;
+use super::apply::Checkpoints;
 use crate::sync::SyncedLog as _;
 use crate::topics::MetadataCache;
 
@@ -16,16 +19,69 @@ enum Disposition {
     SetAside,
 }
 
+/// A partition's log in one log directory.
+pub(super) struct FoundLog {
+    pub(super) dir: usize,
+    /// The recovery point, high watermark and log start offset in that directory's checkpoints.
+    pub(super) offsets: [Option<i64>; 3],
+}
+
 impl Node {
     /// Removes the logs that `image` does not assign to this node, and their checkpoint entries.
     pub(super) fn remove_strays(&self, image: &Image, now: i64) {
-        let mut found: Vec<(TopicPartition, usize)> = self.maintenance.lock().homes.clone().into_iter().collect();
-        found.sort_unstable();
-        for (name, at) in found {
-            let Some(dir) = self.dirs.get(at) else { continue };
+        let found = std::mem::take(&mut self.maintenance.lock().found);
+        for (name, copies) in found {
+            if copies.len() > 1 {
+                self.keep_current_copy(image, &name, copies);
+            }
+            let Some(dir) = self.home_of(&name).and_then(|at| self.dirs.get(at)) else { continue };
             self.dispose(dir, &name, self.disposition(image, dir, &name), now);
         }
         self.forget_the_gone();
+    }
+
+    /// A partition is in two directories after an interrupted move, or if it was created again while one of them was away.
+    fn keep_current_copy(&self, image: &Image, name: &TopicPartition, mut copies: Vec<FoundLog>) {
+        let topic_id = image.topic(&name.topic).map(|topic| topic.id);
+        let assigned = image.partition(&name.topic, name.partition).and_then(|it| it.directory(self.config.node_id));
+        copies.sort_by_cached_key(|copy| {
+            let dir = &self.dirs[copy.dir];
+            let is_same_topic =
+                Log::stored_topic_id(&*self.disk, &dir.partition_dir(name)).is_ok_and(|id| id == topic_id);
+            Reverse((is_same_topic, Some(dir.id()) == assigned, copy.offsets))
+        });
+        let [current, others @ ..] = &copies[..] else { return };
+        for other in others {
+            match self.dirs[other.dir].set_aside(name, self.random.uuid()) {
+                Ok(aside) => {
+                    tracing::warn!(partition = %name, aside = %aside.display(), "partition found in two log directories; one copy renamed as stray")
+                }
+                Err(error) => tracing::error!(partition = %name, %error, "cannot rename a stray partition"),
+            }
+        }
+        let mut maintenance = self.maintenance.lock();
+        maintenance.homes.insert(name.clone(), current.dir);
+        maintenance.moves.remove(name);
+        let Checkpoints { recovery_points, high_watermarks, log_starts, .. } = &mut maintenance.checkpoints;
+        for (all, offset) in [recovery_points, high_watermarks, log_starts].into_iter().zip(current.offsets) {
+            all.insert(name.clone(), offset.unwrap_or(0));
+        }
+    }
+
+    /// Notes the replicas without a log if a log directory could not be opened. An empty log in their place could become the leader.
+    pub(super) fn note_missing_logs(&self, image: &Image) {
+        if self.unopened_dirs.is_empty() {
+            return;
+        }
+        let mut maintenance = self.maintenance.lock();
+        for topic in image.topics() {
+            for (index, partition) in (0..).zip(&topic.partitions) {
+                let name = TopicPartition::new(&topic.name, index);
+                if partition.replicas.contains(&self.config.node_id) && !maintenance.homes.contains_key(&name) {
+                    maintenance.missing.insert(name);
+                }
+            }
+        }
     }
 
     /// Deletes the directories of replicas that could not be opened and have since been deleted or reassigned.
@@ -37,6 +93,7 @@ impl Node {
             if registration.is_some_and(|partition| partition.replicas.contains(&self.config.node_id)) {
                 continue;
             }
+            self.maintenance.lock().missing.remove(&name);
             let Some(dir) = self.home_of(&name).and_then(|at| self.dirs.get(at)) else { continue };
             // Another topic's directory is one reason why a log does not open.
             let is_own =

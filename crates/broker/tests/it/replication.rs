@@ -14,7 +14,8 @@ use andiron_protocol::messages::incremental_alter_configs_request::{AlterConfigs
 use andiron_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use andiron_protocol::messages::{
     AlterClientQuotasRequest, AlterPartitionReassignmentsRequest, BrokerId, CreateTopicsRequest, DeleteRecordsRequest,
-    DeleteTopicsRequest, ElectLeadersRequest, IncrementalAlterConfigsRequest, ListOffsetsRequest, ProduceRequest,
+    DeleteTopicsRequest, DescribeLogDirsRequest, ElectLeadersRequest, IncrementalAlterConfigsRequest,
+    ListOffsetsRequest, ProduceRequest,
 };
 use bytes::Bytes;
 
@@ -305,6 +306,80 @@ fn a_failed_directory_gives_up_only_its_partitions() {
     brokers.await_isr(&[2]);
     assert_eq!(brokers.produce(2, ALL, 1), Ok(0));
     assert_eq!(brokers.nodes[&1].replica_status("other", 0).unwrap().leader_epoch, Some(0));
+}
+
+/// Broker 1 has been restarted without the directory `broken`, which has three records of `orders`. `other` is in its second one.
+fn without_directory(broken: &str, replicas: &[i32]) -> Brokers {
+    let mut brokers = Brokers::new(
+        "log.dirs=DIR/a,DIR/b\nmetadata.log.dir=DIR/metadata\nlog.flush.offset.checkpoint.interval.ms=500",
+    );
+    for topic in if broken == "a" { ["orders", "other"] } else { ["other", "orders"] } {
+        brokers.create(topic, if topic == "orders" { replicas } else { &[1] }, &[]);
+    }
+    assert_eq!(brokers.produce(1, ALL, 3), Ok(0));
+    let partition = DeleteRecordsPartition::default().with_offset(1);
+    let topic = DeleteRecordsTopic::default().with_name(name_of("orders")).with_partitions(vec![partition]);
+    brokers.ask(1, 2, &DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(5_000));
+    brokers.run_for(600);
+    brokers.kill(1);
+    std::fs::rename(brokers.dir(1).join(broken), brokers.dir(1).join("away")).unwrap();
+    std::fs::write(brokers.dir(1).join(broken), "").unwrap();
+    brokers.start(1);
+    brokers.run_for(2_000);
+    brokers
+}
+
+fn restore_directory(brokers: &mut Brokers, broken: &str) {
+    brokers.kill(1);
+    std::fs::remove_file(brokers.dir(1).join(broken)).unwrap();
+    std::fs::rename(brokers.dir(1).join("away"), brokers.dir(1).join(broken)).unwrap();
+    brokers.start(1);
+    brokers.run_for(2_000);
+}
+
+#[test]
+fn a_broker_starts_without_a_failed_directory_and_no_empty_log_replaces_its_records() {
+    let mut brokers = without_directory("a", &[1]);
+    let leaders = ["orders", "other"].map(|topic| brokers.nodes[&1].image().partition(topic, 0).unwrap().leader);
+    assert_eq!(leaders, [-1, 1]);
+    assert_eq!(brokers.produce(1, ALL, 1), Err(ErrorCode::KafkaStorageError));
+    let described = brokers.ask(1, 4, &DescribeLogDirsRequest::default().with_topics(None)).results;
+    let failed = described.iter().find(|dir| dir.log_dir.ends_with("/a")).unwrap();
+    assert_eq!(failed.error_code, ErrorCode::KafkaStorageError.code());
+    restore_directory(&mut brokers, "a");
+    assert_eq!(brokers.produce(1, ALL, 1), Ok(3));
+}
+
+#[test]
+fn a_directory_that_returns_does_not_displace_a_topic_that_was_created_again() {
+    for broken in ["a", "b"] {
+        let mut brokers = without_directory(broken, &[1]);
+        brokers.ask(1, 5, &DeleteTopicsRequest::default().with_topic_names(vec![name_of("orders")]));
+        brokers.create("orders", &[1], &[]);
+        assert_eq!(brokers.produce(1, ALL, 2), Ok(0));
+        restore_directory(&mut brokers, broken);
+        for _ in 0..2 {
+            let status = brokers.nodes[&1].replica_status("orders", 0).unwrap();
+            assert_eq!((status.log_start, status.log_end), (0, 2), "{broken}");
+            brokers.kill(1);
+            brokers.start(1);
+        }
+    }
+}
+
+#[test]
+fn a_directory_that_returns_does_not_displace_a_newer_replica() {
+    for broken in ["a", "b"] {
+        let mut brokers = without_directory(broken, &[1, 2]);
+        brokers.await_isr(&[2]);
+        for replica in [2, 1] {
+            brokers.reassign(&[replica]);
+            brokers.await_isr(&[replica]);
+            assert!(brokers.produce(replica, ALL, 1).is_ok());
+        }
+        restore_directory(&mut brokers, broken);
+        assert_eq!(brokers.produce(1, ALL, 1), Ok(5), "{broken}");
+    }
 }
 
 #[test]
