@@ -253,6 +253,10 @@ where
         runtime
     }
 
+    pub(crate) fn is_replicated(&self) -> bool {
+        self.partition.is_replicated()
+    }
+
     pub(crate) fn leader_epoch(&self) -> i32 {
         self.leader_epoch
     }

@@ -93,7 +93,8 @@ pub(crate) fn submit_to(
     waiter: Waiter<Response>,
 ) {
     let transaction_version = node.snapshot().image.feature(TRANSACTION_VERSION);
-    coordinator.submit(now, Call { transaction_version, request }, TransactionProof::None, waiter);
+    let call = Call { transaction_version, replicated: coordinator.is_replicated(), request };
+    coordinator.submit(now, call, TransactionProof::None, waiter);
     node.alarm_before(coordinator.next_deadline());
 }
 

@@ -189,6 +189,11 @@ impl Log {
         self.producers.producers().get(&producer_id)
     }
 
+    /// The coordinator epoch of a known producer's last marker; -1 before the first.
+    pub fn coordinator_epoch(&self, producer_id: i64) -> Option<i32> {
+        self.producers.producers().get(&producer_id).map(|entry| entry.coordinator_epoch)
+    }
+
     /// The ids and states of all known producers, by id.
     pub fn producers(&self) -> Vec<(i64, ProducerEntry)> {
         let mut all: Vec<_> = self.producers.producers().iter().map(|(id, e)| (*id, e.clone())).collect();

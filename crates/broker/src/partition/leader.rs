@@ -167,6 +167,11 @@ impl Partition {
         core.log.as_mut()?.start_verification(producer_id, epoch, sequence, epoch_bump, now)
     }
 
+    /// See [`Log::coordinator_epoch`].
+    pub(crate) fn coordinator_epoch(&self, producer_id: i64) -> Option<i32> {
+        self.core.lock().log.as_ref()?.coordinator_epoch(producer_id)
+    }
+
     /// The producers that the partition knows, by id; none if this node does not lead it.
     pub(crate) fn producers(&self) -> Option<Vec<(i64, ProducerEntry)>> {
         let core = self.core.lock();

@@ -38,6 +38,9 @@ impl TransactionCompletion {
 
     pub(super) fn write_markers(mut self) {
         let Some((node, coordinator)) = self.coordinator() else { return };
+        if self.markers.needs_confirmation && coordinator.is_replicated() {
+            return self.confirm(&node, &coordinator);
+        }
         let attempt = Attempt { log_end: coordinator.end(), retries: self.retries };
         let Markers { producer, commit, transaction_version, .. } = self.markers;
         let end = EndOfTransaction {
@@ -66,6 +69,15 @@ impl TransactionCompletion {
                 channel::send(&node, leader, marker, move |results| gather.put(slot, results));
             }
         }
+    }
+
+    fn confirm(mut self, node: &Arc<Node>, coordinator: &Coordinator) {
+        let request = Request::Confirm(self.markers.transactional_id.clone());
+        let confirmed = move |response: Result<Response, ErrorCode>| {
+            self.markers.needs_confirmation = response.is_err();
+            if response.is_ok() { self.write_markers() } else { self.retry() }
+        };
+        submit_to(node, coordinator, node.now(), request, Box::new(confirmed));
     }
 
     fn on_results(mut self, results: Vec<PartitionResults>) {

@@ -119,12 +119,15 @@ impl Verification {
         let names = guards.iter().filter_map(|(slot, _)| self.targets.get(*slot)).map(name).collect();
         let verification = self.verification.clone();
         let epoch = replicated_coordinator_epoch(&verification.node.snapshot().image, &verification.transactional_id);
+        let is_superseded = epoch.is_some()
+            && self.targets.iter().any(|(partition, _)| partition.coordinator_epoch(verification.producer.id) > epoch);
         verify_with_coordinator(&verification, names, move |answer| {
             let is_refusal = answer.as_ref().map_or_else(|error| !error.is_retriable(), |missing| !missing.is_empty());
-            if !is_refusal || epoch.is_none() {
+            if !(is_refusal || is_superseded) || epoch.is_none() {
                 return self.on_response(guards, answer);
             }
             // A refusal writes nothing, so a deposed coordinator can give one. It would end a producer that is in order.
+            // Its consent after a later coordinator's marker would begin a transaction that never ends.
             Arc::clone(&self.verification.node).with_current_metadata(move |image| {
                 let current =
                     image.and_then(|image| replicated_coordinator_epoch(&image, &self.verification.transactional_id));

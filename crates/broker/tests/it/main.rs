@@ -5,6 +5,7 @@ mod admin;
 mod brokers;
 mod cleaning;
 mod coordinators;
+mod deposed;
 mod full_disk;
 mod journal;
 mod node;

@@ -56,14 +56,18 @@ impl Brokers {
     }
 
     fn reassign(&mut self, replicas: &[i32]) {
+        self.reassign_topic(1, "orders", replicas);
+    }
+
+    pub(crate) fn reassign_topic(&mut self, broker: i32, topic: &str, replicas: &[i32]) {
         let partition = ReassignablePartition::default().with_replicas(Some(ids(replicas)));
-        let topic = ReassignableTopic::default().with_name(name_of("orders")).with_partitions(vec![partition]);
-        let response = self.ask(1, 0, &AlterPartitionReassignmentsRequest::default().with_topics(vec![topic]));
+        let topic = ReassignableTopic::default().with_name(name_of(topic)).with_partitions(vec![partition]);
+        let response = self.ask(broker, 0, &AlterPartitionReassignmentsRequest::default().with_topics(vec![topic]));
         assert_eq!(response.responses[0].partitions[0].error_code, 0);
     }
 
     /// The base offset, or the error.
-    fn write(&mut self, broker: i32, request: &ProduceRequest) -> Result<i64, ErrorCode> {
+    pub(crate) fn write(&mut self, broker: i32, request: &ProduceRequest) -> Result<i64, ErrorCode> {
         let response = &self.ask(broker, 9, request).responses[0].partition_responses[0];
         if response.error_code == 0 {
             Ok(response.base_offset)
@@ -77,7 +81,7 @@ impl Brokers {
     }
 
     /// Stops the fetches of brokers, and waits for those in flight.
-    fn isolate(&mut self, brokers: &[i32]) {
+    pub(crate) fn isolate(&mut self, brokers: &[i32]) {
         self.isolated = brokers.iter().copied().collect();
         self.run_for(600);
     }

@@ -16,6 +16,8 @@ use crate::events::TransactionEvent;
 pub struct Call {
     /// The finalised level of `transaction.version`: how records are written, and how the coordinator aborts.
     pub transaction_version: i16,
+    /// Whether the log has other replicas, one of which may have become the coordinator.
+    pub replicated: bool,
     /// What is asked.
     pub request: Request,
 }
@@ -39,6 +41,8 @@ pub enum Request {
     },
     /// DescribeTransactions of one id.
     Describe(Arc<str>),
+    /// Is answered with [`Response::Completed`] only if this is still the coordinator of the transactional id.
+    Confirm(Arc<str>),
     /// ListTransactions.
     List(ListFilter),
 }
@@ -114,6 +118,9 @@ pub struct Markers {
     pub partitions: BTreeSet<TopicPartition>,
     /// The transaction version that determines how the marker's epoch is validated.
     pub transaction_version: i16,
+    /// Whether [`Request::Confirm`] must succeed first. A later coordinator may have found the transaction complete, and without an
+    /// epoch bump the markers would end the producer's next one.
+    pub needs_confirmation: bool,
 }
 
 /// A transaction as DescribeTransactions shows it.
@@ -141,7 +148,7 @@ pub enum Response {
     AddPartitions(Result<BTreeSet<TopicPartition>, TransactionError>),
     /// The producer as it goes on; its epoch has changed from version 2 on, and none is named before.
     EndTransaction(Result<Producer, TransactionError>),
-    /// The transaction is complete.
+    /// The transaction is complete, or the coordinator confirmed.
     Completed,
     /// The transaction.
     Describe(Result<TransactionDescription, TransactionError>),

@@ -15,6 +15,7 @@ use andiron_replication::machine::{StateMachine, Ticket};
 use super::config::TransactionConfig;
 use super::effects::{Call, Effects, Markers, Request, Response};
 use super::error::TransactionError;
+use super::limits::EPOCH_BUMP_FROM;
 use super::record::TransactionRecord;
 use super::state::{Transaction, TransactionState};
 use crate::error::of_failed_append;
@@ -28,6 +29,8 @@ pub struct TransactionCoordinator {
     config: TransactionConfig,
     /// The cluster's `transaction.version` as of the last request.
     transaction_version: i16,
+    /// [`Call::replicated`] of the last request.
+    replicated: bool,
     transactions: BTreeMap<Arc<str>, Transaction>,
     /// Who waits for a prepared transaction to complete, in the order they came.
     waiting: BTreeMap<Arc<str>, VecDeque<PendingAdd>>,
@@ -41,6 +44,7 @@ impl TransactionCoordinator {
         Self {
             config,
             transaction_version,
+            replicated: false,
             transactions: BTreeMap::new(),
             waiting: BTreeMap::new(),
             next_abort_check: i64::MAX,
@@ -54,8 +58,10 @@ impl TransactionCoordinator {
         self.next_abort_check = now.saturating_add(self.config.abort_check_interval_ms);
         self.next_expiry_check = now.saturating_add(self.config.expiry_check_interval_ms);
         let prepared = self.transactions.iter().filter(|(_, transaction)| transaction.state.is_prepared());
-        let parked =
-            prepared.map(|(id, transaction)| (Ticket::UNSOLICITED, Response::WriteMarkers(markers(id, transaction))));
+        let parked = prepared.map(|(id, transaction)| {
+            let needs_confirmation = transaction.client_version < EPOCH_BUMP_FROM;
+            (Ticket::UNSOLICITED, Response::WriteMarkers(Markers { needs_confirmation, ..markers(id, transaction) }))
+        });
         Effects { parked: parked.collect(), ..Effects::default() }
     }
 
@@ -67,6 +73,14 @@ impl TransactionCoordinator {
     /// Writes a step.
     fn write(&self, id: &Arc<str>, next: Transaction, out: &mut Effects) {
         out.records.push(TransactionRecord::new(id, next, self.transaction_version));
+    }
+
+    /// Writes the unchanged state, which a deposed coordinator cannot commit. Before `transaction.version` 2 it could not tell a retry
+    /// from a request of a later transaction.
+    fn confirm(&self, id: &Arc<str>, out: &mut Effects) {
+        if let Some(known) = self.transactions.get(id).filter(|_| self.replicated) {
+            self.write(id, known.clone(), out);
+        }
     }
 
     /// Writes that a transaction will end so, and has its markers written once that is committed.
@@ -83,6 +97,7 @@ fn markers(id: &Arc<str>, prepared: &Transaction) -> Markers {
         commit: prepared.state == TransactionState::PrepareCommit,
         partitions: prepared.partitions.clone(),
         transaction_version: prepared.client_version,
+        needs_confirmation: false,
     }
 }
 
@@ -96,12 +111,17 @@ impl StateMachine for TransactionCoordinator {
     fn handle(&mut self, now: i64, ticket: Ticket, call: Call) -> Effects {
         let mut out = Effects::default();
         self.transaction_version = call.transaction_version;
+        self.replicated = call.replicated;
         match call.request {
             Request::InitProducerId(request) => self.init(now, ticket, &request, &mut out),
             Request::AddPartitions(request) => self.add(now, ticket, request, &mut out),
             Request::EndTransaction(request) => self.end(now, ticket, &request, &mut out),
             Request::Completed { transactional_id, producer } => {
                 self.completed(now, ticket, &transactional_id, producer, &mut out);
+            }
+            Request::Confirm(id) => {
+                out.parked.push((ticket, Response::Completed));
+                self.confirm(&id, &mut out);
             }
             Request::Describe(id) => self.describe(ticket, &id, &mut out),
             Request::List(filter) => self.list(now, ticket, &filter, &mut out),

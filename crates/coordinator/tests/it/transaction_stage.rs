@@ -142,7 +142,7 @@ impl Stage {
     pub fn ask(&mut self, request: Request) -> String {
         self.next_ticket += 1;
         let (now, ticket, transaction_version) = (self.now, Ticket(self.next_ticket), self.version);
-        let call = Call { transaction_version, request };
+        let call = Call { transaction_version, replicated: false, request };
         self.carry(|replicated, append| Some(replicated.request(now, ticket, call, append)));
         self.answer_to(ticket.0)
     }

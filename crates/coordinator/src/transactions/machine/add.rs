@@ -7,7 +7,7 @@ use andiron_replication::machine::Ticket;
 use super::TransactionCoordinator;
 use crate::transactions::effects::{AddPartitions, Effects, Response};
 use crate::transactions::error::TransactionError;
-use crate::transactions::limits::WAITING_PER_TRANSACTION_MAX;
+use crate::transactions::limits::{EPOCH_BUMP_FROM, WAITING_PER_TRANSACTION_MAX};
 use crate::transactions::state::{Transaction, TransactionState};
 
 /// A request that waits for the transaction before to complete.
@@ -41,7 +41,12 @@ impl TransactionCoordinator {
                 waiting.push_back(PendingAdd { ticket, request, until });
             }
             Err(error) => out.parked.push((ticket, Response::AddPartitions(Err(error)))),
-            Ok(AddOutcome::Missing(partitions)) => out.parked.push((ticket, Response::AddPartitions(Ok(partitions)))),
+            Ok(AddOutcome::Missing(partitions)) => {
+                out.parked.push((ticket, Response::AddPartitions(Ok(partitions))));
+                if !request.verify_only && request.client_version < EPOCH_BUMP_FROM {
+                    self.confirm(&id, out);
+                }
+            }
             Ok(AddOutcome::To(next)) => {
                 out.parked.push((ticket, Response::AddPartitions(Ok(BTreeSet::new()))));
                 self.write(&id, *next, out);

@@ -31,7 +31,12 @@ impl TransactionCoordinator {
         let answer = |producer: Producer| Response::EndTransaction(Ok(if bumps { producer } else { Producer::NONE }));
         match ending {
             Err(error) => refuse(error, out),
-            Ok(EndOutcome::Repeated) => out.parked.push((ticket, answer(known.producer()))),
+            Ok(EndOutcome::Repeated) => {
+                out.parked.push((ticket, answer(known.producer())));
+                if !bumps {
+                    self.confirm(&request.transactional_id, out);
+                }
+            }
             Ok(EndOutcome::Prepare) => {
                 let next_id = match request.fresh_producer_id {
                     _ if !bumps || !known.is_epoch_exhausted() => NO_PRODUCER_ID,
