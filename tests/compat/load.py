@@ -78,13 +78,13 @@ class Client:
 class Idempotent(Client):
     """Numbers, one after the other, to the partitions in turn; keys of `weight` bytes weigh the records down."""
 
-    def __init__(self, bootstrap, name, codec="none", weight=0, pause=0):
+    def __init__(self, bootstrap, name, codec="none", weight=0, pause=0, in_flight=5):
         super().__init__(name)
         self.pause, self.slowest = pause, 0
         self.acknowledged, self.refused, self.sent, self.weight = [], [], 0, weight
         self.producer = Producer({**EAGER, "bootstrap.servers": bootstrap, "enable.idempotence": True, "acks": "all",
                                   "linger.ms": 2, "message.timeout.ms": 300_000, "queue.buffering.max.messages": 2_000,
-                                  "compression.type": codec})
+                                  "compression.type": codec, "max.in.flight": in_flight})
 
     def work(self):
         def told(error, message):

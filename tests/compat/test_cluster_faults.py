@@ -23,7 +23,8 @@ def checked_load(cluster, what, weight=0):
     order, and the replicas of each partition must be equal byte for byte."""
     for topic in "plain", "txn":
         cluster.create(topic, PARTITIONS)
-    plain = Idempotent(cluster.bootstrap, "i", weight=weight, pause=0.002)
+    # With several batches in flight, librdkafka can write one twice when Apache Kafka becomes the leader (docs/cluster.md).
+    plain = Idempotent(cluster.bootstrap, "i", weight=weight, pause=0.002, in_flight=1 if cluster.apache else 5)
     transactional = Transactional(cluster.bootstrap, "t", random.Random(0))
     reader = Reader(cluster.bootstrap)
     reader.start()
