@@ -151,7 +151,13 @@ impl Log {
     /// A batch's leader epoch, unless that of the following batch shows that a flipped bit has raised it.
     fn confirmed_epoch(&self, epoch: i32, following: Option<i32>) -> i32 {
         let known = self.latest_epoch().unwrap_or(0);
-        following.filter(|following| (known..epoch).contains(following)).unwrap_or(epoch)
+        let Some(following) = following.filter(|following| (known..epoch).contains(following)) else { return epoch };
+        // The batch may be the last of an earlier epoch.
+        (0..31)
+            .map(|bit| epoch ^ (1 << bit))
+            .filter(|unflipped| (known..=following).contains(unflipped))
+            .max()
+            .unwrap_or(following)
     }
 
     /// Rebuilds the indexes of a closed, synced segment and leaves corrupt batches in it. Truncating there would make a gap that

@@ -275,3 +275,15 @@ fn the_loss_of_a_first_batch_that_contains_the_recovery_point_leaves_no_gap() {
     log.segments[0].log().unwrap().set_len(0).unwrap();
     assert_eq!(recover_replica(&log, 5).log_end_offset(), 0);
 }
+
+#[test]
+fn a_flipped_epoch_in_the_last_batch_of_an_epoch_is_repaired_after_a_crash() {
+    let place = Fixture::new();
+    let mut log = new_log(&place);
+    fill_epochs(&mut log, [6, 7, 7]);
+    let whole = all_bytes(&log);
+    overwrite(&log, 12, &[4]);
+    let mut log = recover_replica(&log, 0);
+    assert!(log.repair(0, Some(&whole)).unwrap());
+    assert_eq!(all_bytes(&log), whole);
+}
