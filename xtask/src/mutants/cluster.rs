@@ -27,21 +27,21 @@ pub(super) const MUTANTS: &[Mutant] = &[
         file: "crates/broker/src/machine_runtime.rs",
         original: "let committed = self.partition.committed();",
         mutated: "let committed = self.partition.log_end();",
-        found_by: Check::Seed(3),
+        found_by: Check::Seed(6),
     },
     Mutant {
         name: "a transaction marker is acknowledged before it is replicated",
         file: "crates/broker/src/transactions/markers.rs",
         original: "appending.settle(errors::append(&refused).0);",
         mutated: "appending.settle(errors::append(&refused).0); } else { appending.settle(ErrorCode::None);",
-        found_by: Check::Seed(5),
+        found_by: Check::Seed(15),
     },
     Mutant {
         name: "records count as replicated in the fetch that returns them",
         file: "crates/broker/src/partition/leader.rs",
         original: "log_end: from.offset }",
         mutated: "log_end: core.replica.log_end() }",
-        found_by: Check::Seed(2),
+        found_by: Check::Seed(3),
     },
     Mutant {
         name: "AlterPartition reaches only a controller on the same node",
@@ -77,7 +77,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         file: "crates/broker/src/replication/fetcher.rs",
         original: "node.config().fsync_always &&",
         mutated: "false &&",
-        found_by: Check::Seed(17),
+        found_by: Check::Seed(88),
     },
     Mutant {
         name: "a batch with a flipped bit is served and replicated",
