@@ -5,7 +5,7 @@ down by a proxy, and the folders that the broker leaves.
 
 ANDIRON is the binary; the Python needs tests/requirements/spark-3.5.txt. The clients talk to Andiron and then to Apache
 Kafka (tests/peers), which offers what Andiron does not yet. Of many alike frames a few of each client, API and version
-are kept. See docs/fuzzing.md.
+are kept. See docs/development/fuzzing.md.
 """
 import os
 import pathlib

@@ -1,4 +1,4 @@
-//! What is fuzzed, and what must hold of it: one module a target. See docs/fuzzing.md.
+//! What is fuzzed, and what must hold of it: one module a target. See docs/development/fuzzing.md.
 
 pub mod batches;
 pub mod compaction;

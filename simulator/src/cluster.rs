@@ -1,4 +1,4 @@
-//! A cluster of real nodes with its clients, in one thread. This file has the event loop; see docs/simulation.md.
+//! A cluster of real nodes with its clients, in one thread. This file has the event loop; see docs/development/simulation.md.
 
 mod clients;
 mod faults;

@@ -1,4 +1,4 @@
-"""Every API and version, with ordinary, odd and impossible values: Andiron's responses are Apache Kafka's. See docs/differential.md."""
+"""Every API and version, with ordinary, odd and impossible values: Andiron's responses are Apache Kafka's. See docs/development/differential.md."""
 import json
 import lzma
 import os

@@ -1,4 +1,4 @@
-"""Writes Apache Spark's answers under the cases of the golden corpus. Run by `cargo xtask golden`; docs/golden.md has the format."""
+"""Writes Apache Spark's answers under the cases of the golden corpus. Run by `cargo xtask golden`; docs/development/golden.md has the format."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-//! Runs generated cases on Apache Spark and on Andiron: docs/golden.md.
+//! Runs generated cases on Apache Spark and on Andiron: docs/development/golden.md.
 
 use std::process::Command;
 

@@ -1,5 +1,5 @@
 //! Fuzzing: every target of `fuzz/` for so many seconds, from the committed corpus on; and the faults injected into the
-//! same targets, which must be found. See docs/fuzzing.md.
+//! same targets, which must be found. See docs/development/fuzzing.md.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader};

@@ -1,4 +1,4 @@
-//! Records the golden corpus from Apache Spark: docs/golden.md.
+//! Records the golden corpus from Apache Spark: docs/development/golden.md.
 
 use std::process::Command;
 

@@ -1,5 +1,5 @@
 //! Checks the crash tests and the simulation: applies each mutation to a copy of the source tree, runs the test meant to
-//! catch it, and fails if that test still passes. See docs/crashes.md and docs/simulation.md.
+//! catch it, and fails if that test still passes. See docs/development/crashes.md and docs/development/simulation.md.
 
 mod cluster;
 

@@ -1,4 +1,4 @@
-//! Builds and runs the simulation of the cluster. See docs/simulation.md.
+//! Builds and runs the simulation of the cluster. See docs/development/simulation.md.
 
 use std::process::Command;
 

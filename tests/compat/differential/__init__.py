@@ -1,1 +1,1 @@
-"""Sends the same requests to Apache Kafka and to Andiron and compares the responses; docs/differential.md describes it."""
+"""Sends the same requests to Apache Kafka and to Andiron and compares the responses. See docs/development/differential.md."""

@@ -1,4 +1,4 @@
-//! Mistakes of the kinds that other Kafka implementations and message brokers have made. See docs/simulation.md.
+//! Mistakes of the kinds that other Kafka implementations and message brokers have made. See docs/development/simulation.md.
 
 use super::{Check, Mutant};
 

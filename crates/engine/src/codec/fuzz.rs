@@ -1,5 +1,5 @@
 //! A seeded mutation fuzzer for the columnar decoders. It shares its corpus and input format with the libFuzzer target `records`,
-//! which cannot reach this crate without compiling DataFusion with sanitizers. See docs/fuzzing.md.
+//! which cannot reach this crate without compiling DataFusion with sanitizers. See docs/development/fuzzing.md.
 #![allow(clippy::unwrap_used)]
 
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Runs the golden corpus, `testdata/golden`: SQL with Apache Spark's recorded answers. docs/golden.md has the format.
+//! Runs the golden corpus, `testdata/golden`: SQL with Apache Spark's recorded answers. docs/development/golden.md has the format.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod corpus;
