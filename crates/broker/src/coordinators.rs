@@ -4,10 +4,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use andiron_coordinator::routing::partition_for;
+use andiron_coordinator::transactions::TransactionCoordinator;
+use andiron_coordinator::{GroupCoordinator, StateMachine};
 use andiron_metadata::image::{Broker, Image, Topic};
 use andiron_protocol::topic::{OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
 
-use crate::machine_runtime::MachineLog;
+use crate::events::LogEvent;
+use crate::machine_runtime::{MachineLog, MachineRuntimes};
 use crate::node::Node;
 use crate::topics::MetadataCache;
 use crate::{groups, transactions};
@@ -29,12 +32,76 @@ pub(crate) fn reconcile(node: &Node, before: &Image, now: i64) {
     node.auto_topics().observe_brokers(image, now);
     update_topics(node, before, image, now);
     // Groups first: a prepared transaction may have to write markers to their logs.
-    let logs = led_logs(node, &snapshot, OFFSETS_TOPIC);
-    node.coordinators().reconcile(logs, |log| groups::load(node, log, image, now));
-    let logs = led_logs(node, &snapshot, TRANSACTION_STATE_TOPIC);
-    node.transactions().reconcile(logs, |log| transactions::load(node, log, image, now));
-    let deadlines = [node.coordinators().next_deadline(), node.transactions().next_deadline()];
-    deadlines.into_iter().flatten().for_each(|deadline| node.alarm_before(deadline));
+    GROUPS.reconcile(node, &snapshot, now);
+    TRANSACTIONS.reconcile(node, &snapshot, now);
+}
+
+/// How one kind of coordinator is loaded.
+struct Loader<M: StateMachine> {
+    topic: &'static str,
+    runtimes: fn(&Node) -> &MachineRuntimes<M>,
+    read: fn(&Node, &MachineLog) -> Replayed<M>,
+    start: fn(&Node, MachineLog, M, i64, i64),
+}
+
+/// A machine and the end of the log that it has replayed.
+type Replayed<M> = Result<(M, i64), String>;
+
+static GROUPS: Loader<GroupCoordinator> =
+    Loader { topic: OFFSETS_TOPIC, runtimes: Node::coordinators, read: groups::read, start: groups::start };
+
+static TRANSACTIONS: Loader<TransactionCoordinator> = Loader {
+    topic: TRANSACTION_STATE_TOPIC,
+    runtimes: Node::transactions,
+    read: transactions::read,
+    start: transactions::start,
+};
+
+impl<M> Loader<M>
+where
+    M: StateMachine + Send + 'static,
+    M::Response: Send,
+    M::Record: Send,
+    M::View: Send,
+    M::Event: LogEvent,
+{
+    fn reconcile(&'static self, node: &Node, snapshot: &MetadataCache, now: i64) {
+        let runtimes = (self.runtimes)(node);
+        for log in runtimes.reconcile(led_logs(node, snapshot, self.topic)) {
+            // The coordinators of a new topic are ready when its creation is reported.
+            if log.is_empty() {
+                self.finish(node, &log, (self.read)(node, &log), now);
+            } else {
+                node.load_in_background(move |node| self.load(node, &log));
+            }
+        }
+        runtimes.next_deadline().into_iter().for_each(|deadline| node.alarm_before(deadline));
+    }
+
+    /// Reads a log while further images are applied.
+    fn load(&self, node: &Node, log: &MachineLog) {
+        let runtimes = (self.runtimes)(node);
+        if runtimes.awaited(log).is_none() {
+            return;
+        }
+        let replayed = (self.read)(node, log);
+        node.between_images(|| self.finish(node, log, replayed, node.now()));
+        runtimes.next_deadline().into_iter().for_each(|deadline| node.alarm_before(deadline));
+    }
+
+    /// Starts the coordinator, unless its partition has had a leader change meanwhile.
+    fn finish(&self, node: &Node, log: &MachineLog, replayed: Replayed<M>, now: i64) {
+        let runtimes = (self.runtimes)(node);
+        let Some(log) = runtimes.awaited(log) else { return };
+        match replayed {
+            Ok((machine, end)) => (self.start)(node, log.clone(), machine, end, now),
+            Err(error) => {
+                let (topic, partition) = (self.topic, log.partition.index);
+                tracing::error!(%topic, partition, error, "failed to load coordinator state");
+            }
+        }
+        runtimes.end_load(&log);
+    }
 }
 
 /// The partitions of a topic that this node leads.
@@ -65,7 +132,7 @@ fn update_topics(node: &Node, before: &Image, image: &Image, now: i64) {
     let partitions =
         deleted.iter().flat_map(|topic| (0..).zip(&topic.partitions).map(|(index, _)| (&*topic.name, index)));
     let partitions: Vec<(&str, i32)> = partitions.collect();
-    for coordinator in coordinators {
+    for coordinator in coordinators.into_values() {
         coordinator.decide(now, |machine| {
             machine.set_image(image.clone(), &changed, any_created);
             machine.partitions_deleted(&partitions)

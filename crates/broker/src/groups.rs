@@ -9,7 +9,6 @@ use andiron_coordinator::routing::partition_for;
 use andiron_coordinator::{
     Call as GroupCall, EndOfTransaction, GroupCoordinator, Record, Request, RequestContext, Response,
 };
-use andiron_metadata::image::Image;
 use andiron_protocol::ErrorCode;
 use andiron_protocol::batch::{BatchHeader, BatchOptions, ControlType, EndTxnMarker};
 use andiron_protocol::topic::OFFSETS_TOPIC;
@@ -22,9 +21,6 @@ use crate::node::Node;
 
 /// A coordinator's response, or the error that prevented one.
 pub(crate) type CoordinatorResult = Result<Response, ErrorCode>;
-
-/// The coordinator of one partition.
-pub(crate) type Coordinator = Arc<MachineRuntime<GroupCoordinator>>;
 
 /// The coordinators by partition.
 pub(crate) type Coordinators = MachineRuntimes<GroupCoordinator>;
@@ -40,14 +36,8 @@ pub(crate) fn call(call: &Call<'_>, request: Request) -> GroupCall {
     GroupCall { context, request }
 }
 
-/// Submits a request to a given coordinator.
-pub(crate) fn submit_to(coordinator: &Coordinator, of: &Call<'_>, request: Request, waiter: Waiter<Response>) {
-    coordinator.submit(of.now, call(of, request), TransactionProof::None, waiter);
-    of.node.alarm_before(coordinator.next_deadline());
-}
-
-/// Loads the coordinator of a partition from its log.
-pub(crate) fn load(node: &Node, log: MachineLog, image: &Image, now: i64) -> Result<(), String> {
+/// Replays the log of a partition.
+pub(crate) fn read(node: &Node, log: &MachineLog) -> Result<(GroupCoordinator, i64), String> {
     let mut machine = GroupCoordinator::new(node.config().group_config());
     let (partition, index) = (&log.partition, log.partition.index);
     let end = read_log(partition, |header, record| match decode(header, record) {
@@ -58,7 +48,12 @@ pub(crate) fn load(node: &Node, log: MachineLog, image: &Image, now: i64) -> Res
             tracing::warn!(partition = index, offset, %error, "skipped an unreadable record of {OFFSETS_TOPIC}");
         }
     })?;
-    machine.set_image(image.clone(), &BTreeSet::new(), false);
+    Ok((machine, end))
+}
+
+/// Starts a coordinator that has replayed its log up to `end`.
+pub(crate) fn start(node: &Node, log: MachineLog, mut machine: GroupCoordinator, end: i64, now: i64) {
+    machine.set_image(node.image(), &BTreeSet::new(), false);
     let loaded = machine.loaded(now);
     let runtime =
         MachineRuntime::new(log, ReplicatedMachine::with_uncommitted(machine, end, (), 0), encode, None, None);
@@ -70,8 +65,7 @@ pub(crate) fn load(node: &Node, log: MachineLog, image: &Image, now: i64) -> Res
             break;
         }
     }
-    node.coordinators().insert(index, runtime);
-    Ok(())
+    node.coordinators().insert(runtime);
 }
 
 /// Encodes records as one batch. Transactional offsets and markers carry their producer's id and epoch.
@@ -113,36 +107,34 @@ fn decode(header: &BatchHeader, record: &andiron_protocol::batch::Record<'_>) ->
     Ok(Some(if transactional { decoded.in_transaction(producer_id, producer_epoch) } else { decoded }))
 }
 
-/// Every coordinator there is.
-pub(crate) fn coordinators(node: &Arc<Node>) -> Vec<Coordinator> {
-    node.coordinators().all()
+/// The partition that keeps a group, if the topic is there.
+pub(crate) fn partition_of(node: &Node, group: &str) -> Option<i32> {
+    node.partition_count(OFFSETS_TOPIC).map(|count| partition_for(group, count))
 }
 
-/// Submits a transactional request to the coordinator of a partition.
-pub(crate) fn submit_in_transaction(
-    node: &Arc<Node>,
+/// Submits a request to the coordinator of a partition; `proof` shows that its records belong to a transaction, if they do.
+pub(crate) fn submit_to(
+    node: &Node,
     partition: i32,
     now: i64,
     call: GroupCall,
     proof: TransactionProof,
     waiter: Waiter<Response>,
 ) {
-    let Some(coordinator) = node.coordinators().get(partition) else { return waiter(Err(ErrorCode::NotCoordinator)) };
-    coordinator.submit(now, call, proof, waiter);
-    node.alarm_before(coordinator.next_deadline());
+    match node.coordinators().get(partition) {
+        Ok(coordinator) => {
+            coordinator.submit(now, call, proof, waiter);
+            node.alarm_before(coordinator.next_deadline());
+        }
+        Err(error) => waiter(Err(error)),
+    }
 }
 
-/// The partition that keeps a group, if the topic is there.
-pub(crate) fn partition_of(node: &Arc<Node>, group: &str) -> Option<i32> {
-    node.partition_count(OFFSETS_TOPIC).map(|count| partition_for(group, count))
-}
-
-/// Hands a request about one group to the coordinator that keeps it.
+/// Submits a request to the coordinator of a group, and waits briefly if that is not loaded yet.
 pub(crate) fn submit(of: &Call<'_>, group: &str, request: Request, waiter: Waiter<Response>) {
     let call = call(of, request);
-    deferred::with_coordinator(of.node, group, of.now, move |node, coordinator, now| {
-        let Some(coordinator) = coordinator else { return waiter(Err(ErrorCode::NotCoordinator)) };
-        coordinator.submit(now, call, TransactionProof::None, waiter);
-        node.alarm_before(coordinator.next_deadline());
+    deferred::when_loaded(of.node, group, of.now, move |node, partition, now| match partition {
+        Some(partition) => submit_to(node, partition, now, call, TransactionProof::None, waiter),
+        None => waiter(Err(ErrorCode::NotCoordinator)),
     });
 }

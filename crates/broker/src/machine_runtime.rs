@@ -1,12 +1,14 @@
 //! Runs a state machine on a partition, like Kafka's `CoordinatorRuntime`: appends the records of each request and
 //! sends the response once they are committed. A runtime lasts for one leader epoch of its partition.
 
+mod by_partition;
+
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
-use parking_lot::{Mutex, MutexGuard, RwLock};
+use parking_lot::{Mutex, MutexGuard};
 
 use andiron_protocol::ErrorCode;
 use andiron_protocol::batch::{BatchBuilder, BatchHeader, BatchOptions, Batches, Record};
@@ -17,6 +19,8 @@ use crate::errors;
 use crate::events::LogEvent;
 use crate::limits::{REPLAY_STEP_BYTES, TIMER_APPEND_RETRY_MS};
 use crate::partition::{HighWatermarkListener, Partition, PartitionAppendError};
+
+pub(crate) use by_partition::MachineRuntimes;
 
 /// Encodes the records of one decision as a batch with the given timestamp.
 pub(crate) type Encode<M> = fn(i64, &[<M as StateMachine>::Record]) -> Result<Bytes, String>;
@@ -36,6 +40,7 @@ pub(crate) type ViewListener<V> = Box<dyn Fn(&V) + Send + Sync>;
 pub(crate) type UnsolicitedHandler<A> = Box<dyn Fn(A) + Send + Sync>;
 
 /// A partition in a leader epoch of this node.
+#[derive(Clone)]
 pub(crate) struct MachineLog {
     pub(crate) partition: Arc<Partition>,
     pub(crate) leader_epoch: i32,
@@ -47,6 +52,14 @@ impl MachineLog {
     pub(crate) fn if_leader(partition: &Arc<Partition>) -> Option<MachineLog> {
         let leader_epoch = partition.bounds()?.leader_epoch;
         Some(MachineLog { partition: Arc::clone(partition), leader_epoch, commit_timeout_ms: None })
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.partition.bounds().is_none_or(|bounds| bounds.log_start == bounds.log_end)
+    }
+
+    fn is_same(&self, other: &MachineLog) -> bool {
+        Arc::ptr_eq(&self.partition, &other.partition) && self.leader_epoch == other.leader_epoch
     }
 }
 
@@ -114,91 +127,6 @@ pub(crate) fn read_log_from(
         }
     }
     Ok(end)
-}
-
-/// The machines of a topic that this node keeps, by partition.
-pub(crate) struct MachineRuntimes<M: StateMachine> {
-    by_partition: RwLock<BTreeMap<i32, Arc<MachineRuntime<M>>>>,
-    loading: AtomicBool,
-}
-
-impl<M: StateMachine> Default for MachineRuntimes<M> {
-    fn default() -> Self {
-        MachineRuntimes { by_partition: RwLock::default(), loading: AtomicBool::new(false) }
-    }
-}
-
-impl<M> MachineRuntimes<M>
-where
-    M: StateMachine + Send + 'static,
-    M::Response: Send,
-    M::Record: Send,
-    M::View: Send,
-    M::Event: LogEvent,
-{
-    /// Adds the loaded machine of a partition.
-    pub(crate) fn insert(&self, partition: i32, runtime: Arc<MachineRuntime<M>>) {
-        self.by_partition.write().insert(partition, runtime);
-    }
-
-    /// Returns the machine of a partition if it is loaded.
-    pub(crate) fn get(&self, partition: i32) -> Option<Arc<MachineRuntime<M>>> {
-        self.by_partition.read().get(&partition).cloned()
-    }
-
-    /// Returns all loaded machines.
-    pub(crate) fn all(&self) -> Vec<Arc<MachineRuntime<M>>> {
-        self.by_partition.read().values().cloned().collect()
-    }
-
-    /// Whether a machine is about to be added, so that `all` is incomplete.
-    pub(crate) fn is_loading(&self) -> bool {
-        self.loading.load(Ordering::Acquire)
-    }
-
-    /// Unloads the machines that run on none of these logs, and calls `load` for each log without a machine.
-    pub(crate) fn reconcile(&self, logs: Vec<MachineLog>, load: impl Fn(MachineLog) -> Result<(), String>) {
-        let mut missing: BTreeMap<i32, MachineLog> = logs.into_iter().map(|log| (log.partition.index, log)).collect();
-        let mut unloaded = Vec::new();
-        self.by_partition.write().retain(|index, runtime| {
-            let Some(log) = missing.get(index).filter(|log| runtime.runs_on(log)) else {
-                unloaded.push(Arc::clone(runtime));
-                return false;
-            };
-            runtime.commit_timeout_ms.store(log.commit_timeout_ms.unwrap_or(NEVER), Ordering::Relaxed);
-            missing.remove(index);
-            true
-        });
-        self.loading.store(!missing.is_empty(), Ordering::Release);
-        unloaded.iter().for_each(|runtime| runtime.abandon());
-        for (partition, log) in missing {
-            let topic = Arc::clone(&log.partition.topic);
-            if let Err(error) = load(log) {
-                tracing::error!(%topic, partition, error, "failed to load coordinator state");
-            }
-        }
-        self.loading.store(false, Ordering::Release);
-    }
-
-    /// The first deadline of all.
-    pub(crate) fn next_deadline(&self) -> Option<i64> {
-        self.by_partition.read().values().map(|runtime| runtime.next_deadline()).min()
-    }
-
-    /// Fires the due timers of all machines.
-    pub(crate) fn deadline(&self, now: i64) {
-        let due: Vec<_> =
-            self.by_partition.read().values().filter(|runtime| runtime.next_deadline() <= now).cloned().collect();
-        for runtime in due {
-            runtime.deadline(now);
-        }
-    }
-
-    /// Unloads all machines at shutdown; pending requests fail with NOT_COORDINATOR.
-    pub(crate) fn abandon(&self) {
-        let all = std::mem::take(&mut *self.by_partition.write());
-        all.values().for_each(|runtime| runtime.abandon());
-    }
 }
 
 /// A full disk and changes of leader or ISR have their own log lines, which each refused append need not repeat.

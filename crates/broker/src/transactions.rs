@@ -13,7 +13,6 @@ use andiron_coordinator::StateMachine;
 use andiron_coordinator::routing::partition_for;
 use andiron_coordinator::transactions::{Call, Request, Response, TransactionCoordinator, TransactionRecord};
 use andiron_metadata::features::TRANSACTION_VERSION;
-use andiron_metadata::image::Image;
 use andiron_protocol::ErrorCode;
 use andiron_protocol::batch::BatchOptions;
 use andiron_protocol::topic::TRANSACTION_STATE_TOPIC;
@@ -32,11 +31,11 @@ pub(crate) type Coordinator = Arc<MachineRuntime<TransactionCoordinator>>;
 /// The coordinators by partition.
 pub(crate) type Coordinators = MachineRuntimes<TransactionCoordinator>;
 
-/// Loads the coordinator of a partition from its log and resumes prepared transactions.
-pub(crate) fn load(node: &Node, log: MachineLog, image: &Image, now: i64) -> Result<(), String> {
+/// Replays the log of a partition.
+pub(crate) fn read(node: &Node, log: &MachineLog) -> Result<(TransactionCoordinator, i64), String> {
     let mut machine =
-        TransactionCoordinator::new(node.config().transaction_config(), image.feature(TRANSACTION_VERSION));
-    let (partition, index, coordinator_epoch) = (&log.partition, log.partition.index, log.leader_epoch);
+        TransactionCoordinator::new(node.config().transaction_config(), node.image().feature(TRANSACTION_VERSION));
+    let (partition, index) = (&log.partition, log.partition.index);
     let end = read_log(partition, |header, record| {
         if header.attributes.is_control() {
             return;
@@ -48,6 +47,12 @@ pub(crate) fn load(node: &Node, log: MachineLog, image: &Image, now: i64) -> Res
             }
         }
     })?;
+    Ok((machine, end))
+}
+
+/// Starts a coordinator that has replayed its log up to `end`, and resumes prepared transactions.
+pub(crate) fn start(node: &Node, log: MachineLog, mut machine: TransactionCoordinator, end: i64, now: i64) {
+    let (index, coordinator_epoch) = (log.partition.index, log.leader_epoch);
     let loaded = machine.loaded(now);
     let weak = node.weak();
     let unsolicited: UnsolicitedHandler<Response> = Box::new(move |response| {
@@ -65,9 +70,8 @@ pub(crate) fn load(node: &Node, log: MachineLog, image: &Image, now: i64) -> Res
     let replicated = ReplicatedMachine::with_uncommitted(machine, end, (), 0);
     let runtime = MachineRuntime::new(log, replicated, encode, None, Some(unsolicited));
     // A completion looks its coordinator up, so that is added first.
-    node.transactions().insert(index, Arc::clone(&runtime));
+    node.transactions().insert(Arc::clone(&runtime));
     runtime.decide(now, |_| loaded);
-    Ok(())
 }
 
 fn encode(now: i64, records: &[TransactionRecord]) -> Result<bytes::Bytes, String> {
@@ -75,12 +79,17 @@ fn encode(now: i64, records: &[TransactionRecord]) -> Result<bytes::Bytes, Strin
     batch(now, BatchOptions::default(), records)
 }
 
+/// The coordinator of a transactional id, or the error for a request to it.
+pub(crate) fn find(node: &Node, transactional_id: &str) -> Result<Coordinator, ErrorCode> {
+    let count = node.partition_count(TRANSACTION_STATE_TOPIC).ok_or(ErrorCode::NotCoordinator)?;
+    node.transactions().get(partition_for(transactional_id, count))
+}
+
 /// Submits a request to the coordinator of a transactional id.
 pub(crate) fn submit(node: &Arc<Node>, transactional_id: &str, now: i64, request: Request, waiter: Waiter<Response>) {
-    let partition = node.partition_count(TRANSACTION_STATE_TOPIC).map(|count| partition_for(transactional_id, count));
-    match partition.and_then(|partition| node.transactions().get(partition)) {
-        Some(coordinator) => submit_to(node, &coordinator, now, request, waiter),
-        None => waiter(Err(ErrorCode::NotCoordinator)),
+    match find(node, transactional_id) {
+        Ok(coordinator) => submit_to(node, &coordinator, now, request, waiter),
+        Err(error) => waiter(Err(error)),
     }
 }
 

@@ -59,6 +59,7 @@ fn one(
     transaction: AddPartitionsToTxnTransaction,
     then: impl FnOnce(AddPartitionsToTxnResult) + Send + 'static,
 ) {
+    let expected_epoch = transactions::verify::expected_coordinator_epoch(&transaction);
     let AddPartitionsToTxnTransaction { transactional_id, producer_id, producer_epoch, verify_only, topics, .. } =
         transaction;
     let result = {
@@ -122,7 +123,11 @@ fn one(
             if is_missing { ErrorCode::TransactionAbortable } else { error }
         }));
     };
-    transactions::submit(call.node, &id, call.now, request, Box::new(answered));
+    match transactions::find(call.node, &id) {
+        Ok(found) if Some(found.leader_epoch()) < expected_epoch => answered(Err(ErrorCode::CoordinatorLoadInProgress)),
+        Ok(found) => transactions::submit_to(call.node, &found, call.now, request, Box::new(answered)),
+        Err(error) => answered(Err(error)),
+    }
 }
 
 fn topic_result(

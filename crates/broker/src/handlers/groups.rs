@@ -18,6 +18,7 @@ use andiron_protocol::messages::{
     SyncGroupRequest, SyncGroupResponse,
 };
 use andiron_protocol::messages::{delete_groups_response, describe_groups_response};
+use andiron_storage::TransactionProof;
 
 use super::named::Order;
 use super::{Call, Responder};
@@ -110,6 +111,8 @@ pub(super) fn sync(call: &Call<'_>, request: SyncGroupRequest, responder: Respon
 pub(super) fn heartbeat(call: &Call<'_>, request: HeartbeatRequest, responder: Responder) {
     let group = request.group_id.clone();
     forward(call, &group, Request::Heartbeat(request), responder, picked!(Heartbeat), |error| {
+        // The Java consumer takes this error of a heartbeat for fatal. Sessions begin again when the load ends.
+        let error = if error == ErrorCode::CoordinatorLoadInProgress { ErrorCode::None } else { error };
         HeartbeatResponse::default().with_error_code(error.code())
     });
 }
@@ -316,14 +319,14 @@ pub(super) fn list(call: &Call<'_>, request: ListGroupsRequest, responder: Respo
         return responder
             .send(&ListGroupsResponse::default().with_error_code(ErrorCode::CoordinatorLoadInProgress.code()));
     }
-    let coordinators = groups::coordinators(call.node);
+    let coordinators = call.node.coordinators().all();
     let gather = Gather::new(coordinators.len(), move |answers: Vec<ListGroupsResponse>| {
         let error = answers.iter().map(|a| a.error_code).find(|code| *code != 0).unwrap_or(0);
         let mut groups: Vec<_> = answers.into_iter().flat_map(|a| a.groups).collect();
         groups.sort_by(|a, b| a.group_id.cmp(&b.group_id));
         responder.send(&ListGroupsResponse::default().with_error_code(error).with_groups(groups));
     });
-    for (place, coordinator) in coordinators.into_iter().enumerate() {
+    for (place, partition) in coordinators.into_keys().enumerate() {
         let gather = gather.clone();
         let answer = move |asked: CoordinatorResult| match asked {
             Ok(Response::ListGroups(answer)) => gather.put(place, answer),
@@ -331,6 +334,7 @@ pub(super) fn list(call: &Call<'_>, request: ListGroupsRequest, responder: Respo
             Ok(_) | Err(ErrorCode::NotCoordinator) => gather.put(place, ListGroupsResponse::default()),
             Err(error) => gather.put(place, ListGroupsResponse::default().with_error_code(error.code())),
         };
-        groups::submit_to(&coordinator, call, Request::ListGroups(request.clone()), Box::new(answer));
+        let list = groups::call(call, Request::ListGroups(request.clone()));
+        groups::submit_to(call.node, partition, call.now, list, TransactionProof::None, Box::new(answer));
     }
 }

@@ -49,7 +49,7 @@ pub(super) fn handle(call: &Call<'_>, request: ListTransactionsRequest, responde
         }
         responder.send(&answer);
     });
-    for (place, coordinator) in coordinators.into_iter().enumerate() {
+    for (place, coordinator) in coordinators.into_values().enumerate() {
         let gather = gather.clone();
         let answered = move |answer: Result<Response, ErrorCode>| {
             gather.put(

@@ -37,13 +37,14 @@ pub(super) fn handle(call: &Call<'_>, mut request: TxnOffsetCommitRequest, respo
         responder.send(&answer(order.all(ErrorCode::None)));
         return;
     }
-    let found = groups::partition_of(call.node, &request.group_id).and_then(|index| {
-        let partition = snapshot.topic(OFFSETS_TOPIC)?.partition(index)?;
-        call.node.coordinators().get(index).map(|_| (index, Arc::clone(partition)))
+    let found = groups::partition_of(call.node, &request.group_id).ok_or(ErrorCode::NotCoordinator).and_then(|index| {
+        call.node.coordinators().get(index)?;
+        let partition = snapshot.topic(OFFSETS_TOPIC).and_then(|topic| topic.partition(index));
+        Ok((index, Arc::clone(partition.ok_or(ErrorCode::NotCoordinator)?)))
     });
-    let Some((index, partition)) = found else {
-        responder.send(&answer(order.all(ErrorCode::NotCoordinator)));
-        return;
+    let (index, partition) = match found {
+        Ok(found) => found,
+        Err(error) => return responder.send(&answer(order.all(error))),
     };
     let verification = VerificationRequest {
         node: Arc::clone(call.node),
@@ -61,7 +62,7 @@ pub(super) fn handle(call: &Call<'_>, mut request: TxnOffsetCommitRequest, respo
     };
     verify_partitions(verification, vec![(partition, NO_SEQUENCE)], move |mut proofs| {
         match proofs.pop().unwrap_or(Err(ErrorCode::UnknownServerError)) {
-            Ok(proof) => groups::submit_in_transaction(&node, index, now, group_call, proof, Box::new(answered)),
+            Ok(proof) => groups::submit_to(&node, index, now, group_call, proof, Box::new(answered)),
             Err(error) => answered(Err(error)),
         }
     });

@@ -60,8 +60,13 @@ impl Node {
 
     /// Loads and unloads coordinators after a change that no image caused.
     pub(crate) fn reconcile_coordinators(&self, now: i64) {
+        self.between_images(|| coordinators::reconcile(self, &self.snapshot().image, now));
+    }
+
+    /// Runs `work` while no image is being applied.
+    pub(crate) fn between_images(&self, work: impl FnOnce()) {
         let _one_at_a_time = self.applying.lock();
-        coordinators::reconcile(self, &self.snapshot().image, now);
+        work();
     }
 
     /// Opens new partitions whose logs found no space.

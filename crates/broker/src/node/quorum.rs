@@ -1,7 +1,8 @@
 //! A node's part in the controller quorum and its membership of the cluster.
 //!
 //! All of that state belongs to the [`Driver`], which one thread runs; other threads post tasks to it. A second thread applies
-//! committed images and calls waiters, so that opening many logs delays no election and no heartbeat.
+//! committed images and calls waiters, so that opening many logs delays no election and no heartbeat. A third loads
+//! coordinators, so that a large log delays no image.
 
 mod active;
 mod calls;
@@ -65,6 +66,8 @@ pub struct QuorumStatus {
 
 type Task = Box<dyn FnOnce(&mut Driver, &Node) + Send>;
 
+type Load = Box<dyn FnOnce(&Node) + Send>;
+
 /// Work for the publishing thread.
 enum Publication {
     Image(Box<Image>),
@@ -77,6 +80,7 @@ pub(super) struct QuorumRuntime {
     driver: Mutex<Driver>,
     tasks: Queue<Task>,
     publications: Queue<Publication>,
+    loads: Queue<Load>,
     /// Held by the caller that runs the queues.
     runner: Mutex<()>,
     /// When the driver is due without a task, unless it has a thread.
@@ -96,6 +100,7 @@ impl QuorumRuntime {
             driver: Mutex::new(driver),
             tasks: Queue::new(),
             publications: Queue::new(),
+            loads: Queue::new(),
             runner: Mutex::new(()),
             deadline: AtomicI64::new(i64::MIN),
             inline: AtomicBool::new(false),
@@ -118,6 +123,7 @@ impl QuorumRuntime {
     pub(super) fn stop(&self) {
         self.tasks.close();
         self.publications.close();
+        self.loads.close();
         self.driver.lock().drop_pending();
         self.deadline.store(NEVER, Ordering::Release);
     }
@@ -178,7 +184,13 @@ impl Node {
                         self.run_publications();
                     }
                 });
-            if let Err(error) = publisher {
+            let loader = std::thread::Builder::new().name("andiron-loader".to_owned()).spawn_scoped(scope, || {
+                let _guard = PanicGuard(self);
+                while self.quorum.loads.wait(Duration::MAX) {
+                    self.run_loads();
+                }
+            });
+            if let Err(error) = publisher.and(loader) {
                 return self.set_status(NodeStatus::Failed(format!("cannot start a thread: {error}")));
             }
             let _guard = PanicGuard(self);
@@ -201,10 +213,18 @@ impl Node {
         let mut worked = false;
         while !quorum.tasks.is_empty() || (!worked && quorum.next_deadline() <= now) {
             let Some(_runner) = quorum.runner.try_lock() else { break };
+            // Loads wait for the next call, so that simulations see requests arrive while they are pending.
+            if !worked {
+                self.run_loads();
+            }
             let deadline = self.run_driver(now);
+            let deadline = if quorum.loads.is_empty() { deadline } else { now };
             quorum.deadline.store(deadline, Ordering::Release);
             self.alarm_before(deadline);
             self.run_publications();
+            if quorum.inline.load(Ordering::Acquire) {
+                self.run_loads();
+            }
             worked = true;
         }
         worked
@@ -230,6 +250,20 @@ impl Node {
         callbacks.into_iter().for_each(|callback| callback());
     }
 
+    /// Hands the load of a coordinator to its thread. After `stop` it is dropped.
+    pub(crate) fn load_in_background(&self, load: impl FnOnce(&Node) + Send + 'static) {
+        self.quorum.loads.push(Box::new(load));
+        let now = self.now();
+        let due = |deadline: i64| (deadline != NEVER).then_some(deadline.min(now));
+        if self.quorum.deadline.fetch_update(Ordering::AcqRel, Ordering::Acquire, due).is_ok() {
+            self.alarm_before(now);
+        }
+    }
+
+    fn run_loads(&self) {
+        self.quorum.loads.take().into_iter().for_each(|load| load(self));
+    }
+
     /// Hands a task to the driver. After `stop` it is dropped.
     fn post(&self, task: impl FnOnce(&mut Driver, &Node) + Send + 'static) {
         self.quorum.tasks.push(Box::new(task));
@@ -246,6 +280,7 @@ impl Node {
     pub(super) fn join_cluster(&self, now: i64) -> Result<(), NodeError> {
         self.post(Driver::check_own_address);
         self.metadata_due(now);
+        self.run_loads();
         let mut driver = self.quorum.driver.lock();
         let is_alone = driver.replica.is_only_voter();
         let log = driver.replica.storage();

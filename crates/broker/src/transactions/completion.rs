@@ -32,7 +32,7 @@ impl TransactionCompletion {
     /// `None` once the coordinator is unloaded: the next one finds the transaction prepared and completes it.
     fn coordinator(&self) -> Option<(Arc<Node>, Coordinator)> {
         let node = self.node.upgrade()?;
-        let coordinator = node.transactions().get(self.state_partition)?;
+        let coordinator = node.transactions().get(self.state_partition).ok()?;
         (coordinator.leader_epoch() == self.coordinator_epoch).then_some((node, coordinator))
     }
 

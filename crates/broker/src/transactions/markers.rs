@@ -93,10 +93,12 @@ fn end_in_group_coordinator(
     let answered = move |answer: groups::CoordinatorResult| match answer {
         Ok(_) => written(ErrorCode::None),
         // Kafka's transaction coordinator retries only after the errors of a partition.
-        Err(ErrorCode::NotCoordinator | ErrorCode::CoordinatorNotAvailable) => written(ErrorCode::NotLeaderOrFollower),
+        Err(ErrorCode::NotCoordinator | ErrorCode::CoordinatorNotAvailable | ErrorCode::CoordinatorLoadInProgress) => {
+            written(ErrorCode::NotLeaderOrFollower)
+        }
         Err(error) => written(error),
     };
-    groups::submit_in_transaction(node, partition, now, call, proof, Box::new(answered));
+    groups::submit_to(node, partition, now, call, proof, Box::new(answered));
 }
 
 fn append(

@@ -23,6 +23,16 @@ use crate::coordinators;
 use crate::node::Node;
 use crate::partition::Partition;
 
+/// A tagged field of a transaction in AddPartitionsToTxn: the coordinator epoch in the sender's metadata. Kafka ignores it.
+const COORDINATOR_EPOCH_TAG: i32 = 10_003;
+
+/// The coordinator epoch that the sender of a verification expects. A coordinator of an earlier one has lost and regained
+/// its role without learning of either, and may take a finished transaction for ongoing.
+pub(crate) fn expected_coordinator_epoch(transaction: &AddPartitionsToTxnTransaction) -> Option<i32> {
+    let field = transaction.unknown_tagged_fields.get(&COORDINATOR_EPOCH_TAG)?;
+    field.first_chunk().copied().map(i32::from_be_bytes)
+}
+
 /// The transaction features that a client supports, by request version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum TransactionSupportedOperation {
@@ -118,10 +128,11 @@ impl Verification {
         }
         let names = guards.iter().filter_map(|(slot, _)| self.targets.get(*slot)).map(name).collect();
         let verification = self.verification.clone();
-        let epoch = replicated_coordinator_epoch(&verification.node.snapshot().image, &verification.transactional_id);
+        let snapshot = verification.node.snapshot();
+        let epoch = replicated_coordinator_epoch(&snapshot.image, &verification.transactional_id);
         let is_superseded = epoch.is_some()
             && self.targets.iter().any(|(partition, _)| partition.coordinator_epoch(verification.producer.id) > epoch);
-        verify_with_coordinator(&verification, names, move |answer| {
+        verify_with_coordinator(&verification, &snapshot.image, names, move |answer| {
             let is_refusal = answer.as_ref().map_or_else(|error| !error.is_retriable(), |missing| !missing.is_empty());
             if !(is_refusal || is_superseded) || epoch.is_none() {
                 return self.on_response(guards, answer);
@@ -199,14 +210,20 @@ impl TransactionSupportedOperation {
 /// Verifies the partitions with the coordinator, or adds them to the transaction.
 fn verify_with_coordinator(
     verification: &VerificationRequest,
+    image: &Image,
     partitions: BTreeSet<TopicPartition>,
     then: impl FnOnce(Result<BTreeSet<TopicPartition>, ErrorCode>) + Send + 'static,
 ) {
     let VerificationRequest { node, transactional_id, .. } = verification;
-    let coordinator =
-        coordinators::find(&node.snapshot().image, TRANSACTION_STATE_TOPIC, transactional_id).map(|broker| broker.id);
+    let coordinator = coordinators::find(image, TRANSACTION_STATE_TOPIC, transactional_id).map(|broker| broker.id);
     if let Some(remote) = coordinator.filter(|id| *id != node.config().node_id) {
-        return verify_remotely(verification, remote, partitions, then);
+        return verify_remotely(
+            verification,
+            remote,
+            replicated_coordinator_epoch(image, transactional_id),
+            partitions,
+            then,
+        );
     }
     let adds = verification.support == TransactionSupportedOperation::AddPartition;
     let request = Request::AddPartitions(AddPartitions {
@@ -231,16 +248,20 @@ fn verify_with_coordinator(
 fn verify_remotely(
     verification: &VerificationRequest,
     coordinator: i32,
+    coordinator_epoch: Option<i32>,
     partitions: BTreeSet<TopicPartition>,
     then: impl FnOnce(Result<BTreeSet<TopicPartition>, ErrorCode>) + Send + 'static,
 ) {
     let topic = |(name, indexes)| AddPartitionsToTxnTopic::default().with_name(name).with_partitions(indexes);
-    let transaction = AddPartitionsToTxnTransaction::default()
+    let mut transaction = AddPartitionsToTxnTransaction::default()
         .with_transactional_id(TransactionalId(StrBytes::from_string(verification.transactional_id.to_string())))
         .with_producer_id(ProducerId(verification.producer.id))
         .with_producer_epoch(verification.producer.epoch)
         .with_verify_only(verification.support != TransactionSupportedOperation::AddPartition)
         .with_topics(by_topic(&partitions).map(topic).collect());
+    if let Some(epoch) = coordinator_epoch {
+        transaction.unknown_tagged_fields.insert(COORDINATOR_EPOCH_TAG, epoch.to_be_bytes().to_vec().into());
+    }
     channel::send(&verification.node, coordinator, transaction, move |results| then(not_added(partitions, &results)));
 }
 

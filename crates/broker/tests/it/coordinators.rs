@@ -1,11 +1,13 @@
-//! A group coordinator whose broker learns of its partition later than the others.
+//! A group coordinator whose broker learns of its partition later than the others, or is still loading it.
 
 use std::sync::mpsc::Receiver;
 
 use andiron_broker::ResponseFrame;
 use andiron_protocol::ErrorCode;
 use andiron_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
-use andiron_protocol::messages::{ApiKey, FindCoordinatorRequest, GroupId, OffsetCommitRequest, OffsetFetchRequest};
+use andiron_protocol::messages::{
+    ApiKey, FindCoordinatorRequest, GroupId, ListGroupsRequest, OffsetCommitRequest, OffsetFetchRequest,
+};
 use andiron_protocol::topic::OFFSETS_TOPIC;
 
 use crate::brokers::Brokers;
@@ -69,4 +71,25 @@ fn a_shutdown_fails_the_requests_that_wait() {
     assert!(pending.try_recv().is_err());
     brokers.nodes[&2].drain();
     assert_eq!(commit_error(&pending), ErrorCode::NotCoordinator.code());
+}
+
+#[test]
+fn an_image_is_applied_before_its_coordinator_is_loaded_and_requests_wait_for_the_load() {
+    let mut brokers = Brokers::new("");
+    brokers.create("orders", &[1], &[]);
+    brokers.create(OFFSETS_TOPIC, &[2, 3], &[]);
+    brokers.run_for(100);
+    let pending = commit(&brokers, 5);
+    brokers.run_for(100);
+    assert_eq!(commit_error(&pending), 0);
+
+    brokers.nodes[&2].begin_shutdown(brokers.now);
+    while brokers.nodes[&3].image().partition(OFFSETS_TOPIC, 0).unwrap().leader != 3 {
+        brokers.now += 1;
+        brokers.deliver_all();
+        brokers.nodes.values().for_each(|node| _ = node.metadata_due(brokers.now));
+    }
+    let listed = brokers.send(3, 4, &ListGroupsRequest::default()).try_recv().unwrap();
+    assert_eq!(decode::<ListGroupsRequest>(4, listed).error_code, ErrorCode::CoordinatorLoadInProgress.code());
+    assert_eq!(brokers.ask(3, 7, &fetch_request()).topics[0].partitions[0].committed_offset, 5);
 }

@@ -2,7 +2,9 @@
 
 use andiron_protocol::ErrorCode;
 use andiron_protocol::batch::BatchOptions;
-use andiron_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
+use andiron_protocol::messages::add_partitions_to_txn_request::{
+    AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
+};
 use andiron_protocol::messages::{AddPartitionsToTxnRequest, ApiKey, EndTxnRequest, InitProducerIdRequest, ProducerId};
 use andiron_protocol::topic::TRANSACTION_STATE_TOPIC;
 
@@ -103,4 +105,21 @@ fn a_new_coordinator_sends_the_markers_that_it_finds_only_once_it_has_committed_
     assert_eq!(log_end(&brokers, 2), 0);
     brokers.isolate(&[]);
     brokers.until(|brokers| log_end(brokers, 2) == 1);
+}
+
+#[test]
+fn a_coordinator_verifies_nothing_for_a_sender_that_knows_a_later_epoch_of_it() {
+    let mut brokers = with_transaction(3);
+    let epoch = brokers.nodes[&1].image().partition(TRANSACTION_STATE_TOPIC, 0).unwrap().leader_epoch;
+    let codes = [epoch, epoch + 2].map(|expected| {
+        let transaction = AddPartitionsToTxnTransaction::default()
+            .with_transactional_id(text(ID).into())
+            .with_producer_id(PRODUCER)
+            .with_verify_only(true)
+            .with_topics(vec![AddPartitionsToTxnTopic::default().with_name(name_of("orders")).with_partitions(vec![0])])
+            .with_unknown_tagged_field(10_003, expected.to_be_bytes().to_vec().into());
+        let response = brokers.ask(1, 5, &AddPartitionsToTxnRequest::default().with_transactions(vec![transaction]));
+        response.results_by_transaction[0].topic_results[0].results_by_partition[0].partition_error_code
+    });
+    assert_eq!(codes, [0, ErrorCode::CoordinatorLoadInProgress.code()]);
 }
