@@ -34,6 +34,7 @@ mod sync;
 mod timers;
 mod topics;
 mod transactions;
+mod wall_clock;
 
 pub use andiron_storage::{Disk, DiskFile, RealDisk};
 pub use authorize::{Operation, Resource, authorize};
@@ -47,3 +48,4 @@ pub use registry::RegistryAnswer;
 pub use replication::ReplicaStatus;
 pub use response::{FramePart, Reply, ResponseFrame};
 pub use session::{ListenerType, Principal, Session};
+pub use wall_clock::WallClock;

@@ -256,7 +256,7 @@ where
         };
         waiters.insert(ticket, waiter);
         drop(waiting);
-        let mut replicated = self.replicated.lock();
+        let mut replicated = self.lock_to_decide();
         let expected = replicated.end();
         let outcome = replicated.request(now, ticket, request, |records| {
             let base = self.append(now, records, proof)?;
@@ -273,7 +273,7 @@ where
         if self.next_deadline() > now {
             return;
         }
-        let mut replicated = self.replicated.lock();
+        let mut replicated = self.lock_to_decide();
         self.next_timeout.store(NEVER, Ordering::Relaxed);
         let expired = replicated.expire(now.saturating_sub(self.commit_timeout_ms.load(Ordering::Relaxed)));
         let outcome = replicated.deadline(now, |records| self.append(now, records, TransactionProof::None));
@@ -288,14 +288,20 @@ where
 
     /// Carries out a decision that is not caused by a request.
     pub(crate) fn decide(&self, now: i64, decide: impl FnOnce(&mut M) -> Decision<M::Record, M::Response, M::Event>) {
-        let mut replicated = self.replicated.lock();
+        let mut replicated = self.lock_to_decide();
         let decision = decide(replicated.latest_mut());
         let outcome = replicated.carry_out(now, decision, |records| self.append(now, records, TransactionProof::None));
         self.finish(replicated, now, outcome);
     }
 
+    fn lock_to_decide(&self) -> MutexGuard<'_, ReplicatedMachine<M>> {
+        let mut replicated = self.replicated.lock();
+        replicated.latest_mut().set_wall_clock_offset(self.partition.wall_clock.offset());
+        replicated
+    }
+
     fn append(&self, now: i64, records: &[M::Record], proof: TransactionProof) -> Result<i64, ErrorCode> {
-        let batch = (self.encode)(now, records).map_err(|error| {
+        let batch = (self.encode)(self.partition.wall_clock.at(now), records).map_err(|error| {
             tracing::error!(topic = %self.partition.topic, %error, "failed to encode a state machine record");
             ErrorCode::UnknownServerError
         })?;

@@ -52,6 +52,7 @@ use crate::topics::MetadataCache;
 use crate::transactions;
 use crate::transactions::channel::Channels;
 use crate::transactions::producer_queue::ProducerQueue;
+use crate::wall_clock::WallClock;
 
 pub(crate) use andiron_replication::quorum::wire::TOPIC as METADATA_TOPIC;
 pub use open::NodeError;
@@ -101,6 +102,7 @@ pub struct Node {
     broker_epoch: AtomicI64,
     /// The time of the last call that brought one, for work that is started without.
     clock: AtomicI64,
+    wall_clock: WallClock,
     alarm: Alarm,
     running: AtomicBool,
     draining: AtomicBool,
@@ -116,6 +118,11 @@ impl Node {
     /// The configuration it was started with.
     pub fn config(&self) -> &BrokerConfig {
         &self.config
+    }
+
+    /// Converts `now` to timestamps. The caller keeps its offset up to date.
+    pub fn wall_clock(&self) -> &WallClock {
+        &self.wall_clock
     }
 
     /// At which levels this node logs.

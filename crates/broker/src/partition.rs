@@ -19,6 +19,7 @@ use andiron_storage::{AppendError, AppendOrigin, Log, LogError, ReadError, Tail,
 use crate::journal::{DirJournal, JournalMark, JournaledLog};
 use crate::response::FramePart;
 use crate::sync::{SyncMark, SyncQueue, SyncedLog};
+use crate::wall_clock::WallClock;
 
 pub(crate) use follower::{Following, Truncation};
 pub(crate) use leader::FollowerRead;
@@ -167,6 +168,8 @@ pub(crate) struct Partition {
     /// Whether the partition has other replicas.
     replicated: AtomicBool,
     node: Weak<dyn ReplicaListener>,
+    /// Converts every time that the log is given.
+    pub(crate) wall_clock: WallClock,
     sync_mark: SyncMark,
     journal_mark: JournalMark,
     syncs: Option<Arc<SyncQueue<Partition>>>,
@@ -322,6 +325,7 @@ impl Partition {
         log: Log,
         replica: ReplicaState<PendingAppend>,
         node: Weak<dyn ReplicaListener>,
+        wall_clock: WallClock,
         syncs: Option<Arc<SyncQueue<Partition>>>,
         journal: Option<Arc<DirJournal<Partition>>>,
         touched: bool,
@@ -333,6 +337,7 @@ impl Partition {
             topic_id: log.topic_id().unwrap_or_default(),
             replicated: AtomicBool::new(false),
             node,
+            wall_clock,
             sync_mark: SyncMark::default(),
             journal_mark: JournalMark::default(),
             syncs,

@@ -243,6 +243,10 @@ impl StateMachine for GroupCoordinator {
         out
     }
 
+    fn set_wall_clock_offset(&mut self, offset_ms: i64) {
+        self.timers.wall_clock_offset = offset_ms;
+    }
+
     fn replay(&mut self, offset: i64, record: &Record) {
         match record {
             Record::OffsetCommit { key, value } => {

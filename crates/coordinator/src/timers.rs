@@ -31,9 +31,21 @@ pub(crate) enum Timer {
 pub(crate) struct Timers {
     by_time: BTreeSet<(i64, Timer)>,
     by_name: HashMap<Timer, i64>,
+    /// How far the wall clock is ahead of the monotonic clock of the deadlines.
+    pub wall_clock_offset: i64,
 }
 
 impl Timers {
+    /// The wall-clock time at `now`.
+    pub fn timestamp(&self, now: i64) -> i64 {
+        now.saturating_add(self.wall_clock_offset)
+    }
+
+    /// The time since a stored timestamp. If the clock was set back since, a wait for it is over.
+    pub fn since(&self, timestamp: i64, now: i64) -> i64 {
+        Some(self.timestamp(now).saturating_sub(timestamp)).filter(|age| *age >= 0).unwrap_or(i64::MAX)
+    }
+
     /// Sets the deadline, in place of the one it had.
     pub fn set(&mut self, timer: Timer, at: i64) {
         if let Some(before) = self.by_name.insert(timer.clone(), at) {
@@ -78,6 +90,7 @@ impl Timers {
 
     /// Forgets them all.
     pub fn clear(&mut self) {
-        *self = Self::default();
+        self.by_time.clear();
+        self.by_name.clear();
     }
 }

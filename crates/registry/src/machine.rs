@@ -17,6 +17,7 @@ use crate::subject::Subject;
 #[derive(Debug, Default)]
 pub struct Registry {
     state: State,
+    wall_clock_offset: i64,
 }
 
 type DecisionResult = Result<(Vec<Record>, Reply), RegistryError>;
@@ -29,11 +30,15 @@ impl StateMachine for Registry {
     type Event = std::convert::Infallible;
 
     fn handle(&mut self, now: i64, ticket: Ticket, change: Change) -> Decision<Record, Self::Response> {
-        match self.decide(now, change) {
+        match self.decide(now.saturating_add(self.wall_clock_offset), change) {
             // Also an answer without records waits: it may tell of a version that is not committed yet.
             Ok((records, reply)) => Decision::change(ticket, records, Ok(reply)),
             Err(error) => Decision::change(ticket, Vec::new(), Err(error)),
         }
+    }
+
+    fn set_wall_clock_offset(&mut self, offset_ms: i64) {
+        self.wall_clock_offset = offset_ms;
     }
 
     fn replay(&mut self, _offset: i64, record: &Record) {

@@ -69,13 +69,16 @@ pub trait StateMachine {
     type Event;
 
     /// Handles a request. It may change soft state, which is lost on restart (pending requests, session timers), but not
-    /// durable state. `now` is in milliseconds.
+    /// durable state. `now` is monotonic, in milliseconds.
     fn handle(
         &mut self,
         now: i64,
         ticket: Ticket,
         request: Self::Request,
     ) -> Decision<Self::Record, Self::Response, Self::Event>;
+
+    /// Sets what is to be added to `now` for the timestamps that the machine stores or compares with stored ones.
+    fn set_wall_clock_offset(&mut self, _offset_ms: i64) {}
 
     /// Applies a record: the only way in which durable state changes. Must not fail on a record that `handle` produced.
     fn replay(&mut self, offset: i64, record: &Self::Record);

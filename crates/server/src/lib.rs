@@ -1,6 +1,7 @@
 //! The listeners of a node (Kafka, Spark Connect, schema registry) and its background threads. Requests are handled by
 //! the `broker` and `engine` crates.
 
+mod clock;
 #[cfg(feature = "spark")]
 pub mod connect;
 #[cfg(feature = "spark")]
@@ -18,16 +19,10 @@ mod status;
 
 pub use andiron_broker::config::{BrokerConfig, ConfigError};
 pub use andiron_broker::{Level, Loggers, ROOT_LOGGER};
+pub use clock::now_ms;
 #[cfg(feature = "spark")]
 pub use engine_process::{ENGINE_COMMAND, EngineLog, EngineProcess, run_engine, set_engine_log};
 pub use error::StartError;
 pub use instance::{Instance, Starter};
 pub use node::{Address, Running, SPARK_CONNECT, SPARK_CONNECT_PORT, start, start_for_script};
 pub use registry::{SCHEMA_REGISTRY, SCHEMA_REGISTRY_LISTENERS};
-
-/// The wall clock in milliseconds since 1970, which every room below gets as an argument.
-pub fn now_ms() -> i64 {
-    std::time::SystemTime::now()
-        .duration_since(std::time::UNIX_EPOCH)
-        .map_or(0, |since| i64::try_from(since.as_millis()).unwrap_or(i64::MAX))
-}

@@ -16,7 +16,7 @@ use crate::limits::{DRAIN_MS_MAX, SYNC_THREADS, TIMER_SLEEP_MS_MAX};
 use crate::net::{self, Context, ListenerSockets};
 use crate::peers::TcpNetwork;
 use crate::status::StatusWatch;
-use crate::{StartError, now_ms, registry};
+use crate::{StartError, clock, now_ms, registry};
 
 /// The name of Spark Connect's listener among those of Kafka.
 pub const SPARK_CONNECT: &str = "Spark Connect";
@@ -334,6 +334,7 @@ fn helpers(node: &Arc<Node>) -> Result<Vec<JoinHandle<()>>, StartError> {
     helpers.push(helper("andiron-metadata".to_owned(), node, |node| node.run_metadata(&now_ms))?);
     helpers.push(helper("andiron-timer".to_owned(), node, |node| {
         while node.is_running() {
+            clock::synchronize(node.wall_clock());
             let now = now_ms();
             let sleep = (node.tick(now) - now_ms()).clamp(0, TIMER_SLEEP_MS_MAX);
             node.sleep_until_alarm(Duration::from_millis(sleep.unsigned_abs()));

@@ -171,7 +171,10 @@ impl Cluster {
             }
             FaultKind::SlowDisk => self.machine(id).slow_until = until,
             FaultKind::Pause => self.machine(id).paused_until = until,
-            FaultKind::ClockSkew => self.machine(id).clock_offset_ms += self.random.between(-ms / 4, ms),
+            FaultKind::ClockSkew => {
+                let step_ms = self.random.between(-ms / 4, ms);
+                self.step_wall_clock(id, step_ms);
+            }
             FaultKind::Partition => {
                 let second = if self.random.one_in(3) { self.choose_node() } else { id };
                 self.isolate(&[id, second], ms);

@@ -52,7 +52,10 @@ pub(super) struct Machine {
     pub(super) disk: SimDisk,
     /// A machine without power does not even refuse connections.
     pub(super) has_power: bool,
-    pub(super) clock_offset_ms: i64,
+    /// How far the monotonic clock of the process is ahead of simulated time.
+    clock_offset_ms: i64,
+    /// How far the wall clock was set since the process started.
+    wall_clock_offset_ms: i64,
     pub(super) paused_until: i64,
     pub(super) slow_until: i64,
     pub(super) full_until: i64,
@@ -73,6 +76,7 @@ impl Machine {
             disk: SimDisk::new(random.below(u64::MAX)),
             has_power: true,
             clock_offset_ms: START_MS + random.between(-skew_ms, skew_ms),
+            wall_clock_offset_ms: 0,
             paused_until: 0,
             slow_until: 0,
             full_until: 0,
@@ -120,6 +124,15 @@ impl Cluster {
         self.queue.schedule(self.now() + delay_ms, Event::Machine(id, MachineEvent::Start));
     }
 
+    /// Sets a machine's wall clock forward, or back if `ms` is negative. Its monotonic clock goes on.
+    pub fn step_wall_clock(&mut self, id: i32, ms: i64) {
+        let machine = self.machine(id);
+        machine.wall_clock_offset_ms += ms;
+        if let Some(node) = machine.node() {
+            node.wall_clock().set_offset(machine.wall_clock_offset_ms);
+        }
+    }
+
     /// When a paused process handles an event that is due now. Its threads resume in any order.
     pub(super) fn resumes_at(&mut self, id: i32) -> Option<i64> {
         let until = self.machine(id).paused_until;
@@ -158,6 +171,7 @@ impl Cluster {
         let (now, seed, outbox) = (self.now(), self.random.below(u64::MAX), self.network.outbox());
         let machine = self.machine(id);
         machine.has_power = true;
+        machine.clock_offset_ms += std::mem::take(&mut machine.wall_clock_offset_ms);
         let network = Arc::new(NodeNetwork { id, outbox, disk: machine.disk.clone() });
         let environment = Environment { disk: Arc::new(machine.disk.clone()), network, seed: Some(seed) };
         match trace::on_node(id, || Node::open_in(machine.config.clone(), environment, now + machine.clock_offset_ms)) {

@@ -294,7 +294,7 @@ impl Node {
             clean_shutdown: clean,
             replicated,
             journal: journal_recovery.filter(|_| known),
-            now,
+            now: self.wall_clock.at(now),
         };
         let (new_dir, space) = (open.dir.clone(), Arc::clone(dir.free_space()));
         let opened = Log::open(Arc::clone(&self.disk), partition.clone(), open);
@@ -317,7 +317,7 @@ impl Node {
         };
         let replica = ReplicaState::new(self.config.node_id, durability);
         let syncs = self.config.fsync.then(|| Arc::clone(&self.syncs));
-        Ok(Partition::new(log, replica, self.weak(), syncs, journal, known && !clean))
+        Ok(Partition::new(log, replica, self.weak(), self.wall_clock.clone(), syncs, journal, known && !clean))
     }
 
     /// The checkpointed high watermark, which applies only to the log as it was opened; 0 from the second call on.

@@ -176,7 +176,7 @@ impl Node {
             clean_shutdown: true,
             replicated: false,
             journal: None,
-            now,
+            now: self.wall_clock.at(now),
         };
         let space = self.dirs.iter().find(|home| open.dir.starts_with(home.path())).map(|home| home.free_space());
         let space = space.map(Arc::clone);

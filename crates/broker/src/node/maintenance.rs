@@ -166,7 +166,9 @@ impl Node {
     }
 
     /// The files are removed when their delay is over.
-    pub(crate) fn remove_files_later(&self, files: DeletedFiles) {
+    pub(crate) fn remove_files_later(&self, mut files: DeletedFiles) {
+        // Logs work in wall-clock time.
+        files.remove_at = files.remove_at.saturating_sub(self.wall_clock.offset());
         self.maintenance.lock().deleted_files.push(files);
     }
 

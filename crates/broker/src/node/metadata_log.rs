@@ -22,6 +22,7 @@ use andiron_storage::{Disk, Log, LogConfig, LogDir, LogError, OpenLog, TopicPart
 use super::NodeError;
 use crate::config::BrokerConfig;
 use crate::limits::REPLAY_STEP_BYTES;
+use crate::wall_clock::WallClock;
 
 /// The records with which the log begins.
 const BOOTSTRAP: &str = "bootstrap.checkpoint";
@@ -34,6 +35,7 @@ const INITIAL: SnapshotId = SnapshotId { end_offset: 0, epoch: 0 };
 pub(super) struct MetadataLog {
     disk: Arc<dyn Disk>,
     log: Log,
+    pub(super) wall_clock: WallClock,
     /// Why the files can no longer be used.
     pub(super) failure: Option<String>,
     /// Whether the last write found the disk full.
@@ -106,7 +108,7 @@ pub(super) fn open(
     let state =
         read_file(&*disk, &path.join(QUORUM_STATE), |bytes| QuorumState::from_json(&String::from_utf8_lossy(bytes)))?;
     let bootstrap = read_file(&*disk, &dir.path().join(BOOTSTRAP), snapshot::read_bootstrap)?;
-    let mut log = MetadataLog { disk, log, failure: None, is_full: false };
+    let mut log = MetadataLog { disk, log, wall_clock: WallClock::default(), failure: None, is_full: false };
     let (mut index, mut image) = (LogIndex::new(INITIAL, None), Image::new(cluster_id));
     if let Some(id) = log.snapshots().map_err(|e| wrong(&path, e))?.pop() {
         let contents = log.load_snapshot(id, cluster_id)?;
@@ -186,7 +188,7 @@ impl MetadataLog {
 
     /// Deletes the segments below `offset` that exceed `metadata.max.retention.bytes` or `metadata.max.retention.ms`.
     pub(super) fn apply_retention(&mut self, offset: i64, now: i64) {
-        let deleted = self.log.delete_old_segments(offset, now);
+        let deleted = self.log.delete_old_segments(offset, self.timestamp(now));
         let removed = deleted
             .and_then(|files| files.map_or(Ok(()), |files| andiron_storage::log::remove_deleted(&*self.disk, &files)));
         if let Some(error) = removed.err().filter(|error| !error.is_no_space()) {
@@ -236,9 +238,13 @@ impl QuorumStorage for MetadataLog {
     }
 
     fn append(&mut self, batches: &[u8], now: i64) -> Result<(), StorageError> {
-        let appended = self.log.append_as_follower(batches, now);
+        let appended = self.log.append_as_follower(batches, self.timestamp(now));
         self.is_full = appended.as_ref().is_err_and(|error| error.is_no_space()) && !self.log.is_offline();
         appended.map(drop).map_err(|error| if self.is_full { StorageError } else { self.fail(error) })
+    }
+
+    fn timestamp(&self, now: i64) -> i64 {
+        self.wall_clock.at(now)
     }
 
     fn durable_end(&self) -> i64 {
@@ -255,7 +261,7 @@ impl QuorumStorage for MetadataLog {
 
     fn truncate(&mut self, offset: i64, now: i64) -> Result<i64, StorageError> {
         tracing::info!(from = self.log.log_end_offset(), to = offset, "metadata log truncated");
-        self.log.truncate_to(offset, now).map_err(|error| self.fail(error))?;
+        self.log.truncate_to(offset, self.timestamp(now)).map_err(|error| self.fail(error))?;
         Ok(self.log.log_end_offset())
     }
 
@@ -266,6 +272,6 @@ impl QuorumStorage for MetadataLog {
     fn install_snapshot(&mut self, id: SnapshotId, bytes: &[u8], now: i64) -> Result<(), StorageError> {
         self.write_snapshot(id, bytes)?;
         tracing::info!(end_offset = id.end_offset, bytes = bytes.len(), "metadata snapshot fetched");
-        self.log.truncate_fully_and_start_at(id.end_offset, now).map_err(|error| self.fail(error))
+        self.log.truncate_fully_and_start_at(id.end_offset, self.timestamp(now)).map_err(|error| self.fail(error))
     }
 }

@@ -133,6 +133,7 @@ impl Node {
         let (dirs, unopened_dirs) = open_dirs(&mut config, &disk)?;
         let identity = identify(&config, &dirs, &random)?;
         let quorum = open_quorum(&config, &dirs, &identity, &random, now)?;
+        let wall_clock = quorum.wall_clock();
         let journals = Journals::open(&config, &dirs)?;
         let mut maintenance = maintenance(&dirs)?;
         maintenance.schedule(&config, now);
@@ -180,6 +181,7 @@ impl Node {
             producer_ids: Default::default(),
             broker_epoch: AtomicI64::new(-1),
             clock: AtomicI64::new(now),
+            wall_clock,
             alarm: Default::default(),
             running: AtomicBool::new(true),
             draining: AtomicBool::new(false),

@@ -28,6 +28,7 @@ use andiron_replication::quorum::{self, Event};
 use self::queue::Queue;
 use super::{Node, NodeError};
 use crate::machine_runtime::Waiter;
+use crate::wall_clock::WallClock;
 
 pub(crate) use calls::{LeaderRequest, LeaderResponse};
 pub(super) use driver::Driver;
@@ -109,6 +110,11 @@ impl QuorumRuntime {
             status_listeners: Mutex::default(),
             incarnation,
         }
+    }
+
+    /// The clock of the metadata log, which the rest of the node shares.
+    pub(super) fn wall_clock(&self) -> WallClock {
+        self.driver.lock().replica.storage().wall_clock.clone()
     }
 
     pub(super) fn run_inline(&self) {
@@ -194,13 +200,11 @@ impl Node {
                 return self.set_status(NodeStatus::Failed(format!("cannot start a thread: {error}")));
             }
             let _guard = PanicGuard(self);
-            let (mut last, mut lost, mut deadline) = (now(), 0, 0);
-            while self.quorum.tasks.wait(Duration::from_millis((deadline - now().max(last)).max(0).unsigned_abs())) {
-                // A clock that is set back must not suspend fetches and heartbeats, so the driver's time never goes back.
+            let mut deadline = 0;
+            while self.quorum.tasks.wait(Duration::from_millis((deadline - now()).max(0).unsigned_abs())) {
                 let time = now();
-                (lost, last) = (lost + (last - time).max(0), time);
                 self.advance_clock(time);
-                deadline = self.run_driver(time + lost) - lost;
+                deadline = self.run_driver(time);
             }
         });
     }

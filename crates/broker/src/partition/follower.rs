@@ -85,7 +85,7 @@ impl Partition {
     /// Whether this node has just given up the partition because its disk is full. Until the new leader has more records, a
     /// fetch would bring it back into the ISR.
     pub(crate) fn stepped_down_recently(&self, now: i64) -> bool {
-        self.core.lock().log.as_ref().is_some_and(|log| log.refused_recently(now))
+        self.core.lock().log.as_ref().is_some_and(|log| log.refused_recently(self.wall_clock.at(now)))
     }
 
     /// Whether the log is online and has records that are not durable.
@@ -108,8 +108,11 @@ impl Partition {
     ) -> Result<(), AppendError> {
         self.update(now, |core, deferred| {
             let Some(log) = core.log_at(from) else { return Ok(()) };
-            let appended =
-                if records.is_empty() { Ok(()) } else { log.append_fetched(records, from.leader_epoch, now) };
+            let appended = if records.is_empty() {
+                Ok(())
+            } else {
+                log.append_fetched(records, from.leader_epoch, self.wall_clock.at(now))
+            };
             // Also after a failed append: on a full disk, this is what frees space.
             let advanced = log.delete_records(log_start.min(high_watermark));
             core.touched |= !records.is_empty() || log_start > from.log_start;
@@ -162,8 +165,8 @@ impl Partition {
                 return false;
             }
             let result = match truncation {
-                Truncation::To(offset) => log.truncate_to(offset, now),
-                Truncation::RestartAt(offset) => log.truncate_fully_and_start_at(offset, now),
+                Truncation::To(offset) => log.truncate_to(offset, self.wall_clock.at(now)),
+                Truncation::RestartAt(offset) => log.truncate_fully_and_start_at(offset, self.wall_clock.at(now)),
             };
             let (topic, partition, from, to) = (&*self.topic, self.index, from.offset, log.log_end_offset());
             match &result {

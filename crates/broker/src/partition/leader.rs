@@ -131,7 +131,7 @@ impl Partition {
     ) -> Result<AppendInfo, PartitionAppendError> {
         core.touched = true;
         let log = core.log.as_mut().ok_or(PartitionAppendError::Gone)?;
-        let appended = log.append_in_transaction(batches, epoch, origin, proof, now);
+        let appended = log.append_in_transaction(batches, epoch, origin, proof, self.wall_clock.at(now));
         if origin == AppendOrigin::Client && appended.as_ref().is_err_and(AppendError::is_no_space) {
             core.step(now, Event::DiskFull, deferred);
         }
@@ -164,7 +164,7 @@ impl Partition {
         now: i64,
     ) -> Option<VerificationGuard> {
         let mut core = self.core.lock();
-        core.log.as_mut()?.start_verification(producer_id, epoch, sequence, epoch_bump, now)
+        core.log.as_mut()?.start_verification(producer_id, epoch, sequence, epoch_bump, self.wall_clock.at(now))
     }
 
     /// See [`Log::coordinator_epoch`].
@@ -288,7 +288,7 @@ fn repeat_refusal(core: &mut State, error: PartitionAppendError, now: i64) -> Pa
     match (&error, core.last_refusal) {
         (PartitionAppendError::Partition(refusal), _) => core.last_refusal = Some((*refusal, now)),
         (PartitionAppendError::Log(AppendError::OutOfOrderSequence(_)), Some((refusal, at)))
-            if (now - at).abs() < REPEATED_REFUSAL_MS =>
+            if now - at < REPEATED_REFUSAL_MS =>
         {
             return PartitionAppendError::Partition(refusal);
         }

@@ -29,9 +29,9 @@ impl Partition {
         let mut core = self.core.lock();
         let committed = core.replica.committed();
         let Some(log) = core.log.as_mut() else { return Ok(None) };
-        log.expire_producers(now);
+        log.expire_producers(self.wall_clock.at(now));
         let size = log.size();
-        let deleted = log.delete_old_segments(committed, now);
+        let deleted = log.delete_old_segments(committed, self.wall_clock.at(now));
         if matches!(deleted, Ok(Some(_))) {
             let (topic, partition) = (&*self.topic, self.index);
             let (bytes, log_start_offset) = (size.saturating_sub(log.size()), log.log_start_offset());
@@ -62,21 +62,21 @@ impl Partition {
         let mut core = self.core.lock();
         let committed = core.replica.committed();
         let Some(log) = core.log.as_mut().filter(|log| !log.is_offline()) else { return Ok(None) };
-        let cleanable = log.cleanable(checkpoint, log.last_stable_offset(committed), now)?;
+        let cleanable = log.cleanable(checkpoint, log.last_stable_offset(committed), self.wall_clock.at(now))?;
         Ok(Some((cleanable, cleanable.is_due(log.config()))))
     }
 
     /// Starts a compaction. The caller must hold [`Partition::try_lock_maintenance`].
     pub(crate) fn begin_clean(&self, cleanable: &Cleanable, now: i64) -> Result<Option<CleanJob>, LogError> {
         let mut core = self.core.lock();
-        core.log.as_mut().map(|log| log.begin_clean(cleanable, now)).transpose()
+        core.log.as_mut().map(|log| log.begin_clean(cleanable, self.wall_clock.at(now))).transpose()
     }
 
     /// A cleaned segment takes the place of its sources.
     pub(crate) fn swap_in(&self, group: CleanedGroup, now: i64) -> Result<DeletedFiles, CleanError> {
         let mut core = self.core.lock();
         match core.log.as_mut() {
-            Some(log) => log.swap_in(group, now),
+            Some(log) => log.swap_in(group, self.wall_clock.at(now)),
             None => {
                 drop(core);
                 group.discard();

@@ -115,7 +115,7 @@ fn append(
         Ok(partition) => partition,
         Err(error) => return written(error),
     };
-    let Ok(batch) = batch(now, marker.end) else { return written(ErrorCode::UnknownServerError) };
+    let Ok(batch) = batch(node.wall_clock().at(now), marker.end) else { return written(ErrorCode::UnknownServerError) };
     let appending = Arc::new(PendingMarker { written: Mutex::new(Some(Box::new(written))) });
     let token = PendingAppend { waiter: Arc::<PendingMarker>::clone(&appending), slot: 0 };
     let proof = TransactionProof::Marker(marker.transaction_version);

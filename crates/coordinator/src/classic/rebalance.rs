@@ -35,7 +35,7 @@ impl Group {
         self.pending_sync.clear();
         cx.timers.cancel(&Timer::Sync(self.id.clone()));
         let initial = self.state == State::Empty;
-        self.enter(State::PreparingRebalance, cx.now);
+        self.enter(State::PreparingRebalance, cx.timers.timestamp(cx.now));
         if initial {
             let delay_ms = i64::from(cx.config.initial_rebalance_delay_ms);
             let remaining_ms = (self.rebalance_timeout_ms() - delay_ms).max(0);
@@ -94,12 +94,12 @@ impl Group {
         self.protocol = self.select_protocol();
         self.read_subscriptions();
         if self.members.is_empty() {
-            self.enter(State::Empty, cx.now);
+            self.enter(State::Empty, cx.timers.timestamp(cx.now));
             cx.out.records.push(self.record(None));
             cx.out.events.push(self.completed_event());
             return;
         }
-        self.enter(State::CompletingRebalance, cx.now);
+        self.enter(State::CompletingRebalance, cx.timers.timestamp(cx.now));
         self.announce_generation(cx);
     }
 

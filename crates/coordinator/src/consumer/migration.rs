@@ -170,7 +170,8 @@ impl Group {
             };
             Some((member.id.clone(), made))
         });
-        let mut group = classic::Group::from_members(self.id.clone(), self.epoch, members.collect(), cx.now);
+        let mut group =
+            classic::Group::from_members(self.id.clone(), self.epoch, members.collect(), cx.timers.timestamp(cx.now));
         cx.records.push(group.record(None));
         // The new group has no pending requests, so there are no responses.
         let mut out = Effects::default();

@@ -78,14 +78,13 @@ impl Group {
         let timer = Timer::Patterns(self.id.clone());
         let last = self.patterns.values().next();
         let (last_at, last_version) = last.map_or((i64::MIN, 0), |last| (last.timestamp, last.version));
-        if cx.timers.has(&timer) || cx.now <= last_at.saturating_add(PATTERN_REST_MS) {
+        let age_ms = cx.timers.since(last_at, cx.now);
+        if cx.timers.has(&timer) || age_ms <= PATTERN_REST_MS {
             return Ok(outcome);
         }
         let found = self.subscriptions(&[member], Some(updated)).patterns;
         let interval_ms = i64::from(cx.config.consumer_regex_refresh_interval_ms);
-        look_up |= found.len() != self.patterns.len()
-            || last_version < cx.topics.grown_at
-            || cx.now > last_at.saturating_add(interval_ms);
+        look_up |= found.len() != self.patterns.len() || last_version < cx.topics.grown_at || age_ms > interval_ms;
         if look_up && !found.is_empty() {
             cx.timers.set(timer, cx.now);
         }
@@ -110,7 +109,8 @@ impl Group {
                     found.topics.entry(topic.clone()).or_default().by_pattern += 1;
                 }
             }
-            let resolved = ResolvedPattern { topics, version: cx.topics.version(), timestamp: cx.now };
+            let resolved =
+                ResolvedPattern { topics, version: cx.topics.version(), timestamp: cx.timers.timestamp(cx.now) };
             cx.records.push(self.pattern_record(pattern, resolved));
         }
         found.topics.retain(|_, asked| asked.by_name + asked.by_pattern > 0);

@@ -33,7 +33,7 @@ impl Group {
         let interval_ms = cx.config.consumer_assignment_interval_ms(cx.topics.image(), &self.id);
         let rested = self.target_made_at == 0
             || interval_ms == 0
-            || cx.now >= self.target_made_at.saturating_add(interval_ms.into());
+            || cx.timers.since(self.target_made_at, cx.now) >= interval_ms.into();
         if self.target_epoch >= epoch || !rested {
             return Ok((self.target_epoch, self.target_of(member)));
         }
@@ -50,7 +50,7 @@ impl Group {
                 own = Arc::new(target);
             }
         }
-        cx.records.push(target_epoch_record(&self.id, epoch, cx.now));
+        cx.records.push(target_epoch_record(&self.id, epoch, cx.timers.timestamp(cx.now)));
         let (members, assignor) = (task.members.len(), Some(assignor.name().into()));
         cx.events.push(GroupEventKind::RebalanceCompleted { generation: epoch, members, assignor }.of(&self.id));
         Ok((epoch, own))

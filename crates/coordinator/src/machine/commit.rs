@@ -40,7 +40,7 @@ impl GroupCoordinator {
         let allowed = self.check_commit(now, context, request, out);
         let expire_timestamp = match request.retention_time_ms {
             DEFAULT_TIMESTAMP => DEFAULT_TIMESTAMP,
-            retention_ms => now.saturating_add(retention_ms),
+            retention_ms => self.timers.timestamp(now).saturating_add(retention_ms),
         };
         let mut topics = Vec::with_capacity(request.topics.len());
         for topic in &request.topics {
@@ -53,7 +53,7 @@ impl GroupCoordinator {
                     offset: partition.committed_offset,
                     leader_epoch: partition.committed_leader_epoch,
                     metadata: partition.committed_metadata.as_deref().unwrap_or_default().to_owned(),
-                    commit_timestamp: now,
+                    commit_timestamp: self.timers.timestamp(now),
                     expire_timestamp,
                     topic_id,
                 };
@@ -207,7 +207,7 @@ impl GroupCoordinator {
             let mut kept = self.offsets.has_open(id);
             for (topic, partition, offset) in self.offsets.of_group(id) {
                 if out.records.len() < EXPIRED_OFFSETS_PER_CALL_MAX
-                    && self.has_expired(id, topic, offset, now)
+                    && self.has_expired(id, topic, offset, self.timers.timestamp(now))
                     // What a transaction is about to replace stays so long.
                     && !self.offsets.is_open(id, topic, partition)
                 {

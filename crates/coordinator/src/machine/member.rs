@@ -62,7 +62,7 @@ impl GroupCoordinator {
             out.records.clear();
             return Err(MemberError::UnknownMember.into());
         }
-        let group = groups.entry(id.clone()).or_insert_with(|| Group::new(id, now));
+        let group = groups.entry(id.clone()).or_insert_with(|| Group::new(id, timers.timestamp(now)));
         group.join(joiner, &mut ClassicContext { now, config, timers, out });
         if is_new && out.records.len() == deletions {
             out.records.push(group.empty_record());

@@ -34,7 +34,7 @@ impl GroupCoordinator {
                     offset: partition.committed_offset,
                     leader_epoch: partition.committed_leader_epoch,
                     metadata: partition.committed_metadata.as_deref().unwrap_or_default().to_owned(),
-                    commit_timestamp: now,
+                    commit_timestamp: self.timers.timestamp(now),
                     ..OffsetCommitValue::default()
                 };
                 let code = self.code_of_commit(allowed, &value);

@@ -36,6 +36,7 @@ pub struct TransactionCoordinator {
     waiting: BTreeMap<Arc<str>, VecDeque<PendingAdd>>,
     next_abort_check: i64,
     next_expiry_check: i64,
+    wall_clock_offset: i64,
 }
 
 impl TransactionCoordinator {
@@ -49,7 +50,13 @@ impl TransactionCoordinator {
             waiting: BTreeMap::new(),
             next_abort_check: i64::MAX,
             next_expiry_check: i64::MAX,
+            wall_clock_offset: 0,
         }
+    }
+
+    /// The wall-clock time at `now`. The times of a transaction are stored, so they are of that clock.
+    fn timestamp(&self, now: i64) -> i64 {
+        now.saturating_add(self.wall_clock_offset)
     }
 
     /// The log has been read: what was prepared and is not complete is to be finished. The effects go to
@@ -113,20 +120,24 @@ impl StateMachine for TransactionCoordinator {
         self.transaction_version = call.transaction_version;
         self.replicated = call.replicated;
         match call.request {
-            Request::InitProducerId(request) => self.init(now, ticket, &request, &mut out),
+            Request::InitProducerId(request) => self.init(self.timestamp(now), ticket, &request, &mut out),
             Request::AddPartitions(request) => self.add(now, ticket, request, &mut out),
-            Request::EndTransaction(request) => self.end(now, ticket, &request, &mut out),
+            Request::EndTransaction(request) => self.end(self.timestamp(now), ticket, &request, &mut out),
             Request::Completed { transactional_id, producer } => {
-                self.completed(now, ticket, &transactional_id, producer, &mut out);
+                self.completed(self.timestamp(now), ticket, &transactional_id, producer, &mut out);
             }
             Request::Confirm(id) => {
                 out.parked.push((ticket, Response::Completed));
                 self.confirm(&id, &mut out);
             }
             Request::Describe(id) => self.describe(ticket, &id, &mut out),
-            Request::List(filter) => self.list(now, ticket, &filter, &mut out),
+            Request::List(filter) => self.list(self.timestamp(now), ticket, &filter, &mut out),
         }
         out
+    }
+
+    fn set_wall_clock_offset(&mut self, offset_ms: i64) {
+        self.wall_clock_offset = offset_ms;
     }
 
     fn replay(&mut self, _offset: i64, record: &TransactionRecord) {

@@ -61,6 +61,10 @@ pub trait QuorumStorage {
     fn store_state(&mut self, state: &QuorumState) -> Result<(), StorageError>;
     /// Appends one batch, which has its offset and epoch.
     fn append(&mut self, batch: &[u8], now: i64) -> Result<(), StorageError>;
+    /// The record timestamp for the monotonic time `now`.
+    fn timestamp(&self, now: i64) -> i64 {
+        now
+    }
     /// The offset below which the log is durable.
     fn durable_end(&self) -> i64;
     /// Reads complete batches from `offset` on, at least one.

@@ -152,7 +152,7 @@ impl Log {
 
     /// Whether a client's batch was rejected on a full disk so recently that its retry may still come.
     pub fn refused_recently(&self, now: i64) -> bool {
-        self.refused_at.is_some_and(|at| now.saturating_sub(at) < REFUSED_RETRY_MS)
+        self.refused_at.is_some_and(|at| now.saturating_sub(at).saturating_abs() < REFUSED_RETRY_MS)
     }
 
     fn append_time(&self, time: i64) -> i64 {

@@ -131,7 +131,8 @@ impl Driver {
 /// Appends the records of one decision. Returns the base offset at which they would end with the log, so that the decision
 /// counts as committed only with the end of a transaction around them.
 fn append(replica: &mut Replica<MetadataLog>, now: i64, records: &[Record]) -> Result<i64, ErrorCode> {
-    let batches = encode(records, replica.log().end(), now, METADATA_BATCH_BYTES_MAX).map_err(|error| {
+    let timestamp = replica.storage().wall_clock.at(now);
+    let batches = encode(records, replica.log().end(), timestamp, METADATA_BATCH_BYTES_MAX).map_err(|error| {
         tracing::error!(%error, "failed to encode a metadata record");
         ErrorCode::UnknownServerError
     })?;

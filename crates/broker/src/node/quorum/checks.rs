@@ -173,7 +173,7 @@ impl Driver {
     pub(super) fn on_registration_refused(&mut self, node: &Node, error: ErrorCode) {
         let reason = match error {
             ErrorCode::DuplicateBrokerRegistration => {
-                // The session of an earlier process ends by itself. A pause of this process or a step of its clock does not count.
+                // The session of an earlier process ends by itself. A pause of this process does not count.
                 let (ms, last) = self.checks.duplicate_for.get_or_insert((0, self.now));
                 *ms += (self.now - std::mem::replace(last, self.now)).clamp(0, REFUSAL_INTERVAL_MS_MAX);
                 if *ms <= 2 * node.config.settings.long("broker.session.timeout.ms") {

@@ -151,8 +151,13 @@ impl Driver {
         let loader = &mut self.loader;
         (loader.bytes_since_snapshot, loader.last_snapshot) = (0, now);
         let id = snapshot::id(&loader.image);
-        let bytes =
-            snapshot::write(&loader.image, loader.last_timestamp, now, self.replica.log().voters_at(id.end_offset));
+        let timestamp = self.replica.storage().timestamp(now);
+        let bytes = snapshot::write(
+            &loader.image,
+            loader.last_timestamp,
+            timestamp,
+            self.replica.log().voters_at(id.end_offset),
+        );
         let bytes = bytes.inspect_err(|error| tracing::error!(%error, "cannot write a snapshot of the metadata"));
         if bytes.is_ok_and(|bytes| self.replica.storage().write_snapshot(id, &bytes).is_ok()) {
             self.step(Event::SnapshotTaken(id));

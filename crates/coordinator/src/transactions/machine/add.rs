@@ -30,7 +30,7 @@ impl TransactionCoordinator {
             out.parked.push((ticket, Response::AddPartitions(Err(TransactionError::UnknownMapping))));
             return;
         };
-        match added(known, &request, now) {
+        match added(known, &request, self.timestamp(now)) {
             Err(TransactionError::Concurrent) if request.patient && !request.verify_only => {
                 let waiting = self.waiting.entry(id).or_default();
                 if waiting.len() >= WAITING_PER_TRANSACTION_MAX {

@@ -12,7 +12,7 @@ use crate::transactions::state::Transaction;
 impl TransactionCoordinator {
     /// Aborts transactions that are open longer than their producers allowed; the producers are fenced off.
     pub(super) fn abort_timed_out(&mut self, now: i64, out: &mut Effects) {
-        let due = self.due(|transaction| transaction.has_timed_out(now));
+        let due = self.due(|transaction| transaction.has_timed_out(self.timestamp(now)));
         self.next_abort_check = next_check(&due, now, self.config.abort_check_interval_ms);
         for (id, transaction) in due {
             out.events.push(TransactionEvent::TimedOut {
@@ -21,14 +21,14 @@ impl TransactionCoordinator {
                 timeout_ms: transaction.timeout_ms,
                 partitions: transaction.partitions.len(),
             });
-            let next = transaction.fence(self.transaction_version, now);
+            let next = transaction.fence(self.transaction_version, self.timestamp(now));
             self.write_prepared(&id, next, out);
         }
     }
 
     /// Forgets ids that have had no transaction for long.
     pub(super) fn forget_expired(&mut self, now: i64, out: &mut Effects) {
-        let before = now.saturating_sub(self.config.id_expiration_ms);
+        let before = self.timestamp(now).saturating_sub(self.config.id_expiration_ms);
         let due = self.due(|transaction| transaction.state.is_idle() && transaction.update_ms <= before);
         self.next_expiry_check = next_check(&due, now, self.config.expiry_check_interval_ms);
         out.records.extend(due.iter().map(|(id, _)| TransactionRecord::tombstone(id)));

@@ -75,7 +75,7 @@ impl<S: QuorumStorage> Replica<S> {
         Ok(appended?)
     }
 
-    /// The progress of the voters and of the observers; `None` unless this replica leads.
+    /// The progress of the voters and of the observers, in wall-clock time; `None` unless this replica leads.
     pub fn describe(&self, now: i64) -> Option<(Vec<ReplicaProgress>, Vec<ReplicaProgress>)> {
         let Role::Leader(leadership) = &self.role else { return None };
         let voters = self.voters().iter().map(|voter| match self.progress(voter.key()) {
@@ -86,7 +86,13 @@ impl<S: QuorumStorage> Replica<S> {
             now - replica.last_fetch < OBSERVER_SESSION_MS
                 && self.voters().iter().all(|voter| voter.key() != replica.key)
         });
-        Some((voters.collect(), observers.copied().collect()))
+        let timestamp = |time: i64| if time < 0 { time } else { self.storage.timestamp(time) };
+        let with_timestamps = |replica: ReplicaProgress| ReplicaProgress {
+            last_fetch: timestamp(replica.last_fetch),
+            last_caught_up: timestamp(replica.last_caught_up),
+            ..replica
+        };
+        Some((voters.map(with_timestamps).collect(), observers.copied().map(with_timestamps).collect()))
     }
 
     pub(super) fn progress(&self, key: ReplicaKey) -> ReplicaProgress {
@@ -125,7 +131,8 @@ impl<S: QuorumStorage> Replica<S> {
     }
 
     pub(super) fn append_control(&mut self, records: &[ControlRecord]) -> Result<(), StorageError> {
-        let batch = control_batch(self.log.end().offset, self.election.epoch, self.now, records);
+        let batch =
+            control_batch(self.log.end().offset, self.election.epoch, self.storage.timestamp(self.now), records);
         self.append_to_log(&batch.map_err(|_| StorageError)?)
     }
 
