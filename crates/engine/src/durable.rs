@@ -79,13 +79,6 @@ pub(crate) fn create_directory(directory: &Path) -> Result<(), SparkError> {
     missing.into_iter().try_for_each(|created| sync(parent(created)))
 }
 
-/// Writes a file atomically, in place of an older one. Blocks.
-pub(crate) fn replace_file(target: &Path, content: &[u8]) -> Result<(), SparkError> {
-    let staged = StagedFile::write(target, content)?;
-    std::fs::rename(&staged.path, target).map_err(|error| io_error("write", target, &error))?;
-    sync(parent(target))
-}
-
 /// Removes a file, if it exists. Blocks.
 pub(crate) fn remove_file(path: &Path) -> Result<(), SparkError> {
     match std::fs::remove_file(path) {

@@ -179,7 +179,7 @@ pub fn remember(session: &Session, name: &[String], entry: &TableEntry) -> Resul
 /// Writes a file of JSON atomically and durably.
 pub(crate) fn store(file: &Path, entry: &impl Serialize) -> Result<(), SparkError> {
     let text = serde_json::to_vec_pretty(entry).map_err(|e| SparkError::internal(format!("a table's entry: {e}")))?;
-    durable::replace_file(file, &text)
+    durable::replace(file, &text)
 }
 
 /// Forgets what is known of a name; the table's folder stays.
