@@ -1,6 +1,7 @@
 """An `andiron serve` of one's own, for the demo and the judges: free ports, a folder, and what it printed."""
 import os
 import pathlib
+import random
 import re
 import signal
 import socket
@@ -8,12 +9,30 @@ import subprocess
 import sys
 import time
 
+PORTS_PER_BLOCK = 8
+# A bound UDP port reserves the block of TCP ports that begins there against other test processes.
+RESERVATIONS = []
+
+
+def free_ports(count):
+    """Consecutive ports below those of outgoing connections, one of which could take the port of a server while it is down."""
+    assert count <= PORTS_PER_BLOCK
+    while True:
+        first = random.SystemRandom().randrange(20_000, 32_000, PORTS_PER_BLOCK)
+        RESERVATIONS.append(socket.socket(type=socket.SOCK_DGRAM))
+        try:
+            RESERVATIONS[-1].bind(("127.0.0.1", first))
+            for port in range(first, first + count):
+                socket.create_server(("127.0.0.1", port)).close()
+        except OSError:
+            RESERVATIONS.pop().close()
+            continue
+        return range(first, first + count)
+
 
 def free_port():
-    """A port that was free a moment ago, for a server that must come back on the same one."""
-    with socket.socket() as s:
-        s.bind(("127.0.0.1", 0))
-        return s.getsockname()[1]
+    """A port for a server that must come back on the same one."""
+    return free_ports(1)[0]
 
 
 def engine_pid(server_pid):

@@ -204,6 +204,9 @@ class Reader(threading.Thread):
     def to_the_end(self):
         self.stop.set()
         self.join()
+        # Waits for a connection and current metadata. get_watermark_offsets does neither: it fails with _UNKNOWN_PARTITION while
+        # librdkafka's cache names no leader, or a broker that it forgot when all were down.
+        self.consumer.list_topics(timeout=60)
         deadline = time.monotonic() + 60
         for at in [TopicPartition(t, p) for t in ("plain", "txn") for p in range(PARTITIONS)]:
             _, end = self.consumer.get_watermark_offsets(at, timeout=30)

@@ -8,8 +8,9 @@ import time
 import pytest
 from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
 from load import create
-from nodes import free_ports, wait_for
+from nodes import wait_for
 from peers import tool
+from server import free_ports
 
 pytestmark = pytest.mark.kafka
 

@@ -13,11 +13,13 @@ import pytest
 from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicCollection, TopicPartition
 from confluent_kafka.admin import AdminClient, NewPartitions, NewTopic
 
+from nodes import wait_for
 from peers import ApacheKafka, jars, tool
 from server import free_port
 
 pytestmark = pytest.mark.kafka
-AT_ONCE = {"group.consumer.assignment.interval.ms": 0}
+# With one coordinator, a topic that one group knows is known to all.
+AT_ONCE = {"group.consumer.assignment.interval.ms": 0, "offsets.topic.num.partitions": 1}
 LOADING = (14, 15, 16)
 
 
@@ -182,12 +184,26 @@ def wake(bootstrap):
     asking.close()
 
 
+def create_for_groups(bootstrap, topic, partitions):
+    """Creates a topic and waits until the coordinator assigns it: Apache Kafka's learns of it later than clients do."""
+    created, wire, epoch = create(bootstrap, topic, partitions), Wire(bootstrap), 0
+
+    def is_assigned():
+        nonlocal epoch
+        error, message, _, epoch, has = wire.beat("probe", "m", epoch, topics=[topic])
+        assert error == 0, message
+        return has
+
+    wait_for(f"an assignment of {topic}", is_assigned)
+    wire.beat("probe", "m", -1)
+    return created
+
+
 def story(bootstrap, suffix):
     """What a coordinator says to one course of events; topic ids by the topics' names."""
     wake(bootstrap)
     t, u = f"t{suffix}", f"u{suffix}"
-    ids = {create(bootstrap, t, 6): "t"}
-    time.sleep(2)  # a coordinator of Apache Kafka hears of a topic later than its clients
+    ids = {create_for_groups(bootstrap, t, 6): "t"}
     owned = {name: topic for topic, name in ids.items()}
     wire, said = Wire(bootstrap), []
 
@@ -215,8 +231,7 @@ def story(bootstrap, suffix):
     beat("m1", 99)
     beat("m1", 1)
     beat("m9", 1)
-    ids[create(bootstrap, u, 2)] = "u"
-    time.sleep(2)
+    ids[create_for_groups(bootstrap, u, 2)] = "u"
     for _ in range(3):
         beat("m3", said[-1][3] if said[-1][3] > 0 else 4)
     beat("m1", 4)
@@ -258,8 +273,7 @@ def show(bootstrap, group):
 
 def shown(bootstrap):
     wake(bootstrap)
-    topic = create(bootstrap, "shown", 3)
-    time.sleep(2)
+    topic = create_for_groups(bootstrap, "shown", 3)
     wire = Wire(bootstrap)
     wire.beat("show", "m1", 0, topics=["shown"])
     wire.beat("show", "m2", 0, topics=["shown", "not-there-yet"], instance="i")
@@ -482,7 +496,7 @@ class Settling:
 def test_a_folder_goes_from_apache_kafka_to_here_and_back_with_members_in_a_group(original, start, tmp_path):
     """Members go on with the ids and epochs they have, in the group as it was."""
     del original  # its presence says that there is a Java
-    kafka = ApacheKafka(tmp_path / "data", overrides={**AT_ONCE, "offsets.topic.num.partitions": 1}).start()
+    kafka = ApacheKafka(tmp_path / "data", overrides=AT_ONCE).start()
     wake(kafka.bootstrap)
     members = Settling(create(kafka.bootstrap, "kept", 4))
     wire = Wire(kafka.bootstrap)
@@ -490,7 +504,7 @@ def test_a_folder_goes_from_apache_kafka_to_here_and_back_with_members_in_a_grou
     error, message, _, epoch, _ = wire.beat("kept", "static", 0, regex="kep.*", instance="i")
     assert error == 0, message
     members.state["static"] = (epoch, [])
-    time.sleep(1)
+    wait_for("the resolution of the pattern", lambda: members.settled(wire)["static"][1])
     settled = members.settled(wire)
     assert sorted(p for _, has in settled.values() for p in has) == [0, 1, 2, 3]
     kafka.stop()

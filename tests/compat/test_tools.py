@@ -10,13 +10,13 @@ import pathlib
 import re
 import shlex
 import subprocess
-import time
 
 import pytest
 from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 
 from pairs import FAILURES_MIN, SUCCESSES_MIN, count
+from nodes import wait_for
 from peers import ApacheKafka, Jvm, free_port, tool
 from server import Andiron
 from tools_table import CLASSES, LARGER, TABLES
@@ -174,8 +174,11 @@ def prepare(side, step):
                     "--transactional-id", transactional_id]
         while "CompleteCommit" not in subprocess.run(describe, capture_output=True, text=True, timeout=60, check=True).stdout:
             pass
-    elif what == "wait":
-        time.sleep(*rest)
+    elif what == "moved":
+        verify = [os.environ["ANDIRON"], "kafka-reassign-partitions", "--bootstrap-server", side.server.bootstrap, "--verify",
+                  "--preserve-throttles", "--reassignment-json-file", side.folder / rest[0]]
+        wait_for("the end of the move", lambda: not re.search("still in progress|is being moved|rather than",
+                                                              subprocess.check_output(verify, text=True, timeout=60)))
     else:
         raise ValueError(step)
 

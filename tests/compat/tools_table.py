@@ -4,7 +4,7 @@
 in a line is not either, `words` where that of any words is not, `sets` where that of words in a complaint is not; `brokers`
 where the two brokers have different things to tell, `numbers` where the cluster's own are in it. Other steps prepare: topic name
 partitions, placed topic replicas, produce topic partition count, megabytes topic partition count, commit group topic partition
-offset, transaction id topic, wait seconds, file name text."""
+offset, transaction id topic, moved plan, file name text."""
 
 CLASSES = {
     "kafka-acls": "org.apache.kafka.tools.AclCommand",
@@ -628,7 +628,7 @@ UNDER_WAY = [
     ("file", "second.json", '{"partitions": [{"topic": "grown", "partition": 0, "replicas": [1], "log_dirs": ["{log}2"]}]}'),
     ("file", "nodir.json", '{"partitions": [{"topic": "grown", "partition": 0, "replicas": [1], "log_dirs": ["/no/such"]}]}'),
     ("ok", f"{AT} --execute --reassignment-json-file {{dir}}/first.json"),
-    ("wait", 3),
+    ("moved", "first.json"),
     ("ok", f"{AT} --verify --reassignment-json-file {{dir}}/first.json"),
     ("ok", f"{AT} --generate --broker-list 2 --topics-to-move-json-file {{dir}}/topics.json"),
     ("no", f"{AT} --execute --reassignment-json-file {{dir}}/factor.json --disallow-replication-factor-change"),
@@ -647,13 +647,13 @@ ENDED = [
     ("ok", f"{AT} --list"),
     ("ok", f"{AT} --verify --reassignment-json-file {{dir}}/grown.json"),
     ("ok", f"{AT} --execute --reassignment-json-file {{dir}}/swapped.json"),
-    ("wait", 3),
+    ("moved", "swapped.json"),
     ("ok", f"{AT} --verify --reassignment-json-file {{dir}}/swapped.json"),
     ("ok", f"{AT} --execute --reassignment-json-file {{dir}}/second.json --replica-alter-log-dirs-throttle 1"),
     ("ok", f"{AT} --verify --reassignment-json-file {{dir}}/second.json"),
     ("ok", f"{AT} --verify --reassignment-json-file {{dir}}/first.json"),
     ("ok", f"{AT} --cancel --reassignment-json-file {{dir}}/second.json"),
-    ("wait", 1),
+    ("moved", "second.json"),
     ("ok", f"{AT} --verify --reassignment-json-file {{dir}}/second.json"),
 ]
 CONFIGS = [("ok", [f"{AT} --describe --topic grown", f"{AT} --describe --broker 1", f"{AT} --describe --broker 2"], "sorted")]

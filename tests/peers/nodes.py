@@ -2,9 +2,7 @@
 from __future__ import annotations
 
 import pathlib
-import random
 import re
-import socket
 import subprocess
 import time
 from collections.abc import Callable, Collection, Mapping
@@ -13,30 +11,12 @@ from typing import Any, TypeVar
 from confluent_kafka import KafkaException
 from confluent_kafka.admin import AdminClient, NewTopic
 from peers import jars, tool
+from server import free_ports
 
 CLUSTER_ID = "AjtJUBfaRYS1fqhWubkuTg"
 SETTINGS = {"default.replication.factor": 3, "min.insync.replicas": 2, "offsets.topic.num.partitions": 3,
             "transaction.state.log.num.partitions": 3, "group.initial.rebalance.delay.ms": 0}
 T = TypeVar("T")
-PORTS_PER_BLOCK = 8
-# A bound UDP port reserves the block of TCP ports that begins there against other test processes.
-RESERVATIONS: list[socket.socket] = []
-
-
-def free_ports(count: int) -> range:
-    """Consecutive ports below those of outgoing connections, one of which could take the port of a node while it is down."""
-    assert count <= PORTS_PER_BLOCK
-    while True:
-        first = random.SystemRandom().randrange(20_000, 32_000, PORTS_PER_BLOCK)
-        RESERVATIONS.append(socket.socket(type=socket.SOCK_DGRAM))
-        try:
-            RESERVATIONS[-1].bind(("127.0.0.1", first))
-            for port in range(first, first + count):
-                socket.create_server(("127.0.0.1", port)).close()
-        except OSError:
-            RESERVATIONS.pop().close()
-            continue
-        return range(first, first + count)
 
 
 def wait_for(what: str, get: Callable[[], T], seconds: float = 120) -> T:
