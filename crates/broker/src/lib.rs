@@ -36,6 +36,7 @@ mod topics;
 mod transactions;
 mod wall_clock;
 
+pub use andiron_storage::disk::{ShortageLog, open_files_limit};
 pub use andiron_storage::{Disk, DiskFile, RealDisk};
 pub use authorize::{Operation, Resource, authorize};
 pub use connections::Admission;

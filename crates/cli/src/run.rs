@@ -32,7 +32,7 @@ impl Run {
             .env("PYSPARK_PYTHON", &python)
             .env("PYTHONUNBUFFERED", "1")
             .kill_on_drop(true);
-        let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().thread_name("andiron-net").build()?;
+        let runtime = andiron_server::runtime()?;
         runtime.block_on(async {
             let spark = match &self.remote {
                 Some(remote) => {

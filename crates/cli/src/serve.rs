@@ -45,7 +45,7 @@ impl Serve {
         }
         let address = config.settings.get("spark.connect.grpc.binding.address").unwrap_or_default();
         let takeover = crate::takeover::request(&data.dirs);
-        let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().thread_name("andiron-net").build()?;
+        let runtime = andiron_server::runtime()?;
         runtime.block_on(async {
             let mut stop = Signals::listen()?;
             let mut nodes = Vec::new();

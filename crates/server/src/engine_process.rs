@@ -16,7 +16,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::{JoinHandle, JoinSet};
 
-use crate::limits::{ACCEPT_RETRY_MS, ENGINE_CONNECTIONS_SILENT_MAX, ENGINE_FIRST_BYTE_MAX};
+use crate::limits::{ENGINE_CONNECTIONS_SILENT_MAX, ENGINE_FIRST_BYTE_MAX};
 // The generated messages refer to it.
 use crate::queries;
 
@@ -87,22 +87,18 @@ impl EngineProcess {
 async fn accept(listener: TcpListener, accepted: mpsc::Sender<TcpStream>) {
     let mut silent = JoinSet::new();
     loop {
+        let next = crate::descriptors::accept(&listener, crate::SPARK_CONNECT, false);
         tokio::select! {
             Some(_) = silent.join_next() => {}
-            connection = listener.accept(), if silent.len() < ENGINE_CONNECTIONS_SILENT_MAX => match connection {
-                Ok((connection, _)) => {
-                    let accepted = accepted.clone();
-                    silent.spawn(async move {
-                        let peeked = tokio::time::timeout(ENGINE_FIRST_BYTE_MAX, connection.peek(&mut [0])).await;
-                        if matches!(peeked, Ok(Ok(1))) {
-                            let _ = accepted.send(connection).await;
-                        }
-                    });
-                }
-                Err(error) => {
-                    tracing::warn!(%error, "cannot accept a connection of Spark Connect");
-                    tokio::time::sleep(std::time::Duration::from_millis(ACCEPT_RETRY_MS)).await;
-                }
+            (connection, _, permit) = next, if silent.len() < ENGINE_CONNECTIONS_SILENT_MAX => {
+                let accepted = accepted.clone();
+                silent.spawn(async move {
+                    let peeked = tokio::time::timeout(ENGINE_FIRST_BYTE_MAX, connection.peek(&mut [0])).await;
+                    if matches!(peeked, Ok(Ok(1))) {
+                        let _ = accepted.send(connection).await;
+                    }
+                    drop(permit);
+                });
             }
         }
     }

@@ -48,6 +48,9 @@ pub enum StartError {
     /// The node failed to start.
     #[error(transparent)]
     Node(#[from] NodeError),
+    /// The process may open too few files.
+    #[error("the limit of {0} open files is too low: raise it with `ulimit -n` or systemd's LimitNOFILE")]
+    OpenFiles(usize),
     /// A helper thread could not be started.
     #[error("cannot start a thread: {0}")]
     Thread(std::io::Error),

@@ -4,6 +4,7 @@
 mod clock;
 #[cfg(feature = "spark")]
 pub mod connect;
+mod descriptors;
 #[cfg(feature = "spark")]
 mod engine_process;
 mod error;
@@ -16,6 +17,7 @@ mod peers;
 pub mod queries;
 mod registry;
 mod status;
+mod threads;
 
 pub use andiron_broker::config::{BrokerConfig, ConfigError};
 pub use andiron_broker::{Level, Loggers, ROOT_LOGGER};
@@ -26,3 +28,4 @@ pub use error::StartError;
 pub use instance::{Instance, Starter};
 pub use node::{Address, Running, SPARK_CONNECT, SPARK_CONNECT_PORT, start, start_for_script};
 pub use registry::{SCHEMA_REGISTRY, SCHEMA_REGISTRY_LISTENERS};
+pub use threads::runtime;

@@ -2,6 +2,32 @@
 
 use std::time::Duration;
 
+use crate::descriptors::Share;
+
+/// The soft limit of open files that is tried where the hard one is refused, as macOS does with an unlimited one.
+pub(crate) const OPEN_FILES_FALLBACK: u64 = 10_240;
+
+/// Descriptors for the standard streams, the runtime, signals and the engine process.
+pub(crate) const DESCRIPTORS_OF_PROCESS: usize = 16;
+
+/// Descriptors for a node's listeners and locks.
+pub(crate) const DESCRIPTORS_OF_NODE: usize = 12;
+
+/// Descriptors for connections to other nodes.
+pub(crate) const OUTGOING_CONNECTIONS: Share = Share { divisor: 8, max: 512 };
+
+/// Descriptors for connections from other nodes, which clients cannot take.
+pub(crate) const INTERNAL_CONNECTIONS: Share = Share { divisor: 16, max: 256 };
+
+/// Descriptors of the files that responses are being sent from. Further responses are copied.
+pub(crate) const SENDFILE_DESCRIPTORS: Share = Share { divisor: 16, max: 1_024 };
+
+/// Threads for work that blocks; more work waits for them.
+pub(crate) const BLOCKING_THREADS_MAX: usize = 512;
+
+/// How long such a thread is kept without work.
+pub(crate) const BLOCKING_THREAD_IDLE_MAX: Duration = Duration::from_secs(10);
+
 /// Requests of one connection that may wait for their answers; more are not read until one is answered.
 pub(crate) const REQUESTS_IN_FLIGHT_MAX: usize = 64;
 

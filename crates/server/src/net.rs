@@ -23,7 +23,8 @@ use andiron_broker::{Admission, ListenerType, Node, Reply, ResponseFrame, Sessio
 use andiron_protocol::frame;
 use andiron_protocol::messages::ApiKey;
 
-use crate::limits::{ACCEPT_RETRY_MS, JOIN_WAIT_MAX, READ_STEP_BYTES, REQUESTS_IN_FLIGHT_MAX, ROOM_CHECK_MS};
+use crate::descriptors;
+use crate::limits::{JOIN_WAIT_MAX, READ_STEP_BYTES, REQUESTS_IN_FLIGHT_MAX, ROOM_CHECK_MS};
 use crate::status::StatusWatch;
 
 /// What every connection of a listener shares.
@@ -48,28 +49,25 @@ pub(crate) struct Context {
 /// Accepts connections until the node drains.
 pub(crate) async fn accept(listener: TcpListener, context: Context) {
     let mut draining = context.draining.clone();
+    let is_internal = context.listener_type == ListenerType::Controller;
     loop {
-        let accepted = tokio::select! {
-            accepted = listener.accept() => accepted,
+        let next = async {
+            let (stream, peer, permit) = descriptors::accept(&listener, &context.listener, is_internal).await;
+            (stream, peer, permit, admit(peer, &context).await)
+        };
+        let (stream, peer, permit, close_after) = tokio::select! {
+            next = next => next,
             _ = draining.wait_for(|draining| *draining) => return,
         };
-        match accepted {
-            Ok((stream, peer)) => {
-                let admitted = tokio::select! {
-                    admitted = admit(peer, &context) => admitted,
-                    _ = draining.wait_for(|draining| *draining) => return,
-                };
-                match admitted {
-                    None => drop(tokio::spawn(connection(stream, peer, context.clone()))),
-                    Some(after) => drop(tokio::spawn(close_later(stream, after, draining.clone()))),
-                }
+
+        let context = context.clone();
+        tokio::spawn(async move {
+            match close_after {
+                None => connection(stream, peer, context).await,
+                Some(after) => close_later(stream, after, context.draining).await,
             }
-            Err(error) => {
-                // Out of descriptors, most likely: those who are connected go on, and the next try is soon.
-                tracing::warn!(listener = %context.listener, %error, "cannot accept a connection");
-                tokio::time::sleep(std::time::Duration::from_millis(ACCEPT_RETRY_MS)).await;
-            }
-        }
+            drop(permit);
+        });
     }
 }
 

@@ -9,13 +9,15 @@ use std::time::Duration;
 use tokio::sync::{Notify, watch};
 
 use andiron_broker::config::{BrokerConfig, Listener};
-use andiron_broker::{Environment, ListenerType, Node, NodeStatus, RealDisk};
+use andiron_broker::{Environment, ListenerType, Node, NodeStatus};
 
+use crate::descriptors::{self, Permit};
 use crate::instance::{self, Instance, Starter};
 use crate::limits::{DRAIN_MS_MAX, SYNC_THREADS, TIMER_SLEEP_MS_MAX};
 use crate::net::{self, Context, ListenerSockets};
 use crate::peers::TcpNetwork;
 use crate::status::StatusWatch;
+use crate::threads::run_blocking;
 use crate::{StartError, clock, now_ms, registry};
 
 /// The name of Spark Connect's listener among those of Kafka.
@@ -64,6 +66,7 @@ pub struct Running {
     helpers: Vec<JoinHandle<()>>,
     /// What tells other processes of this one.
     registrations: Vec<File>,
+    _descriptors: Permit,
     #[cfg(feature = "spark")]
     spark: Option<crate::EngineProcess>,
 }
@@ -109,7 +112,7 @@ impl Running {
         node.drain();
         // Every reader holds a receiver until its connection has ended.
         let _ = tokio::time::timeout(Duration::from_millis(DRAIN_MS_MAX), draining.closed()).await;
-        let closed = tokio::task::spawn_blocking(move || {
+        let closed = run_blocking(move || {
             node.stop();
             for helper in helpers {
                 if helper.join().is_err() {
@@ -152,6 +155,7 @@ fn start_by(starter: Starter, config: BrokerConfig, spark_connect: Option<u16>) 
 }
 
 fn open(starter: Starter, mut config: BrokerConfig, spark_connect: Option<u16>) -> Result<Running, StartError> {
+    let (disk, descriptors) = descriptors::add_node()?;
     let mut endpoints = Vec::new();
     for listener in &config.listeners {
         endpoints.push((listener.clone(), net::bind(listener)?));
@@ -169,8 +173,7 @@ fn open(starter: Starter, mut config: BrokerConfig, spark_connect: Option<u16>) 
     let ports: Vec<(String, u16)> = addresses.iter().map(|a| (a.listener.clone(), a.port)).collect();
     config.resolve(&ports, &host_name());
     log_starting(&config);
-    let environment =
-        Environment { disk: Arc::new(RealDisk::default()), network: Arc::new(TcpNetwork::new()), seed: None };
+    let environment = Environment { disk: Arc::new(disk), network: Arc::new(TcpNetwork::new()), seed: None };
     let node = Node::open_in(config, environment, now_ms())?;
     let status = StatusWatch::new(&node);
     let (draining, drained) = watch::channel(false);
@@ -214,6 +217,7 @@ fn open(starter: Starter, mut config: BrokerConfig, spark_connect: Option<u16>) 
         accepting,
         helpers,
         registrations,
+        _descriptors: descriptors,
         #[cfg(feature = "spark")]
         spark,
     })

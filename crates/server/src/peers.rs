@@ -3,6 +3,7 @@
 
 use std::collections::HashMap;
 use std::io;
+use std::net::{SocketAddr, ToSocketAddrs as _};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -19,6 +20,7 @@ use crate::limits::{
     PEER_CONNECT_MAX, PEER_CONNECTIONS_MAX, PEER_IDLE_MAX, PEER_READ_BYTES_FIRST, PEER_READ_BYTES_MAX,
     PEER_RESPONSE_BYTES_MAX,
 };
+use crate::threads::run_blocking;
 
 /// The [`Network`] of a running node.
 pub(crate) struct TcpNetwork {
@@ -91,11 +93,19 @@ impl Peer {
         std::iter::from_fn(|| idle.pop()).map(|(stream, _)| stream).find(is_open)
     }
 
+    async fn resolve(&self) -> io::Result<Vec<SocketAddr>> {
+        let Endpoint { host, port } = self.endpoint.clone();
+        match host.parse() {
+            Ok(ip) => Ok(vec![SocketAddr::new(ip, port)]),
+            Err(_) => run_blocking(move || (&*host, port).to_socket_addrs().map(Iterator::collect)).await?,
+        }
+    }
+
     /// Tries each address of the host. A refusal is reported only if no other address timed out.
     async fn connect(&self) -> Result<TcpStream, NetworkError> {
         let failed = |error: io::Error| NetworkError::Disconnected(error.to_string());
         let (mut refused, mut timed_out, mut other) = (false, false, io::ErrorKind::AddrNotAvailable.into());
-        for address in tokio::net::lookup_host((&*self.endpoint.host, self.endpoint.port)).await.map_err(failed)? {
+        for address in self.resolve().await.map_err(failed)? {
             match tokio::time::timeout(PEER_CONNECT_MAX, TcpStream::connect(address)).await {
                 // TCP connects a socket to itself if it is given the unused local port that it asks for.
                 Ok(Ok(stream)) if stream.local_addr().is_ok_and(|local| local == address) => refused = true,

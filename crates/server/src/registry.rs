@@ -20,11 +20,13 @@ use andiron_registry::RegistryError;
 use andiron_registry::limits::BODY_BYTES_MAX;
 use andiron_registry::rest::{self, HttpAnswer, HttpRequest, Media, Next};
 
+use crate::descriptors::{self, Permit};
 use crate::limits::{
-    ACCEPT_RETRY_MS, REGISTRY_ANSWER_MS_MAX, REGISTRY_BODY_DRAINED_MAX, REGISTRY_BODY_MS_MAX, REGISTRY_CATCH_UP_MAX,
+    REGISTRY_ANSWER_MS_MAX, REGISTRY_BODY_DRAINED_MAX, REGISTRY_BODY_MS_MAX, REGISTRY_CATCH_UP_MAX,
     REGISTRY_CONNECTIONS_MAX, REGISTRY_LEADER_WAIT_MAX, REGISTRY_RETRY, REGISTRY_WORKERS_MAX,
 };
 use crate::net::{self, ListenerSockets};
+use crate::threads::run_blocking;
 use crate::{StartError, now_ms};
 
 /// The name of the registry's listener among those of Kafka.
@@ -113,19 +115,13 @@ pub(crate) async fn accept(listener: TcpListener, context: Arc<Context>, mut dra
     loop {
         let accepted = async {
             let room = Arc::clone(&context.connections).acquire_owned().await.ok();
-            (listener.accept().await, room)
+            (descriptors::accept(&listener, SCHEMA_REGISTRY, false).await, room)
         };
-        let (accepted, room) = tokio::select! {
+        let ((stream, _, permit), room) = tokio::select! {
             accepted = accepted => accepted,
             () = drained(&mut draining) => return,
         };
-        match accepted {
-            Ok((stream, _)) => drop(tokio::spawn(connection(stream, Arc::clone(&context), room, draining.clone()))),
-            Err(error) => {
-                tracing::warn!(listener = SCHEMA_REGISTRY, %error, "cannot accept a connection");
-                tokio::time::sleep(Duration::from_millis(ACCEPT_RETRY_MS)).await;
-            }
-        }
+        tokio::spawn(connection(stream, Arc::clone(&context), (room, permit), draining.clone()));
     }
 }
 
@@ -137,7 +133,7 @@ async fn drained(draining: &mut watch::Receiver<bool>) {
 async fn connection(
     stream: tokio::net::TcpStream,
     context: Arc<Context>,
-    _room: Option<OwnedSemaphorePermit>,
+    _room: (Option<OwnedSemaphorePermit>, Permit),
     mut draining: watch::Receiver<bool>,
 ) {
     let _ = stream.set_nodelay(true);
@@ -228,7 +224,7 @@ async fn attempt(
     } else {
         let _worker = context.workers.acquire().await;
         let (request, context) = (Arc::clone(request), Arc::clone(context));
-        let decided = tokio::task::spawn_blocking(move || decide(&borrowed(&request), &context)).await;
+        let decided = run_blocking(move || decide(&borrowed(&request), &context)).await;
         decided.map_err(|_| RegistryError::Store("the request could not be handled".to_owned()))??
     };
     match routing {

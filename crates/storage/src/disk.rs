@@ -10,8 +10,10 @@ use std::sync::Arc;
 use crate::limits::COPY_STEP_BYTES;
 
 mod real;
+mod shortage;
 
 pub use real::{OpenFilePool, RealDisk};
+pub use shortage::{ShortageLog, open_files_limit};
 
 /// How a file is opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

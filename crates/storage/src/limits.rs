@@ -1,8 +1,13 @@
 //! Limits of the storage crate.
 
-/// The default size of the [`crate::RealDisk`] descriptor pool. A process may be limited to 20,000 descriptors, most of which
-/// are needed for connections.
+/// The largest size of the [`crate::RealDisk`] descriptor pool.
 pub const OPEN_FILES_MAX: usize = 4_000;
+/// The pool takes at most the process's limit of open files divided by this value. Connections need the rest.
+pub const OPEN_FILES_SHARE: usize = 4;
+/// The pause between attempts to open a file while no descriptor can be freed.
+pub const OPEN_RETRY_MS: u64 = 10;
+/// The least time between two log lines about the same shortage.
+pub const SHORTAGE_LOG_INTERVAL_MS: u64 = 10_000;
 /// Index entries kept in memory before they are written to the index file of the active segment.
 pub const INDEX_TAIL_ENTRIES_MAX: usize = 256;
 /// The read buffer size for batch scans (recovery, timestamp lookups, rebuilding producer state).

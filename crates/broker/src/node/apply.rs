@@ -260,8 +260,13 @@ impl Node {
         }
         std::thread::scope(|scope| {
             let shares = logs.chunks(logs.len().div_ceil(threads));
-            let workers: Vec<_> = shares.map(|some| scope.spawn(move || run(some))).collect();
-            workers.into_iter().filter_map(|worker| worker.join().ok()).flatten().collect()
+            let spawn = |some| std::thread::Builder::new().spawn_scoped(scope, move || run(some)).map_err(|_| some);
+            let workers: Vec<_> = shares.map(spawn).collect();
+            // A share for which no thread can be started is done on this one.
+            workers
+                .into_iter()
+                .flat_map(|worker| worker.map_or_else(run, |own| own.join().unwrap_or_default()))
+                .collect()
         })
     }
 

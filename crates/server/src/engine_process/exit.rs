@@ -37,7 +37,7 @@ impl ExitWatch {
                     found.send_replace(Some(*cause));
                 }
                 // A query that prints faster than the log is read must not block a thread that serves Kafka clients.
-                let _ = tokio::task::spawn_blocking(move || io::stderr().write_all(&chunk)).await;
+                let _ = crate::threads::run_blocking(move || io::stderr().write_all(&chunk)).await;
             }
         });
         Self { copying, fatal }

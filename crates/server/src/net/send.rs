@@ -8,6 +8,7 @@ use tokio::net::TcpStream;
 
 use andiron_broker::FramePart;
 
+use crate::descriptors;
 use crate::limits::COPY_STEP_BYTES;
 
 /// (nothing follows, more follows at once). More: the header of a Fetch response waits for the records behind it and leaves in
@@ -24,10 +25,13 @@ pub(super) async fn parts(stream: &TcpStream, parts: Vec<FramePart>) -> io::Resu
         let more = index < last;
         match part {
             FramePart::Bytes(data) => bytes(stream, &data, more).await?,
-            FramePart::File { file, position, len } => match file.lend()? {
+            FramePart::File { file, position, len } => match (descriptors::for_sendfile(), file.lend()?) {
                 #[cfg(target_os = "linux")]
-                Some(descriptor) => super::sendfile::range(stream, &descriptor, position, len).await?,
-                _ => copied(stream, &*file, position, len, more).await?,
+                (Some(_permit), Some(descriptor)) => super::sendfile::range(stream, &descriptor, position, len).await?,
+                unused => {
+                    drop(unused);
+                    copied(stream, &*file, position, len, more).await?;
+                }
             },
         }
     }

@@ -11,6 +11,7 @@ use tokio::io::Interest;
 use tokio::net::TcpStream;
 
 use crate::limits::{COPY_STEP_BYTES, SENDFILE_STEP_BYTES};
+use crate::threads::run_blocking;
 
 pub(super) async fn range(stream: &TcpStream, file: &Arc<File>, position: u64, len: usize) -> io::Result<()> {
     let mut at = position;
@@ -21,7 +22,7 @@ pub(super) async fn range(stream: &TcpStream, file: &Arc<File>, position: u64, l
             let step = left.min(SENDFILE_STEP_BYTES);
             if !is_cached(file, at) {
                 let file = Arc::clone(file);
-                tokio::task::spawn_blocking(move || warm(&file, at, step)).await.map_err(io::Error::other)??;
+                run_blocking(move || warm(&file, at, step)).await??;
             }
             warm_until = at + step as u64;
         }

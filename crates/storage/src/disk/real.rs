@@ -1,4 +1,7 @@
 //! The OS file system, with a bounded pool of descriptors. A handle reopens its file if its descriptor was evicted.
+//!
+//! Running out of descriptors is never reported as an error of the disk: the pool closes files of its own and tries again, and
+//! if it has none the operation waits, as it would for a slow disk.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, IoSlice};
@@ -11,8 +14,9 @@ use std::time::{Duration, UNIX_EPOCH};
 use parking_lot::Mutex;
 use rustix::fs::FlockOperation;
 
+use super::shortage::{ShortageLog, is_shortage, open_files_limit};
 use super::{DirEntry, DirLock, Disk, DiskFile, OpenMode, Space};
-use crate::limits::OPEN_FILES_MAX;
+use crate::limits::{OPEN_FILES_MAX, OPEN_FILES_SHARE, OPEN_RETRY_MS};
 
 /// The maximum number of buffers per `pwritev` (`IOV_MAX` on Linux).
 const PARTS_MAX: usize = 1_024;
@@ -24,9 +28,9 @@ pub struct RealDisk {
 }
 
 impl RealDisk {
-    /// A disk whose pool holds up to [`OPEN_FILES_MAX`] descriptors.
+    /// A disk whose pool is sized by the process's limit of open files. Clones share the pool.
     pub fn new() -> Self {
-        Self::with_open_files_max(OPEN_FILES_MAX)
+        Self::with_open_files_max(OPEN_FILES_MAX.min(open_files_limit() / OPEN_FILES_SHARE))
     }
 
     /// A disk whose pool holds up to `max` descriptors.
@@ -36,9 +40,14 @@ impl RealDisk {
         }
     }
 
+    /// The size of the pool.
+    pub fn open_files_max(&self) -> usize {
+        self.pool.max
+    }
+
     /// Descriptors open now.
     pub fn open_files(&self) -> usize {
-        self.pool.open.lock().iter().filter(|f| f.upgrade().is_some_and(|f| f.state.lock().file.is_some())).count()
+        self.pool.open.lock().iter().filter(|file| is_open(file)).count()
     }
 }
 
@@ -61,20 +70,48 @@ impl OpenFilePool {
     fn admit(&self, file: &Arc<PooledFile>) {
         let mut open = self.open.lock();
         if open.len() >= self.max {
-            open.retain(|f| f.upgrade().is_some_and(|f| f.state.lock().file.is_some()));
+            open.retain(is_open);
         }
         if open.len() >= self.max {
-            // Close a sixteenth at a time to amortize the search.
-            let mut by_age: Vec<(u64, Arc<PooledFile>)> =
-                open.iter().filter_map(|f| f.upgrade().map(|f| (f.used.load(Ordering::Relaxed), f))).collect();
-            by_age.sort_unstable_by_key(|(used, _)| *used);
-            for (_, old) in by_age.iter().take(self.max / 16 + 1).filter(|(_, f)| !Arc::ptr_eq(f, file)) {
-                old.state.lock().file = None;
-            }
-            open.retain(|f| f.upgrade().is_some_and(|f| f.state.lock().file.is_some()));
+            self.evict(&mut open);
         }
         open.push(Arc::downgrade(file));
     }
+
+    /// Closes the least recently used files, a sixteenth of the pool at a time to amortize the search.
+    fn evict(&self, open: &mut Vec<Weak<PooledFile>>) {
+        let mut by_age: Vec<(u64, Arc<PooledFile>)> =
+            open.iter().filter_map(|f| f.upgrade().map(|f| (f.used.load(Ordering::Relaxed), f))).collect();
+        by_age.sort_unstable_by_key(|(used, _)| *used);
+        by_age.iter().take(self.max / 16 + 1).for_each(|(_, old)| old.close());
+        open.retain(is_open);
+    }
+
+    /// Repeats an operation that needs a descriptor until it gets one. The caller holds no file's lock.
+    fn with_descriptor<T>(&self, mut operation: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+        static SHORTAGE: ShortageLog = ShortageLog::new();
+        loop {
+            match operation() {
+                Err(error) if is_shortage(&error) => SHORTAGE.warn(format_args!(
+                    "cannot open a file: {error}; closing others and trying again. The limit of open files is {}",
+                    open_files_limit()
+                )),
+                result => return result,
+            }
+
+            let mut open = self.open.lock();
+            if open.is_empty() {
+                drop(open);
+                std::thread::sleep(Duration::from_millis(OPEN_RETRY_MS));
+            } else {
+                self.evict(&mut open);
+            }
+        }
+    }
+}
+
+fn is_open(file: &Weak<PooledFile>) -> bool {
+    file.upgrade().is_some_and(|file| file.state.lock().file.is_some())
 }
 
 #[derive(Debug)]
@@ -94,6 +131,10 @@ struct FileState {
 
 impl PooledFile {
     fn file(&self) -> io::Result<Arc<File>> {
+        self.pool.with_descriptor(|| self.try_file())
+    }
+
+    fn try_file(&self) -> io::Result<Arc<File>> {
         self.used.store(self.pool.clock.fetch_add(1, Ordering::Relaxed), Ordering::Relaxed);
         let mut state = self.state.lock();
         if let Some(file) = &state.file {
@@ -205,7 +246,7 @@ impl Disk for RealDisk {
             OpenMode::Create => _ = options.write(true).create(true).truncate(false),
             OpenMode::Truncate => _ = options.write(true).create(true).truncate(true),
         }
-        let file = Arc::new(options.open(path)?);
+        let file = Arc::new(self.pool.with_descriptor(|| options.open(path))?);
         let pooled = Arc::new_cyclic(|me| PooledFile {
             pool: self.pool.clone(),
             used: AtomicU64::new(self.pool.clock.fetch_add(1, Ordering::Relaxed)),
@@ -219,7 +260,7 @@ impl Disk for RealDisk {
 
     fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
         let mut entries = Vec::new();
-        for entry in std::fs::read_dir(dir)? {
+        for entry in self.pool.with_descriptor(|| std::fs::read_dir(dir))? {
             let entry = entry?;
             // Skip names that are not UTF-8; the broker creates none.
             if let Ok(name) = entry.file_name().into_string() {
@@ -243,11 +284,11 @@ impl Disk for RealDisk {
     }
 
     fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
-        std::fs::remove_dir_all(path)
+        self.pool.with_descriptor(|| std::fs::remove_dir_all(path))
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
-        File::open(dir)?.sync_all()
+        self.pool.with_descriptor(|| File::open(dir))?.sync_all()
     }
 
     fn exists(&self, path: &Path) -> bool {
@@ -271,7 +312,7 @@ impl Disk for RealDisk {
 
     fn set_modified_ms(&self, path: &Path, ms: i64) -> io::Result<()> {
         let modified = UNIX_EPOCH + Duration::from_millis(ms.max(0).unsigned_abs());
-        OpenOptions::new().write(true).open(path)?.set_modified(modified)
+        self.pool.with_descriptor(|| OpenOptions::new().write(true).open(path))?.set_modified(modified)
     }
 
     fn try_lock(&self, path: &Path) -> io::Result<Option<Box<dyn DirLock>>> {
@@ -280,7 +321,8 @@ impl Disk for RealDisk {
         if held.contains(&path) {
             return Ok(None);
         }
-        let file = OpenOptions::new().read(true).write(true).create(true).truncate(false).open(&path)?;
+        let open = || OpenOptions::new().read(true).write(true).create(true).truncate(false).open(&path);
+        let file = self.pool.with_descriptor(open)?;
         match rustix::fs::fcntl_lock(&file, FlockOperation::NonBlockingLockExclusive) {
             Ok(()) => {
                 held.push(path.clone());
