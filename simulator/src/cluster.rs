@@ -6,6 +6,7 @@ mod invariants;
 mod machine;
 mod network;
 mod plan;
+mod registry;
 mod search;
 pub mod trace;
 

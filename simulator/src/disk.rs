@@ -2,16 +2,19 @@
 //! not synced may be there after a power loss, or not, or some of its sectors; a name whose directory was not synced may be the old
 //! or the new one. The choice is drawn from a seed. Every changing operation is counted, and power can be cut at any of them.
 
+mod volume;
+
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, IoSlice};
-use std::path::{Component, Path};
+use std::path::{Component, Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use andiron_storage::disk::Space;
 use andiron_storage::{DirEntry, DirLock, Disk, DiskFile, OpenMode};
 
 use crate::random::Random;
+pub use volume::{Failure, Volume};
 
 /// What is written at once: a torn write is torn between such pieces. Hardware's are 512 bytes and more; smaller ones tear the
 /// small batches of a test as large ones are torn.
@@ -40,8 +43,9 @@ struct Inner {
     tally: Tally,
     crash_at: Option<u64>,
     crashed: bool,
-    locked: Vec<std::path::PathBuf>,
+    locked: Vec<PathBuf>,
     fail_next_sync: bool,
+    failure: Option<Failure>,
     /// Bytes that may be written to all files together.
     capacity: Option<u64>,
     /// Whether the disk reports its free space.
@@ -288,6 +292,7 @@ impl SimDisk {
                 crashed: false,
                 locked: Vec::new(),
                 fail_next_sync: false,
+                failure: None,
                 capacity: None,
                 tells_space: true,
             })),
@@ -363,7 +368,7 @@ impl SimDisk {
 
     fn remove(&self, path: &Path, operation: Operation) -> io::Result<()> {
         let mut inner = self.lock();
-        inner.alive()?;
+        inner.check_writable(path)?;
         inner.find(path).ok_or_else(|| not_found(path))?;
         let (dir, name) = inner.split(path)?;
         inner.count(operation)?;
@@ -391,6 +396,7 @@ impl SimDisk {
                 crashed: false,
                 locked: Vec::new(),
                 fail_next_sync: false,
+                failure: old.failure.clone(),
                 capacity,
                 tells_space,
             })),
@@ -402,12 +408,14 @@ impl SimDisk {
 struct SimFile {
     disk: SimDisk,
     node: usize,
+    /// Where it was opened.
+    path: PathBuf,
 }
 
 impl DiskFile for SimFile {
     fn read_at(&self, buf: &mut [u8], at: u64) -> io::Result<usize> {
         let inner = self.disk.lock();
-        inner.alive()?;
+        inner.check_readable(&self.path)?;
         let Node::File { current, .. } = &inner.nodes[self.node] else {
             return Err(io::ErrorKind::IsADirectory.into());
         };
@@ -415,8 +423,9 @@ impl DiskFile for SimFile {
     }
 
     fn write_at(&self, parts: &[IoSlice<'_>], at: u64) -> io::Result<()> {
-        let bytes: Vec<u8> = parts.iter().flat_map(|p| p.iter().copied()).collect();
+        let bytes = parts.iter().map(|part| &**part).collect::<Vec<_>>().concat();
         let mut inner = self.disk.lock();
+        inner.check_writable(&self.path)?;
         let mut counted = inner.count(Operation::Write);
         let fitting = inner.fitting(self.node, at as usize, bytes.len());
         if counted.is_ok() && fitting < bytes.len() {
@@ -440,6 +449,7 @@ impl DiskFile for SimFile {
 
     fn sync_data(&self) -> io::Result<()> {
         let mut inner = self.disk.lock();
+        inner.check_writable(&self.path)?;
         inner.count(Operation::Sync)?;
         if std::mem::take(&mut inner.fail_next_sync) {
             return Err(io::Error::other("the disk cannot write"));
@@ -452,7 +462,7 @@ impl DiskFile for SimFile {
 
     fn size(&self) -> io::Result<u64> {
         let inner = self.disk.lock();
-        inner.alive()?;
+        inner.check_readable(&self.path)?;
         match &inner.nodes[self.node] {
             Node::File { current, .. } => Ok(current.len as u64),
             Node::Dir { .. } => Err(io::ErrorKind::IsADirectory.into()),
@@ -461,6 +471,7 @@ impl DiskFile for SimFile {
 
     fn set_len(&self, len: u64) -> io::Result<()> {
         let mut inner = self.disk.lock();
+        inner.check_writable(&self.path)?;
         inner.count(Operation::SetLen)?;
         if let Node::File { current, pending, .. } = &mut inner.nodes[self.node] {
             current.set_len(len as usize);
@@ -481,7 +492,7 @@ impl DiskFile for SimFile {
 #[derive(Debug)]
 struct SimLock {
     disk: SimDisk,
-    path: std::path::PathBuf,
+    path: PathBuf,
 }
 
 impl DirLock for SimLock {}
@@ -495,7 +506,7 @@ impl Drop for SimLock {
 impl Disk for SimDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>> {
         let mut inner = self.lock();
-        inner.alive()?;
+        if mode == OpenMode::Read { inner.check_readable(path) } else { inner.check_writable(path) }?;
         let node = match inner.find(path) {
             Some(node) if matches!(inner.nodes[node], Node::Dir { .. }) => {
                 return Err(io::ErrorKind::IsADirectory.into());
@@ -523,12 +534,12 @@ impl Disk for SimDisk {
                 node
             }
         };
-        Ok(Arc::new(SimFile { disk: self.clone(), node }))
+        Ok(Arc::new(SimFile { disk: self.clone(), node, path: path.to_path_buf() }))
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
         let inner = self.lock();
-        inner.alive()?;
+        inner.check_readable(dir)?;
         let node = inner.find(dir).ok_or_else(|| not_found(dir))?;
         let Node::Dir { current, .. } = &inner.nodes[node] else {
             return Err(io::ErrorKind::NotADirectory.into());
@@ -542,7 +553,7 @@ impl Disk for SimDisk {
 
     fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
         let mut inner = self.lock();
-        inner.alive()?;
+        inner.check_writable(dir)?;
         let mut at = 0;
         for part in dir.components() {
             let Component::Normal(name) = part else { continue };
@@ -567,7 +578,7 @@ impl Disk for SimDisk {
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         let mut inner = self.lock();
-        inner.alive()?;
+        inner.check_writable(from)?;
         inner.find(from).ok_or_else(|| not_found(from))?;
         let (dir, old) = inner.split(from)?;
         let (to_dir, new) = inner.split(to)?;
@@ -590,6 +601,7 @@ impl Disk for SimDisk {
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         let mut inner = self.lock();
         let node = inner.find(dir).ok_or_else(|| not_found(dir))?;
+        inner.check_writable(dir)?;
         inner.count(Operation::SyncDir)?;
         if let Node::Dir { durable, current, pending } = &mut inner.nodes[node] {
             durable.clone_from(current);

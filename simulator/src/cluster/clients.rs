@@ -6,6 +6,7 @@ mod consumer;
 mod member;
 mod operator;
 mod producer;
+mod schemas;
 mod transactional;
 
 use std::cell::{Cell, RefCell};
@@ -14,12 +15,13 @@ use std::rc::Rc;
 use std::sync::mpsc::Sender;
 use std::task::{Context, Poll, Waker};
 
+use andiron_protocol::Uuid;
 use anyhow::{Context as _, Result, ensure};
 
 use super::invariants::Observation;
 use super::network::{Host, Outgoing};
 use super::plan::PARTITIONS;
-use super::{Event, EventQueue, Plan, Topology};
+use super::{Event, EventQueue, FaultKind, Plan, Topology};
 use crate::Random;
 use connection::Client;
 use transactional::TransactionVersion;
@@ -43,6 +45,8 @@ struct Shared {
     wake_at: Cell<Option<i64>>,
     observations: RefCell<Vec<Observation>>,
 }
+
+const VOTER_REPLACEMENT: &str = "replacement";
 
 type Task = Pin<Box<dyn Future<Output = Result<()>>>>;
 
@@ -83,6 +87,11 @@ impl Clients {
         for _ in 0..3 {
             self.spawn(queue, "member", |client| member::run(client, classic));
         }
+        if self.shared.plan.faults.contains(&FaultKind::SchemaRegistry) {
+            for _ in 0..2 {
+                self.spawn(queue, "schemas", schemas::run);
+            }
+        }
         if self.shared.plan.operator {
             self.spawn(queue, "operator", operator::move_partitions);
             self.spawn(queue, "operator", operator::recreate_topic);
@@ -90,6 +99,14 @@ impl Clients {
                 self.spawn(queue, "operator", operator::change_voters);
             }
         }
+    }
+
+    pub(super) fn spawn_voter_replacement(&mut self, queue: &mut EventQueue, id: i32, directory_id: Uuid) {
+        self.spawn(queue, VOTER_REPLACEMENT, |client| operator::replace_voter(client, id, directory_id));
+    }
+
+    pub(super) fn is_replacing_voter(&self) -> bool {
+        self.tasks.iter().any(|task| matches!(task, (Host::Client(_, VOTER_REPLACEMENT), Some(_))))
     }
 
     fn spawn<F>(&mut self, queue: &mut EventQueue, role: &'static str, run: impl FnOnce(Client) -> F)

@@ -1,8 +1,10 @@
 //! The faults, and the rules that keep their combinations within what the cluster promises to survive.
 
+mod directories;
+
 use std::collections::BTreeSet;
 use std::io::IoSlice;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use andiron_storage::{Disk as _, OpenMode};
 use anyhow::Result;
@@ -14,6 +16,11 @@ use super::network::{Host, NetworkFaults};
 use super::plan::ORDERS;
 use super::trace::trace;
 use crate::Loss;
+pub(super) use directories::{Incident, Volumes};
+
+const MINUTE_MS: i64 = 60_000;
+/// Keeps the clocks within `log.message.timestamp.after.max.ms` and the retention of tombstones and producers.
+const CLOCK_LAG_MS_MAX: i64 = 8 * 60 * MINUTE_MS;
 
 /// A kind of fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
@@ -26,7 +33,7 @@ pub enum FaultKind {
     Blackout,
     /// Controlled shutdown and start
     Restart,
-    /// A broker comes back with empty log directories
+    /// One or all log directories of a broker are emptied and formatted again
     ReplacedDisk,
     /// One bit changes in a closed segment of one replica
     BitFlip,
@@ -52,12 +59,45 @@ pub enum FaultKind {
     Duplication,
     /// All processes are killed at once, and one machine may lose power too
     KillAll,
+    /// A directory has I/O errors, and is then repaired or replaced
+    FailedDirectory,
+    /// A node is started while one or all of its disks are not mounted
+    EmptyDirectory,
+    /// Two disks of a node change places, or it gets one of another node
+    SwappedDirectory,
+    /// One or all log directories of a broker are replaced by an older copy
+    StaleDirectory,
+    /// A node comes back under its id with new, formatted disks
+    ReplacedNode,
+    /// One bit changes in the metadata log or in a snapshot of one node
+    CorruptMetadata,
+    /// Several nodes crash within seconds, each while the cluster recovers from the last
+    OverlappingCrashes,
+    /// A clock is set back by one minute to four hours
+    ClockSetBack,
+    /// Not a fault: two clients use the schema registry
+    SchemaRegistry,
 }
 
 impl FaultKind {
     /// The faults that every seed must survive.
     pub fn defaults() -> BTreeSet<FaultKind> {
-        FaultKind::value_variants().iter().copied().collect()
+        use FaultKind::*;
+        let failing = [
+            FailedDirectory,
+            EmptyDirectory,
+            SwappedDirectory,
+            StaleDirectory,
+            ReplacedNode,
+            CorruptMetadata,
+            ClockSetBack,
+        ];
+        FaultKind::value_variants().iter().copied().filter(|kind| !failing.contains(kind)).collect()
+    }
+
+    fn destroys_data(self) -> bool {
+        use FaultKind::{BitFlip, CorruptMetadata, PowerLoss, ReplacedDisk, ReplacedNode, StaleDirectory};
+        matches!(self, BitFlip | CorruptMetadata | PowerLoss | ReplacedDisk | ReplacedNode | StaleDirectory)
     }
 
     /// Its name on the command line.
@@ -71,17 +111,25 @@ impl Cluster {
     pub fn inject_faults(&mut self, ms: i64) -> Result<()> {
         let end = self.now() + ms;
         let interval_ms_max = self.random.pick(&[1_500, 3_000, 6_000]);
+        if self.plan.faults.contains(&FaultKind::StaleDirectory) {
+            self.plan.topology.brokers().for_each(|id| self.back_up(id));
+        }
         while self.now() < end {
             // Some faults hit the recovery from the previous one.
             let interval_ms_max = if self.random.one_in(4) { 300 } else { interval_ms_max };
             let interval_ms = self.random.between(0, interval_ms_max);
             self.run_for(interval_ms)?;
-            if self.check_healthy().is_ok() {
+            let is_healthy = self.check_healthy().is_ok();
+            if is_healthy {
                 self.machines.iter_mut().for_each(|machine| machine.unrecovered = None);
                 self.invariants.corruption = None;
             }
             let id = self.choose_node();
-            let allowed: Vec<_> = self.plan.faults.iter().copied().filter(|kind| self.allows(*kind, id)).collect();
+            let mut allowed: Vec<_> = self.plan.faults.iter().copied().filter(|kind| self.allows(*kind, id)).collect();
+            // Faults that destroy data are seldom allowed, so they are preferred when they are.
+            if is_healthy && allowed.iter().any(|kind| kind.destroys_data()) && self.random.one_in(2) {
+                allowed.retain(|kind| kind.destroys_data());
+            }
             if !allowed.is_empty() {
                 let (kind, ms_max) = (self.random.pick(&allowed), self.random.pick(&[300, 3_000, 6_000, 12_000]));
                 let ms = self.random.between(1, ms_max);
@@ -104,6 +152,8 @@ impl Cluster {
         let other_lost_data = others().any(|other| other.unrecovered == Some(Loss::Power));
         let other_stopped = others().any(|other| other.unrecovered.is_some() || other.full_until > 0);
         let may_stop = machine.pending_stop.is_none();
+        let is_intact = machine.incident.is_none();
+        let is_broker = self.plan.topology.brokers().contains(&id);
         match kind {
             FaultKind::Kill | FaultKind::FullDisk => may_stop,
             FaultKind::Restart => may_stop && machine.node().is_some() && machine.paused_until <= self.now(),
@@ -118,12 +168,39 @@ impl Cluster {
                 let has_data = !other_lost_data && machine.unrecovered != Some(Loss::Power);
                 self.plan.fsync_always && has_data && self.plan.topology.nodes().all(is_synced)
             }
-            FaultKind::ReplacedDisk | FaultKind::BitFlip => {
-                let is_replicated = self.plan.min_isr > 1 && !other_stopped && self.check_healthy().is_ok();
-                is_replicated && self.plan.topology.brokers().contains(&id)
+            FaultKind::BitFlip => is_broker && self.plan.min_isr > 1 && !other_stopped && self.check_healthy().is_ok(),
+            FaultKind::ReplacedDisk | FaultKind::StaleDirectory => {
+                is_broker && is_intact && may_stop && self.may_lose_disk(id)
             }
+            FaultKind::FailedDirectory => is_intact,
+            FaultKind::EmptyDirectory | FaultKind::SwappedDirectory => is_intact && may_stop,
+            FaultKind::ReplacedNode => {
+                is_intact && (!is_broker || self.may_lose_disk(id)) && self.may_lose_metadata(id)
+            }
+            FaultKind::CorruptMetadata => is_intact && may_stop && self.may_lose_metadata(id),
+            FaultKind::ClockSetBack => machine.wall_clock_lag_ms() < CLOCK_LAG_MS_MAX,
+            FaultKind::SchemaRegistry => false,
             _ => true,
         }
+    }
+
+    /// Whether every committed record of this machine is on another one that has lost nothing.
+    fn may_lose_disk(&self, id: i32) -> bool {
+        self.plan.min_isr > 1 && self.allows(FaultKind::PowerLoss, id)
+    }
+
+    /// Whether the other controllers have all that this node's metadata log has, and none of them has lost any of its own.
+    fn may_lose_metadata(&self, id: i32) -> bool {
+        let controllers = self.plan.topology.controllers();
+        if !controllers.contains(&id) {
+            return true;
+        }
+        let Some(quorum) = self.machines[id as usize].node().map(|node| node.quorum_status()) else { return false };
+        let is_other_corrupt = |other| other != id && self.machines[other as usize].has_corrupt_metadata;
+        self.plan.may_lose_metadata(id)
+            && self.check_healthy().is_ok()
+            && self.others_have_metadata(id, quorum.epoch, quorum.log_end)
+            && !controllers.into_iter().any(is_other_corrupt)
     }
 
     /// Starts a fault that lasts for `ms`. `Blackout`, `KillAll` and the faults of messages affect all nodes.
@@ -149,20 +226,16 @@ impl Cluster {
                     self.start_after(id, downtime_ms);
                 }
             }
-            FaultKind::Restart => {
-                self.machine(id).pending_stop = Some((Loss::Process, ms));
-                self.machine(id).unrecovered.get_or_insert(Loss::Process);
-                self.run_on(id, |node, now| node.begin_shutdown(now))?;
-            }
-            FaultKind::ReplacedDisk => {
-                self.crash(id, Loss::Power);
-                for dir in self.plan.log_dirs() {
-                    self.machine(id).disk.remove_dir_all(Path::new(dir))?;
-                }
-                self.machine(id).disk.sync_dir(Path::new("/"))?;
-                self.start_after(id, ms);
-            }
-            FaultKind::BitFlip => self.flip_bit(id)?,
+            FaultKind::OverlappingCrashes => self.crash_in_turn(id, ms)?,
+            FaultKind::Restart => self.restart(id, ms)?,
+            FaultKind::ReplacedDisk => self.replace_disk(id, ms)?,
+            FaultKind::ReplacedNode => self.replace_node(id, ms)?,
+            FaultKind::FailedDirectory => self.fail_directory(id, ms),
+            FaultKind::EmptyDirectory => self.unmount(id, ms)?,
+            FaultKind::SwappedDirectory => self.swap(id, ms)?,
+            FaultKind::StaleDirectory => self.restore_backup(id, ms)?,
+            FaultKind::BitFlip => self.corrupt_segment(id)?,
+            FaultKind::CorruptMetadata => self.corrupt_metadata(id, ms)?,
             FaultKind::FullDisk => {
                 let free = self.random.below(4_000);
                 let machine = self.machine(id);
@@ -175,6 +248,10 @@ impl Cluster {
                 let step_ms = self.random.between(-ms / 4, ms);
                 self.step_wall_clock(id, step_ms);
             }
+            FaultKind::ClockSetBack => {
+                let minutes = self.random.pick(&[1, 5, 60, 240]);
+                self.step_wall_clock(id, -minutes * MINUTE_MS);
+            }
             FaultKind::Partition => {
                 let second = if self.random.one_in(3) { self.choose_node() } else { id };
                 self.isolate(&[id, second], ms);
@@ -183,6 +260,7 @@ impl Cluster {
             FaultKind::MessageLoss => self.network.faults.loss_until = until,
             FaultKind::MessageDelay => self.network.faults.delay_until = until,
             FaultKind::Duplication => self.network.faults.duplication_until = until,
+            FaultKind::SchemaRegistry => {}
         }
         Ok(())
     }
@@ -211,6 +289,27 @@ impl Cluster {
         }
     }
 
+    fn restart(&mut self, id: i32, downtime_ms: i64) -> Result<()> {
+        self.machine(id).pending_stop = Some((Loss::Process, downtime_ms));
+        self.machine(id).unrecovered.get_or_insert(Loss::Process);
+        self.run_on(id, |node, now| node.begin_shutdown(now)).map(drop)
+    }
+
+    /// Crashes a node, and then some of its successors or itself again. With `andiron.fsync=always` all may lose power.
+    fn crash_in_turn(&mut self, mut id: i32, ms: i64) -> Result<()> {
+        for _ in 0..self.random.between(2, 5) {
+            let is_synced = self.plan.fsync_always && !self.invariants.serves_unsynced(id);
+            let loss = if is_synced || self.allows(FaultKind::PowerLoss, id) { Loss::Power } else { Loss::Process };
+            let (downtime_ms, interval_ms) = (self.random.between(1, ms), self.random.between(0, ms / 4));
+            if self.allows(FaultKind::Kill, id) {
+                self.crash_soon(id, loss, downtime_ms);
+            }
+            self.run_for(interval_ms)?;
+            id = self.choose_node();
+        }
+        Ok(())
+    }
+
     /// Crashes a node now or at one of its next disk operations, which for a stopped node are those of its start.
     fn crash_soon(&mut self, id: i32, loss: Loss, downtime_ms: i64) {
         // Where commits wait for the disk, a later moment may be one at which the node serves unsynced records.
@@ -229,7 +328,7 @@ impl Cluster {
         }
     }
 
-    fn flip_bit(&mut self, id: i32) -> Result<()> {
+    fn corrupt_segment(&mut self, id: i32) -> Result<()> {
         let disk = self.machine(id).disk.clone();
         let mut dirs = self.plan.log_dirs().iter().map(|dir| Path::new(dir).join(format!("{ORDERS}-0")));
         let Some(dir) = dirs.find(|dir| disk.exists(dir)) else { return Ok(()) };
@@ -243,16 +342,32 @@ impl Cluster {
         let segments = bases.windows(2).filter(|bounds| bounds[1] <= status.high_watermark).collect();
         let Some(&[base, end]) = self.random.sample(segments, 1).pop() else { return Ok(()) };
         self.invariants.corruption = Some(Corruption { node: id, partition: (topic, 0), end });
-        let path = dir.join(format!("{base:020}.log"));
-        let file = disk.open(&path, OpenMode::Write)?;
+        self.machine(id).unrecovered = Some(Loss::Power);
+        self.flip_bit(id, &dir.join(format!("{base:020}.log")))
+    }
+
+    /// Flips a bit in one of the newest segments or snapshots, and mostly restarts the node so that it reads the file.
+    fn corrupt_metadata(&mut self, id: i32, ms: i64) -> Result<()> {
+        let dir = Path::new(self.plan.metadata_dir(id)).join("__cluster_metadata-0");
+        let (disk, suffix) = (self.machine(id).disk.clone(), self.random.pick(&[".log", ".checkpoint"]));
+        let names = disk.list(&dir).unwrap_or_default().into_iter().map(|entry| entry.name);
+        let paths = names.filter(|name| name.ends_with(suffix)).map(|name| dir.join(name));
+        let newest: Vec<PathBuf> =
+            paths.filter(|path| disk.file_size(path).is_ok_and(|size| size > 0)).rev().take(2).collect();
+        let Some(path) = self.random.sample(newest, 1).pop() else { return Ok(()) };
+        self.machine(id).has_corrupt_metadata = true;
+        self.flip_bit(id, &path)?;
+        if self.random.one_in(4) { Ok(()) } else { self.stop(id, ms) }
+    }
+
+    fn flip_bit(&mut self, id: i32, path: &Path) -> Result<()> {
+        let file = self.machine(id).disk.open(path, OpenMode::Write)?;
         let (position, mut byte) = (self.random.below(file.size()?), [0]);
         trace!("a bit flips at byte {position} of {}", path.display());
         file.read_exact_at(&mut byte, position)?;
         byte[0] ^= 1 << self.random.below(8);
         file.write_at(&[IoSlice::new(&byte)], position)?;
-        file.sync_data()?;
-        self.machine(id).unrecovered = Some(Loss::Power);
-        Ok(())
+        Ok(file.sync_data()?)
     }
 
     /// Ends all faults and starts the nodes that are down.
@@ -266,6 +381,7 @@ impl Cluster {
             if machine.disk.cancel_crash() {
                 machine.pending_stop = None;
             }
+            self.repair_after(id, 0);
             self.start_after(id, 0);
         }
     }

@@ -8,6 +8,7 @@ mod committed_records;
 mod history;
 mod no_duplicates;
 mod recovery;
+mod registered_schemas;
 mod single_leader;
 mod single_metadata_log;
 mod single_owner;
@@ -21,13 +22,15 @@ use andiron_protocol::Uuid;
 use anyhow::{Context as _, Result};
 
 use super::Counts;
-use super::plan::OFFSETS;
+use super::plan::{OFFSETS, SCHEMAS};
 use super::trace::trace;
 use atomic_transactions::{AtomicTransactions, TransactionId};
 use committed_offsets::CommittedOffsets;
 use history::History;
 pub(super) use history::RecordId;
 use no_duplicates::NoDuplicates;
+use registered_schemas::RegisteredSchemas;
+pub(super) use registered_schemas::Registration;
 use single_leader::SingleLeader;
 use single_metadata_log::SingleMetadataLog;
 pub(super) use single_owner::Ownership;
@@ -76,6 +79,13 @@ pub(super) enum Observation {
         broker: i32,
         sent_at: i64,
     },
+    Schema(Registration),
+    /// The status 404 for an acknowledged registration.
+    SchemaMissing {
+        id: i64,
+        broker: i32,
+        sent_at: i64,
+    },
     /// An administrative change, which is only counted.
     Operation(&'static str),
 }
@@ -102,6 +112,7 @@ pub(super) struct Invariants {
     transactions: AtomicTransactions,
     owners: SingleOwner,
     offsets: CommittedOffsets,
+    schemas: RegisteredSchemas,
     checked: Counts,
 }
 
@@ -149,10 +160,11 @@ impl Invariants {
                     self.check_replica(node, &topic.name, partition, before, status)
                         .with_context(|| format!("{}-{index} on node{id}", topic.name))?;
                 }
-                if &*topic.name == OFFSETS
-                    && status.leader_epoch.is_some_and(|epoch| self.leaders.is_deposed(partition, epoch))
-                {
-                    self.offsets.note_deposed(id, now);
+                let is_deposed = || status.leader_epoch.is_some_and(|epoch| self.leaders.is_deposed(partition, epoch));
+                match &*topic.name {
+                    OFFSETS if is_deposed() => self.offsets.note_deposed(id, now),
+                    SCHEMAS if is_deposed() => self.schemas.note_deposed(now),
+                    _ => {}
                 }
             }
         }
@@ -233,6 +245,13 @@ impl Invariants {
                     .offsets
                     .check_fetch(group, *partition, *offset, *broker, *sent_at)
                     .context("committed_offsets");
+            }
+            Observation::Schema(registration) => {
+                self.schemas.check(*registration).context("registered_schemas")?;
+                ("schemas", 1)
+            }
+            Observation::SchemaMissing { id, broker, sent_at } => {
+                return self.schemas.check_missing(*id, *broker, *sent_at).context("registered_schemas");
             }
             Observation::Operation(name) => (*name, 1),
         };

@@ -8,6 +8,7 @@ use andiron_broker::config::BrokerConfig;
 use andiron_broker::{Environment, ListenerType, Node, NodeStatus, Session};
 use anyhow::{Result, ensure};
 
+use super::faults::{Incident, Volumes};
 use super::network::{Host, NodeNetwork};
 use super::plan::CONTROLLER_PORT;
 use super::trace::{self, trace};
@@ -31,6 +32,8 @@ pub(super) enum MachineEvent {
     Wake(Thread),
     /// The process of this other node has closed its connections.
     PeerClosed(i32),
+    /// The operator attends to the machine's incident.
+    Repair,
 }
 
 struct Process {
@@ -47,7 +50,7 @@ impl Drop for Process {
 }
 
 pub(super) struct Machine {
-    config: BrokerConfig,
+    pub(super) config: BrokerConfig,
     process: Option<Process>,
     pub(super) disk: SimDisk,
     /// A machine without power does not even refuse connections.
@@ -63,6 +66,13 @@ pub(super) struct Machine {
     pub(super) pending_stop: Option<(Loss, i64)>,
     /// The worst loss since the cluster was last healthy.
     pub(super) unrecovered: Option<Loss>,
+    pub(super) incident: Option<Incident>,
+    /// When the operator ends the incident.
+    pub(super) repair_at: i64,
+    /// An earlier copy of the log directories.
+    pub(super) backup: Volumes,
+    /// Whether a bit of its metadata has ever flipped. The node may not read it until much later.
+    pub(super) has_corrupt_metadata: bool,
     /// The disks of ended processes. One that is still in use shows a leak.
     former_disks: Vec<SimDisk>,
 }
@@ -71,7 +81,7 @@ impl Machine {
     pub(super) fn new(id: i32, plan: &Plan, random: &mut Random) -> Result<Machine> {
         let skew_ms = if plan.faults.contains(&FaultKind::ClockSkew) { 20_000 } else { 0 };
         Ok(Machine {
-            config: plan.config(id)?,
+            config: plan.config(id, true)?,
             process: None,
             disk: SimDisk::new(random.below(u64::MAX)),
             has_power: true,
@@ -82,12 +92,21 @@ impl Machine {
             full_until: 0,
             pending_stop: None,
             unrecovered: None,
+            incident: None,
+            repair_at: 0,
+            backup: Vec::new(),
+            has_corrupt_metadata: false,
             former_disks: Vec::new(),
         })
     }
 
     pub(super) fn node(&self) -> Option<&Arc<Node>> {
         self.process.as_ref().map(|process| &process.node)
+    }
+
+    /// How far the wall clock is behind the true time.
+    pub(super) fn wall_clock_lag_ms(&self) -> i64 {
+        START_MS - self.clock_offset_ms - self.wall_clock_offset_ms
     }
 
     /// The connection from a host, or `None` if nothing listens on the port.
@@ -161,11 +180,15 @@ impl Cluster {
                     process.sessions.extract_if(.., |(from, _), _| *from == Host::Node(peer)).collect();
                 self.run_on(id, |node, _| closed.iter().for_each(|(_, session)| node.disconnected(session))).map(drop)
             }
+            (MachineEvent::Repair, _) => self.stop_for_repair(id),
             _ => Ok(()),
         }
     }
 
     fn start_process(&mut self, id: i32) -> Result<()> {
+        if !self.prepare_directories(id)? {
+            return Ok(());
+        }
         trace!("node{id} starts");
         self.network.reset_connections(id, &mut self.queue);
         let (now, seed, outbox) = (self.now(), self.random.below(u64::MAX), self.network.outbox());
@@ -177,7 +200,10 @@ impl Cluster {
         match trace::on_node(id, || Node::open_in(machine.config.clone(), environment, now + machine.clock_offset_ms)) {
             Ok(node) => {
                 let wake_at = [i64::MAX; THREADS.len()];
+                machine.config.cluster_id = None;
                 machine.process = Some(Process { node, sessions: BTreeMap::new(), wake_at });
+                let is_misplaced = matches!(machine.incident, Some(Incident::Misplaced(_)));
+                ensure!(!is_misplaced, "node{id} starts with a directory that is empty or another node's");
                 THREADS.into_iter().for_each(|thread| self.wake(id, thread, 0));
                 self.after_event(id)
             }
@@ -187,8 +213,9 @@ impl Cluster {
 
     /// A process may exit only because of its disk. It is then started again.
     fn on_failure(&mut self, id: i32, reason: &str) -> Result<()> {
-        let disk = &self.machine(id).disk;
-        ensure!(disk.crashed() || disk.capacity().is_some(), "node{id} exits: {reason}");
+        let Machine { disk, incident, has_corrupt_metadata, .. } = &*self.machine(id);
+        let is_excused = *has_corrupt_metadata || incident.as_ref().is_some_and(Incident::excuses_exit);
+        ensure!(is_excused || disk.crashed() || disk.capacity().is_some(), "node{id} exits: {reason}");
         trace!("node{id} exits: {reason}");
         self.finish_stop(id);
         Ok(())
@@ -242,7 +269,10 @@ impl Cluster {
             self.finish_stop(id);
             return Ok(());
         }
+        // The invariants read from a failed directory too.
+        let failure = machine.disk.set_failure(None);
         self.invariants.check_node(node, self.queue.now)?;
+        machine.disk.set_failure(failure);
         self.network.transmit(&mut self.queue);
         match node.status() {
             NodeStatus::Starting | NodeStatus::Ready => {}

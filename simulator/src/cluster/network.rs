@@ -10,6 +10,8 @@ use andiron_protocol::messages::{ApiKey, WriteTxnMarkersRequest};
 use anyhow::{Result, bail};
 use bytes::{Buf as _, Bytes};
 
+use super::plan::REGISTRY_PORT;
+use super::registry::Step;
 use super::trace::{self, trace};
 use super::{Cluster, Event, EventQueue, Plan};
 use crate::{Random, SimDisk, wire};
@@ -33,6 +35,7 @@ impl std::fmt::Display for Host {
 pub(super) enum Outgoing {
     Request { from: Host, to: Endpoint, frame: Bytes, timeout_ms: i64, done: ResponseCallback },
     Response { call: u64, frame: ResponseFrame },
+    Registry { call: u64, step: Step },
 }
 
 /// The network as one process of a node sees it.
@@ -75,6 +78,8 @@ struct Call {
 pub(super) enum NetworkEvent {
     Request(Request),
     Response(u64, Result<Bytes, NetworkError>),
+    /// A broker goes on with a request to its schema registry.
+    Registry(u64, Step),
 }
 
 /// The times until which the network's faults last.
@@ -128,6 +133,10 @@ impl SimNetwork {
         let (from, endpoint, frame, timeout_ms, done) = match outgoing {
             Outgoing::Response { call, frame } => {
                 return self.respond(call, wire::flatten(frame).ok_or_else(reset), queue);
+            }
+            Outgoing::Registry { call, step: Step::Respond(frame) } => return self.respond(call, Ok(frame), queue),
+            Outgoing::Registry { call, step } => {
+                return queue.schedule(queue.now, Event::Network(NetworkEvent::Registry(call, step)));
             }
             Outgoing::Request { from, to, frame, timeout_ms, done } => (from, to, frame, timeout_ms, done),
         };
@@ -205,6 +214,7 @@ impl Request {
     /// them from new ones, so Kafka's protocol makes no promise about them.
     fn may_arrive_late(&self) -> bool {
         match self.api {
+            _ if self.port == REGISTRY_PORT => false,
             ApiKey::OffsetCommit | ApiKey::ConsumerGroupHeartbeat | ApiKey::AddOffsetsToTxn => false,
             ApiKey::EndTxn | ApiKey::TxnOffsetCommit => self.version >= 5,
             ApiKey::AddPartitionsToTxn => self.version >= 4,
@@ -230,6 +240,7 @@ impl Cluster {
         let receiver = match &event {
             NetworkEvent::Request(request) => Some(Host::Node(request.to)),
             NetworkEvent::Response(call, _) => self.network.calls.get(call).map(|call| call.request.from),
+            NetworkEvent::Registry(call, _) => self.network.calls.get(call).map(|call| Host::Node(call.request.to)),
         };
         if let Some(Host::Node(id)) = receiver
             && let Some(at) = self.resumes_at(id)
@@ -240,6 +251,10 @@ impl Cluster {
         match event {
             NetworkEvent::Request(request) => self.deliver_request(request),
             NetworkEvent::Response(call, response) => self.deliver_response(call, response),
+            NetworkEvent::Registry(call, step) => match self.network.calls.get(&call).filter(|call| call.in_progress) {
+                Some(Call { request, .. }) => self.run_registry_step(request.to, call, &request.frame.clone(), step),
+                None => Ok(()),
+            },
         }
     }
 
@@ -249,15 +264,19 @@ impl Cluster {
         if is_late && !request.may_arrive_late() {
             return Ok(());
         }
-        let now = self.now();
+        let (now, is_for_registry) = (self.now(), port == REGISTRY_PORT && self.serves_registry(to));
         let machine = &mut self.machines[to as usize];
         let rejected = self.network.faults.refusing.get(&(from, Host::Node(to))).is_some_and(|until| now < *until);
         let session = if rejected { None } else { machine.accept(from, port, now) };
         if let Some(waiting) = self.network.calls.get_mut(&call).filter(|_| !is_late) {
             waiting.in_progress = true;
-            if session.is_none() && machine.has_power {
+            if session.is_none() && !is_for_registry && machine.has_power {
                 self.network.respond(call, Err(NetworkError::Refused), &mut self.queue);
             }
+        }
+        if is_for_registry {
+            trace!("{from} -> node{to} #{call} {}", String::from_utf8_lossy(&request.frame));
+            return self.run_registry_step(to, call, &request.frame, Step::CatchUp);
         }
         let Some(session) = session else { return Ok(()) };
         let late = if is_late { " late" } else { "" };
@@ -276,8 +295,11 @@ impl Cluster {
 
     fn deliver_response(&mut self, call: u64, response: Result<Bytes, NetworkError>) -> Result<()> {
         let Some(Call { request, done, .. }) = self.network.calls.remove(&call) else { return Ok(()) };
-        let Request { from, to, api, version, .. } = request;
+        let Request { from, to, port, api, version, .. } = request;
         match &response {
+            Ok(frame) if port == REGISTRY_PORT => {
+                trace!("{from} <- node{to} #{call} {}", String::from_utf8_lossy(frame))
+            }
             Ok(frame) => trace!("{from} <- node{to} #{call} {}", trace::describe_response(api, version, frame)),
             Err(error) => trace!("{from} <- node{to} #{call} {api:?} failed: {error}"),
         }

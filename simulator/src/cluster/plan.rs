@@ -17,6 +17,7 @@ pub(super) const BALANCES: &str = "balances";
 /// The topic that is truncated, deleted and created again.
 pub(super) const SCRATCH: &str = "scratch";
 pub(super) const OFFSETS: &str = "__consumer_offsets";
+pub(super) const SCHEMAS: &str = andiron_registry::TOPIC;
 pub(super) const ORDERS_PARTITIONS: i32 = 2;
 /// The partitions that producers and consumers share.
 pub(super) const PARTITIONS: [(&str, i32); 3] = [(ORDERS, 0), (ORDERS, 1), (BALANCES, 0)];
@@ -24,6 +25,9 @@ pub(super) const PARTITIONS: [(&str, i32); 3] = [(ORDERS, 0), (ORDERS, 1), (BALA
 pub(super) const CLUSTER_ID: &str = "c2ltdWxhdGVkY2x1c3RlcQ";
 pub(super) const BROKER_PORT: u16 = 9092;
 pub(super) const CONTROLLER_PORT: u16 = 9093;
+pub(super) const REGISTRY_PORT: u16 = 8081;
+
+const METADATA_DISK: &str = "/metadata";
 
 /// Makes segments, journals, checkpoints, compaction and snapshots happen within seconds.
 const SETTINGS: &str = "
@@ -40,6 +44,7 @@ group.consumer.session.timeout.ms=4000
 group.consumer.min.heartbeat.interval.ms=100
 group.consumer.heartbeat.interval.ms=500
 andiron.journal.bytes=8000
+log.message.timestamp.after.max.ms=86400000
 log.index.interval.bytes=300
 log.index.size.max.bytes=4096
 log.segment.delete.delay.ms=500
@@ -162,11 +167,12 @@ impl Plan {
             operator: !random.one_in(4),
             faults: kinds.filter(|kind| random.one_in(2) && enabled.contains(kind)).collect(),
             fetchers: random.pick(&[1, 1, 3]),
-            two_log_dirs: random.one_in(4),
+            two_log_dirs: random.one_in(3),
         }
     }
 
-    pub(super) fn config(&self, id: i32) -> Result<BrokerConfig> {
+    /// A node's settings. With `formats`, it formats empty directories itself, as the nodes of `serve --brokers` do.
+    pub(super) fn config(&self, id: i32, formats: bool) -> Result<BrokerConfig> {
         let (mut roles, mut listeners) = (Vec::new(), Vec::new());
         if self.topology.brokers().contains(&id) {
             roles.push("broker");
@@ -185,10 +191,10 @@ impl Plan {
             format!("num.replica.fetchers={}", self.fetchers),
             format!("log.roll.ms={}", self.segment_ms),
             format!("min.insync.replicas={}", self.min_isr),
-            self.quorum_setting(id),
+            self.quorum_setting(formats && id == 0),
         ];
         if self.has_metadata_disk(id) {
-            lines.push("metadata.log.dir=/metadata".to_owned());
+            lines.push(format!("metadata.log.dir={METADATA_DISK}"));
         }
         if self.fsync_always {
             lines.push("andiron.fsync=always".to_owned());
@@ -203,7 +209,7 @@ impl Plan {
             lines.extend(keys.map(|key| format!("{key}.max.bytes=700")));
         }
         let mut config = BrokerConfig::from_properties(Some(&lines.join("\n")), Vec::new())?;
-        config.cluster_id = Some(CLUSTER_ID.to_owned());
+        config.cluster_id = formats.then(|| CLUSTER_ID.to_owned());
         Ok(config)
     }
 
@@ -212,18 +218,35 @@ impl Plan {
     }
 
     /// Whether the metadata log survives the replacement of the data disk, as that of a static voter must.
-    pub(super) fn has_metadata_disk(&self, id: i32) -> bool {
-        self.topology.controllers().contains(&id) && self.faults.contains(&FaultKind::ReplacedDisk)
+    fn has_metadata_disk(&self, id: i32) -> bool {
+        let loses_data = |kind: &FaultKind| matches!(kind, FaultKind::ReplacedDisk | FaultKind::StaleDirectory);
+        self.topology.controllers().contains(&id) && self.faults.iter().any(loses_data)
     }
 
-    fn quorum_setting(&self, id: i32) -> String {
+    pub(super) fn metadata_dir(&self, id: i32) -> &'static str {
+        if self.has_metadata_disk(id) { METADATA_DISK } else { self.log_dirs()[0] }
+    }
+
+    /// All directories of a node.
+    pub(super) fn dirs(&self, id: i32) -> Vec<&'static str> {
+        self.log_dirs().iter().copied().chain(self.has_metadata_disk(id).then_some(METADATA_DISK)).collect()
+    }
+
+    /// Whether the quorum has other voters than this node at all times.
+    pub(super) fn may_lose_metadata(&self, id: i32) -> bool {
+        let may_be_few =
+            self.topology == Topology::Separate(1) || (self.topology == Topology::Dynamic && self.operator);
+        !(may_be_few && self.topology.controllers().contains(&id))
+    }
+
+    fn quorum_setting(&self, is_founder: bool) -> String {
         let dynamic = self.topology == Topology::Dynamic;
         let entry = |id| {
             let address = format!("{}:{CONTROLLER_PORT}", host_name(id));
             if dynamic { address } else { format!("{id}@{address}") }
         };
         // A node that knows no other server formats itself as the only voter.
-        let servers = if dynamic && id == 0 { 0..1 } else { self.topology.controllers() };
+        let servers = if dynamic && is_founder { 0..1 } else { self.topology.controllers() };
         let entries: Vec<String> = servers.map(entry).collect();
         format!("controller.quorum.{}={}", if dynamic { "bootstrap.servers" } else { "voters" }, entries.join(","))
     }

@@ -83,6 +83,8 @@ pub struct Search {
     pub first_seed: u64,
     /// The real time after which no further seed starts. Every thread runs at least one.
     pub duration: Duration,
+    /// The number of seeds after which no further one starts.
+    pub seeds: u64,
     /// The number of threads, including the caller's.
     pub jobs: usize,
     /// The faults that seeds choose from.
@@ -99,6 +101,9 @@ impl Search {
         let total = Mutex::new(Summary::default());
         let work = || loop {
             let seed = next_seed.fetch_add(1, Ordering::Relaxed);
+            if seed.wrapping_sub(self.first_seed) >= self.seeds {
+                break;
+            }
             let result = run_seed(seed, &self.faults);
             let mut total = total.lock().unwrap_or_else(PoisonError::into_inner);
             match result {
@@ -124,6 +129,7 @@ impl Search {
     fn replay_command(&self, seed: u64) -> String {
         let defaults = FaultKind::defaults();
         let removed = defaults.difference(&self.faults).map(|kind| format!(" --without {}", kind.name()));
-        format!("cargo xtask simulate --seed {seed} --trace{}", removed.collect::<String>())
+        let added = self.faults.difference(&defaults).map(|kind| format!(" --with {}", kind.name()));
+        format!("cargo xtask simulate --seed {seed} --trace{}", removed.chain(added).collect::<String>())
     }
 }

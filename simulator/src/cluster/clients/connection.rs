@@ -12,12 +12,13 @@ use andiron_protocol::messages::metadata_request::MetadataRequestTopic;
 use andiron_protocol::messages::{FindCoordinatorRequest, MetadataRequest};
 use andiron_protocol::{ErrorCode, Uuid};
 use anyhow::{Context as _, Result, ensure};
+use bytes::Bytes;
 
 use super::{Phase, Shared};
 use crate::cluster::Plan;
 use crate::cluster::invariants::Observation;
 use crate::cluster::network::{Host, Outgoing};
-use crate::cluster::plan::{BROKER_PORT, host_name};
+use crate::cluster::plan::{BROKER_PORT, REGISTRY_PORT, host_name};
 use crate::{Random, wire};
 
 /// The timeout that requests ask of the broker. The client itself waits a second longer.
@@ -98,23 +99,28 @@ impl Client {
         version: i16,
         request: &R,
     ) -> impl Future<Output = Result<Option<R::Response>>> + use<R> {
+        let sent =
+            wire::encode(&self.name, 1, version, request).map(|frame| self.send_frame(broker, BROKER_PORT, frame));
+        async move { sent?.await.map(|frame| wire::decode::<R>(version, frame)).transpose() }
+    }
+
+    /// The same for a request to a broker's schema registry.
+    pub(super) async fn send_to_registry(&mut self, broker: i32, request: String) -> Option<Bytes> {
+        self.send_frame(broker, REGISTRY_PORT, request.into()).await
+    }
+
+    fn send_frame(&mut self, broker: i32, port: u16, frame: Bytes) -> impl Future<Output = Option<Bytes>> + use<> {
         self.last_request = (broker, self.now());
         let response = Arc::new(OnceLock::new());
-        let sent = wire::encode(&self.name, 1, version, request).map(|frame| {
-            let response = Arc::clone(&response);
-            let _ = self.shared.outbox.send(Outgoing::Request {
-                from: self.host,
-                to: Endpoint { host: host_name(broker).into(), port: BROKER_PORT },
-                frame,
-                timeout_ms: i64::from(TIMEOUT_MS) + 1_000,
-                done: Box::new(move |result, _| _ = response.set(result.ok())),
-            });
+        let received = Arc::clone(&response);
+        let _ = self.shared.outbox.send(Outgoing::Request {
+            from: self.host,
+            to: Endpoint { host: host_name(broker).into(), port },
+            frame,
+            timeout_ms: i64::from(TIMEOUT_MS) + 1_000,
+            done: Box::new(move |result, _| _ = received.set(result.ok())),
         });
-        async move {
-            sent?;
-            let frame = poll_fn(|_| response.get().cloned().map_or(Poll::Pending, Poll::Ready)).await;
-            frame.map(|frame| wire::decode::<R>(version, frame)).transpose()
-        }
+        poll_fn(move |_| response.get().cloned().map_or(Poll::Pending, Poll::Ready))
     }
 
     /// Sends a request until it succeeds or fails with one of the `expected` errors. `code` finds the error in a response.

@@ -1,6 +1,5 @@
 //! Administration during the faults: topics, reassignments, elections and voters.
 
-use andiron_protocol::ErrorCode;
 use andiron_protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
 use andiron_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use andiron_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
@@ -9,17 +8,19 @@ use andiron_protocol::messages::{
     AddRaftVoterRequest, AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, BrokerId,
     CreateTopicsRequest, DeleteRecordsRequest, DeleteTopicsRequest, DescribeQuorumRequest, DescribeQuorumResponse,
     ElectLeadersRequest, ProduceRequest, RemoveRaftVoterRequest, add_raft_voter_request, describe_quorum_request,
+    describe_quorum_response,
 };
+use andiron_protocol::{ErrorCode, Uuid};
 use anyhow::Result;
 
 use super::Phase;
 use super::connection::{Client, Route, TIMEOUT_MS, check_error};
 use super::producer::Producer;
-use crate::cluster::Topology;
 use crate::cluster::invariants::Observation;
 use crate::cluster::plan::{
-    BALANCES, CLUSTER_ID, CONTROLLER_PORT, OFFSETS, ORDERS, ORDERS_PARTITIONS, PARTITIONS, SCRATCH, host_name,
+    BALANCES, CLUSTER_ID, CONTROLLER_PORT, OFFSETS, ORDERS, ORDERS_PARTITIONS, PARTITIONS, SCHEMAS, SCRATCH, host_name,
 };
+use crate::cluster::{FaultKind, Topology};
 use crate::wire;
 
 /// Creates the topics, including the internal ones, and grows a dynamic quorum to three voters.
@@ -98,7 +99,10 @@ async fn write_and_truncate(client: &mut Client, producer: &mut Producer, leader
 /// Reassigns partitions, cancels reassignments and elects preferred leaders.
 pub(super) async fn move_partitions(mut client: Client) -> Result<()> {
     let internal = [(OFFSETS, 0), (OFFSETS, 1), ("__transaction_state", 0), ("__transaction_state", 1)];
-    let partitions = [&PARTITIONS[..], &PARTITIONS, &internal].concat();
+    let mut partitions = [&PARTITIONS[..], &PARTITIONS, &internal].concat();
+    if client.plan().faults.contains(&FaultKind::SchemaRegistry) {
+        partitions.push((SCHEMAS, 0));
+    }
     while client.phase() == Phase::Faults {
         let partition = client.random.pick(&partitions);
         let brokers = client.plan().topology.brokers().map(BrokerId).collect();
@@ -142,8 +146,37 @@ pub(super) async fn change_voters(mut client: Client) -> Result<()> {
     Ok(())
 }
 
+/// Removes a voter that has lost its disk, and adds it again with its new directory id.
+pub(super) async fn replace_voter(mut client: Client, id: i32, directory_id: Uuid) -> Result<()> {
+    let mut was_voter = false;
+    loop {
+        let quorum = describe_quorum(&mut client).await?;
+        match quorum.current_voters.iter().find(|voter| voter.replica_id == id) {
+            Some(voter) if voter.replica_directory_id != directory_id => {
+                was_voter = true;
+                remove_voter(&mut client, voter).await?;
+            }
+            None if was_voter => add_voter(&mut client, id, directory_id).await?,
+            _ => return Ok(()),
+        }
+        client.sleep(500).await;
+    }
+}
+
 /// Tries to add or remove one voter. Returns true if the quorum already has the wanted size.
 async fn resize_quorum(client: &mut Client, voters: usize) -> Result<bool> {
+    let quorum = describe_quorum(client).await?;
+    if quorum.current_voters.len() > voters {
+        let voter = client.random.pick(&quorum.current_voters);
+        remove_voter(client, &voter).await?;
+    } else if quorum.current_voters.len() < voters && !quorum.observers.is_empty() {
+        let observer = client.random.pick(&quorum.observers);
+        add_voter(client, observer.replica_id.0, observer.replica_directory_id).await?;
+    }
+    Ok(quorum.current_voters.len() == voters)
+}
+
+async fn describe_quorum(client: &mut Client) -> Result<describe_quorum_response::PartitionData> {
     let topic = describe_quorum_request::TopicData::default()
         .with_topic_name(wire::topic("__cluster_metadata"))
         .with_partitions(vec![describe_quorum_request::PartitionData::default()]);
@@ -152,33 +185,36 @@ async fn resize_quorum(client: &mut Client, voters: usize) -> Result<bool> {
         0 => response.topics[0].partitions[0].error_code,
         code => code,
     };
-    let (_, response) = client.call(&Route::Any, 2, &request, &[], code).await?;
-    let (quorum, broker) = (&response.topics[0].partitions[0], client.any_broker());
-    let code = if quorum.current_voters.len() > voters {
-        let voter = client.random.pick(&quorum.current_voters);
-        let request = RemoveRaftVoterRequest::default()
-            .with_cluster_id(Some(wire::text(CLUSTER_ID)))
-            .with_voter_id(voter.replica_id.0)
-            .with_voter_directory_id(voter.replica_directory_id);
-        client.send(broker, 0, &request).await?.map(|response| response.error_code)
-    } else if quorum.current_voters.len() < voters && !quorum.observers.is_empty() {
-        let observer = client.random.pick(&quorum.observers);
-        let listener = add_raft_voter_request::Listener::default()
-            .with_name(wire::text("CONTROLLER"))
-            .with_host(wire::text(&host_name(observer.replica_id.0)))
-            .with_port(CONTROLLER_PORT);
-        let request = AddRaftVoterRequest::default()
-            .with_cluster_id(Some(wire::text(CLUSTER_ID)))
-            .with_timeout_ms(TIMEOUT_MS)
-            .with_voter_id(observer.replica_id.0)
-            .with_voter_directory_id(observer.replica_directory_id)
-            .with_listeners(vec![listener]);
-        client.send(broker, 0, &request).await?.map(|response| response.error_code)
-    } else {
-        None
-    };
-    if code == Some(0) {
+    let (_, mut response) = client.call(&Route::Any, 2, &request, &[], code).await?;
+    Ok(response.topics[0].partitions.remove(0))
+}
+
+async fn remove_voter(client: &mut Client, voter: &describe_quorum_response::ReplicaState) -> Result<()> {
+    let request = RemoveRaftVoterRequest::default()
+        .with_cluster_id(Some(wire::text(CLUSTER_ID)))
+        .with_voter_id(voter.replica_id.0)
+        .with_voter_directory_id(voter.replica_directory_id);
+    let broker = client.any_broker();
+    if client.send(broker, 0, &request).await?.is_some_and(|response| response.error_code == 0) {
         client.report(Observation::Operation("voter changes"));
     }
-    Ok(quorum.current_voters.len() == voters)
+    Ok(())
+}
+
+async fn add_voter(client: &mut Client, id: i32, directory_id: Uuid) -> Result<()> {
+    let listener = add_raft_voter_request::Listener::default()
+        .with_name(wire::text("CONTROLLER"))
+        .with_host(wire::text(&host_name(id)))
+        .with_port(CONTROLLER_PORT);
+    let request = AddRaftVoterRequest::default()
+        .with_cluster_id(Some(wire::text(CLUSTER_ID)))
+        .with_timeout_ms(TIMEOUT_MS)
+        .with_voter_id(id)
+        .with_voter_directory_id(directory_id)
+        .with_listeners(vec![listener]);
+    let broker = client.any_broker();
+    if client.send(broker, 0, &request).await?.is_some_and(|response| response.error_code == 0) {
+        client.report(Observation::Operation("voter changes"));
+    }
+    Ok(())
 }

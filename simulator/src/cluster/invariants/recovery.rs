@@ -50,8 +50,10 @@ impl Cluster {
         for (id, machine) in (0..).zip(&self.machines) {
             let node = machine.node().with_context(|| format!("node{id} is down"))?;
             ensure!(machine.pending_stop.is_none(), "node{id} is stopping");
+            ensure!(machine.incident.is_none(), "a directory of node{id} awaits its repair");
             ensure!(node.status() == NodeStatus::Ready, "node{id} is {:?}", node.status());
         }
+        ensure!(!self.clients.is_replacing_voter(), "a voter is being replaced");
         for id in self.plan.topology.brokers() {
             ensure!(self.image().broker(id).is_some_and(|broker| broker.is_active()), "node{id} is fenced");
         }
