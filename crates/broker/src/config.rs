@@ -17,6 +17,7 @@ use andiron_protocol::compression::Codec;
 use andiron_storage::{CompressionType, LogConfig};
 
 use crate::limits::SEND_BUFFER_BYTES;
+use crate::partition::FlushPolicy;
 
 /// Why the settings cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -143,10 +144,13 @@ impl BrokerConfig {
             urls.iter().map(|url| Listener::parse(url, key)).collect()
         };
         let bytes = |key: &str| usize::try_from(settings.long(key)).unwrap_or(usize::MAX);
-        for listener in parsed(settings.list("listeners"), "listeners")? {
-            let protocol = protocol(&settings, &listener.name);
-            if protocol != "PLAINTEXT" {
-                return Err(ConfigError::Protocol { listener: listener.name, protocol });
+        // A broker without a controller listener of its own connects to the first one that is named.
+        let to_controllers = settings.list("controller.listener.names").into_iter().take(1);
+        let own = parsed(settings.list("listeners"), "listeners")?.into_iter().map(|listener| listener.name);
+        for listener in own.chain(to_controllers) {
+            let protocol = protocol(&settings, &listener);
+            if !protocol.eq_ignore_ascii_case("PLAINTEXT") {
+                return Err(ConfigError::Protocol { listener, protocol });
             }
         }
         Ok(BrokerConfig {
@@ -275,6 +279,13 @@ impl BrokerConfig {
         (log, usize::try_from(long("min.insync.replicas")).unwrap_or(1))
     }
 
+    /// A topic's limits on unsynced records.
+    pub(crate) fn flush_policy(&self, image: &Image, topic: &str) -> FlushPolicy {
+        let effective = Effective::new(&self.settings, image);
+        let limit = |name: &str| effective.topic(topic, name).and_then(|value| value.parse().ok()).unwrap_or(i64::MAX);
+        FlushPolicy::new(limit("flush.messages"), limit("flush.ms"))
+    }
+
     /// Whether keys, and whether values, of a topic's records must name a schema of the registry.
     pub(crate) fn schema_validation(&self, image: &Image, topic: &str) -> (bool, bool) {
         let effective = Effective::new(&self.settings, image);
@@ -297,11 +308,7 @@ impl BrokerConfig {
     /// The settings of group coordinators.
     pub(crate) fn group_config(&self) -> GroupConfig {
         let int = |key: &str| self.settings.int(key);
-        let of_group = |key: &str| BoundedSetting {
-            default: int(&format!("group.consumer.{key}")),
-            min: int(&format!("group.consumer.min.{key}")),
-            max: int(&format!("group.consumer.max.{key}")),
-        };
+        let bounded = |default, min, max| BoundedSetting { default: int(default), min: int(min), max: int(max) };
         GroupConfig {
             initial_rebalance_delay_ms: int("group.initial.rebalance.delay.ms"),
             min_session_timeout_ms: int("group.min.session.timeout.ms"),
@@ -311,9 +318,21 @@ impl BrokerConfig {
             offsets_retention_ms: self.settings.long("offsets.retention.minutes").saturating_mul(60_000),
             offsets_retention_check_interval_ms: self.settings.long("offsets.retention.check.interval.ms"),
             consumer_max_size: int("group.consumer.max.size"),
-            consumer_session_timeout: of_group("session.timeout.ms"),
-            consumer_heartbeat_interval: of_group("heartbeat.interval.ms"),
-            consumer_assignment_interval: of_group("assignment.interval.ms"),
+            consumer_session_timeout: bounded(
+                "group.consumer.session.timeout.ms",
+                "group.consumer.min.session.timeout.ms",
+                "group.consumer.max.session.timeout.ms",
+            ),
+            consumer_heartbeat_interval: bounded(
+                "group.consumer.heartbeat.interval.ms",
+                "group.consumer.min.heartbeat.interval.ms",
+                "group.consumer.max.heartbeat.interval.ms",
+            ),
+            consumer_assignment_interval: bounded(
+                "group.consumer.assignment.interval.ms",
+                "group.consumer.min.assignment.interval.ms",
+                "group.consumer.max.assignment.interval.ms",
+            ),
             consumer_assignors: self
                 .settings
                 .list("group.consumer.assignors")
@@ -334,14 +353,17 @@ fn is_wildcard(host: &str) -> bool {
 }
 
 /// What a listener speaks. A name that the map does not have is a protocol itself, or the controller's, which is plain
-/// unless the map says otherwise.
+/// unless the map says otherwise. Letter case does not count in names.
 fn protocol(settings: &config::BrokerConfig, listener: &str) -> String {
     let map = settings.list("listener.security.protocol.map");
-    let mapped = map.iter().find_map(|pair| pair.split_once(':').filter(|(name, _)| *name == listener));
+    let mapped = map
+        .iter()
+        .filter_map(|pair| pair.split_once(':'))
+        .rfind(|(name, _)| name.trim().eq_ignore_ascii_case(listener));
     let controllers = settings.list("controller.listener.names");
     match mapped {
         Some((_, protocol)) => protocol.trim().to_owned(),
-        None if controllers.iter().any(|name| name == listener) => "PLAINTEXT".to_owned(),
+        None if controllers.iter().any(|name| name.eq_ignore_ascii_case(listener)) => "PLAINTEXT".to_owned(),
         None => listener.to_owned(),
     }
 }

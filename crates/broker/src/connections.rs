@@ -133,8 +133,7 @@ impl Connections {
 
 /// Reads the limit `listener.name.<listener>.<key>`; unlimited if unset.
 fn of_listener(settings: &Effective<'_>, listener: &str, key: &str) -> i64 {
-    let name = format!("listener.name.{}.{key}", listener.to_lowercase());
-    settings.broker(&name).and_then(|value| value.trim().parse().ok()).unwrap_or(UNLIMITED)
+    settings.of_listener(listener, key).and_then(|value| value.trim().parse().ok()).unwrap_or(UNLIMITED)
 }
 
 /// `max.connections.per.ip`, or what `max.connections.per.ip.overrides` says of this address.

@@ -131,9 +131,6 @@ pub(crate) const REGISTRY_REREAD_MS: i64 = 3_600_000;
 /// Batches that are remembered as refused by a registry that may lag.
 pub(crate) const REGISTRY_REFUSALS_MAX: usize = 4_096;
 
-/// Partitions that one DescribeTopicPartitions answer may hold (`max.request.partition.size.limit`).
-pub(crate) const DESCRIBE_PARTITIONS_MAX: usize = 2_000;
-
 /// A partition that is being compacted is looked at again after so many milliseconds, if it is to move to another directory.
 pub(crate) const MOVE_RETRY_MS: i64 = 200;
 

@@ -1,6 +1,7 @@
 //! One partition: its log and its place in replication, stepped together under one lock. Callbacks (responses, delayed
 //! fetches, the state machine) run after the lock is released.
 
+mod flush;
 mod follower;
 mod leader;
 mod maintenance;
@@ -21,6 +22,7 @@ use crate::response::FramePart;
 use crate::sync::{SyncMark, SyncQueue, SyncedLog};
 use crate::wall_clock::WallClock;
 
+pub(crate) use flush::FlushPolicy;
 pub(crate) use follower::{Following, Truncation};
 pub(crate) use leader::FollowerRead;
 pub(crate) use read::ReadLimits;
@@ -47,6 +49,8 @@ pub(crate) trait ReplicaListener: Send + Sync {
     fn corruption_found(&self, id: PartitionId);
     /// A write or sync failed.
     fn log_failed(&self, id: PartitionId);
+    /// [`Partition::flush`] is to be called after a delay.
+    fn flush_after(&self, id: PartitionId, delay_ms: i64);
 }
 
 /// A follower's fetch session on the leader.
@@ -172,7 +176,7 @@ pub(crate) struct Partition {
     pub(crate) wall_clock: WallClock,
     sync_mark: SyncMark,
     journal_mark: JournalMark,
-    syncs: Option<Arc<SyncQueue<Partition>>>,
+    syncs: Arc<SyncQueue<Partition>>,
     /// Held while segments are removed or replaced, so that compaction and retention exclude each other.
     maintenance: Mutex<()>,
     /// The replica is deleted.
@@ -193,6 +197,8 @@ struct State {
     /// The targets of truncations that are about to happen. Checkpoints must not exceed them.
     truncating_to: Vec<i64>,
     failure_reported: bool,
+    flush: FlushPolicy,
+    flush_timer_runs: bool,
     /// The last retriable refusal of an append to a replicated partition, and its time.
     last_refusal: Option<(Refusal, i64)>,
     readers: Vec<Weak<dyn ReadListener>>,
@@ -319,14 +325,14 @@ impl State {
 }
 
 impl Partition {
-    /// A partition whose log has been opened; it leads nothing yet. Without a queue nothing waits for fdatasync. A log that is
-    /// not `touched` lies on the disk as a clean end left it, or is new and empty. Its `journal` is that of its directory.
+    /// A partition whose log has been opened; it leads nothing yet. A log that is not `touched` lies on the disk as a
+    /// clean end left it, or is new and empty. Its `journal` is that of its directory.
     pub(crate) fn new(
         log: Log,
         replica: ReplicaState<PendingAppend>,
         node: Weak<dyn ReplicaListener>,
         wall_clock: WallClock,
-        syncs: Option<Arc<SyncQueue<Partition>>>,
+        syncs: Arc<SyncQueue<Partition>>,
         journal: Option<Arc<DirJournal<Partition>>>,
         touched: bool,
     ) -> Arc<Partition> {
@@ -352,6 +358,8 @@ impl Partition {
                 followers: None,
                 truncating_to: Vec::new(),
                 failure_reported: false,
+                flush: FlushPolicy::NEVER,
+                flush_timer_runs: false,
                 last_refusal: None,
                 readers: Vec::new(),
                 listener: None,
@@ -384,8 +392,12 @@ impl Partition {
         // The periodic lag check also comes here, and so finds failures of retention and compaction.
         let failed =
             self.is_replicated() && core.online().is_err() && !std::mem::replace(&mut core.failure_reported, true);
+        let flush_delay = core.start_flush_timer();
         drop(core);
         deferred.run(self, now);
+        if let Some(delay_ms) = flush_delay {
+            self.notify(|node, id| node.flush_after(id, delay_ms));
+        }
         if failed {
             self.notify(|node, id| node.log_failed(id));
         }
@@ -408,9 +420,7 @@ impl Partition {
     /// Queues the partition for the next sync round. Must be called under the lock, before the new records are
     /// readable, so that records derived from them cannot be committed first.
     pub(crate) fn request_sync(self: &Arc<Self>) {
-        if let Some(syncs) = &self.syncs {
-            syncs.push(self);
-        }
+        self.syncs.push(self);
     }
 
     /// Whether the log has records that no sync round will bring into its own files.

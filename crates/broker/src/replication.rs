@@ -127,6 +127,14 @@ impl ReplicaListener for Node {
         self.schedule(self.now(), move |node, _| repair::start(node, id));
     }
 
+    fn flush_after(&self, id: PartitionId, delay_ms: i64) {
+        self.schedule(self.now().saturating_add(delay_ms), move |node, _| {
+            if let Some(partition) = node.snapshot().topic_by_id(id.0).and_then(|topic| topic.partition(id.1)) {
+                partition.flush();
+            }
+        });
+    }
+
     fn log_failed(&self, id: PartitionId) {
         self.spawn_disk_job(move |node, now| node.fail_directory_of(id, now));
     }

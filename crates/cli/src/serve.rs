@@ -39,6 +39,9 @@ impl Serve {
         for warning in config.warnings.iter().cloned().chain(crate::advice::replication(config)) {
             tracing::warn!("{warning}");
         }
+        if let keys @ [_, ..] = config.settings.without_effect() {
+            tracing::info!("these settings have no effect in Andiron (see COMPAT.md): {}", keys.join(", "));
+        }
         let data = Data::of(&configs)?;
         if let Some(warning) = data.elsewhere() {
             tracing::warn!("{warning}");

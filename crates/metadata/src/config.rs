@@ -6,6 +6,7 @@ mod definition;
 mod effective;
 pub mod properties;
 mod roles;
+mod support;
 pub mod text;
 
 #[cfg(test)]
@@ -13,5 +14,5 @@ mod tests;
 
 pub use broker::{BrokerConfig, ConfigError};
 pub(crate) use definition::elements;
-pub use definition::{Definition, Kind, Table, Update, broker, client_metrics, group, own, throttle, topic};
+pub use definition::{Definition, Kind, Support, Table, Update, broker, client_metrics, group, own, throttle, topic};
 pub use effective::{Effective, Entry, Source, Synonym};

@@ -173,6 +173,8 @@ pub enum Effect<T> {
 pub struct ReplicaState<T> {
     node: i32,
     durability: Durability,
+    /// `flush.messages`: fewer committed records than this may be unsynced.
+    flush_messages: i64,
     lead: Option<LeaderState>,
     log_end: i64,
     durable: i64,
@@ -185,7 +187,22 @@ impl<T> ReplicaState<T> {
     /// Creates the initial state: not the leader, with all offsets at 0.
     pub fn new(node: i32, durability: Durability) -> Self {
         let (log_end, durable, high_watermark, committed) = (0, 0, 0, 0);
-        Self { node, durability, lead: None, log_end, durable, high_watermark, committed, waiting: VecDeque::new() }
+        Self {
+            node,
+            durability,
+            flush_messages: i64::MAX,
+            lead: None,
+            log_end,
+            durable,
+            high_watermark,
+            committed,
+            waiting: VecDeque::new(),
+        }
+    }
+
+    /// Sets `flush.messages`, which is at least 1. It applies whatever the [`Durability`].
+    pub fn set_flush_messages(&mut self, flush_messages: i64) {
+        self.flush_messages = flush_messages;
     }
 
     /// The leader epoch, while this node leads.
@@ -235,7 +252,8 @@ impl<T> ReplicaState<T> {
 
     /// Whether commits wait for [`Event::Synced`].
     pub fn requires_sync(&self) -> bool {
-        self.lead.as_ref().is_some_and(|lead| self.effective_durability(lead) == Durability::Synced)
+        let flush_due = self.log_end - self.durable >= self.flush_messages;
+        self.lead.as_ref().is_some_and(|lead| flush_due || self.effective_durability(lead) == Durability::Synced)
     }
 
     fn effective_durability(&self, lead: &LeaderState) -> Durability {
@@ -332,7 +350,9 @@ impl<T> ReplicaState<T> {
         }
         let committed = match self.effective_durability(lead) {
             Durability::Synced => self.durable.min(self.high_watermark),
-            Durability::Replicated | Durability::Appended => self.high_watermark,
+            Durability::Replicated | Durability::Appended => {
+                self.high_watermark.min(self.durable.saturating_add(self.flush_messages - 1))
+            }
         };
         if committed > self.committed {
             self.committed = committed;

@@ -92,7 +92,7 @@ impl BrokerConfig {
 
     /// The settings of this node's replica, given its directory and the voters in its log.
     pub(crate) fn quorum(&self, directory: Uuid, voters: Option<&[Voter]>) -> QuorumConfig {
-        let setting = |name: &str| self.settings.int(&format!("controller.quorum.{name}")).max(1);
+        let setting = |name: &str| self.settings.int(name).max(1);
         let static_voters = self.static_voters();
         let mut bootstrap_servers = self.bootstrap_servers();
         // The static list, if there is one, is complete; the servers may then be the unchanged default.
@@ -103,13 +103,13 @@ impl BrokerConfig {
             listener: self.quorum_listener(),
             static_voters,
             bootstrap_servers,
-            election_timeout_ms: setting("election.timeout.ms").into(),
-            election_backoff_max_ms: setting("election.backoff.max.ms").into(),
-            fetch_timeout_ms: setting("fetch.timeout.ms").into(),
-            request_timeout_ms: setting("request.timeout.ms").into(),
-            retry_backoff_ms: setting("retry.backoff.ms").into(),
-            fetch_max_bytes: setting("fetch.max.bytes"),
-            fetch_snapshot_max_bytes: setting("fetch.snapshot.max.bytes"),
+            election_timeout_ms: setting("controller.quorum.election.timeout.ms").into(),
+            election_backoff_max_ms: setting("controller.quorum.election.backoff.max.ms").into(),
+            fetch_timeout_ms: setting("controller.quorum.fetch.timeout.ms").into(),
+            request_timeout_ms: setting("controller.quorum.request.timeout.ms").into(),
+            retry_backoff_ms: setting("controller.quorum.retry.backoff.ms").into(),
+            fetch_max_bytes: setting("controller.quorum.fetch.max.bytes"),
+            fetch_snapshot_max_bytes: setting("controller.quorum.fetch.snapshot.max.bytes"),
         }
     }
 }

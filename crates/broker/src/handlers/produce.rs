@@ -1,5 +1,5 @@
-//! Produce: appends each batch to its partition. Responds at once for acks=1, and when the records are committed for
-//! acks=all.
+//! Produce: appends each batch to its partition. Responds at once for acks=1, unless `flush.messages` demands a sync,
+//! and when the records are committed for acks=all.
 
 use std::sync::Arc;
 
@@ -431,6 +431,9 @@ fn append(delayed: &Arc<DelayedProduce>, now: i64, batch: &PartitionAppend, proo
                 answer.log_start_offset = appended.log_start_offset;
             }
             drop(state);
+            if delayed.acks == LEADER && partition.is_flush_due() {
+                await_flush(delayed, partition, at);
+            }
             if let Some(slot) = slot.filter(|_| delayed.acks != ALL) {
                 delayed.settle(slot, ErrorCode::None);
             }
@@ -443,6 +446,16 @@ fn append(delayed: &Arc<DelayedProduce>, now: i64, batch: &PartitionAppend, proo
             }
         }
     }
+}
+
+/// Holds back the answer until the leader's log is synced.
+fn await_flush(delayed: &Arc<DelayedProduce>, partition: &Arc<Partition>, at: ResponseIndex) {
+    let slot = delayed.wait_for(at.topic, at.partition);
+    let (waiting, partition) = (Arc::clone(delayed), Arc::clone(partition));
+    // The append has requested the sync. One that fails takes the log offline.
+    delayed.node.after_sync_round(move |_, _| {
+        waiting.settle(slot, partition.served_bounds().err().unwrap_or(ErrorCode::None));
+    });
 }
 
 /// Puts a refusal into the answer.

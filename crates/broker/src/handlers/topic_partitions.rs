@@ -14,12 +14,13 @@ use andiron_protocol::topic::is_internal;
 use super::metadata::{ids, offline, reachable_leader};
 use super::{Call, Responder};
 use crate::authorize::{Operation, Resource, TOPIC_OPERATIONS, authorize};
-use crate::limits::DESCRIBE_PARTITIONS_MAX;
 use crate::topics::MetadataCache;
 
 pub(super) fn handle(call: &Call<'_>, request: DescribeTopicPartitionsRequest, responder: Responder) {
     let snapshot = call.node.snapshot();
-    let limit = usize::try_from(request.response_partition_limit).unwrap_or(0).clamp(1, DESCRIBE_PARTITIONS_MAX);
+    let limit =
+        request.response_partition_limit.min(call.node.config().settings.int("max.request.partition.size.limit"));
+    let limit = usize::try_from(limit).unwrap_or(0).max(1);
     let (first_name, first_partition) = match &request.cursor {
         Some(cursor) => (cursor.topic_name.to_string(), cursor.partition_index),
         None => (String::new(), 0),

@@ -46,6 +46,9 @@ impl Node {
         if image.offset() <= before.image.offset() && before.image.offset() >= 0 {
             return;
         }
+        for warning in self.config.settings.stored_warnings(&before.image, image) {
+            tracing::warn!("{warning}");
+        }
         // The first image is the state at startup, not a change.
         if before.image.offset() < 0 {
             self.remove_strays(image, now);
@@ -149,6 +152,7 @@ impl Node {
         }
         let old = before.image.topic_by_id(topic.id).filter(|_| same_configs);
         let (log_config, min_isr) = self.config.topic(image, &topic.name);
+        let flush_policy = self.config.flush_policy(image, &topic.name);
         let mut partitions = vec![None; topic.partitions.len()];
         let mut unopened = Vec::new();
         for ((number, registration), slot) in (0..).zip(&topic.partitions).zip(&mut partitions) {
@@ -171,6 +175,7 @@ impl Node {
             match slot.take().map(Ok).or_else(|| opened.remove(&(topic.id, number))).unwrap_or_else(open) {
                 Ok(partition) => {
                     partition.set_config(log_config.clone());
+                    partition.set_flush_policy(flush_policy);
                     if registration.leader == self.config.node_id {
                         partition.lead(now, leadership(registration, min_isr), self.take_high_watermark(&partition));
                     }
@@ -321,7 +326,7 @@ impl Node {
             (true, true) => Durability::Synced,
         };
         let replica = ReplicaState::new(self.config.node_id, durability);
-        let syncs = self.config.fsync.then(|| Arc::clone(&self.syncs));
+        let syncs = Arc::clone(&self.syncs);
         Ok(Partition::new(log, replica, self.weak(), self.wall_clock.clone(), syncs, journal, known && !clean))
     }
 

@@ -90,11 +90,7 @@ impl Partition {
 
     /// Whether the log is online and has records that are not durable.
     pub(crate) fn has_unsynced_records(&self) -> bool {
-        self.core
-            .lock()
-            .log
-            .as_ref()
-            .is_some_and(|log| !log.is_offline() && log.durable_offset() < log.log_end_offset())
+        self.core.lock().unsynced_records() > 0
     }
 
     /// Appends the leader's records and adopts its high watermark and log start offset.

@@ -154,7 +154,7 @@ impl Fetcher {
         if node.is_draining() || state.partitions.len() == 0 {
             return;
         }
-        if node.config().fsync_always && self.sync_first(node, &state) {
+        if self.sync_first(node, &state) {
             state.phase = Phase::Busy;
             return;
         }
@@ -189,9 +189,11 @@ impl Fetcher {
         );
     }
 
-    /// With `andiron.fsync=always` a fetch may report only what is durable. Returns true if the fetch must wait for a sync.
+    /// With `andiron.fsync=always` a fetch may report only what is durable, and otherwise less than `flush.messages`
+    /// beyond that. Returns true if the fetch must wait for a sync.
     fn sync_first(self: &Arc<Self>, node: &Node, state: &State) -> bool {
-        let mut unsynced = state.partitions.changed().filter(|partition| partition.has_unsynced_records()).peekable();
+        let is_due = if node.config().fsync_always { Partition::has_unsynced_records } else { Partition::is_flush_due };
+        let mut unsynced = state.partitions.changed().filter(|partition| is_due(partition)).peekable();
         let waits = unsynced.peek().is_some();
         if waits {
             unsynced.for_each(Partition::request_sync);

@@ -12,6 +12,7 @@ mod node;
 mod produce_and_fetch;
 mod refusals;
 mod replication;
+mod settings;
 mod topics;
 mod transactions;
 mod versions;

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::definition::{self, Definition, elements};
+use super::support::{ListenerKey, is_without_effect};
 
 /// Why a broker cannot be started with these settings.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -13,6 +14,9 @@ pub enum ConfigError {
     /// A key that must be given and is not.
     #[error("Missing required configuration \"{0}\" which has no default value.")]
     Missing(&'static str),
+    /// Settings that ask for what Andiron does not have; the text names them.
+    #[error("{0}")]
+    Unsupported(String),
     /// Settings that do not go together.
     #[error("{0}")]
     Conflict(String),
@@ -23,6 +27,7 @@ pub enum ConfigError {
 pub struct BrokerConfig {
     given: BTreeMap<String, String>,
     node_id: i32,
+    without_effect: Vec<String>,
 }
 
 /// With no file: one node that is broker and controller, on loopback.
@@ -52,6 +57,7 @@ impl BrokerConfig {
     ) -> Result<(Self, Vec<String>), ConfigError> {
         let without = || WITHOUT_FILE.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect();
         let has_file = file.is_some();
+        let chosen: BTreeMap<String, String> = file.iter().flatten().chain(&overrides).cloned().collect();
         let mut given: BTreeMap<String, String> = file.unwrap_or_else(without).into_iter().collect();
         let moved = overrides.iter().any(|(key, _)| key == "listeners");
         if moved && !has_file {
@@ -65,24 +71,43 @@ impl BrokerConfig {
                 given.entry(there.into()).or_insert(id);
             }
         }
-        let mut warnings = Vec::new();
-        for (key, value) in &given {
-            match known(key) {
-                Some(definition) => {
-                    definition.parse(value).map_err(ConfigError::Value)?;
-                }
-                None if has_meaning_elsewhere(key) => {}
-                None => warnings.push(format!("unknown config {key} is ignored")),
-            }
-        }
-        let missing = definition::broker().iter().find(|d| d.required && !given.contains_key(d.name));
-        if let Some(missing) = missing {
-            return Err(ConfigError::Missing(missing.name));
-        }
-        let mut config = Self { given, node_id: 0 };
+
+        let without_effect = chosen.into_iter().filter(|(key, value)| is_without_effect(key, value));
+        let mut config = Self { given, node_id: 0, without_effect: without_effect.map(|(key, _)| key).collect() };
+        let warnings = config.check_values()?;
         config.node_id = config.int("node.id");
         config.check()?;
         Ok((config, warnings))
+    }
+
+    /// Checks each setting by itself, and returns the warnings about unknown keys.
+    fn check_values(&self) -> Result<Vec<String>, ConfigError> {
+        let refusals: Vec<_> = self.given.iter().filter_map(|(key, value)| self.static_refusal(key, value)).collect();
+        if !refusals.is_empty() {
+            return Err(ConfigError::Unsupported(refusals.join("; ")));
+        }
+
+        let mut warnings = Vec::new();
+        for (key, value) in &self.given {
+            let per_listener = ListenerKey::parse(key).filter(ListenerKey::is_honoured);
+            match known(key).or(per_listener.map(|key| key.definition)) {
+                Some(definition) => _ = definition.parse(value).map_err(ConfigError::Value)?,
+                None if is_without_effect(key, value) => {}
+                None => warnings.push(format!("unknown config {key} is ignored")),
+            }
+        }
+
+        let missing = definition::broker().iter().find(|d| d.required && !self.given.contains_key(d.name));
+        missing.map_or(Ok(warnings), |missing| Err(ConfigError::Missing(missing.name)))
+    }
+
+    /// The known keys of the file and of `--override` that have no effect.
+    pub fn without_effect(&self) -> &[String] {
+        &self.without_effect
+    }
+
+    pub(super) fn all_given(&self) -> &BTreeMap<String, String> {
+        &self.given
     }
 
     /// The settings that hold without a file, for tests and tools.
@@ -204,10 +229,4 @@ impl BrokerConfig {
 
 pub(super) fn known(key: &str) -> Option<&'static Definition> {
     definition::broker().get(key).or_else(|| definition::throttle().get(key)).or_else(|| definition::own().get(key))
-}
-
-/// Keys that are no configs of a broker by themselves but of what it may load: settings of one listener or mechanism,
-/// and of plug-ins.
-fn has_meaning_elsewhere(key: &str) -> bool {
-    key.starts_with("listener.name.") || key.starts_with("config.providers.")
 }

@@ -55,6 +55,17 @@ pub enum Update {
     ClusterWide,
 }
 
+/// What Andiron does with a config.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Support {
+    /// It takes effect.
+    Honoured,
+    /// It is accepted without effect: it tunes Kafka's internals, or a feature whose use fails with an error here.
+    Harmless,
+    /// A value that asks for the feature is refused.
+    Refused,
+}
+
 /// What a value must satisfy besides its type.
 #[derive(Clone, Debug, PartialEq)]
 enum Check {
@@ -94,6 +105,8 @@ pub struct Definition {
     pub internal: bool,
     /// The broker's configs that stand behind a topic's or group's, and the factor to its unit. The first that is set counts.
     pub synonyms: Vec<(&'static str, i64)>,
+    /// What Andiron does with it.
+    pub support: Support,
     /// What it is for.
     pub doc: &'static str,
     check: Check,
@@ -265,11 +278,18 @@ impl Table {
 
 /// A line of a table. The tables are part of the program, and a test reads each line of them.
 fn definition(line: &'static str) -> Option<Definition> {
-    let [name, kind, default, importance, allowed, more, doc] = line.split('\t').collect::<Vec<_>>().try_into().ok()?;
+    let [name, kind, default, importance, allowed, more, class, doc] =
+        line.split('\t').collect::<Vec<_>>().try_into().ok()?;
     let update = match more.as_bytes().first() {
         Some(b'b') => Update::PerBroker,
         Some(b'c') => Update::ClusterWide,
         _ => Update::ReadOnly,
+    };
+    let support = match class {
+        "honoured" => Support::Honoured,
+        "harmless" => Support::Harmless,
+        "refused" => Support::Refused,
+        _ => return None,
     };
     let synonyms = if more.contains('.') { more.split(',').map(synonym).collect() } else { Vec::new() };
     Some(Definition {
@@ -281,6 +301,7 @@ fn definition(line: &'static str) -> Option<Definition> {
         update,
         internal: more.ends_with('i') && more.len() == 2,
         synonyms,
+        support,
         doc,
         check: check(allowed)?,
     })

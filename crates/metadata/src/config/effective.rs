@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use super::broker::{BrokerConfig, known};
 use super::definition::{self, Definition, Kind, Update};
+use super::support::is_key_of_listener;
 use crate::image::{Configs, Image, Resource, ResourceKind};
 
 /// Where a value comes from. The number is the one in DescribeConfigs.
@@ -79,6 +80,14 @@ impl<'a> Effective<'a> {
             (Some((value, _)), None) => Some(value.to_string()),
             (None, _) => self.config.get(name),
         }
+    }
+
+    /// The value of `listener.name.<listener>.<name>`, in whatever letter case it was set.
+    pub fn of_listener(&self, listener: &str, name: &str) -> Option<&'a str> {
+        let node = self.config.node_id().to_string();
+        let dynamic = [node.as_str(), ""].map(|id| self.image.configs(&Resource::new(ResourceKind::BROKER, id)));
+        let mut all = dynamic.into_iter().flatten().flat_map(|configs| configs.iter()).chain(self.config.all_given());
+        all.find(|(key, _)| is_key_of_listener(key, listener, name)).map(|(_, value)| value.as_str())
     }
 
     /// This broker's number.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use super::*;
 use crate::image::{Image, Resource, ResourceKind};
-use crate::records::ConfigRecord;
+use crate::records::{AccessControlEntryRecord, ConfigRecord};
 
 /// The settings of the broker that was asked.
 const FILE: &str = "process.roles=broker,controller
@@ -123,8 +123,8 @@ fn every_line_of_the_tables_is_read() {
     ];
     for (table, file) in files {
         let names: Vec<&str> = file.lines().skip(1).filter_map(|line| line.split('\t').next()).collect();
+        names.iter().for_each(|name| assert!(table.get(name).is_some(), "{name} lacks a class or another column"));
         assert_eq!(table.iter().count(), names.len());
-        names.iter().for_each(|name| assert!(table.get(name).is_some(), "{name}"));
         for definition in table.iter() {
             assert!(definition.doc.ends_with(['.', '`']), "{} has no doc", definition.name);
             for (synonym, _) in &definition.synonyms {
@@ -377,4 +377,79 @@ fn listeners_and_voters_must_fit_the_roles() {
         assert_eq!(error.is_some(), expected.is_some(), "{file}: {error:?}");
         assert!(error.unwrap_or_default().contains(expected.unwrap_or_default()), "{file}");
     }
+}
+
+fn with(lines: &str) -> Result<BrokerConfig, String> {
+    let started = BrokerConfig::new(Some(properties::parse(FILE).unwrap()), properties::parse(lines).unwrap());
+    started.map(|(config, _)| config).map_err(|error| error.to_string())
+}
+
+#[test]
+fn a_setting_that_asks_for_what_is_not_there_stops_the_start() {
+    for lines in [
+        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "create.topic.policy.class.name=com.example.Policy",
+        "alter.config.policy.class.name=com.example.Policy",
+        "client.quota.callback.class=com.example.Quotas",
+        "principal.builder.class=com.example.Builder",
+        "listener.name.controller.principal.builder.class=com.example.Builder",
+        "listener.name.PLAINTEXT.ssl.client.auth=required",
+        "Listener.Name.PlainText.plain.principal.builder.class=com.example.Builder",
+        "security.inter.broker.protocol=SASL_SSL",
+        "remote.log.storage.system.enable=TRUE",
+        "controller.quorum.auto.join.enable=true",
+        "cordoned.log.dirs=/data",
+        "num.partitions=${env:PARTITIONS}\nconfig.providers=file,env",
+    ] {
+        let (key, refusal) = (lines.split('=').next().unwrap(), with(lines).unwrap_err());
+        assert!(refusal.contains(key) && refusal.contains("is not supported"), "{refusal}");
+    }
+}
+
+#[test]
+fn defaults_start_and_settings_without_effect_are_named() {
+    let defaults = broker().iter().filter(|definition| definition.support == Support::Refused);
+    let defaults: String = defaults.map(|d| format!("{}={}\n", d.name, d.default.unwrap_or_default())).collect();
+    assert_eq!(with(&defaults).unwrap().without_effect(), started().without_effect());
+    assert_eq!(BrokerConfig::without_file().without_effect(), [""; 0]);
+
+    for line in [
+        "num.io.threads=8",
+        "ssl.keystore.location=/keys",
+        "ssl.client.auth=required",
+        "config.providers=env",
+        "listener.name.ssl.ssl.client.auth=required",
+        "listener.name.plaintext.plain.sasl.jaas.config=x",
+        "listener.name.plaintext.connections.max.idle.ms=1",
+    ] {
+        let key = line.split('=').next().unwrap();
+        assert!(with(line).unwrap().without_effect().iter().any(|named| named == key), "{key}");
+    }
+}
+
+#[test]
+fn a_listener_prefix_counts_in_any_letter_case() {
+    let config = with("listener.name.PlainText.max.connections=3").unwrap();
+    let dynamic = image(&[(ResourceKind::BROKER, "", "listener.name.PLAINTEXT.max.connections", "5")]);
+    for (image, limit) in [(image(&[]), "3"), (dynamic, "5")] {
+        let effective = Effective::new(&config, &image);
+        assert_eq!(effective.of_listener("PLAINTEXT", "max.connections"), Some(limit));
+        assert_eq!(effective.of_listener("PLAIN", "max.connections"), None);
+    }
+}
+
+#[test]
+fn stored_acls_and_refused_values_are_warned_of_once() {
+    let mut stored = image(&[
+        (ResourceKind::TOPIC, "flights", "remote.storage.enable", "true"),
+        (ResourceKind::BROKER, "1", "principal.builder.class", "com.example.Builder"),
+        (ResourceKind::BROKER, "2", "cordoned.log.dirs", "*"),
+    ]);
+    stored.apply(0, &AccessControlEntryRecord::default().into()).unwrap();
+    let warnings = started().stored_warnings(&image(&[]), &stored);
+    assert_eq!(warnings.len(), 3, "{warnings:?}");
+    for word in ["ACLs", "remote.storage.enable", "principal.builder.class"] {
+        assert!(warnings.iter().any(|warning| warning.contains(word)), "{word}");
+    }
+    assert_eq!(started().stored_warnings(&stored, &stored), [""; 0]);
 }

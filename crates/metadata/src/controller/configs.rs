@@ -248,6 +248,11 @@ fn write(
             if image.elr_enabled() {
                 check_min_isr(resource, &wanted)?;
             }
+            // A value that is stored already does not stand in the way of other changes.
+            let mut new = after.iter().filter(|(name, value)| before.get(*name) != Some(value));
+            if let Some(message) = new.find_map(|(name, value)| broker.dynamic_refusal(image, resource, name, value)) {
+                return Err((ErrorCode::InvalidConfig, Some(message)));
+            }
         }
         ResourceKind::CLIENT_METRICS => {
             if resource.name.is_empty() {
