@@ -139,7 +139,7 @@ impl BrokerConfig {
         Ok(config)
     }
 
-    fn new(settings: config::BrokerConfig, warnings: Vec<String>) -> Result<BrokerConfig, ConfigError> {
+    fn new(settings: config::BrokerConfig, mut warnings: Vec<String>) -> Result<BrokerConfig, ConfigError> {
         let parsed = |urls: Vec<String>, key: &'static str| -> Result<Vec<Listener>, ConfigError> {
             urls.iter().map(|url| Listener::parse(url, key)).collect()
         };
@@ -153,6 +153,12 @@ impl BrokerConfig {
                 return Err(ConfigError::Protocol { listener, protocol });
             }
         }
+
+        let unknown = settings.list("group.consumer.assignors").into_iter().filter(|name| assignor(name).is_none());
+        warnings.extend(unknown.map(|name| {
+            format!("{name} in group.consumer.assignors is ignored: only uniform and range are supported")
+        }));
+
         Ok(BrokerConfig {
             node_id: settings.node_id(),
             is_broker: settings.has_role("broker"),
@@ -182,7 +188,7 @@ impl BrokerConfig {
 
     /// The ports that were found for listeners with port 0, and the name to advertise for listeners on all addresses.
     pub fn resolve(&mut self, ports: &[(String, u16)], host: &str) {
-        let found = |name: &str| ports.iter().find(|(n, _)| n == name).map(|(_, port)| *port);
+        let found = |name: &str| ports.iter().find(|(n, _)| n.eq_ignore_ascii_case(name)).map(|(_, port)| *port);
         for listener in self.listeners.iter_mut().chain(&mut self.advertised) {
             if listener.port == 0 {
                 listener.port = found(&listener.name).unwrap_or(0);
@@ -198,12 +204,12 @@ impl BrokerConfig {
 
     /// Whether this listener is the controller's.
     pub fn is_controller_listener(&self, name: &str) -> bool {
-        self.controller_listeners.iter().any(|listener| listener == name)
+        self.controller_listeners.iter().any(|listener| listener.eq_ignore_ascii_case(name))
     }
 
     /// Where clients of a listener are told to connect.
     pub fn advertised(&self, listener: &str) -> (String, u16) {
-        let own = self.advertised.iter().chain(&self.listeners).find(|l| l.name == listener);
+        let own = self.advertised.iter().chain(&self.listeners).find(|l| l.name.eq_ignore_ascii_case(listener));
         own.map_or((String::new(), 0), |l| {
             let host = if l.host.is_empty() { "localhost".to_owned() } else { l.host.clone() };
             (host, l.port)
@@ -310,6 +316,7 @@ impl BrokerConfig {
         let int = |key: &str| self.settings.int(key);
         let bounded = |default, min, max| BoundedSetting { default: int(default), min: int(min), max: int(max) };
         GroupConfig {
+            node_id: self.node_id,
             initial_rebalance_delay_ms: int("group.initial.rebalance.delay.ms"),
             min_session_timeout_ms: int("group.min.session.timeout.ms"),
             max_session_timeout_ms: int("group.max.session.timeout.ms"),
@@ -337,13 +344,22 @@ impl BrokerConfig {
                 .settings
                 .list("group.consumer.assignors")
                 .iter()
-                .filter_map(|name| Assignor::from_name(name))
+                .filter_map(|name| assignor(name))
                 .collect(),
             consumer_regex_refresh_interval_ms: int("group.consumer.regex.refresh.interval.ms"),
             consumer_migration: Migration::from_name(
                 &self.settings.get("group.consumer.migration.policy").unwrap_or_default(),
             ),
         }
+    }
+}
+
+/// An element of `group.consumer.assignors`: the name of one of Kafka's assignors, or its class.
+fn assignor(name: &str) -> Option<Assignor> {
+    match name.strip_prefix("org.apache.kafka.coordinator.group.assignor.") {
+        Some("UniformAssignor") => Some(Assignor::Uniform),
+        Some("RangeAssignor") => Some(Assignor::Range),
+        _ => Assignor::from_name(name),
     }
 }
 

@@ -2,7 +2,7 @@
 //! (KIP-612). Broker and controller listeners are counted separately, as in Apache Kafka.
 
 use std::collections::{BTreeMap, HashMap};
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use parking_lot::Mutex;
 
@@ -140,8 +140,10 @@ fn of_listener(settings: &Effective<'_>, listener: &str, key: &str) -> i64 {
 fn max_of_address(settings: &Effective<'_>, ip: IpAddr) -> i64 {
     let overrides = settings.broker("max.connections.per.ip.overrides").unwrap_or_default();
     let own = overrides.split(',').filter_map(|one| one.trim().rsplit_once(':')).find_map(|(host, max)| {
-        let host: IpAddr = host.trim().trim_matches(['[', ']']).parse().ok()?;
-        (host.to_canonical() == ip).then(|| max.trim().parse().ok()).flatten()
+        let host = host.trim().trim_matches(['[', ']']);
+        let is_local = host == "localhost" && (ip == Ipv4Addr::LOCALHOST || ip == Ipv6Addr::LOCALHOST);
+        let is_meant = is_local || host.parse::<IpAddr>().is_ok_and(|host| host.to_canonical() == ip);
+        is_meant.then(|| max.trim().parse().ok()).flatten()
     });
     own.unwrap_or_else(|| settings.broker_long("max.connections.per.ip"))
 }

@@ -39,7 +39,8 @@ pub struct BoundedSetting {
 
 impl BoundedSetting {
     fn of(self, image: &Image, group: &str, name: &str) -> i32 {
-        let said = image.config(&Resource::new(ResourceKind::GROUP, group), name).and_then(|said| said.parse().ok());
+        let said =
+            image.config(&Resource::new(ResourceKind::GROUP, group), name).and_then(|said| said.trim().parse().ok());
         // Bounds that cross are the broker's own mistake; then the lower one counts.
         said.map_or(self.default, |said: i32| said.min(self.max).max(self.min))
     }
@@ -73,6 +74,8 @@ impl Migration {
 /// Settings of one coordinator; a change takes effect with the next request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupConfig {
+    /// `node.id`, under which the dynamic settings of this broker are stored.
+    pub node_id: i32,
     /// `group.initial.rebalance.delay.ms`: how long the first members of an empty group wait for others.
     pub initial_rebalance_delay_ms: i32,
     /// `group.min.session.timeout.ms`.
@@ -116,7 +119,13 @@ impl GroupConfig {
 
     /// The least time between two target assignments of this consumer group.
     pub(crate) fn consumer_assignment_interval_ms(&self, image: &Image, group: &str) -> i32 {
-        self.consumer_assignment_interval.of(image, group, "consumer.assignment.interval.ms")
+        let dynamic = |broker: &str| {
+            let broker = Resource::new(ResourceKind::BROKER, broker);
+            image.config(&broker, "group.consumer.assignment.interval.ms")?.trim().parse().ok()
+        };
+        let setting = self.consumer_assignment_interval;
+        let default = dynamic(&self.node_id.to_string()).or_else(|| dynamic("")).unwrap_or(setting.default);
+        BoundedSetting { default, ..setting }.of(image, group, "consumer.assignment.interval.ms")
     }
 
     /// The assignor of groups whose members ask for none.
@@ -128,6 +137,7 @@ impl GroupConfig {
 impl Default for GroupConfig {
     fn default() -> Self {
         Self {
+            node_id: -1,
             initial_rebalance_delay_ms: 3_000,
             min_session_timeout_ms: 6_000,
             max_session_timeout_ms: 1_800_000,
@@ -142,6 +152,27 @@ impl Default for GroupConfig {
             consumer_assignors: vec![Assignor::Uniform, Assignor::Range],
             consumer_regex_refresh_interval_ms: 600_000,
             consumer_migration: Migration { upgrade: true, downgrade: true },
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use andiron_metadata::records::ConfigRecord;
+
+    use super::*;
+
+    #[test]
+    fn the_assignment_interval_follows_dynamic_settings() {
+        let (config, mut image) = (GroupConfig { node_id: 1, ..GroupConfig::default() }, Image::new("cluster"));
+        for (kind, resource, name, ms) in [
+            (ResourceKind::BROKER, "", "group.consumer.assignment.interval.ms", 10),
+            (ResourceKind::BROKER, "1", "group.consumer.assignment.interval.ms", 20),
+            (ResourceKind::GROUP, "g", "consumer.assignment.interval.ms", 30),
+        ] {
+            let (resource_name, name, value) = (resource.into(), name.into(), Some(ms.to_string()));
+            assert!(image.apply(0, &ConfigRecord { resource_type: kind.0, resource_name, name, value }.into()).is_ok());
+            assert_eq!(config.consumer_assignment_interval_ms(&image, "g"), ms);
         }
     }
 }

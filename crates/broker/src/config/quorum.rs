@@ -78,7 +78,7 @@ impl BrokerConfig {
     pub(crate) fn voter_endpoints(&self, voters: &[Voter]) -> Vec<VoterEndpoint> {
         let listed = voters.iter().find(|voter| voter.voter_id == self.node_id);
         let endpoint = |Listener { name, host, port }| {
-            let given = self.advertised.iter().chain(&self.listeners).find(|at| at.name == name);
+            let given = self.advertised.iter().chain(&self.listeners).find(|at| at.name.eq_ignore_ascii_case(&name));
             let host = match listed.and_then(|voter| Address::of(&voter.endpoints, &name)) {
                 _ if given.is_some_and(|at| !is_wildcard(&at.host)) => host,
                 Some(address) => address.host,

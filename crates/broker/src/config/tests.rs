@@ -32,6 +32,22 @@ fn a_broker_does_not_speak_plaintext_to_a_controller_listener_that_is_mapped_oth
 }
 
 #[test]
+fn listener_names_count_in_any_letter_case() {
+    let listeners = ("listeners", "plaintext://localhost:1,Controller://localhost:2");
+    let config = config(&[listeners, ("advertised.listeners", "PLAINTEXT://outside:3")]).unwrap();
+    assert_eq!(config.advertised("plaintext"), ("outside".to_owned(), 3));
+    assert!(config.is_controller_listener("Controller"));
+}
+
+#[test]
+fn assignors_are_named_by_class_too_and_unknown_ones_are_warned_of() {
+    let classes = "org.apache.kafka.coordinator.group.assignor.RangeAssignor,com.example.Own";
+    let config = config(&[("group.consumer.assignors", classes)]).unwrap();
+    assert_eq!(config.group_config().consumer_assignors, [super::Assignor::Range]);
+    assert!(matches!(&config.warnings[..], [warning] if warning.starts_with("com.example.Own")));
+}
+
+#[test]
 fn without_a_file_everything_is_on_loopback() {
     let config = config(&[]).unwrap();
     assert_eq!((config.node_id, config.listeners.len(), config.fsync), (1, 2, true));

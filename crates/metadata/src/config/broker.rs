@@ -222,7 +222,10 @@ impl BrokerConfig {
             return self.list("advertised.listeners");
         }
         let controllers = self.list("controller.listener.names");
-        let is_controllers = |url: &String| controllers.iter().any(|name| url.split("://").next() == Some(name));
+        let is_controllers = |url: &String| {
+            url.split_once("://")
+                .is_some_and(|(name, _)| controllers.iter().any(|known| known.eq_ignore_ascii_case(name)))
+        };
         self.list("listeners").into_iter().filter(|url| !is_controllers(url)).collect()
     }
 }

@@ -15,7 +15,7 @@ fn check_listeners(config: &BrokerConfig) -> Result<(), String> {
     let (listeners, controller_names) = (config.list("listeners"), config.list("controller.listener.names"));
     let names = listeners.iter().filter_map(|url| url.split("://").next());
     let (of_controller, of_broker): (Vec<&str>, Vec<&str>) =
-        names.partition(|name| controller_names.iter().any(|known| known == name));
+        names.partition(|name| controller_names.iter().any(|known| known.eq_ignore_ascii_case(name)));
     let rule = match (config.has_role("broker"), config.has_role("controller")) {
         (_, true) if of_controller.is_empty() => {
             "controller.listener.names must contain at least one value appearing in the 'listeners' configuration when running the KRaft controller role"

@@ -1,5 +1,6 @@
 //! What becomes of each setting: it is honoured, harmless or refused. The class of a key is a column of its table.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use super::broker::{BrokerConfig, known};
@@ -45,9 +46,10 @@ impl ListenerKey {
 
 /// Whether `key` is `listener.name.<listener>.<name>`, in any letter case.
 pub(super) fn is_key_of_listener(key: &str, listener: &str, name: &str) -> bool {
-    let strip = |text: &'_ str, part: &str| text.get(..part.len()).is_some_and(|head| head.eq_ignore_ascii_case(part));
-    let parts = [LISTENER_PREFIX, listener, ".", name];
-    parts.iter().try_fold(key, |rest, part| strip(rest, part).then(|| &rest[part.len()..])) == Some("")
+    let rest = [LISTENER_PREFIX, listener, ".", name].iter().try_fold(key, |rest, part| {
+        rest.split_at_checked(part.len()).filter(|(head, _)| head.eq_ignore_ascii_case(part)).map(|(_, rest)| rest)
+    });
+    rest == Some("")
 }
 
 /// Whether a value asks for more than the default does.
@@ -73,11 +75,25 @@ fn refuse(key: &str, value: &str, why: &str) -> String {
     format!("{key}={} is not supported: {why}", value.trim())
 }
 
+/// Host names are not resolved, so a limit for one would not be enforced.
+fn is_limit_of_address(limit: &str) -> bool {
+    limit.rsplit_once(':').is_some_and(|(host, count)| {
+        let host = host.trim().trim_matches(['[', ']']);
+        (host == "localhost" || host.parse::<IpAddr>().is_ok()) && count.trim().parse::<i32>().is_ok()
+    })
+}
+
 /// Why a setting of a broker is refused, if it is. `listeners` are the names of those in use.
 fn refusal(key: &str, value: &str, listeners: &[String], providers: &str) -> Option<String> {
     // The value is left out of the message, because it may hold a secret.
     if let Some(provider) = elements(providers).find(|provider| value.contains(&format!("${{{provider}:"))) {
         return Some(format!("{PROVIDERS} is not supported, and {key} refers to the provider {provider}"));
+    }
+
+    if key == "max.connections.per.ip.overrides"
+        && !elements(value).all(|one| one.is_empty() || is_limit_of_address(one))
+    {
+        return Some(refuse(key, value, "expected ADDRESS:COUNT, with an IP address or localhost"));
     }
 
     let definition = match ListenerKey::parse(key) {
