@@ -119,11 +119,13 @@ def sides(tmp_path_factory):
             files = folder / "files"
             files.mkdir()
             made.append(Side(tools, broker, server, files, kafka.controller))
-    with concurrent.futures.ThreadPoolExecutor(2) as pool:
-        list(pool.map(lambda side: side.server.start(), made))
-    yield made
-    for side in made:
-        side.stop()
+    try:
+        with concurrent.futures.ThreadPoolExecutor(2) as pool:
+            list(pool.map(lambda side: side.server.start(), made))
+        yield made
+    finally:
+        for side in made:
+            side.stop()
 
 
 def prepare(side, step):

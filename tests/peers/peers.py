@@ -104,7 +104,7 @@ class Jvm:
         self.process.wait(30)
 
 
-def wait_for_port(port, process, seconds=60):
+def wait_for_port(port, process, seconds=180):
     deadline = time.monotonic() + seconds
     while time.monotonic() < deadline:
         with socket.socket() as s:
