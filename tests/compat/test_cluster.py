@@ -104,7 +104,8 @@ def test_acks_all_is_refused_below_the_minimum_and_a_new_disk_is_filled(new_clus
     shutil.rmtree(cluster.nodes[2].log_dir)
     wait_for("a new leader", lambda: cluster.partitions("orders")[0].isrs == [3])
     assert write(cluster.bootstrap, "orders", [b"x"], retries=0, **{"enable.idempotence": False}) == {KafkaError.NOT_ENOUGH_REPLICAS}
-    assert "Partitions   1 under-replicated, 0 offline" in cluster.tool("status")
+    status = cluster.tool("status")
+    assert "Partitions   1 under-replicated, 0 offline" in status and "Controllers  node 1 (leader)" in status
     cluster.start()
     cluster.tool("kafka-leader-election", "--election-type", "preferred", "--all-topic-partitions")
     wait_for("the preferred leader", lambda: cluster.partitions("orders")[0].leader == 2)

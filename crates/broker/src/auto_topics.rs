@@ -1,7 +1,7 @@
 //! Automatic creation of topics, like Kafka's `AutoTopicCreationManager`: for Metadata requests, and of internal topics on
 //! their first use.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use parking_lot::Mutex;
 
@@ -13,6 +13,7 @@ use andiron_protocol::messages::create_topics_request::{CreatableTopic, Creatabl
 use andiron_protocol::messages::{CreateTopicsRequest, TopicName};
 use andiron_protocol::topic::{OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
 
+use crate::config::quorum::{BOOTSTRAP_SERVERS, VOTERS};
 use crate::errors::error_code;
 use crate::limits::{AUTO_CREATION_WAIT_MS, MISSING_BROKERS_WAIT_MS, MISSING_BROKERS_WAIT_MS_ALONE};
 use crate::machine_runtime::Waiter;
@@ -24,15 +25,25 @@ const SCHEMAS_REPLICATION_FACTOR: i32 = 3;
 /// Called with the error of each topic that could not be created.
 pub(crate) type CreationCallback = Box<dyn FnOnce(BTreeMap<String, ErrorCode>) + Send>;
 
-/// The number of registered brokers, and when this node first saw that number.
+/// What this node has seen of the cluster's size.
 #[derive(Default)]
-pub(crate) struct AutoTopics(Mutex<(i32, i64)>);
+pub(crate) struct AutoTopics(Mutex<ClusterSize>);
+
+#[derive(Default)]
+struct ClusterSize {
+    /// The numbers of registered brokers and controllers.
+    nodes: (i32, usize),
+    /// When this node first saw these numbers.
+    since: i64,
+    /// The topics whose wait was logged since then.
+    logged: BTreeSet<String>,
+}
 
 impl AutoTopics {
     pub(crate) fn observe_brokers(&self, image: &Image, now: i64) {
-        let (mut seen, brokers) = (self.0.lock(), broker_count(image));
-        if seen.0 != brokers {
-            *seen = (brokers, now);
+        let (mut seen, nodes) = (self.0.lock(), (broker_count(image), image.controllers().count()));
+        if seen.nodes != nodes {
+            *seen = ClusterSize { nodes, since: now, logged: BTreeSet::new() };
         }
     }
 }
@@ -47,29 +58,54 @@ pub(crate) fn is_single_node(node: &Node) -> bool {
     broker_count(image) == 1 && image.controllers().count() <= 1 && node.config().settings.is_standalone()
 }
 
-/// The replication factor of an internal topic if there are enough brokers.
-fn wanted_replicas(node: &Node, topic: &str) -> Option<i32> {
-    let settings = &node.config().settings;
+/// The setting that says how many brokers an internal topic waits for. `_schemas` has none of its own.
+fn factor_key(topic: &str) -> Option<&'static str> {
     match topic {
-        OFFSETS_TOPIC => Some(settings.int("offsets.topic.replication.factor")),
-        TRANSACTION_STATE_TOPIC => Some(settings.int("transaction.state.log.replication.factor")),
-        andiron_registry::TOPIC => Some(SCHEMAS_REPLICATION_FACTOR),
+        OFFSETS_TOPIC | andiron_registry::TOPIC => Some("offsets.topic.replication.factor"),
+        TRANSACTION_STATE_TOPIC => Some("transaction.state.log.replication.factor"),
         _ => None,
     }
 }
 
-/// Whether an internal topic has too few brokers while more of a new cluster may be about to register.
+/// The replication factor of an internal topic if there are enough brokers.
+fn wanted_replicas(node: &Node, topic: &str) -> Option<i32> {
+    match topic {
+        andiron_registry::TOPIC => Some(SCHEMAS_REPLICATION_FACTOR),
+        _ => factor_key(topic).map(|key| node.config().settings.int(key)),
+    }
+}
+
+/// Whether the settings of a cluster's node count on more nodes than have registered.
+fn expects_more_nodes(node: &Node, key: &str, (brokers, controllers): (i32, usize)) -> bool {
+    let config = node.config();
+    let named = [VOTERS, BOOTSTRAP_SERVERS].map(|key| config.settings.list(key).len()).into_iter().find(|n| *n > 0);
+    // Only where the nodes are controllers too do the settings tell the cluster's size.
+    let factor_holds = config.settings.given(key).is_some() || !config.is_controller;
+    let factor = if factor_holds { key } else { "default.replication.factor" };
+    named.is_some_and(|named| config.is_controller && named > controllers.max(brokers.unsigned_abs() as usize))
+        || config.settings.int(factor) > brokers
+}
+
+/// Whether an internal topic has too few brokers, and more are expected or may be about to register.
 fn awaits_brokers(node: &Node, topic: &str, now: i64) -> bool {
+    let Some((key, wanted)) = factor_key(topic).zip(wanted_replicas(node, topic)) else { return false };
     node.auto_topics().observe_brokers(&node.snapshot().image, now);
-    let (brokers, since) = *node.auto_topics().0.lock();
-    if wanted_replicas(node, topic).is_none_or(|wanted| wanted <= brokers) {
+    let mut seen = node.auto_topics().0.lock();
+    let brokers = seen.nodes.0;
+    if wanted <= brokers {
         return false;
     }
-    match (is_single_node(node), topic) {
-        (true, andiron_registry::TOPIC) => false,
-        (true, _) => now < since.saturating_add(MISSING_BROKERS_WAIT_MS_ALONE),
-        (false, _) => now < since.saturating_add(MISSING_BROKERS_WAIT_MS),
+
+    if is_single_node(node) {
+        return topic != andiron_registry::TOPIC && now < seen.since.saturating_add(MISSING_BROKERS_WAIT_MS_ALONE);
     }
+    if !expects_more_nodes(node, key, seen.nodes) {
+        return now < seen.since.saturating_add(MISSING_BROKERS_WAIT_MS);
+    }
+    if seen.logged.insert(topic.to_owned()) {
+        tracing::warn!(topic, wanted, brokers, setting = key, "an internal topic waits for more brokers");
+    }
+    true
 }
 
 /// Creates topics with the broker's defaults, then calls `then` with the errors by topic. A topic without an error may

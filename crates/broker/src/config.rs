@@ -49,7 +49,7 @@ pub enum ConfigError {
 /// Where to listen, or where clients are told to connect.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Listener {
-    /// The listener's name.
+    /// The listener's name, in upper case as Apache Kafka registers it.
     pub name: String,
     /// The host; empty for all addresses.
     pub host: String,
@@ -63,7 +63,7 @@ impl Listener {
         let (name, address) = text.trim().split_once("://").ok_or_else(wrong)?;
         let (host, port) = address.rsplit_once(':').ok_or_else(wrong)?;
         let port = port.parse().map_err(|_| wrong())?;
-        Ok(Listener { name: name.to_owned(), host: host.trim_matches(['[', ']']).to_owned(), port })
+        Ok(Listener { name: name.to_ascii_uppercase(), host: host.trim_matches(['[', ']']).to_owned(), port })
     }
 }
 
@@ -168,7 +168,11 @@ impl BrokerConfig {
             keeps_sample_server: false,
             listeners: parsed(settings.list("listeners"), "listeners")?,
             advertised: parsed(settings.advertised_listeners(), "advertised.listeners")?,
-            controller_listeners: settings.list("controller.listener.names"),
+            controller_listeners: settings
+                .list("controller.listener.names")
+                .iter()
+                .map(|name| name.to_ascii_uppercase())
+                .collect(),
             log_dirs: settings.log_dirs().iter().map(PathBuf::from).collect(),
             metadata_log_dir: PathBuf::from(settings.metadata_log_dir()),
             socket_request_max_bytes: bytes("socket.request.max.bytes"),
@@ -205,6 +209,23 @@ impl BrokerConfig {
     /// Whether this listener is the controller's.
     pub fn is_controller_listener(&self, name: &str) -> bool {
         self.controller_listeners.iter().any(|listener| listener.eq_ignore_ascii_case(name))
+    }
+
+    /// The name of the listener for requests between brokers. If a broker has none of the configured name, it is its first.
+    pub(crate) fn inter_broker_listener(&self) -> String {
+        let configured = self.settings.get("inter.broker.listener.name");
+        let name = configured.or_else(|| self.settings.get("security.inter.broker.protocol")).unwrap_or_default();
+        let own = self.broker_listeners().find(|own| own.name.eq_ignore_ascii_case(&name));
+        own.or(self.broker_listeners().next()).map_or(name, |own| own.name.clone())
+    }
+
+    /// The inter-broker listener, if clients have another one.
+    pub(crate) fn protected_listener(&self) -> Option<String> {
+        (self.broker_listeners().count() > 1).then(|| self.inter_broker_listener())
+    }
+
+    fn broker_listeners(&self) -> impl Iterator<Item = &Listener> {
+        self.listeners.iter().filter(|listener| !self.is_controller_listener(&listener.name))
     }
 
     /// Where clients of a listener are told to connect.

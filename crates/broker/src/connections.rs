@@ -2,7 +2,7 @@
 //! (KIP-612). Broker and controller listeners are counted separately, as in Apache Kafka.
 
 use std::collections::{BTreeMap, HashMap};
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::net::{IpAddr, ToSocketAddrs as _};
 
 use parking_lot::Mutex;
 
@@ -34,6 +34,10 @@ pub enum Admission {
 pub(crate) struct Connections {
     now: Mutex<ConnectionCounts>,
     windows: Windows,
+    /// The listener to which the broker-wide limits do not apply, so that clients cannot keep followers out.
+    protected: Option<String>,
+    /// `max.connections.per.ip.overrides`, and its limits by address. Host names are resolved when the text changes.
+    overrides: Mutex<(String, HashMap<IpAddr, i64>)>,
 }
 
 #[derive(Debug, Default)]
@@ -50,8 +54,22 @@ struct ConnectionCounts {
 const UNLIMITED: i64 = i32::MAX as i64;
 
 impl Connections {
-    pub(crate) fn new(windows: Windows) -> Connections {
-        Connections { now: Mutex::default(), windows }
+    pub(crate) fn new(windows: Windows, protected: Option<String>) -> Connections {
+        Connections { now: Mutex::default(), windows, protected, overrides: Mutex::default() }
+    }
+
+    fn is_protected(&self, listener: &str) -> bool {
+        self.protected.as_deref() == Some(listener)
+    }
+
+    /// `max.connections.per.ip`, or what `max.connections.per.ip.overrides` says of this address.
+    fn max_of_address(&self, settings: &Effective<'_>, ip: IpAddr) -> i64 {
+        let text = settings.broker("max.connections.per.ip.overrides").unwrap_or_default();
+        let (resolved, limits) = &mut *self.overrides.lock();
+        if *resolved != text {
+            (*limits, *resolved) = (resolve_overrides(&text), text);
+        }
+        limits.get(&ip).copied().unwrap_or_else(|| settings.broker_long("max.connections.per.ip"))
     }
 
     /// Records a new connection and returns how long (ms) to delay accepting it, to stay within
@@ -60,7 +78,7 @@ impl Connections {
         let mut counted = self.now.lock();
         let mut wait = 0;
         let rate = settings.broker_long("max.connection.creation.rate");
-        if rate < UNLIMITED {
+        if rate < UNLIMITED && !self.is_protected(listener) {
             wait = counted.rate.record(rate as f64, 1.0, now, self.windows);
         }
         let rate = of_listener(settings, listener, "max.connection.creation.rate");
@@ -80,9 +98,10 @@ impl Connections {
         ip: IpAddr,
         now: i64,
     ) -> Admission {
+        let max = self.max_of_address(settings, ip);
         let mut counted = self.now.lock();
         let of_this = counted.of_listener.get(listener).copied().unwrap_or(0);
-        if counted.total >= settings.broker_long("max.connections")
+        if (counted.total >= settings.broker_long("max.connections") && !self.is_protected(listener))
             || of_this >= of_listener(settings, listener, "max.connections")
         {
             return Admission::Full;
@@ -102,7 +121,6 @@ impl Connections {
                 return Admission::Refused { after_ms, reason };
             }
         }
-        let max = max_of_address(settings, ip);
         if counted.of_address.get(&ip).copied().unwrap_or(0) >= max {
             let reason = format!(
                 "Rejected connection from /{ip}, address already has the configured maximum of {max} connections."
@@ -136,16 +154,17 @@ fn of_listener(settings: &Effective<'_>, listener: &str, key: &str) -> i64 {
     settings.of_listener(listener, key).and_then(|value| value.trim().parse().ok()).unwrap_or(UNLIMITED)
 }
 
-/// `max.connections.per.ip`, or what `max.connections.per.ip.overrides` says of this address.
-fn max_of_address(settings: &Effective<'_>, ip: IpAddr) -> i64 {
-    let overrides = settings.broker("max.connections.per.ip.overrides").unwrap_or_default();
-    let own = overrides.split(',').filter_map(|one| one.trim().rsplit_once(':')).find_map(|(host, max)| {
-        let host = host.trim().trim_matches(['[', ']']);
-        let is_local = host == "localhost" && (ip == Ipv4Addr::LOCALHOST || ip == Ipv6Addr::LOCALHOST);
-        let is_meant = is_local || host.parse::<IpAddr>().is_ok_and(|host| host.to_canonical() == ip);
-        is_meant.then(|| max.trim().parse().ok()).flatten()
-    });
-    own.unwrap_or_else(|| settings.broker_long("max.connections.per.ip"))
+/// Parses a list of `host:limit`. A name stands for all of its addresses.
+fn resolve_overrides(text: &str) -> HashMap<IpAddr, i64> {
+    let mut limits = HashMap::new();
+    for (host, max) in text.split(',').filter_map(|one| one.rsplit_once(':')) {
+        let Ok(max) = max.trim().parse::<i64>() else { continue };
+        match (host.trim().trim_matches(['[', ']']), 0).to_socket_addrs() {
+            Ok(addresses) => limits.extend(addresses.map(|address| (address.ip().to_canonical(), max))),
+            Err(error) => tracing::warn!(host, %error, "cannot resolve a host of max.connections.per.ip.overrides"),
+        }
+    }
+    limits
 }
 
 /// The `connection_creation_rate` of an address or of all that have none of their own.

@@ -110,7 +110,10 @@ pub(crate) const COORDINATOR_WAIT_MS: i64 = 2_000;
 /// Groups whose requests may wait like that; those of others get NOT_COORDINATOR at once.
 pub(crate) const DEFERRED_GROUPS_MAX: usize = 1_000;
 
-/// How long after the last new broker an internal topic waits for enough brokers, before it is created with fewer replicas.
+/// The most partitions that one Fetch marks as out of space; a request may have only so many tagged fields.
+pub(crate) const DISK_FULL_PARTITIONS_MAX: usize = 5_000;
+
+/// How long after the last new node an internal topic that may have fewer replicas than wanted waits for more brokers.
 pub(crate) const MISSING_BROKERS_WAIT_MS: i64 = 15_000;
 
 /// The same on a node that knows of no other.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 
+use andiron_metadata::image::{Broker, Image};
 use andiron_protocol::kafka::protocol::{Decodable as _, Encodable as _, HeaderVersion as _, Request, StrBytes};
 use andiron_protocol::messages::{RequestHeader, ResponseHeader};
 
@@ -129,12 +130,20 @@ impl Node {
     }
 
     /// The inter-broker listener of a registration.
-    pub(crate) fn endpoint_of(&self, broker: &andiron_metadata::image::Broker) -> Option<Endpoint> {
-        let endpoints = &broker.endpoints;
-        let settings = &self.config().settings;
-        let name =
-            settings.get("inter.broker.listener.name").or_else(|| settings.get("security.inter.broker.protocol"));
-        let found = endpoints.iter().find(|endpoint| Some(&endpoint.name) == name.as_ref()).or(endpoints.first())?;
+    pub(crate) fn endpoint_of(&self, broker: &Broker) -> Option<Endpoint> {
+        let found = broker.endpoint(&self.config().inter_broker_listener()).or(broker.endpoints.first())?;
         Some(Endpoint { host: Arc::from(found.host.as_str()), port: found.port })
+    }
+
+    /// The addresses at which a controller may reach a broker, in the order in which to try them. A controller of its own need
+    /// not know the name of the inter-broker listener. An address that another live broker has too, as `localhost:9092` on
+    /// several machines, is left out: the answer could be that broker's.
+    pub(crate) fn endpoints_to_try(&self, image: &Image, broker: &Broker) -> Vec<Endpoint> {
+        let others = || image.live_brokers().filter(|other| other.id != broker.id).flat_map(|other| &other.endpoints);
+        let mut own: Vec<_> = broker.endpoints.iter().collect();
+        own.retain(|own| !others().any(|other| other.host == own.host && other.port == own.port));
+        let preferred = self.config().inter_broker_listener();
+        own.sort_by_key(|own| !own.name.eq_ignore_ascii_case(&preferred));
+        own.into_iter().map(|own| Endpoint { host: Arc::from(own.host.as_str()), port: own.port }).collect()
     }
 }

@@ -39,6 +39,8 @@ pub(crate) struct FetchPosition {
     pub(crate) offset: i64,
     /// The epoch of its last record, or -1.
     pub(crate) last_epoch: i32,
+    /// Its last append failed for lack of space.
+    pub(crate) disk_full: bool,
 }
 
 /// The node's side of a replicated partition. It is called with other locks held, so it only schedules work.

@@ -13,6 +13,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 
+use andiron_metadata::image::{Broker, Image};
 use andiron_protocol::Uuid;
 
 use crate::config::BrokerConfig;
@@ -23,6 +24,10 @@ pub(crate) use throttle::ThrottledReplicas;
 
 /// The only `replica.selector.class` that Apache Kafka ships.
 const RACK_AWARE_SELECTOR: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
+
+/// An empty tagged field with which a follower marks the partitions of a Fetch that it has no space for. The tag is far above
+/// those of Apache Kafka, which ignores it.
+const DISK_FULL_TAG: i32 = 32_001;
 
 /// The replica id of a tool that reads one particular replica.
 pub(crate) const DEBUGGING_REPLICA: i32 = -2;
@@ -101,6 +106,17 @@ impl Node {
         self.snapshot().topic(topic)?.partition(partition)?.inspect(offset, bytes_max)
     }
 
+    /// Tells the leaders of the brokers that were active in `before` and are not now, or have registered again.
+    pub(crate) fn report_ineligible_followers(&self, before: &Image, now: i64) {
+        let snapshot = self.snapshot();
+        let is_same_run =
+            |old: &Broker| snapshot.image.broker(old.id).is_some_and(|new| new.is_active() && new.epoch == old.epoch);
+        for broker in before.brokers().filter(|old| old.is_active() && !is_same_run(old)) {
+            let followed = snapshot.partitions().filter(|partition| partition.follower(broker.id).is_some());
+            followed.for_each(|partition| partition.follower_ineligible(broker.id, now));
+        }
+    }
+
     /// Starts the periodic check for lagging followers, unless it runs already.
     pub(crate) fn start_lag_checks(&self, now: i64) {
         if !self.replication().checks_started.swap(true, Ordering::Relaxed) {
@@ -112,7 +128,7 @@ impl Node {
 fn check_lag(node: &Arc<Node>, now: i64) {
     let lag_time_ms_max = node.config().settings.long("replica.lag.time.max.ms");
     for partition in node.snapshot().partitions().filter(|partition| partition.is_replicated()) {
-        partition.check_lag(lag_time_ms_max, now);
+        partition.check_lag(now);
     }
     node.replication().sessions.evict_idle(now);
     node.schedule(now.saturating_add((lag_time_ms_max / 4).max(1)), check_lag);

@@ -6,6 +6,7 @@ pub(crate) mod table;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
+use andiron_client::admin::{Quorum, QuorumReplica};
 use clap::Args;
 use serde_json::{Value, json};
 
@@ -95,6 +96,11 @@ fn print(kafka: &Kafka) {
     let brokers: Vec<String> =
         kafka.brokers.iter().map(|(id, address)| format!("{address} (node {id}{})", state(id))).collect();
     say(format_args!("Kafka        {}", brokers.join(", ")));
+    match &kafka.quorum {
+        Some(quorum) if kafka.brokers.len() == 1 && quorum.voters.len() == 1 && quorum.observers.is_empty() => {}
+        Some(quorum) => say(format_args!("Controllers  {}", voters(quorum))),
+        None => say("Controllers  no leader answers"),
+    }
     for dir in &kafka.dirs {
         let free = dir.space.map_or(String::new(), |(_, usable)| format!(", {} free on the disk", bytes(usable)));
         let error = dir.error.as_ref().map_or(String::new(), |error| format!(", offline: {error}"));
@@ -140,6 +146,28 @@ fn print(kafka: &Kafka) {
     }
 }
 
+/// How many committed metadata records a replica lacks; `None` if it has not fetched from this leader.
+fn lag(quorum: &Quorum, replica: &QuorumReplica) -> Option<i64> {
+    (replica.log_end_offset >= 0).then(|| quorum.high_watermark.saturating_sub(replica.log_end_offset).max(0))
+}
+
+fn voters(quorum: &Quorum) -> String {
+    let voter = |voter: &QuorumReplica| match lag(quorum, voter) {
+        _ if voter.node == quorum.leader => format!("node {} (leader)", voter.node),
+        Some(lag) => format!("node {} (lag {lag})", voter.node),
+        None => format!("node {} (not seen)", voter.node),
+    };
+    quorum.voters.iter().map(voter).collect::<Vec<_>>().join(", ")
+}
+
+fn quorum_to_json(quorum: &Quorum) -> Value {
+    let replicas = |all: &[QuorumReplica]| -> Vec<Value> {
+        all.iter().map(|replica| json!({"id": replica.node, "lag": lag(quorum, replica)})).collect()
+    };
+    json!({"leader": quorum.leader, "epoch": quorum.leader_epoch, "highWatermark": quorum.high_watermark,
+        "voters": replicas(&quorum.voters), "observers": replicas(&quorum.observers)})
+}
+
 impl Kafka {
     fn to_json(&self) -> Value {
         let brokers = self.brokers.iter().map(|(id, address)| json!({"id": id, "address": address}));
@@ -157,6 +185,7 @@ impl Kafka {
         json!({
             "clusterId": self.cluster_id,
             "brokers": brokers.collect::<Vec<_>>(),
+            "quorum": self.quorum.as_ref().map(quorum_to_json),
             "logDirs": self.dirs.iter().map(dir).collect::<Vec<_>>(),
             "topics": self.topics.iter().map(topic).collect::<Vec<_>>(),
             "groups": self.groups.iter().map(group).collect::<Vec<_>>(),

@@ -121,6 +121,7 @@ pub struct Controller {
     image: Image,
     config: Arc<BrokerConfig>,
     sessions: Sessions,
+    voters: Vec<i32>,
     elections: PeriodicElections,
     /// The image before the transaction of metadata records that is open.
     before_transaction: Option<Image>,
@@ -131,7 +132,7 @@ impl Controller {
     /// A controller that starts from an image (an empty one, or a snapshot's) and replays the log behind it.
     pub fn new(image: Image, config: Arc<BrokerConfig>) -> Self {
         let (sessions, elections) = (Sessions::new(&config), PeriodicElections::default());
-        Self { image, config, sessions, elections, before_transaction: None, fault: None }
+        Self { image, config, sessions, voters: Vec::new(), elections, before_transaction: None, fault: None }
     }
 
     /// The image with all that was replayed. For the committed image, use `ReplicatedMachine::view`.
@@ -147,6 +148,11 @@ impl Controller {
     /// Who leads the quorum.
     pub fn set_controller_id(&mut self, id: Option<i32>) {
         self.image.set_controller_id(id);
+    }
+
+    /// Sets the ids of the quorum's voters, which the metadata records do not have.
+    pub fn set_voters(&mut self, voters: Vec<i32>) {
+        self.voters = voters;
     }
 
     /// A record of the log that did not fit, and its offset: the log is not whole.
@@ -214,7 +220,7 @@ impl StateMachine for Controller {
                 wrap(Response::AllocateProducerIds, brokers::allocate_producer_ids(image, &request))
             }
             Request::UpdateFeatures(request) => {
-                wrap(Response::UpdateFeatures, features::update(image, config, &request))
+                wrap(Response::UpdateFeatures, features::update(image, config, &self.voters, &request))
             }
             Request::ElectLeaders(request) => wrap(Response::ElectLeaders, elections::elect(image, config, &request)),
             Request::AlterPartitionReassignments(request) => {

@@ -105,7 +105,7 @@ impl Broker {
 
     /// Its endpoint on the listener of this name.
     pub fn endpoint(&self, listener: &str) -> Option<&Endpoint> {
-        self.endpoints.iter().find(|endpoint| endpoint.name == listener)
+        self.endpoints.iter().find(|endpoint| endpoint.name.eq_ignore_ascii_case(listener))
     }
 }
 

@@ -67,6 +67,8 @@ pub struct Leadership {
     pub isr: Vec<i32>,
     /// min.insync.replicas.
     pub min_isr: usize,
+    /// replica.lag.time.max.ms.
+    pub lag_time_ms_max: i64,
     /// The leader was elected uncleanly and has not yet told the controller that it has recovered.
     pub recovering: bool,
 }
@@ -122,6 +124,18 @@ pub enum Event<T> {
         /// Whether its broker is unfenced, not shutting down, and registered with the epoch of this fetch.
         eligible: bool,
     },
+    /// A follower whose log does not diverge has fetched, and reports that its last append failed for lack of space.
+    FollowerDiskFull {
+        /// The follower.
+        replica: i32,
+        /// What it has replicated.
+        position: FollowerPosition,
+    },
+    /// A follower's broker was fenced, began to shut down or registered again.
+    FollowerIneligible {
+        /// The follower.
+        replica: i32,
+    },
     /// The controller accepted the pending proposal.
     IsrAccepted {
         /// The ISR now in force.
@@ -134,10 +148,7 @@ pub enum Event<T> {
     /// An append failed for lack of space.
     DiskFull,
     /// A periodic check that removes lagging followers from the ISR.
-    Tick {
-        /// replica.lag.time.max.ms.
-        lag_time_ms_max: i64,
-    },
+    Tick,
 }
 
 /// An action for the caller to perform.
@@ -245,6 +256,11 @@ impl<T> ReplicaState<T> {
         self.lead.as_ref().is_some_and(|lead| lead.leadership.isr.contains(&replica))
     }
 
+    /// Whether this node leads and its high watermark waits for `replica`, which is in the ISR or about to join it.
+    pub fn waits_for(&self, replica: i32, now: i64) -> bool {
+        self.lead.as_ref().is_some_and(|lead| lead.waits_for(replica, now))
+    }
+
     /// The ISR change that awaits the controller's decision.
     pub fn proposal(&self) -> Option<&IsrProposal> {
         self.lead.as_ref()?.proposal()
@@ -309,18 +325,24 @@ impl<T> ReplicaState<T> {
             (Event::Synced { to }, _) => self.durable = self.durable.max(to.min(self.log_end)),
             (Event::Replicated { log_end, high_watermark }, None) => self.replicated(log_end, high_watermark, effects),
             (Event::FollowerFetch { replica, position, eligible }, Some(lead)) => {
-                if lead.record_fetch(replica, position, self.log_end, now) && eligible {
+                if lead.record_fetch(replica, position, eligible, self.log_end, now) && eligible {
                     lead.expand(replica, position.log_end, self.high_watermark, now);
                 }
             }
+            (Event::FollowerDiskFull { replica, position }, Some(lead)) => {
+                if lead.record_fetch(replica, position, false, self.log_end, now) {
+                    lead.evict(replica, self.log_end, now);
+                }
+            }
+            (Event::FollowerIneligible { replica }, Some(lead)) => lead.end_candidacy(replica),
             (Event::IsrAccepted { isr, partition_epoch }, Some(lead)) => lead.accepted(isr, partition_epoch),
             (Event::DiskFull, Some(lead)) => lead.step_down(self.log_end, now),
             (Event::IsrRefused, Some(lead)) => lead.refused(now),
-            (Event::Tick { lag_time_ms_max }, Some(lead)) => lead.shrink(self.log_end, lag_time_ms_max, now),
+            (Event::Tick, Some(lead)) => lead.shrink(self.log_end, now),
             // The event is for the other role.
             (Event::Replicated { .. }, Some(_)) | (_, None) => {}
         }
-        self.advance(effects);
+        self.advance(now, effects);
         // Records that were committed by replication must be on disk before the leader asks to be their only replica.
         let synced = self.durability == Durability::Appended || self.durable >= self.committed;
         if self.lead.as_mut().is_some_and(|lead| lead.release_proposal(synced)) {
@@ -337,9 +359,9 @@ impl<T> ReplicaState<T> {
     }
 
     /// Advances the leader's high watermark and committed offset, and completes waiting appends.
-    fn advance(&mut self, effects: &mut Vec<Effect<T>>) {
+    fn advance(&mut self, now: i64, effects: &mut Vec<Effect<T>>) {
         let Some(lead) = &self.lead else { return };
-        let replicated = lead.replicated_end(self.log_end);
+        let replicated = lead.replicated_end(self.log_end, now);
         if lead.is_under_min_isr() {
             // Replicas that leave the ISR now remain eligible as leaders (KIP-966), so nothing may be committed without them.
             let at = self.waiting.partition_point(|(end, _)| *end <= self.high_watermark);

@@ -21,7 +21,7 @@ struct Fixture {
 
 impl Fixture {
     fn new(of: &[(&str, &str)]) -> Fixture {
-        let connections = Connections::new(Windows::new(1, 11));
+        let connections = Connections::new(Windows::new(1, 11), Some("REPLICATION".to_owned()));
         Fixture { settings: settings(of), image: Image::new("c"), connections }
     }
 
@@ -44,6 +44,23 @@ fn no_more_connections_than_there_may_be_until_one_leaves() {
     assert_eq!(fixture.admit("OUTER", "10.0.0.3", 0), Admission::Full);
     fixture.connections.left("INNER", "10.0.0.1".parse().unwrap());
     assert!(fixture.lets_in("OUTER", "10.0.0.3"));
+}
+
+#[test]
+fn the_inter_broker_listener_has_only_its_own_limits() {
+    let own = ("listener.name.replication.max.connections", "2");
+    let fixture = Fixture::new(&[("max.connections", "1"), ("max.connection.creation.rate", "1"), own]);
+    assert!(fixture.lets_in("OUTER", "10.0.0.1") && !fixture.lets_in("OUTER", "10.0.0.1"));
+    assert_eq!([(); 3].map(|()| fixture.lets_in("REPLICATION", "10.0.0.2")), [true, true, false]);
+    let settings = Effective::new(&fixture.settings, &fixture.image);
+    assert!((0..100).all(|_| fixture.connections.arrives(&settings, "REPLICATION", 0) == 0));
+    assert_eq!(fixture.connections.arrives(&settings, "OUTER", 0), 0);
+}
+
+#[test]
+fn an_override_may_name_a_host() {
+    let fixture = Fixture::new(&[("max.connections.per.ip", "1"), ("max.connections.per.ip.overrides", "localhost:2")]);
+    assert_eq!([(); 3].map(|()| fixture.lets_in("L", "127.0.0.1")), [true, true, false]);
 }
 
 #[test]

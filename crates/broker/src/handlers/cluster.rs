@@ -68,7 +68,8 @@ fn brokers(call: &Call<'_>, fenced_too: bool) -> Vec<DescribeClusterBroker> {
 fn controllers(call: &Call<'_>) -> Vec<DescribeClusterBroker> {
     let snapshot = call.node.snapshot();
     let controllers = snapshot.image.controllers().filter_map(|controller| {
-        let endpoint = controller.end_points.iter().find(|endpoint| endpoint.name == call.session.listener)?;
+        let endpoint =
+            controller.end_points.iter().find(|endpoint| endpoint.name.eq_ignore_ascii_case(&call.session.listener))?;
         let described = DescribeClusterBroker::default()
             .with_broker_id(BrokerId(controller.controller_id))
             .with_host(StrBytes::from_string(endpoint.host.clone()))

@@ -111,6 +111,7 @@ impl Node {
         }
         let any_replicated = changed.iter().any(|(_, registration)| registration.replicas.len() > 1);
         self.follow_leaders(changed, now);
+        self.report_ineligible_followers(&before.image, now);
         if any_replicated {
             self.start_lag_checks(now);
         }
@@ -153,6 +154,7 @@ impl Node {
         let old = before.image.topic_by_id(topic.id).filter(|_| same_configs);
         let (log_config, min_isr) = self.config.topic(image, &topic.name);
         let flush_policy = self.config.flush_policy(image, &topic.name);
+        let lag_time_ms_max = self.config.settings.long("replica.lag.time.max.ms");
         let mut partitions = vec![None; topic.partitions.len()];
         let mut unopened = Vec::new();
         for ((number, registration), slot) in (0..).zip(&topic.partitions).zip(&mut partitions) {
@@ -177,7 +179,8 @@ impl Node {
                     partition.set_config(log_config.clone());
                     partition.set_flush_policy(flush_policy);
                     if registration.leader == self.config.node_id {
-                        partition.lead(now, leadership(registration, min_isr), self.take_high_watermark(&partition));
+                        let leadership = leadership(registration, min_isr, lag_time_ms_max);
+                        partition.lead(now, leadership, self.take_high_watermark(&partition));
                     }
                     changed.push((Arc::clone(slot.insert(partition)), registration));
                 }
@@ -394,13 +397,14 @@ fn has_unchanged(image: &Image, topic: &Arc<Topic>) -> bool {
     image.topic(&topic.name).is_some_and(|other| Arc::ptr_eq(other, topic))
 }
 
-fn leadership(registration: &image::Partition, min_isr: usize) -> Leadership {
+fn leadership(registration: &image::Partition, min_isr: usize, lag_time_ms_max: i64) -> Leadership {
     Leadership {
         epoch: registration.leader_epoch,
         partition_epoch: registration.partition_epoch,
         replicas: registration.replicas.clone(),
         isr: registration.isr.clone(),
         min_isr,
+        lag_time_ms_max,
         recovering: registration.leader_recovery_state != 0,
     }
 }

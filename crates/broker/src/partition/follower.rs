@@ -74,6 +74,7 @@ impl Partition {
             log_start: log.log_start_offset(),
             offset: log.log_end_offset(),
             last_epoch,
+            disk_full: false,
         })
     }
 

@@ -211,9 +211,9 @@ impl Partition {
         })
     }
 
-    /// Records a follower's position if it is valid, which may commit records and expand the ISR.
+    /// Records a follower's position if it is valid, which may commit records and change the ISR.
     pub(crate) fn record_fetch(
-        &self,
+        self: &Arc<Self>,
         (replica, broker_epoch): (i32, i64),
         eligible: bool,
         from: FetchPosition,
@@ -222,13 +222,23 @@ impl Partition {
         self.update(now, |core, deferred| {
             if let Ok((_, None)) = core.check_follower(replica, from) {
                 let position = FollowerPosition { broker_epoch, log_start: from.log_start, log_end: from.offset };
-                core.step(now, Event::FollowerFetch { replica, position, eligible }, deferred);
+                if from.disk_full {
+                    core.step(now, Event::FollowerDiskFull { replica, position }, deferred);
+                    self.sync_if_required(core);
+                } else {
+                    core.step(now, Event::FollowerFetch { replica, position, eligible }, deferred);
+                }
             }
         });
     }
 
+    /// Stops waiting for a follower outside the ISR whose broker can no longer join it.
+    pub(crate) fn follower_ineligible(&self, replica: i32, now: i64) {
+        self.update(now, |core, deferred| core.step(now, Event::FollowerIneligible { replica }, deferred));
+    }
+
     /// Reads up to the log end for a follower, and registers its session for later changes. A `throttled` follower gets
-    /// records only if it is in sync.
+    /// records only if the high watermark waits for it.
     pub(crate) fn read_for_follower(
         &self,
         replica: i32,
@@ -236,13 +246,14 @@ impl Partition {
         limits: ReadLimits,
         throttled: bool,
         session: &Weak<dyn FollowerListener>,
+        now: i64,
     ) -> Result<FollowerRead, ErrorCode> {
         let mut core = self.core.lock();
         let (bounds, diverging) = core.check_follower(replica, from)?;
         core.add_follower_listener(session);
         let in_sync = core.replica.is_in_sync(replica);
         let mut parts = Vec::new();
-        if diverging.is_none() && (in_sync || !throttled) {
+        if diverging.is_none() && (!throttled || core.replica.waits_for(replica, now)) {
             parts = self.read_records(&mut core, from.offset, bounds.log_end, limits).map_err(|e| errors::read(&e))?;
         }
         let recorded = core.replica.follower(replica).is_some_and(|known| known.log_end == from.offset);
@@ -251,9 +262,9 @@ impl Partition {
     }
 
     /// Proposes to remove the followers that lag from the ISR.
-    pub(crate) fn check_lag(self: &Arc<Self>, lag_time_ms_max: i64, now: i64) {
+    pub(crate) fn check_lag(self: &Arc<Self>, now: i64) {
         self.update(now, |core, deferred| {
-            core.step(now, Event::Tick { lag_time_ms_max }, deferred);
+            core.step(now, Event::Tick, deferred);
             self.sync_if_required(core);
         });
     }

@@ -4,12 +4,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use bytes::Bytes;
+
 use andiron_protocol::messages::FetchRequest;
 use andiron_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
 
-use super::by_topic;
+use super::{DISK_FULL_TAG, by_topic};
 use crate::fetch_session::{INITIAL_EPOCH, next_epoch};
-use crate::limits::{REPLICA_BACKOFF_MS_MIN, REPLICATION_RETRY_MS};
+use crate::limits::{DISK_FULL_PARTITIONS_MAX, REPLICA_BACKOFF_MS_MIN, REPLICATION_RETRY_MS};
 use crate::partition::{FetchPosition, Partition, PartitionId};
 
 struct FollowedPartition {
@@ -19,6 +21,18 @@ struct FollowedPartition {
     sent: Option<FetchPosition>,
     /// Consecutive errors.
     failures: u32,
+    progress: Progress,
+}
+
+/// Where the last response left a follower.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Progress {
+    /// Below the leader's high watermark, or not known.
+    Behind,
+    /// At the leader's high watermark, which may now wait for this follower.
+    CaughtUp,
+    /// The records did not fit on the disk.
+    DiskFull,
 }
 
 /// The partitions of one fetcher.
@@ -48,7 +62,10 @@ impl FetchState {
 
     pub(super) fn add(&mut self, partition: Arc<Partition>, leader_epoch: i32) {
         let id = partition.id();
-        self.partitions.insert(id, FollowedPartition { partition, leader_epoch, sent: None, failures: 0 });
+        self.partitions.insert(
+            id,
+            FollowedPartition { partition, leader_epoch, sent: None, failures: 0, progress: Progress::Behind },
+        );
         self.changed.insert(id);
     }
 
@@ -67,8 +84,17 @@ impl FetchState {
         Some((Arc::clone(&followed.partition), position))
     }
 
-    pub(super) fn succeeded(&mut self, id: PartitionId) {
-        self.partitions.entry(id).and_modify(|followed| followed.failures = 0);
+    /// Notes a response without an error. Only an append shows that there is space again.
+    pub(super) fn succeeded(&mut self, id: PartitionId, appended: bool, caught_up: bool) {
+        let Some(followed) = self.partitions.get_mut(&id) else { return };
+        followed.failures = 0;
+        if appended || followed.progress != Progress::DiskFull {
+            followed.progress = if caught_up { Progress::CaughtUp } else { Progress::Behind };
+        }
+    }
+
+    pub(super) fn ran_out_of_space(&mut self, id: PartitionId) {
+        self.partitions.entry(id).and_modify(|followed| followed.progress = Progress::DiskFull);
     }
 
     /// Backs off from a partition. Returns the number of its consecutive errors.
@@ -122,7 +148,7 @@ impl FetchState {
     pub(super) fn request(
         &mut self,
         bytes_max: i32,
-        is_held_back: impl Fn(&Partition) -> bool,
+        is_held_back: impl Fn(&Partition, Progress) -> bool,
         now: i64,
     ) -> Option<FetchRequest> {
         if self.session_epoch == INITIAL_EPOCH {
@@ -130,23 +156,30 @@ impl FetchState {
             self.partitions.values_mut().for_each(|followed| followed.sent = None);
             self.changed.extend(self.partitions.keys().filter(|id| !self.delayed.contains_key(id)));
         }
-        let mut listed = Vec::with_capacity(self.changed.len());
+        let (mut listed, mut marked) = (Vec::with_capacity(self.changed.len()), 0);
         while let Some(id) = self.changed.pop_first() {
             let Some(followed) = self.partitions.get_mut(&id) else { continue };
-            match followed.partition.fetch_position(followed.leader_epoch) {
+            let disk_full = followed.progress == Progress::DiskFull && marked < DISK_FULL_PARTITIONS_MAX;
+            match followed.partition.fetch_position(followed.leader_epoch).map(|at| FetchPosition { disk_full, ..at }) {
                 None => self.remove(id),
-                Some(_) if is_held_back(&followed.partition) => self.delay(id, now + REPLICATION_RETRY_MS),
+                Some(_) if is_held_back(&followed.partition, followed.progress) => {
+                    self.delay(id, now + REPLICATION_RETRY_MS)
+                }
                 Some(position) if followed.sent == Some(position) => {}
                 Some(position) => {
                     followed.sent = Some(position);
                     self.forgotten.remove(&id);
-                    let asked = FetchPartition::default()
+                    let mut asked = FetchPartition::default()
                         .with_partition(id.1)
                         .with_current_leader_epoch(position.leader_epoch)
                         .with_fetch_offset(position.offset)
                         .with_last_fetched_epoch(position.last_epoch)
                         .with_log_start_offset(position.log_start)
                         .with_partition_max_bytes(bytes_max);
+                    if disk_full {
+                        asked.unknown_tagged_fields.insert(DISK_FULL_TAG, Bytes::new());
+                        marked += 1;
+                    }
                     listed.push((id.0, asked));
                 }
             }

@@ -15,7 +15,7 @@ use andiron_protocol::messages::list_offsets_request::{ListOffsetsPartition, Lis
 use andiron_protocol::messages::{BrokerId, FetchResponse, ListOffsetsRequest, ListOffsetsResponse, TopicName};
 
 use super::LIST_OFFSETS_VERSION;
-use super::fetch_state::{FetchState, backoff_ms};
+use super::fetch_state::{FetchState, Progress, backoff_ms};
 use crate::errors::error_code;
 use crate::limits::FULL_FETCH_PARTITIONS_PER_MS;
 use crate::network::{Endpoint, NetworkError};
@@ -161,9 +161,12 @@ impl Fetcher {
         let Some(endpoint) = state.endpoint.take().or_else(|| node.broker_endpoint(self.leader)) else {
             return self.back_off(node, &mut state, &"the broker is not registered", now);
         };
-        let held_back = |partition: &Partition| {
-            let over_quota =
-                || is_throttled(node, partition) && node.replication().follower_throttle.is_exceeded(node, now);
+        let held_back = |partition: &Partition, progress| {
+            let over_quota = || {
+                progress != Progress::CaughtUp
+                    && is_throttled(node, partition)
+                    && node.replication().follower_throttle.is_exceeded(node, now)
+            };
             !partition.follows_in_sync() && (over_quota() || partition.stepped_down_recently(now))
         };
         let request = state.partitions.request(self.partition_bytes_max, held_back, now);
@@ -268,8 +271,16 @@ impl Fetcher {
                     node.replication().follower_throttle.record(records.len(), now);
                 }
                 match partition.append_fetched(position, records, data.high_watermark, data.log_start_offset, now) {
-                    Ok(()) => self.state.lock().partitions.succeeded(id),
-                    Err(error) => self.partition_failed(&partition, &error, now),
+                    Ok(()) => {
+                        let caught_up = partition.log_end() >= data.high_watermark;
+                        self.state.lock().partitions.succeeded(id, !records.is_empty(), caught_up);
+                    }
+                    Err(error) => {
+                        if error.is_no_space() {
+                            self.state.lock().partitions.ran_out_of_space(id);
+                        }
+                        self.partition_failed(&partition, &error, now);
+                    }
                 }
             }
             error => {

@@ -13,7 +13,7 @@ use andiron_protocol::frame::fetch::{FetchPartition, FetchResponseData, FetchTop
 use andiron_protocol::messages::FetchRequest;
 use andiron_storage::DiskFile;
 
-use super::by_topic;
+use super::{DISK_FULL_TAG, by_topic};
 use crate::fetch_session::{FINAL_EPOCH, INITIAL_EPOCH, next_epoch};
 use crate::handlers::Responder;
 use crate::limits::{FETCH_SESSION_EVICTION_MS_MIN, FOLLOWER_SESSIONS_MAX, HIGH_WATERMARK_LINGER_MS};
@@ -134,6 +134,7 @@ impl State {
                     log_start: asked.log_start_offset,
                     offset: asked.fetch_offset,
                     last_epoch: asked.last_fetched_epoch,
+                    disk_full: asked.unknown_tagged_fields.contains_key(&DISK_FULL_TAG),
                 };
                 let bytes_max = usize::try_from(asked.partition_max_bytes).unwrap_or(0);
                 let new = CachedPartition { position, bytes_max, sent: None, active: false };
@@ -247,7 +248,7 @@ impl FollowerSession {
                     && *over_quota.get_or_insert_with(|| node.replication().leader_throttle.is_exceeded(node, now));
                 let bytes_max = cached.bytes_max.min(bytes_max.saturating_sub(bytes));
                 let limits = ReadLimits { bytes_max, at_least_one: bytes == 0, size_only: false };
-                topic.served(index)?.read_for_follower(self.replica, cached.position, limits, throttled, &listener)
+                topic.served(index)?.read_for_follower(self.replica, cached.position, limits, throttled, &listener, now)
             });
             let response = match read {
                 Ok(FollowerRead { bounds, diverging: None, parts, idle })

@@ -1,4 +1,4 @@
-//! Replication quotas (KIP-73). All traffic of the listed replicas counts, but only those outside the ISR are held back.
+//! Replication quotas (KIP-73). All traffic of the listed replicas counts, but only those that have not caught up wait.
 
 use std::collections::BTreeSet;
 

@@ -17,6 +17,8 @@ const WITHOUT_FILE: [(&str, &str); 4] = [
     ("leader.imbalance.check.interval.seconds", "5"),
 ];
 
+const INTERNAL_FACTORS: [&str; 2] = ["offsets.topic.replication.factor", "transaction.state.log.replication.factor"];
+
 /// The configurations of nodes 1 to `brokers`. `file` and `overrides` are what `single` was made of.
 pub(super) fn configs(
     single: &BrokerConfig,
@@ -31,7 +33,12 @@ pub(super) fn configs(
     );
     let defaults =
         WITHOUT_FILE.iter().filter(|_| file.is_none()).map(|(key, value)| ((*key).to_owned(), (*value).to_owned()));
-    let shared: Vec<(String, String)> = defaults.chain(overrides.iter().cloned()).collect();
+    let mut shared: Vec<(String, String)> = defaults.chain(overrides.iter().cloned()).collect();
+    // No further broker will come, so the internal topics must not wait for one.
+    let settings = BrokerConfig::from_properties(file, shared.clone())?.settings;
+    let too_high = INTERNAL_FACTORS.into_iter().filter(|key| settings.int(key) > i32::from(brokers));
+    shared.extend(too_high.map(|key| (key.to_owned(), brokers.to_string())));
+
     let mut configs = Vec::new();
     for index in 0..brokers {
         let own = node_settings(single, index, brokers)?.into_iter().map(|(key, value)| (key.to_owned(), value));
@@ -88,6 +95,12 @@ fn stored_cluster_id(config: &BrokerConfig) -> Option<String> {
 #[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn two_nodes_do_not_wait_for_a_third() {
+        let nodes = configs(&BrokerConfig::from_properties(None, Vec::new()).unwrap(), None, &[], 2).unwrap();
+        assert_eq!(INTERNAL_FACTORS.map(|key| nodes[1].settings.int(key)), [2, 2]);
+    }
 
     #[test]
     fn nodes_count_up_from_the_single_nodes_ports_and_folder() {

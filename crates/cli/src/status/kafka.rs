@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::net::{TcpStream, ToSocketAddrs as _};
 use std::time::Duration;
 
-use andiron_client::admin::PartitionDescription;
+use andiron_client::admin::{PartitionDescription, Quorum};
 use andiron_client::{Admin, Client, ClientConfig, OffsetSpec, TopicPartition};
 use anyhow::{Context as _, bail};
 
@@ -14,6 +14,8 @@ use crate::tools::{load_properties, offsets};
 const CONNECT_MAX: Duration = Duration::from_secs(3);
 /// How long one call may take with all its retries, unless the properties say otherwise.
 const CALL_MAX_MS: &str = "10000";
+/// A quorum without a leader does not answer.
+const QUORUM_WAIT_MAX: Duration = Duration::from_secs(3);
 const PARTITIONS_PER_ANSWER: i32 = 2000;
 
 /// A cluster.
@@ -23,6 +25,8 @@ pub(super) struct Kafka {
     pub(super) brokers: Vec<(i32, String)>,
     /// The listed brokers that accept no connection. While there is one, the groups are not known.
     pub(super) unreachable: Vec<i32>,
+    /// `None` if no leader of the controller quorum answers.
+    pub(super) quorum: Option<Quorum>,
     pub(super) dirs: Vec<Dir>,
     pub(super) topics: Vec<Topic>,
     pub(super) groups: Vec<Group>,
@@ -108,11 +112,12 @@ impl Kafka {
             let is_reachable = cluster.brokers.len() == 1 || listens(&broker.address);
             if is_reachable { reachable.push(broker.id) } else { unreachable.push(broker.id) }
         }
+        let quorum = tokio::time::timeout(QUORUM_WAIT_MAX, admin.describe_quorum()).await.ok().and_then(Result::ok);
         let (dirs, sizes) = dirs(admin, &reachable).await?;
         let topics = topics(admin, &sizes, &unreachable).await?;
         let groups = if unreachable.is_empty() { groups(admin, &topics).await? } else { Vec::new() };
         let brokers = cluster.brokers.iter().map(|(broker, _)| (broker.id, broker.address.to_string())).collect();
-        Ok(Kafka { cluster_id: cluster.cluster_id, brokers, unreachable, dirs, topics, groups })
+        Ok(Kafka { cluster_id: cluster.cluster_id, brokers, unreachable, quorum, dirs, topics, groups })
     }
 }
 

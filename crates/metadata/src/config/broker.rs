@@ -144,7 +144,8 @@ impl BrokerConfig {
                 "Invalid value {wrong} for configuration listeners: expected NAME://host:port with a port from 0 to 65535"
             ));
         }
-        let names: Vec<&str> = listeners.iter().filter_map(|url| url.split("://").next()).collect();
+        let names: Vec<String> =
+            listeners.iter().filter_map(|url| url.split("://").next()).map(str::to_ascii_uppercase).collect();
         super::roles::check(self).map_err(ConfigError::Conflict)?;
         let mut twice = names;
         twice.sort_unstable();

@@ -41,6 +41,7 @@ const UNSAFE_DOWNGRADE: i8 = 3;
 pub(super) fn update(
     image: &Image,
     config: &BrokerConfig,
+    voters: &[i32],
     request: &UpdateFeaturesRequest,
 ) -> (Vec<Record>, UpdateFeaturesResponse) {
     let mut records = Vec::new();
@@ -51,7 +52,7 @@ pub(super) fn update(
             UPGRADE if update.allow_downgrade => SAFE_DOWNGRADE,
             kind => kind,
         };
-        match check(image, &update.feature, update.max_version_level, kind) {
+        match check(image, voters, &update.feature, update.max_version_level, kind) {
             Ok(false) => {}
             Ok(true) => {
                 let record =
@@ -96,7 +97,7 @@ fn min_isr_of_the_cluster(image: &Image, config: &BrokerConfig, records: &mut Ve
 }
 
 /// Whether the level changes, or why it cannot.
-fn check(image: &Image, name: &str, level: i16, kind: i8) -> Result<bool, Refusal> {
+fn check(image: &Image, voters: &[i32], name: &str, level: i16, kind: i8) -> Result<bool, Refusal> {
     let invalid = |message: String| {
         (ErrorCode::InvalidUpdateVersion, Some(format!("Invalid update version {level} for feature {name}. {message}")))
     };
@@ -127,7 +128,7 @@ fn check(image: &Image, name: &str, level: i16, kind: i8) -> Result<bool, Refusa
     if !(supported.min..=supported.max).contains(&level) {
         return Err(unsupported(image, &invalid, supported.min, supported.max));
     }
-    check_nodes(image, name, level).map_err(invalid)?;
+    check_nodes(image, voters, name, level).map_err(invalid)?;
     if level < current && kind == UPGRADE {
         return Err(invalid("Can't downgrade the version of this feature without setting the upgrade type to either safe or unsafe downgrade.".into()));
     }
@@ -151,10 +152,12 @@ fn unsupported(image: &Image, invalid: &dyn Fn(String) -> Refusal, min: i16, max
     invalid(format!("Local controller {id} only supports versions {min}-{max}"))
 }
 
-/// Every registered broker and controller must support a level before it is finalised.
-fn check_nodes(image: &Image, name: &str, level: i16) -> Result<(), String> {
+/// Every registered broker and every voter must support a level before it is finalised. A controller that was removed from the
+/// quorum stays registered, because no record unregisters it.
+fn check_nodes(image: &Image, voters: &[i32], name: &str, level: i16) -> Result<(), String> {
     let brokers = image.brokers().map(|broker| ("Broker", broker.id, &broker.features));
-    let controllers = image.controllers().map(|known| ("Controller", known.controller_id, &known.features));
+    let controllers = image.controllers().filter(|known| voters.contains(&known.controller_id));
+    let controllers = controllers.map(|known| ("Controller", known.controller_id, &known.features));
     for (role, id, features) in brokers.chain(controllers) {
         match supported_levels(features, name).into_inner() {
             (min, max) if (min..=max).contains(&level) => {}
@@ -163,7 +166,13 @@ fn check_nodes(image: &Image, name: &str, level: i16) -> Result<(), String> {
             (min, max) => return Err(format!("{role} {id} only supports versions {min}-{max}")),
         }
     }
-    Ok(())
+
+    let is_known =
+        |id: i32| Some(id) == image.controller_id() || image.controllers().any(|known| known.controller_id == id);
+    match voters.iter().find(|id| !is_known(**id)) {
+        Some(id) => Err(format!("controller {id} has not registered, and may not support this feature")),
+        None => Ok(()),
+    }
 }
 
 /// A node that does not list a feature supports only level 0.

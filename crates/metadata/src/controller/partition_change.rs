@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use super::placement::default_directory;
+use super::reassignments;
 use crate::config::{BrokerConfig, Effective};
 use crate::image::{Image, NO_LEADER, Partition, RECOVERING, Topic};
 use crate::records::{PartitionChangeRecord, Record};
@@ -80,7 +81,7 @@ impl<'a> PartitionChangeBuilder<'a> {
         {
             target.isr.retain(|id| *id != broker);
         }
-        complete_reassignment(&mut target);
+        reassignments::complete_if_ready(&mut target, self.min_isr);
         if target.replicas != current.replicas {
             let directory = |id: &i32| current.directory(*id).unwrap_or_else(|| default_directory(self.image, *id));
             target.directories = target.replicas.iter().map(directory).collect();
@@ -199,17 +200,6 @@ impl<'a> PartitionChangeBuilder<'a> {
             last_known_elr: changed(&current.last_known_elr, target.last_known_elr),
             ..unchanged
         })
-    }
-}
-
-/// A reassignment is complete when every replica that stays is in sync.
-fn complete_reassignment(target: &mut Partition) {
-    let is_ready = |id: &i32| target.isr.contains(id) || target.removing_replicas.contains(id);
-    if target.is_reassigning() && target.replicas.iter().all(is_ready) {
-        let removed = std::mem::take(&mut target.removing_replicas);
-        target.replicas.retain(|id| !removed.contains(id));
-        target.isr.retain(|id| !removed.contains(id));
-        target.adding_replicas.clear();
     }
 }
 

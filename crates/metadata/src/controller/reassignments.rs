@@ -1,5 +1,5 @@
 //! AlterPartitionReassignments: starts, redirects and cancels reassignments. One completes with the partition change
-//! that brings its last target replica into the ISR.
+//! that brings its last added replica into the ISR.
 
 use std::collections::BTreeSet;
 
@@ -102,6 +102,30 @@ fn start(target: &mut Partition, wanted: &[i32]) {
     target.replicas = [wanted, &target.removing_replicas].concat();
     target.adding_replicas = without(&target.replicas, &original);
     target.adding_replicas.sort_unstable();
+}
+
+/// Completes a reassignment once the added replicas are in sync; one that was there before may be down. If more replicas go than
+/// come, that could shrink the ISR, so all that stay must be in sync. A cancellation needs only `min_isr` of them.
+pub(super) fn complete_if_ready(target: &mut Partition, min_isr: usize) {
+    if !target.is_reassigning() {
+        return;
+    }
+
+    let removing = &target.removing_replicas;
+    let (replicas, isr) = (without(&target.replicas, removing), without(&target.isr, removing));
+    let added = without(&target.adding_replicas, removing);
+    let is_cancellation = added.is_empty() && without(removing, &target.adding_replicas).is_empty();
+    let in_sync_min = match added.len() < removing.len() {
+        true if is_cancellation => min_isr.min(replicas.len()),
+        true => replicas.len(),
+        false => added.len(),
+    };
+
+    if isr.len() >= in_sync_min.max(1) && added.iter().all(|id| isr.contains(id)) {
+        (target.replicas, target.isr) = (replicas, isr);
+        target.adding_replicas.clear();
+        target.removing_replicas.clear();
+    }
 }
 
 /// Whether removing the added replicas now would leave the committed records on fewer than `min.insync.replicas` brokers.

@@ -3,6 +3,9 @@
 use super::Leadership;
 use crate::limits::{ISR_EXPANSION_BACKOFF_MS, STEP_DOWN_INTERVAL_MS};
 
+/// A time that is longer ago than any lag limit.
+const NEVER: i64 = i64::MIN;
+
 /// What a follower reported in its last fetch. All fields are -1 before its first fetch in a leader epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FollowerPosition {
@@ -34,6 +37,14 @@ struct Follower {
     /// The time of the last fetch; `end_at_fetch` is the leader's log end offset at that time.
     fetched_at: i64,
     end_at_fetch: i64,
+    /// The follower is outside the ISR, fetches, and may join it.
+    is_candidate: bool,
+}
+
+impl Follower {
+    fn lags(&self, lag_time_ms_max: i64, now: i64) -> bool {
+        self.caught_up_at == NEVER || now - self.caught_up_at > lag_time_ms_max
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -90,13 +101,32 @@ impl LeaderState {
                     caught_up_at: now,
                     fetched_at: now,
                     end_at_fetch: log_end,
+                    is_candidate: false,
                 });
             }
         }
+        self.end_candidacies_of_isr();
         if self.leadership.recovering && self.pending.is_none() {
             // Any proposal reports the leader as recovered.
             self.propose(self.leadership.isr.clone(), None);
         }
+    }
+
+    /// A member that later leaves the ISR must not hold back the high watermark until it fetches again.
+    fn end_candidacies_of_isr(&mut self) {
+        for follower in &mut self.followers {
+            follower.is_candidate &= !self.leadership.isr.contains(&follower.id);
+        }
+    }
+
+    pub(super) fn end_candidacy(&mut self, replica: i32) {
+        if let Some(follower) = self.follower_mut(replica) {
+            follower.is_candidate = false;
+        }
+    }
+
+    fn follower_mut(&mut self, replica: i32) -> Option<&mut Follower> {
+        self.followers.iter_mut().find(|follower| follower.id == replica)
     }
 
     pub(super) fn position(&self, replica: i32) -> Option<FollowerPosition> {
@@ -121,11 +151,22 @@ impl LeaderState {
         self.leadership.isr.len() < 2 || self.pending.as_ref().is_some_and(|pending| pending.proposal.isr.len() < 2)
     }
 
-    /// The lowest log end offset of all replicas that the controller may regard as in sync (the maximal ISR).
-    pub(super) fn replicated_end(&self, log_end: i64) -> i64 {
-        let joining = self.pending.as_ref().and_then(|pending| pending.joining);
-        let in_sync = |follower: &&Follower| self.leadership.isr.contains(&follower.id) || joining == Some(follower.id);
-        self.followers.iter().filter(in_sync).map(|follower| follower.position.log_end).fold(log_end, i64::min)
+    /// The lowest log end offset of the replicas that the high watermark waits for.
+    pub(super) fn replicated_end(&self, log_end: i64, now: i64) -> i64 {
+        let awaited = self.followers.iter().filter(|follower| self.is_awaited(follower, now));
+        awaited.map(|follower| follower.position.log_end).fold(log_end, i64::min)
+    }
+
+    pub(super) fn waits_for(&self, replica: i32, now: i64) -> bool {
+        self.followers.iter().any(|follower| follower.id == replica && self.is_awaited(follower, now))
+    }
+
+    /// The high watermark waits for all replicas that the controller may regard as in sync (the maximal ISR). It also waits
+    /// for candidates that keep up, which under steady writes would otherwise never reach it.
+    fn is_awaited(&self, follower: &Follower, now: i64) -> bool {
+        self.leadership.isr.contains(&follower.id)
+            || self.pending.as_ref().is_some_and(|pending| pending.joining == Some(follower.id))
+            || (follower.is_candidate && !follower.lags(self.leadership.lag_time_ms_max, now))
     }
 
     /// Followers at the log end were caught up until now, so fetches of idle partitions need not be recorded.
@@ -136,11 +177,26 @@ impl LeaderState {
     }
 
     /// Returns false for a fetch that is not from the latest known run of a follower.
-    pub(super) fn record_fetch(&mut self, replica: i32, position: FollowerPosition, log_end: i64, now: i64) -> bool {
-        let Some(follower) = self.followers.iter_mut().find(|follower| follower.id == replica) else { return false };
+    pub(super) fn record_fetch(
+        &mut self,
+        replica: i32,
+        position: FollowerPosition,
+        eligible: bool,
+        log_end: i64,
+        now: i64,
+    ) -> bool {
+        let is_candidate = eligible && !self.leadership.isr.contains(&replica);
+        let Some(follower) = self.follower_mut(replica) else { return false };
         if position.broker_epoch < follower.position.broker_epoch || position.log_end > log_end {
             return false;
         }
+
+        if is_candidate && !follower.is_candidate {
+            // A follower that returns may be far behind, however recently it was in sync.
+            (follower.caught_up_at, follower.fetched_at) = (NEVER, NEVER);
+        }
+        follower.is_candidate = is_candidate;
+
         if position.log_end == log_end {
             follower.caught_up_at = now;
         } else if position.log_end >= follower.end_at_fetch {
@@ -161,10 +217,10 @@ impl LeaderState {
     }
 
     /// Proposes to remove the followers that have been behind for too long.
-    pub(super) fn shrink(&mut self, log_end: i64, lag_time_ms_max: i64, now: i64) {
+    pub(super) fn shrink(&mut self, log_end: i64, now: i64) {
         let lags = |id: &i32| {
             let follower = self.followers.iter().find(|follower| follower.id == *id);
-            follower.is_some_and(|f| f.position.log_end < log_end && now - f.caught_up_at > lag_time_ms_max)
+            follower.is_some_and(|f| f.position.log_end < log_end && f.lags(self.leadership.lag_time_ms_max, now))
         };
         if self.pending.is_none() && self.leadership.isr.iter().any(lags) {
             let isr = self.leadership.isr.iter().copied().filter(|id| !lags(id)).collect();
@@ -172,9 +228,18 @@ impl LeaderState {
         }
     }
 
+    /// Proposes to remove a follower that cannot append, without waiting for its lag to reach the limit.
+    pub(super) fn evict(&mut self, replica: i32, log_end: i64, now: i64) {
+        if let Some(follower) = self.follower_mut(replica).filter(|follower| follower.position.log_end < log_end) {
+            follower.caught_up_at = NEVER;
+            self.shrink(log_end, now);
+        }
+    }
+
     /// Proposes an ISR without the leader, if the followers have its whole log and are enough to commit by replication.
     pub(super) fn step_down(&mut self, log_end: i64, now: i64) {
-        let replaceable = self.leadership.isr.len() > self.min_isr().max(2) && self.replicated_end(log_end) == log_end;
+        let replaceable =
+            self.leadership.isr.len() > self.min_isr().max(2) && self.replicated_end(log_end, now) == log_end;
         if replaceable && self.pending.is_none() && now >= self.next_step_down {
             self.next_step_down = now + STEP_DOWN_INTERVAL_MS;
             self.propose(self.leadership.isr.iter().copied().filter(|id| *id != self.node).collect(), None);
@@ -203,11 +268,13 @@ impl LeaderState {
         self.leadership.isr = isr;
         self.leadership.partition_epoch = partition_epoch;
         self.leadership.recovering = false;
+        self.end_candidacies_of_isr();
     }
 
     pub(super) fn refused(&mut self, now: i64) {
         self.next_expansion = now + ISR_EXPANSION_BACKOFF_MS;
         let Some(PendingChange { proposal, joining, .. }) = self.pending.take() else { return };
+        joining.into_iter().for_each(|replica| self.end_candidacy(replica));
         if proposal.isr.len() > self.leadership.isr.len() {
             // A delayed copy of the request could still succeed. Proposing the current ISR uses up its partition epoch.
             self.propose(self.leadership.isr.clone(), joining);

@@ -44,6 +44,12 @@ fn run(partition: &mut Option<ReplicaState<String>>, line: &str) -> String {
         *partition = Some(ReplicaState::new(directive.number("node") as i32, durability));
     }
     let partition = partition.as_mut().unwrap();
+    let replica = directive.number("replica") as i32;
+    let position = FollowerPosition {
+        broker_epoch: directive.number("broker_epoch"),
+        log_start: 0,
+        log_end: directive.number("offset"),
+    };
     let event = match directive.name {
         "lead" => Event::Lead {
             leadership: Leadership {
@@ -52,6 +58,7 @@ fn run(partition: &mut Option<ReplicaState<String>>, line: &str) -> String {
                 replicas: directive.ids("replicas"),
                 isr: directive.ids("isr"),
                 min_isr: directive.number("min") as usize,
+                lag_time_ms_max: 30_000,
                 recovering: directive.number("recovering") == 1,
             },
             log_end: directive.number("end"),
@@ -63,15 +70,9 @@ fn run(partition: &mut Option<ReplicaState<String>>, line: &str) -> String {
             Event::Appended { end: partition.log_end() + directive.number("count"), token }
         }
         "synced" => Event::Synced { to: directive.number("to") },
-        "fetch" => Event::FollowerFetch {
-            replica: directive.number("replica") as i32,
-            position: FollowerPosition {
-                broker_epoch: directive.number("broker_epoch"),
-                log_start: 0,
-                log_end: directive.number("offset"),
-            },
-            eligible: directive.number("fenced") == 0,
-        },
+        "fetch" => Event::FollowerFetch { replica, position, eligible: directive.number("fenced") == 0 },
+        "follower-disk-full" => Event::FollowerDiskFull { replica, position },
+        "ineligible" => Event::FollowerIneligible { replica },
         "await" => Event::AwaitCommit { end: directive.number("end"), token: directive.values["id"].to_string() },
         "replicated" => {
             Event::Replicated { log_end: directive.number("end"), high_watermark: directive.number("high_watermark") }
@@ -82,7 +83,7 @@ fn run(partition: &mut Option<ReplicaState<String>>, line: &str) -> String {
         },
         "disk-full" => Event::DiskFull,
         "isr-refused" => Event::IsrRefused,
-        "tick" => Event::Tick { lag_time_ms_max: directive.number("lag_time_ms_max") },
+        "tick" => Event::Tick,
         "resign" => Event::Resign,
         "check" => {
             return match partition.check_append(directive.acks()) {

@@ -82,6 +82,9 @@ impl Driver {
 
     /// Lets the active controller decide; the call with this ticket gets the response once that is committed.
     pub(super) fn decide(&mut self, node: &Node, ticket: Ticket, request: Request) {
+        if let (Request::UpdateFeatures(_), Some(active)) = (&request, &mut self.controller) {
+            active.machine.latest_mut().set_voters(self.replica.voters().iter().map(|voter| voter.voter_id).collect());
+        }
         if let Err(refusal) = self.upgrade_kraft_version(&request) {
             return self.on_answer(node, ticket, Ok(LeaderResponse::Controller(Response::UpdateFeatures(refusal))));
         }

@@ -24,7 +24,8 @@ pub(super) struct Probes(BTreeMap<i32, Target>);
 
 struct Target {
     epoch: i64,
-    endpoint: Endpoint,
+    /// The first is probed. They take turns until one answers.
+    endpoints: Vec<Endpoint>,
     has_answered: bool,
     due: i64,
     pause_ms: i64,
@@ -36,13 +37,10 @@ impl Probes {
             image.broker(*id).is_some_and(|broker| broker.epoch == target.epoch && !broker.fenced)
         });
         for broker in image.live_brokers().filter(|broker| broker.id != node.config.node_id) {
-            if !self.0.contains_key(&broker.id)
-                && let Some(endpoint) = node.endpoint_of(broker)
-            {
-                let target =
-                    Target { epoch: broker.epoch, endpoint, has_answered: false, due: now, pause_ms: RETRY_MS_MIN };
-                self.0.insert(broker.id, target);
-            }
+            self.0.entry(broker.id).or_insert_with(|| {
+                let endpoints = node.endpoints_to_try(image, broker);
+                Target { epoch: broker.epoch, endpoints, has_answered: false, due: now, pause_ms: RETRY_MS_MIN }
+            });
         }
     }
 
@@ -65,21 +63,26 @@ impl Driver {
     pub(super) fn poll_probes(&mut self, node: &Node) {
         for (&broker, target) in self.probes.0.iter_mut().filter(|(_, target)| target.due <= self.now) {
             target.due = NEVER;
-            let epoch = target.epoch;
-            node.send(&target.endpoint, 0, &ApiVersionsRequest::default(), TIMEOUT_MS, move |node, result, _| {
-                node.post(move |driver, node| driver.on_probed(node, broker, epoch, result.err()));
+            let (epoch, Some(endpoint)) = (target.epoch, target.endpoints.first()) else { continue };
+            let asked = endpoint.clone();
+            node.send(endpoint, 0, &ApiVersionsRequest::default(), TIMEOUT_MS, move |node, result, _| {
+                node.post(move |driver, node| driver.on_probed(node, broker, epoch, &asked, result.err()));
             });
         }
     }
 
-    fn on_probed(&mut self, node: &Node, broker: i32, epoch: i64, error: Option<NetworkError>) {
-        let Some(target) = self.probes.0.get_mut(&broker).filter(|target| target.epoch == epoch) else { return };
+    fn on_probed(&mut self, node: &Node, broker: i32, epoch: i64, asked: &Endpoint, error: Option<NetworkError>) {
+        let is_current = |target: &&mut Target| target.epoch == epoch && target.endpoints.first() == Some(asked);
+        let Some(target) = self.probes.0.get_mut(&broker).filter(is_current) else { return };
         match error {
             None => target.has_answered = true,
             Some(NetworkError::Refused) if target.has_answered => {
                 self.call_own_controller(node, Request::BrokerUnreachable { broker, epoch }, Box::new(drop));
             }
             Some(_) => {
+                if !target.has_answered {
+                    target.endpoints.rotate_left(1);
+                }
                 target.due = target.due.min(self.now + target.pause_ms);
                 target.pause_ms = (target.pause_ms * 2).min(RETRY_MS_MAX);
             }

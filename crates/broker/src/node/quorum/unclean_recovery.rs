@@ -11,6 +11,7 @@ use andiron_protocol::messages::{BrokerId, ListOffsetsRequest, ListOffsetsRespon
 
 use super::{Driver, NEVER};
 use crate::gather::Gather;
+use crate::network::Endpoint;
 use crate::node::Node;
 use crate::replication::{DEBUGGING_REPLICA, LIST_OFFSETS_VERSION};
 
@@ -62,19 +63,17 @@ impl Driver {
             });
         });
         for (slot, (id, topics)) in requests.into_iter().enumerate() {
-            let Some((broker, to)) =
-                image.broker(id).and_then(|broker| Some((broker.clone(), node.endpoint_of(broker)?)))
-            else {
+            let Some(broker) = image.broker(id).cloned() else {
                 gather.put(slot, Vec::new());
                 continue;
             };
             let request =
                 ListOffsetsRequest::default().with_replica_id(BrokerId(DEBUGGING_REPLICA)).with_topics(topics);
-            let (gather, image) = (gather.clone(), image.clone());
-            node.send(&to, LIST_OFFSETS_VERSION, &request, TIMEOUT_MS, move |node, result, _| {
-                let ends = result.map(|response| log_ends(&image, &broker, &response)).unwrap_or_else(|error| {
+            let (endpoints, gather, image) = (node.endpoints_to_try(image, &broker), gather.clone(), image.clone());
+            ask(node, endpoints.into_iter(), request, Vec::new(), move |node, result| {
+                let ends = result.map(|response| log_ends(&image, &broker, &response)).unwrap_or_else(|errors| {
                     node.post(move |driver, _| {
-                        driver.warn_rarely(format_args!("cannot compare logs, and partitions have no leader, until the controller reaches broker {id}: {error}"));
+                        driver.warn_rarely(format_args!("cannot compare logs, and partitions have no leader, until the controller reaches broker {id} at an address that no other broker has: {errors}"));
                     });
                     Vec::new()
                 });
@@ -82,6 +81,24 @@ impl Driver {
             });
         }
     }
+}
+
+/// Sends a request to one endpoint after the other. `done` gets the first response, or all errors.
+fn ask(
+    node: &Node,
+    mut endpoints: std::vec::IntoIter<Endpoint>,
+    request: ListOffsetsRequest,
+    mut errors: Vec<String>,
+    done: impl FnOnce(&Node, Result<ListOffsetsResponse, String>) + Send + 'static,
+) {
+    let Some(to) = endpoints.next() else { return done(node, Err(errors.join(", "))) };
+    node.send(&to.clone(), LIST_OFFSETS_VERSION, &request.clone(), TIMEOUT_MS, move |node, result, _| match result {
+        Ok(response) => done(node, Ok(response)),
+        Err(error) => {
+            errors.push(format!("{to}: {error}"));
+            ask(node, endpoints, request, errors, done);
+        }
+    });
 }
 
 /// The partitions to ask each broker about.

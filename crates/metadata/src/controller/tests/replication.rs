@@ -328,12 +328,66 @@ fn a_redirected_reassignment_is_cancelled_to_the_original_replicas_unless_record
 #[test]
 fn a_cancellation_keeps_an_added_replica_that_the_minimum_isr_needs() {
     let mut cluster = Cluster::replicated(features::fresh_cluster());
-    reassign(&mut cluster, "t", 0, Some(&[2, 3, 5]));
+    reassign(&mut cluster, "t", 0, Some(&[3, 5]));
     cluster.set_isr(&[2, 5]);
     assert_eq!(reassign(&mut cluster, "t", 0, None).0, 0);
     assert_eq!((cluster.partition().isr, cluster.partition().removing_replicas), (vec![2, 5], vec![5]));
     cluster.set_isr(&[2, 5, 3, 4]);
-    assert_eq!(cluster.partition().replicas, [2, 3, 4]);
+    assert_eq!(cluster.partition().replicas, [3, 2, 4]);
+}
+
+#[test]
+fn a_reassignment_waits_for_a_dead_replica_only_if_it_is_added_or_the_replicas_get_fewer() {
+    // Broker 4 is dead, and 5 catches up if it is wanted.
+    let cases: [(&[i32], bool); 6] = [
+        (&[2, 3, 5], true),
+        (&[2, 4, 5], true),
+        (&[2, 3, 4, 5], true),
+        (&[2, 3], true),
+        (&[2, 4], false),
+        (&[4, 5], false),
+    ];
+    for (wanted, completes) in cases {
+        let mut cluster = Cluster::replicated(features::fresh_cluster());
+        cluster.kill(&[4]);
+        assert_eq!(reassign(&mut cluster, "t", 0, Some(wanted)).0, 0);
+        if wanted.contains(&5) {
+            assert!(cluster.partition().is_reassigning());
+            cluster.set_isr(&[2, 3, 5]);
+        }
+        let partition = cluster.partition();
+        assert_eq!((partition.is_reassigning(), partition.replicas == wanted), (!completes, completes), "{wanted:?}");
+    }
+}
+
+#[test]
+fn a_cancellation_does_not_wait_for_a_dead_replica_beyond_the_minimum_isr() {
+    let mut cluster = Cluster::replicated(features::fresh_cluster());
+    cluster.kill(&[4]);
+    reassign(&mut cluster, "t", 0, Some(&[3, 5]));
+    cluster.set_isr(&[2, 5]);
+    assert_eq!(reassign(&mut cluster, "t", 0, None).0, 0);
+    assert!(cluster.partition().is_reassigning());
+    cluster.set_isr(&[2, 5, 3]);
+    assert_eq!((cluster.partition().is_reassigning(), cluster.partition().isr), (false, vec![2, 3]));
+}
+
+#[test]
+fn a_feature_level_needs_the_support_of_the_voters_and_not_of_removed_controllers() {
+    let mut cluster = Cluster::up();
+    cluster.replicated.latest_mut().set_controller_id(Some(1));
+    let without_features = andiron_protocol::messages::ControllerRegistrationRequest::default().with_controller_id(7);
+    cluster.ask(Request::RegisterController(without_features));
+    let mut upgrade = |voters: &[i32]| {
+        cluster.replicated.latest_mut().set_voters(voters.to_vec());
+        let update = FeatureUpdateKey::default().with_feature(text(features::ELR_VERSION)).with_max_version_level(1);
+        let request = UpdateFeaturesRequest::default().with_feature_updates(vec![update]);
+        let Response::UpdateFeatures(response) = cluster.ask(Request::UpdateFeatures(request)) else { panic!() };
+        response.error_message.unwrap_or_default()
+    };
+    assert!(upgrade(&[1, 7]).ends_with("Controller 7 does not support this feature."));
+    assert!(upgrade(&[1, 8]).ends_with("controller 8 has not registered, and may not support this feature"));
+    assert!(upgrade(&[1]).is_empty());
 }
 
 #[test]
