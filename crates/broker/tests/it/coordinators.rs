@@ -93,3 +93,17 @@ fn an_image_is_applied_before_its_coordinator_is_loaded_and_requests_wait_for_th
     assert_eq!(decode::<ListGroupsRequest>(4, listed).error_code, ErrorCode::CoordinatorLoadInProgress.code());
     assert_eq!(brokers.ask(3, 7, &fetch_request()).topics[0].partitions[0].committed_offset, 5);
 }
+
+#[test]
+fn an_internal_topic_waits_for_as_many_brokers_as_its_replication_factor() {
+    let mut brokers = Brokers::new("offsets.topic.replication.factor=4\noffsets.topic.num.partitions=1");
+    let find = FindCoordinatorRequest::default().with_key(text("billing"));
+    brokers.run_for(16_000);
+    assert_eq!(brokers.ask(1, 3, &find).error_code, ErrorCode::CoordinatorNotAvailable.code());
+    assert!(brokers.nodes[&0].image().topic(OFFSETS_TOPIC).is_none());
+
+    brokers.start(4);
+    brokers.run_for(600);
+    brokers.ask(1, 3, &find);
+    assert_eq!(brokers.nodes[&0].image().partition(OFFSETS_TOPIC, 0).unwrap().replicas.len(), 4);
+}

@@ -10,11 +10,12 @@ use andiron_protocol::messages::create_topics_request::{
     CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig,
 };
 use andiron_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
+use andiron_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ReplicaState};
 use andiron_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use andiron_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use andiron_protocol::messages::{
     AlterClientQuotasRequest, AlterPartitionReassignmentsRequest, BrokerId, CreateTopicsRequest, DeleteRecordsRequest,
-    DeleteTopicsRequest, DescribeLogDirsRequest, ElectLeadersRequest, IncrementalAlterConfigsRequest,
+    DeleteTopicsRequest, DescribeLogDirsRequest, ElectLeadersRequest, FetchRequest, IncrementalAlterConfigsRequest,
     ListOffsetsRequest, ProduceRequest,
 };
 use bytes::Bytes;
@@ -272,6 +273,23 @@ fn a_throttle_on_either_side_slows_a_new_replica() {
         brokers.await_isr(&[1, 2]);
         assert!((4_000..8_000).contains(&(brokers.now - began)), "{side}: {} ms", brokers.now - began);
     }
+}
+
+#[test]
+fn a_follower_that_reports_a_full_disk_leaves_the_isr_before_its_lag_reaches_the_limit() {
+    let mut brokers = with_orders("replica.lag.time.max.ms=600000", &[1, 2, 3], &[]);
+    brokers.isolate(&[3]);
+    assert_eq!(brokers.produce(1, 1, 1), Ok(0));
+
+    let image = brokers.nodes[&1].image();
+    let mut partition = FetchPartition::default().with_current_leader_epoch(0).with_partition_max_bytes(1);
+    partition.unknown_tagged_fields.insert(32_001, Bytes::new());
+    let topic = FetchTopic::default().with_topic_id(image.topic("orders").unwrap().id).with_partitions(vec![partition]);
+    let follower =
+        ReplicaState::default().with_replica_id(BrokerId(3)).with_replica_epoch(image.broker(3).unwrap().epoch);
+    brokers.ask(1, 15, &FetchRequest::default().with_replica_state(follower).with_topics(vec![topic]));
+    brokers.await_isr(&[1, 2]);
+    assert_eq!(brokers.produce(1, ALL, 1), Ok(1));
 }
 
 #[test]

@@ -79,7 +79,7 @@ fn refuse(key: &str, value: &str, why: &str) -> String {
 fn is_limit_of_address(limit: &str) -> bool {
     limit.rsplit_once(':').is_some_and(|(host, count)| {
         let host = host.trim().trim_matches(['[', ']']);
-        (host == "localhost" || host.parse::<IpAddr>().is_ok()) && count.trim().parse::<i32>().is_ok()
+        !host.is_empty() && count.trim().parse::<i32>().is_ok()
     })
 }
 
@@ -93,7 +93,7 @@ fn refusal(key: &str, value: &str, listeners: &[String], providers: &str) -> Opt
     if key == "max.connections.per.ip.overrides"
         && !elements(value).all(|one| one.is_empty() || is_limit_of_address(one))
     {
-        return Some(refuse(key, value, "expected ADDRESS:COUNT, with an IP address or localhost"));
+        return Some(refuse(key, value, "expected HOST:COUNT"));
     }
 
     let definition = match ListenerKey::parse(key) {

@@ -399,7 +399,7 @@ fn a_setting_that_asks_for_what_is_not_there_stops_the_start() {
         "remote.log.storage.system.enable=TRUE",
         "controller.quorum.auto.join.enable=true",
         "cordoned.log.dirs=/data",
-        "max.connections.per.ip.overrides=localhost:1,client.example:2",
+        "max.connections.per.ip.overrides=localhost:1,client.example",
         "num.partitions=${env:PARTITIONS}\nconfig.providers=file,env",
     ] {
         let (key, refusal) = (lines.split('=').next().unwrap(), with(lines).unwrap_err());
