@@ -33,9 +33,10 @@ def wait_for(what: str, get: Callable[[], T], seconds: float = 120) -> T:
 
 
 class Node:
-    """One process. Without a `binary` it is Apache Kafka. `properties` may be changed between starts."""
+    """One process. Without a `binary` it is the Apache Kafka whose pom `release` names. `properties` may be changed between starts."""
 
     process: subprocess.Popen[bytes]
+    release = "kafka"
 
     def __init__(self, binary: str | None, folder: pathlib.Path, node_id: int, roles: str, host: str) -> None:
         self.binary, self.folder, self.id, self.is_broker = binary, folder, node_id, "broker" in roles
@@ -60,13 +61,13 @@ class Node:
         if self.binary:
             subprocess.run([self.binary, "kafka-storage", *words], check=True, stdout=subprocess.DEVNULL)
         else:
-            tool("kafka.tools.StorageTool", *words)
+            tool("kafka.tools.StorageTool", *words, release=self.release)
 
     def start(self) -> None:
         if self.binary:
             command = [self.binary, "serve"]
         else:
-            kafka = jars("kafka")
+            kafka = jars(self.release)
             command = ["java", "-Xms512m", "-Xmx1g", "-XX:+UseG1GC", f"-Dlog4j2.configurationFile={kafka / 'tools.properties'}",
                        "-cp", f"{kafka / 'jars'}/*", "kafka.Kafka"]
         with open(self.folder / "output", "a") as output:

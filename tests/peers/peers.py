@@ -57,17 +57,18 @@ def jars(name):
     return folder
 
 
-def tool_command(java_class, *arguments):
+def tool_command(java_class, *arguments, release="kafka"):
     """The command line of one of Kafka's shell tools."""
-    folder = jars("kafka")
+    folder = jars(release)
     return ["java", "-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1",
             f"-Dlog4j2.configurationFile={folder / 'tools.properties'}", "-cp", f"{folder / 'jars'}/*", java_class,
             *map(str, arguments)]
 
 
-def tool(java_class, *arguments, stdin=None, timeout=120):
+def tool(java_class, *arguments, stdin=None, timeout=120, release="kafka"):
     """Runs one of Kafka's shell tools; returns what it printed, and fails with it."""
-    done = subprocess.run(tool_command(java_class, *arguments), input=stdin, capture_output=True, text=True, timeout=timeout)
+    done = subprocess.run(tool_command(java_class, *arguments, release=release), input=stdin, capture_output=True, text=True,
+                          timeout=timeout)
     assert done.returncode == 0, f"{java_class} {arguments}: exit {done.returncode}\n{done.stdout[-2000:]}\n{done.stderr[-4000:]}"
     return done.stdout
 

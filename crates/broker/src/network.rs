@@ -1,14 +1,19 @@
 //! Requests to other nodes. The node encodes and decodes them; the caller of [`Node::open_in`] carries the bytes.
 
+mod versions;
+
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 
 use andiron_metadata::image::{Broker, Image};
+use andiron_protocol::guard;
 use andiron_protocol::kafka::protocol::{Decodable as _, Encodable as _, HeaderVersion as _, Request, StrBytes};
-use andiron_protocol::messages::{RequestHeader, ResponseHeader};
+use andiron_protocol::messages::{ApiKey, RequestHeader, ResponseHeader};
 
 use crate::node::Node;
+
+pub(crate) use versions::PeerVersions;
 
 /// The address of another node's listener.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -41,6 +46,9 @@ pub enum NetworkError {
     /// The request cannot be encoded, or the response cannot be decoded.
     #[error("invalid message: {0}")]
     Invalid(String),
+    /// The peer has none of the versions in which the request can be sent. The request was not sent.
+    #[error("the node does not support {0}")]
+    Unsupported(String),
 }
 
 /// Receives a response frame without its size prefix, and the time of its arrival.
@@ -88,7 +96,15 @@ pub(crate) fn decode_response<R: Request>(version: i16, mut frame: Bytes) -> Res
     if !frame.starts_with(&CORRELATION_ID.to_be_bytes()) {
         return Err(invalid("the peer does not speak the Kafka protocol"));
     }
-    ResponseHeader::decode(&mut frame, R::Response::header_version(version)).map_err(invalid)?;
+    let header_version = R::Response::header_version(version);
+    // A count that fits in one byte bounds the header's tagged fields.
+    if header_version > 0 && frame.get(size_of::<i32>()).is_some_and(|count| *count > 0x7f) {
+        return Err(invalid(guard::GuardError::TooManyTaggedFields));
+    }
+    ResponseHeader::decode(&mut frame, header_version).map_err(invalid)?;
+
+    let key = ApiKey::try_from(R::KEY).map_err(|()| invalid("an unknown API"))?;
+    guard::check_response(key, version, &frame).map_err(invalid)?;
     R::Response::decode(&mut frame, version).map_err(invalid)
 }
 
@@ -97,9 +113,27 @@ fn invalid(reason: impl ToString) -> NetworkError {
 }
 
 impl Node {
-    /// Sends a request to another node. `done` gets this node, the response and the time; it is never called from within this
-    /// call, and not at all once the node has stopped.
-    pub(crate) fn send<R: Request + 'static>(
+    /// Sends a request to another node, in the newest version up to `newest` that it has. `done` gets this node, the response
+    /// and the time; it is never called from within this call, and not at all once the node has stopped.
+    pub(crate) fn send<R: Request + Clone + Send + 'static>(
+        &self,
+        to: &Endpoint,
+        newest: i16,
+        request: &R,
+        timeout_ms: i64,
+        done: impl FnOnce(&Arc<Node>, Result<R::Response, NetworkError>, i64) + Send + 'static,
+    ) {
+        if let Some(version) = self.peer_versions().choose(to, R::KEY, newest) {
+            return self.send_exactly(to, version, request, timeout_ms, done);
+        }
+        let (peer, request) = (to.clone(), request.clone());
+        self.negotiate(to, (R::KEY, newest), timeout_ms, move |node, version, now| match version {
+            Ok(version) => node.send_exactly(&peer, version, &request, timeout_ms, done),
+            Err(error) => done(node, Err(error), now),
+        });
+    }
+
+    fn send_exactly<R: Request + 'static>(
         &self,
         to: &Endpoint,
         version: i16,
@@ -115,11 +149,15 @@ impl Node {
                 return self.schedule(self.now(), move |node, now| done(node, Err(error), now));
             }
         };
-        let node = self.weak();
+        let (node, peer) = (self.weak(), to.clone());
         let received: ResponseCallback = Box::new(move |response, now| {
             let Some(node) = node.upgrade().filter(|node| node.is_running()) else { return };
             node.advance_clock(now);
-            done(&node, response.and_then(|frame| decode_response::<R>(version, frame)), now);
+            let response = response.and_then(|frame| decode_response::<R>(version, frame));
+            if response.is_err() {
+                node.peer_versions().forget(&peer);
+            }
+            done(&node, response, now);
         });
         self.network().send(to, frame, timeout_ms, received);
     }

@@ -37,7 +37,7 @@ use crate::groups::deferred::DeferredRequests;
 use crate::handlers::{self, Refusal};
 use crate::journal::Journals;
 use crate::loggers::Loggers;
-use crate::network::Network;
+use crate::network::{Network, PeerVersions};
 use crate::partition::Partition;
 use crate::producer_ids::ProducerIdManager;
 use crate::purgatory::{DelayedOperation, Purgatory, Ticket};
@@ -74,6 +74,7 @@ pub struct Node {
     config: BrokerConfig,
     disk: Arc<dyn Disk>,
     network: Arc<dyn Network>,
+    peer_versions: PeerVersions,
     random: Random,
     timers: Timers,
     dirs: Vec<Arc<LogDir>>,
@@ -295,6 +296,10 @@ impl Node {
 
     pub(crate) fn network(&self) -> &dyn Network {
         &*self.network
+    }
+
+    pub(crate) fn peer_versions(&self) -> &PeerVersions {
+        &self.peer_versions
     }
 
     pub(crate) fn random(&self) -> &Random {

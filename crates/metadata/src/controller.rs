@@ -160,6 +160,12 @@ impl Controller {
         self.fault.as_ref()
     }
 
+    /// Removes the fields that the cluster's metadata.version lacks.
+    fn restrict(&self, records: Vec<Record>) -> Vec<Record> {
+        let metadata_version = self.image.metadata_version();
+        records.into_iter().map(|record| record.restricted_to(metadata_version)).collect()
+    }
+
     fn activate(&mut self, bootstrap: Vec<Record>, now: i64) -> Vec<Record> {
         let image = self.view();
         self.sessions.activate(&image, now);
@@ -199,7 +205,7 @@ impl StateMachine for Controller {
                 wrap(Response::CreateTopics, topics::create(image, config, &request, &ids))
             }
             Request::RegisterController(request) => {
-                wrap(Response::RegisterController, brokers::register_controller(&request))
+                wrap(Response::RegisterController, brokers::register_controller(image, &request))
             }
             Request::RegisterBroker(request) => {
                 wrap(Response::RegisterBroker, brokers::register(image, config, sessions, &request, now))
@@ -238,7 +244,7 @@ impl StateMachine for Controller {
             }
             Request::NoOp => (vec![NoOpRecord {}.into()], Response::NoOp),
         };
-        Decision::change(ticket, records, answer)
+        Decision::change(ticket, self.restrict(records), answer)
     }
 
     fn replay(&mut self, offset: i64, record: &Record) {
@@ -275,7 +281,7 @@ impl StateMachine for Controller {
             Some(broker) => brokers::end_session(&self.image, &self.config, &mut self.sessions, broker),
             None => self.elections.run_due(&self.image, &self.config, now)?,
         };
-        Some(Decision { records, ..Decision::default() })
+        Some(Decision { records: self.restrict(records), ..Decision::default() })
     }
 }
 

@@ -19,6 +19,19 @@ pub const KRAFT_VERSION: &str = "kraft.version";
 /// The metadata.version of Kafka 4.3: 4.3-IV0.
 pub const METADATA_VERSION_4_3: i16 = 30;
 
+/// The first metadata.version with SCRAM credentials: 3.5-IV2.
+pub const SCRAM_SINCE: i16 = 11;
+/// The first metadata.version in which an ISR shrinks without a new leader epoch: 3.6-IV0.
+pub const SHRINK_IN_EPOCH_SINCE: i16 = 12;
+/// The first metadata.version with transactions of metadata records: 3.6-IV1.
+pub const METADATA_TRANSACTIONS_SINCE: i16 = 13;
+/// The first metadata.version in which controllers register: 3.7-IV0.
+pub const CONTROLLER_REGISTRATION_SINCE: i16 = 15;
+/// The first metadata.version with the log directories of brokers and replicas: 3.7-IV2.
+pub const DIRECTORIES_SINCE: i16 = 17;
+/// The first metadata.version with eligible leader replicas: 4.0-IV1.
+pub const ELR_SINCE: i16 = 23;
+
 /// The transaction.version with which a producer's epoch is bumped with every transaction (KIP-890).
 pub const TRANSACTION_VERSION_LATEST: i16 = 2;
 
@@ -45,6 +58,15 @@ pub const SUPPORTED: &[Feature] = &[
     Feature { name: TRANSACTION_VERSION, min: 0, max: TRANSACTION_VERSION_LATEST },
 ];
 
+/// Refuses a level at which this program cannot work.
+pub fn check_supported(name: &str, level: i16) -> Result<(), String> {
+    let (min, max) = SUPPORTED.iter().find(|feature| feature.name == name).map_or((0, 0), |it| (it.min, it.max));
+    if (min..=max).contains(&level) {
+        return Ok(());
+    }
+    Err(format!("the cluster has {name}={level}, but this version of Andiron only supports versions {min}-{max}"))
+}
+
 /// The features as a node registers them.
 pub fn to_register() -> Vec<SupportedFeature> {
     let features = SUPPORTED.iter().map(|feature| SupportedFeature {
@@ -70,4 +92,17 @@ pub fn fresh_cluster() -> Vec<Record> {
     let mut records = fresh();
     records.push(FeatureLevelRecord { name: ELR_VERSION.into(), feature_level: 1 }.into());
     records
+}
+
+/// The metadata.version that these records set; 0 if they set none.
+pub fn metadata_version_of(records: &[Record]) -> i16 {
+    levels(records).find(|(name, _)| *name == METADATA_VERSION).map_or(0, |(_, level)| level)
+}
+
+/// The features and levels that these records set.
+pub fn levels(records: &[Record]) -> impl Iterator<Item = (&str, i16)> {
+    records.iter().filter_map(|record| match record {
+        Record::FeatureLevel(record) => Some((record.name.as_str(), record.feature_level)),
+        _ => None,
+    })
 }

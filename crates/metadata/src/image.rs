@@ -258,6 +258,16 @@ impl Image {
         self.features.get(name).copied().unwrap_or(0)
     }
 
+    /// The level that says which records may be written, and in which versions; 0 before the log's first records.
+    pub fn metadata_version(&self) -> i16 {
+        self.feature(crate::features::METADATA_VERSION)
+    }
+
+    /// Refuses finalised levels at which this program cannot work.
+    pub fn check_features(&self) -> Result<(), String> {
+        self.features.iter().try_for_each(|(name, level)| crate::features::check_supported(name, *level))
+    }
+
     /// All finalised features.
     pub fn features(&self) -> &BTreeMap<String, i16> {
         &self.features

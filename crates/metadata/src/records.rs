@@ -3,6 +3,7 @@
 //! then the record itself.
 
 mod schemas;
+mod versions;
 
 #[cfg(test)]
 mod tests;
@@ -42,7 +43,7 @@ pub enum RecordError {
 }
 
 macro_rules! records {
-    ($($key:literal $name:ident($type:ident) $version:literal,)*) => {
+    ($($key:literal $name:ident($type:ident),)*) => {
         /// A record of the metadata log.
         #[derive(Clone, Debug, PartialEq)]
         #[allow(missing_docs)] // each is the record of its name
@@ -52,17 +53,6 @@ macro_rules! records {
             /// The record's number.
             pub fn key(&self) -> u32 {
                 match self { $(Self::$name(_) => $key,)* }
-            }
-
-            /// The version in which a controller of metadata.version 30 writes it.
-            pub fn version(&self) -> i16 {
-                // The later fields of this one are tagged; it is written at the version of the newest that is set.
-                if let Self::BrokerRegistrationChange(change) = self {
-                    return change.version();
-                }
-                match self {
-                    $(Self::$name(_) => $version,)*
-                }
             }
 
             /// Kafka's name of the record's type, as tools print it: `TOPIC_RECORD`.
@@ -79,11 +69,6 @@ macro_rules! records {
             /// The record's fields as JSON, those that this version has.
             pub fn to_json(&self, version: i16) -> Json {
                 match self { $(Self::$name(record) => record.to_json(version),)* }
-            }
-
-            /// The frame with the record, as it goes into the log.
-            pub fn encode(&self) -> Result<Vec<u8>, SchemaError> {
-                self.encode_at(self.version())
             }
 
             /// Encodes the record in a given version.
@@ -129,30 +114,30 @@ macro_rules! records {
 }
 
 records! {
-    0 RegisterBroker(RegisterBrokerRecord) 4,
-    1 UnregisterBroker(UnregisterBrokerRecord) 0,
-    2 Topic(TopicRecord) 0,
-    3 Partition(PartitionRecord) 2,
-    4 Config(ConfigRecord) 0,
-    5 PartitionChange(PartitionChangeRecord) 2,
-    7 FenceBroker(FenceBrokerRecord) 0,
-    8 UnfenceBroker(UnfenceBrokerRecord) 0,
-    9 RemoveTopic(RemoveTopicRecord) 0,
-    10 DelegationToken(DelegationTokenRecord) 0,
-    11 UserScramCredential(UserScramCredentialRecord) 0,
-    12 FeatureLevel(FeatureLevelRecord) 0,
-    14 ClientQuota(ClientQuotaRecord) 0,
-    15 ProducerIds(ProducerIdsRecord) 0,
-    17 BrokerRegistrationChange(BrokerRegistrationChangeRecord) 0,
-    18 AccessControlEntry(AccessControlEntryRecord) 0,
-    19 RemoveAccessControlEntry(RemoveAccessControlEntryRecord) 0,
-    20 NoOp(NoOpRecord) 0,
-    21 ZkMigrationState(ZkMigrationStateRecord) 0,
-    22 RemoveUserScramCredential(RemoveUserScramCredentialRecord) 0,
-    23 BeginTransaction(BeginTransactionRecord) 0,
-    24 EndTransaction(EndTransactionRecord) 0,
-    25 AbortTransaction(AbortTransactionRecord) 0,
-    26 RemoveDelegationToken(RemoveDelegationTokenRecord) 0,
-    27 RegisterController(RegisterControllerRecord) 0,
-    28 ClearElr(ClearElrRecord) 0,
+    0 RegisterBroker(RegisterBrokerRecord),
+    1 UnregisterBroker(UnregisterBrokerRecord),
+    2 Topic(TopicRecord),
+    3 Partition(PartitionRecord),
+    4 Config(ConfigRecord),
+    5 PartitionChange(PartitionChangeRecord),
+    7 FenceBroker(FenceBrokerRecord),
+    8 UnfenceBroker(UnfenceBrokerRecord),
+    9 RemoveTopic(RemoveTopicRecord),
+    10 DelegationToken(DelegationTokenRecord),
+    11 UserScramCredential(UserScramCredentialRecord),
+    12 FeatureLevel(FeatureLevelRecord),
+    14 ClientQuota(ClientQuotaRecord),
+    15 ProducerIds(ProducerIdsRecord),
+    17 BrokerRegistrationChange(BrokerRegistrationChangeRecord),
+    18 AccessControlEntry(AccessControlEntryRecord),
+    19 RemoveAccessControlEntry(RemoveAccessControlEntryRecord),
+    20 NoOp(NoOpRecord),
+    21 ZkMigrationState(ZkMigrationStateRecord),
+    22 RemoveUserScramCredential(RemoveUserScramCredentialRecord),
+    23 BeginTransaction(BeginTransactionRecord),
+    24 EndTransaction(EndTransactionRecord),
+    25 AbortTransaction(AbortTransactionRecord),
+    26 RemoveDelegationToken(RemoveDelegationTokenRecord),
+    27 RegisterController(RegisterControllerRecord),
+    28 ClearElr(ClearElrRecord),
 }

@@ -7,7 +7,7 @@ mod tests;
 
 use andiron_replication::quorum::{ControlError, SnapshotError, SnapshotId, SnapshotReader, SnapshotWriter, Voter};
 
-use crate::features::METADATA_VERSION;
+use crate::features::{metadata_version_of, CONTROLLER_REGISTRATION_SINCE, METADATA_VERSION};
 use crate::image::{ApplyError, Image};
 use crate::limits::SNAPSHOT_BATCH_BYTES_MAX;
 use crate::records::{
@@ -69,8 +69,9 @@ fn write_records(
     voters: Option<&[Voter]>,
 ) -> Result<Vec<u8>, WriteError> {
     let mut writer = SnapshotWriter::new(epoch, timestamp, now, voters, SNAPSHOT_BATCH_BYTES_MAX)?;
+    let metadata_version = metadata_version_of(records);
     for record in records {
-        writer.append(now, &record.encode()?)?;
+        writer.append(now, &record.encode(metadata_version)?)?;
     }
     Ok(writer.finish(now)?)
 }
@@ -127,7 +128,9 @@ pub fn records(image: &Image) -> Vec<Record> {
         };
         records.push(record.into());
     }
-    records.extend(image.controllers().map(|controller| controller.as_ref().clone().into()));
+    if image.metadata_version() >= CONTROLLER_REGISTRATION_SINCE {
+        records.extend(image.controllers().map(|controller| controller.as_ref().clone().into()));
+    }
     for topic in image.topics() {
         records.push(TopicRecord { name: topic.name.to_string(), topic_id: topic.id }.into());
         let partitions = (0..).zip(&topic.partitions);

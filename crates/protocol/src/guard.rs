@@ -1,4 +1,4 @@
-//! Bounds every length of a request before `kafka-protocol` decodes it.
+//! Bounds every length of a request, or of another node's response, before `kafka-protocol` decodes it.
 //!
 //! Its array decoders reserve room for as many elements as the wire claims, so a frame of ten bytes could ask for
 //! gigabytes and end the process. A buffer cannot tell an array's length from any other number, so the bound needs to
@@ -8,11 +8,12 @@
 //! `socket.request.max.bytes`.
 
 mod layouts;
+mod responses;
 
 use crate::limits::{REQUEST_ELEMENTS_MAX, REQUEST_TAGGED_FIELDS_MAX};
 use crate::messages::ApiKey;
 
-/// Why a request was not decoded.
+/// Why a message was not decoded.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum GuardError {
     /// A length points beyond the end of the frame.
@@ -30,10 +31,10 @@ pub enum GuardError {
     #[error("an unsigned varint longer than five bytes")]
     Varint,
     /// More array elements in one request than [`REQUEST_ELEMENTS_MAX`].
-    #[error("more than {REQUEST_ELEMENTS_MAX} array elements in one request")]
+    #[error("more than {REQUEST_ELEMENTS_MAX} array elements in one message")]
     TooManyElements,
-    /// More tagged fields in one request than [`REQUEST_TAGGED_FIELDS_MAX`].
-    #[error("more than {REQUEST_TAGGED_FIELDS_MAX} tagged fields in one request")]
+    /// More tagged fields than [`REQUEST_TAGGED_FIELDS_MAX`] in a request, or [`REQUEST_ELEMENTS_MAX`] in a response.
+    #[error("too many tagged fields in one message")]
     TooManyTaggedFields,
     /// A tagged field that this version knows does not have the size it claims.
     #[error("tagged field {tag} does not have the size it claims")]
@@ -41,7 +42,7 @@ pub enum GuardError {
         /// Its tag.
         tag: u32,
     },
-    /// No request of this API is known here.
+    /// No message of this API is known here.
     #[error("no layout for {0:?}")]
     Unknown(ApiKey),
 }
@@ -90,10 +91,22 @@ const fn tagged(from: i16, tag: u32, kind: Kind) -> Field {
 /// Walks the body of a request and returns how many bytes of it the request takes, or what is wrong with its lengths.
 pub fn check(key: ApiKey, version: i16, body: &[u8]) -> Result<usize, GuardError> {
     let layout = layouts::layout(key).ok_or(GuardError::Unknown(key))?;
-    let mut walk =
-        Walk { rest: body, version, flexible: version >= layout.flexible_from, elements: 0, tagged_fields: 0 };
-    walk.fields(layout.fields)?;
-    Ok(body.len() - walk.rest.len())
+    layout.walk(version, body, REQUEST_TAGGED_FIELDS_MAX)
+}
+
+/// As [`check`], for the response of another node.
+pub fn check_response(key: ApiKey, version: i16, body: &[u8]) -> Result<usize, GuardError> {
+    // Each partition of a Fetch response can have tagged fields.
+    responses::layout(key).ok_or(GuardError::Unknown(key))?.walk(version, body, REQUEST_ELEMENTS_MAX)
+}
+
+impl Layout {
+    fn walk(&self, version: i16, body: &[u8], tagged_fields_max: usize) -> Result<usize, GuardError> {
+        let flexible = version >= self.flexible_from;
+        let mut walk = Walk { rest: body, version, flexible, elements: 0, tagged_fields: 0, tagged_fields_max };
+        walk.fields(self.fields)?;
+        Ok(body.len() - walk.rest.len())
+    }
 }
 
 struct Walk<'a> {
@@ -102,6 +115,7 @@ struct Walk<'a> {
     flexible: bool,
     elements: usize,
     tagged_fields: usize,
+    tagged_fields_max: usize,
 }
 
 impl Walk<'_> {
@@ -159,7 +173,7 @@ impl Walk<'_> {
     fn tagged(&mut self, fields: &'static [Field]) -> Result<(), GuardError> {
         let count = self.varint()?;
         self.tagged_fields = self.tagged_fields.saturating_add(count as usize);
-        if self.tagged_fields > REQUEST_TAGGED_FIELDS_MAX {
+        if self.tagged_fields > self.tagged_fields_max {
             return Err(GuardError::TooManyTaggedFields);
         }
         for _ in 0..count {

@@ -233,6 +233,9 @@ impl Node {
                 }
             }
         }
+        if snapshot.image.metadata_version() < andiron_metadata::features::DIRECTORIES_SINCE {
+            misplaced.clear();
+        }
         maintenance.reporting_directories = !misplaced.is_empty();
         drop(maintenance);
         if !misplaced.is_empty() {

@@ -155,6 +155,7 @@ impl Node {
             me: Weak::clone(me),
             disk,
             network,
+            peer_versions: Default::default(),
             random,
             timers: Default::default(),
             dirs,

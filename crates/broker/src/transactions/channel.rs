@@ -53,7 +53,7 @@ pub(super) struct Queue<E> {
 
 /// One transaction's part of a request.
 pub(super) trait Entry: Default + Send + 'static {
-    type Request: Request + 'static;
+    type Request: Request + Clone + Send + 'static;
     /// Identifies the entry in the response.
     type Key: Ord + Send;
     const VERSION: i16;

@@ -13,6 +13,7 @@ use super::partition_change::{self, BrokerChange};
 use super::sessions::Sessions;
 use super::{directories, features, words};
 use crate::config::BrokerConfig;
+use crate::features::{CONTROLLER_REGISTRATION_SINCE, DIRECTORIES_SINCE};
 use crate::image::{Broker, Image};
 use crate::limits::PRODUCER_ID_BLOCK;
 use crate::records::{
@@ -21,8 +22,14 @@ use crate::records::{
 };
 
 pub(super) fn register_controller(
+    image: &Image,
     request: &ControllerRegistrationRequest,
 ) -> (Vec<Record>, ControllerRegistrationResponse) {
+    if image.metadata_version() < CONTROLLER_REGISTRATION_SINCE {
+        let message = "The current MetadataVersion is too old to support controller registrations.";
+        let response = ControllerRegistrationResponse::default().with_error_code(ErrorCode::UnsupportedVersion.code());
+        return (Vec::new(), response.with_error_message(words(Some(message.into()))));
+    }
     let end_points = request.listeners.iter().map(|listener| Endpoint {
         name: listener.name.to_string(),
         host: listener.host.to_string(),
@@ -58,7 +65,11 @@ pub(super) fn register(
     }
     let old = image.broker(record.broker_id);
     if let Some(old) = old.filter(|old| old.incarnation_id == request.incarnation_id) {
-        // A retry, which may arrive after later heartbeats and must not undo them.
+        // A retry, which may arrive after later heartbeats and must not undo them. A broker also repeats its registration
+        // when an upgrade of metadata.version allows its directories to be recorded.
+        if old.log_dirs.is_empty() && !record.log_dirs.is_empty() && image.metadata_version() >= DIRECTORIES_SINCE {
+            records.push(BrokerRegistrationChangeRecord { log_dirs: record.log_dirs, ..no_change(old) }.into());
+        }
         return (records, response.with_broker_epoch(old.epoch));
     }
     let change = match old {

@@ -10,6 +10,7 @@ use super::brokers::{no_change, registered};
 use super::partition_change::{BrokerChange, PartitionChangeBuilder, elect_where};
 use super::placement::sole_directory;
 use crate::config::BrokerConfig;
+use crate::features::DIRECTORIES_SINCE;
 use crate::image::{Broker, Image, Partition};
 use crate::records::{BrokerRegistrationChangeRecord, PartitionChangeRecord, Record};
 
@@ -20,6 +21,9 @@ pub(super) fn assign(
     request: &AssignReplicasToDirsRequest,
 ) -> (Vec<Record>, AssignReplicasToDirsResponse) {
     let (mut records, mut response) = (Vec::new(), AssignReplicasToDirsResponse::default());
+    if image.metadata_version() < DIRECTORIES_SINCE {
+        return (records, response.with_error_code(ErrorCode::UnsupportedVersion.code()));
+    }
     let broker = match registered(image, request.broker_id.0, request.broker_epoch) {
         Ok(broker) => broker,
         Err(code) => return (records, response.with_error_code(code.code())),

@@ -8,7 +8,7 @@ use andiron_protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 
 use super::{Refusal, words};
 use crate::config::BrokerConfig;
-use crate::features::{ELR_VERSION, KRAFT_VERSION, METADATA_VERSION, SUPPORTED};
+use crate::features::{metadata_version_of, METADATA_TRANSACTIONS_SINCE, ELR_VERSION, KRAFT_VERSION, METADATA_VERSION, SUPPORTED};
 use crate::image::{Image, Resource, ResourceKind};
 use crate::records::{
     BeginTransactionRecord, ConfigRecord, EndTransactionRecord, FeatureLevelRecord, Record, SupportedFeature,
@@ -23,12 +23,14 @@ pub(super) fn bootstrap(image: &Image, config: &BrokerConfig, bootstrap: Vec<Rec
     let elr = bootstrap.iter().any(
         |record| matches!(record, Record::FeatureLevel(level) if level.name == ELR_VERSION && level.feature_level > 0),
     );
-    let mut records = vec![BeginTransactionRecord { name: Some("Bootstrap records".into()) }.into()];
-    records.extend(bootstrap);
+    let mut records = bootstrap;
     if elr {
         min_isr_of_the_cluster(image, config, &mut records);
     }
-    records.push(EndTransactionRecord {}.into());
+    if metadata_version_of(&records) >= METADATA_TRANSACTIONS_SINCE {
+        records.insert(0, BeginTransactionRecord { name: Some("Bootstrap records".into()) }.into());
+        records.push(EndTransactionRecord {}.into());
+    }
     records
 }
 

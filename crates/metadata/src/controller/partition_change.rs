@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use super::placement::default_directory;
 use super::reassignments;
 use crate::config::{BrokerConfig, Effective};
+use crate::features::SHRINK_IN_EPOCH_SINCE;
 use crate::image::{Image, NO_LEADER, Partition, RECOVERING, Topic};
 use crate::records::{PartitionChangeRecord, Record};
 
@@ -187,8 +188,10 @@ impl<'a> PartitionChangeBuilder<'a> {
         let unchanged = Partition::no_change(self.topic.id, index);
         // A record that names the leader raises the leader epoch, which fences the fetches of a removed replica.
         let removes_replica = current.replicas.iter().any(|id| !target.replicas.contains(id));
+        let shrinks_isr = current.isr.iter().any(|id| !target.isr.contains(id));
+        let needs_epoch = removes_replica || (shrinks_isr && self.image.metadata_version() < SHRINK_IN_EPOCH_SINCE);
         Some(PartitionChangeRecord {
-            leader: if target.leader != current.leader || removes_replica { target.leader } else { unchanged.leader },
+            leader: if target.leader != current.leader || needs_epoch { target.leader } else { unchanged.leader },
             leader_recovery_state: changed(&current.leader_recovery_state, target.leader_recovery_state)
                 .unwrap_or(unchanged.leader_recovery_state),
             isr: changed(&current.isr, target.isr),

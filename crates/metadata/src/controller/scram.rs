@@ -9,6 +9,7 @@ use andiron_protocol::messages::{AlterUserScramCredentialsRequest, AlterUserScra
 use andiron_protocol::scram::{ITERATIONS_MAX, ITERATIONS_MIN, Mechanism};
 
 use super::{Refusal, words};
+use crate::features::SCRAM_SINCE;
 use crate::image::Image;
 use crate::records::{Record, RemoveUserScramCredentialRecord, UserScramCredentialRecord};
 
@@ -19,6 +20,10 @@ pub(super) fn alter(
     let mut outcomes: BTreeMap<&str, Result<Record, Refusal>> = BTreeMap::new();
     // A user's first error stands.
     let mut note = |user, outcome| match outcomes.get(user) {
+        None if image.metadata_version() < SCRAM_SINCE => {
+            let message = "The current metadata.version does not support SCRAM".to_string();
+            outcomes.insert(user, Err((ErrorCode::UnsupportedVersion, Some(message))));
+        }
         None => _ = outcomes.insert(user, outcome),
         Some(Ok(_)) => {
             let message = "A user credential cannot be altered twice in the same request".to_string();

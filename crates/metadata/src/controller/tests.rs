@@ -123,7 +123,7 @@ impl Cluster {
 
 /// Goes through the bytes, as a real log does.
 fn append(log: &mut Vec<Record>, records: &[Record]) -> Result<i64, ErrorCode> {
-    log.extend(records.iter().map(|record| Record::decode(&record.encode().unwrap()).unwrap()));
+    log.extend(records.iter().map(|record| Record::decode(&record.encode(features::METADATA_VERSION_4_3).unwrap()).unwrap()));
     Ok((log.len() - records.len()) as i64)
 }
 

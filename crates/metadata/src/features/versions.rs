@@ -1,7 +1,7 @@
 //! The levels of each feature, their default metadata.version and their dependencies, for `kafka-storage` and
 //! `kafka-features` (KIP-1022; Kafka's enums `Feature` and `MetadataVersion`).
 
-use super::{ELR_VERSION, GROUP_VERSION, KRAFT_VERSION, METADATA_VERSION, TRANSACTION_VERSION};
+use super::{ELR_SINCE, ELR_VERSION, GROUP_VERSION, KRAFT_VERSION, METADATA_VERSION, TRANSACTION_VERSION};
 
 /// A level of metadata.version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -84,7 +84,7 @@ pub const FEATURES: &[Levels] = &[
     Levels { name: GROUP_VERSION, levels: &[level(0, 7), level(1, 22)] },
     Levels {
         name: ELR_VERSION,
-        levels: &[level(0, 7), Level { level: 1, since: 26, needs: &[(METADATA_VERSION, 23)] }],
+        levels: &[level(0, 7), Level { level: 1, since: 26, needs: &[(METADATA_VERSION, ELR_SINCE)] }],
     },
     Levels { name: "share.version", levels: &[level(0, 7), level(1, 28)] },
     Levels { name: "streams.version", levels: &[level(0, 7), level(1, 29)] },

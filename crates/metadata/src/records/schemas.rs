@@ -304,16 +304,3 @@ message! {
         topic_name: String [0..],
     }
 }
-
-impl BrokerRegistrationChangeRecord {
-    /// The version that has every field which is set.
-    pub(super) fn version(&self) -> i16 {
-        if self.cordoned_log_dirs.is_some() {
-            3
-        } else if !self.log_dirs.is_empty() {
-            2
-        } else {
-            i16::from(self.in_controlled_shutdown != 0)
-        }
-    }
-}

@@ -15,8 +15,8 @@ fn what_kafka_wrote_is_read_and_written_back_byte_for_byte() {
     let mut seen = std::collections::BTreeSet::new();
     for line in captured.lines().filter(|line| !line.starts_with('#')) {
         let (version, record) = Record::decode_with_version(&unhex(line)).unwrap();
-        assert_eq!(record.version(), version, "{record:?}");
-        assert_eq!(record.encode().unwrap(), unhex(line), "{record:?}");
+        assert_eq!(record.version(30), version, "{record:?}");
+        assert_eq!(record.encode(30).unwrap(), unhex(line), "{record:?}");
         seen.insert(record.key());
     }
     assert_eq!(seen.into_iter().collect::<Vec<_>>(), [0, 2, 3, 4, 5, 9, 11, 12, 14, 15, 17, 20, 23, 24, 27]);
@@ -43,8 +43,8 @@ fn every_type_goes_there_and_back() {
         BrokerRegistrationChangeRecord { log_dirs: vec![id], ..Default::default() }.into(),
     ];
     for record in records {
-        let (version, back) = Record::decode_with_version(&record.encode().unwrap()).unwrap();
-        assert_eq!((version, &back), (record.version(), &record));
+        let (version, back) = Record::decode_with_version(&record.encode(30).unwrap()).unwrap();
+        assert_eq!((version, &back), (record.version(30), &record));
     }
 }
 
@@ -88,4 +88,27 @@ fn a_record_is_printed_as_kafkas_tools_print_it() {
     assert_eq!(record.type_name(), "FEATURE_LEVEL_RECORD");
     assert_eq!(record.to_json(0).to_string(), r#"{"name":"metadata.version","featureLevel":30}"#);
     assert_eq!(Record::from(NoOpRecord {}).to_json(0).to_string(), "{}");
+}
+
+#[test]
+fn the_version_of_a_record_follows_the_metadata_version() {
+    let records: [Record; 4] = [
+        RegisterBrokerRecord::default().into(),
+        PartitionRecord::default().into(),
+        PartitionChangeRecord::default().into(),
+        BrokerRegistrationChangeRecord { log_dirs: vec![Uuid::from_u128(7)], ..Default::default() }.into(),
+    ];
+    let table = [
+        (7..=7, [1, 0, 0, 0]),
+        (8..=16, [2, 0, 0, 0]),
+        (17..=22, [3, 1, 1, 2]),
+        (23..=29, [3, 2, 2, 2]),
+        (30..=30, [4, 2, 2, 2]),
+    ];
+    for (levels, versions) in table {
+        for level in levels {
+            let written = |record: &Record| Record::decode_with_version(&record.encode(level).unwrap()).unwrap().0;
+            assert_eq!(records.each_ref().map(written), versions, "metadata.version {level}");
+        }
+    }
 }

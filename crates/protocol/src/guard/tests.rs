@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod cluster;
+mod responses;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use uuid::Uuid;

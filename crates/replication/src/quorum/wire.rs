@@ -19,8 +19,8 @@ pub const TOPIC: &str = "__cluster_metadata";
 pub const TOPIC_ID: Uuid = Uuid::from_u128(1);
 
 /// One of Kafka's RPCs between the replicas of the metadata log.
-pub trait QuorumRpc: protocol::Request + 'static {
-    /// The version that is sent.
+pub trait QuorumRpc: protocol::Request + Clone + Send + 'static {
+    /// The newest version that is sent.
     const VERSION: i16;
     /// The sender's cluster id, if it gave one.
     fn cluster_id(&self) -> Option<&str>;

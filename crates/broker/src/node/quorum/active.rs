@@ -5,7 +5,7 @@ use std::error::Error;
 use std::sync::Arc;
 
 use andiron_metadata::controller::{Controller, Request, Response};
-use andiron_metadata::features::KRAFT_VERSION;
+use andiron_metadata::features::{self, KRAFT_VERSION, METADATA_TRANSACTIONS_SINCE};
 use andiron_metadata::records::{BeginTransactionRecord, EndTransactionRecord, Record};
 use andiron_protocol::ErrorCode;
 use andiron_protocol::batch::{BatchBuilder, BatchOptions};
@@ -29,6 +29,11 @@ pub(super) struct ActiveController {
 }
 
 impl ActiveController {
+    /// No decision both changes this level and has records that depend on it.
+    fn metadata_version(&self) -> i16 {
+        self.machine.latest().image().metadata_version()
+    }
+
     pub(super) fn next_deadline(&self) -> i64 {
         self.machine.next_deadline().unwrap_or(NEVER).max(self.paused_until)
     }
@@ -55,13 +60,21 @@ impl Driver {
         }
         let now = self.now;
         while let Some(active) = self.controller.as_mut().filter(|active| active.next_deadline() <= now)
-            && let Some(outcome) = active.machine.deadline(now, |records| append(&mut self.replica, now, records))
+            && let level = active.metadata_version()
+            && let Some(outcome) = active.machine.deadline(now, |records| append(&mut self.replica, level, now, records))
         {
             self.on_outcome(node, outcome);
         }
     }
 
     fn activate(&mut self, node: &Node) {
+        let level = self.loader.image().metadata_version();
+        let to_write = if level == 0 { &self.bootstrap[..] } else { &[] };
+        let supported = features::levels(to_write).try_for_each(|(name, level)| features::check_supported(name, level));
+        if let Err(reason) = supported.and_then(|()| self.loader.image().check_features()) {
+            return self.fail(node, reason);
+        }
+
         let end = self.replica.log().end();
         let mut controller = Controller::new(self.loader.image().clone(), Arc::clone(&node.config.settings));
         controller.set_controller_id(Some(node.config.node_id));
@@ -72,7 +85,7 @@ impl Driver {
         let mut machine = ReplicatedMachine::new(controller, end.offset);
         let request = Request::Activate { bootstrap: self.bootstrap.clone() };
         let outcome = machine
-            .request(self.now, Ticket::UNSOLICITED, request, |records| append(&mut self.replica, self.now, records));
+            .request(self.now, Ticket::UNSOLICITED, request, |records| append(&mut self.replica, level, self.now, records));
         if outcome.failed.is_some() {
             return self.step(Event::Resign);
         }
@@ -91,7 +104,8 @@ impl Driver {
         let (Some(active), now) = (&mut self.controller, self.now) else { return };
         // Voter changes take offsets too, and a broker's epoch is the offset of its registration.
         active.machine.latest_mut().advance(self.replica.log().end().offset - 1, active.epoch);
-        let outcome = active.machine.request(now, ticket, request, |records| append(&mut self.replica, now, records));
+        let level = active.metadata_version();
+        let outcome = active.machine.request(now, ticket, request, |records| append(&mut self.replica, level, now, records));
         self.on_outcome(node, outcome);
     }
 
@@ -133,9 +147,9 @@ impl Driver {
 
 /// Appends the records of one decision. Returns the base offset at which they would end with the log, so that the decision
 /// counts as committed only with the end of a transaction around them.
-fn append(replica: &mut Replica<MetadataLog>, now: i64, records: &[Record]) -> Result<i64, ErrorCode> {
-    let timestamp = replica.storage().wall_clock.at(now);
-    let batches = encode(records, replica.log().end(), timestamp, METADATA_BATCH_BYTES_MAX).map_err(|error| {
+fn append(replica: &mut Replica<MetadataLog>, metadata_version: i16, now: i64, records: &[Record]) -> Result<i64, ErrorCode> {
+    let (end, timestamp) = (replica.log().end(), replica.storage().wall_clock.at(now));
+    let batches = encode(records, metadata_version, end, timestamp, METADATA_BATCH_BYTES_MAX).map_err(|error| {
         tracing::error!(%error, "failed to encode a metadata record");
         ErrorCode::UnknownServerError
     })?;
@@ -143,13 +157,13 @@ fn append(replica: &mut Replica<MetadataLog>, now: i64, records: &[Record]) -> R
     Ok(replica.log().end().offset - records.len() as i64)
 }
 
-/// One batch, or if that would exceed `bytes_max`, several in a metadata transaction (KIP-868).
-fn encode(records: &[Record], at: LogPosition, now: i64, bytes_max: usize) -> Result<Vec<u8>, Box<dyn Error>> {
-    let mut values = records.iter().map(Record::encode).collect::<Result<Vec<_>, _>>()?;
+/// One batch, or if that would exceed `bytes_max`, several: in a metadata transaction (KIP-868) if the level has those.
+fn encode(records: &[Record], metadata_version: i16, at: LogPosition, now: i64, bytes_max: usize) -> Result<Vec<u8>, Box<dyn Error>> {
+    let mut values = records.iter().map(|record| record.encode(metadata_version)).collect::<Result<Vec<_>, _>>()?;
     let has_transaction = records.iter().any(|record| matches!(record, Record::BeginTransaction(_)));
-    if values.iter().map(Vec::len).sum::<usize>() > bytes_max && !has_transaction {
-        values.insert(0, Record::from(BeginTransactionRecord::default()).encode()?);
-        values.push(Record::from(EndTransactionRecord {}).encode()?);
+    if values.iter().map(Vec::len).sum::<usize>() > bytes_max && !has_transaction && metadata_version >= METADATA_TRANSACTIONS_SINCE {
+        values.insert(0, Record::from(BeginTransactionRecord::default()).encode(metadata_version)?);
+        values.push(Record::from(EndTransactionRecord {}).encode(metadata_version)?);
     }
     let options = BatchOptions { base_offset: at.offset, partition_leader_epoch: at.epoch, ..BatchOptions::default() };
     let (mut builder, mut batches, mut size) = (BatchBuilder::new(options), Vec::new(), 0);
@@ -174,8 +188,8 @@ mod tests {
     use super::*;
 
     /// The base offset and the record types of each batch, for four records of four bytes.
-    fn batches(bytes_max: usize) -> Vec<(i64, Vec<u32>)> {
-        let bytes = encode(&vec![NoOpRecord {}.into(); 4], LogPosition { epoch: 3, offset: 10 }, 0, bytes_max).unwrap();
+    fn batches(metadata_version: i16, bytes_max: usize) -> Vec<(i64, Vec<u32>)> {
+        let bytes = encode(&vec![NoOpRecord {}.into(); 4], metadata_version, LogPosition { epoch: 3, offset: 10 }, 0, bytes_max).unwrap();
         let mut scratch = Vec::new();
         let batches = Batches::new(&bytes).flatten().map(|batch| {
             let records = batch.records(&mut scratch).unwrap().flatten();
@@ -189,7 +203,8 @@ mod tests {
 
     #[test]
     fn a_decision_is_one_batch_or_one_transaction() {
-        assert_eq!(batches(16), [(10, vec![20; 4])]);
-        assert_eq!(batches(15), [(10, vec![23, 20, 20]), (13, vec![20, 20, 24])]);
+        assert_eq!(batches(30, 16), [(10, vec![20; 4])]);
+        assert_eq!(batches(30, 15), [(10, vec![23, 20, 20]), (13, vec![20, 20, 24])]);
+        assert_eq!(batches(12, 15), [(10, vec![20, 20, 20]), (13, vec![20])]);
     }
 }

@@ -93,7 +93,7 @@ impl Attempt<'_> {
             Request::Activate { .. }
             | Request::BrokerUnreachable { .. }
             | Request::ElectLongestLogs(_)
-            | Request::NoOp => self.refuse(),
+            | Request::NoOp => self.refuse(ErrorCode::InvalidRequest),
         }
     }
 
@@ -101,16 +101,29 @@ impl Attempt<'_> {
         Attempt { timeout_ms: self.timeout_ms.min(RESEND_MS), ..self }
     }
 
-    fn direct<R: Rpc + 'static>(self, version: i16, request: &R, read: fn(R::Response) -> (i16, Response)) {
+    fn direct<R: Rpc + Clone + Send + 'static>(self, version: i16, request: &R, read: fn(R::Response) -> (i16, Response)) {
         self.repeatable().rpc(version, request, move |response| match read(response) {
             (code, _) if error_code(code) == ErrorCode::NotController => Err(ErrorCode::NotController),
             (_, response) => Ok(LeaderResponse::Controller(response)),
         });
     }
 
-    fn envelope<R: Rpc + 'static>(self, version: i16, request: &R, wrap: fn(R::Response) -> Response) {
+    fn envelope<R: Rpc + Clone + Send + 'static>(self, newest: i16, request: &R, wrap: fn(R::Response) -> Response) {
+        if let Some(version) = self.node.peer_versions().choose(&self.to, R::KEY, newest) {
+            return self.envelope_exactly(version, request, wrap);
+        }
+        let (Attempt { node, to, ticket, epoch, timeout_ms }, request) = (self, request.clone());
+        node.negotiate(&to.clone(), (R::KEY, newest), timeout_ms, move |node, version, _| match version {
+            Ok(version) => Attempt { node, to, ticket, epoch, timeout_ms }.envelope_exactly(version, &request, wrap),
+            Err(error) => node.post(move |driver, node| driver.on_remote_answer(node, ticket, epoch, failed(error))),
+        });
+    }
+
+    fn envelope_exactly<R: Rpc + 'static>(self, version: i16, request: &R, wrap: fn(R::Response) -> Response) {
         let client_id = StrBytes::from_string(format!("node-{}", self.node.config.node_id));
-        let Ok(frame) = encode_request(client_id, version, request) else { return self.refuse() };
+        let Ok(frame) = encode_request(client_id, version, request) else {
+            return self.refuse(ErrorCode::UnsupportedVersion);
+        };
         let envelope = EnvelopeRequest::default()
             .with_request_data(frame)
             .with_request_principal(Some(Bytes::from_static(ANONYMOUS)))
@@ -124,7 +137,7 @@ impl Attempt<'_> {
         });
     }
 
-    fn rpc<R: Rpc + 'static>(
+    fn rpc<R: Rpc + Clone + Send + 'static>(
         self,
         version: i16,
         request: &R,
@@ -132,19 +145,23 @@ impl Attempt<'_> {
     ) {
         let Attempt { node, to, ticket, epoch, timeout_ms } = self;
         node.send(&to, version, request, timeout_ms, move |node, result, _| {
-            let answer = match result {
-                Ok(response) => read(response),
-                Err(NetworkError::Invalid(_)) => Err(ErrorCode::UnknownServerError),
-                Err(_) => Err(ErrorCode::NotController),
-            };
+            let answer = result.map_or_else(failed, read);
             node.post(move |driver, node| driver.on_remote_answer(node, ticket, epoch, answer));
         });
     }
 
-    fn refuse(self) {
+    fn refuse(self, error: ErrorCode) {
         let ticket = self.ticket;
-        self.node.post(move |driver, node| driver.on_answer(node, ticket, Err(ErrorCode::InvalidRequest)));
+        self.node.post(move |driver, node| driver.on_answer(node, ticket, Err(error)));
     }
+}
+
+fn failed(error: NetworkError) -> Answer {
+    Err(match error {
+        NetworkError::Invalid(_) => ErrorCode::UnknownServerError,
+        NetworkError::Unsupported(_) => ErrorCode::UnsupportedVersion,
+        _ => ErrorCode::NotController,
+    })
 }
 
 /// Only version 0 has `allow_downgrade`, and version 2 lacks the results that older clients expect.

@@ -4,7 +4,7 @@
 use std::sync::atomic::Ordering;
 
 use andiron_metadata::controller::{Request, Response};
-use andiron_metadata::features;
+use andiron_metadata::features::{self, DIRECTORIES_SINCE, versions::MetadataVersion};
 use andiron_metadata::image::{Broker, Image};
 use andiron_protocol::kafka::protocol::StrBytes;
 use andiron_protocol::messages::{
@@ -35,6 +35,8 @@ pub(super) struct Lifecycle {
     /// When a broker gives up that has never been registered.
     registration_deadline: i64,
     voters_checked: bool,
+    /// Of the image that was loaded last.
+    metadata_version: i16,
     broker_registered: bool,
     controller_registered: bool,
     /// Whether the committed image has had this process's registration. Earlier images describe an earlier process.
@@ -65,6 +67,7 @@ impl Lifecycle {
             request_timeout_ms: (setting("broker.session.timeout.ms") / 3).max(RETRY_MS),
             registration_deadline: now.saturating_add(timeout),
             voters_checked: false,
+            metadata_version: 0,
             broker_registered: false,
             controller_registered: false,
             caught_up: !config.is_broker,
@@ -99,6 +102,17 @@ impl Driver {
 
     /// Returns whether the loader's new image is to be applied.
     pub(super) fn on_image_loaded(&mut self, node: &Node) -> bool {
+        if let Err(reason) = self.loader.image().check_features().and_then(|()| check_log_dirs(node, self.loader.image())) {
+            self.fail(node, reason);
+            return false;
+        }
+        let level = self.loader.image().metadata_version();
+        let before = std::mem::replace(&mut self.lifecycle.metadata_version, level);
+        if (1..level.min(DIRECTORIES_SINCE)).contains(&before) {
+            // The new level may record what the old one left out: the controller, and the broker's directories.
+            (self.lifecycle.controller_registered, self.lifecycle.broker_registered) = (false, false);
+            self.heartbeat_soon();
+        }
         if let Some(broker) = node.own_registration(self.loader.image()) {
             node.broker_epoch.fetch_max(broker.epoch, Ordering::AcqRel);
             self.lifecycle.caught_up = true;
@@ -325,6 +339,19 @@ impl Driver {
             .with_incarnation_id(node.quorum.incarnation)
             .with_listeners(listeners.collect())
             .with_features(features.collect())
+    }
+}
+
+/// Where the metadata has no directories, the controller cannot learn which replicas a failed one held.
+fn check_log_dirs(node: &Node, image: &Image) -> Result<(), String> {
+    // An image from before this process's registration may have an outdated level.
+    let has_several = node.config.log_dirs.len() > 1 && node.own_registration(image).is_some();
+    match MetadataVersion::of_level(image.metadata_version()) {
+        Some(version) if has_several && version.level < DIRECTORIES_SINCE => Err(format!(
+            "Multiple log directories (aka JBOD) are not supported in the current MetadataVersion {}. Need 3.7-IV2 or higher",
+            version.name
+        )),
+        _ => Ok(()),
     }
 }
 

@@ -1,0 +1,74 @@
+"""The steps of docs/migration.md under load: a cluster of Apache Kafka moves to Andiron and back, node by node."""
+import re
+
+import pytest
+from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, TopicPartition
+from nodes import wait_for
+from test_cluster_faults import checked_load
+
+pytestmark = [pytest.mark.kafka, pytest.mark.wide, pytest.mark.usefixtures("java")]
+
+PROTOCOLS = "classic", "consumer"
+# So that each program starts from a snapshot that the other wrote.
+SNAPSHOTS = {"metadata.log.max.record.bytes.between.snapshots": 1024}
+
+
+def finalized_levels(cluster):
+    return dict(re.findall(r"Feature: (\S+).*FinalizedVersionLevel: (\S+)", cluster.tool("kafka-features", "describe")))
+
+
+def replace_each_node(cluster, binary, progress):
+    """The active controller goes first, so that each program leads the quorum with followers of the other."""
+    first = cluster.active_controller()
+    for node in sorted(cluster.nodes.values(), key=lambda node: node is not first):
+        assert cluster.tool("kafka-topics", "--describe", "--under-replicated-partitions") == ""
+        node.stop()
+        node.binary = binary
+        cluster.start()
+        progress()
+
+
+def commit(cluster, offset):
+    """As a member of a group of each protocol."""
+    for protocol in PROTOCOLS:
+        consumer = Consumer({"bootstrap.servers": cluster.bootstrap, "group.id": protocol, "group.protocol": protocol,
+                             "enable.auto.commit": False, "log_level": 0})
+        consumer.subscribe(["plain"])
+        wait_for("an assignment", lambda consumer=consumer: (consumer.poll(0.1), consumer.assignment())[1])
+        consumer.commit(offsets=[TopicPartition("plain", 0, offset)], asynchronous=False)
+        consumer.close()
+
+
+def committed(cluster):
+    admin = cluster.admin()
+    answers = (admin.list_consumer_group_offsets([ConsumerGroupTopicPartitions(group)])[group].result() for group in PROTOCOLS)
+    return [partition.offset for answer in answers for partition in answer.topic_partitions]
+
+
+def snapshots(cluster):
+    return [set(node.log_dir.glob("__cluster_metadata-0/*.checkpoint")) for node in cluster.nodes.values()]
+
+
+@pytest.mark.parametrize("release", ["kafka-4.1", "kafka"], ids=["4.1", "4.3"])
+def test_a_cluster_moves_to_andiron_and_back(new_cluster, release):
+    cluster = new_cluster(apache=(1, 2, 3), settings=SNAPSHOTS)
+    for node in cluster.nodes.values():
+        node.release = release
+    levels = finalized_levels(cluster.start())
+    assert levels["metadata.version"] == {"kafka-4.1": "4.1-IV1", "kafka": "4.3-IV0"}[release]
+
+    with checked_load(cluster, f"from {release} to Andiron and back") as progress:
+        commit(cluster, 1)
+        replace_each_node(cluster, cluster.binary, progress)
+        assert committed(cluster) == [1, 1]
+
+        before = snapshots(cluster)
+        commit(cluster, 2)
+        cluster.create("later", 20)
+        wait_for("snapshots by Andiron", lambda: all(now - then for now, then in zip(snapshots(cluster), before, strict=True)))
+        assert levels.items() <= finalized_levels(cluster).items()
+        replace_each_node(cluster, None, progress)
+
+    assert committed(cluster) == [2, 2]
+    assert len(cluster.partitions("later")) == 20
+    assert finalized_levels(cluster) == levels
