@@ -7,7 +7,7 @@ mod tests;
 
 use andiron_replication::quorum::{ControlError, SnapshotError, SnapshotId, SnapshotReader, SnapshotWriter, Voter};
 
-use crate::features::{metadata_version_of, CONTROLLER_REGISTRATION_SINCE, METADATA_VERSION};
+use crate::features::{CONTROLLER_REGISTRATION_SINCE, METADATA_VERSION, metadata_version_of};
 use crate::image::{ApplyError, Image};
 use crate::limits::SNAPSHOT_BATCH_BYTES_MAX;
 use crate::records::{

@@ -10,9 +10,11 @@ use andiron_broker::{
     Endpoint, Environment, ListenerType, Network, NetworkError, Node, NodeStatus, RealDisk, Reply, ResponseCallback,
     ResponseFrame, Session,
 };
-use andiron_protocol::kafka::protocol::Request;
-use andiron_protocol::messages::ApiKey;
-use bytes::Bytes;
+use andiron_protocol::api;
+use andiron_protocol::kafka::protocol::{Encodable as _, Request};
+use andiron_protocol::messages::api_versions_response::ApiVersion;
+use andiron_protocol::messages::{ApiKey, ApiVersionsResponse};
+use bytes::{Bytes, BytesMut};
 
 use crate::node::{START, decode, frame_bytes, send_to};
 
@@ -41,6 +43,8 @@ pub(crate) struct Brokers {
     pub(crate) without_controller: BTreeSet<i32>,
     /// An API whose requests between nodes fail.
     pub(crate) failing_api: Option<ApiKey>,
+    /// An API of which the nodes appear to each other to have no version above this one.
+    pub(crate) newest_version: Option<(ApiKey, i16)>,
     messages: (Sender<Message>, Receiver<Message>),
     folder: tempfile::TempDir,
     settings: String,
@@ -62,6 +66,7 @@ impl Brokers {
             isolated: BTreeSet::new(),
             without_controller: BTreeSet::new(),
             failing_api: None,
+            newest_version: None,
             messages: channel(),
             folder,
             settings,
@@ -115,6 +120,12 @@ impl Brokers {
             {
                 done(broken(), self.now)
             }
+            Message::Request { frame, done, .. } if self.is_too_new(&frame) => done(broken(), self.now),
+            Message::Request { frame, done, .. }
+                if self.newest_version.is_some() && frame.starts_with(&[0, ApiKey::ApiVersions as u8, 0, 0]) =>
+            {
+                done(Ok(self.older_api_versions()), self.now)
+            }
             Message::Request { to, frame, done, .. } => {
                 let responses = self.messages.0.clone();
                 let reply = Reply::new(move |frame| _ = responses.send(Message::Response { frame, done }));
@@ -127,6 +138,22 @@ impl Brokers {
             }
             Message::Response { done, .. } => done(broken(), self.now),
         }
+    }
+
+    fn is_too_new(&self, frame: &[u8]) -> bool {
+        let number = |at: usize| i16::from_be_bytes([frame[at], frame[at + 1]]);
+        self.newest_version.is_some_and(|(key, newest)| number(0) == key as i16 && number(2) > newest)
+    }
+
+    /// A response of version 0 with the correlation id of requests between nodes.
+    fn older_api_versions(&self) -> Bytes {
+        let apis = api::BROKER.iter().chain(api::CONTROLLER).map(|api| {
+            let newest = self.newest_version.filter(|(key, _)| *key == api.key).map_or(api.max, |(_, newest)| newest);
+            ApiVersion::default().with_api_key(api.key as i16).with_min_version(api.min).with_max_version(newest)
+        });
+        let mut frame = BytesMut::from(&1_i32.to_be_bytes()[..]);
+        ApiVersionsResponse::default().with_api_keys(apis.collect()).encode(&mut frame, 0).unwrap();
+        frame.freeze()
     }
 
     /// Delivers messages until there are none, without running timers or syncs.

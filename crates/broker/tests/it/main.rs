@@ -8,6 +8,7 @@ mod coordinators;
 mod deposed;
 mod full_disk;
 mod journal;
+mod mixed_versions;
 mod node;
 mod produce_and_fetch;
 mod refusals;

@@ -3,12 +3,17 @@
 use std::ops::RangeInclusive;
 
 use andiron_protocol::ErrorCode;
+use andiron_protocol::messages::update_features_request::FeatureUpdateKey;
 use andiron_protocol::messages::update_features_response::UpdatableFeatureResult;
 use andiron_protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 
 use super::{Refusal, words};
 use crate::config::BrokerConfig;
-use crate::features::{metadata_version_of, METADATA_TRANSACTIONS_SINCE, ELR_VERSION, KRAFT_VERSION, METADATA_VERSION, SUPPORTED};
+use crate::features::versions::{Levels, METADATA_CHANGES};
+use crate::features::{
+    CONTROLLER_REGISTRATION_SINCE, ELR_VERSION, KRAFT_VERSION, METADATA_TRANSACTIONS_SINCE, METADATA_VERSION,
+    SUPPORTED, metadata_version_of,
+};
 use crate::image::{Image, Resource, ResourceKind};
 use crate::records::{
     BeginTransactionRecord, ConfigRecord, EndTransactionRecord, FeatureLevelRecord, Record, SupportedFeature,
@@ -54,7 +59,8 @@ pub(super) fn update(
             UPGRADE if update.allow_downgrade => SAFE_DOWNGRADE,
             kind => kind,
         };
-        match check(image, voters, &update.feature, update.max_version_level, kind) {
+        let changes = check(image, voters, &update.feature, update.max_version_level, kind);
+        match changes.and_then(|changes| check_dependencies(image, request, update).map(|()| changes)) {
             Ok(false) => {}
             Ok(true) => {
                 let record =
@@ -137,7 +143,7 @@ fn check(image: &Image, voters: &[i32], name: &str, level: i16, kind: i8) -> Res
     if level > current && kind != UPGRADE {
         return Err(invalid("Can't downgrade to a newer version.".into()));
     }
-    if name == METADATA_VERSION && level < current {
+    if name == METADATA_VERSION && METADATA_CHANGES.iter().any(|change| level < *change && *change <= current) {
         let why = if kind == UNSAFE_DOWNGRADE {
             "Unsafe metadata downgrade is not supported in this version."
         } else {
@@ -147,6 +153,26 @@ fn check(image: &Image, voters: &[i32], name: &str, level: i16, kind: i8) -> Res
         return Err((ErrorCode::InvalidUpdateVersion, Some(message)));
     }
     Ok(level != current)
+}
+
+/// What a level depends on must be finalised, or be set by the same request.
+fn check_dependencies(
+    image: &Image,
+    request: &UpdateFeaturesRequest,
+    update: &FeatureUpdateKey,
+) -> Result<(), Refusal> {
+    let (name, level) = (update.feature.as_str(), update.max_version_level);
+    let proposed = |name: &str| {
+        let update = request.feature_updates.iter().find(|update| update.feature.as_str() == name);
+        update.map_or(image.feature(name), |update| update.max_version_level)
+    };
+    let needs = Levels::of(name).and_then(|feature| feature.get(level)).map_or(&[][..], |level| level.needs);
+    let Some((needed, least)) = needs.iter().find(|(needed, least)| proposed(needed) < *least) else { return Ok(()) };
+
+    let message = format!(
+        "Invalid update version {level} for feature {name}. {name} could not be set to {level} because it depends on {needed} level {least}"
+    );
+    Err((ErrorCode::InvalidUpdateVersion, Some(message)))
 }
 
 fn unsupported(image: &Image, invalid: &dyn Fn(String) -> Refusal, min: i16, max: i16) -> Refusal {
@@ -169,6 +195,9 @@ fn check_nodes(image: &Image, voters: &[i32], name: &str, level: i16) -> Result<
         }
     }
 
+    if image.metadata_version() < CONTROLLER_REGISTRATION_SINCE {
+        return Ok(());
+    }
     let is_known =
         |id: i32| Some(id) == image.controller_id() || image.controllers().any(|known| known.controller_id == id);
     match voters.iter().find(|id| !is_known(**id)) {

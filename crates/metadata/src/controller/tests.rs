@@ -1,6 +1,7 @@
 //! Controller scenarios, and tables of rejected requests. The complaints are those of Apache Kafka 4.3.1.
 #![allow(clippy::unwrap_used, clippy::panic)]
 
+mod metadata_versions;
 mod operators;
 mod replication;
 
@@ -123,7 +124,9 @@ impl Cluster {
 
 /// Goes through the bytes, as a real log does.
 fn append(log: &mut Vec<Record>, records: &[Record]) -> Result<i64, ErrorCode> {
-    log.extend(records.iter().map(|record| Record::decode(&record.encode(features::METADATA_VERSION_4_3).unwrap()).unwrap()));
+    log.extend(
+        records.iter().map(|record| Record::decode(&record.encode(features::METADATA_VERSION_4_3).unwrap()).unwrap()),
+    );
     Ok((log.len() - records.len()) as i64)
 }
 

@@ -25,6 +25,9 @@ metadata_versions! {
     25 "4.0-IV3" 26 "4.1-IV0" 27 "4.1-IV1" 28 "4.2-IV0" 29 "4.2-IV1" 30 "4.3-IV0" 31 "4.4-IV0"
 }
 
+/// The levels that added records or fields. No downgrade can undo one of them.
+pub const METADATA_CHANGES: &[i16] = &[8, 11, 13, 14, 15, 17, 23, 30];
+
 /// The newest that is not under development.
 pub const LATEST_PRODUCTION: MetadataVersion = MetadataVersion { level: 30, name: "4.3-IV0" };
 

@@ -61,7 +61,8 @@ impl Driver {
         let now = self.now;
         while let Some(active) = self.controller.as_mut().filter(|active| active.next_deadline() <= now)
             && let level = active.metadata_version()
-            && let Some(outcome) = active.machine.deadline(now, |records| append(&mut self.replica, level, now, records))
+            && let Some(outcome) =
+                active.machine.deadline(now, |records| append(&mut self.replica, level, now, records))
         {
             self.on_outcome(node, outcome);
         }
@@ -84,8 +85,9 @@ impl Driver {
         }
         let mut machine = ReplicatedMachine::new(controller, end.offset);
         let request = Request::Activate { bootstrap: self.bootstrap.clone() };
-        let outcome = machine
-            .request(self.now, Ticket::UNSOLICITED, request, |records| append(&mut self.replica, level, self.now, records));
+        let outcome = machine.request(self.now, Ticket::UNSOLICITED, request, |records| {
+            append(&mut self.replica, level, self.now, records)
+        });
         if outcome.failed.is_some() {
             return self.step(Event::Resign);
         }
@@ -105,7 +107,8 @@ impl Driver {
         // Voter changes take offsets too, and a broker's epoch is the offset of its registration.
         active.machine.latest_mut().advance(self.replica.log().end().offset - 1, active.epoch);
         let level = active.metadata_version();
-        let outcome = active.machine.request(now, ticket, request, |records| append(&mut self.replica, level, now, records));
+        let outcome =
+            active.machine.request(now, ticket, request, |records| append(&mut self.replica, level, now, records));
         self.on_outcome(node, outcome);
     }
 
@@ -147,7 +150,12 @@ impl Driver {
 
 /// Appends the records of one decision. Returns the base offset at which they would end with the log, so that the decision
 /// counts as committed only with the end of a transaction around them.
-fn append(replica: &mut Replica<MetadataLog>, metadata_version: i16, now: i64, records: &[Record]) -> Result<i64, ErrorCode> {
+fn append(
+    replica: &mut Replica<MetadataLog>,
+    metadata_version: i16,
+    now: i64,
+    records: &[Record],
+) -> Result<i64, ErrorCode> {
     let (end, timestamp) = (replica.log().end(), replica.storage().wall_clock.at(now));
     let batches = encode(records, metadata_version, end, timestamp, METADATA_BATCH_BYTES_MAX).map_err(|error| {
         tracing::error!(%error, "failed to encode a metadata record");
@@ -158,10 +166,19 @@ fn append(replica: &mut Replica<MetadataLog>, metadata_version: i16, now: i64, r
 }
 
 /// One batch, or if that would exceed `bytes_max`, several: in a metadata transaction (KIP-868) if the level has those.
-fn encode(records: &[Record], metadata_version: i16, at: LogPosition, now: i64, bytes_max: usize) -> Result<Vec<u8>, Box<dyn Error>> {
+fn encode(
+    records: &[Record],
+    metadata_version: i16,
+    at: LogPosition,
+    now: i64,
+    bytes_max: usize,
+) -> Result<Vec<u8>, Box<dyn Error>> {
     let mut values = records.iter().map(|record| record.encode(metadata_version)).collect::<Result<Vec<_>, _>>()?;
     let has_transaction = records.iter().any(|record| matches!(record, Record::BeginTransaction(_)));
-    if values.iter().map(Vec::len).sum::<usize>() > bytes_max && !has_transaction && metadata_version >= METADATA_TRANSACTIONS_SINCE {
+    if values.iter().map(Vec::len).sum::<usize>() > bytes_max
+        && !has_transaction
+        && metadata_version >= METADATA_TRANSACTIONS_SINCE
+    {
         values.insert(0, Record::from(BeginTransactionRecord::default()).encode(metadata_version)?);
         values.push(Record::from(EndTransactionRecord {}).encode(metadata_version)?);
     }
@@ -189,7 +206,14 @@ mod tests {
 
     /// The base offset and the record types of each batch, for four records of four bytes.
     fn batches(metadata_version: i16, bytes_max: usize) -> Vec<(i64, Vec<u32>)> {
-        let bytes = encode(&vec![NoOpRecord {}.into(); 4], metadata_version, LogPosition { epoch: 3, offset: 10 }, 0, bytes_max).unwrap();
+        let bytes = encode(
+            &vec![NoOpRecord {}.into(); 4],
+            metadata_version,
+            LogPosition { epoch: 3, offset: 10 },
+            0,
+            bytes_max,
+        )
+        .unwrap();
         let mut scratch = Vec::new();
         let batches = Batches::new(&bytes).flatten().map(|batch| {
             let records = batch.records(&mut scratch).unwrap().flatten();

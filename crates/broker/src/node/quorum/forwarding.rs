@@ -101,7 +101,12 @@ impl Attempt<'_> {
         Attempt { timeout_ms: self.timeout_ms.min(RESEND_MS), ..self }
     }
 
-    fn direct<R: Rpc + Clone + Send + 'static>(self, version: i16, request: &R, read: fn(R::Response) -> (i16, Response)) {
+    fn direct<R: Rpc + Clone + Send + 'static>(
+        self,
+        version: i16,
+        request: &R,
+        read: fn(R::Response) -> (i16, Response),
+    ) {
         self.repeatable().rpc(version, request, move |response| match read(response) {
             (code, _) if error_code(code) == ErrorCode::NotController => Err(ErrorCode::NotController),
             (_, response) => Ok(LeaderResponse::Controller(response)),

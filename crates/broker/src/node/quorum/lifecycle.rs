@@ -102,7 +102,9 @@ impl Driver {
 
     /// Returns whether the loader's new image is to be applied.
     pub(super) fn on_image_loaded(&mut self, node: &Node) -> bool {
-        if let Err(reason) = self.loader.image().check_features().and_then(|()| check_log_dirs(node, self.loader.image())) {
+        if let Err(reason) =
+            self.loader.image().check_features().and_then(|()| check_log_dirs(node, self.loader.image()))
+        {
             self.fail(node, reason);
             return false;
         }

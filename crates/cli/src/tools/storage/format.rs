@@ -55,7 +55,8 @@ pub(super) fn terse<T>(text: impl Into<String>) -> Result<T, FormatError> {
 }
 
 /// From this version on there are records of SCRAM credentials.
-const SCRAM_SUPPORTED: MetadataVersion = MetadataVersion { level: 11, name: "3.5-IV2" };
+const SCRAM_SUPPORTED: MetadataVersion =
+    MetadataVersion { level: andiron_metadata::features::SCRAM_SINCE, name: "3.5-IV2" };
 const QUORUM: &str = "controller.quorum.voters";
 
 impl Format {

@@ -10,7 +10,7 @@ use crate::image::{BrokerEvent, MetadataEvent, Partition, RECOVERED, RECOVERING}
 
 impl Cluster {
     /// Brokers 2 to 5, and the partition `t-0` on 2, 3 and 4 with `min.insync.replicas` 2.
-    fn replicated(bootstrap: Vec<Record>) -> Self {
+    pub(super) fn replicated(bootstrap: Vec<Record>) -> Self {
         let mut cluster = Self::new(bootstrap);
         (2..=5).for_each(|id| cluster.join(registration(id, 1)));
         cluster.create(vec![with_configs(assigned("t", &[(0, &[2, 3, 4])]), &[("min.insync.replicas", Some("2"))])]);
@@ -36,7 +36,7 @@ impl Cluster {
         ids.iter().for_each(|id| _ = self.beat(*id, self.epoch(*id), false, false));
     }
 
-    fn kill(&mut self, ids: &[i32]) {
+    pub(super) fn kill(&mut self, ids: &[i32]) {
         ids.iter().for_each(|id| _ = self.ask(Request::BrokerUnreachable { broker: *id, epoch: self.epoch(*id) }));
     }
 
@@ -52,7 +52,7 @@ impl Cluster {
         self.image().live_brokers().map(|broker| broker.id).collect()
     }
 
-    fn partition(&self) -> Partition {
+    pub(super) fn partition(&self) -> Partition {
         self.image().partition("t", 0).unwrap().clone()
     }
 
