@@ -49,13 +49,13 @@ def snapshots(cluster):
     return [set(node.log_dir.glob("__cluster_metadata-0/*.checkpoint")) for node in cluster.nodes.values()]
 
 
-@pytest.mark.parametrize("release", ["kafka-4.1", "kafka"], ids=["4.1", "4.3"])
-def test_a_cluster_moves_to_andiron_and_back(new_cluster, release):
+@pytest.mark.parametrize(("release", "metadata_version"), [("kafka-4.0", "4.0-IV3"), ("kafka-4.1", "4.1-IV1"), ("kafka", "4.3-IV0")])
+def test_a_cluster_moves_to_andiron_and_back(new_cluster, release, metadata_version):
     cluster = new_cluster(apache=(1, 2, 3), settings=SNAPSHOTS)
     for node in cluster.nodes.values():
         node.release = release
     levels = finalized_levels(cluster.start())
-    assert levels["metadata.version"] == {"kafka-4.1": "4.1-IV1", "kafka": "4.3-IV0"}[release]
+    assert levels["metadata.version"] == metadata_version
 
     with checked_load(cluster, f"from {release} to Andiron and back") as progress:
         commit(cluster, 1)
