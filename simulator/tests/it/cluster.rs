@@ -80,6 +80,22 @@ fn an_isolated_leader_commits_nothing_and_is_replaced() -> Result<()> {
 }
 
 #[test]
+fn a_follower_with_a_full_disk_does_not_hold_up_commits() -> Result<()> {
+    let mut cluster = start(Plan::scripted(Topology::Separate(1)))?;
+    let isr =
+        |cluster: &Cluster| cluster.image().partition(ORDERS, 0).map(|found| found.isr.clone()).unwrap_or_default();
+    let follower = isr(&cluster).into_iter().find(|id| *id != cluster.leader(ORDERS, 0)).unwrap_or(-1);
+    cluster.inject(FaultKind::FullDisk, follower, 12_000)?;
+    cluster.run_until(10_000, |cluster| {
+        ensure!(!isr(cluster).contains(&follower), "node{follower} is still in the ISR");
+        Ok(())
+    })?;
+    let is_alive = cluster.image().broker(follower).is_some_and(|broker| broker.is_active());
+    assert!(is_alive, "the controller, not the leader, has removed the follower");
+    cluster.finish().map(drop)
+}
+
+#[test]
 fn a_voter_that_was_isolated_does_not_depose_the_controller() -> Result<()> {
     let mut cluster = start(Plan::scripted(Topology::Separate(3)))?;
     let (controller, epoch) = (cluster.controller(), cluster.image().epoch());

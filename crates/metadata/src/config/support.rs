@@ -1,6 +1,5 @@
 //! What becomes of each setting: it is honoured, harmless or refused. The class of a key is a column of its table.
 
-use std::net::IpAddr;
 use std::sync::Arc;
 
 use super::broker::{BrokerConfig, known};
@@ -75,7 +74,6 @@ fn refuse(key: &str, value: &str, why: &str) -> String {
     format!("{key}={} is not supported: {why}", value.trim())
 }
 
-/// Host names are not resolved, so a limit for one would not be enforced.
 fn is_limit_of_address(limit: &str) -> bool {
     limit.rsplit_once(':').is_some_and(|(host, count)| {
         let host = host.trim().trim_matches(['[', ']']);
