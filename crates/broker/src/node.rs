@@ -4,6 +4,8 @@
 mod apply;
 mod dirs;
 mod discard;
+mod identity;
+mod lost_replicas;
 mod maintenance;
 mod metadata_log;
 mod open;

@@ -1,6 +1,6 @@
 //! One of `log.dirs`: its identity, clean-shutdown marker and checkpoint files.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
@@ -22,6 +22,8 @@ const RECOVERY_POINTS: &str = "recovery-point-offset-checkpoint";
 const HIGH_WATERMARKS: &str = "replication-offset-checkpoint";
 const CLEANED_OFFSETS: &str = "cleaner-offset-checkpoint";
 const LOG_STARTS: &str = "log-start-offset-checkpoint";
+const INCARNATIONS: &str = "andiron-incarnations";
+const LOST_REPLICAS: &str = "andiron-lost-replicas";
 
 /// `meta.properties` (version 1).
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -61,6 +63,12 @@ pub enum LogDirError {
 }
 
 impl LogDirError {
+    /// The affected file or directory.
+    pub fn path(&self) -> &Path {
+        let (LogDirError::InUse(path) | LogDirError::Io { path, .. } | LogDirError::Malformed { path, .. }) = self;
+        path
+    }
+
     /// Whether the disk is full, a transient condition.
     pub fn is_no_space(&self) -> bool {
         matches!(self, LogDirError::Io { source, .. } if is_no_space(source))
@@ -266,6 +274,28 @@ impl LogDir {
     /// Writes `cleaner-offset-checkpoint`.
     pub fn write_cleaner_offsets(&self, offsets: &BTreeMap<TopicPartition, i64>) -> Result<(), LogDirError> {
         self.write_offsets(CLEANED_OFFSETS, offsets)
+    }
+
+    /// Reads the incarnation ids of the broker's latest runs with this directory.
+    pub fn incarnations(&self) -> Result<Vec<Uuid>, LogDirError> {
+        let bytes = self.read(INCARNATIONS)?.unwrap_or_default();
+        Ok(String::from_utf8_lossy(&bytes).lines().filter_map(|line| Uuid::try_parse(line).ok()).collect())
+    }
+
+    /// Replaces the incarnation ids.
+    pub fn write_incarnations(&self, ids: &[Uuid]) -> Result<(), LogDirError> {
+        self.replace(INCARNATIONS, checkpoint::render(ids.iter().map(Uuid::to_string)).as_bytes())
+    }
+
+    /// Reads the replicas of the broker that have lost records without the controller knowing.
+    pub fn lost_replicas(&self) -> Result<BTreeSet<TopicPartition>, LogDirError> {
+        let bytes = self.read(LOST_REPLICAS)?.unwrap_or_default();
+        Ok(String::from_utf8_lossy(&bytes).lines().filter_map(TopicPartition::from_dir_name).collect())
+    }
+
+    /// Replaces the lost replicas.
+    pub fn write_lost_replicas(&self, partitions: &BTreeSet<TopicPartition>) -> Result<(), LogDirError> {
+        self.replace(LOST_REPLICAS, checkpoint::render(partitions.iter().map(TopicPartition::dir_name)).as_bytes())
     }
 
     /// Writes `.kafka_cleanshutdown` with the broker epoch. Must be the last step of shutdown.

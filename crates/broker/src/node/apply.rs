@@ -51,6 +51,7 @@ impl Node {
         }
         // The first image is the state at startup, not a change.
         if before.image.offset() < 0 {
+            self.find_lost_replicas(image);
             self.remove_strays(image, now);
             self.note_missing_logs(image);
             self.reconcile(image, &before, now);
@@ -97,6 +98,15 @@ impl Node {
         self.remove_unopened(image, before, now);
         let mut opened = self.open_missing(image, before, now);
         let any_opened = !opened.is_empty();
+        let is_replicated = |&(id, index): &(Uuid, i32)| {
+            image.topic_by_id(id).and_then(|topic| topic.partition(index)).is_some_and(|it| it.replicas.len() > 1)
+        };
+        // The next start takes a replica for lost if the checkpoint lists it and its folder is missing.
+        let must_list = opened.keys().any(is_replicated) && self.sync_log_dirs();
+        if before.image.offset() < 0 {
+            self.store_lost_replicas(image);
+            self.log_lost_replicas();
+        }
         let mut topics = HashMap::with_capacity(image.topic_count());
         let mut by_id = HashMap::with_capacity(image.topic_count());
         let mut changed = Vec::new();
@@ -108,6 +118,8 @@ impl Node {
         self.snapshot.store(Arc::new(MetadataCache { image: image.clone(), topics, by_id }));
         if std::mem::take(&mut self.maintenance.lock().checkpoints.too_high) {
             self.renew_checkpoints();
+        } else if must_list {
+            self.write_recovery_points();
         }
         let any_replicated = changed.iter().any(|(_, registration)| registration.replicas.len() > 1);
         self.follow_leaders(changed, now);
@@ -115,7 +127,7 @@ impl Node {
         if any_replicated {
             self.start_lag_checks(now);
         }
-        if any_replicated || (any_opened && image.brokers().count() > 1) {
+        if any_replicated || self.has_lost_replicas() || (any_opened && image.brokers().count() > 1) {
             self.report_directories(now);
         }
         coordinators::reconcile(self, &before.image, now);
@@ -320,6 +332,11 @@ impl Node {
         let (mut log, recovered) = opened?;
         log.set_free_space(space);
         self.maintenance.lock().checkpoints.too_high |= log.log_end_offset() < recovery_point;
+        // A corrupt batch shortens a log too, but leaves what an unclean recovery compares.
+        let is_short = log.log_end_offset() < recovery_point && (clean || recovered.truncated_bytes == 0);
+        if is_short && known && replicated && self.snapshot.load().image.offset() < 0 {
+            self.maintenance.lock().lost.insert(partition.clone());
+        }
         if recovered.restored_bytes > 0 {
             tracing::info!(%partition, bytes = recovered.restored_bytes, "restored log tail from the journal");
         }

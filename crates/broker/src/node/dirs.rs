@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use andiron_metadata::controller::{Request, Response};
-use andiron_metadata::image::LOST_DIRECTORY;
+use andiron_metadata::image::{DATA_LOSS_DIRECTORY, LOST_DIRECTORY};
 use andiron_protocol::messages::assign_replicas_to_dirs_request::{DirectoryData, PartitionData, TopicData};
 use andiron_protocol::messages::{AssignReplicasToDirsRequest, BrokerId};
 use andiron_protocol::{ErrorCode, Uuid};
@@ -14,6 +14,7 @@ use andiron_storage::disk::{Space, copy_dir};
 use andiron_storage::{Log, LogError, OpenLog, TopicPartition};
 
 use super::Node;
+use super::lost_replicas::stays_reported;
 use crate::limits::{OPEN_RETRY_MS, PARTITION_CHANGES_MAX};
 use crate::partition::{Partition, PartitionId};
 use crate::replication::by_topic;
@@ -190,6 +191,12 @@ impl Node {
         Ok(log)
     }
 
+    /// Makes the folders of new logs durable. Returns false if that fails, as the first sync of such a log then will.
+    pub(super) fn sync_log_dirs(&self) -> bool {
+        let failed = self.offline_directories();
+        self.dirs.iter().all(|dir| failed.contains(&dir.id()) || self.disk.sync_dir(dir.path()).is_ok())
+    }
+
     /// The ids of the log directories that have failed.
     pub(crate) fn offline_directories(&self) -> Vec<Uuid> {
         self.maintenance.lock().failed_dirs.iter().filter_map(|at| self.dirs.get(*at)).map(|dir| dir.id()).collect()
@@ -219,6 +226,9 @@ impl Node {
     }
 
     fn report_misplaced(self: &Arc<Self>, now: i64) {
+        if self.has_lost_replicas() {
+            self.store_lost_replicas(&self.snapshot().image);
+        }
         let mut maintenance = self.maintenance.lock();
         let snapshot = self.snapshot();
         let mut misplaced = Vec::new();
@@ -227,7 +237,11 @@ impl Node {
                 let Some(assigned) = registration.directory(self.config.node_id) else { continue };
                 let name = TopicPartition { topic: Arc::clone(&topic.name), partition: index };
                 let home = snapshot.partition((topic.id, index)).and(maintenance.homes.get(&name));
-                let actual = home.and_then(|at| self.dirs.get(*at)).map_or(LOST_DIRECTORY, |dir| dir.id());
+                let actual = if maintenance.lost.contains(&name) || stays_reported(registration, self.config.node_id) {
+                    DATA_LOSS_DIRECTORY
+                } else {
+                    home.and_then(|at| self.dirs.get(*at)).map_or(LOST_DIRECTORY, |dir| dir.id())
+                };
                 if actual != assigned && misplaced.len() < PARTITION_CHANGES_MAX {
                     misplaced.push((actual, (topic.id, index)));
                 }
@@ -236,12 +250,15 @@ impl Node {
         if snapshot.image.metadata_version() < andiron_metadata::features::DIRECTORIES_SINCE {
             misplaced.clear();
         }
-        maintenance.reporting_directories = !misplaced.is_empty();
+        let has_lost = !maintenance.lost.is_empty();
+        maintenance.reporting_directories = has_lost || !misplaced.is_empty();
         drop(maintenance);
+
+        let repeat = |node: &Node| node.schedule(node.now() + OPEN_RETRY_MS, Node::report_misplaced);
         if !misplaced.is_empty() {
-            self.assign_directories(misplaced, now, |node| {
-                node.schedule(node.now() + OPEN_RETRY_MS, Node::report_misplaced)
-            });
+            self.assign_directories(misplaced, now, repeat);
+        } else if has_lost {
+            repeat(self);
         }
     }
 

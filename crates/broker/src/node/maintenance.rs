@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
+use andiron_metadata::image::Broker;
 use andiron_storage::{DeletedFiles, LogDir, LogDirError, TopicPartition};
 
 use super::Node;
@@ -32,6 +33,10 @@ pub(super) struct Maintenance {
     pub(super) found: BTreeMap<TopicPartition, Vec<FoundLog>>,
     /// Replicas that may be in a directory that could not be opened, and so are not created in another.
     pub(super) missing: BTreeSet<TopicPartition>,
+    /// Replicas that have lost records, until the controller knows.
+    pub(super) lost: BTreeSet<TopicPartition>,
+    /// The registration that this process's has replaced, until the first image.
+    pub(super) previous_registration: Option<Arc<Broker>>,
     /// The partitions that are to lie in another of them.
     pub(super) moves: BTreeMap<TopicPartition, usize>,
     pub(super) deleted_dirs: Vec<(i64, PathBuf)>,
@@ -282,7 +287,7 @@ impl Node {
         (failures == 0).then_some(all)
     }
 
-    fn write_recovery_points(&self) -> bool {
+    pub(super) fn write_recovery_points(&self) -> bool {
         let of: Select = |(recovery_point, _, _)| Some(recovery_point);
         self.write_checkpoint("recovery-point-offset-checkpoint", of, LogDir::write_recovery_points).is_some()
     }

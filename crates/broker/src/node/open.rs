@@ -1,6 +1,7 @@
 //! Node startup: locks the log directories, formats new ones, opens the metadata log and starts to join the cluster.
 
-use std::path::{Path, PathBuf};
+use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicI64};
 use std::sync::{Arc, Weak};
 
@@ -8,10 +9,11 @@ use arc_swap::ArcSwap;
 use parking_lot::{Condvar, Mutex};
 
 use andiron_metadata::image::Image;
-use andiron_protocol::{KafkaUuid, Uuid};
-use andiron_storage::{Disk, LogDir, LogDirError, LogError, MetaProperties};
+use andiron_storage::{Disk, LogDir, LogDirError, LogError, TopicPartition};
 
 use super::apply::Checkpoints;
+use super::identity::{self, Identity};
+use super::lost_replicas::new_incarnation;
 use super::maintenance::Maintenance;
 use super::quorum::{Driver, QuorumRuntime};
 use super::strays::FoundLog;
@@ -25,6 +27,7 @@ use crate::journal::Journals;
 use crate::loggers::Loggers;
 use crate::network::NoNetwork;
 use crate::node::metadata_log;
+use crate::partition::Partition;
 use crate::purgatory::Purgatory;
 use crate::quotas::{Quotas, Windows};
 use crate::replication::Replication;
@@ -41,7 +44,9 @@ pub enum NodeError {
     #[error(transparent)]
     Log(#[from] LogError),
     /// The folder belongs to another node.
-    #[error("{path} belongs to node {found}, not to node {wanted}: set node.id={found} or use another folder")]
+    #[error(
+        "{path} belongs to node {found}, not to node {wanted}: check that the right disk is mounted there, and node.id and log.dirs"
+    )]
     OtherNode {
         /// The folder.
         path: PathBuf,
@@ -52,7 +57,7 @@ pub enum NodeError {
     },
     /// The folders belong to different clusters.
     #[error(
-        "{path} belongs to cluster {found}, another folder of log.dirs to cluster {wanted}: remove one of them from log.dirs"
+        "{path} belongs to cluster {found}, another folder of log.dirs to cluster {wanted}: check that the right disks are mounted, and log.dirs"
     )]
     OtherCluster {
         /// The folder.
@@ -72,13 +77,45 @@ pub enum NodeError {
     },
     /// A node with peers does not know its cluster's id.
     #[error(
-        "{path} is not formatted, and this node is one of several: run `andiron kafka-storage format --config FILE --cluster-id ID{options}` with the same ID on every node (`andiron kafka-storage random-uuid` makes one)"
+        "{path} is not formatted, and this node is one of several: if it has run before, check that its disk is mounted. Only for a new node or disk, run `andiron kafka-storage format --config FILE --cluster-id ID{options}` with the same ID on every node (`andiron kafka-cluster cluster-id` prints that of a running cluster, `andiron kafka-storage random-uuid` makes one for a new cluster)"
     )]
     Unformatted {
         /// The metadata log directory.
         path: PathBuf,
         /// What else the command needs.
         options: &'static str,
+    },
+    /// One directory is empty, and may have held data of this node.
+    #[error(
+        "No `meta.properties` found in {path}, although this node's other directories are formatted: check that its disk is mounted. Only for a new disk, run `andiron kafka-storage format --config FILE --cluster-id {cluster_id} --ignore-formatted{options}`; the node then goes on without the data of the old one"
+    )]
+    PartlyFormatted {
+        /// The directory.
+        path: PathBuf,
+        /// The cluster of the other directories.
+        cluster_id: String,
+        /// What else the command needs.
+        options: &'static str,
+    },
+    /// The metadata log is in another directory than the configured one.
+    #[error(
+        "the metadata log is in {found}, not in {wanted}: check where the disks are mounted, metadata.log.dir, and the order of log.dirs"
+    )]
+    MisplacedMetadata {
+        /// Where it is.
+        found: PathBuf,
+        /// Where it should be.
+        wanted: PathBuf,
+    },
+    /// The only voter has partitions but no metadata.
+    #[error(
+        "{path} has no metadata log, although there are partitions such as {partition}: check that its disk is mounted, or restore its folder __cluster_metadata-0. To begin a new cluster without these partitions, set log.dirs to other directories"
+    )]
+    MissingMetadata {
+        /// The metadata log directory.
+        path: PathBuf,
+        /// The folder of a partition.
+        partition: PathBuf,
     },
     /// The node cannot be a member of its cluster.
     #[error("{0}")]
@@ -89,32 +126,6 @@ impl NodeError {
     /// Whether another process has one of the log directories open.
     pub fn is_folder_in_use(&self) -> bool {
         matches!(self, NodeError::Dir(LogDirError::InUse(_)))
-    }
-}
-
-/// What `meta.properties` of all folders say, new ones formatted.
-struct Identity {
-    cluster_id: String,
-    /// Whether the id is new, so that no other node can belong to the cluster.
-    is_new_cluster: bool,
-    directories: Vec<Uuid>,
-    /// Those of the folders that are new.
-    unformatted: Vec<usize>,
-}
-
-impl Identity {
-    /// Gives the new folders their `meta.properties`: from then on they count as formatted.
-    fn write(&self, config: &BrokerConfig, dirs: &[Arc<LogDir>]) -> Result<(), NodeError> {
-        for &at in &self.unformatted {
-            if let (Some(dir), Some(directory_id)) = (dirs.get(at), self.directories.get(at)) {
-                dir.write_meta_properties(&MetaProperties {
-                    cluster_id: self.cluster_id.clone(),
-                    node_id: config.node_id,
-                    directory_id: *directory_id,
-                })?;
-            }
-        }
-        Ok(())
     }
 }
 
@@ -130,14 +141,12 @@ impl Node {
     pub fn open_in(mut config: BrokerConfig, environment: Environment, now: i64) -> Result<Arc<Node>, NodeError> {
         let Environment { disk, network, seed } = environment;
         let random = Random::new(seed);
-        let (dirs, unopened_dirs) = open_dirs(&mut config, &disk)?;
-        let identity = identify(&config, &dirs, &random)?;
-        let quorum = open_quorum(&config, &dirs, &identity, &random, now)?;
+        let mut opened = Directories::default();
+        let (identity, Contents { journals, mut maintenance, cleaned }, quorum) =
+            opened.load(&mut config, &disk, &random, now).inspect_err(|_| opened.restore_clean_marks())?;
+        let Directories { dirs, failed: unopened_dirs } = opened;
         let wall_clock = quorum.wall_clock();
-        let journals = Journals::open(&config, &dirs)?;
-        let mut maintenance = maintenance(&dirs)?;
         maintenance.schedule(&config, now);
-        let cleaned = dirs.iter().map(|dir| dir.cleaner_offsets()).collect::<Result<Vec<_>, _>>()?;
         let empty = MetadataCache {
             image: Image::new(&identity.cluster_id),
             topics: Default::default(),
@@ -200,24 +209,81 @@ impl Node {
     }
 }
 
-/// Opens the log directories, then a separate metadata log directory. A node with peers goes on without failed directories as long
-/// as it has its metadata log and one log directory; their paths are removed from `config` and returned.
-fn open_dirs(config: &mut BrokerConfig, disk: &Arc<dyn Disk>) -> Result<(Vec<Arc<LogDir>>, Vec<PathBuf>), LogDirError> {
-    let (mut dirs, mut failed) = (Vec::new(), Vec::new());
-    let separate = Some(&config.metadata_log_dir).filter(|path| !config.log_dirs.contains(path));
-    for path in config.log_dirs.iter().chain(separate) {
-        let may_fail =
-            config.has_peers() && *path != config.metadata_log_dir && failed.len() + 1 < config.log_dirs.len();
-        match LogDir::open(Arc::clone(disk), path).and_then(|dir| dir.meta_properties().map(|_| dir)) {
-            Err(error @ LogDirError::Io { .. }) if may_fail && !error.is_no_space() => {
-                tracing::error!(%error, "cannot open a directory of log.dirs; its partitions are offline until restart");
-                failed.push(path.clone());
+/// The log directories, then a separate metadata log directory.
+#[derive(Default)]
+struct Directories {
+    dirs: Vec<Arc<LogDir>>,
+    /// Those that cannot be used. They are removed from the configuration's `log_dirs`.
+    failed: Vec<PathBuf>,
+}
+
+/// What the directories hold beside the logs.
+struct Contents {
+    journals: Journals<Partition>,
+    maintenance: Maintenance,
+    /// The cleaner's checkpoint of each directory.
+    cleaned: Vec<BTreeMap<TopicPartition, i64>>,
+}
+
+impl Directories {
+    fn load(
+        &mut self,
+        config: &mut BrokerConfig,
+        disk: &Arc<dyn Disk>,
+        random: &Random,
+        now: i64,
+    ) -> Result<(Identity, Contents, QuorumRuntime), NodeError> {
+        let separate = Some(config.metadata_log_dir.clone()).filter(|path| !config.log_dirs.contains(path));
+        for path in config.log_dirs.clone().into_iter().chain(separate) {
+            match LogDir::open(Arc::clone(disk), &path).and_then(|dir| dir.meta_properties().map(|_| dir)) {
+                Err(error @ LogDirError::Io { .. }) => self.give_up(config, path, error)?,
+                opened => self.dirs.push(Arc::new(opened?)),
             }
-            opened => dirs.push(Arc::new(opened?)),
+        }
+
+        identity::check_metadata_location(config, &self.dirs)?;
+        let identity = Identity::read(config, &self.dirs, random)?;
+        let contents = loop {
+            match Contents::read(config, &self.dirs) {
+                Ok(contents) => break contents,
+                Err(error) => {
+                    let paths = self.dirs.iter().map(|dir| dir.path());
+                    let path = paths.filter(|path| error.path().starts_with(path)).max().map(PathBuf::from);
+                    self.give_up(config, path.unwrap_or_else(|| config.metadata_log_dir.clone()), error)?;
+                }
+            }
+        };
+
+        let quorum = open_quorum(config, &self.dirs, &identity, random, now)?;
+        Ok((identity, contents, quorum))
+    }
+
+    /// A node with peers goes on without a failed directory as long as it has its metadata log and one log directory.
+    fn give_up(&mut self, config: &mut BrokerConfig, path: PathBuf, error: LogDirError) -> Result<(), LogDirError> {
+        if !config.has_peers() || path == config.metadata_log_dir || config.log_dirs.len() == 1 || error.is_no_space() {
+            return Err(error);
+        }
+        tracing::error!(%error, "cannot open a directory of log.dirs; its partitions are offline until restart");
+        config.log_dirs.retain(|other| *other != path);
+        self.dirs.retain(|dir| dir.path() != path);
+        self.failed.push(path);
+        Ok(())
+    }
+
+    /// A start that is refused has changed no log, so the broker's replicas stay eligible.
+    fn restore_clean_marks(&self) {
+        for dir in self.dirs.iter().filter(|dir| dir.was_clean()) {
+            // Without the mark, the next start recovers the logs.
+            let _ = dir.mark_clean(dir.clean_shutdown_epoch());
         }
     }
-    config.log_dirs.retain(|path| !failed.contains(path));
-    Ok((dirs, failed))
+}
+
+impl Contents {
+    fn read(config: &BrokerConfig, dirs: &[Arc<LogDir>]) -> Result<Contents, LogDirError> {
+        let cleaned = dirs.iter().map(|dir| dir.cleaner_offsets()).collect::<Result<_, _>>()?;
+        Ok(Contents { maintenance: maintenance(dirs)?, cleaned, journals: Journals::open(config, dirs)? })
+    }
 }
 
 /// Formats the directories that are new and opens the metadata log.
@@ -228,80 +294,23 @@ fn open_quorum(
     random: &Random,
     now: i64,
 ) -> Result<QuorumRuntime, NodeError> {
-    let at = dirs.iter().position(|dir| dir.path() == config.metadata_log_dir).unwrap_or(0);
-    let (dir, directory_id) = (&dirs[at], identity.directories[at]);
-    if identity.unformatted.contains(&at) {
-        metadata_log::format(config, dir, directory_id, config.has_peers() && !identity.is_new_cluster, now)?;
+    let dir = dirs.iter().find(|dir| dir.path() == config.metadata_log_dir).unwrap_or(&dirs[0]);
+    if let Some(directory_id) = identity.new_id(dir) {
+        metadata_log::format(config, dir, directory_id, config.has_peers(), now)?;
     }
+    let mut stored = metadata_log::open(config, dir, &identity.cluster_id, now)?;
+    identity::check_metadata_exists(config, dirs, &stored)?;
+    identity.check_added_dirs(config, dirs, &mut stored)?;
     identity.write(config, dirs)?;
-    let stored = metadata_log::open(config, dir, &identity.cluster_id, now)?;
-    let log_dirs = identity.directories[..config.log_dirs.len()].to_vec();
-    let driver = Driver::new(config, stored, directory_id, log_dirs, random.number(), now)?;
-    Ok(QuorumRuntime::new(driver, random.uuid()))
-}
 
-/// Whose folders these are; new ones join the cluster of the others, or begin one.
-fn identify(config: &BrokerConfig, dirs: &[Arc<LogDir>], random: &Random) -> Result<Identity, NodeError> {
-    let mut known = Vec::new();
-    for dir in dirs {
-        known.push(dir.meta_properties()?);
-    }
-    let stored = known.iter().flatten().next().map(|meta| &meta.cluster_id);
-    let cluster_id = match stored.or(config.cluster_id.as_ref()) {
-        Some(id) => id.clone(),
-        None if !(config.is_broker && config.settings.is_standalone()) => {
-            let is_dynamic_controller = config.is_controller && config.static_voters().is_empty();
-            let options = if is_dynamic_controller {
-                " --standalone|--initial-controllers LIST|--no-initial-controllers"
-            } else {
-                ""
-            };
-            return Err(NodeError::Unformatted { path: config.metadata_log_dir.clone(), options });
-        }
-        None => random.uuid().to_kafka(),
-    };
-    let is_new_cluster = stored.is_none() && config.cluster_id.is_none();
-    if is_new_cluster && config.has_peers() {
-        tracing::warn!(
-            "starting a new cluster, although controller.quorum.bootstrap.servers seems to name another node; to join that one, empty log.dirs and run `andiron kafka-storage format --config FILE --cluster-id ID --no-initial-controllers`"
-        );
-    }
-    let mut directories = Vec::new();
-    let mut unformatted = Vec::new();
-    for (at, (dir, meta)) in dirs.iter().zip(known).enumerate() {
-        match meta {
-            Some(meta) => {
-                check_identity(config, dir.path(), &meta, &cluster_id)?;
-                directories.push(meta.directory_id);
-            }
-            None => {
-                unformatted.push(at);
-                directories.push(random.uuid());
-            }
-        }
-    }
-    Ok(Identity { cluster_id, is_new_cluster, directories, unformatted })
-}
-
-fn check_identity(
-    config: &BrokerConfig,
-    path: &Path,
-    meta: &MetaProperties,
-    cluster_id: &str,
-) -> Result<(), NodeError> {
-    let path = path.to_path_buf();
-    if meta.node_id != config.node_id {
-        return Err(NodeError::OtherNode { path, found: meta.node_id, wanted: config.node_id });
-    }
-    if meta.cluster_id != cluster_id {
-        let (found, wanted) = (meta.cluster_id.clone(), cluster_id.to_owned());
-        return Err(NodeError::OtherCluster { path, found, wanted });
-    }
-    Ok(())
+    let log_dirs = &dirs[..config.log_dirs.len()];
+    let ids = log_dirs.iter().map(|dir| dir.id()).collect();
+    let driver = Driver::new(config, stored, dir.id(), ids, random.number(), now)?;
+    Ok(QuorumRuntime::new(driver, new_incarnation(log_dirs, random.uuid())))
 }
 
 /// What the folders hold: checkpoints, partitions, and what an unfinished deletion left.
-fn maintenance(dirs: &[Arc<LogDir>]) -> Result<Maintenance, NodeError> {
+fn maintenance(dirs: &[Arc<LogDir>]) -> Result<Maintenance, LogDirError> {
     let mut maintenance = Maintenance::default();
     let mut checkpoints = Checkpoints { clean: true, ..Checkpoints::default() };
     for (at, dir) in dirs.iter().enumerate() {
@@ -316,6 +325,7 @@ fn maintenance(dirs: &[Arc<LogDir>]) -> Result<Maintenance, NodeError> {
         checkpoints.recovery_points.extend(recovery_points);
         checkpoints.high_watermarks.extend(high_watermarks);
         checkpoints.log_starts.extend(log_starts);
+        maintenance.lost.extend(dir.lost_replicas()?);
         maintenance.moves.extend(dir.coming()?.into_iter().map(|partition| (partition, at)));
         maintenance.deleted_dirs.extend(dir.deleted_dirs()?.into_iter().map(|path| (0, path)));
     }

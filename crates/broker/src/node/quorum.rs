@@ -162,6 +162,11 @@ impl Node {
         self.quorum.status_listeners.lock().iter().for_each(|listener| listener());
     }
 
+    /// Identifies this run of the process.
+    pub(super) fn incarnation(&self) -> Uuid {
+        self.quorum.incarnation
+    }
+
     /// What this node knows of the quorum.
     pub fn quorum_status(&self) -> QuorumStatus {
         *self.quorum.quorum_status.lock()

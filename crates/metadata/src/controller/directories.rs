@@ -11,7 +11,7 @@ use super::partition_change::{BrokerChange, PartitionChangeBuilder, elect_where}
 use super::placement::sole_directory;
 use crate::config::BrokerConfig;
 use crate::features::DIRECTORIES_SINCE;
-use crate::image::{Broker, Image, Partition};
+use crate::image::{Broker, DATA_LOSS_DIRECTORY, Image, Partition};
 use crate::records::{BrokerRegistrationChangeRecord, PartitionChangeRecord, Record};
 
 /// AssignReplicasToDirs: a broker reports the directories of its replicas.
@@ -37,7 +37,9 @@ pub(super) fn assign(
             return Err(ErrorCode::InvalidRequest);
         }
         let mut builder = PartitionChangeBuilder::new(image, config, topic);
-        if !broker.has_online_directory(directory) {
+        if directory == DATA_LOSS_DIRECTORY {
+            builder = builder.with_broker_change(BrokerChange::LostDisk(broker.id));
+        } else if !broker.has_online_directory(directory) {
             builder = builder.with_broker_change(BrokerChange::Stopped(broker.id));
         }
         records.extend(builder.build(index, |target| target.directories = directories).map(Record::from));
@@ -58,7 +60,7 @@ pub(super) fn assign(
 }
 
 /// The partition's directories with that of one replica replaced; `None` if the broker has no replica.
-fn with_directory(partition: &Partition, broker: i32, directory: Uuid) -> Option<Vec<Uuid>> {
+pub(super) fn with_directory(partition: &Partition, broker: i32, directory: Uuid) -> Option<Vec<Uuid>> {
     let position = partition.replicas.iter().position(|id| *id == broker)?;
     let mut directories = partition.directories.clone();
     *directories.get_mut(position)? = directory;

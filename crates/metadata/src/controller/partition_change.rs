@@ -3,11 +3,12 @@
 
 use std::collections::BTreeSet;
 
+use super::directories::with_directory;
 use super::placement::default_directory;
 use super::reassignments;
 use crate::config::{BrokerConfig, Effective};
 use crate::features::SHRINK_IN_EPOCH_SINCE;
-use crate::image::{Image, NO_LEADER, Partition, RECOVERING, Topic};
+use crate::image::{DATA_LOSS_DIRECTORY, Image, NO_LEADER, Partition, RECOVERING, Topic};
 use crate::records::{PartitionChangeRecord, Record};
 
 /// The replicas that an election considers.
@@ -154,6 +155,7 @@ impl<'a> PartitionChangeBuilder<'a> {
         };
         let any = target.last_known_elr.iter().chain(&target.replicas).filter(|_| self.allows_unclean_election());
         let leader = longest.into_iter().chain(any.copied()).find(|id| self.may_lead(target, *id));
+        let leader = leader.or_else(|| self.take_replica_with_data_loss(target));
         target.leader = leader.unwrap_or(NO_LEADER);
         if let Some(leader) = leader {
             target.isr = vec![leader];
@@ -166,16 +168,26 @@ impl<'a> PartitionChangeBuilder<'a> {
         }
     }
 
+    /// The last choice of an unclean election is a replica that has lost records. It is online from then on.
+    fn take_replica_with_data_loss(&self, target: &mut Partition) -> Option<i32> {
+        let is_candidate = |id: &i32| target.directory(*id) == Some(DATA_LOSS_DIRECTORY) && self.is_active(*id);
+        let id = target.replicas.iter().copied().find(is_candidate).filter(|_| self.allows_unclean_election())?;
+        target.directories = with_directory(target, id, default_directory(self.image, id))?;
+        Some(id)
+    }
+
     fn may_lead(&self, partition: &Partition, id: i32) -> bool {
-        let Some(broker) = self.image.broker(id) else { return false };
-        let is_active = match self.broker_change {
+        self.is_active(id) && self.image.broker(id).is_some_and(|broker| broker.has_online_replica(partition))
+    }
+
+    fn is_active(&self, id: i32) -> bool {
+        match self.broker_change {
             Some(BrokerChange::Unfenced(changed)) if changed == id => true,
             Some(
                 BrokerChange::Stopped(changed) | BrokerChange::LostRecords(changed) | BrokerChange::LostDisk(changed),
             ) if changed == id => false,
-            _ => broker.is_active(),
-        };
-        is_active && broker.has_online_replica(partition)
+            _ => self.image.broker(id).is_some_and(|broker| broker.is_active()),
+        }
     }
 
     fn difference(&self, index: i32, current: &Partition, target: Partition) -> Option<PartitionChangeRecord> {

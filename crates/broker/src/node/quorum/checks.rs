@@ -136,7 +136,7 @@ impl Driver {
             Fault::ForeignCluster => {
                 let ((setting, peers), own) = (self.quorum_location(), node.cluster_id());
                 let reason = format!(
-                    "the controllers at {peers} belong to another cluster than cluster.id={own} in this node's meta.properties: correct {setting}, or format empty log.dirs with their cluster id"
+                    "the controllers at {peers} belong to another cluster than cluster.id={own} in this node's meta.properties: check {setting}, and that the right disks are mounted on this node and on the controllers. A new node must be formatted with their cluster id"
                 );
                 self.refuse(node, reason);
             }
@@ -146,7 +146,7 @@ impl Driver {
             Fault::LeaderWithOwnId(address) => self.check_controller_address(node, &address),
             Fault::ConflictingLeader(leader) => {
                 let reason = format!(
-                    "node {leader} leads the quorum without metadata that is committed on this node: check {}; if the other controllers are new, stop them, format them again, and start this node first",
+                    "node {leader} leads the quorum without metadata that is committed on this node: check {}; keep this node's directories, which may have the only copy. If the other controllers have lost their disks or were added just now, stop them, give them new, formatted directories, and start this node first",
                     self.quorum_location().0
                 );
                 self.fail(node, reason);
@@ -183,7 +183,7 @@ impl Driver {
             }
             ErrorCode::InconsistentClusterId => return self.on_fault(node, Fault::ForeignCluster),
             ErrorCode::InvalidRegistration => {
-                "a directory of log.dirs has the directory.id of another one in the cluster: use an empty, newly formatted directory in place of a copy".to_owned()
+                "a directory of log.dirs has the directory.id of another one in the cluster: check that the right disks are mounted; a new broker needs newly formatted directories, not copies".to_owned()
             }
             ErrorCode::UnsupportedVersion => {
                 "the cluster has a feature level that this version does not support: compare them with `andiron kafka-features describe`".to_owned()
@@ -237,7 +237,7 @@ impl Driver {
 
 fn duplicate_id(node: &Node, owner: &str) -> String {
     format!(
-        "node.id={} is in use by {owner}: give this node another node.id and format it again, or stop the other",
+        "node.id={} is in use by {owner}: stop the other if this node replaces it; an additional node needs its own node.id and new directories",
         node.config.node_id
     )
 }

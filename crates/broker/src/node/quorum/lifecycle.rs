@@ -117,8 +117,11 @@ impl Driver {
         }
         if let Some(broker) = node.own_registration(self.loader.image()) {
             node.broker_epoch.fetch_max(broker.epoch, Ordering::AcqRel);
-            self.lifecycle.caught_up = true;
+            if !std::mem::replace(&mut self.lifecycle.caught_up, true) {
+                node.maintenance.lock().previous_registration = self.loader.replaced.remove(&node.quorum.incarnation);
+            }
         }
+        self.loader.replaced.clear();
         self.lifecycle.caught_up
     }
 
@@ -359,10 +362,13 @@ fn check_log_dirs(node: &Node, image: &Image) -> Result<(), String> {
 
 /// Reports the offset that is applied, so that the broker is unfenced only when its logs are open.
 fn heartbeat(node: &Node, want_shut_down: bool) -> Request {
+    // Lost replicas are found before the first image is published, so its offset must be read first.
+    let offset = node.snapshot().image.offset();
     let request = BrokerHeartbeatRequest::default()
         .with_broker_id(BrokerId(node.config.node_id))
         .with_broker_epoch(node.broker_epoch())
-        .with_current_metadata_offset(node.snapshot().image.offset())
+        .with_current_metadata_offset(offset)
+        .with_want_fence(node.has_lost_replicas())
         .with_want_shut_down(want_shut_down)
         .with_offline_log_dirs(node.offline_directories());
     Request::Heartbeat(request)

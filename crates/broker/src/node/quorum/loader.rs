@@ -1,12 +1,14 @@
 //! Replays committed records into an image, publishes it, and takes snapshots of it. Every node does this, the leader too.
 
+use std::collections::BTreeMap;
 use std::error::Error;
 use std::sync::Arc;
 
 use andiron_metadata::controller::Controller;
-use andiron_metadata::image::Image;
+use andiron_metadata::image::{Broker, Image};
 use andiron_metadata::records::Record;
 use andiron_metadata::snapshot;
+use andiron_protocol::Uuid;
 use andiron_protocol::batch::{Batch, Batches};
 use andiron_replication::machine::StateMachine as _;
 use andiron_replication::quorum::{Event, QuorumStorage as _};
@@ -25,6 +27,8 @@ pub(super) struct Loader {
     bytes_since_snapshot: i64,
     last_snapshot: i64,
     waiters: Vec<OffsetWaiter>,
+    /// The broker registrations that the latest records have replaced, by the new incarnation id.
+    pub(super) replaced: BTreeMap<Uuid, Arc<Broker>>,
 }
 
 struct OffsetWaiter {
@@ -36,7 +40,7 @@ struct OffsetWaiter {
 impl Loader {
     pub(super) fn new(config: &BrokerConfig, image: Image, now: i64) -> Loader {
         let standby = Controller::new(image.clone(), Arc::clone(&config.settings));
-        Loader { standby, image, last_timestamp: now, bytes_since_snapshot: 0, last_snapshot: now, waiters: Vec::new() }
+        Loader { standby, image, last_timestamp: now, bytes_since_snapshot: 0, last_snapshot: now, waiters: Vec::new(), replaced: BTreeMap::new() }
     }
 
     /// The committed metadata.
@@ -75,7 +79,13 @@ impl Loader {
         if !header.attributes.is_control() {
             for record in batch.records(&mut Vec::new())? {
                 let record = record?;
-                self.standby.replay(record.offset, &Record::decode(record.value.unwrap_or_default())?);
+                let decoded = Record::decode(record.value.unwrap_or_default())?;
+                if let Record::RegisterBroker(new) = &decoded
+                    && let Some(old) = self.standby.image().broker(new.broker_id)
+                {
+                    self.replaced.entry(new.incarnation_id).or_insert_with(|| Arc::clone(old));
+                }
+                self.standby.replay(record.offset, &decoded);
             }
         }
         self.standby.advance(header.next_offset() - 1, header.partition_leader_epoch);
