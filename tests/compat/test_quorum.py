@@ -110,12 +110,10 @@ def test_every_controller_takes_admin_requests_and_refuses_a_twin(new_cluster):
     assert f"start a majority of the controllers, or correct {VOTERS}" in refusal(node)
 
 
-def test_an_unformatted_node_with_one_bootstrap_server_starts_alone_and_warns(new_cluster):
+def test_an_unformatted_node_with_one_bootstrap_server_founds_no_cluster(new_cluster):
     cluster = new_cluster()
     use_bootstrap_servers(cluster)
     node = cluster.nodes[2]
     assert "--standalone|--initial-controllers" in refusal(node)
     node.properties["controller.quorum.bootstrap.servers"] = cluster.nodes[1].controller
-    node.start()
-    assert voters(cluster).keys() == {2}
-    assert re.search("WARN.*starting a new cluster.*kafka-storage format", node.output())
+    assert "check that its disk is mounted" in refusal(node)

@@ -304,6 +304,7 @@ def test_files_that_do_not_fit_are_refused_with_the_remedy(binary, tmp_path):
         create = ["--create", "--topic", "t", "--replication-factor", 3, "--bootstrap-server", f"localhost:{server.port('PLAINTEXT')}"]
         code, out, err = run(binary, "kafka-topics", *create)
         assert code == 1 and "only 1 broker(s) are registered" in out and "Did you mean --replication-factor 1?" in err, out + err
+        assert "andiron serve --brokers 3" in err
 
 
 def test_files_of_any_editor_are_read(binary, tmp_path):

@@ -196,9 +196,13 @@ impl Node {
 
     /// The partition's cleaner checkpoint, if it has one.
     pub(crate) fn cleaned_to(&self, partition: &Partition) -> Option<i64> {
-        let name = TopicPartition::new(&partition.topic, partition.index);
-        let dir = self.home_of(&name)?;
-        self.cleaners().checkpoints.lock().get(dir)?.get(&name).copied()
+        self.cleaner_checkpoint(&TopicPartition::new(&partition.topic, partition.index))
+    }
+
+    /// As [`Node::cleaned_to`], for a log that need not be open.
+    pub(crate) fn cleaner_checkpoint(&self, name: &TopicPartition) -> Option<i64> {
+        let dir = self.home_of(name)?;
+        self.cleaners().checkpoints.lock().get(dir)?.get(name).copied()
     }
 
     /// Drops a log directory's checkpoint entries for which `here` returns false.

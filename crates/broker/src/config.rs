@@ -128,7 +128,11 @@ impl BrokerConfig {
             None => None,
         };
         let is_overridden = |key: &str| overrides.iter().any(|(name, _)| name == key);
-        let moves_listeners = is_overridden("listeners") && !is_overridden(quorum::BOOTSTRAP_SERVERS);
+        let moves_listeners = is_overridden("listeners") && !is_overridden(quorum::BOOTSTRAP_SERVERS) && {
+            // The bootstrap server must have been this node's before the listeners were moved.
+            let others = overrides.iter().filter(|(name, _)| name != "listeners" && name != "advertised.listeners");
+            !BrokerConfig::from_properties(text, others.cloned().collect()).is_ok_and(|config| config.has_peers())
+        };
         let (settings, warnings) = config::BrokerConfig::new(file, overrides)?;
         let is_sample = settings.node_id() == 1 && settings.given(quorum::BOOTSTRAP_SERVERS) == Some("localhost:9093");
         let config = BrokerConfig {

@@ -38,15 +38,18 @@ fn folders(of: &Path) -> Vec<PathBuf> {
     entries.take(ENTRIES_MAX).flatten().filter(|e| e.file_type().is_ok_and(|t| t.is_dir())).map(|e| e.path()).collect()
 }
 
-/// Whether there is a partition of a topic, the cluster's own metadata aside.
 fn holds_topics(log_dir: &Path, owner: u32) -> bool {
+    fs::metadata(log_dir).is_ok_and(|dir| dir.uid() == owner) && has_topics(log_dir)
+}
+
+/// Whether there is a partition of a topic, the cluster's own metadata aside.
+pub(crate) fn has_topics(log_dir: &Path) -> bool {
     let is_partition = |name: &str| {
         let number =
             name.rsplit_once('-').filter(|(topic, _)| *topic != "__cluster_metadata").map(|(_, number)| number);
         number.is_some_and(|number| !number.is_empty() && number.bytes().all(|b| b.is_ascii_digit()))
     };
-    fs::metadata(log_dir).is_ok_and(|dir| dir.uid() == owner)
-        && folders(log_dir).iter().any(|dir| dir.file_name().and_then(|name| name.to_str()).is_some_and(is_partition))
+    folders(log_dir).iter().any(|dir| dir.file_name().and_then(|name| name.to_str()).is_some_and(is_partition))
 }
 
 #[cfg(test)]

@@ -43,7 +43,7 @@ impl Serve {
             tracing::info!("these settings have no effect in Andiron (see COMPAT.md): {}", keys.join(", "));
         }
         let data = Data::of(&configs)?;
-        if let Some(warning) = data.elsewhere() {
+        for warning in data.elsewhere().into_iter().chain(data.of_other_mode(self.brokers)) {
             tracing::warn!("{warning}");
         }
         let address = config.settings.get("spark.connect.grpc.binding.address").unwrap_or_default();
@@ -130,6 +130,25 @@ impl Data {
         Ok(Data { dirs, is_new })
     }
 
+    /// A warning if the topics of a single node lie beside the folders of `--brokers`, or the reverse.
+    fn of_other_mode(&self, brokers: u16) -> Option<String> {
+        let first = self.dirs.first()?.to_str()?;
+        if brokers > 1 {
+            let single = first.strip_suffix("-1").filter(|dir| data_folder::has_topics(Path::new(dir)))?;
+            return Some(format!(
+                "the topics and schemas of the single node in {single} are not part of this cluster, which has folders of its own; `andiron serve` without --brokers serves them"
+            ));
+        }
+        let nodes = (1..).map(|id| PathBuf::from(format!("{first}-{id}"))).take_while(|dir| !data_folder::is_new(dir));
+        let nodes: Vec<PathBuf> = nodes.collect();
+        (nodes.len() > 1 && nodes.iter().any(|dir| data_folder::has_topics(dir))).then(|| {
+            let count = nodes.len();
+            format!(
+                "the topics and schemas of the cluster in {first}-1 to {first}-{count} are not part of this node, which has a folder of its own; `andiron serve --brokers {count}` serves them"
+            )
+        })
+    }
+
     /// A warning for a new default folder where another one nearby holds topics.
     fn elsewhere(&self) -> Option<String> {
         let [dir] = self.dirs.as_slice() else { return None };
@@ -204,7 +223,23 @@ impl Signals {
 }
 
 #[cfg(test)]
+#[allow(clippy::unwrap_used)]
 mod tests {
+    use super::*;
+
+    #[test]
+    fn the_topics_of_the_other_mode_are_pointed_out() {
+        let root = tempfile::tempdir().unwrap();
+        let data = |name: &str| Data { dirs: vec![root.path().join(name)], is_new: true };
+        assert_eq!((data("log").of_other_mode(1), data("log-1").of_other_mode(3)), (None, None));
+        for dir in ["log", "log-1", "log-2", "log-3"].map(|name| root.path().join(name)) {
+            std::fs::create_dir_all(dir.join("orders-0")).unwrap();
+            std::fs::write(dir.join("meta.properties"), "").unwrap();
+        }
+        assert!(data("log").of_other_mode(1).unwrap().contains("`andiron serve --brokers 3` serves them"));
+        assert!(data("log-1").of_other_mode(3).unwrap().contains("without --brokers serves them"));
+    }
+
     #[test]
     fn every_setting_of_our_own_is_documented() {
         let page = include_str!("../../../docs/configuration.md");

@@ -16,7 +16,9 @@ use rpds::{HashTrieMapSync, RedBlackTreeMapSync};
 
 pub use apply::ApplyError;
 pub use events::{BrokerEvent, MetadataEvent, PartitionEvent};
-pub use topic::{DATA_LOSS_DIRECTORY, LOST_DIRECTORY, NO_LEADER, Partition, RECOVERED, RECOVERING, Topic, UNASSIGNED_DIRECTORY};
+pub use topic::{
+    DATA_LOSS_DIRECTORY, LOST_DIRECTORY, NO_LEADER, Partition, RECOVERED, RECOVERING, Topic, UNASSIGNED_DIRECTORY,
+};
 
 use crate::records::{
     AccessControlEntryRecord, DelegationTokenRecord, Endpoint, RegisterControllerRecord, SupportedFeature,

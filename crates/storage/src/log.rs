@@ -53,6 +53,8 @@ pub struct Log {
     snapshots: BTreeSet<i64>,
     /// The offset of the snapshot that the producer state was loaded from, until [`Log::restore_unreplicated`] has run.
     loaded_snapshot: Option<i64>,
+    /// The offset of a corrupt batch that the producer state was replayed over, until [`Log::reload_repaired`] has run.
+    replayed_damage: Option<i64>,
     epochs: LeaderEpochs,
     pending: PendingSync,
     /// Cached batch boundaries as (offset, segment base offset, position), ascending.
@@ -428,7 +430,8 @@ impl Log {
     /// Writes a producer snapshot unless one exists for the current offset.
     fn take_snapshot(&mut self) -> Result<(), LogError> {
         let offset = self.producers.map_end_offset;
-        if offset <= self.snapshots.last().copied().unwrap_or(self.start) {
+        // State that may be wrong must not replace the snapshot from which it can be replayed.
+        if offset <= self.snapshots.last().copied().unwrap_or(self.start) || self.replayed_damage >= Some(self.start) {
             return Ok(());
         }
         let path = snapshot::path(&self.dir, offset);

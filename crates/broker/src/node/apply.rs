@@ -310,12 +310,14 @@ impl Node {
             let checkpoints = &maintenance.checkpoints;
             (of(&checkpoints.recovery_points), of(&checkpoints.log_starts), checkpoints.clean)
         };
+        // If the topic was compacted earlier, recovery would take the gaps and empty segments for a lost tail.
+        let cleaned = self.cleaner_checkpoint(partition).filter(|_| known && !config.compact);
         let open = OpenLog {
             dir: dir.partition_dir(partition),
             config: config.clone(),
             topic_id: Some(topic_id),
             log_start_offset,
-            recovery_point,
+            recovery_point: recovery_point.max(cleaned.unwrap_or(0)),
             clean_shutdown: clean,
             replicated,
             journal: journal_recovery.filter(|_| known),

@@ -44,7 +44,8 @@ impl Identity {
                 Some(id) if lacks_metadata => return Err(not_formatted(config, &config.metadata_log_dir, id)),
                 Some(id) if !is_single => return Err(not_formatted(config, path, id)),
                 None if !is_single => {
-                    let options = quorum_options(config, " --standalone|--initial-controllers LIST|--no-initial-controllers");
+                    let options =
+                        quorum_options(config, " --standalone|--initial-controllers LIST|--no-initial-controllers");
                     return Err(NodeError::Unformatted { path: config.metadata_log_dir.clone(), options });
                 }
                 _ => {}

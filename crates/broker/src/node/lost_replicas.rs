@@ -7,9 +7,7 @@
 
 use std::sync::Arc;
 
-use andiron_metadata::image::{
-    Broker, DATA_LOSS_DIRECTORY, Image, NO_LEADER, Partition, UNASSIGNED_DIRECTORY,
-};
+use andiron_metadata::image::{Broker, DATA_LOSS_DIRECTORY, Image, NO_LEADER, Partition, UNASSIGNED_DIRECTORY};
 use andiron_protocol::Uuid;
 use andiron_storage::{Log, LogDir, LogDirError, TopicPartition};
 

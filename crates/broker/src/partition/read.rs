@@ -148,7 +148,12 @@ impl Partition {
 
     /// Calls [`andiron_storage::Log::repair`]; returns whether the batch is valid now.
     pub(crate) fn repair(&self, offset: i64, replica: Option<&[u8]>, now: i64) -> bool {
-        self.update(now, |core, _| core.log.as_mut().is_none_or(|log| log.repair(offset, replica).unwrap_or(false)))
+        self.update(now, |core, _| {
+            let Some(log) = &mut core.log else { return true };
+            let is_valid = log.repair(offset, replica).unwrap_or(false) && log.reload_repaired(now).is_ok();
+            core.restore_unreplicated();
+            is_valid
+        })
     }
 
     /// Lets the next read that finds corruption start another repair, and the cleaner try again.

@@ -105,6 +105,16 @@ impl Brokers {
         self.until(|brokers| brokers.nodes.values().all(|node| node.image().broker(id).unwrap().fenced));
     }
 
+    /// Shuts a broker down cleanly.
+    pub(crate) fn stop(&mut self, id: i32) {
+        self.nodes[&id].begin_shutdown(self.now);
+        self.until(|brokers| brokers.nodes[&id].status() == NodeStatus::ShutDown);
+        let node = self.nodes.remove(&id).unwrap();
+        node.drain();
+        node.stop();
+        node.close(self.now);
+    }
+
     fn deliver(&self, message: Message) {
         let broken = || Err(NetworkError::Disconnected("closed".to_owned()));
         match message {

@@ -9,6 +9,7 @@ mod deposed;
 mod full_disk;
 mod journal;
 mod mixed_versions;
+mod lost_disks;
 mod node;
 mod produce_and_fetch;
 mod refusals;

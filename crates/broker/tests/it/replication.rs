@@ -77,7 +77,7 @@ impl Brokers {
         }
     }
 
-    fn produce(&mut self, broker: i32, acks: i16, count: usize) -> Result<i64, ErrorCode> {
+    pub(crate) fn produce(&mut self, broker: i32, acks: i16, count: usize) -> Result<i64, ErrorCode> {
         self.write(broker, &produce_request(acks, records(count)).with_timeout_ms(30_000))
     }
 
@@ -88,7 +88,7 @@ impl Brokers {
     }
 
     #[track_caller]
-    fn await_isr(&mut self, isr: &[i32]) {
+    pub(crate) fn await_isr(&mut self, isr: &[i32]) {
         self.until(|brokers| {
             brokers.nodes.values().all(|node| {
                 let mut found = node.image().partition("orders", 0).unwrap().isr.clone();

@@ -6,6 +6,8 @@ use andiron_metadata::config::properties;
 use andiron_protocol::{KafkaUuid as _, Uuid};
 use andiron_server::{BrokerConfig, SCHEMA_REGISTRY_LISTENERS, SPARK_CONNECT_PORT};
 
+use crate::data_folder;
+
 /// The first nodes are controllers too.
 const CONTROLLERS_MAX: u16 = 3;
 
@@ -44,9 +46,26 @@ pub(super) fn configs(
         let own = node_settings(single, index, brokers)?.into_iter().map(|(key, value)| (key.to_owned(), value));
         configs.push(BrokerConfig::from_properties(file, shared.iter().cloned().chain(own).collect())?);
     }
+    check_metadata_survives(&configs)?;
     let cluster_id = configs.iter().find_map(stored_cluster_id).unwrap_or_else(|| Uuid::random().to_kafka());
     configs.iter_mut().for_each(|config| config.cluster_id = Some(cluster_id.clone()));
     Ok(configs)
+}
+
+/// A majority of controllers with new folders would elect one of themselves, and begin without the others' topics.
+fn check_metadata_survives(configs: &[BrokerConfig]) -> anyhow::Result<()> {
+    let controllers = configs.iter().filter(|config| config.is_controller).map(|config| &config.metadata_log_dir);
+    let (new, used): (Vec<_>, Vec<_>) = controllers.partition(|dir| data_folder::is_new(dir));
+    let with_topics = configs.iter().flat_map(|config| &config.log_dirs).find(|dir| data_folder::has_topics(dir));
+    if let Some(kept) = with_topics.filter(|_| new.len() > used.len()) {
+        let new: Vec<String> = new.iter().map(|dir| dir.display().to_string()).collect();
+        bail!(
+            "{} has topics, but most of their cluster's controllers have no data: restore {}, or set log.dirs to another folder for a new cluster",
+            kept.display(),
+            new.join(", ")
+        );
+    }
+    Ok(())
 }
 
 fn node_settings(single: &BrokerConfig, index: u16, brokers: u16) -> anyhow::Result<Vec<(&'static str, String)>> {
@@ -100,6 +119,18 @@ mod tests {
     fn two_nodes_do_not_wait_for_a_third() {
         let nodes = configs(&BrokerConfig::from_properties(None, Vec::new()).unwrap(), None, &[], 2).unwrap();
         assert_eq!(INTERNAL_FACTORS.map(|key| nodes[1].settings.int(key)), [2, 2]);
+    }
+
+    #[test]
+    fn a_cluster_that_lost_most_of_its_folders_does_not_begin_again() {
+        let root = tempfile::tempdir().unwrap();
+        let overrides = vec![("log.dirs".to_owned(), root.path().join("log").display().to_string())];
+        let single = BrokerConfig::from_properties(None, overrides.clone()).unwrap();
+        for (kept, starts) in [("log-3", false), ("log-2", true)] {
+            std::fs::create_dir_all(root.path().join(kept).join("orders-0")).unwrap();
+            std::fs::write(root.path().join(kept).join("meta.properties"), "").unwrap();
+            assert_eq!(configs(&single, None, &overrides, 3).is_ok(), starts);
+        }
     }
 
     #[test]

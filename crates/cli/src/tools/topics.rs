@@ -71,6 +71,9 @@ pub(super) fn run(args: &[String]) -> u8 {
         log_error(LOGGER, format_args!("{}\n", thrown.trace()));
         if let Some(brokers) = given.has("replication-factor").then(|| registered_brokers(thrown.text())).flatten() {
             complain(format_args!("Did you mean --replication-factor {brokers}?"));
+            if brokers == 1 {
+                complain("More replicas need more brokers: `andiron serve --brokers 3` starts a cluster for development, with data of its own.");
+            }
         }
         1
     })

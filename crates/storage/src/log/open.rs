@@ -84,6 +84,7 @@ impl Log {
             producers: ProducerState::default(),
             snapshots: found.snapshots,
             loaded_snapshot: None,
+            replayed_damage: None,
             epochs,
             pending,
             marks: VecDeque::new(),

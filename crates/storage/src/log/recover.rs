@@ -69,10 +69,10 @@ impl Log {
         while at < self.segments.len() {
             let next = self.scan_segment(at, true, journal, &mut last_end, recovered)?;
             // A gap in offsets: everything after it was written later and never acknowledged, so truncate here. Gaps in
-            // compacted logs are expected.
+            // compacted logs are expected, and no record is missing below the log start offset.
             // A follower's first batch may begin below its recovery point, if the log start offset is inside it.
             let unsynced = next >= recovery_point || (open.replicated && at == 0 && self.segments[0].size == 0);
-            let hole = self.segments.get(at + 1).is_some_and(|s| s.base > next) && unsynced;
+            let hole = self.segments.get(at + 1).is_some_and(|s| s.base > next.max(open.log_start_offset)) && unsynced;
             if hole && !self.config.compact {
                 recovered.dropped_segments.extend(self.segments[at + 1..].iter().map(|s| s.base));
                 self.drop_segments_from(at + 1)?;
@@ -352,7 +352,7 @@ impl Log {
         let from = self.producers.map_end_offset;
         self.loaded_snapshot = Some(from);
         if verify {
-            self.correct_flipped_bits(from, usable)?;
+            self.replayed_damage = self.correct_flipped_bits(from, usable)?;
         }
         self.recall_batches(from, now)?;
         let mut rebuilt = false;

@@ -1,4 +1,4 @@
-//! Overwrites corrupt batches in place, so that no offset, index or producer state changes.
+//! Overwrites corrupt batches in place, so that no offset or index changes.
 
 use std::io::{self, IoSlice};
 
@@ -37,9 +37,14 @@ impl Log {
         Ok(true)
     }
 
-    /// Corrects single flipped bits in a range of offsets, up to the first batch that needs another replica. A corrupt header
-    /// that is replayed would stay in the producer state after its repair, for example as a transaction that never ends.
-    pub(super) fn correct_flipped_bits(&mut self, mut offset: i64, below: i64) -> Result<(), LogError> {
+    /// Replays the producer state again if it was replayed over a corrupt batch; to be called after [`Log::repair`]. Such a
+    /// header can leave a transaction that never ends, or hide a producer's last batches.
+    pub fn reload_repaired(&mut self, now: i64) -> Result<(), LogError> {
+        if self.replayed_damage.is_some() { self.reload_producers(now, None, true) } else { Ok(()) }
+    }
+
+    /// Corrects single flipped bits in a range of offsets. Returns the offset of the first batch that needs another replica.
+    pub(super) fn correct_flipped_bits(&mut self, mut offset: i64, below: i64) -> Result<Option<i64>, LogError> {
         let mut corrected = None;
         loop {
             let read = self.read_verified(offset, usize::MAX, below, true)?;
@@ -49,7 +54,7 @@ impl Log {
                 || corrected.replace(offset) == Some(offset)
                 || !self.repair(offset, None)?
             {
-                return Ok(());
+                return Ok(read.damage.map(|_| offset));
             }
         }
     }

@@ -40,7 +40,15 @@ struct OffsetWaiter {
 impl Loader {
     pub(super) fn new(config: &BrokerConfig, image: Image, now: i64) -> Loader {
         let standby = Controller::new(image.clone(), Arc::clone(&config.settings));
-        Loader { standby, image, last_timestamp: now, bytes_since_snapshot: 0, last_snapshot: now, waiters: Vec::new(), replaced: BTreeMap::new() }
+        Loader {
+            standby,
+            image,
+            last_timestamp: now,
+            bytes_since_snapshot: 0,
+            last_snapshot: now,
+            waiters: Vec::new(),
+            replaced: BTreeMap::new(),
+        }
     }
 
     /// The committed metadata.

@@ -8,8 +8,8 @@ fn new_log(place: &Fixture) -> Log {
     place.open(small(), true, 0).0
 }
 
-fn recover_replica(log: &Log, recovery_point: i64) -> Log {
-    let open = OpenLog {
+fn replica_options(log: &Log, recovery_point: i64) -> OpenLog {
+    OpenLog {
         dir: log.dir.clone(),
         config: small(),
         topic_id: log.topic_id,
@@ -19,8 +19,11 @@ fn recover_replica(log: &Log, recovery_point: i64) -> Log {
         replicated: true,
         journal: None,
         now: NOW,
-    };
-    Log::open(log.disk.clone(), log.partition.clone(), open).unwrap().0
+    }
+}
+
+fn recover_replica(log: &Log, recovery_point: i64) -> Log {
+    Log::open(log.disk.clone(), log.partition.clone(), replica_options(log, recovery_point)).unwrap().0
 }
 
 fn all_bytes(log: &Log) -> Bytes {
@@ -255,6 +258,40 @@ fn a_flipped_bit_does_not_get_into_the_producer_state() {
     log.truncate_to(20, NOW).unwrap();
     assert!(log.producers().is_empty());
     assert_eq!(log.read_verified(0, usize::MAX, 20, true).unwrap().next_offset, 20);
+}
+
+#[test]
+fn producer_state_that_was_replayed_over_a_corrupt_batch_is_right_after_the_repair() {
+    for restarts in [false, true] {
+        let place = Fixture::new();
+        let mut log = new_log(&place);
+        fill_epochs(&mut log, [1; 3]);
+        let intact = all_bytes(&log);
+        overwrite(&log, 43, &[0; 14]);
+        log.truncate_to(20, NOW).unwrap();
+        assert!(!log.producers().is_empty());
+        if restarts {
+            log.roll(NOW).unwrap();
+            log.close_clean().unwrap();
+            log = recover_replica(&log, 20);
+        }
+
+        assert!(log.repair(0, Some(&intact)).unwrap());
+        log.reload_repaired(NOW).unwrap();
+        assert!(log.producers().is_empty());
+    }
+}
+
+#[test]
+fn an_empty_first_segment_below_the_log_start_offset_costs_no_record() {
+    let place = Fixture::new();
+    let mut log = new_log(&place);
+    fill_epochs(&mut log, [1; 22]);
+    log.segments[0].log().unwrap().set_len(0).unwrap();
+    let start = log.segments[1].base;
+    let open = OpenLog { log_start_offset: start, ..replica_options(&log, 0) };
+    let log = Log::open(log.disk.clone(), log.partition.clone(), open).unwrap().0;
+    expect_records(&log, start, 220);
 }
 
 #[test]
