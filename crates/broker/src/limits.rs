@@ -146,6 +146,12 @@ pub(crate) const MARKER_RETRY_MS: i64 = 100;
 /// The records of a larger controller decision are split into batches, within a metadata transaction. Kafka's limit is 8 MiB.
 pub(crate) const METADATA_BATCH_BYTES_MAX: usize = 4 << 20;
 
+/// A stored batch of the metadata log that claims to be larger is corrupt. Apache Kafka writes up to 8 MiB.
+pub(crate) const METADATA_BATCH_BYTES_READ_MAX: usize = 64 << 20;
+
+/// The least time between two repairs of the metadata log.
+pub(crate) const METADATA_REPAIR_INTERVAL_MS: i64 = 1_000;
+
 /// Requests that may wait for the controller; more are refused as busy.
 pub(crate) const CONTROLLER_CALLS_MAX: usize = 10_000;
 

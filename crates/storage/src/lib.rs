@@ -29,6 +29,7 @@ pub use journal::{Journal, JournalRecovery, Tail, Unsynced};
 pub use log::{Log, OpenLog, VerifiedRead, remove_deleted};
 pub use log_dir::{LogDir, LogDirError, MetaProperties};
 pub use producer_state::{ProducerBatch, ProducerEntry};
+pub use segment::{file_name, parse_file_name};
 pub use txn_index::AbortedTransaction;
 pub use types::{
     AppendError, AppendInfo, AppendOrigin, DeletedFiles, LogError, ReadError, ReadOutcome, RecordError, RecordErrors,

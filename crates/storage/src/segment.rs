@@ -22,12 +22,12 @@ pub(crate) const CLEANED: &str = ".cleaned";
 pub(crate) const SWAP: &str = ".swap";
 
 /// The name of a segment's file.
-pub(crate) fn file_name(base: i64, suffix: &str) -> String {
+pub fn file_name(base: i64, suffix: &str) -> String {
     format!("{base:020}.{suffix}")
 }
 
 /// The base offset and the suffix of a segment's (or snapshot's) file name.
-pub(crate) fn parse_file_name(name: &str) -> Option<(i64, &str)> {
+pub fn parse_file_name(name: &str) -> Option<(i64, &str)> {
     let (base, suffix) = name.split_once('.')?;
     if base.len() != 20 || !base.bytes().all(|b| b.is_ascii_digit()) {
         return None;

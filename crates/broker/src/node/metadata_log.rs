@@ -1,5 +1,9 @@
 //! The files of `__cluster_metadata-0` in Kafka's formats: the log, its snapshots and `quorum-state`.
 
+mod repair;
+mod survey;
+mod synced_end;
+
 use std::fmt::Display;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -15,10 +19,14 @@ use andiron_protocol::Uuid;
 use andiron_protocol::batch::{Batch, Batches};
 use andiron_replication::limits::SNAPSHOT_BYTES_MAX;
 use andiron_replication::quorum::wire::{TOPIC, TOPIC_ID};
-use andiron_replication::quorum::{LogIndex, QuorumState, QuorumStorage, SnapshotId, StorageError, Voter};
+use andiron_replication::quorum::{
+    LogIndex, LogPosition, QuorumState, QuorumStorage, SnapshotId, SnapshotReader, StorageError, Voter,
+};
 use andiron_storage::disk::{OpenMode, is_no_space, read_small, replace_small};
-use andiron_storage::{Disk, Log, LogConfig, LogDir, LogError, OpenLog, TopicPartition};
+use andiron_storage::{Disk, FreeSpace, Log, LogConfig, LogDir, LogError, OpenLog, TopicPartition};
 
+use self::repair::{BACKUP, Repair};
+use self::synced_end::SyncedEnd;
 use super::NodeError;
 use crate::config::BrokerConfig;
 use crate::limits::REPLAY_STEP_BYTES;
@@ -34,12 +42,18 @@ const INITIAL: SnapshotId = SnapshotId { end_offset: 0, epoch: 0 };
 /// The storage of this node's replica.
 pub(super) struct MetadataLog {
     disk: Arc<dyn Disk>,
+    space: Arc<FreeSpace>,
     log: Log,
+    synced_end: SyncedEnd,
     pub(super) wall_clock: WallClock,
     /// Why the files can no longer be used.
     pub(super) failure: Option<String>,
     /// Whether the last write found the disk full.
     pub(super) is_full: bool,
+    /// A read has failed, and [`MetadataLog::repair`] is due.
+    pub(super) is_corrupt: bool,
+    /// Records that were lost have not been fetched again yet.
+    is_incomplete: bool,
 }
 
 /// What a node starts from.
@@ -82,50 +96,84 @@ pub(super) fn format(
     replace_small(disk, &path, &bytes).map_err(|e| wrong(&path, e))
 }
 
-/// Opens the log, loads its latest snapshot and indexes the records after it.
+/// Opens the log, after a repair if it is corrupt, loads its latest snapshot and indexes the records after it.
 pub(super) fn open(
     config: &BrokerConfig,
     dir: &LogDir,
     cluster_id: &str,
     now: i64,
 ) -> Result<StoredMetadata, NodeError> {
-    let disk = Arc::clone(dir.disk());
-    let partition = TopicPartition::new(TOPIC, 0);
-    let path = dir.partition_dir(&partition);
+    let (disk, space) = (Arc::clone(dir.disk()), Arc::clone(dir.free_space()));
+    let path = dir.partition_dir(&TopicPartition::new(TOPIC, 0));
+    let state = read_state(&*disk, &path)?;
+    let bootstrap = read_file(&*disk, &dir.path().join(BOOTSTRAP), snapshot::read_bootstrap)?;
+    let mut synced_end = SyncedEnd::read(&disk, &path).map_err(|e| wrong(&path, e))?;
+
+    let is_clean = dir.was_clean();
+    let repair =
+        Repair { config, disk: &*disk, dir: &path, state: state.as_ref(), synced_end: &mut synced_end, is_clean };
+    let is_repaired = disk.exists(&path) && repair.run()?;
+
+    let log = open_log(config, &disk, &space, path, is_clean && !is_repaired, now)?;
+    let mut log = MetadataLog {
+        disk,
+        space,
+        log,
+        synced_end,
+        wall_clock: WallClock::default(),
+        failure: None,
+        is_full: false,
+        is_corrupt: false,
+        is_incomplete: false,
+    };
+    let (index, image) = log.load(cluster_id, now)?;
+    Ok(StoredMetadata { log, index, state, image, bootstrap: bootstrap.unwrap_or_else(features::fresh) })
+}
+
+fn open_log(
+    config: &BrokerConfig,
+    disk: &Arc<dyn Disk>,
+    space: &Arc<FreeSpace>,
+    dir: PathBuf,
+    clean_shutdown: bool,
+    now: i64,
+) -> Result<Log, LogError> {
     let open = OpenLog {
-        dir: path.clone(),
+        dir,
         config: log_config(config),
         topic_id: Some(TOPIC_ID),
         log_start_offset: 0,
         recovery_point: 0,
-        clean_shutdown: dir.was_clean(),
+        clean_shutdown,
         replicated: false,
         journal: None,
         now,
     };
-    let (mut log, _) = Log::open(Arc::clone(&disk), partition, open)?;
-    log.set_free_space(Arc::clone(dir.free_space()));
-    let state =
-        read_file(&*disk, &path.join(QUORUM_STATE), |bytes| QuorumState::from_json(&String::from_utf8_lossy(bytes)))?;
-    let bootstrap = read_file(&*disk, &dir.path().join(BOOTSTRAP), snapshot::read_bootstrap)?;
-    let mut log = MetadataLog { disk, log, wall_clock: WallClock::default(), failure: None, is_full: false };
-    let (mut index, mut image) = (LogIndex::new(INITIAL, None), Image::new(cluster_id));
-    if let Some(id) = log.snapshots().map_err(|e| wrong(&path, e))?.pop() {
-        let contents = log.load_snapshot(id, cluster_id)?;
-        index = LogIndex::new(id, contents.voters);
-        if id != INITIAL {
-            image = contents.image;
-            log.discard_if_behind(id, now)?;
-        }
-    }
-    while index.end().offset < log.log.log_end_offset() {
-        let offset = index.end().offset;
-        let batches = log.log.read_batches(offset, REPLAY_STEP_BYTES).map_err(|e| wrong(&path, e))?;
-        if index.extend(&batches, i32::MAX).map_err(|e| wrong(&path, e))? == 0 {
-            return Err(wrong(&path, format!("nothing can be read at offset {offset}")));
-        }
-    }
-    Ok(StoredMetadata { log, index, state, image, bootstrap: bootstrap.unwrap_or_else(features::fresh) })
+    let (mut log, _) = Log::open(Arc::clone(disk), TopicPartition::new(TOPIC, 0), open)?;
+    log.set_free_space(Arc::clone(space));
+    Ok(log)
+}
+
+fn read_state(disk: &dyn Disk, dir: &Path) -> Result<Option<QuorumState>, NodeError> {
+    read_file(disk, &dir.join(QUORUM_STATE), |bytes| QuorumState::from_json(&String::from_utf8_lossy(bytes)))
+}
+
+/// The stored snapshots, oldest first.
+fn list_snapshots(disk: &dyn Disk, dir: &Path) -> io::Result<Vec<SnapshotId>> {
+    Ok(disk.list(dir)?.iter().filter_map(|entry| SnapshotId::from_file_name(&entry.name)).collect())
+}
+
+/// The size of a file and its bytes from `position` on.
+fn read_range(disk: &dyn Disk, path: &Path, position: u64, bytes_max: usize) -> io::Result<(u64, Bytes)> {
+    let file = disk.open(path, OpenMode::Read)?;
+    let size = file.size()?;
+    let mut bytes = vec![0; size.saturating_sub(position).min(bytes_max as u64) as usize];
+    file.read_exact_at(&mut bytes, position)?;
+    Ok((size, bytes.into()))
+}
+
+fn read_snapshot_file(disk: &dyn Disk, dir: &Path, id: SnapshotId) -> io::Result<Bytes> {
+    read_range(disk, &dir.join(id.file_name()), 0, SNAPSHOT_BYTES_MAX).map(|(_, bytes)| bytes)
 }
 
 fn read_file<T, E: Display>(
@@ -154,14 +202,55 @@ impl MetadataLog {
         self.log.dir()
     }
 
-    /// Makes all appends durable.
-    pub(super) fn sync(&mut self) {
+    /// Makes all appends durable. `end` is the end of the log.
+    pub(super) fn sync(&mut self, end: LogPosition) {
         match self.log.sync_ticket().map(|ticket| ticket.run().map(|()| ticket)) {
             Some(Ok(ticket)) => self.log.synced(&ticket),
             Some(Err(error)) => _ = self.fail(error),
             None if self.log.is_offline() => _ = self.fail("the log is offline"),
             None => {}
         }
+        if self.failure.is_some() || end < self.synced_end() {
+            return;
+        }
+
+        self.synced_end.advance(end);
+        if std::mem::take(&mut self.is_incomplete) {
+            tracing::info!(end_offset = end.offset, "the lost records of the metadata log were fetched again");
+            let _ = self.disk.remove_dir_all(&self.path().join(BACKUP));
+        }
+    }
+
+    /// Repairs the files of a log that is synced, and opens it again. Returns the index of the records that are left.
+    pub(super) fn repair(
+        &mut self,
+        config: &BrokerConfig,
+        cluster_id: &str,
+        now: i64,
+    ) -> Result<LogIndex, StorageError> {
+        self.is_corrupt = false;
+        let (dir, now) = (self.path().to_owned(), self.timestamp(now));
+        let mut reopen = || {
+            let (disk, state) = (&*self.disk, read_state(&*self.disk, &dir)?);
+            Repair { config, disk, dir: &dir, state: state.as_ref(), synced_end: &mut self.synced_end, is_clean: true }
+                .run()?;
+            self.log = open_log(config, &self.disk, &self.space, dir.clone(), false, now)?;
+            self.load(cluster_id, now)
+        };
+        let (index, _) = reopen().map_err(|error| self.fail(error))?;
+
+        self.sync(index.end());
+        Ok(index)
+    }
+
+    /// Whether a snapshot is complete and has valid checksums.
+    pub(super) fn verify_snapshot(&mut self, id: SnapshotId) -> bool {
+        let bytes = read_snapshot_file(&*self.disk, self.path(), id);
+        let is_valid = bytes.is_ok_and(|bytes| SnapshotReader::read(&bytes).is_ok());
+
+        let is_replaced = || list_snapshots(&*self.disk, self.path()).is_ok_and(|all| all.last() > Some(&id));
+        self.is_corrupt |= !is_valid && !is_replaced();
+        is_valid
     }
 
     /// Closes the log so that the next start needs no recovery.
@@ -172,14 +261,14 @@ impl MetadataLog {
     /// Reads and decodes a snapshot.
     pub(super) fn load_snapshot(&self, id: SnapshotId, cluster_id: &str) -> Result<SnapshotContents, NodeError> {
         let path = self.path().join(id.file_name());
-        let (_, bytes) = self.read_range(id, 0, SNAPSHOT_BYTES_MAX).map_err(|e| wrong(&path, e))?;
+        let bytes = read_snapshot_file(&*self.disk, self.path(), id).map_err(|e| wrong(&path, e))?;
         snapshot::read(&bytes, id, cluster_id).map_err(|e| wrong(&path, e))
     }
 
     /// Stores a snapshot. Of the older ones the latest stays, as does the one that the directory was formatted with.
     pub(super) fn write_snapshot(&mut self, id: SnapshotId, bytes: &[u8]) -> Result<(), StorageError> {
         self.replace(&id.file_name(), bytes)?;
-        let removed = self.snapshots().and_then(|all| {
+        let removed = list_snapshots(&*self.disk, self.path()).and_then(|all| {
             let mut obsolete = all.iter().filter(|old| **old < id && **old != INITIAL).rev().skip(1);
             obsolete.try_for_each(|old| self.disk.remove_file(&self.path().join(old.file_name())))
         });
@@ -206,17 +295,46 @@ impl MetadataLog {
         Ok(())
     }
 
-    /// The stored snapshots, oldest first.
-    fn snapshots(&self) -> io::Result<Vec<SnapshotId>> {
-        Ok(self.disk.list(self.path())?.iter().filter_map(|entry| SnapshotId::from_file_name(&entry.name)).collect())
+    /// Loads the latest snapshot and indexes the records after it.
+    fn load(&mut self, cluster_id: &str, now: i64) -> Result<(LogIndex, Image), NodeError> {
+        let path = self.path().to_owned();
+        let (mut index, mut image) = (LogIndex::new(INITIAL, None), Image::new(cluster_id));
+        if let Some(id) = list_snapshots(&*self.disk, &path).map_err(|e| wrong(&path, e))?.pop() {
+            let contents = self.load_snapshot(id, cluster_id)?;
+            index = LogIndex::new(id, contents.voters);
+            if id != INITIAL {
+                image = contents.image;
+                self.discard_if_behind(id, now)?;
+            }
+        }
+
+        while index.end().offset < self.log.log_end_offset() {
+            let offset = index.end().offset;
+            let batches = self.log.read_batches(offset, REPLAY_STEP_BYTES).map_err(|e| wrong(&path, e))?;
+            if index.extend(&batches, i32::MAX).map_err(|e| wrong(&path, e))? == 0 {
+                return Err(wrong(&path, format!("nothing can be read at offset {offset}")));
+            }
+        }
+
+        self.is_incomplete = index.end() < self.synced_end();
+        Ok((index, image))
     }
 
-    fn read_range(&self, id: SnapshotId, position: u64, bytes_max: usize) -> io::Result<(u64, Bytes)> {
-        let file = self.disk.open(&self.path().join(id.file_name()), OpenMode::Read)?;
-        let size = file.size()?;
-        let mut bytes = vec![0; size.saturating_sub(position).min(bytes_max as u64) as usize];
-        file.read_exact_at(&mut bytes, position)?;
-        Ok((size, bytes.into()))
+    /// Whether these are whole batches from `offset` on, as they were appended.
+    fn are_valid(&self, batches: &[u8], offset: i64) -> bool {
+        let mut next = None;
+        let is_valid = |batch: Batch<'_>| {
+            let (base, end) = (batch.header.base_offset, batch.header.next_offset());
+            next.replace(end).map_or((base..end).contains(&offset), |next| next == base)
+                && self.log.epoch_for_offset(base).is_none_or(|epoch| epoch == batch.header.partition_leader_epoch)
+                && batch.check_crc().is_ok()
+        };
+        !batches.is_empty() && Batches::new(batches).map_while(Result::ok).all(is_valid)
+    }
+
+    /// To be called before the end of the log goes back at the leader's demand.
+    fn forget_synced_end(&mut self) -> Result<(), StorageError> {
+        if self.is_incomplete { Ok(()) } else { self.synced_end.clear().map_err(|error| self.fail(error)) }
     }
 
     fn replace(&mut self, name: &str, bytes: &[u8]) -> Result<(), StorageError> {
@@ -247,29 +365,37 @@ impl QuorumStorage for MetadataLog {
         self.wall_clock.at(now)
     }
 
+    fn synced_end(&self) -> LogPosition {
+        self.synced_end.position.unwrap_or_default()
+    }
+
     fn durable_end(&self) -> i64 {
         self.log.synced_offset()
     }
 
     fn read(&mut self, offset: i64, bytes_max: usize) -> Result<Bytes, StorageError> {
-        let bytes = self.log.read_batches(offset, bytes_max).map_err(|error| self.fail(error))?;
-        if bytes.is_empty() || Batches::new(&bytes).any(|batch| batch.and_then(|batch| batch.check_crc()).is_err()) {
-            return Err(self.fail(format!("a batch at or after offset {offset} is corrupt")));
-        }
-        Ok(bytes)
+        let batches = self.log.read_batches(offset, bytes_max).ok().filter(|batches| self.are_valid(batches, offset));
+        self.is_corrupt |= batches.is_none();
+        batches.ok_or(StorageError)
     }
 
     fn truncate(&mut self, offset: i64, now: i64) -> Result<i64, StorageError> {
         tracing::info!(from = self.log.log_end_offset(), to = offset, "metadata log truncated");
+        self.forget_synced_end()?;
         self.log.truncate_to(offset, self.timestamp(now)).map_err(|error| self.fail(error))?;
         Ok(self.log.log_end_offset())
     }
 
     fn read_snapshot(&mut self, id: SnapshotId, position: u64, bytes_max: usize) -> Option<(u64, Bytes)> {
-        self.read_range(id, position, bytes_max).ok()
+        // A replica that got a corrupt snapshot would ask for it for ever.
+        if position == 0 && id != INITIAL && !self.verify_snapshot(id) {
+            return None;
+        }
+        read_range(&*self.disk, &self.path().join(id.file_name()), position, bytes_max).ok()
     }
 
     fn install_snapshot(&mut self, id: SnapshotId, bytes: &[u8], now: i64) -> Result<(), StorageError> {
+        self.forget_synced_end()?;
         self.write_snapshot(id, bytes)?;
         tracing::info!(end_offset = id.end_offset, bytes = bytes.len(), "metadata snapshot fetched");
         self.log.truncate_fully_and_start_at(id.end_offset, self.timestamp(now)).map_err(|error| self.fail(error))

@@ -22,7 +22,9 @@ use andiron_protocol::{ErrorCode, Uuid};
 use self::election::Tally;
 use self::follower::Fetcher;
 use self::leader::Leadership;
-use super::{Address, Body, LogIndex, QuorumState, ReplicaKey, Request, Response, SnapshotId, Voter, VoterEndpoint};
+use super::{
+    Address, Body, LogIndex, LogPosition, QuorumState, ReplicaKey, Request, Response, SnapshotId, Voter, VoterEndpoint,
+};
 use crate::machine::Ticket;
 
 pub use leader::ReplicaProgress;
@@ -64,6 +66,11 @@ pub trait QuorumStorage {
     /// The record timestamp for the monotonic time `now`.
     fn timestamp(&self, now: i64) -> i64 {
         now
+    }
+    /// The furthest that the log was durable since it was last truncated for a leader. It is beyond the end of the log if
+    /// records were lost to corruption.
+    fn synced_end(&self) -> LogPosition {
+        LogPosition::default()
     }
     /// The offset below which the log is durable.
     fn durable_end(&self) -> i64;
@@ -353,9 +360,27 @@ impl<S: QuorumStorage> Replica<S> {
         self.log.voters().unwrap_or(&self.config.static_voters)
     }
 
-    /// Whether this replica is the whole quorum.
+    /// Whether this replica is the whole quorum. Records that it has lost may have added voters.
     pub fn is_only_voter(&self) -> bool {
-        self.voters().len() == 1 && self.is_voter()
+        self.voters().len() == 1 && self.is_voter() && !self.has_lost_records()
+    }
+
+    /// Whether the log lacks records that this replica may have acknowledged. Until it has fetched them again it is no candidate,
+    /// and votes as if it still had them.
+    pub fn has_lost_records(&self) -> bool {
+        self.log.end() < self.storage.synced_end()
+    }
+
+    /// Continues with a log whose storage was repaired, and which may now start later or end earlier.
+    pub fn replace_log(&mut self, log: LogIndex) {
+        if log.end() != self.log.end() {
+            self.resign();
+            if !matches!(self.role, Role::Resigned) {
+                self.become_unattached();
+            }
+        }
+        self.high_watermark = self.high_watermark.min(log.end().offset);
+        self.log = log;
     }
 
     /// Whether so many voters refuse connections that the rest are no majority.

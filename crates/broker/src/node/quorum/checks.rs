@@ -97,6 +97,11 @@ impl Driver {
 
     fn unreachable_quorum(&self) -> String {
         let (setting, peers) = self.quorum_location();
+        if self.replica.has_lost_records() {
+            return format!(
+                "this node has lost records of the metadata log and waits for a leader that has them: start all other controllers ({peers})"
+            );
+        }
         format!(
             "no leader of the controller quorum can be reached at {peers}: start a majority of the controllers, or correct {setting}"
         )

@@ -19,6 +19,7 @@ use super::probes::Probes;
 use super::unclean_recovery::UncleanRecovery;
 use super::{NEVER, NodeStatus, QuorumStatus, Task};
 use crate::config::BrokerConfig;
+use crate::limits::METADATA_REPAIR_INTERVAL_MS;
 use crate::network::{Endpoint, NetworkError};
 use crate::node::metadata_log::{MetadataLog, StoredMetadata};
 use crate::node::{Node, NodeError};
@@ -45,6 +46,7 @@ pub(in crate::node) struct Driver {
     pub(super) halted: bool,
     responders: BTreeMap<Ticket, Respond>,
     tickets: u64,
+    next_repair: i64,
     /// The role and epoch that were logged last.
     logged: (&'static str, i32),
 }
@@ -84,6 +86,7 @@ impl Driver {
             halted: false,
             responders: BTreeMap::new(),
             tickets: 0,
+            next_repair: now,
             logged: ("", -1),
         })
     }
@@ -115,6 +118,7 @@ impl Driver {
             self.watch_leader(node),
             self.replica.next_deadline(),
             self.loader.next_deadline(),
+            if self.replica.storage().is_corrupt { self.next_repair } else { NEVER },
             self.controller.as_ref().map_or(NEVER, ActiveController::next_deadline),
             self.lifecycle_deadline(),
             self.calls_deadline(),
@@ -210,10 +214,18 @@ impl Driver {
     }
 
     fn sync_log(&mut self, node: &Node) {
+        let end = self.replica.log().end();
         let log = self.replica.storage();
         let durable = log.durable_end();
-        log.sync();
+        log.sync(end);
         self.run_again |= log.durable_end() > durable;
+
+        if log.is_corrupt && log.failure.is_none() && self.now >= self.next_repair {
+            self.next_repair = self.now + METADATA_REPAIR_INTERVAL_MS;
+            self.repair_log(node);
+        }
+
+        let log = self.replica.storage();
         let Some(failure) = &log.failure else { return };
         let reason = format!("the metadata log in {} has failed: {failure}", log.path().display());
         if self.is_alone() && node.status() == NodeStatus::Ready {

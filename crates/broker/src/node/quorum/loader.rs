@@ -130,10 +130,13 @@ impl Driver {
         let (snapshot, committed) = (self.replica.log().snapshot(), self.replica.high_watermark());
         let (log, loader) = (self.replica.storage(), &mut self.loader);
         if loader.end() < snapshot.end_offset {
+            if !log.verify_snapshot(snapshot) {
+                return Ok(());
+            }
             let image = log.load_snapshot(snapshot, loader.image.cluster_id())?.image;
             loader.standby = Controller::new(image, Arc::clone(&node.config.settings));
         }
-        // The log keeps the cause of a failed read.
+        // A failed read leads to a repair.
         while loader.end() < committed
             && let Ok(batches) = log.read(loader.end(), REPLAY_STEP_BYTES)
         {
@@ -158,11 +161,27 @@ impl Driver {
         let interval = settings.long("metadata.log.max.snapshot.interval.ms");
         let is_due = loader.bytes_since_snapshot >= settings.long("metadata.log.max.record.bytes.between.snapshots")
             || (interval > 0 && now - loader.last_snapshot >= interval);
-        if is_due && loader.end() > self.replica.log().snapshot().end_offset && !loader.is_in_transaction() {
+        if is_due && loader.end() > self.replica.log().snapshot().end_offset && self.can_take_snapshot() {
             self.take_snapshot(now);
         }
         let start = self.replica.log().start_offset();
         self.replica.storage().apply_retention(start, now);
+    }
+
+    /// Replaces a corrupt log or snapshot. What was replayed is saved from the image, so only later records can be lost.
+    pub(super) fn repair_log(&mut self, node: &Node) {
+        if self.loader.end() >= self.replica.log().snapshot().end_offset.max(1) && self.can_take_snapshot() {
+            self.take_snapshot(self.now);
+        }
+
+        if let Ok(log) = self.replica.storage().repair(&node.config, self.loader.image.cluster_id(), self.now) {
+            self.replica.replace_log(log);
+            self.run_again = true;
+        }
+    }
+
+    fn can_take_snapshot(&self) -> bool {
+        !self.loader.is_in_transaction() && self.loader.end() <= self.replica.log().end().offset
     }
 
     fn take_snapshot(&mut self, now: i64) {

@@ -78,7 +78,7 @@ impl<S: QuorumStorage> Replica<S> {
         self.check_sender(epoch, candidate.id, voter)?;
         self.check_receiver(voter)?;
         self.learn(epoch, None, None)?;
-        let is_up_to_date = log_end >= self.log.end() && !self.must_lead;
+        let is_up_to_date = log_end >= self.log.end().max(self.storage.synced_end()) && !self.must_lead;
         let granted = match self.election {
             _ if pre_vote => is_up_to_date && !self.has_live_leader(),
             Election { leader: Some(_), .. } => false,
@@ -188,6 +188,7 @@ impl<S: QuorumStorage> Replica<S> {
         let previous = self.log.voters_at(changed_at - 1).filter(|_| self.high_watermark < changed_at);
         (self.is_voter() || previous.is_some_and(|voters| self.is_among(voters)))
             && !self.shutting_down
+            && !self.has_lost_records()
             && self.election.epoch < i32::MAX
     }
 

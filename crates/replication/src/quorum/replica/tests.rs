@@ -65,6 +65,29 @@ fn a_leader_that_is_killed_or_shuts_down_is_replaced_without_a_timeout() {
 }
 
 #[test]
+fn a_voter_that_lost_records_elects_no_leader_without_them() {
+    for seed in 0..12 {
+        let (mut cluster, [leader, follower, behind]) = settled(seed, seed % 2 == 0);
+        cluster.kill(behind);
+        let end = cluster.running[&leader].log().end().offset;
+        cluster.write(leader);
+        assert!(cluster.run(100).running[&leader].high_watermark() > end);
+
+        let (damaged, intact) = if seed % 4 < 2 { (leader, follower) } else { (follower, leader) };
+        cluster.kill(intact);
+        cluster.corrupt(damaged, if seed % 3 == 0 { 0 } else { end });
+        cluster.start(behind);
+        assert_eq!(cluster.run(20_000).leader(), None, "seed {seed}");
+
+        cluster.kill(behind);
+        cluster.start(intact);
+        assert!(cluster.run(10_000).leader().is_some(), "seed {seed}: it votes for a candidate that has them");
+        assert!(!cluster.running[&damaged].has_lost_records());
+        cluster.assert_converged();
+    }
+}
+
+#[test]
 fn an_isolated_leader_resigns_and_loses_its_uncommitted_records_and_voters() {
     let (mut cluster, [leader, follower, _]) = settled(1, true);
     cluster.isolate(leader);

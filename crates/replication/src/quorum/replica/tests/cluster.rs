@@ -24,6 +24,7 @@ pub(super) struct MemoryStorage {
     pub(super) snapshots_installed: usize,
     snapshots: BTreeMap<SnapshotId, Bytes>,
     durable_end: i64,
+    former_end: LogPosition,
 }
 
 impl MemoryStorage {
@@ -60,6 +61,10 @@ impl QuorumStorage for MemoryStorage {
         let batch = Batch::first(bytes).unwrap();
         assert_eq!(batch.bytes, bytes, "only the append of one batch is atomic");
         self.check_space().map(|()| _ = self.batches.insert(batch.header.next_offset(), Bytes::copy_from_slice(bytes)))
+    }
+
+    fn synced_end(&self) -> LogPosition {
+        self.former_end
     }
 
     fn durable_end(&self) -> i64 {
@@ -201,6 +206,16 @@ impl Cluster {
         for (ticket, _) in self.requests.clone().into_iter().filter(|(_, (_, to, ..))| *to == id) {
             self.schedule(1, Step::Complete(ticket, Err(SendError::Lost)));
         }
+    }
+
+    /// A running replica loses its log from `offset` on.
+    pub(super) fn corrupt(&mut self, id: i32, offset: i64) {
+        let replica = self.running.get_mut(&id).unwrap();
+        replica.storage.former_end = replica.log().end();
+        replica.storage.truncate(offset, self.now).unwrap();
+        replica.replace_log(replica.storage.index());
+        self.checked.remove(&id);
+        self.poll(id);
     }
 
     pub(super) fn isolate(&mut self, id: i32) {

@@ -1,0 +1,159 @@
+//! A metadata log or snapshot that is damaged.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use andiron_broker::config::BrokerConfig;
+use andiron_broker::{Node, NodeStatus, RealDisk};
+use andiron_protocol::batch::Batches;
+
+use crate::brokers::Brokers;
+use crate::node::{Fixture, START};
+
+type Damage = fn(&mut Vec<u8>);
+
+const DAMAGES: [(&str, Damage); 8] = [
+    ("a bit of a record", |bytes| flip(bytes, 1, 64)),
+    ("a bit of the last record", |bytes| *bytes.last_mut().unwrap() ^= 1),
+    ("a bit of a length", |bytes| flip(bytes, 1, 9)),
+    ("the last byte cut", |bytes| _ = bytes.pop()),
+    ("whole batches cut", |bytes| bytes.truncate(start_of_batch(bytes, 1))),
+    ("an empty file", Vec::clear),
+    // No checksum covers these two, and they mean nothing in a snapshot.
+    ("a bit of an offset", |bytes| flip(bytes, 1, 6)),
+    ("a bit of an epoch", |bytes| flip(bytes, 1, 14)),
+];
+
+fn start_of_batch(bytes: &[u8], index: usize) -> usize {
+    Batches::new(bytes).take(index).map(|batch| batch.unwrap().bytes.len()).sum()
+}
+
+fn flip(bytes: &mut [u8], batch: usize, at: usize) {
+    bytes[start_of_batch(bytes, batch) + at] ^= 1;
+}
+
+fn files(log_dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+    let paths = std::fs::read_dir(log_dir.join("__cluster_metadata-0")).unwrap().map(|entry| entry.unwrap().path());
+    paths.filter_map(|path| Some((path.clone(), std::fs::read(path).ok()?))).collect()
+}
+
+/// Changes the last file with this extension, and returns its path.
+fn damage(log_dir: &Path, extension: &str, change: Damage) -> PathBuf {
+    let has_extension = |path: &Path| path.extension().is_some_and(|found| found == extension);
+    let (path, mut bytes) = files(log_dir).into_iter().rfind(|(path, _)| has_extension(path)).unwrap();
+    change(&mut bytes);
+    std::fs::write(&path, bytes).unwrap();
+    path
+}
+
+fn open_alone(log_dir: &Path) -> Result<Arc<Node>, String> {
+    let overrides = vec![("log.dirs".to_owned(), log_dir.display().to_string())];
+    let config = BrokerConfig::from_properties(None, overrides).unwrap();
+    Node::open(config, Arc::new(RealDisk::new()), START).map_err(|error| error.to_string())
+}
+
+/// Stops a single node, and returns the folder that holds its `log`.
+fn stop(fixture: Fixture, is_clean: bool) -> tempfile::TempDir {
+    let Fixture { node, folder, now, .. } = fixture;
+    node.drain();
+    node.stop();
+    if is_clean {
+        node.close(now);
+    }
+    folder
+}
+
+#[track_caller]
+fn assert_whole(brokers: &mut Brokers, what: &str) {
+    brokers.run_for(200);
+    for (id, node) in &brokers.nodes {
+        assert_eq!(node.status(), NodeStatus::Ready, "{what}: node {id}");
+        assert!(node.image().topic("orders").is_some(), "{what}: node {id}");
+        assert!(!brokers.dir(*id).join("__cluster_metadata-0/corrupt").exists(), "{what}: node {id}");
+    }
+}
+
+#[test]
+fn a_broker_fetches_a_damaged_log_again() {
+    let mut brokers = Brokers::new("");
+    brokers.create("orders", &[1, 2, 3], &[]);
+    for (what, change) in DAMAGES {
+        brokers.kill(2);
+        let path = damage(&brokers.dir(2), "log", change);
+        brokers.start(2);
+
+        assert_whole(&mut brokers, what);
+        let original = std::fs::read(brokers.dir(0).join(path.strip_prefix(brokers.dir(2)).unwrap())).unwrap();
+        assert!(original.starts_with(&std::fs::read(path).unwrap()), "{what}");
+    }
+}
+
+#[test]
+fn a_broker_fetches_a_damaged_snapshot_again() {
+    let mut brokers = Brokers::new("metadata.log.max.record.bytes.between.snapshots=1\n");
+    brokers.create("orders", &[1, 2, 3], &[]);
+    for (what, change) in &DAMAGES[..6] {
+        brokers.kill(2);
+        damage(&brokers.dir(2), "checkpoint", *change);
+        damage(&brokers.dir(2), "log", Vec::clear);
+        brokers.start(2);
+        assert_whole(&mut brokers, what);
+    }
+}
+
+#[test]
+fn a_running_leader_replaces_a_damaged_log_or_snapshot_by_its_image() {
+    for (what, change) in DAMAGES {
+        let mut brokers = Brokers::new("");
+        brokers.create("orders", &[1, 2, 3], &[]);
+        for extension in ["log", "checkpoint"] {
+            brokers.kill(2);
+            std::fs::remove_dir_all(brokers.dir(2).join("__cluster_metadata-0")).unwrap();
+            damage(&brokers.dir(0), extension, change);
+            brokers.start(2);
+            assert_whole(&mut brokers, what);
+        }
+    }
+}
+
+#[test]
+fn a_single_voter_that_lost_records_names_the_file_and_changes_nothing() {
+    for (what, change) in DAMAGES {
+        for is_clean in [false, true] {
+            let fixture = Fixture::new();
+            fixture.metadata(&["orders"]);
+            let folder = stop(fixture, is_clean);
+            let log_dir = folder.path().join("log");
+            let intact = files(&log_dir);
+            let path = damage(&log_dir, "log", change);
+            let damaged = files(&log_dir);
+
+            for _ in 0..2 {
+                let error = open_alone(&log_dir).expect_err(what);
+                assert!(error.starts_with(&format!("{}: corrupt", path.display())), "{what}: {error}");
+                assert!(files(&log_dir) == damaged, "{what}");
+            }
+
+            std::fs::write(&path, &intact[&path]).unwrap();
+            assert!(open_alone(&log_dir).unwrap().image().topic("orders").is_some(), "{what}");
+        }
+    }
+}
+
+#[test]
+fn a_single_voter_starts_if_no_record_is_lost() {
+    let incomplete_write: Damage = |bytes| bytes.extend_from_within(..70);
+    for (extension, change) in [("log", incomplete_write), ("log", DAMAGES[0].1), ("checkpoint", Vec::clear)] {
+        let fixture = Fixture::with(&[("metadata.log.max.snapshot.interval.ms", "1000")]);
+        fixture.metadata(&["orders"]);
+        fixture.node.run_maintenance(fixture.now + 2_000);
+        fixture.metadata(&["later"]);
+        let folder = stop(fixture, false);
+        let log_dir = folder.path().join("log");
+
+        damage(&log_dir, extension, change);
+        let image = open_alone(&log_dir).unwrap().image();
+        assert!(image.topic("orders").is_some() && image.topic("later").is_some());
+    }
+}
