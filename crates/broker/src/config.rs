@@ -224,7 +224,7 @@ impl BrokerConfig {
     }
 
     /// The inter-broker listener, if clients have another one.
-    pub(crate) fn protected_listener(&self) -> Option<String> {
+    pub fn protected_listener(&self) -> Option<String> {
         (self.broker_listeners().count() > 1).then(|| self.inter_broker_listener())
     }
 

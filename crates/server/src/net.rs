@@ -49,7 +49,8 @@ pub(crate) struct Context {
 /// Accepts connections until the node drains.
 pub(crate) async fn accept(listener: TcpListener, context: Context) {
     let mut draining = context.draining.clone();
-    let is_internal = context.listener_type == ListenerType::Controller;
+    let is_internal = context.listener_type == ListenerType::Controller
+        || context.node.config().protected_listener().as_deref() == Some(&*context.listener);
     loop {
         let next = async {
             let (stream, peer, permit) = descriptors::accept(&listener, &context.listener, is_internal).await;
