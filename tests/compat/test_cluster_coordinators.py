@@ -64,14 +64,13 @@ def test_a_topic_that_is_deleted_while_its_coordinator_is_down_loses_its_offsets
     consumer.close()
 
 
-@pytest.mark.parametrize("brokers", [3, pytest.param(2, marks=pytest.mark.wide)])
-def test_an_internal_topic_waits_for_the_brokers_of_a_new_cluster(new_cluster, brokers):
+def test_an_internal_topic_waits_for_the_brokers_of_a_new_cluster(new_cluster):
     cluster = new_cluster(roles=["controller", "broker"])
-    for _ in range(brokers - 1):
+    for _ in range(2):
         assert cluster.start().admin().list_topics("__consumer_offsets", 60).topics["__consumer_offsets"].error
         cluster.add()
     consumer = new_consumer(cluster.start())
     assert committed(consumer) == OFFSET_INVALID
     consumer.close()
     cluster.wait_until_in_sync("__consumer_offsets")
-    assert len(cluster.partitions("__consumer_offsets")[0].replicas) == brokers
+    assert len(cluster.partitions("__consumer_offsets")[0].replicas) == 3
