@@ -1,9 +1,11 @@
 """A node that runs out of open files or threads."""
 import contextlib
+import os
 import resource
 import socket
 import subprocess
 import sys
+import urllib.request
 
 import pytest
 from confluent_kafka import Consumer, Producer, TopicPartition
@@ -11,7 +13,8 @@ from nodes import Cluster, free_ports, wait_for
 
 pytestmark = [pytest.mark.kafka, pytest.mark.skipif(sys.platform != "linux", reason="uses prlimit")]
 
-ALONE = {"default.replication.factor": 1, "min.insync.replicas": 1, "offsets.topic.replication.factor": 1}
+ALONE = {"default.replication.factor": 1, "min.insync.replicas": 1, "offsets.topic.replication.factor": 1,
+         "transaction.state.log.replication.factor": 1, "transaction.state.log.min.isr": 1}
 
 
 def limited(options):
@@ -93,6 +96,21 @@ def test_a_node_recovers_when_it_can_open_files_again(binary, tmp_path):
         assert producer.flush(120) == 0 and errors == 100 * [None]
         assert count_records(node.bootstrap, 100, 200) == 200
         assert node.stop() == 0 and "ERROR" not in node.output()
+
+
+@pytest.mark.skipif(os.geteuid() == 0, reason="root has no limit of threads")
+def test_a_node_works_and_stops_without_new_threads(binary, tmp_path):
+    with single_node(binary, tmp_path, []) as (cluster, node):
+        resource.prlimit(node.process.pid, resource.RLIMIT_NPROC, (1, 1))
+        cluster.create("wide", 300)
+        write(Producer({"bootstrap.servers": node.bootstrap, "log_level": 0}), 300)
+
+        request = urllib.request.Request(f"{node.registry}/subjects/wide-value/versions", b'{"schema": "\\"int\\""}',
+                                         {"Content-Type": "application/json"})
+        with urllib.request.urlopen(request, timeout=60) as response:
+            assert response.status == 200
+        assert node.stop() == 0
+        assert "cannot start a thread" in node.output() and "panicked" not in node.output()
 
 
 def test_three_brokers_in_one_process_share_the_limit(binary, tmp_path):

@@ -14,14 +14,16 @@ pub fn now_ms() -> i64 {
     millis(wall + instant.elapsed())
 }
 
-/// Corrects a node's wall clock if the system's clock was set.
-pub(crate) fn synchronize(wall_clock: &WallClock) {
-    let (before, wall, after) = (now_ms(), millis(since_1970()), now_ms());
+/// Returns [`now_ms`], and corrects a node's wall clock if the system's clock was set or the machine has slept.
+pub(crate) fn synchronize(wall_clock: &WallClock) -> i64 {
+    let (now, wall, offset) = (now_ms(), millis(since_1970()), wall_clock.offset());
 
-    // An offset that agrees with these readings stays, so that rounding never makes timestamps go back.
-    if !(wall - after - 1..=wall - before + 1).contains(&wall_clock.offset()) {
-        wall_clock.set_offset(wall - after);
+    // Neither rounding nor a pause between the readings changes the offset, or timestamps would go back and forth.
+    let difference = wall - now - offset;
+    if difference < -1 || (difference > 1 && wall - now_ms() - offset > 1) {
+        wall_clock.set_offset(wall - now);
     }
+    now
 }
 
 fn since_1970() -> Duration {
@@ -30,4 +32,19 @@ fn since_1970() -> Duration {
 
 fn millis(time: Duration) -> i64 {
     i64::try_from(time.as_millis()).unwrap_or(i64::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_wrong_offset_is_corrected_in_both_directions() {
+        let wall_clock = WallClock::default();
+        for offset in [3_600_000, -3_600_000] {
+            wall_clock.set_offset(offset);
+            synchronize(&wall_clock);
+            assert!(wall_clock.offset().abs() < 60_000);
+        }
+    }
 }

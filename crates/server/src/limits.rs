@@ -58,7 +58,7 @@ pub(crate) const SYNC_THREADS: usize = 8;
 /// How long a drain waits for connections to end on their own.
 pub(crate) const DRAIN_MS_MAX: u64 = 300;
 
-/// The longest sleep of the timer thread, and so the longest that timestamps lag after the wall clock is set.
+/// The longest sleep of the timer thread, so that an idle node notices that the wall clock was set.
 pub(crate) const TIMER_SLEEP_MS_MAX: i64 = 1_000;
 
 /// Connections to the schema registry; the next waits until one ends.

@@ -23,9 +23,9 @@ use andiron_broker::{Admission, ListenerType, Node, Reply, ResponseFrame, Sessio
 use andiron_protocol::frame;
 use andiron_protocol::messages::ApiKey;
 
-use crate::descriptors;
 use crate::limits::{JOIN_WAIT_MAX, READ_STEP_BYTES, REQUESTS_IN_FLIGHT_MAX, ROOM_CHECK_MS};
 use crate::status::StatusWatch;
+use crate::{clock, descriptors};
 
 /// What every connection of a listener shares.
 #[derive(Clone)]
@@ -196,7 +196,8 @@ async fn read(
                 _ = draining.wait_for(|draining| *draining) => return CloseReason::Draining,
             };
             let Some(reply) = reply else { return CloseReason::ByPeer };
-            if let Err(refused) = context.node.handle(session, whole, crate::now_ms(), reply) {
+            let now = clock::synchronize(context.node.wall_clock());
+            if let Err(refused) = context.node.handle(session, whole, now, reply) {
                 return CloseReason::Broken(refused.to_string());
             }
             let muted = u64::try_from(session.muted_until() - crate::now_ms()).unwrap_or(0);

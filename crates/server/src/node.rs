@@ -338,8 +338,7 @@ fn helpers(node: &Arc<Node>) -> Result<Vec<JoinHandle<()>>, StartError> {
     helpers.push(helper("andiron-metadata".to_owned(), node, |node| node.run_metadata(&now_ms))?);
     helpers.push(helper("andiron-timer".to_owned(), node, |node| {
         while node.is_running() {
-            clock::synchronize(node.wall_clock());
-            let now = now_ms();
+            let now = clock::synchronize(node.wall_clock());
             let sleep = (node.tick(now) - now_ms()).clamp(0, TIMER_SLEEP_MS_MAX);
             node.sleep_until_alarm(Duration::from_millis(sleep.unsigned_abs()));
         }

@@ -3,9 +3,10 @@
 use andiron_protocol::batch::BatchOptions;
 use andiron_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
 use andiron_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
+use andiron_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use andiron_protocol::messages::{
-    AddPartitionsToTxnRequest, DescribeQuorumRequest, DescribeTransactionsRequest, FindCoordinatorRequest,
-    InitProducerIdRequest, TransactionalId,
+    AddPartitionsToTxnRequest, DescribeQuorumRequest, DescribeTransactionsRequest, FindCoordinatorRequest, GroupId,
+    InitProducerIdRequest, OffsetCommitRequest, OffsetFetchRequest, TransactionalId,
 };
 
 use crate::brokers::Brokers;
@@ -42,6 +43,26 @@ fn retention_follows_the_clock_and_the_removal_of_files_does_not() {
     assert!(deleted.exists());
     f.node.run_maintenance(START + 60_001);
     assert!(!deleted.exists());
+}
+
+#[test]
+fn committed_offsets_expire_by_the_wall_clock() {
+    let f = Fixture::with(&[("offsets.retention.minutes", "30"), ("offsets.retention.check.interval.ms", "1000")]);
+    f.metadata(&["orders"]);
+    f.ask(3, &FindCoordinatorRequest::default().with_key(text("billing")));
+    let group = GroupId(text("billing"));
+    let fetch = OffsetFetchRequest::default().with_group_id(group.clone()).with_topics(None);
+
+    f.node.wall_clock().set_offset(HOUR);
+    let topic = OffsetCommitRequestTopic::default().with_name(name_of("orders"));
+    let topic = topic.with_partitions(vec![OffsetCommitRequestPartition::default().with_committed_offset(5)]);
+    f.ask(8, &OffsetCommitRequest::default().with_group_id(group).with_topics(vec![topic]));
+    f.node.tick(START + 1_000);
+    assert_eq!(f.ask(7, &fetch).topics.len(), 1);
+
+    f.node.wall_clock().set_offset(2 * HOUR);
+    f.node.tick(START + 2_000);
+    assert_eq!(f.ask(7, &fetch).topics.len(), 0);
 }
 
 #[test]
