@@ -137,6 +137,76 @@ fn records_survive_the_replacement_of_every_disk_in_turn() -> Result<()> {
     cluster.finish().map(drop)
 }
 
+/// Injects a fault into the leader of a partition and then into the controller, and requires recovery after each.
+fn survive(kind: FaultKind, topology: Topology) -> Result<()> {
+    let faults = vec![kind, FaultKind::SchemaRegistry];
+    let mut cluster = start(Plan { short_timeouts: true, two_log_dirs: true, faults, ..Plan::scripted(topology) })?;
+    for victim in [|cluster: &Cluster| cluster.leader(ORDERS, 0), Cluster::controller] {
+        let id = victim(&cluster);
+        cluster.back_up(id);
+        cluster.run_for(500)?;
+        cluster.inject(kind, id, 1_500)?;
+        cluster.run_until(30_000, Cluster::check_healthy)?;
+    }
+    assert!(cluster.finish()?.checked["schemas"] > 0);
+    Ok(())
+}
+
+#[test]
+fn a_node_returns_after_a_directory_has_failed() -> Result<()> {
+    survive(FaultKind::FailedDirectory, Topology::Combined(3))
+}
+
+#[test]
+fn a_node_does_not_start_until_its_disks_are_mounted() -> Result<()> {
+    survive(FaultKind::EmptyDirectory, Topology::Combined(3))
+}
+
+#[test]
+fn records_survive_swapped_disks() -> Result<()> {
+    survive(FaultKind::SwappedDirectory, Topology::Combined(3))
+}
+
+#[test]
+fn records_survive_the_restoration_of_an_old_backup() -> Result<()> {
+    survive(FaultKind::StaleDirectory, Topology::Combined(3))
+}
+
+#[test]
+fn a_replica_that_lost_records_may_crash_as_soon_as_it_is_in_sync_again() -> Result<()> {
+    let mut cluster = start(Plan { short_timeouts: true, ..Plan::scripted(Topology::Separate(1)) })?;
+    let isr = |cluster: &Cluster| cluster.image().partition(ORDERS, 0).map(|it| it.isr.clone()).unwrap_or_default();
+    let await_isr = |cluster: &mut Cluster, size| {
+        cluster.run_until(10_000, |cluster| {
+            ensure!(isr(cluster).len() == size, "the ISR is {:?}", isr(cluster));
+            Ok(())
+        })
+    };
+    let [leader, stale, third] = isr(&cluster)[..] else { panic!("the ISR is not full") };
+    cluster.back_up(stale);
+    for (id, size) in [(third, 2), (stale, 1), (leader, 0)] {
+        cluster.crash(id, Loss::Process);
+        await_isr(&mut cluster, size)?;
+    }
+
+    // The first start after the backup was taken makes it recognisable as an old copy.
+    cluster.start_after(stale, 0);
+    cluster.run_for(1_000)?;
+    cluster.inject(FaultKind::StaleDirectory, stale, 1)?;
+    cluster.run_for(1_000)?;
+    cluster.start_after(leader, 0);
+    await_isr(&mut cluster, 2)?;
+
+    cluster.crash(stale, Loss::Process);
+    cluster.crash(leader, Loss::Process);
+    cluster.finish().map(drop)
+}
+
+#[test]
+fn a_voter_can_be_replaced_under_its_id() -> Result<()> {
+    survive(FaultKind::ReplacedNode, Topology::Dynamic)
+}
+
 #[test]
 fn records_survive_the_power_loss_of_each_machine_with_min_isr_1() -> Result<()> {
     let mut cluster = start(Plan { min_isr: 1, short_timeouts: true, ..Plan::scripted(Topology::Combined(3)) })?;

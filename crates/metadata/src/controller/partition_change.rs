@@ -88,6 +88,7 @@ impl<'a> PartitionChangeBuilder<'a> {
             let directory = |id: &i32| current.directory(*id).unwrap_or_else(|| default_directory(self.image, *id));
             target.directories = target.replicas.iter().map(directory).collect();
         }
+        self.restore_caught_up_replicas(current, &mut target);
         self.add_eligible_replicas(current, &mut target);
         self.elect(&mut target);
         if target.leader != NO_LEADER {
@@ -113,6 +114,16 @@ impl<'a> PartitionChangeBuilder<'a> {
     fn keeps_log(&self, partition: &Partition, id: i32) -> bool {
         let lost_disk = self.broker_change == Some(BrokerChange::LostDisk(id));
         partition.replicas.contains(&id) && (!lost_disk || partition.replicas == [id])
+    }
+
+    /// A replica that had lost records is online again when it joins the ISR. Its broker may crash before it reports the
+    /// directory, and an unclean recovery would then wait for the replica for ever.
+    fn restore_caught_up_replicas(&self, current: &Partition, target: &mut Partition) {
+        for (id, directory) in target.replicas.iter().zip(&mut target.directories) {
+            if *directory == DATA_LOSS_DIRECTORY && target.isr.contains(id) && !current.isr.contains(id) {
+                *directory = default_directory(self.image, *id);
+            }
+        }
     }
 
     /// The high watermark does not advance while the ISR is below `min.insync.replicas`, so a replica that leaves such
