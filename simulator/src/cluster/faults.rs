@@ -82,17 +82,7 @@ pub enum FaultKind {
 impl FaultKind {
     /// The faults that every seed must survive.
     pub fn defaults() -> BTreeSet<FaultKind> {
-        use FaultKind::*;
-        let failing = [
-            FailedDirectory,
-            EmptyDirectory,
-            SwappedDirectory,
-            StaleDirectory,
-            ReplacedNode,
-            CorruptMetadata,
-            ClockSetBack,
-        ];
-        FaultKind::value_variants().iter().copied().filter(|kind| !failing.contains(kind)).collect()
+        FaultKind::value_variants().iter().copied().filter(|kind| *kind != FaultKind::CorruptMetadata).collect()
     }
 
     fn destroys_data(self) -> bool {

@@ -213,8 +213,8 @@ impl Cluster {
 
     /// A process may exit only because of its disk. It is then started again.
     fn on_failure(&mut self, id: i32, reason: &str) -> Result<()> {
-        let Machine { disk, incident, has_corrupt_metadata, .. } = &*self.machine(id);
-        let is_excused = *has_corrupt_metadata || incident.as_ref().is_some_and(Incident::excuses_exit);
+        let Machine { disk, incident, .. } = &*self.machine(id);
+        let is_excused = incident.as_ref().is_some_and(Incident::excuses_exit);
         ensure!(is_excused || disk.crashed() || disk.capacity().is_some(), "node{id} exits: {reason}");
         trace!("node{id} exits: {reason}");
         self.finish_stop(id);

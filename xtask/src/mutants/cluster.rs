@@ -75,8 +75,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "a follower acknowledges before fsync despite andiron.fsync=always",
         file: "crates/broker/src/replication/fetcher.rs",
-        original: "node.config().fsync_always &&",
-        mutated: "false &&",
+        original: "if node.config().fsync_always {",
+        mutated: "if false {",
         found_by: Check::Seed(88),
     },
     Mutant {

@@ -71,8 +71,15 @@ impl SingleMetadataLog {
                 if old != Some(new) {
                     let name = &topic.name;
                     trace!(
-                        "metadata at {offset}: {name}-{index} ({}) leader {} epoch {}/{} replicas {:?} isr {:?} elr {:?}",
-                        topic.id, new.leader, new.leader_epoch, new.partition_epoch, new.replicas, new.isr, new.elr
+                        "metadata at {offset}: {name}-{index} ({}) leader {} epoch {}/{} replicas {:?} isr {:?} elr {:?} {:?}",
+                        topic.id,
+                        new.leader,
+                        new.leader_epoch,
+                        new.partition_epoch,
+                        new.replicas,
+                        new.isr,
+                        new.elr,
+                        new.last_known_elr
                     );
                     let is_newer = old.is_none_or(|old| old.partition_epoch < new.partition_epoch);
                     ensure!(is_newer, "{name}-{index} goes back from {old:?} to {new:?}");
