@@ -71,11 +71,12 @@ impl Node {
                         StoredLog::In(dirs) => dirs.iter().any(|dir| changes.stale.contains(dir)),
                         // It stays offline, and may return with its directory.
                         StoredLog::None if !self.unopened_dirs.is_empty() => false,
+                        // A power loss leaves an empty log so, and its folder shows that it was in no other directory.
+                        StoredLog::WithoutTopicId if changes.stale.is_empty() => recovery_point > Some(0),
                         _ if self.is_gone(assigned, &changes) => true,
                         // A replicated log is durable before the checkpoint lists it, though its topic id may not be.
                         StoredLog::None => recovery_point.is_some(),
-                        StoredLog::WithoutTopicId => recovery_point > Some(0),
-                        StoredLog::OfOtherTopic => false,
+                        StoredLog::WithoutTopicId | StoredLog::OfOtherTopic => false,
                     };
                 if is_lost {
                     maintenance.lost.insert(name);
