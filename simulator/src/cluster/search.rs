@@ -129,7 +129,6 @@ impl Search {
     fn replay_command(&self, seed: u64) -> String {
         let defaults = FaultKind::defaults();
         let removed = defaults.difference(&self.faults).map(|kind| format!(" --without {}", kind.name()));
-        let added = self.faults.difference(&defaults).map(|kind| format!(" --with {}", kind.name()));
-        format!("cargo xtask simulate --seed {seed} --trace{}", removed.chain(added).collect::<String>())
+        format!("cargo xtask simulate --seed {seed} --trace{}", removed.collect::<String>())
     }
 }

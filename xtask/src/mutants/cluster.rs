@@ -86,4 +86,32 @@ pub(super) const MUTANTS: &[Mutant] = &[
         mutated: "",
         found_by: Check::Seed(9),
     },
+    Mutant {
+        name: "a node with an empty disk founds a new cluster",
+        file: "crates/broker/src/node/identity.rs",
+        original: "None if !is_single => {",
+        mutated: "None if false => {",
+        found_by: Check::Seed(2),
+    },
+    Mutant {
+        name: "a node starts on the disk of another node",
+        file: "crates/broker/src/node/identity.rs",
+        original: "if meta.node_id != config.node_id {",
+        mutated: "if false {",
+        found_by: Check::Seed(2),
+    },
+    Mutant {
+        name: "corrupt metadata is not repaired at startup",
+        file: "crates/broker/src/node/metadata_log.rs",
+        original: "disk.exists(&path) && repair.run()?;",
+        mutated: "false && repair.run()?;",
+        found_by: Check::Seed(7),
+    },
+    Mutant {
+        name: "a broker reads schemas without catching up with their leader",
+        file: "crates/broker/src/registry.rs",
+        original: "Ok(Location::Remote(_)) | Err(_) => false,",
+        mutated: "Ok(Location::Remote(_)) => true, Err(_) => false,",
+        found_by: Check::Seed(1),
+    },
 ];
