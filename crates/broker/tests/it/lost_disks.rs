@@ -141,6 +141,18 @@ fn a_folder_that_is_removed_before_the_first_periodic_checkpoint_is_missed() {
 }
 
 #[test]
+fn an_empty_log_whose_topic_id_was_not_durable_has_lost_nothing() {
+    let mut brokers = Brokers::new(TWO_DISKS);
+    brokers.create("orders", &[1, 2], &[("min.insync.replicas", "1")]);
+    brokers.run_for(2_000);
+    [2, 1].into_iter().for_each(|id| brokers.kill(id));
+    fs::remove_file(brokers.dir(1).join("a/orders-0/partition.metadata")).unwrap();
+    fs::remove_dir_all(brokers.dir(1).join("b")).unwrap();
+    brokers.start(1);
+    brokers.until(|brokers| leader(brokers) == 1);
+}
+
+#[test]
 fn a_broker_starts_without_a_directory_whose_checkpoint_or_journal_cannot_be_read() {
     let faults: [Mishap; 2] = [
         |dir| fs::write(dir.join("replication-offset-checkpoint"), "damaged").unwrap(),
