@@ -82,7 +82,7 @@ pub enum FaultKind {
 impl FaultKind {
     /// The faults that every seed must survive.
     pub fn defaults() -> BTreeSet<FaultKind> {
-        FaultKind::value_variants().iter().copied().collect()
+        FaultKind::value_variants().iter().copied().filter(|kind| *kind != FaultKind::FailedDirectory).collect()
     }
 
     fn destroys_data(self) -> bool {

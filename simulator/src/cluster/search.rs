@@ -129,6 +129,7 @@ impl Search {
     fn replay_command(&self, seed: u64) -> String {
         let defaults = FaultKind::defaults();
         let removed = defaults.difference(&self.faults).map(|kind| format!(" --without {}", kind.name()));
-        format!("cargo xtask simulate --seed {seed} --trace{}", removed.collect::<String>())
+        let added = self.faults.difference(&defaults).map(|kind| format!(" --with {}", kind.name()));
+        format!("cargo xtask simulate --seed {seed} --trace{}", removed.chain(added).collect::<String>())
     }
 }
