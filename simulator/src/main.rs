@@ -31,9 +31,6 @@ struct Options {
     /// Do not inject these faults
     #[arg(long, value_delimiter = ',', value_name = "FAULTS")]
     without: Vec<FaultKind>,
-    /// Also inject these faults, which are not among the defaults
-    #[arg(long, value_delimiter = ',', value_name = "FAULTS")]
-    with: Vec<FaultKind>,
     /// Continue after a seed has failed
     #[arg(long)]
     keep_going: bool,
@@ -45,8 +42,7 @@ fn minutes(text: &str) -> anyhow::Result<Duration> {
 
 fn main() -> ExitCode {
     let options = Options::parse();
-    let mut faults = FaultKind::defaults();
-    faults.extend(options.with);
+    let mut faults = FaultKind::all();
     faults.retain(|kind| !options.without.contains(kind));
     let single = options.seed.is_some() && options.minutes.is_none();
     let seeds = options.seeds.map(u64::from).or(single.then_some(1));

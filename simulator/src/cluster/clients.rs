@@ -105,6 +105,10 @@ impl Clients {
         self.spawn(queue, VOTER_REPLACEMENT, |client| operator::replace_voter(client, id, directory_id));
     }
 
+    pub(super) fn spawn_unclean_election(&mut self, queue: &mut EventQueue) {
+        self.spawn(queue, "operator", operator::elect_uncleanly);
+    }
+
     pub(super) fn is_replacing_voter(&self) -> bool {
         self.tasks.iter().any(|task| matches!(task, (Host::Client(_, VOTER_REPLACEMENT), Some(_))))
     }

@@ -80,9 +80,9 @@ pub enum FaultKind {
 }
 
 impl FaultKind {
-    /// The faults that every seed must survive.
-    pub fn defaults() -> BTreeSet<FaultKind> {
-        FaultKind::value_variants().iter().copied().filter(|kind| *kind != FaultKind::FailedDirectory).collect()
+    /// Every kind.
+    pub fn all() -> BTreeSet<FaultKind> {
+        FaultKind::value_variants().iter().copied().collect()
     }
 
     fn destroys_data(self) -> bool {

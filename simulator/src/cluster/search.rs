@@ -127,9 +127,8 @@ impl Search {
     }
 
     fn replay_command(&self, seed: u64) -> String {
-        let defaults = FaultKind::defaults();
-        let removed = defaults.difference(&self.faults).map(|kind| format!(" --without {}", kind.name()));
-        let added = self.faults.difference(&defaults).map(|kind| format!(" --with {}", kind.name()));
-        format!("cargo xtask simulate --seed {seed} --trace{}", removed.chain(added).collect::<String>())
+        let left_out = &FaultKind::all() - &self.faults;
+        let options: String = left_out.iter().map(|kind| format!(" --without {}", kind.name())).collect();
+        format!("cargo xtask simulate --seed {seed} --trace{options}")
     }
 }

@@ -9,7 +9,7 @@ use anyhow::{Result, ensure};
 
 #[test]
 fn a_minute_of_new_seeds_violates_no_invariant() {
-    let (duration, faults) = (Duration::from_secs(60), FaultKind::defaults());
+    let (duration, faults) = (Duration::from_secs(60), FaultKind::all());
     let first_seed = std::env::var("SIMULATION_SEED").ok().and_then(|seed| seed.parse().ok()).unwrap_or_else(new_seed);
     let summary = Search { first_seed, duration, seeds: u64::MAX, jobs: 1, faults, keep_going: false }.run();
     println!("{summary}");
@@ -22,7 +22,7 @@ fn a_minute_of_new_seeds_violates_no_invariant() {
 #[test]
 fn the_same_seed_gives_the_same_trace() -> Result<()> {
     for (seed, topology) in [(1, Topology::Separate(3)), (2, Topology::Dynamic)] {
-        let plan = Plan { topology, operator: true, ..Plan::random(seed, &FaultKind::defaults()) };
+        let plan = Plan { topology, operator: true, ..Plan::random(seed, &FaultKind::all()) };
         let run = || {
             let mut cluster = Cluster::start(plan.clone())?;
             cluster.inject_faults(4_000)?;

@@ -4,11 +4,12 @@ use andiron_protocol::messages::alter_partition_reassignments_request::{Reassign
 use andiron_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use andiron_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use andiron_protocol::messages::delete_topics_request::DeleteTopicState;
+use andiron_protocol::messages::elect_leaders_request::TopicPartitions;
 use andiron_protocol::messages::{
     AddRaftVoterRequest, AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, BrokerId,
     CreateTopicsRequest, DeleteRecordsRequest, DeleteTopicsRequest, DescribeQuorumRequest, DescribeQuorumResponse,
-    ElectLeadersRequest, ProduceRequest, RemoveRaftVoterRequest, add_raft_voter_request, describe_quorum_request,
-    describe_quorum_response,
+    ElectLeadersRequest, ElectLeadersResponse, ProduceRequest, RemoveRaftVoterRequest, add_raft_voter_request,
+    describe_quorum_request, describe_quorum_response,
 };
 use andiron_protocol::{ErrorCode, Uuid};
 use anyhow::Result;
@@ -22,6 +23,8 @@ use crate::cluster::plan::{
 };
 use crate::cluster::{FaultKind, Topology};
 use crate::wire;
+
+const UNCLEAN_ELECTION: i8 = 1;
 
 /// Creates the topics, including the internal ones, and grows a dynamic quorum to three voters.
 pub(super) async fn set_up(mut client: Client) -> Result<()> {
@@ -133,6 +136,22 @@ async fn reassign(client: &mut Client, (topic, index): (&str, i32), replicas: Op
     if client.call(&Route::Any, 0, &request, &expected, code).await?.0.is_none() {
         client.report(Observation::Operation("reassignments"));
     }
+    Ok(())
+}
+
+/// Runs an unclean election for the scratch topic, until it has a leader.
+pub(super) async fn elect_uncleanly(mut client: Client) -> Result<()> {
+    let topic = TopicPartitions::default().with_topic(wire::topic(SCRATCH)).with_partitions(vec![0]);
+    let request = ElectLeadersRequest::default()
+        .with_election_type(UNCLEAN_ELECTION)
+        .with_topic_partitions(Some(vec![topic]))
+        .with_timeout_ms(TIMEOUT_MS);
+    let code = |response: &ElectLeadersResponse| match response.error_code {
+        0 => response.replica_election_results[0].partition_result[0].error_code,
+        code => code,
+    };
+    let expected = [ErrorCode::ElectionNotNeeded, ErrorCode::UnknownTopicOrPartition];
+    client.call(&Route::Any, 2, &request, &expected, code).await?;
     Ok(())
 }
 

@@ -2,11 +2,13 @@
 //! ISR. Then every client completes an operation, all replicas have the same end, and no transaction stays open.
 
 use andiron_broker::NodeStatus;
+use andiron_metadata::image::{DATA_LOSS_DIRECTORY, NO_LEADER};
 use anyhow::{Context as _, Result, ensure};
 
 use super::{Corruption, committed_records};
 use crate::Loss;
 use crate::cluster::clients::Phase;
+use crate::cluster::plan::SCRATCH;
 use crate::cluster::{Cluster, Summary};
 
 /// The bound for each step. A request that was lost just before the faults stopped takes 30 seconds to time out.
@@ -19,7 +21,13 @@ impl Cluster {
         self.heal();
         let healed_at = self.now();
         self.clients.begin(Phase::Recovery);
-        self.run_until(RECOVERY_MS_MAX, Cluster::check_healthy).context("recovery")?;
+        let is_settled =
+            |cluster: &Cluster| if cluster.needs_unclean_election() { Ok(()) } else { cluster.check_healthy() };
+        self.run_until(RECOVERY_MS_MAX, is_settled).context("recovery")?;
+        if self.needs_unclean_election() {
+            self.clients.spawn_unclean_election(&mut self.queue);
+            self.run_until(RECOVERY_MS_MAX, Cluster::check_healthy).context("recovery")?;
+        }
         let recovery_ms_max = self.now() - healed_at;
         self.clients.begin(Phase::Finish);
         self.run_until(RECOVERY_MS_MAX, |cluster| cluster.clients.check_finished()).context("recovery")?;
@@ -41,6 +49,18 @@ impl Cluster {
             faults,
             checked,
             failures: Vec::new(),
+        })
+    }
+
+    /// Whether the scratch topic was created with a single in-sync replica that has since lost its log, and has committed
+    /// nothing. The controller cannot know the latter, and rightly elects no other replica unasked.
+    fn needs_unclean_election(&self) -> bool {
+        let Some(topic) = self.image().topic(SCRATCH) else { return false };
+        topic.partition(0).is_some_and(|partition| {
+            let mut eligible = partition.isr.iter().chain(&partition.elr).chain(&partition.last_known_elr);
+            partition.leader == NO_LEADER
+                && self.invariants.committed_end((topic.id, 0)) == 0
+                && eligible.all(|id| partition.directory(*id) == Some(DATA_LOSS_DIRECTORY))
         })
     }
 
