@@ -231,7 +231,7 @@ def test_a_misconfigured_node_is_refused_and_the_cluster_goes_on(new_cluster):
     moved = cluster.add()
     moved.format()
     moved.properties["node.id"] = 77
-    assert f"set node.id={moved.id}" in refusal(moved)
+    assert f"belongs to node {moved.id}, not to node 77" in refusal(moved)
 
     original, twin = cluster.add(), cluster.add()
     original.format()
