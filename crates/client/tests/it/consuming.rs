@@ -433,6 +433,7 @@ const CONFLUENT: &str = "import sys, threading\n\
     \x20   if m is not None and not m.error(): print(m.value().decode(), flush=True)\n\
     c.close()\n";
 
+/// Its polls are long, because kafka-python 3.0 stalls for good if a join completes between two of them.
 const KAFKA_PYTHON: &str = "import sys, threading, kafka\n\
     from kafka.coordinator.assignors.range import RangePartitionAssignor\n\
     from kafka.coordinator.assignors.roundrobin import RoundRobinPartitionAssignor\n\
@@ -443,7 +444,7 @@ const KAFKA_PYTHON: &str = "import sys, threading, kafka\n\
     \x20   partition_assignment_strategy=[of], session_timeout_ms=10000)\n\
     c.subscribe([sys.argv[3]])\n\
     while not done.is_set():\n\
-    \x20   for records in c.poll(100).values():\n\
+    \x20   for records in c.poll(3000).values():\n\
     \x20       for r in records: print(r.value.decode(), flush=True)\n\
     c.close()\n";
 
