@@ -414,15 +414,16 @@ def test_a_classic_group_changes_its_protocol_and_back_with_members_in_it(andiro
     from kafka import KafkaConsumer
     create(andiron.bootstrap, "mixed", 4)
     old = KafkaConsumer("mixed", bootstrap_servers=andiron.bootstrap, group_id="mixed", auto_offset_reset="earliest")
+    # kafka-python 3.0 stalls for good if a join completes between two polls, so they are long.
     deadline = time.monotonic() + 40
     while len(old.assignment()) < 4 and time.monotonic() < deadline:
-        old.poll(200)
+        old.poll(2000)
     assert len(old.assignment()) == 4 and listed(andiron.bootstrap, "mixed") == "CLASSIC"
     stop = threading.Event()
 
     def keep_polling():
         while not stop.is_set():
-            old.poll(200)
+            old.poll(2000)
 
     polling = threading.Thread(target=keep_polling)
     polling.start()
