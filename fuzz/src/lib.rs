@@ -14,25 +14,25 @@ pub mod transactions;
 mod corpus;
 
 // Scenario generators shared with the crates' property tests.
-#[path = "../../crates/coordinator/tests/it/arbitrary.rs"]
+#[path = "../../crates/kafka/coordinator/tests/it/arbitrary.rs"]
 mod arbitrary;
 #[path = "../../simulator/tests/it/arbitrary_cleaning.rs"]
 mod arbitrary_cleaning;
-#[path = "../../crates/coordinator/tests/it/arbitrary_transactions.rs"]
+#[path = "../../crates/kafka/coordinator/tests/it/arbitrary_transactions.rs"]
 mod arbitrary_transactions;
 #[path = "../../simulator/tests/it/cleaning.rs"]
 #[allow(dead_code)]
 mod cleaning;
-#[path = "../../crates/coordinator/tests/it/consumer_words.rs"]
+#[path = "../../crates/kafka/coordinator/tests/it/consumer_words.rs"]
 mod consumer_words;
-#[path = "../../crates/coordinator/tests/it/stage.rs"]
+#[path = "../../crates/kafka/coordinator/tests/it/stage.rs"]
 #[allow(dead_code)]
 mod stage;
-#[path = "../../crates/coordinator/tests/it/state.rs"]
+#[path = "../../crates/kafka/coordinator/tests/it/state.rs"]
 mod state;
 #[path = "../../simulator/tests/it/stop.rs"]
 #[allow(dead_code)]
 mod stop;
-#[path = "../../crates/coordinator/tests/it/transaction_stage.rs"]
+#[path = "../../crates/kafka/coordinator/tests/it/transaction_stage.rs"]
 #[allow(dead_code)]
 mod transaction_stage;

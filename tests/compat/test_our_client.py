@@ -1,4 +1,4 @@
-"""Our own Kafka client (crates/client/tests), judged over two brokers: ours, and Apache Kafka itself."""
+"""Our own Kafka client (crates/kafka/client/tests), judged over two brokers: ours, and Apache Kafka itself."""
 import os
 import subprocess
 import sys

@@ -9,7 +9,7 @@ from .steps import TIMEOUT, await_metadata, new_topic, send, topic, topic_state
 
 TOPIC, BROKER, LOGGER, CLIENT_METRICS, GROUP = 2, 4, 8, 16, 32
 RESOURCE_TYPES = [BROKER, LOGGER, CLIENT_METRICS, GROUP]
-CONFIG_TABLES = pathlib.Path(__file__).resolve().parents[3] / "crates/metadata/src/config"
+CONFIG_TABLES = pathlib.Path(__file__).resolve().parents[3] / "crates/kafka/metadata/src/config"
 CONFIG_VALUES = ["", "-2", "-1", "0", " 1 ", "0.5", "50000", "2147483648", "9223372036854775808", "TRUE", "a,a", "*"]
 SPECIAL_NAMES = [".", "..", "__cluster_metadata"]
 PARTITION = {"Name": "shared", "Topic": "shared", "Partitions": [0], "PartitionIndexes": [0]}

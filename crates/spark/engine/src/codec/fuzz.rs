@@ -74,7 +74,7 @@ fn round(input: &[u8], random: &mut Random) -> Option<()> {
 
 #[test]
 fn mutated_records_are_read_or_refused_and_leave_other_rows_alone() {
-    let folder = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../../fuzz/corpus/records")).unwrap();
+    let folder = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../../../fuzz/corpus/records")).unwrap();
     let mut corpus: Vec<_> = folder.map(|file| std::fs::read(file.unwrap().path()).unwrap()).collect();
     corpus.sort();
     let rounds = std::env::var("FUZZ_ROUNDS").map_or(400, |rounds| rounds.parse().unwrap());

@@ -19,7 +19,7 @@ const BROKER: i8 = 4;
 const NOT_READERS: &[&str] = &["controller/configs.rs", "config/effective.rs", "config/support.rs"];
 
 fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../..")
 }
 
 fn definitions() -> impl Iterator<Item = &'static Definition> {
@@ -45,7 +45,7 @@ fn source(path: &Path) -> String {
 
 #[test]
 fn the_code_reads_the_honoured_keys_and_none_of_the_harmless_ones() {
-    let crates = ["broker", "coordinator", "metadata", "server"];
+    let crates = ["kafka/broker", "kafka/coordinator", "kafka/metadata", "server"];
     let code: String = crates.iter().map(|name| source(&root().join("crates").join(name).join("src"))).collect();
     let is_named = |name: &str| code.contains(&format!("\"{name}\""));
     let inherited: BTreeSet<&str> =
