@@ -235,7 +235,9 @@ impl ProducerState {
             if verification.epoch_bump && first != 0 && entry.is_none_or(|entry| entry.batches.is_empty()) {
                 return unordered("0 (expected of a producer without state here)".to_owned());
             }
-            if first > verification.lowest_sequence {
+            // The log's own sequence is the better check: the lowest one may be of a late copy of a batch that is there.
+            let has_sequence = entry.is_some_and(|entry| entry.epoch == epoch && !entry.batches.is_empty());
+            if !has_sequence && first > verification.lowest_sequence {
                 return unordered(format!("{} (earliest seen sequence)", verification.lowest_sequence));
             }
         }

@@ -205,6 +205,16 @@ fn records_of_a_partition_that_is_not_in_the_transaction_are_refused() {
 }
 
 #[test]
+fn a_late_copy_of_a_committed_batch_does_not_block_the_next_transaction() {
+    let f = begin();
+    let me = init(&f).unwrap();
+    assert_eq!((add(&f, me), produce(&f, V1, me, 0)), (ErrorCode::None, ErrorCode::None));
+    end(&f, 3, me, true).unwrap();
+    assert_ne!(produce(&f, V1, me, 0), ErrorCode::None);
+    assert_eq!((add(&f, me), produce(&f, V1, me, 1)), (ErrorCode::None, ErrorCode::None));
+}
+
+#[test]
 fn without_verification_whatever_comes_in_time_is_taken() {
     let f = begin_with(&[("transaction.partition.verification.enable", "false")]);
     let me = init(&f).unwrap();
