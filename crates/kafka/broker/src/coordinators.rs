@@ -9,8 +9,7 @@ use andiron_coordinator::{GroupCoordinator, StateMachine};
 use andiron_metadata::image::{Broker, Image, Topic};
 use andiron_protocol::topic::{OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
 
-use crate::events::LogEvent;
-use crate::machine_runtime::{MachineLog, MachineRuntimes};
+use crate::machine_runtime::{MachineLog, MachineRuntimes, RunnableMachine};
 use crate::node::Node;
 use crate::topics::MetadataCache;
 use crate::{groups, transactions};
@@ -57,14 +56,7 @@ static TRANSACTIONS: Loader<TransactionCoordinator> = Loader {
     start: transactions::start,
 };
 
-impl<M> Loader<M>
-where
-    M: StateMachine + Send + 'static,
-    M::Response: Send,
-    M::Record: Send,
-    M::View: Send,
-    M::Event: LogEvent,
-{
+impl<M: RunnableMachine> Loader<M> {
     fn reconcile(&'static self, node: &Node, snapshot: &MetadataCache, now: i64) {
         let runtimes = (self.runtimes)(node);
         for log in runtimes.reconcile(led_logs(node, snapshot, self.topic)) {

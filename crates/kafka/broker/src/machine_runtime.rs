@@ -138,17 +138,21 @@ fn no_outcome<A, E>() -> Outcome<A, E> {
     Outcome { replies: Vec::new(), appended: false, failed: None, events: Vec::new() }
 }
 
+/// A state machine that any of the node's threads can run.
+pub(crate) trait RunnableMachine:
+    StateMachine<Response: Send, Record: Send, View: Send, Event: LogEvent> + Send + 'static
+{
+}
+
+impl<M> RunnableMachine for M where
+    M: StateMachine<Response: Send, Record: Send, View: Send, Event: LogEvent> + Send + 'static
+{
+}
+
 /// No deadline.
 pub(crate) const NEVER: i64 = i64::MAX;
 
-impl<M> MachineRuntime<M>
-where
-    M: StateMachine + Send + 'static,
-    M::Response: Send,
-    M::Record: Send,
-    M::View: Send,
-    M::Event: LogEvent,
-{
+impl<M: RunnableMachine> MachineRuntime<M> {
     /// Keeps a machine that has been replayed, and is told by the partition when its log is committed further.
     pub(crate) fn new(
         log: MachineLog,
@@ -387,14 +391,7 @@ where
     }
 }
 
-impl<M> HighWatermarkListener for MachineRuntime<M>
-where
-    M: StateMachine + Send + 'static,
-    M::Response: Send,
-    M::Record: Send,
-    M::View: Send,
-    M::Event: LogEvent,
-{
+impl<M: RunnableMachine> HighWatermarkListener for MachineRuntime<M> {
     fn lost(&self) {
         self.abandon();
     }

@@ -9,8 +9,7 @@ use parking_lot::RwLock;
 use andiron_protocol::ErrorCode;
 use andiron_replication::machine::StateMachine;
 
-use super::{MachineLog, MachineRuntime, NEVER};
-use crate::events::LogEvent;
+use super::{MachineLog, MachineRuntime, NEVER, RunnableMachine};
 
 /// Called when a load has ended, with or without a machine.
 type LoadListener = Box<dyn FnOnce() + Send>;
@@ -46,14 +45,7 @@ impl Loading {
     }
 }
 
-impl<M> MachineRuntimes<M>
-where
-    M: StateMachine + Send + 'static,
-    M::Response: Send,
-    M::Record: Send,
-    M::View: Send,
-    M::Event: LogEvent,
-{
+impl<M: RunnableMachine> MachineRuntimes<M> {
     /// The machine of a partition, or the error for a request to it.
     pub(crate) fn get(&self, partition: i32) -> Result<Arc<MachineRuntime<M>>, ErrorCode> {
         let state = self.0.read();

@@ -1,7 +1,7 @@
 //! The wire layout of each response that a node reads from another node.
 
 use super::Kind::{Array, Bytes, Fixed, Struct, Text};
-use super::{Layout, field, tagged, until};
+use super::{Kind, Layout, field, tagged, until};
 use crate::messages::ApiKey;
 
 /// The layout of a response, if nodes send its request to each other.
@@ -222,6 +222,9 @@ const FETCH_SNAPSHOT: Layout = Layout {
     ],
 };
 
+const REPLICA_STATE: Kind =
+    Struct(&[field(0, Fixed(4)), field(2, Fixed(16)), field(0, Fixed(8)), field(1, Fixed(8)), field(1, Fixed(8))]);
+
 const DESCRIBE_QUORUM: Layout = Layout {
     flexible_from: 0,
     fields: &[
@@ -240,26 +243,8 @@ const DESCRIBE_QUORUM: Layout = Layout {
                         field(0, Fixed(4)),
                         field(0, Fixed(4)),
                         field(0, Fixed(8)),
-                        field(
-                            0,
-                            Array(&Struct(&[
-                                field(0, Fixed(4)),
-                                field(2, Fixed(16)),
-                                field(0, Fixed(8)),
-                                field(1, Fixed(8)),
-                                field(1, Fixed(8)),
-                            ])),
-                        ),
-                        field(
-                            0,
-                            Array(&Struct(&[
-                                field(0, Fixed(4)),
-                                field(2, Fixed(16)),
-                                field(0, Fixed(8)),
-                                field(1, Fixed(8)),
-                                field(1, Fixed(8)),
-                            ])),
-                        ),
+                        field(0, Array(&REPLICA_STATE)),
+                        field(0, Array(&REPLICA_STATE)),
                     ])),
                 ),
             ])),
