@@ -211,6 +211,24 @@ impl LogDir {
         self.rename_as(partition, "delete", unique)
     }
 
+    /// Whether all segments of an unopened log are known to be empty.
+    pub fn has_no_records(&self, partition: &TopicPartition) -> bool {
+        let dir = self.partition_dir(partition);
+        let is_empty =
+            |name: &str| !name.contains(".log") || self.disk.file_size(&dir.join(name)).is_ok_and(|size| size == 0);
+        self.disk.list(&dir).is_ok_and(|entries| entries.iter().all(|entry| is_empty(&entry.name)))
+    }
+
+    /// Removes the files of an unopened log, and makes its empty directory durable.
+    pub fn clear(&self, partition: &TopicPartition) -> io::Result<()> {
+        let dir = self.partition_dir(partition);
+        for entry in self.disk.list(&dir)? {
+            self.disk.remove_file(&dir.join(entry.name))?;
+        }
+        self.disk.sync_dir(&dir)?;
+        self.disk.sync_dir(&self.path)
+    }
+
     fn rename_as(&self, partition: &TopicPartition, kind: &str, unique: Uuid) -> Result<PathBuf, LogDirError> {
         let to = self.path.join(partition.dir_name_as(kind, unique));
         let from = self.partition_dir(partition);

@@ -15,6 +15,9 @@ use crate::topics::MetadataCache;
 enum Disposition {
     Keep,
     Delete,
+    /// A crash interrupted the creation of its log, which begins again in the same folder. Without the folder, the replica
+    /// would seem to be in a directory that is offline or lost.
+    Clear,
     /// It may have the only copy of its records, so it is renamed and left to the operator.
     SetAside,
 }
@@ -31,11 +34,12 @@ impl Node {
     pub(super) fn remove_strays(&self, image: &Image, now: i64) {
         let found = std::mem::take(&mut self.maintenance.lock().found);
         for (name, copies) in found {
+            let has_offsets = copies.iter().any(|copy| copy.offsets.iter().any(|offset| *offset > Some(0)));
             if copies.len() > 1 {
                 self.keep_current_copy(image, &name, copies);
             }
             let Some(dir) = self.home_of(&name).and_then(|at| self.dirs.get(at)) else { continue };
-            self.dispose(dir, &name, self.disposition(image, dir, &name), now);
+            self.dispose(dir, &name, self.disposition(image, dir, &name, has_offsets), now);
         }
         self.forget_the_gone();
     }
@@ -106,6 +110,10 @@ impl Node {
     fn dispose(&self, dir: &LogDir, name: &TopicPartition, disposition: Disposition, now: i64) {
         let removed = match disposition {
             Disposition::Keep => return,
+            Disposition::Clear => match dir.clear(name) {
+                Ok(()) => return,
+                Err(_) => return self.dispose(dir, name, Disposition::SetAside, now),
+            },
             Disposition::Delete => dir.mark_deleted(name, self.random.uuid()).map(|deleted| {
                 tracing::info!(partition = %name, "replica is no longer assigned to this broker; deleting it");
                 self.remove_later(deleted, now + self.config.settings.long("log.segment.delete.delay.ms"));
@@ -120,7 +128,7 @@ impl Node {
         self.maintenance.lock().homes.remove(name);
     }
 
-    fn disposition(&self, image: &Image, dir: &LogDir, name: &TopicPartition) -> Disposition {
+    fn disposition(&self, image: &Image, dir: &LogDir, name: &TopicPartition, has_offsets: bool) -> Disposition {
         let node = self.config.node_id;
         let registration = image.partition(&name.topic, name.partition);
         let assigned = registration.is_some_and(|partition| partition.replicas.contains(&node));
@@ -136,6 +144,7 @@ impl Node {
             Ok(stored) if assigned && stored == topic_id => Disposition::Keep,
             // Opening the log reports the error.
             Err(_) if assigned => Disposition::Keep,
+            Ok(None) if assigned && !has_offsets && dir.has_no_records(name) => Disposition::Clear,
             Ok(Some(stored)) if Some(stored) == topic_id => Disposition::Delete,
             // The topic was probably deleted, but it is also unknown if the controllers have lost their metadata.
             Ok(_) | Err(_) => Disposition::SetAside,

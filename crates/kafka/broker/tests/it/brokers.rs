@@ -1,5 +1,6 @@
 //! A controller (node 0) and three brokers in one thread, with the test's clock and a network without delay.
 
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -45,6 +46,8 @@ pub(crate) struct Brokers {
     pub(crate) failing_api: Option<ApiKey>,
     /// An API of which the nodes appear to each other to have no version above this one.
     pub(crate) newest_version: Option<(ApiKey, i16)>,
+    /// The last request of each API that a node has received from another.
+    pub(crate) last_requests: RefCell<BTreeMap<i16, Bytes>>,
     messages: (Sender<Message>, Receiver<Message>),
     folder: tempfile::TempDir,
     settings: String,
@@ -67,6 +70,7 @@ impl Brokers {
             without_controller: BTreeSet::new(),
             failing_api: None,
             newest_version: None,
+            last_requests: RefCell::default(),
             messages: channel(),
             folder,
             settings,
@@ -80,6 +84,12 @@ impl Brokers {
     }
 
     pub(crate) fn start(&mut self, id: i32) {
+        self.open(id);
+        self.until(|brokers| brokers.nodes[&id].status() == NodeStatus::Ready);
+    }
+
+    /// Starts a node without waiting until it is ready.
+    pub(crate) fn open(&mut self, id: i32) {
         let (role, listener) = (if id == 0 { "controller" } else { "broker" }, session(id).listener);
         let text = format!(
             "node.id={id}\nprocess.roles={role}\nlisteners={listener}://localhost:{}\ncontroller.listener.names=CONTROLLER\n\
@@ -94,7 +104,6 @@ impl Brokers {
         let seed = Some(self.now as u64 * 4 + id as u64);
         let environment = Environment { disk: Arc::new(RealDisk::new()), network, seed };
         self.nodes.insert(id, Node::open_in(config, environment, self.now).unwrap());
-        self.until(|brokers| brokers.nodes[&id].status() == NodeStatus::Ready);
     }
 
     /// Ends a broker without a clean shutdown, and waits until the others know that it is fenced.
@@ -137,6 +146,7 @@ impl Brokers {
                 done(Ok(self.older_api_versions()), self.now)
             }
             Message::Request { to, frame, done, .. } => {
+                self.last_requests.borrow_mut().insert(i16::from_be_bytes([frame[0], frame[1]]), frame.clone());
                 let responses = self.messages.0.clone();
                 let reply = Reply::new(move |frame| _ = responses.send(Message::Response { frame, done }));
                 let session = session(to);

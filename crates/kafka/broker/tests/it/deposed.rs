@@ -1,12 +1,12 @@
 //! Transaction coordinators that cannot commit, with a producer whose epoch is the same in all transactions.
 
-use andiron_protocol::ErrorCode;
 use andiron_protocol::batch::BatchOptions;
-use andiron_protocol::messages::add_partitions_to_txn_request::{
-    AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
+use andiron_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
+use andiron_protocol::messages::{
+    AddPartitionsToTxnRequest, ApiKey, EndTxnRequest, InitProducerIdRequest, ProduceRequest, ProducerId,
 };
-use andiron_protocol::messages::{AddPartitionsToTxnRequest, ApiKey, EndTxnRequest, InitProducerIdRequest, ProducerId};
 use andiron_protocol::topic::TRANSACTION_STATE_TOPIC;
+use andiron_protocol::{ErrorCode, frame};
 
 use crate::brokers::Brokers;
 use crate::node::{START, name_of, text};
@@ -51,6 +51,17 @@ fn commit(brokers: &mut Brokers, coordinator: i32) -> i16 {
     code
 }
 
+fn first_batch() -> ProduceRequest {
+    let options = BatchOptions {
+        producer_id: PRODUCER.0,
+        producer_epoch: 0,
+        base_sequence: 0,
+        transactional: true,
+        ..BatchOptions::default()
+    };
+    produce_request(-1, batch(options, &[START])).with_timeout_ms(30_000).with_transactional_id(Some(text(ID).into()))
+}
+
 fn log_end(brokers: &Brokers, leader: i32) -> i64 {
     brokers.nodes[&leader].replica_status("orders", 0).unwrap().log_end
 }
@@ -80,17 +91,7 @@ fn a_late_batch_does_not_reopen_a_transaction_that_a_later_coordinator_ended() {
     brokers.reassign_topic(2, TRANSACTION_STATE_TOPIC, &[2]);
     brokers.run_for(100);
     assert_eq!((commit(&mut brokers, 2), log_end(&brokers, 3)), (0, 1));
-    let options = BatchOptions {
-        producer_id: PRODUCER.0,
-        producer_epoch: 0,
-        base_sequence: 0,
-        transactional: true,
-        ..BatchOptions::default()
-    };
-    let request = produce_request(-1, batch(options, &[START]))
-        .with_timeout_ms(30_000)
-        .with_transactional_id(Some(text(ID).into()));
-    assert_eq!(brokers.write(3, &request), Err(ErrorCode::NotEnoughReplicas));
+    assert_eq!(brokers.write(3, &first_batch()), Err(ErrorCode::NotEnoughReplicas));
 }
 
 #[test]
@@ -110,15 +111,15 @@ fn a_new_coordinator_sends_the_markers_that_it_finds_only_once_it_has_committed_
 #[test]
 fn a_coordinator_verifies_nothing_for_a_sender_that_knows_a_later_epoch_of_it() {
     let mut brokers = with_transaction(3);
+    assert_eq!(brokers.write(3, &first_batch()), Ok(0));
+    let sent = brokers.last_requests.borrow()[&(ApiKey::AddPartitionsToTxn as i16)].clone();
+    let mut request: AddPartitionsToTxnRequest = frame::decode(5, frame::read(sent).unwrap().1).unwrap();
     let epoch = brokers.nodes[&1].image().partition(TRANSACTION_STATE_TOPIC, 0).unwrap().leader_epoch;
+    assert_eq!(request.transactions[0].unknown_tagged_fields[&10_003][..], epoch.to_be_bytes());
+
     let codes = [epoch, epoch + 2].map(|expected| {
-        let transaction = AddPartitionsToTxnTransaction::default()
-            .with_transactional_id(text(ID).into())
-            .with_producer_id(PRODUCER)
-            .with_verify_only(true)
-            .with_topics(vec![AddPartitionsToTxnTopic::default().with_name(name_of("orders")).with_partitions(vec![0])])
-            .with_unknown_tagged_field(10_003, expected.to_be_bytes().to_vec().into());
-        let response = brokers.ask(1, 5, &AddPartitionsToTxnRequest::default().with_transactions(vec![transaction]));
+        request.transactions[0].unknown_tagged_fields.insert(10_003, expected.to_be_bytes().to_vec().into());
+        let response = brokers.ask(1, 5, &request);
         response.results_by_transaction[0].topic_results[0].results_by_partition[0].partition_error_code
     });
     assert_eq!(codes, [0, ErrorCode::CoordinatorLoadInProgress.code()]);

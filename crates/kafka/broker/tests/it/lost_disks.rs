@@ -5,9 +5,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use andiron_broker::config::BrokerConfig;
-use andiron_broker::{Node, RealDisk};
+use andiron_broker::{Node, NodeStatus, RealDisk};
 use andiron_protocol::messages::update_features_request::FeatureUpdateKey;
-use andiron_protocol::messages::{ElectLeadersRequest, UpdateFeaturesRequest};
+use andiron_protocol::messages::{BrokerHeartbeatRequest, ElectLeadersRequest, UpdateFeaturesRequest};
 use andiron_storage::disk::copy_dir;
 
 use crate::brokers::Brokers;
@@ -239,4 +239,37 @@ fn a_member_founds_no_cluster_with_its_listeners_on_the_command_line() {
     let moved = vec![("listeners".to_owned(), "PLAINTEXT://:9192,CONTROLLER://:9193".to_owned())];
     let has_peers = |server| BrokerConfig::from_properties(Some(&file(server)), moved.clone()).unwrap().has_peers();
     assert_eq!((has_peers("localhost"), has_peers("first")), (false, true));
+}
+
+#[test]
+fn an_empty_log_without_a_topic_id_is_served_while_the_other_directory_is_offline() {
+    let mut brokers = Brokers::new(TWO_DISKS);
+    brokers.create("orders", &[1, 2], &[]);
+    [2, 1].into_iter().for_each(|id| brokers.kill(id));
+    fs::remove_file(brokers.dir(1).join("a/orders-0/partition.metadata")).unwrap();
+    fs::remove_dir_all(brokers.dir(1).join("b")).unwrap();
+    fs::write(brokers.dir(1).join("b"), "").unwrap();
+
+    brokers.start(1);
+    brokers.start(2);
+    brokers.await_isr(&[1, 2]);
+    let names = fs::read_dir(brokers.dir(1).join("a")).unwrap().map(|entry| entry.unwrap().file_name());
+    assert_eq!(names.filter(|name| name.to_string_lossy().starts_with("orders")).collect::<Vec<_>>(), ["orders-0"]);
+}
+
+#[test]
+fn a_replacement_outwaits_the_delayed_heartbeats_of_the_former_broker() {
+    let mut brokers = Brokers::new("broker.session.timeout.ms=2000\nbroker.heartbeat.interval.ms=500");
+    let epoch = brokers.nodes[&0].image().broker(1).unwrap().epoch;
+    let delayed = BrokerHeartbeatRequest::default().with_broker_id(1.into()).with_broker_epoch(epoch);
+    brokers.kill(1);
+    fs::remove_dir_all(brokers.dir(1)).unwrap();
+    assert_eq!(brokers.ask(0, 1, &delayed).error_code, 0);
+
+    brokers.open(1);
+    for _ in 0..8 {
+        brokers.run_for(1_000);
+        assert_eq!(brokers.ask(0, 1, &delayed).error_code, 0);
+    }
+    brokers.until(|brokers| brokers.nodes[&1].status() == NodeStatus::Ready);
 }

@@ -20,6 +20,10 @@ const WARNING_INTERVAL_MS: i64 = 10_000;
 /// The most that the time between two refused registrations counts for.
 const REFUSAL_INTERVAL_MS_MAX: i64 = 500;
 
+/// The least time for which an id must be in use before the node gives up. Delayed heartbeats of an earlier process
+/// renew its session.
+const DUPLICATE_MS_MIN: i64 = 15_000;
+
 #[derive(Default)]
 pub(super) struct Checks {
     pub(super) leaderless_since: Option<i64>,
@@ -181,7 +185,7 @@ impl Driver {
                 // The session of an earlier process ends by itself. A pause of this process does not count.
                 let (ms, last) = self.checks.duplicate_for.get_or_insert((0, self.now));
                 *ms += (self.now - std::mem::replace(last, self.now)).clamp(0, REFUSAL_INTERVAL_MS_MAX);
-                if *ms <= 2 * node.config.settings.long("broker.session.timeout.ms") {
+                if *ms <= DUPLICATE_MS_MIN.max(2 * node.config.settings.long("broker.session.timeout.ms")) {
                     return self.check_registered_address(node);
                 }
                 duplicate_id(node, "another node")
