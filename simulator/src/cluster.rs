@@ -157,6 +157,15 @@ impl Cluster {
         self.invariants.quorum_leader()
     }
 
+    /// Succeeds if every controller is a voter.
+    pub fn check_all_vote(&self) -> Result<()> {
+        for id in self.plan.topology.controllers() {
+            let node = self.machines[id as usize].node();
+            anyhow::ensure!(node.is_some_and(|node| node.quorum_status().is_voter), "node{id} is no voter");
+        }
+        Ok(())
+    }
+
     /// The end of the records of a partition that any replica has ever reported as committed.
     pub fn committed_end(&self, topic: &str, partition: i32) -> i64 {
         self.image().topic(topic).map_or(0, |topic| self.invariants.committed_end((topic.id, partition)))

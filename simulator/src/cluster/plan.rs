@@ -129,6 +129,8 @@ pub struct Plan {
     pub fetchers: i32,
     /// Whether each node has two log directories on its disk.
     pub two_log_dirs: bool,
+    /// `controller.quorum.auto.join.enable`, in place of an operator who replaces voters.
+    pub auto_join: bool,
 }
 
 impl Plan {
@@ -147,6 +149,7 @@ impl Plan {
             faults: Vec::new(),
             fetchers: 1,
             two_log_dirs: false,
+            auto_join: false,
         }
     }
 
@@ -168,6 +171,7 @@ impl Plan {
             faults: kinds.filter(|kind| random.one_in(2) && enabled.contains(kind)).collect(),
             fetchers: random.pick(&[1, 1, 3]),
             two_log_dirs: random.one_in(3),
+            auto_join: false,
         }
     }
 
@@ -195,6 +199,9 @@ impl Plan {
         ];
         if self.has_metadata_disk(id) {
             lines.push(format!("metadata.log.dir={METADATA_DISK}"));
+        }
+        if self.auto_join {
+            lines.push("controller.quorum.auto.join.enable=true".to_owned());
         }
         if self.fsync_always {
             lines.push("andiron.fsync=always".to_owned());

@@ -208,6 +208,16 @@ fn a_voter_can_be_replaced_under_its_id() -> Result<()> {
 }
 
 #[test]
+fn controllers_join_the_quorum_and_replace_their_former_selves() -> Result<()> {
+    let mut cluster = start(Plan { auto_join: true, short_timeouts: true, ..Plan::scripted(Topology::Dynamic) })?;
+    cluster.run_until(20_000, Cluster::check_all_vote)?;
+    cluster.inject(FaultKind::ReplacedNode, cluster.controller(), 500)?;
+    cluster.run_until(30_000, Cluster::check_healthy)?;
+    cluster.run_until(20_000, Cluster::check_all_vote)?;
+    cluster.finish().map(drop)
+}
+
+#[test]
 fn records_survive_the_power_loss_of_each_machine_with_min_isr_1() -> Result<()> {
     let mut cluster = start(Plan { min_isr: 1, short_timeouts: true, ..Plan::scripted(Topology::Combined(3)) })?;
     for id in 0..3 {

@@ -74,6 +74,11 @@ impl Network for NoNetwork {
 /// Every request has this correlation id, because [`Network`] pairs requests and responses.
 const CORRELATION_ID: i32 = 1;
 
+/// A version beyond the newest of `kafka-protocol` is sent only where it adds nothing but tagged fields.
+fn layout_version<R: Request>(version: i16) -> i16 {
+    version.min(R::VERSIONS.max)
+}
+
 /// Encodes a request with its header and without the size prefix.
 pub(crate) fn encode_request<R: Request>(
     client_id: StrBytes,
@@ -87,7 +92,7 @@ pub(crate) fn encode_request<R: Request>(
         .with_client_id(Some(client_id));
     let mut frame = BytesMut::with_capacity(256);
     header.encode(&mut frame, R::header_version(version)).map_err(invalid)?;
-    request.encode(&mut frame, version).map_err(invalid)?;
+    request.encode(&mut frame, layout_version::<R>(version)).map_err(invalid)?;
     Ok(frame.freeze())
 }
 
@@ -104,6 +109,7 @@ pub(crate) fn decode_response<R: Request>(version: i16, mut frame: Bytes) -> Res
     ResponseHeader::decode(&mut frame, header_version).map_err(invalid)?;
 
     let key = ApiKey::try_from(R::KEY).map_err(|()| invalid("an unknown API"))?;
+    let version = layout_version::<R>(version);
     guard::check_response(key, version, &frame).map_err(invalid)?;
     R::Response::decode(&mut frame, version).map_err(invalid)
 }

@@ -95,6 +95,12 @@ impl Broker {
         !self.fenced && !self.in_controlled_shutdown
     }
 
+    /// Whether all its log directories are cordoned, so that no new replica is placed on it.
+    pub fn is_cordoned(&self) -> bool {
+        let is_cordoned = |id| self.cordoned_log_dirs.iter().flatten().any(|cordoned| cordoned == id);
+        !self.log_dirs.is_empty() && self.log_dirs.iter().all(is_cordoned)
+    }
+
     /// Whether a log directory is online. An unknown one, which is nil in metadata from before KIP-858, counts as online.
     pub fn has_online_directory(&self, id: Uuid) -> bool {
         id.is_nil() || id == UNASSIGNED_DIRECTORY || self.log_dirs.is_empty() || self.log_dirs.contains(&id)

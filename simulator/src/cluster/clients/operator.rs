@@ -35,7 +35,8 @@ pub(super) async fn set_up(mut client: Client) -> Result<()> {
             client.back_off(&route).await;
         }
     }
-    while client.plan().topology == Topology::Dynamic && !resize_quorum(&mut client, 3).await? {
+    let adds_voters = client.plan().topology == Topology::Dynamic && !client.plan().auto_join;
+    while adds_voters && !resize_quorum(&mut client, 3).await? {
         client.sleep(200).await;
     }
     Ok(())

@@ -174,7 +174,9 @@ impl Cluster {
     pub(in crate::cluster) fn prepare_directories(&mut self, id: i32) -> Result<bool> {
         let is_due = self.now() >= self.machine(id).repair_at;
         let Some(incident) = self.machine(id).incident.take() else {
-            if !self.machine(id).backup.is_empty() && self.random.one_in(2) {
+            // A copy would bring a flipped bit back when the invariants take it for repaired.
+            let is_corrupt = self.invariants.corruption.is_some_and(|corruption| corruption.node == id);
+            if !self.machine(id).backup.is_empty() && !is_corrupt && self.random.one_in(2) {
                 self.back_up(id);
             }
             return Ok(true);
@@ -183,6 +185,8 @@ impl Cluster {
             Incident::Misplace(volumes) => Some(Incident::Misplaced(self.mount(id, "a wrong volume", volumes)?)),
             Incident::Misplaced(volumes) if is_due => self.mount(id, "its own volume", volumes).map(|_| None)?,
             Incident::Restore(volumes) => self.mount(id, "an older copy", volumes).map(|_| None)?,
+            // Volumes that were formatted and never used are alike: the node would rightly take them as they are mounted.
+            Incident::Swap(..) if !self.has_metadata_log(id) => None,
             Incident::Swap(first, second) => {
                 self.exchange(id, first, second).map(|()| Some(Incident::Swapped(first, second)))?
             }
@@ -216,6 +220,10 @@ impl Cluster {
             let image = self.machines[other as usize].node().map(|node| node.image());
             image.is_some_and(|image| (image.epoch(), image.offset() + 1) >= (epoch, end))
         })
+    }
+
+    fn has_metadata_log(&self, id: i32) -> bool {
+        self.machines[id as usize].disk.exists(&Path::new(self.plan.metadata_dir(id)).join("__cluster_metadata-0"))
     }
 
     /// Returns the volumes that were there.
@@ -252,7 +260,7 @@ impl Cluster {
     fn format_controller(&mut self, id: i32) -> Result<()> {
         for dir in self.plan.dirs(id) {
             let directory_id = self.format(id, dir)?;
-            if dir == self.plan.metadata_dir(id) && self.plan.topology == Topology::Dynamic {
+            if dir == self.plan.metadata_dir(id) && self.plan.topology == Topology::Dynamic && !self.plan.auto_join {
                 self.clients.spawn_voter_replacement(&mut self.queue, id, directory_id);
             }
         }

@@ -179,6 +179,7 @@ impl Node {
             }
             let open = || {
                 self.open_partition(
+                    image,
                     &TopicPartition::new(&topic.name, number),
                     topic.id,
                     &log_config,
@@ -261,7 +262,7 @@ impl Node {
         let progress =
             at_startup.then(|| RecoveryProgress::start(missing.len(), self.maintenance.lock().checkpoints.clean));
         let open_one = |(name, id, config, replicated): &(TopicPartition, Uuid, LogConfig, bool)| {
-            let opened = self.open_partition(name, *id, config, *replicated, now);
+            let opened = self.open_partition(image, name, *id, config, *replicated, now);
             if let Some(progress) = &progress {
                 progress.advance();
             }
@@ -292,6 +293,7 @@ impl Node {
 
     fn open_partition(
         &self,
+        image: &Image,
         partition: &TopicPartition,
         topic_id: Uuid,
         config: &LogConfig,
@@ -302,7 +304,7 @@ impl Node {
             return Err(LogError::Offline(partition.clone()));
         }
         let known = self.maintenance.lock().homes.contains_key(partition);
-        let (home, dir) = self.dir_of(partition);
+        let (home, dir) = self.dir_of(image, partition);
         let (journal, journal_recovery) = self.journals.of(home);
         let (recovery_point, log_start_offset, clean) = {
             let maintenance = self.maintenance.lock();
@@ -358,17 +360,19 @@ impl Node {
         self.maintenance.lock().checkpoints.high_watermarks.remove(&name).unwrap_or(0)
     }
 
-    /// The log directory that has the partition, or the one that is to get it: the emptiest.
-    fn dir_of(&self, partition: &TopicPartition) -> (usize, &Arc<LogDir>) {
+    /// The log directory that has the partition, or the one that is to get it: the emptiest, and a cordoned one only
+    /// if there is no other.
+    fn dir_of(&self, image: &Image, partition: &TopicPartition) -> (usize, &Arc<LogDir>) {
         let mut maintenance = self.maintenance.lock();
         let home = maintenance.homes.get(partition).copied();
         if let Some((at, dir)) = home.and_then(|at| Some((at, self.dirs.get(at)?))) {
             return (at, dir);
         }
         let usable = (0..self.config.log_dirs.len()).filter(|at| !maintenance.failed_dirs.contains(at));
-        let logs_in = |at: &usize| maintenance.homes.values().filter(|home| *home == at).count();
+        let cordoned = self.cordoned_dirs(image);
+        let rank = |at: &usize| (cordoned.contains(at), maintenance.homes.values().filter(|home| *home == at).count());
         // Unlike `min_by_key`, this counts nothing if there is only one directory.
-        let at = usable.min_by(|a, b| logs_in(a).cmp(&logs_in(b))).unwrap_or(0);
+        let at = usable.min_by(|a, b| rank(a).cmp(&rank(b))).unwrap_or(0);
         maintenance.homes.insert(partition.clone(), at);
         (at, &self.dirs[at])
     }

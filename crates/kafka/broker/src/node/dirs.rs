@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use andiron_metadata::config::Effective;
 use andiron_metadata::controller::{Request, Response};
-use andiron_metadata::image::{DATA_LOSS_DIRECTORY, LOST_DIRECTORY};
+use andiron_metadata::image::{DATA_LOSS_DIRECTORY, Image, LOST_DIRECTORY};
 use andiron_protocol::messages::assign_replicas_to_dirs_request::{DirectoryData, PartitionData, TopicData};
 use andiron_protocol::messages::{AssignReplicasToDirsRequest, BrokerId};
 use andiron_protocol::{ErrorCode, Uuid};
@@ -73,6 +74,16 @@ impl Node {
         described
     }
 
+    /// The indexes of the log directories that get no new partitions.
+    pub(super) fn cordoned_dirs(&self, image: &Image) -> Vec<usize> {
+        let Some(cordoned) = Effective::new(&self.config.settings, image).broker("cordoned.log.dirs") else {
+            return Vec::new();
+        };
+        let entries = || cordoned.split(',').map(str::trim).filter(|entry| !entry.is_empty());
+        let is_cordoned = |dir: &Path| entries().any(|entry| entry == "*" || Path::new(entry) == dir);
+        (0..self.config.log_dirs.len()).filter(|at| is_cordoned(&self.config.log_dirs[*at])).collect()
+    }
+
     /// A partition is to lie in another of the log directories. The move is housekeeping; until it is over the partition is
     /// told to be on its way.
     pub(crate) fn begin_move(&self, topic: &str, index: i32, dir: &str) -> Result<(), ErrorCode> {
@@ -85,6 +96,9 @@ impl Node {
             return Err(ErrorCode::KafkaStorageError);
         }
         let snapshot = self.snapshot();
+        if self.cordoned_dirs(&snapshot.image).contains(&to) {
+            return Err(ErrorCode::InvalidReplicaAssignment);
+        }
         let partition = snapshot.topic(topic).and_then(|topic| topic.partition(index));
         let partition = partition.ok_or(ErrorCode::ReplicaNotAvailable)?;
         let name = TopicPartition::new(&partition.topic, partition.index);

@@ -5,6 +5,7 @@
 //! coordinators, so that a large log delays no image.
 
 mod active;
+mod auto_join;
 mod calls;
 mod checks;
 mod driver;
@@ -57,6 +58,8 @@ pub struct QuorumStatus {
     pub leader: Option<i32>,
     /// Whether this node leads.
     pub is_leader: bool,
+    /// Whether this node, with its current metadata directory, is a voter.
+    pub is_voter: bool,
     /// The offset below which the metadata log is known to be committed.
     pub high_watermark: i64,
     /// The end offset of this node's metadata log.

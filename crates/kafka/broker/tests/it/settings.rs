@@ -4,12 +4,18 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use andiron_metadata::config::{self, Definition, Support};
+use andiron_protocol::ErrorCode;
 use andiron_protocol::batch::BatchOptions;
+use andiron_protocol::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
+use andiron_protocol::messages::create_topics_request::CreatableTopic;
 use andiron_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
-use andiron_protocol::messages::{IncrementalAlterConfigsRequest, ProduceRequest};
+use andiron_protocol::messages::{
+    AlterReplicaLogDirsRequest, CreateTopicsRequest, DescribeTopicPartitionsRequest, IncrementalAlterConfigsRequest,
+    ProduceRequest,
+};
 
 use crate::brokers::Brokers;
-use crate::node::{START, text};
+use crate::node::{START, name_of, text};
 use crate::produce_and_fetch::{batch, produce_request};
 
 const TOPIC: i8 = 2;
@@ -172,7 +178,6 @@ fn a_dynamic_change_that_asks_for_what_is_not_there_is_refused_by_name() {
         ("listeners", "SSL://localhost:1", true),
         ("listener.security.protocol.map", "PLAINTEXT:SSL", true),
         ("config.providers", "file", true),
-        ("cordoned.log.dirs", "*", true),
         ("listener.name.plaintext.ssl.client.auth", "none", false),
         ("listener.name.other.ssl.client.auth", "required", false),
         ("listener.name.plaintext.ssl.keystore.location", "/keys", false),
@@ -180,4 +185,49 @@ fn a_dynamic_change_that_asks_for_what_is_not_there_is_refused_by_name() {
         let (code, message) = set(&mut brokers, BROKER, "1", key, value);
         assert_eq!((code != 0, message.contains(key)), (refused, refused), "{key}={value}: {message}");
     }
+}
+
+#[test]
+fn a_cordoned_directory_gets_no_partition() {
+    let mut brokers = Brokers::new("log.dirs=DIR/a,DIR/b");
+    let cordoned = brokers.dir(1).join("a").display().to_string();
+    assert_eq!(set(&mut brokers, BROKER, "1", "cordoned.log.dirs", &cordoned).0, 0);
+    for topic in ["orders", "payments"] {
+        brokers.create(topic, &[1], &[]);
+        assert!(brokers.dir(1).join(format!("b/{topic}-0")).exists());
+    }
+
+    let topic = AlterReplicaLogDirTopic::default().with_name(name_of("orders")).with_partitions(vec![0]);
+    let dir = AlterReplicaLogDir::default().with_path(text(&cordoned)).with_topics(vec![topic]);
+    let response = brokers.ask(1, 2, &AlterReplicaLogDirsRequest::default().with_dirs(vec![dir]));
+    assert_eq!(response.results[0].partitions[0].error_code, ErrorCode::InvalidReplicaAssignment.code());
+}
+
+#[test]
+fn a_broker_whose_directories_are_all_cordoned_is_left_out_of_placements() {
+    let mut brokers = Brokers::new("");
+    let create = |brokers: &mut Brokers, name: &str, factor| {
+        let topic =
+            CreatableTopic::default().with_name(name_of(name)).with_num_partitions(3).with_replication_factor(factor);
+        brokers.ask(2, 7, &CreateTopicsRequest::default().with_topics(vec![topic])).topics[0].error_code
+    };
+    assert_eq!(set(&mut brokers, BROKER, "1", "cordoned.log.dirs", "*").0, 0);
+    assert_eq!(create(&mut brokers, "orders", 3), ErrorCode::InvalidReplicationFactor.code());
+    assert_eq!(create(&mut brokers, "orders", 2), 0);
+    let image = brokers.nodes[&0].image();
+    assert!(image.topic("orders").unwrap().partitions.iter().all(|partition| !partition.replicas.contains(&1)));
+
+    brokers.stop(1);
+    brokers.start(1);
+    assert_eq!(create(&mut brokers, "payments", 3), ErrorCode::InvalidReplicationFactor.code());
+    assert_eq!(set(&mut brokers, BROKER, "1", "cordoned.log.dirs", "").0, 0);
+    assert_eq!(create(&mut brokers, "payments", 3), 0);
+}
+
+#[test]
+fn a_description_of_partitions_ends_at_the_brokers_limit() {
+    let mut brokers = Brokers::new("max.request.partition.size.limit=1");
+    ["orders", "payments"].into_iter().for_each(|topic| brokers.create(topic, &[1], &[]));
+    let response = brokers.ask(1, 0, &DescribeTopicPartitionsRequest::default());
+    assert_eq!((response.topics.len(), response.next_cursor.unwrap().topic_name), (1, name_of("payments")));
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::definition::{self, Definition, elements};
-use super::support::{ListenerKey, is_without_effect};
+use super::support::{ListenerKey, check_cordoned, is_without_effect};
 
 /// Why a broker cannot be started with these settings.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -122,6 +122,9 @@ impl BrokerConfig {
                 "Invalid value {} for configuration node.id: Value must be at least 0",
                 self.node_id
             ));
+        }
+        if let Some(cordoned) = self.given("cordoned.log.dirs").filter(|_| self.has_role("broker")) {
+            check_cordoned(cordoned, &self.log_dirs()).map_err(ConfigError::Conflict)?;
         }
         if self.given.get("broker.id").is_some_and(|id| id.trim() != self.node_id.to_string()) {
             return conflict(format!(

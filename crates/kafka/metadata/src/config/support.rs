@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::broker::{BrokerConfig, known};
 use super::definition::{self, Definition, Support, elements};
+use crate::features::METADATA_VERSION_4_3;
 use crate::image::{Image, Resource, ResourceKind};
 
 const LISTENER_PREFIX: &str = "listener.name.";
@@ -64,8 +65,6 @@ fn lack(name: &str) -> &'static str {
         "alter.config.policy.class.name" | "create.topic.policy.class.name" => "the policy would not be enforced",
         "security.inter.broker.protocol" | "ssl.client.auth" => "all listeners are PLAINTEXT and clients do not log in",
         "remote.log.storage.system.enable" | "remote.storage.enable" => "there is no tiered storage",
-        "controller.quorum.auto.join.enable" => "add a voter with kafka-metadata-quorum add-controller",
-        "cordoned.log.dirs" => "new replicas are placed in all log directories",
         _ => "Java classes cannot be loaded",
     }
 }
@@ -112,11 +111,7 @@ impl BrokerConfig {
 
     /// Why this node cannot start with a static setting, if it cannot.
     pub(super) fn static_refusal(&self, key: &str, value: &str) -> Option<String> {
-        let applies = match key {
-            "security.inter.broker.protocol" | "cordoned.log.dirs" => self.has_role("broker"),
-            "controller.quorum.auto.join.enable" => self.has_role("controller"),
-            _ => true,
-        };
+        let applies = key != "security.inter.broker.protocol" || self.has_role("broker");
         refusal(key, value, &self.listener_names(), self.given(PROVIDERS).unwrap_or_default()).filter(|_| applies)
     }
 
@@ -128,6 +123,11 @@ impl BrokerConfig {
         }
         if key == PROVIDERS && !value.trim().is_empty() {
             return Some(refuse(key, value, lack(key)));
+        }
+        if key == "cordoned.log.dirs" && image.metadata_version() < METADATA_VERSION_4_3 {
+            return Some(format!(
+                "The {key} configuration value cannot be set because it requires metadata.version >= 4.3-IV0"
+            ));
         }
         let per_listener = ListenerKey::parse(key).filter(ListenerKey::is_honoured);
         if let Some(Err(invalid)) = per_listener.map(|key| key.definition.parse(value)) {
@@ -168,6 +168,22 @@ impl BrokerConfig {
             }
         }
         warnings
+    }
+}
+
+/// Checks a value of `cordoned.log.dirs`: `*` alone, or some of `log_dirs`.
+pub(crate) fn check_cordoned(value: &str, log_dirs: &[String]) -> Result<(), String> {
+    let entries: Vec<&str> = elements(value).filter(|entry| !entry.is_empty()).collect();
+    let missing: Vec<&str> = entries.iter().copied().filter(|entry| !log_dirs.iter().any(|dir| dir == entry)).collect();
+    if missing.is_empty() || entries == ["*"] {
+        Ok(())
+    } else if entries.contains(&"*") {
+        Err("requirement failed: When cordoned.log.dirs is set to *, it must not contain other values".to_owned())
+    } else {
+        Err(format!(
+            "requirement failed: All entries in cordoned.log.dirs must be present in log.dirs or log.dir. Missing entries : {}",
+            missing.join(", ")
+        ))
     }
 }
 

@@ -397,14 +397,20 @@ fn a_setting_that_asks_for_what_is_not_there_stops_the_start() {
         "Listener.Name.PlainText.plain.principal.builder.class=com.example.Builder",
         "security.inter.broker.protocol=SASL_SSL",
         "remote.log.storage.system.enable=TRUE",
-        "controller.quorum.auto.join.enable=true",
-        "cordoned.log.dirs=/data",
         "max.connections.per.ip.overrides=localhost:1,client.example",
         "num.partitions=${env:PARTITIONS}\nconfig.providers=file,env",
     ] {
         let (key, refusal) = (lines.split('=').next().unwrap(), with(lines).unwrap_err());
         assert!(refusal.contains(key) && refusal.contains("is not supported"), "{refusal}");
     }
+}
+
+#[test]
+fn cordoned_directories_are_among_the_log_directories() {
+    let start = |cordoned: &str| with(&format!("log.dirs=/a,/b\ncordoned.log.dirs={cordoned}")).map(drop);
+    assert_eq!(["", "*", "/b", "/b, /a"].map(start), [const { Ok(()) }; 4]);
+    assert!(start("/a,/c").unwrap_err().ends_with("Missing entries : /c"));
+    assert!(start("*,/a").unwrap_err().ends_with("it must not contain other values"));
 }
 
 #[test]
@@ -444,7 +450,7 @@ fn stored_acls_and_refused_values_are_warned_of_once() {
     let mut stored = image(&[
         (ResourceKind::TOPIC, "flights", "remote.storage.enable", "true"),
         (ResourceKind::BROKER, "1", "principal.builder.class", "com.example.Builder"),
-        (ResourceKind::BROKER, "2", "cordoned.log.dirs", "*"),
+        (ResourceKind::BROKER, "2", "config.providers", "file"),
     ]);
     stored.apply(0, &AccessControlEntryRecord::default().into()).unwrap();
     let warnings = started().stored_warnings(&image(&[]), &stored);

@@ -13,6 +13,7 @@ use super::partition_change::{self, BrokerChange};
 use super::sessions::Sessions;
 use super::{directories, features, words};
 use crate::config::BrokerConfig;
+use crate::cordoning;
 use crate::features::{CONTROLLER_REGISTRATION_SINCE, DIRECTORIES_SINCE};
 use crate::image::{Broker, Image};
 use crate::limits::PRODUCER_ID_BLOCK;
@@ -174,7 +175,7 @@ pub(super) fn heartbeat(
     // A delayed heartbeat from before the shutdown must not unfence the broker.
     let is_stopping = request.want_shut_down || broker.in_controlled_shutdown;
     let offline = directories::take_offline(image, config, broker, failed);
-    let (records, fenced) = if !offline.is_empty() {
+    let (mut records, fenced) = if !offline.is_empty() {
         // A change of state waits for the next heartbeat, because its elections must see these records.
         (offline, broker.fenced)
     } else if broker.fenced && is_stopping {
@@ -196,6 +197,9 @@ pub(super) fn heartbeat(
     } else {
         (Vec::new(), false)
     };
+    if let Some(cordoned) = cordoning::read(request).filter(|ids| cordoning::is_unrecorded(image, broker, ids)) {
+        records.push(BrokerRegistrationChangeRecord { cordoned_log_dirs: Some(cordoned), ..no_change(broker) }.into());
+    }
     let response = BrokerHeartbeatResponse::default()
         .with_is_caught_up(is_caught_up)
         .with_is_fenced(fenced)

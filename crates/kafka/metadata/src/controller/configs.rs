@@ -461,17 +461,7 @@ const POOLS: &[&str] = &[
 /// Whether a broker may go from what holds to this while it runs.
 fn check_change(effective: &Effective<'_>, resource: &Resource, name: &str, value: &str) -> Result<(), String> {
     if name == "cordoned.log.dirs" {
-        let dirs = effective.log_dirs();
-        let missing = config::elements(value).filter(|dir| *dir != "*" && !dirs.iter().any(|known| known == dir));
-        let missing: Vec<&str> = missing.collect();
-        return if missing.is_empty() {
-            Ok(())
-        } else {
-            Err(format!(
-                "requirement failed: All entries in cordoned.log.dirs must be present in log.dirs or log.dir. Missing entries : {}",
-                missing.join(", ")
-            ))
-        };
+        return config::check_cordoned(value, &effective.log_dirs());
     }
     // What holds of all brokers does not touch one that has its own.
     let hidden = resource.name.is_empty() && effective.is_set_on_this_broker(name);

@@ -24,7 +24,7 @@ struct Candidate {
 impl ReplicaPlacer {
     pub(super) fn new(image: &Image) -> Self {
         let mut racks: BTreeMap<Option<&str>, Vec<&Broker>> = BTreeMap::new();
-        for broker in image.brokers() {
+        for broker in image.brokers().filter(|broker| !broker.is_cordoned()) {
             racks.entry(broker.rack.as_deref()).or_default().push(broker);
         }
         // The first broker of every rack, then the second of every rack, and so on.
@@ -48,7 +48,7 @@ impl ReplicaPlacer {
     /// Returns the replicas of `count` partitions, beginning at a stripe, or Kafka's reason why there are none.
     pub(super) fn place(&self, first_stripe: usize, count: usize, factor: usize) -> Result<Vec<Vec<i32>>, String> {
         if self.active.is_empty() {
-            return Err("All brokers are currently fenced.".into());
+            return Err("All brokers are currently fenced, or have all their log directories cordoned.".into());
         }
         let known = self.active.len() + self.inactive.len();
         if factor > known {

@@ -17,7 +17,7 @@ use super::lifecycle::Lifecycle;
 use super::loader::Loader;
 use super::probes::Probes;
 use super::unclean_recovery::UncleanRecovery;
-use super::{NEVER, NodeStatus, QuorumStatus, Task};
+use super::{NEVER, NodeStatus, QuorumStatus, Task, auto_join};
 use crate::config::BrokerConfig;
 use crate::limits::METADATA_REPAIR_INTERVAL_MS;
 use crate::network::{Endpoint, NetworkError};
@@ -39,6 +39,8 @@ pub(in crate::node) struct Driver {
     pub(super) probes: Probes,
     pub(super) recovery: UncleanRecovery,
     pub(super) checks: Checks,
+    /// When a controller that joins by itself next checks that it is a voter.
+    pub(super) next_join_check: i64,
     pub(super) now: i64,
     /// Set by a step that may have made work for an earlier one.
     pub(super) run_again: bool,
@@ -81,6 +83,7 @@ impl Driver {
             probes: Probes::default(),
             recovery: UncleanRecovery::default(),
             checks: Checks::default(),
+            next_join_check: auto_join::first_check(config, now),
             now,
             run_again: false,
             halted: false,
@@ -101,6 +104,7 @@ impl Driver {
             self.load_committed(node);
             self.poll_controller(node);
             self.poll_lifecycle(node);
+            self.poll_auto_join(node);
             self.poll_calls(node);
             self.poll_probes(node);
             self.poll_unclean_recovery(node);
@@ -121,6 +125,7 @@ impl Driver {
             if self.replica.storage().is_corrupt { self.next_repair } else { NEVER },
             self.controller.as_ref().map_or(NEVER, ActiveController::next_deadline),
             self.lifecycle_deadline(),
+            self.next_join_check,
             self.calls_deadline(),
             self.probes.next_deadline(),
             self.recovery.next_deadline(),
@@ -192,6 +197,7 @@ impl Driver {
             epoch: self.replica.epoch(),
             leader: self.replica.leader(),
             is_leader: self.replica.is_leader(),
+            is_voter: self.replica.voters().iter().any(|voter| voter.key().matches(self.replica.config().key)),
             high_watermark: self.replica.high_watermark(),
             log_end: self.replica.log().end().offset,
             kraft_version: self.replica.log().voters().is_some().into(),

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use andiron_metadata::controller::{Request, Response};
+use andiron_metadata::cordoning;
 use andiron_protocol::ErrorCode;
 use andiron_protocol::kafka::protocol::{Request as Rpc, StrBytes};
 use andiron_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
@@ -65,7 +66,9 @@ impl Attempt<'_> {
             Request::RegisterBroker(request) => {
                 self.direct(4, request, |r| (r.error_code, Response::RegisterBroker(r)))
             }
-            Request::Heartbeat(request) => self.direct(1, request, |r| (r.error_code, Response::Heartbeat(r))),
+            Request::Heartbeat(request) => {
+                self.direct(cordoning::version_of(request), request, |r| (r.error_code, Response::Heartbeat(r)))
+            }
             Request::AlterPartition(request) => {
                 self.direct(3, request, |r| (r.error_code, Response::AlterPartition(r)))
             }

@@ -4,6 +4,7 @@
 use std::sync::atomic::Ordering;
 
 use andiron_metadata::controller::{Request, Response};
+use andiron_metadata::cordoning;
 use andiron_metadata::features::{self, DIRECTORIES_SINCE, versions::MetadataVersion};
 use andiron_metadata::image::{Broker, Image};
 use andiron_protocol::kafka::protocol::StrBytes;
@@ -88,6 +89,12 @@ impl Node {
     fn is_unfenced_in(&self, image: &Image) -> bool {
         self.own_registration(image).is_some_and(|broker| !broker.fenced)
     }
+
+    /// The cordoned log directories, if the controller has yet to learn of them.
+    fn cordoning_to_report(&self, image: &Image) -> Option<Vec<Uuid>> {
+        let cordoned: Vec<Uuid> = self.cordoned_dirs(image).into_iter().map(|at| self.dirs[at].id()).collect();
+        cordoning::is_unrecorded(image, self.own_registration(image)?, &cordoned).then_some(cordoned)
+    }
 }
 
 impl Driver {
@@ -128,13 +135,14 @@ impl Driver {
     pub(super) fn on_image_applied(&mut self, node: &Node) {
         let image = &node.snapshot().image;
         // Another broker's shutdown waits until all have reported that they know the new leaders.
-        if !node.is_unfenced_in(image) || image.live_brokers().any(|broker| broker.in_controlled_shutdown) {
+        let is_awaited = image.live_brokers().any(|broker| broker.in_controlled_shutdown);
+        if is_awaited || !node.is_unfenced_in(image) || node.cordoning_to_report(image).is_some() {
             self.heartbeat_soon();
         }
     }
 
     pub(super) fn poll_lifecycle(&mut self, node: &Node) {
-        if self.lifecycle.shutdown != Shutdown::NotRequested {
+        if self.is_shutting_down() {
             self.poll_shutdown(node);
         } else if self.now >= self.lifecycle.registration_deadline {
             self.on_registration_timeout(node);
@@ -233,7 +241,7 @@ impl Driver {
                 error_code(response.error_code)
             ));
             interval
-        } else if self.lifecycle.shutdown != Shutdown::NotRequested {
+        } else if self.is_shutting_down() {
             SHUTDOWN_HEARTBEAT_MS
         } else if self.replica.is_only_voter() && image.brokers().count() == 1 {
             // The active controller's own broker has no session.
@@ -251,8 +259,12 @@ impl Driver {
         }
     }
 
+    pub(super) fn is_shutting_down(&self) -> bool {
+        self.lifecycle.shutdown != Shutdown::NotRequested
+    }
+
     pub(super) fn begin_shutdown(&mut self) {
-        if self.lifecycle.shutdown == Shutdown::NotRequested {
+        if !self.is_shutting_down() {
             self.lifecycle.shutdown = Shutdown::Broker { since: self.now };
             self.heartbeat_soon();
         }
@@ -284,7 +296,7 @@ impl Driver {
     }
 
     pub(super) fn end_shutdown_of_halted(&self, node: &Node) {
-        if self.lifecycle.shutdown != Shutdown::NotRequested && node.status() == NodeStatus::Ready {
+        if self.is_shutting_down() && node.status() == NodeStatus::Ready {
             node.set_status(NodeStatus::ShutDown);
         }
     }
@@ -362,18 +374,21 @@ fn check_log_dirs(node: &Node, image: &Image) -> Result<(), String> {
 
 /// Reports the offset that is applied, so that the broker is unfenced only when its logs are open.
 fn heartbeat(node: &Node, want_shut_down: bool) -> Request {
-    // Lost replicas are found before the first image is published, so its offset must be read first.
-    let offset = node.snapshot().image.offset();
-    let request = BrokerHeartbeatRequest::default()
+    // Lost replicas are found before the first image is published, so the image must be read first.
+    let image = &node.snapshot().image;
+    let mut request = BrokerHeartbeatRequest::default()
         .with_broker_id(BrokerId(node.config.node_id))
         .with_broker_epoch(node.broker_epoch())
-        .with_current_metadata_offset(offset)
+        .with_current_metadata_offset(image.offset())
         .with_want_fence(node.has_lost_replicas())
         .with_want_shut_down(want_shut_down)
         .with_offline_log_dirs(node.offline_directories());
+    if let Some(cordoned) = node.cordoning_to_report(image) {
+        cordoning::write(&mut request, &cordoned);
+    }
     Request::Heartbeat(request)
 }
 
-fn text(text: &str) -> StrBytes {
+pub(super) fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
 }
