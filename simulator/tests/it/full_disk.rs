@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use andiron_protocol::batch::{BatchBuilder, BatchOptions, ControlType, EndTxnMarker, control_key};
 use andiron_simulator::{Loss, SimClock, SimDisk};
-use andiron_storage::{AppendError, AppendOrigin, Disk, LogError};
+use andiron_storage::{AppendError, AppendOrigin, Disk, Log, LogConfig, LogError, OpenLog, TopicPartition};
 use bytes::Bytes;
 
 use crate::storage_crash::{History, check, open, records};
@@ -139,4 +139,30 @@ fn what_a_failed_write_has_left_does_not_come_back_with_a_loss_of_power() {
         assert_eq!(history.durable, 9);
         check(&disk.restart(Loss::Power), &clock, &history, &format!("seed {seed}"));
     }
+}
+
+#[test]
+fn an_empty_log_that_has_space_for_a_segment_restarts_at_another_offset() {
+    let mut restarts = 0;
+    for space in (0..2_000).step_by(7) {
+        let (disk, partition) = (SimDisk::new(1), TopicPartition::new("orders", 0));
+        let options = OpenLog {
+            dir: "/data/orders-0".into(),
+            config: LogConfig::default(),
+            topic_id: None,
+            log_start_offset: 0,
+            recovery_point: 0,
+            clean_shutdown: false,
+            replicated: true,
+            journal: None,
+            now: 0,
+        };
+        let (mut log, _) = Log::open(Arc::new(disk.clone()), partition, options).unwrap();
+        disk.set_capacity(Some(disk.used() + space));
+        if log.check_space_for_segment().is_ok() {
+            log.truncate_fully_and_start_at(7, 0).unwrap_or_else(|error| panic!("with {space} bytes free: {error}"));
+            restarts += 1;
+        }
+    }
+    assert!(restarts > 0);
 }

@@ -126,6 +126,10 @@ impl LeaderEpochs {
 
     /// Durably empties the checkpoint, which marks it as torn.
     pub fn invalidate(&self, disk: &dyn Disk) -> io::Result<()> {
+        // A new file needs space, and a missing one stands for no epochs.
+        if self.entries.is_empty() && !disk.exists(&self.path) {
+            return Ok(());
+        }
         disk.open(&self.path, OpenMode::Truncate)?.sync_data()
     }
 
