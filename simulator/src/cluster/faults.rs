@@ -346,6 +346,7 @@ impl Cluster {
             paths.filter(|path| disk.file_size(path).is_ok_and(|size| size > 0)).rev().take(2).collect();
         let Some(path) = self.random.sample(newest, 1).pop() else { return Ok(()) };
         self.machine(id).has_corrupt_metadata = true;
+        self.leave_founding_settings(id)?;
         self.flip_bit(id, &path)?;
         if self.random.one_in(4) { Ok(()) } else { self.stop(id, ms) }
     }

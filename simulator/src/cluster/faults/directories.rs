@@ -130,8 +130,9 @@ impl Cluster {
         self.repair_after(id, ms);
     }
 
-    /// A node whose settings name no other node founds a cluster on empty disks, as a single node must.
-    fn leave_founding_settings(&mut self, id: i32) -> Result<()> {
+    /// A node whose settings name no other node founds a cluster on empty disks, as a single node must, and has no
+    /// source for metadata that it cannot read.
+    pub(super) fn leave_founding_settings(&mut self, id: i32) -> Result<()> {
         self.machine(id).config = self.plan.config(id, false)?;
         Ok(())
     }
