@@ -58,6 +58,7 @@ impl RemoteLeader {
 struct LoadedRegistry {
     runtime: Arc<MachineRuntime<Registry>>,
     committed: Arc<ArcSwap<State>>,
+    partition: Arc<Partition>,
 }
 
 impl LoadedRegistry {
@@ -76,8 +77,9 @@ impl LoadedRegistry {
         let published = Arc::clone(&committed);
         let published = Box::new(move |state: &State| published.store(Arc::new(state.clone())));
         let replicated = ReplicatedMachine::with_uncommitted(machine, end, view, high_watermark);
+        let partition = Arc::clone(&log.partition);
         let runtime = MachineRuntime::new(log, replicated, encode, Some(published), None);
-        Ok(Arc::new(LoadedRegistry { runtime, committed }))
+        Ok(Arc::new(LoadedRegistry { runtime, committed, partition }))
     }
 }
 
@@ -165,7 +167,10 @@ impl Node {
     pub fn schemas(&self) -> Result<Arc<State>, RegistryError> {
         match self.locate_schemas()? {
             Location::Missing => Ok(Arc::default()),
-            Location::Local(loaded) => Ok(loaded.committed.load_full()),
+            Location::Local(loaded) => {
+                let followed = self.registry().follower.state_ahead_of(&loaded.partition);
+                Ok(followed.unwrap_or_else(|| loaded.committed.load_full()))
+            }
             Location::Remote(leader) => self.registry().follower.state(self, &leader),
         }
     }

@@ -125,6 +125,14 @@ impl Partition {
         Truncation::To(local_end.min(end_offset))
     }
 
+    /// Whether the log ends in uncommitted records of an earlier epoch that a leader with this log start offset cannot
+    /// compare with its own. They may diverge, and would be served again if a crash took the log start offsets back.
+    pub(crate) fn has_unverifiable_tail(&self, from: FetchPosition, leader_start: i64) -> bool {
+        from.offset == leader_start
+            && from.last_epoch < from.leader_epoch
+            && self.core.lock().replica.high_watermark() < from.offset
+    }
+
     /// Announces a call of [`Partition::truncate`]. Returns whether the checkpoints may be above the target, in which case the
     /// caller must write them first.
     pub(crate) fn prepare_truncation(&self, truncation: Truncation) -> bool {

@@ -130,6 +130,18 @@ impl Follower {
         state.ok_or_else(unknown_leader)
     }
 
+    /// The state that this node read as a follower, while its own high watermark as the new leader is behind that. Once
+    /// it is not, the state is dropped, so that a later time as a follower does not begin with it.
+    pub(super) fn state_ahead_of(&self, led: &Partition) -> Option<Arc<State>> {
+        let mut reader = self.reader.lock();
+        let (state, end) = reader.published.as_ref()?;
+        if reader.source.0 == led.id().0 && led.committed() < *end && *end <= led.log_end() {
+            return Some(Arc::clone(state));
+        }
+        *reader = Reader::default();
+        None
+    }
+
     /// Whether the state has caught up since this batch was first refused.
     pub(super) fn has_caught_up_for(&self, checksum: u32) -> bool {
         let rounds = self.rounds.lock();

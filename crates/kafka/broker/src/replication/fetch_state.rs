@@ -97,6 +97,11 @@ impl FetchState {
         self.partitions.entry(id).and_modify(|followed| followed.progress = Progress::DiskFull);
     }
 
+    /// The leader has deleted the records that may not have fitted, and perhaps has no others that could show free space.
+    pub(super) fn fell_out_of_range(&mut self, id: PartitionId) {
+        self.partitions.entry(id).and_modify(|followed| followed.progress = Progress::Behind);
+    }
+
     /// Backs off from a partition. Returns the number of its consecutive errors.
     pub(super) fn failed(&mut self, id: PartitionId, backoff_ms_max: i64, now: i64) -> u32 {
         let Some(followed) = self.partitions.get_mut(&id) else { return 0 };

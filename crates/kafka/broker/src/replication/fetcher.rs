@@ -265,6 +265,10 @@ impl Fetcher {
                 self.partition_failed(&partition, &"the logs diverge", now);
                 divergences.truncations.push((partition, position, truncation));
             }
+            ErrorCode::None if partition.has_unverifiable_tail(position, data.log_start_offset) => {
+                self.partition_failed(&partition, &"the leader has deleted the records to compare with", now);
+                divergences.truncations.push((partition, position, Truncation::RestartAt(position.offset)));
+            }
             ErrorCode::None => {
                 let records = data.records.as_deref().unwrap_or_default();
                 if is_throttled(node, &partition) {
@@ -286,6 +290,7 @@ impl Fetcher {
             error => {
                 self.partition_failed(&partition, &error, now);
                 if error == ErrorCode::OffsetOutOfRange {
+                    self.state.lock().partitions.fell_out_of_range(id);
                     divergences.out_of_range.push((partition, position));
                 }
             }

@@ -15,6 +15,7 @@ use andiron_protocol::api;
 use andiron_protocol::kafka::protocol::{Encodable as _, Request};
 use andiron_protocol::messages::api_versions_response::ApiVersion;
 use andiron_protocol::messages::{ApiKey, ApiVersionsResponse};
+use andiron_storage::Disk;
 use bytes::{Bytes, BytesMut};
 
 use crate::node::{START, decode, frame_bytes, send_to};
@@ -46,6 +47,8 @@ pub(crate) struct Brokers {
     pub(crate) failing_api: Option<ApiKey>,
     /// An API of which the nodes appear to each other to have no version above this one.
     pub(crate) newest_version: Option<(ApiKey, i16)>,
+    /// Nodes that start on another disk than the real one.
+    pub(crate) disks: BTreeMap<i32, Arc<dyn Disk>>,
     /// The last request of each API that a node has received from another.
     pub(crate) last_requests: RefCell<BTreeMap<i16, Bytes>>,
     messages: (Sender<Message>, Receiver<Message>),
@@ -70,6 +73,7 @@ impl Brokers {
             without_controller: BTreeSet::new(),
             failing_api: None,
             newest_version: None,
+            disks: BTreeMap::new(),
             last_requests: RefCell::default(),
             messages: channel(),
             folder,
@@ -102,7 +106,8 @@ impl Brokers {
         config.cluster_id = Some("AAAAAAAAAAAAAAAAAAAAQQ".to_owned());
         let network = Arc::new(Link(id, self.messages.0.clone()));
         let seed = Some(self.now as u64 * 4 + id as u64);
-        let environment = Environment { disk: Arc::new(RealDisk::new()), network, seed };
+        let disk = self.disks.get(&id).cloned().unwrap_or_else(|| Arc::new(RealDisk::new()));
+        let environment = Environment { disk, network, seed };
         self.nodes.insert(id, Node::open_in(config, environment, self.now).unwrap());
     }
 

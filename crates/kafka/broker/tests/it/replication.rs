@@ -1,7 +1,9 @@
 //! One partition, `orders-0`, on three brokers.
 
 use std::os::unix::fs::FileExt as _;
+use std::sync::Arc;
 
+use andiron_broker::Node;
 use andiron_protocol::ErrorCode;
 use andiron_protocol::batch::BatchOptions;
 use andiron_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
@@ -18,6 +20,8 @@ use andiron_protocol::messages::{
     DeleteTopicsRequest, DescribeLogDirsRequest, ElectLeadersRequest, FetchRequest, IncrementalAlterConfigsRequest,
     ListOffsetsRequest, ProduceRequest,
 };
+use andiron_registry::rest::{self, HttpRequest, Next};
+use andiron_simulator::SimDisk;
 use bytes::Bytes;
 
 use crate::brokers::Brokers;
@@ -216,14 +220,69 @@ fn clients_are_referred_to_the_leader_and_to_a_follower_in_their_rack() {
     assert_eq!(count(&brokers.ask(2, 16, &fetch)), 4);
 }
 
+fn delete_records_request(offset: i64) -> DeleteRecordsRequest {
+    let partitions = vec![DeleteRecordsPartition::default().with_offset(offset)];
+    let topic = DeleteRecordsTopic::default().with_name(name_of("orders")).with_partitions(partitions);
+    DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(2_000)
+}
+
+#[test]
+fn a_divergent_tail_is_removed_also_if_the_leader_has_deleted_its_own_records_there() {
+    let mut brokers = with_orders("replica.lag.time.max.ms=60000", &[1, 2], &[]);
+    assert_eq!(brokers.produce(1, ALL, 2), Ok(0));
+    brokers.isolate(&[2]);
+    assert_eq!(brokers.produce(1, 1, 3), Ok(2));
+    brokers.kill(1);
+    assert_eq!(brokers.produce(2, ALL, 3), Ok(2));
+    assert_eq!(brokers.ask(2, 2, &delete_records_request(5)).topics[0].partitions[0].low_watermark, 5);
+
+    brokers.isolate(&[]);
+    brokers.start(1);
+    brokers.await_isr(&[1, 2]);
+    assert!(!brokers.dir(1).join("orders-0/00000000000000000000.log").exists());
+}
+
+#[test]
+fn a_new_leader_of_the_schemas_knows_those_that_it_has_read_as_a_follower() {
+    let mut brokers = Brokers::new("replica.lag.time.max.ms=60000");
+    brokers.create("_schemas", &[1, 2, 3], &[("cleanup.policy", "compact")]);
+    let route = |node: &Node, method, path, body| {
+        let request =
+            HttpRequest { method, path, query: "", accept: None, content_type: Some("application/json"), body };
+        rest::route(&request, &node.schemas().unwrap(), "cluster")
+    };
+    let knows_schema =
+        |node: &Node| matches!(route(node, "GET", "/schemas/ids/1", b""), Next::Answer(it) if it.status == 200);
+
+    // Broker 2 gets the record, but not the high watermark.
+    brokers.isolate(&[3]);
+    let registration = route(&brokers.nodes[&1], "POST", "/subjects/a/versions", br#"{"schema":"\"int\""}"#);
+    let Next::Change(change, _) = registration else { panic!("no change") };
+    brokers.nodes[&1].change_schemas(brokers.now, change, drop);
+    brokers.run_for(100);
+    brokers.isolate(&[2, 3]);
+    brokers.isolate(&[2]);
+    brokers.until(|brokers| knows_schema(&brokers.nodes[&1]));
+
+    brokers.isolated.clear();
+    brokers.nodes[&2].catch_up_schemas(brokers.now, |succeeded| assert!(succeeded));
+    brokers.deliver_all();
+    assert!(knows_schema(&brokers.nodes[&2]));
+
+    brokers.isolated.extend([2, 3]);
+    brokers.run_for(1_000);
+    brokers.stop(1);
+    let status = brokers.nodes[&2].replica_status("_schemas", 0).unwrap();
+    assert_eq!((status.leader_epoch.is_some(), status.high_watermark), (true, 0));
+    assert!(knows_schema(&brokers.nodes[&2]));
+}
+
 #[test]
 fn delete_records_waits_for_a_follower_that_is_out_of_range() {
     let mut brokers = with_orders("", &[1, 2, 3], &[]);
     brokers.isolate(&[3]);
     assert_eq!([brokers.produce(1, ALL, 10), brokers.produce(1, ALL, 10)], [Ok(0), Ok(10)]);
-    let partitions = vec![DeleteRecordsPartition::default().with_offset(15)];
-    let topic = DeleteRecordsTopic::default().with_name(name_of("orders")).with_partitions(partitions);
-    let request = DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(2_000);
+    let request = delete_records_request(15);
     assert_eq!(brokers.ask(1, 2, &request).topics[0].partitions[0].error_code, ErrorCode::RequestTimedOut.code());
     brokers.isolated.clear();
     assert_eq!(brokers.ask(1, 2, &request).topics[0].partitions[0].low_watermark, 15);
@@ -290,6 +349,22 @@ fn a_follower_that_reports_a_full_disk_leaves_the_isr_before_its_lag_reaches_the
     brokers.ask(1, 15, &FetchRequest::default().with_replica_state(follower).with_topics(vec![topic]));
     brokers.await_isr(&[1, 2]);
     assert_eq!(brokers.produce(1, ALL, 1), Ok(1));
+}
+
+#[test]
+fn a_follower_rejoins_if_the_records_that_did_not_fit_on_its_disk_are_deleted() {
+    let (mut brokers, disk) = (Brokers::new(""), SimDisk::new(1));
+    brokers.stop(3);
+    brokers.disks.insert(3, Arc::new(disk.clone()));
+    brokers.start(3);
+    brokers.create("orders", &[1, 2, 3], &[]);
+    disk.set_capacity(Some(disk.used() + 5_000));
+    assert_eq!(brokers.produce(1, ALL, 2_000), Ok(0));
+    brokers.await_isr(&[1, 2]);
+
+    brokers.ask(1, 2, &delete_records_request(2_000));
+    disk.set_capacity(None);
+    brokers.await_isr(&[1, 2, 3]);
 }
 
 #[test]
