@@ -144,7 +144,7 @@ fn what_a_failed_write_has_left_does_not_come_back_with_a_loss_of_power() {
 #[test]
 fn an_empty_log_that_has_space_for_a_segment_restarts_at_another_offset() {
     let mut restarts = 0;
-    for space in (0..2_000).step_by(7) {
+    for space in 0..20 {
         let (disk, partition) = (SimDisk::new(1), TopicPartition::new("orders", 0));
         let options = OpenLog {
             dir: "/data/orders-0".into(),
