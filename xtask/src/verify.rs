@@ -7,12 +7,13 @@ use std::process::Command;
 use anyhow::{Context as _, bail};
 
 /// The crates that stand without DataFusion; they build and are tested in a minute or two.
-pub const BROKER_HALF: [&str; 11] = [
+pub const BROKER_HALF: [&str; 12] = [
     "andiron-protocol",
     "andiron-storage",
     "andiron-replication",
     "andiron-metadata",
     "andiron-coordinator",
+    "andiron-schemas",
     "andiron-registry",
     "andiron-broker",
     "andiron-client",

@@ -9,18 +9,19 @@ pub struct Member {
 }
 
 /// (crate, the crates it may use directly).
-const ALLOWED: [(&str, &[&str]); 16] = [
+const ALLOWED: [(&str, &[&str]); 17] = [
     ("protocol", &[]),
     ("storage", &["protocol"]),
     ("replication", &["protocol"]),
     ("metadata", &["replication"]),
     ("coordinator", &["metadata"]),
-    ("registry", &["replication"]),
+    ("schemas", &[]),
+    ("registry", &["replication", "schemas"]),
     ("broker", &["storage", "coordinator", "registry"]),
     ("client", &["protocol"]),
     ("plan", &[]),
     ("streaming", &[]),
-    ("engine", &["plan", "streaming", "client", "registry"]),
+    ("engine", &["plan", "streaming", "client", "schemas"]),
     ("server", &["broker", "engine", "client"]),
     ("cli", &["server", "client", "storage"]),
     ("simulator", &["broker", "client", "plan", "streaming"]),

@@ -2,8 +2,9 @@
 
 use std::fmt;
 
+use andiron_schemas::json::{Json, Members, ObjectBuilder};
+
 use crate::error::RegistryError;
-use crate::json::{Json, Members, ObjectBuilder};
 use crate::schema::{Metadata, RuleSet};
 
 /// Which versions a new schema must get on with, and in which direction.

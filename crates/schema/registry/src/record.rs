@@ -3,12 +3,13 @@
 
 use std::sync::Arc;
 
+use andiron_schemas::SchemaType;
+use andiron_schemas::json::{Json, JsonError, Members, ObjectBuilder};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 
 use crate::config::{Config, Mode};
-use crate::json::{Json, JsonError, Members, ObjectBuilder};
-use crate::schema::{Guid, Metadata, Reference, RuleSet, Schema, SchemaType};
+use crate::schema::{Guid, Metadata, Reference, RuleSet, Schema};
 
 /// The topic in which the registry keeps its state.
 pub const TOPIC: &str = "_schemas";

@@ -3,10 +3,12 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use andiron_schemas::{Parsed, Strictness};
+
+use crate::compatibility::{EarlierVersion, check, parse_registered, resolve};
 use crate::config::{Config, Mode};
 use crate::error::RegistryError;
 use crate::limits::RECORD_BYTES_MAX;
-use crate::parsed::{EarlierVersion, Parsed, Strictness, check, resolve};
 use crate::record::{Key, Record, SchemaValue};
 use crate::request::{Reply, SchemaRequest};
 use crate::schema::{Metadata, Reference, RuleSet, Schema};
@@ -93,7 +95,7 @@ fn says_the_same(state: &State, wanted: &Canonical, version: &Version) -> bool {
         && new.rule_set == old.rule_set
         && is_same_version(&new.metadata)
         && without_version(&new.metadata) == without_version(&old.metadata)
-        && Parsed::of(state, &version.subject, old).is_ok_and(|old| wanted.parsed.is_equivalent(&old))
+        && parse_registered(state, &version.subject, old).is_ok_and(|old| wanted.parsed.is_equivalent(&old))
 }
 
 /// Metadata without the number of the version, which may be said or not.
@@ -229,7 +231,7 @@ pub(crate) fn incompatibilities<'s>(
     }
     let earlier = earlier.filter(|version| group(&version.schema) == own).map(|version| EarlierVersion {
         number: version.number,
-        schema: Parsed::of(state, &version.subject, &version.schema),
+        schema: parse_registered(state, &version.subject, &version.schema),
         text: version.schema.text.clone(),
     });
     problems.extend(check(&new.parsed, earlier, config));

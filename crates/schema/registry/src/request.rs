@@ -2,11 +2,13 @@
 
 use std::sync::Arc;
 
+use andiron_schemas::SchemaType;
+use andiron_schemas::json::{Json, Members, ObjectBuilder};
+
 use crate::config::{Config, Mode};
 use crate::error::RegistryError;
-use crate::json::{Json, Members, ObjectBuilder};
 use crate::limits::SCHEMA_BYTES_MAX;
-use crate::schema::{Guid, Metadata, Reference, RuleSet, Schema, SchemaType};
+use crate::schema::{Guid, Metadata, Reference, RuleSet, Schema};
 use crate::state::Version;
 
 /// A change of what is registered.

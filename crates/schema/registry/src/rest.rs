@@ -6,8 +6,9 @@ mod read;
 mod tests;
 mod write;
 
+use andiron_schemas::json::{Json, ObjectBuilder};
+
 use crate::error::RegistryError;
-use crate::json::{Json, ObjectBuilder};
 use crate::limits::BODY_BYTES_MAX;
 use crate::request::{Change, Reply};
 use crate::state::State;

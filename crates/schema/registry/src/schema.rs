@@ -8,38 +8,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::str::FromStr;
 
+use andiron_schemas::SchemaType;
+use andiron_schemas::json::{Json, ObjectBuilder};
 use md5::{Digest as _, Md5};
 
-use crate::json::{Json, ObjectBuilder};
-
 pub(crate) use rules::RuleSet;
-
-/// The languages of schemas.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum SchemaType {
-    /// Apache Avro.
-    Avro,
-    /// Protocol Buffers.
-    Protobuf,
-    /// JSON Schema.
-    Json,
-}
-
-impl SchemaType {
-    /// The word in requests and records.
-    pub fn word(self) -> &'static str {
-        match self {
-            SchemaType::Avro => "AVRO",
-            SchemaType::Protobuf => "PROTOBUF",
-            SchemaType::Json => "JSON",
-        }
-    }
-
-    /// The type of this name.
-    pub fn from_word(word: &str) -> Option<SchemaType> {
-        [SchemaType::Avro, SchemaType::Protobuf, SchemaType::Json].into_iter().find(|kind| kind.word() == word)
-    }
-}
 
 /// What another subject's schema is called within this one.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -225,7 +198,7 @@ impl Metadata {
     }
 }
 
-fn optional_object<'j>(json: &'j Json, what: &str) -> Result<Option<&'j crate::json::Members>, String> {
+fn optional_object<'j>(json: &'j Json, what: &str) -> Result<Option<&'j andiron_schemas::json::Members>, String> {
     match json {
         Json::Null => Ok(None),
         Json::Object(members) => Ok(Some(members)),

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use andiron_schemas::json::Json;
 use rpds::{HashTrieMapSync, RedBlackTreeMapSync};
 
 use crate::config::{Config, Mode};
-use crate::json::Json;
 use crate::record::{Key, Record, SchemaValue};
 use crate::schema::{Guid, Schema};
 use crate::subject::{GLOBAL_CONTEXT, Subject};

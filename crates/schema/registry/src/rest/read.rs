@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use andiron_schemas::json::{Json, ObjectBuilder};
+
 use super::path::{Endpoint, Query};
 use super::{HandlerResult, Outcome, View};
+use crate::compatibility::parse_registered;
 use crate::error::RegistryError;
-use crate::json::{Json, ObjectBuilder};
-use crate::parsed::Parsed;
 use crate::schema::Guid;
 use crate::state::{State, Version};
 use crate::subject::{ANY_CONTEXT, DEFAULT_CONTEXT, Subject};
@@ -125,7 +126,7 @@ fn version<'s>(state: &'s State, subject: &str, text: &str, deleted: bool) -> Re
 pub(super) fn text(state: &State, version: &Version, query: &Query) -> Result<String, RegistryError> {
     match query.get("format").map(str::trim).filter(|format| !format.is_empty()) {
         None => Ok(version.schema.text.clone()),
-        Some(format) => Parsed::of(state, &version.subject, &version.schema)
+        Some(format) => parse_registered(state, &version.subject, &version.schema)
             .and_then(|parsed| parsed.formatted(format))
             .map_err(RegistryError::InvalidSchema),
     }

@@ -6,9 +6,9 @@ mod registering;
 mod settings;
 
 use andiron_replication::machine::{ReplicatedMachine, Ticket};
+use andiron_schemas::json::Json;
 
 use super::{HttpAnswer, HttpRequest, Next, route};
-use crate::json::Json;
 use crate::machine::Registry;
 use crate::record::Record;
 
@@ -80,7 +80,7 @@ impl Server {
 /// The body of a request about a schema.
 fn request(schema: &str, more: &str) -> String {
     let mut body = "{\"schema\":".to_owned();
-    crate::json::write_string(schema, &mut body);
+    andiron_schemas::json::write_string(schema, &mut body);
     body + more + "}"
 }
 

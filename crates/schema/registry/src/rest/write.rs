@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
+use andiron_schemas::Strictness;
+use andiron_schemas::json::{Json, ObjectBuilder};
+
 use super::path::{Endpoint, Query};
 use super::read::{self, number};
 use super::{HandlerResult, Outcome, View};
 use crate::config::Mode;
 use crate::error::RegistryError;
-use crate::json::{Json, ObjectBuilder};
-use crate::parsed::Strictness;
 use crate::register::{canonical, find, incompatibilities, merge_settings};
 use crate::request::{Change, Reply, SchemaRequest};
 use crate::state::State;

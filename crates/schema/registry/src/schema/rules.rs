@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use andiron_schemas::json::{Json, ObjectBuilder};
+
 use super::{optional_object, text_map, texts};
-use crate::json::{Json, ObjectBuilder};
 
 const KINDS: [&str; 2] = ["TRANSFORM", "CONDITION"];
 const MIGRATION_MODES: [&str; 3] = ["UPGRADE", "DOWNGRADE", "UPDOWN"];

@@ -1,8 +1,9 @@
 //! The identity of schemas, their metadata and rules.
 #![allow(clippy::unwrap_used)]
 
+use andiron_schemas::json::Json;
+
 use super::{Guid, Metadata, Reference, RuleSet, Schema, SchemaType};
-use crate::json::Json;
 
 fn schema(text: &str) -> Schema {
     Schema { kind: SchemaType::Avro, text: text.to_owned(), references: Vec::new(), metadata: None, rule_set: None }

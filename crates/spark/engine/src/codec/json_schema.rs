@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use andiron_client::schema_registry::{Schema, SchemaId};
 use andiron_plan::spec::{DataType as SparkType, StructField, StructType};
-use andiron_registry::json_schema::{DataSchema, Shape};
+use andiron_schemas::json_schema::{DataSchema, Shape};
 use arrow::array::{Array, ArrayRef, AsArray, BinaryViewBuilder};
 use arrow::datatypes::DataType;
 use serde_json::{Value, json};

@@ -9,8 +9,8 @@ use andiron_client::schema_registry::{
     Reference, RegistryClient, RegistryError, RuleMode, Schema, SchemaId, SchemaVersion, check_rules, context_of,
     frame, optional,
 };
-use andiron_registry::protobuf::SourceFile;
-use andiron_registry::{avro, json_schema, protobuf};
+use andiron_schemas::protobuf::SourceFile;
+use andiron_schemas::{avro, json_schema, protobuf};
 use parking_lot::Mutex;
 use serde_json::Value;
 

@@ -1,7 +1,8 @@
 //! Registration, references and what is written to the log.
 
+use andiron_schemas::json::Json;
+
 use super::{A, Server, record, request};
-use crate::json::Json;
 use crate::limits::RECORD_BYTES_MAX;
 
 #[test]

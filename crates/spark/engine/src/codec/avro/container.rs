@@ -5,7 +5,7 @@ use std::io::{BufReader, BufWriter, Read, Seek, SeekFrom, Write};
 use std::path::Path;
 use std::sync::Arc;
 
-use andiron_registry::avro::DataSchema;
+use andiron_schemas::avro::DataSchema;
 use arrow::array::ArrayRef;
 
 use super::super::Input;

@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use andiron_client::schema_registry::Schema;
 use andiron_plan::spec::{DataType as SparkType, StructType};
-use andiron_registry::avro::DataSchema;
+use andiron_schemas::avro::DataSchema;
 use arrow::array::ArrayRef;
 use arrow::datatypes::DataType;
 use parking_lot::Mutex;

@@ -1,6 +1,6 @@
 //! Which types and fields of a reader's schema correspond to those of a writer's: names, aliases, promotions and union branches.
 
-use andiron_registry::avro::{DataKind, DataSchema};
+use andiron_schemas::avro::{DataKind, DataSchema};
 
 /// Pairs of records that are compared to choose one branch of a union.
 const COMPARISONS_MAX: usize = 200;

@@ -1,7 +1,7 @@
 //! How data of one schema becomes values of another: Avro's rules of resolution, applied once for all records.
 
 use andiron_plan::spec::{DataType as SparkType, StructType};
-use andiron_registry::avro::{DataField, DataKind, DataSchema, Logical};
+use andiron_schemas::avro::{DataField, DataKind, DataSchema, Logical};
 
 use super::super::TYPE_DEPTH_MAX;
 use super::names::{RecordNames, SchemaPair};

@@ -1,6 +1,6 @@
 //! Reads the data of a record by its steps.
 
-use andiron_registry::avro::{DataKind, DataSchema};
+use andiron_schemas::avro::{DataKind, DataSchema};
 
 use super::super::{Column, DecodeError, Input, Read, Slice};
 use super::plan::{Part, Rescale, Step};

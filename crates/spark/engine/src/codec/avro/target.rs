@@ -2,7 +2,7 @@
 
 use andiron_plan::spec::{DataType as SparkType, StructType};
 use andiron_plan::types::sql_string;
-use andiron_registry::avro::{DataKind, DataSchema, Logical};
+use andiron_schemas::avro::{DataKind, DataSchema, Logical};
 
 use super::plan::Matching;
 use super::types::{described, value_branches};

@@ -1,7 +1,7 @@
 //! Avro's types and Spark's: which type a schema has in Spark, and which schema Spark writes for a type.
 
 use andiron_plan::spec::{DataType as SparkType, StructField, StructType};
-use andiron_registry::avro::{DataKind, DataSchema, Logical};
+use andiron_schemas::avro::{DataKind, DataSchema, Logical};
 
 use super::super::{COLUMNS_MAX, TYPE_DEPTH_MAX};
 use crate::{Options, SparkError};

@@ -1,6 +1,6 @@
 //! Writes the rows of a column as Avro data.
 
-use andiron_registry::avro::{DataField, DataKind, DataSchema, Logical};
+use andiron_schemas::avro::{DataField, DataKind, DataSchema, Logical};
 use arrow::array::{
     Array, ArrayRef, AsArray, BinaryViewArray, BinaryViewBuilder, BooleanArray, Float32Array, Float64Array, Int64Array,
     StringViewArray, new_null_array,

@@ -10,8 +10,8 @@ mod write;
 use std::sync::Arc;
 
 use andiron_plan::spec::{DataType as SparkType, StructType};
-use andiron_registry::protobuf::data::SchemaError;
-use andiron_registry::protobuf::{SourceFile, source_files};
+use andiron_schemas::protobuf::data::SchemaError;
+use andiron_schemas::protobuf::{SourceFile, source_files};
 use arrow::array::ArrayRef;
 use arrow::datatypes::DataType;
 
@@ -20,7 +20,7 @@ use super::{Column, DecodeError, Decoded, Input, Mode, Read, corrupt_row, read_e
 use crate::functions::job::Job;
 use crate::{Exception, SparkError};
 
-pub(crate) use andiron_registry::protobuf::data::Schema;
+pub(crate) use andiron_schemas::protobuf::data::Schema;
 use read::Plan;
 pub(crate) use types::{Choices, spark_type};
 use write::Writer;

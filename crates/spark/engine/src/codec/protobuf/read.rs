@@ -9,7 +9,7 @@ use andiron_plan::spec::{DataType as SparkType, StructType};
 use super::super::{Column, DecodeError, Input, Read, Slice};
 use super::types::{Choices, WellKnownType, known};
 use crate::SparkError;
-use andiron_registry::protobuf::data::{Field, Kind, Schema};
+use andiron_schemas::protobuf::data::{Field, Kind, Schema};
 
 /// Groups within groups that are read past.
 const GROUPS_MAX: usize = 100;

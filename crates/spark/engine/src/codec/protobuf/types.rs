@@ -4,7 +4,7 @@ use andiron_plan::spec::{DataType as SparkType, StructField, StructType};
 
 use super::super::{COLUMNS_MAX, TYPE_DEPTH_MAX};
 use crate::{Exception, Options, SparkError};
-use andiron_registry::protobuf::data::{Field, Kind, Schema};
+use andiron_schemas::protobuf::data::{Field, Kind, Schema};
 
 /// What the options choose.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]

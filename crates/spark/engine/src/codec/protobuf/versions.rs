@@ -4,7 +4,7 @@
 use std::collections::HashSet;
 
 use andiron_plan::spec::StructType;
-use andiron_registry::protobuf::data::{Kind, Schema};
+use andiron_schemas::protobuf::data::{Kind, Schema};
 
 /// Describes a field, at any depth within the columns of `target`, that the reader's message cannot read from the writer's.
 pub(super) fn changed_field(

@@ -12,7 +12,7 @@ use arrow::datatypes::{DataType, Decimal128Type, Float32Type, Float64Type, Int64
 
 use crate::functions::cast::{is_bytes, is_text};
 use crate::{Exception, SparkError, types};
-use andiron_registry::protobuf::data::{Field, Kind, Schema};
+use andiron_schemas::protobuf::data::{Field, Kind, Schema};
 
 /// A column with all that is needed to write any of its rows as a field.
 struct Node {

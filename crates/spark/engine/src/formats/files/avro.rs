@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use andiron_plan::spec::{DataType as SparkType, StructType};
-use andiron_registry::avro::DataSchema;
+use andiron_schemas::avro::DataSchema;
 use arrow::array::{AsArray, RecordBatch, RecordBatchOptions};
 use arrow::buffer::Buffer;
 use arrow::datatypes::{DataType, SchemaRef};

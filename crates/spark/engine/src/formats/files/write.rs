@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use andiron_plan::spec::{SaveMode, StructType};
-use andiron_registry::avro::DataSchema;
+use andiron_schemas::avro::DataSchema;
 use arrow::array::{Array, ArrayRef, AsArray, RecordBatch, StringViewArray, StructArray, UInt64Array};
 use arrow::compute::{cast, take_record_batch};
 use arrow::datatypes::{DataType, Schema, SchemaRef};

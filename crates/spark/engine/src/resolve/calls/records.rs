@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use andiron_plan::spec;
 use andiron_plan::types::sql_string;
-use andiron_registry::json_schema::DataSchema;
+use andiron_schemas::json_schema::DataSchema;
 use arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::{Expr, ExprSchemable};

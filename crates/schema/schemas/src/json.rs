@@ -194,17 +194,17 @@ pub(crate) fn write_java_double(text: &str, out: &mut String) {
 
 /// An object, member by member.
 #[derive(Default)]
-pub(crate) struct ObjectBuilder(Members);
+pub struct ObjectBuilder(Members);
 
 impl ObjectBuilder {
     /// Adds a member.
-    pub(crate) fn with(mut self, name: &str, value: Json) -> Self {
+    pub fn with(mut self, name: &str, value: Json) -> Self {
         self.0.insert(name.to_owned(), value);
         self
     }
 
     /// Adds a member unless there is no value or nothing in it: `JsonInclude.NON_EMPTY`.
-    pub(crate) fn maybe(self, name: &str, value: Option<Json>) -> Self {
+    pub fn maybe(self, name: &str, value: Option<Json>) -> Self {
         match value {
             None | Some(Json::Null) => self,
             Some(Json::String(text)) if text.is_empty() => self,
@@ -214,7 +214,8 @@ impl ObjectBuilder {
         }
     }
 
-    pub(crate) fn build(self) -> Json {
+    /// Finishes the object.
+    pub fn build(self) -> Json {
         Json::Object(self.0)
     }
 }

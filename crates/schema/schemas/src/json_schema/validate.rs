@@ -7,9 +7,9 @@ use fancy_regex::Regex;
 
 use super::locate::{Documents, Place, is_meta_schema};
 use super::{JsonSchema, decimal};
-use crate::codec::{Mismatch, check_size, parse_json};
 use crate::json::{Json, Members};
 use crate::limits::{VALUE_STEPS_MAX, recurse};
+use crate::value::{Mismatch, check_size, parse_json};
 
 type Verdict = Result<(), Mismatch>;
 

@@ -27,7 +27,7 @@ pub(crate) type TypeId = usize;
 
 /// A parsed schema with everything that it refers to.
 #[derive(Debug, Clone)]
-pub(crate) struct AvroSchema {
+pub struct AvroSchema {
     types: Vec<Type>,
     root: TypeId,
     /// The full names of the schemas that are referenced: they are not part of this schema's own text.

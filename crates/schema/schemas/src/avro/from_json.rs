@@ -3,9 +3,9 @@
 use indexmap::IndexMap;
 
 use super::{AvroSchema, Field, Kind, Primitive, TypeId};
-use crate::codec::{Mismatch, check_size, read_float};
 use crate::json::{Json, Members};
 use crate::limits::{VALUE_STEPS_MAX, recurse};
+use crate::value::{Mismatch, check_size, read_float};
 use crate::wire::{put_count, put_long};
 
 /// Bytes of a string that count as one step.

@@ -2,7 +2,7 @@
 
 /// How the messages of a check name its two schemas.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Sides {
+pub struct Sides {
     /// The schema by which data is read.
     pub(crate) reader: &'static str,
     /// The schema by which it was written.
@@ -11,7 +11,7 @@ pub(crate) struct Sides {
 
 impl Sides {
     /// The new schema reads data of the old one.
-    pub(crate) const BACKWARD: Sides = Sides { reader: "new", writer: "old" };
+    pub const BACKWARD: Sides = Sides { reader: "new", writer: "old" };
     /// The old schema reads data of the new one.
-    pub(crate) const FORWARD: Sides = Sides { reader: "old", writer: "new" };
+    pub const FORWARD: Sides = Sides { reader: "old", writer: "new" };
 }

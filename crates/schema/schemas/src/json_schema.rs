@@ -28,7 +28,7 @@ type SchemaId = usize;
 
 /// A document and what it means.
 #[derive(Debug, Clone)]
-pub(crate) struct JsonSchema {
+pub struct JsonSchema {
     json: Json,
     /// Or why it means nothing: registries keep what older ones let in.
     compiled: Result<Compiled, String>,

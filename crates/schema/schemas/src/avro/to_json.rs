@@ -1,9 +1,9 @@
 //! From Avro's binary encoding to its JSON encoding.
 
 use super::{AvroSchema, Kind, Primitive, TypeId};
-use crate::codec::{check_size, write_comma, write_float, write_key};
 use crate::json::write_string;
 use crate::limits::recurse;
+use crate::value::{check_size, write_comma, write_float, write_key};
 use crate::wire::Cursor;
 
 /// Values of one record that take no byte of it, beyond one for each of its bytes.

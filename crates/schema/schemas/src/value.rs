@@ -1,69 +1,13 @@
-//! Single records as JSON text and back, for the console tools. The engine has its own columnar decoders.
-
-#[cfg(test)]
-mod tests;
+//! What the three languages share to convert a record from and to JSON.
 
 use std::fmt;
 use std::str::FromStr;
 
-use crate::avro::{self, AvroSchema};
-use crate::json::{Json, write_java_double};
+use crate::json::{Json, write_java_double, write_string};
 use crate::limits::{VALUE_BYTES_MAX, VALUE_DEPTH_MAX};
-use crate::parsed::{Parsed, Strictness};
-use crate::schema::SchemaType;
-use crate::{json_schema, protobuf};
 
 /// Characters of a value that an error message quotes.
 const QUOTED_MAX: usize = 60;
-
-/// Converts the records of one schema. A record here is what follows the schema id.
-#[derive(Debug)]
-pub struct JsonCodec(Format);
-
-#[derive(Debug)]
-enum Format {
-    Avro(AvroSchema),
-    Protobuf(protobuf::data::Schema),
-    Json(json_schema::DataSchema),
-}
-
-impl JsonCodec {
-    /// Parses a schema after those that it refers to, given with their names.
-    pub fn new(kind: SchemaType, text: &str, references: &[(String, String)]) -> Result<JsonCodec, String> {
-        Ok(JsonCodec(match kind {
-            SchemaType::Avro => Format::Avro(AvroSchema::parse(text, references, false)?),
-            SchemaType::Protobuf => {
-                Format::Protobuf(protobuf::data::Schema::parse(text, references).map_err(|error| error.to_string())?)
-            }
-            SchemaType::Json => Format::Json(json_schema::DataSchema::parse(text, references)?),
-        }))
-    }
-
-    /// A record as one line of JSON: Avro's JSON encoding, or Protobuf's JSON mapping.
-    pub fn decode(&self, record: &[u8]) -> Result<String, String> {
-        match &self.0 {
-            Format::Avro(schema) => avro::decode(schema, record),
-            Format::Protobuf(schema) => protobuf::decode(schema, record),
-            Format::Json(_) => Ok(parse_json(&String::from_utf8_lossy(record))?.to_string()),
-        }
-    }
-
-    /// The record for a JSON text. `message` names a Protobuf message other than the first of its file.
-    pub fn encode(&self, text: &str, message: Option<&str>) -> Result<Vec<u8>, String> {
-        let value = parse_json(text)?;
-        let record = match &self.0 {
-            Format::Avro(schema) => avro::encode(schema, &value),
-            Format::Protobuf(schema) => protobuf::encode(schema, message, &value),
-            Format::Json(schema) => schema.validator().check(&value).map(|()| value.to_string().into_bytes()),
-        };
-        record.map_err(|mismatch| mismatch.to_string())
-    }
-}
-
-/// The text under which a registry keeps a schema.
-pub fn canonical_text(kind: SchemaType, text: &str, references: &[(String, String)]) -> Result<String, String> {
-    Ok(Parsed::parse(kind, text, &references.to_vec(), Strictness::New)?.canonical())
-}
 
 pub(crate) fn parse_json(text: &str) -> Result<Json, String> {
     Json::parse(text).map_err(|error| format!("invalid JSON: {error}"))
@@ -159,6 +103,6 @@ pub(crate) fn write_comma(out: &mut String) {
 /// Appends the name of an object's next member.
 pub(crate) fn write_key(name: &str, out: &mut String) {
     write_comma(out);
-    crate::json::write_string(name, out);
+    write_string(name, out);
     out.push(':');
 }

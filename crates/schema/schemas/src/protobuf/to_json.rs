@@ -8,9 +8,9 @@ use indexmap::IndexMap;
 
 use super::data::{Field, Kind, Schema, camel_case};
 use super::{DEPTH_MAX, time};
-use crate::codec::{check_size, write_comma, write_float, write_key};
 use crate::json::write_string;
 use crate::limits::recurse;
+use crate::value::{check_size, write_comma, write_float, write_key};
 use crate::wire::{Cursor, WireValue, unzigzag};
 
 /// How the JSON mapping writes a message.

@@ -8,9 +8,9 @@ use base64::engine::general_purpose::STANDARD_NO_PAD;
 use super::data::{Field, Kind, Schema};
 use super::time;
 use super::to_json::Form;
-use crate::codec::{Mismatch, check_size, read_float};
 use crate::json::{Json, Members};
 use crate::limits::recurse;
+use crate::value::{Mismatch, check_size, read_float};
 use crate::wire::{WireValue, zigzag};
 
 /// Writes the fields of one message.

@@ -31,7 +31,7 @@ const DEPTH_MAX: usize = 64;
 
 /// A file with the files that it refers to, by the paths of their imports.
 #[derive(Debug, Clone)]
-pub(crate) struct ProtobufSchema {
+pub struct ProtobufSchema {
     file: File,
     dependencies: Vec<(String, File)>,
     is_normalized: bool,
