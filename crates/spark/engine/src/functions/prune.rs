@@ -1,5 +1,5 @@
 //! `from_json`, `from_avro` and `from_protobuf` read only the fields that the query uses. Column pruning stops at the struct that it yields; this rule goes into
-//! it. Internal column names are unique in a plan, so looking through all expressions tells which fields are used.
+//! it. All expressions of the plan that name a column count as its uses; where two columns have one name, more fields are read.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;

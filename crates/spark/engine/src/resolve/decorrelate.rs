@@ -12,9 +12,10 @@ use datafusion::logical_expr::{
     lit, when,
 };
 
+use super::ColumnIds;
 use super::hidden::projected;
 use super::joins::{joined, not_distinct};
-use super::scope::{column, fresh};
+use super::scope::column;
 use super::windows::numbered;
 use crate::SparkError;
 
@@ -23,6 +24,7 @@ type Keyed = (LogicalPlan, Vec<Expr>);
 
 /// `outer` has the rows of `left`, and at least the columns that `right` refers to.
 pub(super) fn dependent_join(
+    ids: &ColumnIds,
     left: LogicalPlan,
     outer: &LogicalPlan,
     right: &LogicalPlan,
@@ -38,11 +40,12 @@ pub(super) fn dependent_join(
         further_out => further_out.clone(),
     };
     let values: Vec<Expr> = references.iter().map(value).collect();
-    let (right, keys) = Domain { outer, references: &references, values: &values }.pushed(right)?;
+    let (right, keys) = Domain { ids, outer, references: &references, values: &values }.pushed(right)?;
     joined(left, right, kind, conjunction(not_distinct(values, keys).into_iter().chain(condition)))
 }
 
 struct Domain<'a> {
+    ids: &'a ColumnIds,
     outer: &'a LogicalPlan,
     references: &'a [Expr],
     /// For each reference, its value in `outer`.
@@ -63,7 +66,8 @@ fn unsupported(plan: &LogicalPlan) -> SparkError {
 
 impl Domain<'_> {
     fn rows(&self) -> Result<Keyed, SparkError> {
-        let plan = projected(self.outer.clone(), self.values.iter().map(|value| value.clone().alias(fresh())))?;
+        let plan =
+            projected(self.outer.clone(), self.values.iter().map(|value| value.clone().alias(self.ids.column())))?;
         let keys = columns(&plan);
         Ok((LogicalPlan::Distinct(Distinct::All(Arc::new(plan))), keys))
     }
@@ -99,7 +103,7 @@ impl Domain<'_> {
                 plan.with_new_exprs(bound(&plan.expressions())?, vec![input])?
             }
             P::Unnest(_) => plan.with_new_exprs(Vec::new(), vec![input])?,
-            P::Limit(own) => limited(input, own, &keys)?,
+            P::Limit(own) => limited(self.ids, input, own, &keys)?,
             P::Aggregate(own) if !matches!(own.group_expr.as_slice(), [Expr::GroupingSet(_)]) => {
                 let groups = [own.group_expr.clone(), keys.clone()].concat();
                 let groups = P::Aggregate(Aggregate::try_new(Arc::new(input), groups, bound(&own.aggr_expr)?)?);
@@ -135,7 +139,7 @@ impl Domain<'_> {
         let (mut renamed, mut exprs) = (group_keys.clone(), keys.clone());
         for (call, field) in aggregate.aggr_expr.iter().zip(aggregate.schema.fields()) {
             let Expr::AggregateFunction(call) = call.clone().unalias() else { return Err(unsupported(&groups)) };
-            let (name, default) = (fresh(), call.func.default_value(field.data_type())?);
+            let (name, default) = (self.ids.column(), call.func.default_value(field.data_type())?);
             renamed.push(column(field.name()).alias(&name));
             let value = column(&name);
             let value = if default.is_null() {
@@ -151,14 +155,14 @@ impl Domain<'_> {
 }
 
 /// A limit for each value of the keys.
-fn limited(input: LogicalPlan, limit: &Limit, keys: &[Expr]) -> Result<LogicalPlan, SparkError> {
+fn limited(ids: &ColumnIds, input: LogicalPlan, limit: &Limit, keys: &[Expr]) -> Result<LogicalPlan, SparkError> {
     let (SkipType::Literal(skip), FetchType::Literal(fetch)) = (limit.get_skip_type()?, limit.get_fetch_type()?) else {
         return Err(SparkError::internal("a limit that is not constant"));
     };
-    let (number, own) = (fresh(), columns(&input));
+    let (number, own) = (ids.column(), columns(&input));
     let (input, order) = match input {
         LogicalPlan::Projection(top) if matches!(*top.input, LogicalPlan::Sort(_)) => {
-            return projected(limited(Arc::unwrap_or_clone(top.input), limit, keys)?, top.expr);
+            return projected(limited(ids, Arc::unwrap_or_clone(top.input), limit, keys)?, top.expr);
         }
         LogicalPlan::Sort(sort) => (Arc::unwrap_or_clone(sort.input), sort.expr),
         other => (other, Vec::new()),

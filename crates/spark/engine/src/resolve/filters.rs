@@ -12,7 +12,7 @@ use datafusion::logical_expr::{BinaryExpr, Expr, Filter, LogicalPlan, Operator, 
 use super::coerce::sql_name;
 use super::names::pretty;
 use super::operands::mismatch;
-use super::scope::{Scope, Typed, column, fresh};
+use super::scope::{Scope, Typed, column};
 use super::{Resolver, generators, subqueries, windows};
 use crate::functions::table::{Call, Nulls, Out, numbers};
 use crate::physical::layout;
@@ -37,7 +37,7 @@ impl Resolver<'_> {
         let bounds: Vec<Expr> =
             split_conjunction(&condition).into_iter().filter_map(|part| scope.pruning_bound(part)).collect();
         let condition = bounds.into_iter().fold(condition, Expr::and);
-        let (plan, condition) = subqueries::in_condition(input.plan, condition)?;
+        let (plan, condition) = subqueries::in_condition(&self.ids, input.plan, condition)?;
         input.plan = LogicalPlan::Filter(Filter::try_new(condition, Arc::new(plan))?);
         Ok(input)
     }
@@ -62,7 +62,7 @@ impl Resolver<'_> {
         seed: Option<i64>,
     ) -> Result<Resolved, SparkError> {
         check_fraction(to - from, 1.0)?;
-        let (input, number) = self.with_hidden_column(input, &fresh(), &random(seed))?;
+        let (input, number) = self.with_hidden_column(input, &self.ids.alias(), &random(seed))?;
         let compared = |operator: &str, bound: f64| {
             E::function(operator, vec![number.clone(), E::Literal(Literal::Double(bound))])
         };
@@ -86,7 +86,7 @@ impl Resolver<'_> {
             vec![scope.expr(&random(seed))?.expr, lit(fraction)],
         );
         let list = scope.call_named("array_repeat", vec![Typed::literal(true.into()), copies])?;
-        Ok(Resolved { plan: generators::unnested(input.plan, list.expr, &fresh())?, ..input })
+        Ok(Resolved { plan: generators::unnested(&self.ids, input.plan, list.expr, &self.ids.column())?, ..input })
     }
 }
 

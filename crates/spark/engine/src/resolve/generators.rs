@@ -5,12 +5,13 @@ use arrow::datatypes::{DataType, Field};
 use datafusion::common::{Column, ScalarValue, UnnestOptions};
 use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder};
 
+use super::ColumnIds;
 use super::coerce::{sql_name, tightest};
 use super::hidden::projected;
 use super::names::pretty;
 use super::operands::{check_arity, mismatch};
 use super::project::Item;
-use super::scope::{Scope, Typed, column, fresh};
+use super::scope::{Scope, Typed, column};
 use super::{Resolver, subqueries, windows};
 use crate::functions::new_lists;
 use crate::functions::table::{Nulls, element_of, has_nullable_values, list_of};
@@ -161,10 +162,15 @@ impl Scope<'_> {
 }
 
 /// Each row once for every element of a list, with the element as the column `name`.
-pub(super) fn unnested(plan: LogicalPlan, mut list: Expr, name: &str) -> Result<LogicalPlan, SparkError> {
+pub(super) fn unnested(
+    ids: &ColumnIds,
+    plan: LogicalPlan,
+    mut list: Expr,
+    name: &str,
+) -> Result<LogicalPlan, SparkError> {
     let own = plan.schema().columns().into_iter().map(Expr::Column);
-    let plan = subqueries::computed(plan, std::iter::once(&mut list))?;
-    let plan = windows::computed(plan, std::iter::once(&mut list))?;
+    let plan = subqueries::computed(ids, plan, std::iter::once(&mut list))?;
+    let plan = windows::computed(ids, plan, std::iter::once(&mut list))?;
     let plan = LogicalPlanBuilder::from(projected(plan, own.chain([list.alias(name)]))?);
     Ok(plan
         .unnest_column_with_options(Column::new_unqualified(name), UnnestOptions::new().with_preserve_nulls(false))?
@@ -204,7 +210,7 @@ impl Resolver<'_> {
             );
             return Err(SparkError::analysis("UDTF_ALIAS_NUMBER_MISMATCH", "42802", message));
         }
-        let (name, data_type) = (fresh(), element_of(&list.data_type));
+        let (name, data_type) = (self.ids.column(), element_of(&list.data_type));
         if outer {
             list = self.scope_of(&[], plan.schema()).run(
                 "never_empty",
@@ -214,7 +220,7 @@ impl Resolver<'_> {
                 vec![list.expr],
             );
         }
-        let plan = unnested(plan, list.expr, &name)?;
+        let plan = unnested(&self.ids, plan, list.expr, &name)?;
         let (scope, element) = (self.scope_of(&[], plan.schema()), Typed { expr: column(&name), data_type });
         let mut items = Vec::with_capacity(columns.len());
         for (at, (name, nullable)) in columns.iter().enumerate() {
@@ -252,10 +258,10 @@ impl Resolver<'_> {
         let Some((at, (call, aliases))) = list.iter().enumerate().find_map(|(at, e)| Some((at, generator(e)?))) else {
             return select(input, list);
         };
-        let (name, mut list, mut call) = (fresh(), list.to_vec(), call.clone());
+        let (name, mut list, mut call) = (self.ids.alias(), list.to_vec(), call.clone());
         let mut members = Vec::new();
         for argument in call.arguments.iter_mut().filter(|a| !matches!(a, spec::Expr::Literal(_))) {
-            let field = fresh();
+            let field = self.ids.alias();
             members.push(std::mem::replace(argument, spec::Expr::attribute([&name, &field])).alias(field));
         }
         list[at] = spec::Expr::function("struct", members).alias(&name);

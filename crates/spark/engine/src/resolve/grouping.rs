@@ -11,7 +11,7 @@ use super::aggregates::{has_aggregate, is_aggregate};
 use super::hidden::projected;
 use super::names::pretty;
 use super::project::Item;
-use super::scope::{Aggregates, Scope, Typed, column, fresh};
+use super::scope::{Aggregates, Scope, Typed, column};
 use super::walk::with_parts;
 use super::{Resolver, subqueries, windows};
 use crate::resolved::OutputColumn;
@@ -69,7 +69,7 @@ impl Resolver<'_> {
             .into_iter()
             .map(|(expr, name, _)| Ok(of_keys(expr, &keys, is_plain)?.alias(name)));
         let mut calls = calls.collect::<Result<Vec<_>, SparkError>>()?;
-        let rows = fresh();
+        let rows = self.ids.column();
         if !is_plain || keys.is_empty() && calls.is_empty() {
             calls.push(datafusion::functions_aggregate::count::count(lit(1i64)).alias(&rows));
         }
@@ -78,8 +78,8 @@ impl Resolver<'_> {
         for (expr, own) in keys.iter().filter(|(expr, own)| *expr != column(&own.internal)) {
             exprs.push(scope.key(scope.typed(expr.clone())?).expr.alias(&own.internal));
         }
-        let keyed = projected(subqueries::computed(input.plan.clone(), exprs.iter_mut())?, exprs)?;
-        let mut keyed = subqueries::computed(keyed, calls.iter_mut())?;
+        let keyed = projected(subqueries::computed(&self.ids, input.plan.clone(), exprs.iter_mut())?, exprs)?;
+        let mut keyed = subqueries::computed(&self.ids, keyed, calls.iter_mut())?;
         if keys.is_empty() && calls.iter().any(uses_moments) {
             keyed = self.in_local_partitions(&keyed).unwrap_or(keyed);
         }
@@ -89,7 +89,7 @@ impl Resolver<'_> {
             if is_plain { LogicalPlan::Aggregate(grouped) } else { self.of_grouping_sets(grouped, &keys, &rows)? };
         if let Some(having) = having {
             let (groups, condition) =
-                subqueries::in_condition(plan, self.over_groups(having, &keys, &input, "HAVING")?)?;
+                subqueries::in_condition(&self.ids, plan, self.over_groups(having, &keys, &input, "HAVING")?)?;
             plan = LogicalPlan::Filter(Filter::try_new(condition, Arc::new(groups))?);
         }
         let mut output = Vec::new();
@@ -168,7 +168,7 @@ impl Resolver<'_> {
                     ) {
                         (Some((_, known)), _) => known.internal.clone(),
                         (None, Expr::Column(own)) if is_plain => own.name,
-                        _ => fresh(),
+                        _ => self.ids.column(),
                     };
                     (value.expr, OutputColumn { name, internal, qualifiers, plan_ids, metadata, interval_fields })
                 });

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use andiron_plan::spec::{self, RelationNode as Node};
 use datafusion::logical_expr::{Expr, LogicalPlan, Projection};
 
-use super::Resolver;
-use super::scope::{HIDDEN, column, fresh, is_shown};
+use super::scope::{HIDDEN, column, is_shown};
 use super::walk::parts;
+use super::{ColumnIds, Resolver};
 use crate::functions::effects::{Effects, has_subquery};
 use crate::resolved::OutputColumn;
 use crate::{Resolved, SparkError};
@@ -62,7 +62,7 @@ impl Resolver<'_> {
                     continue;
                 }
                 let Some(plan) = carried(&input.plan, &wanted.internal)? else { continue };
-                let mut added = OutputColumn { internal: fresh(), ..(*wanted).clone() };
+                let mut added = OutputColumn { internal: self.ids.column(), ..(*wanted).clone() };
                 added.qualifiers.push(HIDDEN.to_owned());
                 let own = input.columns.iter().map(|c| column(&c.internal));
                 input.plan = projected(plan, own.chain([column(&wanted.internal).alias(&added.internal)]))?;
@@ -114,6 +114,10 @@ fn carried(plan: &LogicalPlan, name: &str) -> Result<Option<LogicalPlan>, SparkE
     }
     let mut inputs: Vec<P> = plan.inputs().into_iter().cloned().collect();
     for at in 0..inputs.len() {
+        // The right side of a join was renumbered. A column of this name further down there is another column.
+        if at > 0 && !inputs[at].schema().has_column_with_unqualified_name(name) {
+            continue;
+        }
         let Some(input) = carried(&inputs[at], name)? else { continue };
         inputs[at] = input;
         return passing_on(plan, inputs, name);
@@ -141,6 +145,7 @@ pub(super) fn projected(plan: LogicalPlan, exprs: impl IntoIterator<Item = Expr>
 /// Computes the expressions that are not pure in a projection, and replaces them with its columns. Sorts and windows
 /// evaluate their keys and arguments several times, and DataFusion moves sorts below joins.
 pub(super) fn evaluated_once<'e>(
+    ids: &ColumnIds,
     plan: LogicalPlan,
     exprs: impl IntoIterator<Item = &'e mut Expr>,
 ) -> Result<LogicalPlan, SparkError> {
@@ -149,7 +154,7 @@ pub(super) fn evaluated_once<'e>(
         let effects = Effects::of(expr);
         let varies = expr.any_column_refs() || !effects.is_deterministic();
         if varies && !effects.is_pure() && !has_subquery(expr) {
-            let name = fresh();
+            let name = ids.column();
             added.push(std::mem::replace(expr, column(&name)).alias(name));
         }
     }

@@ -6,11 +6,11 @@ use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, Union, cas
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 
-use super::Resolver;
 use super::hidden::{passing_on, projected};
 use super::project::Item;
-use super::scope::{HIDDEN, Scope, Typed, column, fresh};
+use super::scope::{HIDDEN, Scope, Typed, column};
 use super::walk::parts;
+use super::{ColumnIds, Resolver};
 use crate::formats::origin::FileProperty;
 use crate::functions::conditional::coalesce;
 use crate::{Resolved, SparkError};
@@ -35,8 +35,8 @@ impl Resolver<'_> {
             if !expressions.iter().any(|expr| calls(expr, property.function())) {
                 continue;
             }
-            let name = fresh();
-            let Some(plan) = with_property(&input.plan, property, &name).await? else { continue };
+            let name = self.ids.column();
+            let Some(plan) = with_property(&self.ids, &input.plan, property, &name).await? else { continue };
             let value = Typed {
                 expr: coalesce(vec![column(&name), lit(property.absent())], property.absent().data_type()),
                 data_type: property.absent().data_type(),
@@ -63,6 +63,7 @@ fn extended(original: &LogicalPlan, plan: LogicalPlan, added: Expr) -> Result<Lo
 
 /// The plan with the property as the column `name`; none if its rows are not those of files.
 fn with_property<'a>(
+    ids: &'a ColumnIds,
     plan: &'a LogicalPlan,
     property: FileProperty,
     name: &'a str,
@@ -71,7 +72,8 @@ fn with_property<'a>(
         match plan {
             LogicalPlan::Aggregate(_) | LogicalPlan::Distinct(_) => Ok(None),
             LogicalPlan::TableScan(scan) => {
-                let Some(table) = property.appended_to_table(source_as_provider(&scan.source)?, &fresh()).await? else {
+                let Some(table) = property.appended_to_table(source_as_provider(&scan.source)?, &ids.alias()).await?
+                else {
                     return Ok(None);
                 };
                 let rows =
@@ -83,7 +85,7 @@ fn with_property<'a>(
             _ => {
                 let mut inputs = Vec::new();
                 for input in plan.inputs() {
-                    inputs.push(with_property(input, property, name).await?);
+                    inputs.push(with_property(ids, input, property, name).await?);
                 }
                 over_inputs(plan, inputs, property, name)
             }

@@ -11,7 +11,7 @@ use datafusion::logical_expr::{Expr, Join, JoinConstraint, JoinType, LogicalPlan
 use super::coerce::sql_name;
 use super::hidden::{Hidden, trimmed};
 use super::project::Item;
-use super::scope::{column, fresh, is_shown};
+use super::scope::{column, is_shown};
 use super::{Names, Resolver, decorrelate, pretty};
 use crate::resolved::OutputColumn;
 use crate::{Resolved, SparkError};
@@ -78,7 +78,9 @@ impl Resolver<'_> {
         let keys = self.using(&join.criteria, &left, &right)?;
         let condition = self.join_condition(&both, &keys, &on)?;
         let plan = match join.is_lateral {
-            true => decorrelate::dependent_join(left.plan.clone(), &left.plan, &right.plan, kind, condition)?,
+            true => {
+                decorrelate::dependent_join(&self.ids, left.plan.clone(), &left.plan, &right.plan, kind, condition)?
+            }
             false => joined(left.plan, right.plan, kind, condition)?,
         };
         let columns = if matches!(kind, JoinType::LeftAnti | JoinType::LeftSemi) { left.columns } else { both.columns };
@@ -182,7 +184,7 @@ impl Resolver<'_> {
         let mut columns = of.columns;
         let mut exprs = Vec::with_capacity(columns.len());
         for c in &mut columns {
-            let new = fresh();
+            let new = self.ids.column();
             exprs.push(column(&c.internal).alias(&new));
             c.internal = new;
         }

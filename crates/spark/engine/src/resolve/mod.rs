@@ -10,6 +10,7 @@ mod filters;
 mod generators;
 mod grouping;
 mod hidden;
+mod ids;
 mod input_files;
 mod interval_fields;
 mod joins;
@@ -54,9 +55,9 @@ use crate::resolved::OutputColumn;
 use crate::{Resolved, Session, SparkError};
 pub(crate) use calls::casts::check_cast;
 use hidden::Hidden;
+pub(crate) use ids::ColumnIds;
 pub(crate) use names::pretty;
 use scope::Scope;
-pub(crate) use scope::fresh;
 use subqueries::{Known, Outer};
 
 /// Resolves a relation within a session.
@@ -124,6 +125,7 @@ pub(crate) struct Resolver<'a> {
     state: SessionState,
     rules: CastRules,
     case_sensitive: bool,
+    ids: ColumnIds,
     outer: Outer,
     known: Mutex<Vec<Known>>,
     size: size::PlanSize,
@@ -137,6 +139,7 @@ impl<'a> Resolver<'a> {
             state: session.context().state(),
             rules: CastRules { ansi: session.conf().ansi(), zone },
             case_sensitive: session.conf().case_sensitive(),
+            ids: ColumnIds::default(),
             outer: Outer::default(),
             known: Mutex::default(),
             size: size::PlanSize::default(),
@@ -152,6 +155,7 @@ impl<'a> Resolver<'a> {
         Scope {
             session: self.session,
             state: &self.state,
+            ids: &self.ids,
             columns,
             schema,
             rules: self.rules,
@@ -268,11 +272,12 @@ impl<'a> Resolver<'a> {
             }
             Node::LocalRelation(local) => self.local(local),
             Node::CachedRemoteRelation { relation_id } => {
-                self.session.catalog().remembered(relation_id).ok_or_else(|| {
+                let rows = self.session.catalog().remembered(relation_id).ok_or_else(|| {
                     let message =
                         format!("No DataFrame with id {relation_id} is found in the session {}", self.session.id());
                     SparkError::plain(crate::Exception::InvalidPlan, message)
-                })
+                })?;
+                self.distinct_from_outer(self.ids.import(rows)?)
             }
             Node::Values { rows } => self.values(rows),
             Node::Range { start, end, step, num_partitions: Some(parts @ 2..=64) } if *step != 0 => {

@@ -10,7 +10,7 @@ use futures::future::BoxFuture;
 
 use super::coerce::sql_name;
 use super::project::{Item, renamed};
-use super::{Names, Resolver};
+use super::{ColumnIds, Names, Resolver};
 use crate::error::quote_name;
 use crate::formats::SourceRead;
 use crate::functions::cast_rules::is_up_cast;
@@ -57,8 +57,7 @@ impl Resolver<'_> {
                 column.qualifiers = vec![last.clone()];
                 column.plan_ids.clear();
             }
-            // A subquery's columns must differ from those around it, which may be of the same view.
-            return if self.outer.is_empty() { Ok(known) } else { self.renumbered(known) };
+            return self.distinct_from_outer(known);
         }
 
         let qualified = match (name, &names.view) {
@@ -127,7 +126,7 @@ impl Resolver<'_> {
             Some(definition) => self.view(definition, names, depth).await.map(Some),
             None => {
                 check_cycle(&name.join(".").to_lowercase(), names)?;
-                bindings::current(self.session, &view.rows, names.is_stored).await.map(Some)
+                self.ids.import(bindings::current(self.session, &view.rows, names.is_stored).await?).map(Some)
             }
         }
     }
@@ -166,7 +165,8 @@ impl Resolver<'_> {
         };
         let inner = Names { view: Some(context), is_stored: names.is_stored, ..Names::default() };
         let settings = view.settings.clone().unwrap_or_else(|| self.session.conf().settings());
-        let rows = resolve_owned(self.session.with_settings(&settings), view.query.clone(), inner, depth);
+        let rows =
+            resolve_owned(self.session.with_settings(&settings), self.ids.clone(), view.query.clone(), inner, depth);
         if !needs_task {
             return rows.await;
         }
@@ -217,12 +217,13 @@ impl Resolver<'_> {
 
 fn resolve_owned(
     session: Arc<Session>,
+    ids: ColumnIds,
     query: spec::Relation,
     names: Names,
     depth: usize,
 ) -> BoxFuture<'static, Result<Resolved, SparkError>> {
     Box::pin(async move {
-        let resolver = Resolver::new(&session)?;
+        let resolver = Resolver { ids, ..Resolver::new(&session)? };
         resolver.relation(&query, &names, depth).await
     })
 }

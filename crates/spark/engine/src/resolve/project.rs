@@ -12,7 +12,7 @@ use super::Resolver;
 use super::grouping::replace_aliases;
 
 use super::names::{column_name, pretty};
-use super::scope::{Scope, Typed, column, fresh, is_shown};
+use super::scope::{Scope, Typed, column, is_shown};
 use super::walk::{parts, with_parts};
 use super::{size, subqueries, windows};
 use crate::functions::regex::Patterns;
@@ -141,7 +141,7 @@ impl Resolver<'_> {
             if let spec::Expr::Alias { expr, .. } = &mut replaced
                 && !is_grouped
                 && (is_random(expr) || node_count(expr) > COPIED_OPERAND_NODES_MAX)
-                && let Ok((extended, column)) = self.with_hidden_column(rows.clone(), &fresh(), expr)
+                && let Ok((extended, column)) = self.with_hidden_column(rows.clone(), &self.ids.alias(), expr)
             {
                 (rows, **expr) = (extended, column);
             }
@@ -240,8 +240,8 @@ impl Resolver<'_> {
     /// A projection of the items, windows in them computed below it.
     pub(super) fn projection(&self, plan: LogicalPlan, mut items: Vec<Item>) -> Result<Resolved, SparkError> {
         size::check_columns(&items)?;
-        let plan = subqueries::computed(plan, items.iter_mut().map(|item| &mut item.value.expr))?;
-        let plan = windows::computed(plan, items.iter_mut().map(|item| &mut item.value.expr))?;
+        let plan = subqueries::computed(&self.ids, plan, items.iter_mut().map(|item| &mut item.value.expr))?;
+        let plan = windows::computed(&self.ids, plan, items.iter_mut().map(|item| &mut item.value.expr))?;
         let mut used = HashSet::new();
         let mut exprs = Vec::with_capacity(items.len());
         let mut columns = Vec::with_capacity(items.len());
@@ -251,7 +251,7 @@ impl Resolver<'_> {
                 Expr::Column(c) if c.relation.is_none() && c.name.starts_with('#') && used.insert(c.name.clone()) => {
                     c.name.clone()
                 }
-                _ => fresh(),
+                _ => self.ids.column(),
             };
             let is_kept = matches!(&value, Expr::Column(c) if c.name == internal);
             exprs.push(if is_kept { value } else { value.alias(&internal) });

@@ -13,7 +13,7 @@ use datafusion::datasource::{provider_as_source, source_as_provider};
 use datafusion::logical_expr::{EmptyRelation, Expr, LogicalPlan, LogicalPlanBuilder, Projection, TableScanBuilder};
 
 use super::project::Item;
-use super::scope::{Typed, fresh, fresh_number};
+use super::scope::Typed;
 use super::{Names, Resolver};
 use crate::bindings::BoundTable;
 use crate::formats::SourceRead;
@@ -26,14 +26,15 @@ use crate::{Options, Resolved, SparkError, types};
 impl Resolver<'_> {
     /// A table's rows under internal names.
     pub(super) fn table_rows(&self, table: Arc<dyn TableProvider>) -> Result<Resolved, SparkError> {
-        let name = format!("t{}", fresh_number());
+        let name = self.ids.table();
         let schema = table.schema();
-        let scan = TableScanBuilder::new(name.as_str(), provider_as_source(table)).build()?;
+        self.ids.skip(schema.fields());
+        let scan = TableScanBuilder::new(name.clone(), provider_as_source(table)).build()?;
         let mut columns = Vec::with_capacity(schema.fields().len());
         let mut exprs = Vec::with_capacity(schema.fields().len());
         for field in schema.fields() {
-            let internal = fresh();
-            let own = Expr::Column(datafusion::common::Column::new(Some(name.as_str()), field.name()));
+            let internal = self.ids.column();
+            let own = Expr::Column(datafusion::common::Column::new(Some(name.clone()), field.name()));
             exprs.push(engine_typed(own, field.data_type()).alias(&internal));
             columns.push(OutputColumn {
                 name: field.name().clone(),
@@ -106,7 +107,9 @@ impl Resolver<'_> {
         let format = self.session.engine().source(&read.format)?;
         let table: Arc<dyn TableProvider> = if is_streaming {
             let schema = format.stream_schema(self.session, &read).await?;
-            Arc::new(StreamingTable { source: Arc::new(StreamingSource { id: fresh_number(), read, schema }) })
+            // Not counted: a plan may join the streams of several views.
+            let (_, id) = uuid::Uuid::new_v4().as_u64_pair();
+            Arc::new(StreamingTable { source: Arc::new(StreamingSource { id, read, schema }) })
         } else if names.is_stored {
             BoundTable::open(self.session, read, entry).await?
         } else {

@@ -2,7 +2,6 @@
 
 use std::cell::RefCell;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use arrow::datatypes::{DataType, Field, Fields};
 use datafusion::common::{Column, DFSchema, ScalarValue};
@@ -10,6 +9,7 @@ use datafusion::execution::context::SessionState;
 use datafusion::logical_expr::{Expr, ExprSchemable};
 use parking_lot::Mutex;
 
+use super::ids::ColumnIds;
 use super::subqueries::{Known, Outer};
 use crate::functions::cast::CastRules;
 use crate::functions::new_lists;
@@ -17,25 +17,12 @@ use crate::functions::table::{Nulls, list_of};
 use crate::resolved::OutputColumn;
 use crate::{Session, SparkError};
 
-/// Numbers columns over all plans of the process, so that plans can be put together without a clash.
-static NEXT: AtomicU64 = AtomicU64::new(1);
-
 /// The qualifier of columns that no star means: those that a function of a query has made.
 pub(crate) const HIDDEN: &str = "\u{1}";
 
 /// Whether a star means a column.
 pub(crate) fn is_shown(column: &OutputColumn) -> bool {
     !column.qualifiers.iter().any(|q| q == HIDDEN)
-}
-
-/// A column name that no other column has.
-pub(crate) fn fresh() -> String {
-    format!("#{}", NEXT.fetch_add(1, Ordering::Relaxed))
-}
-
-/// A number that nothing else of the process has.
-pub(crate) fn fresh_number() -> u64 {
-    NEXT.fetch_add(1, Ordering::Relaxed)
 }
 
 /// A column of a plan by its internal name.
@@ -118,6 +105,7 @@ pub(crate) struct Variable {
 pub(crate) struct Scope<'a> {
     pub(crate) session: &'a Session,
     pub(crate) state: &'a SessionState,
+    pub(crate) ids: &'a ColumnIds,
     pub(crate) columns: &'a [OutputColumn],
     pub(crate) schema: &'a DFSchema,
     pub(crate) rules: CastRules,

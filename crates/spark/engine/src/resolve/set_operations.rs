@@ -10,12 +10,13 @@ use datafusion::logical_expr::{Distinct, JoinType, LogicalPlan, LogicalPlanBuild
 use datafusion::physical_plan::ExecutionPlan;
 use futures::TryStreamExt;
 
+use super::ColumnIds;
 use super::Resolver;
 use super::coerce::sql_name;
 use super::hidden::{projected, trimmed};
 use super::joins::{joined, not_distinct};
 use super::project::Item;
-use super::scope::{Scope, Typed, column, fresh};
+use super::scope::{Scope, Typed, column};
 use super::windows::numbered;
 use crate::functions::conditional::coalesce;
 use crate::physical::{ConcatenateExec, MemoryTable};
@@ -63,8 +64,9 @@ impl Resolver<'_> {
                 let message = format!("{what} can only be performed on tables with compatible column types. The {place} column of the second table is \"{second}\" type which is not compatible with \"{first}\" at the same column of the first table.");
                 SparkError::analysis("INCOMPATIBLE_COLUMN_TYPE", "42825", message)
             })?;
-            let internal = fresh();
-            let names = [internal.clone(), if kind == SetOperationKind::Union { internal.clone() } else { fresh() }];
+            let internal = self.ids.column();
+            let names =
+                [internal.clone(), if kind == SetOperationKind::Union { internal.clone() } else { self.ids.column() }];
             for ((side, value), name) in sides.iter_mut().zip(values).zip(names) {
                 side.push(if is_compared { scope.key(value) } else { value }.expr.alias(name));
             }
@@ -80,7 +82,7 @@ impl Resolver<'_> {
         let [left_exprs, right_exprs] = sides;
         let (left, right) = (projected(left.plan, left_exprs)?, projected(right.plan, right_exprs)?);
         let right_fields = right.schema().fields().clone();
-        let rows = trimmed(Resolved { plan: combined(left, right, kind, all)?, columns })?;
+        let rows = trimmed(Resolved { plan: combined(&self.ids, left, right, kind, all)?, columns })?;
         if kind != SetOperationKind::Intersect {
             return Ok(rows);
         }
@@ -167,6 +169,7 @@ impl Scope<'_> {
 }
 
 fn combined(
+    ids: &ColumnIds,
     mut left: LogicalPlan,
     mut right: LogicalPlan,
     kind: SetOperationKind,
@@ -179,7 +182,7 @@ fn combined(
     } else {
         // With ALL equal rows are numbered, so that each matches just one.
         for side in [&mut left, &mut right].into_iter().filter(|_| all) {
-            *side = numbered(side.clone(), columns(side), Vec::new(), &fresh())?;
+            *side = numbered(side.clone(), columns(side), Vec::new(), &ids.column())?;
         }
         let condition = not_distinct(columns(&left), columns(&right));
         joined(

@@ -8,7 +8,7 @@ use datafusion::logical_expr::{LogicalPlan, Sort};
 use super::aggregates::has_aggregate;
 use super::grouping::replace_aliases;
 use super::hidden::{Hidden, evaluated_once};
-use super::scope::{HIDDEN, fresh, is_shown};
+use super::scope::{HIDDEN, is_shown};
 use super::{Names, Resolver, subqueries, windows};
 use crate::physical::layout;
 use crate::{Resolved, SparkError};
@@ -40,9 +40,9 @@ impl Resolver<'_> {
                 sorts.push(scope.sort_key(value, order)?);
             }
         }
-        let plan = subqueries::computed(input.plan, sorts.iter_mut().map(|sort| &mut sort.expr))?;
-        let plan = windows::computed(plan, sorts.iter_mut().map(|sort| &mut sort.expr))?;
-        let plan = evaluated_once(plan, sorts.iter_mut().map(|sort| &mut sort.expr))?;
+        let plan = subqueries::computed(&self.ids, input.plan, sorts.iter_mut().map(|sort| &mut sort.expr))?;
+        let plan = windows::computed(&self.ids, plan, sorts.iter_mut().map(|sort| &mut sort.expr))?;
+        let plan = evaluated_once(&self.ids, plan, sorts.iter_mut().map(|sort| &mut sort.expr))?;
         let plan = match is_global {
             true => LogicalPlan::Sort(Sort { expr: sorts, input: Arc::new(plan), fetch: None }),
             false => layout::sorted_within_partitions(plan, sorts),
@@ -71,7 +71,7 @@ impl Resolver<'_> {
             _ => return Ok((input, exprs)),
         };
         for expr in exprs.iter_mut().filter(|expr| is_missing(expr)) {
-            let name = fresh();
+            let name = self.ids.alias();
             list.push(replace_aliases(expr, list, &|_| false).alias(&name));
             *expr = spec::Expr::attribute([HIDDEN, &name]);
         }

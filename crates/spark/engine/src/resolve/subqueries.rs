@@ -16,9 +16,9 @@ use super::decorrelate::dependent_join;
 use super::hidden::projected;
 use super::names::pretty;
 use super::operands::mismatch;
-use super::scope::{Scope, Typed, column, fresh};
+use super::scope::{Scope, Typed, column};
 use super::walk::parts;
-use super::{Names, Resolver};
+use super::{ColumnIds, Names, Resolver};
 use crate::functions::table::{Call, Nulls, Out, numbers};
 use crate::resolved::OutputColumn;
 use crate::{Resolved, SparkError};
@@ -27,12 +27,6 @@ use crate::{Resolved, SparkError};
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Outer {
     columns: Vec<(OutputColumn, FieldRef)>,
-}
-
-impl Outer {
-    pub(super) fn is_empty(&self) -> bool {
-        self.columns.is_empty()
-    }
 }
 
 /// A subquery as it stands in an expression, and what it yields.
@@ -72,6 +66,7 @@ fn is_stream(plan: &LogicalPlan) -> Result<bool, SparkError> {
 
 /// Joins the correlated subqueries of the expressions to the plan, and replaces them with their columns.
 pub(super) fn computed<'e>(
+    ids: &ColumnIds,
     mut plan: LogicalPlan,
     exprs: impl Iterator<Item = &'e mut Expr>,
 ) -> Result<LogicalPlan, SparkError> {
@@ -84,16 +79,16 @@ pub(super) fn computed<'e>(
         let is_batch = !is_stream(&outer)?;
         *expr = rewritten(std::mem::take(expr), |part| match part {
             Expr::InSubquery(InSubquery { expr, subquery, negated }) => {
-                Ok(not_if(negated, membership(vec![*expr], &subquery.subquery, outer.schema())?))
+                Ok(not_if(negated, membership(ids, vec![*expr], &subquery.subquery, outer.schema())?))
             }
-            Expr::Exists(Exists { subquery, negated }) => Ok(not_if(negated, any(&subquery.subquery, None)?)),
+            Expr::Exists(Exists { subquery, negated }) => Ok(not_if(negated, any(ids, &subquery.subquery, None)?)),
             other => Ok(other),
         })?;
         *expr = rewritten(std::mem::take(expr), |part| match part {
             Expr::ScalarSubquery(own) if is_batch && !own.outer_ref_columns.is_empty() => {
-                let (name, value) = (fresh(), column(own.subquery.schema().field(0).name()));
+                let (name, value) = (ids.column(), column(own.subquery.schema().field(0).name()));
                 let rows = projected(Arc::unwrap_or_clone(own.subquery), [value.alias(&name)])?;
-                plan = dependent_join(std::mem::take(&mut plan), &outer, &rows, JoinType::Left, None)?;
+                plan = dependent_join(ids, std::mem::take(&mut plan), &outer, &rows, JoinType::Left, None)?;
                 Ok(column(&name))
             }
             other => Ok(other),
@@ -103,7 +98,11 @@ pub(super) fn computed<'e>(
 }
 
 /// As [`computed`], but leaves to DataFusion what it turns into a single semi or anti join.
-pub(super) fn in_condition(plan: LogicalPlan, condition: Expr) -> Result<(LogicalPlan, Expr), SparkError> {
+pub(super) fn in_condition(
+    ids: &ColumnIds,
+    plan: LogicalPlan,
+    condition: Expr,
+) -> Result<(LogicalPlan, Expr), SparkError> {
     if !has_subquery(&condition)? || is_stream(&plan)? {
         return Ok((plan, condition));
     }
@@ -121,7 +120,7 @@ pub(super) fn in_condition(plan: LogicalPlan, condition: Expr) -> Result<(Logica
         _ => false,
     };
     let mut conditions = split_conjunction_owned(condition);
-    let plan = computed(plan, conditions.iter_mut().filter(|expr| !is_join(expr)))?;
+    let plan = computed(ids, plan, conditions.iter_mut().filter(|expr| !is_join(expr)))?;
     Ok((plan, conjunction(conditions).unwrap_or_else(|| lit(true))))
 }
 
@@ -130,7 +129,7 @@ fn rewritten(expr: Expr, mut change: impl FnMut(Expr) -> Result<Expr, SparkError
 }
 
 /// IN: true if a row equals the values, otherwise null if a comparison is null.
-fn membership(values: Vec<Expr>, rows: &LogicalPlan, schema: &DFSchema) -> Result<Expr, SparkError> {
+fn membership(ids: &ColumnIds, values: Vec<Expr>, rows: &LogicalPlan, schema: &DFSchema) -> Result<Expr, SparkError> {
     let own: Vec<Expr> = rows.schema().columns().into_iter().map(Expr::Column).collect();
     let mut equal = lit(true);
     for (value, own) in values.iter().zip(&own) {
@@ -142,10 +141,14 @@ fn membership(values: Vec<Expr>, rows: &LogicalPlan, schema: &DFSchema) -> Resul
     }
     let unknown = match (values.as_slice(), own.as_slice()) {
         // This form needs no comparison of all pairs.
-        ([value], [own]) => any(rows, Some(own.clone().is_null()))?.or(value.clone().is_null().and(any(rows, None)?)),
-        _ => any(rows, Some(equal.clone().is_null()))?,
+        ([value], [own]) => {
+            any(ids, rows, Some(own.clone().is_null()))?.or(value.clone().is_null().and(any(ids, rows, None)?))
+        }
+        _ => any(ids, rows, Some(equal.clone().is_null()))?,
     };
-    Ok(when(any(rows, Some(equal))?, lit(true)).when(unknown, lit(ScalarValue::Boolean(None))).otherwise(lit(false))?)
+    Ok(when(any(ids, rows, Some(equal))?, lit(true))
+        .when(unknown, lit(ScalarValue::Boolean(None)))
+        .otherwise(lit(false))?)
 }
 
 fn not_if(negated: bool, expr: Expr) -> Expr {
@@ -153,12 +156,13 @@ fn not_if(negated: bool, expr: Expr) -> Expr {
 }
 
 /// Whether a subquery has rows that meet a condition.
-fn any(rows: &LogicalPlan, condition: Option<Expr>) -> Result<Expr, SparkError> {
+fn any(ids: &ColumnIds, rows: &LogicalPlan, condition: Option<Expr>) -> Result<Expr, SparkError> {
     let mut rows = Arc::new(rows.clone());
     if let Some(condition) = condition {
         rows = Arc::new(LogicalPlan::Filter(Filter::try_new(condition, rows)?));
     }
-    let counted = LogicalPlan::Aggregate(Aggregate::try_new(rows, Vec::new(), vec![count(lit(1i64)).alias(fresh())])?);
+    let counted =
+        LogicalPlan::Aggregate(Aggregate::try_new(rows, Vec::new(), vec![count(lit(1i64)).alias(ids.column())])?);
     Ok(Expr::ScalarSubquery(subquery(counted)).gt(lit(0i64)).is_true())
 }
 
@@ -175,7 +179,12 @@ impl Resolver<'_> {
     /// The resolver of a query that may refer to the columns of a relation around it.
     pub(super) fn within(&self, around: &Resolved) -> Result<Self, SparkError> {
         let columns = around.columns.iter().cloned().zip(around.plan.schema().fields().iter().cloned()).collect();
-        Ok(Resolver { outer: Outer { columns }, ..Resolver::new(self.session)? })
+        Ok(Resolver { outer: Outer { columns }, ids: self.ids.clone(), ..Resolver::new(self.session)? })
+    }
+
+    /// A subquery's columns must differ from those around it, which a view or a cached relation does not know.
+    pub(super) fn distinct_from_outer(&self, rows: Resolved) -> Result<Resolved, SparkError> {
+        if self.outer.columns.is_empty() { Ok(rows) } else { self.renumbered(rows) }
     }
 
     /// Resolves the subqueries of expressions over a relation, so that the expressions can be.
@@ -250,7 +259,7 @@ impl Scope<'_> {
                 let data_type = of.plan.schema().field_with_unqualified_name(&only.internal)?.data_type().clone();
                 let mut plan = of.plan;
                 if plan.max_rows().is_none_or(|rows| rows > 1) {
-                    let (value, rows) = (fresh(), fresh());
+                    let (value, rows) = (self.ids.column(), self.ids.column());
                     let calls = vec![
                         first_value(column(&only.internal), Vec::new()).alias(&value),
                         count(lit(1i64)).alias(&rows),
@@ -263,7 +272,7 @@ impl Scope<'_> {
                         vec![column(&value), column(&rows)],
                     );
                     plan = LogicalPlan::Aggregate(Aggregate::try_new(Arc::new(plan), Vec::new(), calls)?);
-                    plan = projected(plan, [checked.expr.alias(fresh())])?;
+                    plan = projected(plan, [checked.expr.alias(self.ids.column())])?;
                 }
                 Ok(self.declared(Typed { expr: Expr::ScalarSubquery(subquery(plan)), data_type }, true))
             }
@@ -301,11 +310,11 @@ impl Scope<'_> {
         }
         let rows = match right.iter().all(|expr| matches!(expr, Expr::Column(_))) {
             true => of.plan.clone(),
-            false => projected(of.plan.clone(), right.into_iter().map(|expr| expr.alias(fresh())))?,
+            false => projected(of.plan.clone(), right.into_iter().map(|expr| expr.alias(self.ids.column())))?,
         };
         Ok(match <[Expr; 1]>::try_from(left) {
             Ok([value]) => Expr::InSubquery(InSubquery { expr: Box::new(value), subquery: subquery(rows), negated }),
-            Err(several) => not_if(negated, membership(several, &rows, self.schema)?),
+            Err(several) => not_if(negated, membership(self.ids, several, &rows, self.schema)?),
         })
     }
 }

@@ -359,3 +359,44 @@ async fn a_bound_on_a_float_prunes_parquet_files() {
 async fn moments_of_local_rows_have_the_digits_of_spark_on_two_cores() {
     assert_eq!(sorted(&session(), "select kurtosis(c) from values (1), (1), (2) t(c)").await, ["-1.5"]);
 }
+
+async fn create_view(session: &Session, name: &str, text: &str) {
+    crate::views::create_from_dataframe(session, &query(text), name, false, true).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_query_has_the_same_plan_whenever_it_is_resolved() {
+    let mut plans = Vec::new();
+    for session in [session(), session()] {
+        create_view(&session, "v", "SELECT id % 2 AS k, id FROM range(5)").await;
+        let text = "SELECT k, sum(id) FROM v WHERE id > (SELECT min(id) FROM v w WHERE w.k = v.k) GROUP BY k";
+        for _ in 0..2 {
+            plans.push(session.resolve(&query(text)).await.unwrap().plan.display_indent().to_string());
+        }
+    }
+    assert!(plans.iter().all(|plan| *plan == plans[0]), "{plans:#?}");
+}
+
+#[tokio::test]
+async fn views_with_equal_column_ids_stay_apart() {
+    let session = session();
+    create_view(&session, "a", "SELECT id AS x, (SELECT max(id) FROM range(3)) AS m FROM range(2)").await;
+    create_view(&session, "b", "SELECT id AS x, (SELECT max(id) FROM range(7)) AS m FROM range(1, 3)").await;
+
+    for (text, expected) in [
+        ("SELECT * FROM a JOIN b ON a.x = b.x", vec!["1|2|1|6"]),
+        ("SELECT m FROM a UNION SELECT m FROM b ORDER BY m", vec!["2", "6"]),
+        ("SELECT x FROM a WHERE NOT EXISTS (SELECT 1 FROM b WHERE b.x = a.x)", vec!["0"]),
+        ("SELECT b.m FROM a JOIN b ON a.x < b.x ORDER BY a.x + b.x LIMIT 1", vec!["6"]),
+        ("SELECT a.x, l.m FROM a, LATERAL (SELECT m FROM b WHERE b.x = a.x) l", vec!["1|6"]),
+    ] {
+        assert_eq!(rows(&session, &query(text)).await.unwrap(), expected, "{text}");
+    }
+}
+
+#[tokio::test]
+async fn a_users_column_may_be_named_like_an_id() {
+    let names: Vec<_> = (1..10).map(|id| format!("id AS `#{id}`")).collect();
+    let text = format!("SELECT {}, explode(array(count(*))) FROM range(1) GROUP BY id", names.join(", "));
+    assert_eq!(rows(&session(), &query(&text)).await.unwrap(), ["0|0|0|0|0|0|0|0|0|1"]);
+}

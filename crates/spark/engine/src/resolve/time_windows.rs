@@ -8,7 +8,7 @@ use datafusion::logical_expr::Expr;
 use super::Resolver;
 use super::names::pretty;
 use super::project::Item;
-use super::scope::{HIDDEN, Typed, fresh};
+use super::scope::{HIDDEN, Typed};
 use super::walk::{parts, with_parts};
 use crate::functions::calendar;
 use crate::functions::table::{Nulls, list_of};
@@ -99,10 +99,13 @@ impl Resolver<'_> {
             };
             let is_new =
                 E::function(">", vec![start.clone(), over("max", end.clone(), &partition, &order, Some(earlier))]);
-            let (marked, is_new) = self.with_hidden_column(rows, &fresh(), &is_new)?;
+            let (marked, is_new) = self.with_hidden_column(rows, &self.ids.alias(), &is_new)?;
             let session;
-            (rows, session) =
-                self.with_hidden_column(marked, &fresh(), &over("count_if", is_new, &partition, &order, None))?;
+            (rows, session) = self.with_hidden_column(
+                marked,
+                &self.ids.alias(),
+                &over("count_if", is_new, &partition, &order, None),
+            )?;
             partition.push(session);
             (start, end) = (over("min", start, &partition, &[], None), over("max", end, &partition, &[], None));
         }
@@ -154,8 +157,8 @@ impl Resolver<'_> {
         let args = vec![time.expr, number(size), number(slide), number(start)];
         let list = scope.run("windows", calendar::windows, Nulls::Given, list_of(calendar::window_type()), args);
         // A time that is null is in no window.
-        let name = fresh();
-        let plan = super::generators::unnested(input.plan.clone(), list.expr, &name)?;
+        let name = self.ids.column();
+        let plan = super::generators::unnested(&self.ids, input.plan.clone(), list.expr, &name)?;
         let window = scope
             .declared(Typed { expr: super::scope::column(&name), data_type: calendar::window_type() }, slide < size);
         let mut items = scope.kept_items()?;

@@ -14,11 +14,12 @@ use datafusion::logical_expr::{
     when,
 };
 
+use super::ColumnIds;
 use super::aggregates::{is_aggregate, unsupported_syntax};
 use super::coerce::sql_name;
 use super::names::pretty;
 use super::operands::{check_arity, mismatch};
-use super::scope::{Scope, Typed, column, fresh, is_text};
+use super::scope::{Scope, Typed, column, is_text};
 use super::walk::parts;
 use crate::aggregates::sliding::Sliding;
 use crate::datetime::SECOND_US;
@@ -359,6 +360,7 @@ impl Scope<'_> {
 
 /// Computes the window functions of the expressions above a plan, and replaces them with their columns.
 pub(super) fn computed<'e>(
+    ids: &ColumnIds,
     mut plan: LogicalPlan,
     exprs: impl Iterator<Item = &'e mut Expr>,
 ) -> Result<LogicalPlan, SparkError> {
@@ -368,7 +370,7 @@ pub(super) fn computed<'e>(
             let Expr::WindowFunction(call) = part else { return Ok(Transformed::no(part)) };
             let at = calls.iter().position(|(known, _)| *known == *call).unwrap_or(calls.len());
             if at == calls.len() {
-                calls.push((*call, fresh()));
+                calls.push((*call, ids.column()));
             }
             Ok(Transformed::yes(column(&calls[at].1)))
         });
@@ -386,6 +388,7 @@ pub(super) fn computed<'e>(
 
         let keys = first.partition_by.iter_mut().chain(first.order_by.iter_mut().map(|sort| &mut sort.expr));
         plan = super::hidden::evaluated_once(
+            ids,
             plan,
             keys.chain(node.iter_mut().flat_map(|(call, _)| &mut call.params.args)),
         )?;

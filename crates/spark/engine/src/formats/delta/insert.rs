@@ -17,7 +17,7 @@ use crate::{Resolved, Session, SparkError, types};
 /// evolution. As in Delta, fields of structs are matched by name only if no column needs a new name or a cast.
 pub(crate) fn inserted_rows(
     session: &Session,
-    mut rows: Resolved,
+    rows: Resolved,
     table: &StructType,
     names: &[String],
 ) -> Result<Resolved, SparkError> {
@@ -34,6 +34,8 @@ pub(crate) fn inserted_rows(
     }
 
     let rules = CastRules { ansi: true, zone: Zone::of_session(&session.conf().time_zone_name())? };
+    let ids = crate::resolve::ColumnIds::default();
+    let mut rows = ids.import(rows)?;
     let mut expressions = Vec::with_capacity(rows.columns.len());
     for (at, (column, field)) in rows.columns.iter_mut().zip(rows.plan.schema().fields()).enumerate() {
         let value = Expr::Column(Column::new_unqualified(&column.internal));
@@ -57,7 +59,7 @@ pub(crate) fn inserted_rows(
 
         column.name.clone_from(&own.name);
         column.interval_fields = None;
-        column.internal = crate::resolve::fresh();
+        column.internal = ids.column();
         expressions.push(cast.call(vec![value]).alias(&column.internal));
     }
     Ok(Resolved { plan: LogicalPlanBuilder::from(rows.plan).project(expressions)?.build()?, columns: rows.columns })

@@ -17,7 +17,7 @@ use self::Input::{Any, Binary, Boolean, Double, Integral, Number, Quantity, Sort
 use super::coerce::sql_name;
 use super::names::pretty;
 use super::operands::check_arity;
-use super::scope::{Scope, Typed, column, fresh, is_bytes};
+use super::scope::{Scope, Typed, column, is_bytes};
 use super::walk::parts;
 use crate::SparkError;
 use crate::aggregates::numeric::{CoMoments, Moments, Reduction};
@@ -192,7 +192,7 @@ impl Aggregation<'_> {
         let found = &mut aggregates.borrow_mut().found;
         let at = found.iter().position(|(known, ..)| *known == expr).unwrap_or(found.len());
         if at == found.len() {
-            found.push((expr, fresh(), data_type.clone()));
+            found.push((expr, self.scope.ids.column(), data_type.clone()));
         }
         Ok(Typed { expr: column(&found[at].1), data_type })
     }

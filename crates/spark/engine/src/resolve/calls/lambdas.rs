@@ -9,7 +9,7 @@ use datafusion::common::DFSchema;
 
 use super::super::coerce::sql_name;
 use super::super::names::pretty;
-use super::super::scope::{Scope, Typed, Variable, fresh, is_text};
+use super::super::scope::{Scope, Typed, Variable, is_text};
 use super::Args;
 use crate::SparkError;
 use crate::functions::lambda::{Kind, Lambda, LambdaCall};
@@ -143,7 +143,7 @@ impl Scope<'_> {
     fn body(&self, function: &spec::Expr, types: &[(DataType, bool)]) -> Result<Body, SparkError> {
         let (body, names) = match function {
             spec::Expr::Lambda { body, arguments } => (&**body, arguments.clone()),
-            other => (other, types.iter().map(|_| fresh()).collect()),
+            other => (other, types.iter().map(|_| self.ids.alias()).collect()),
         };
         if names.iter().enumerate().any(|(i, name)| names[..i].iter().any(|other| self.same_name(name, other))) {
             let message =
