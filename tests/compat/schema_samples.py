@@ -13,7 +13,7 @@ import threading
 import urllib.request
 import uuid
 
-STORES = pathlib.Path(__file__).resolve().parents[2] / "crates/kafka/client/testdata/stores"
+STORES = pathlib.Path(__file__).resolve().parents[2] / "crates/kafka/security/testdata/stores"
 NOON = datetime.datetime(2024, 2, 29, 12, 0, 1, 250_000)
 
 

@@ -7,7 +7,7 @@ use std::process::Command;
 use anyhow::{Context as _, bail};
 
 /// The crates that stand without DataFusion; they build and are tested in a minute or two.
-pub const BROKER_HALF: [&str; 12] = [
+pub const BROKER_HALF: [&str; 13] = [
     "andiron-protocol",
     "andiron-storage",
     "andiron-replication",
@@ -16,6 +16,7 @@ pub const BROKER_HALF: [&str; 12] = [
     "andiron-schemas",
     "andiron-registry",
     "andiron-broker",
+    "andiron-security",
     "andiron-client",
     "andiron-streaming",
     "andiron-simulator",

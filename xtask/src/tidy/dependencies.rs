@@ -9,7 +9,7 @@ pub struct Member {
 }
 
 /// (crate, the crates it may use directly).
-const ALLOWED: [(&str, &[&str]); 17] = [
+const ALLOWED: [(&str, &[&str]); 18] = [
     ("protocol", &[]),
     ("storage", &["protocol"]),
     ("replication", &["protocol"]),
@@ -18,7 +18,8 @@ const ALLOWED: [(&str, &[&str]); 17] = [
     ("schemas", &[]),
     ("registry", &["replication", "schemas"]),
     ("broker", &["storage", "coordinator", "registry"]),
-    ("client", &["protocol"]),
+    ("security", &["protocol"]),
+    ("client", &["security"]),
     ("plan", &[]),
     ("streaming", &[]),
     ("engine", &["plan", "streaming", "client", "schemas"]),
@@ -33,8 +34,8 @@ const ALLOWED: [(&str, &[&str]); 17] = [
 const RESTRICTED: [(&[&str], &[&str], &str); 2] = [
     (
         &["tokio", "tonic", "axum", "hyper", "reqwest"],
-        &["client", "engine", "server", "cli"],
-        "protocol logic is sans-I/O; only client, engine, server and cli may use an async runtime",
+        &["security", "client", "engine", "server", "cli"],
+        "protocol logic is sans-I/O; only security, client, engine, server and cli may use an async runtime",
     ),
     (
         &["datafusion", "deltalake", "buoyant_kernel", "arrow", "parquet", "ballista"],

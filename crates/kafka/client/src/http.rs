@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use andiron_security::tls::{Tls, TlsFailure, TlsSettings};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
@@ -14,7 +15,6 @@ use tokio::net::TcpStream;
 
 use crate::limits::HTTP_RESPONSE_BYTES_MAX;
 use crate::secret::Secret;
-use crate::security::tls::{Tls, TlsFailure, TlsSettings};
 
 /// How long a server may take to accept a connection, and then to answer.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);

@@ -27,7 +27,6 @@ pub mod producer;
 mod reader;
 mod sasl;
 pub mod schema_registry;
-pub mod secret;
 mod security;
 mod session;
 mod throttle;
@@ -39,6 +38,7 @@ mod wire;
 pub const NETWORK_LOG: &str = "andiron_client::network";
 
 pub use admin::Admin;
+pub use andiron_security::secret;
 pub use client::Client;
 pub use cluster::{PartitionInfo, TopicInfo, TopicPartition, Topics};
 pub use config::{Acks, ClientConfig, Compression, ConfigError, Isolation};

@@ -1,13 +1,11 @@
 //! Every bound of the client that no Kafka property names.
 
+pub use andiron_security::limits::{KEY_STORE_ITERATIONS_MAX, SCRAM_ITERATIONS_MAX};
+
 /// A response longer than this closes the connection: no honest answer to a request of ours is as long.
 pub const RESPONSE_BYTES_MAX: usize = 512 * 1024 * 1024;
 /// Room reserved for a response on the word of its length alone; beyond it, room grows with what really comes.
 pub const RESPONSE_BYTES_RESERVED_MAX: usize = 64 * 1024 * 1024;
-/// Rounds of hashing that a broker may ask for before it is shown a proof of the password (SCRAM); Kafka's own allow 16,384.
-pub const SCRAM_ITERATIONS_MAX: u32 = 1_000_000;
-/// Rounds of hashing behind the password of a key store, as many as Java takes.
-pub const KEY_STORE_ITERATIONS_MAX: u32 = 5_000_000;
 /// An OAuth server's answer with a token is shorter.
 pub const TOKEN_RESPONSE_BYTES_MAX: usize = 1024 * 1024;
 /// What a schema registry answers is shorter.

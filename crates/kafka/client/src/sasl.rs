@@ -4,15 +4,16 @@ mod assertion;
 mod endpoint;
 mod jaas;
 mod oauth;
-mod scram;
 
 use std::fmt::Display;
 use std::ops::RangeInclusive;
 use std::str::FromStr;
 
+use andiron_protocol::scram::Mechanism;
+use andiron_security::scram;
+
 pub(crate) use jaas::LoginModule;
 pub(crate) use oauth::Tokens;
-use scram::Hash;
 
 use crate::secret::Secret;
 
@@ -57,7 +58,7 @@ fn class(property: &mut Property<'_>, name: &'static str, known: &[&'static str]
 #[derive(Debug)]
 pub(crate) enum Sasl {
     Plain { user: String, password: Secret },
-    Scram { hash: Hash, user: String, password: Secret, is_token: bool },
+    Scram { mechanism: Mechanism, user: String, password: Secret, is_token: bool },
     OauthBearer(Box<Tokens>),
 }
 
@@ -109,10 +110,9 @@ impl Sasl {
         }
         let (user, password) = (module.required("username")?.to_owned(), Secret::new(module.required("password")?));
         let is_token = module.option("tokenauth").is_some_and(|flag| flag.eq_ignore_ascii_case("true"));
-        Ok(match mechanism.as_str() {
-            "SCRAM-SHA-256" => Sasl::Scram { hash: Hash::Sha256, user, password, is_token },
-            "SCRAM-SHA-512" => Sasl::Scram { hash: Hash::Sha512, user, password, is_token },
-            _ => Sasl::Plain { user, password },
+        Ok(match Mechanism::of_name(&mechanism) {
+            Some(mechanism) => Sasl::Scram { mechanism, user, password, is_token },
+            None => Sasl::Plain { user, password },
         })
     }
 
@@ -120,7 +120,7 @@ impl Sasl {
     pub(crate) fn mechanism(&self) -> &'static str {
         match self {
             Sasl::Plain { .. } => "PLAIN",
-            Sasl::Scram { hash, .. } => hash.mechanism(),
+            Sasl::Scram { mechanism, .. } => mechanism.name(),
             Sasl::OauthBearer(_) => "OAUTHBEARER",
         }
     }
@@ -131,9 +131,9 @@ impl Sasl {
             Sasl::Plain { user, password } => {
                 Ok((format!("\0{user}\0{}", password.expose()).into_bytes(), Exchange::Plain))
             }
-            Sasl::Scram { hash, user, password, is_token } => {
+            Sasl::Scram { mechanism, user, password, is_token } => {
                 let nonce = uuid::Uuid::new_v4().simple().to_string();
-                let exchange = scram::Exchange::new(*hash, user, password.clone(), *is_token, nonce);
+                let exchange = scram::Exchange::new(*mechanism, user, password.clone(), *is_token, nonce);
                 Ok((exchange.first_message(), Exchange::Scram(Box::new(exchange))))
             }
             Sasl::OauthBearer(tokens) => Ok((tokens.first_message().await?, Exchange::OauthBearer)),

@@ -1,22 +1,10 @@
 //! How a client and its brokers come to trust one another: `security.protocol` with `ssl.*` and `sasl.*`.
 
-mod der;
-mod jks;
-mod pbe;
-mod pem;
-mod pkcs12;
-pub(crate) mod signer;
-mod store;
-#[cfg(test)]
-pub(crate) mod tests;
-pub(crate) mod tls;
-mod verifier;
-mod x509;
-
 use std::sync::Arc;
 
+use andiron_security::tls::{Tls, TlsSettings};
+
 use crate::sasl::Sasl;
-use tls::{Tls, TlsSettings};
 
 /// What `security.protocol` asks for, with the stores read and the login module understood.
 #[derive(Debug, Clone, Default)]

@@ -1,7 +1,8 @@
 //! SCRAM key derivation (RFC 5802, RFC 7677): the client's salted password and the two keys that the broker stores.
 
-use sha2::digest::Digest;
-use sha2::{Sha256, Sha512};
+use std::num::NonZeroU32;
+
+use ring::{digest, hmac, pbkdf2};
 
 /// How often a password is hashed at least, whichever the mechanism.
 pub const ITERATIONS_MIN: i32 = 4_096;
@@ -60,60 +61,46 @@ impl Mechanism {
         }
     }
 
-    /// `SaltedPassword`. Like Kafka, without SASLprep: the password is its UTF-8 bytes.
+    /// `SaltedPassword`. Like Kafka, without SASLprep: the password is its UTF-8 bytes. There is at least one
+    /// iteration.
     pub fn salted_password(self, password: &[u8], salt: &[u8], iterations: i32) -> Vec<u8> {
-        match self {
-            Mechanism::Sha256 => salted::<Sha256>(password, salt, iterations),
-            Mechanism::Sha512 => salted::<Sha512>(password, salt, iterations),
-        }
+        let algorithm = match self {
+            Mechanism::Sha256 => pbkdf2::PBKDF2_HMAC_SHA256,
+            Mechanism::Sha512 => pbkdf2::PBKDF2_HMAC_SHA512,
+        };
+        let iterations = u32::try_from(iterations).ok().and_then(NonZeroU32::new).unwrap_or(NonZeroU32::MIN);
+
+        let mut salted = vec![0; self.hmac().digest_algorithm().output_len()];
+        pbkdf2::derive(algorithm, iterations, salt, password, &mut salted);
+        salted
     }
 
-    /// The keys of a salted password.
+    /// `ClientKey`, which only the client knows.
+    pub fn client_key(self, salted_password: &[u8]) -> Vec<u8> {
+        self.sign(salted_password, b"Client Key")
+    }
+
+    /// The keys that the broker stores.
     pub fn keys(self, salted_password: &[u8]) -> Keys {
+        let stored = digest::digest(self.hmac().digest_algorithm(), &self.client_key(salted_password));
+        Keys { stored: stored.as_ref().to_vec(), server: self.sign(salted_password, b"Server Key") }
+    }
+
+    /// The HMAC of a message.
+    pub fn sign(self, key: &[u8], message: &[u8]) -> Vec<u8> {
+        hmac::sign(&hmac::Key::new(self.hmac(), key), message).as_ref().to_vec()
+    }
+
+    /// Checks the HMAC of a message in constant time.
+    pub fn verify(self, key: &[u8], message: &[u8], signature: &[u8]) -> bool {
+        hmac::verify(&hmac::Key::new(self.hmac(), key), message, signature).is_ok()
+    }
+
+    fn hmac(self) -> hmac::Algorithm {
         match self {
-            Mechanism::Sha256 => keys::<Sha256>(salted_password),
-            Mechanism::Sha512 => keys::<Sha512>(salted_password),
+            Mechanism::Sha256 => hmac::HMAC_SHA256,
+            Mechanism::Sha512 => hmac::HMAC_SHA512,
         }
-    }
-}
-
-fn keys<H: Digest + Clone>(salted_password: &[u8]) -> Keys {
-    let mac = Hmac::<H>::new(salted_password);
-    Keys { stored: H::digest(mac.of(&[b"Client Key"])).to_vec(), server: mac.of(&[b"Server Key"]) }
-}
-
-/// `Hi` of RFC 5802, which is PBKDF2 of one block.
-fn salted<H: Digest + Clone>(password: &[u8], salt: &[u8], iterations: i32) -> Vec<u8> {
-    let mac = Hmac::<H>::new(password);
-    let mut last = mac.of(&[salt, &1u32.to_be_bytes()]);
-    let mut sum = last.clone();
-    for _ in 1..iterations {
-        last = mac.of(&[&last]);
-        sum.iter_mut().zip(&last).for_each(|(sum, byte)| *sum ^= byte);
-    }
-    sum
-}
-
-/// HMAC of RFC 2104 with a key that has been taken in once.
-struct Hmac<H> {
-    inner: H,
-    outer: H,
-}
-
-impl<H: Digest + Clone> Hmac<H> {
-    fn new(key: &[u8]) -> Hmac<H> {
-        // Blocks are 64 bytes, or 128 with hashes of more than 32.
-        let block = if <H as Digest>::output_size() > 32 { 128 } else { 64 };
-        let mut key = if key.len() > block { H::digest(key).to_vec() } else { key.to_vec() };
-        key.resize(block, 0);
-        let begun = |with: u8| H::new().chain_update(key.iter().map(|byte| byte ^ with).collect::<Vec<u8>>());
-        Hmac { inner: begun(0x36), outer: begun(0x5c) }
-    }
-
-    fn of(&self, message: &[&[u8]]) -> Vec<u8> {
-        let mut inner = self.inner.clone();
-        message.iter().for_each(|part| inner.update(part));
-        self.outer.clone().chain_update(inner.finalize()).finalize().to_vec()
     }
 }
 
@@ -124,29 +111,6 @@ mod tests {
 
     use super::*;
 
-    fn hex(bytes: &[u8]) -> String {
-        bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-    }
-
-    #[test]
-    fn hmac_is_that_of_rfc_4231() {
-        let (key, message): (&[u8], &[u8]) = (b"Jefe", b"what do ya want for nothing?");
-        assert_eq!(
-            hex(&Hmac::<Sha256>::new(key).of(&[message])),
-            "5bdcc146bf60754e6a042426089575c75a003f089d2739839dec58b964ec3843"
-        );
-        assert!(
-            hex(&Hmac::<Sha512>::new(key).of(&[message]))
-                .starts_with("164b7a7bfcf819e2e395fbe73b56e0a387bd64222e831fd610270cd7ea250554")
-        );
-        let long = [0xaa; 131];
-        let text: &[u8] = b"Test Using Larger Than Block-Size Key - Hash Key First";
-        assert_eq!(
-            hex(&Hmac::<Sha256>::new(&long).of(&[text])),
-            "60e431591ee0b67f0d8a26aacbf5b77f8e0bc6213728c5140546040f0ee37f54"
-        );
-    }
-
     /// The exchange that RFC 7677 shows for user `user` with password `pencil`.
     #[test]
     fn the_proofs_of_rfc_7677_follow_from_the_keys() {
@@ -156,12 +120,20 @@ mod tests {
             format!("n=user,r=rOprNGfwEbeRWgbNEkqO,r={nonce},s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096,c=biws,r={nonce}");
         let salted = Mechanism::Sha256.salted_password(b"pencil", &salt, 4096);
         let keys = Mechanism::Sha256.keys(&salted);
-        let signature = Hmac::<Sha256>::new(&keys.server).of(&[said.as_bytes()]);
+        let signature = Mechanism::Sha256.sign(&keys.server, said.as_bytes());
         assert_eq!(STANDARD.encode(signature), "6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4=");
         let proof = STANDARD.decode("dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ=").unwrap_or_default();
-        let signature = Hmac::<Sha256>::new(&keys.stored).of(&[said.as_bytes()]);
+        let signature = Mechanism::Sha256.sign(&keys.stored, said.as_bytes());
         let client_key: Vec<u8> = proof.iter().zip(signature).map(|(proof, byte)| proof ^ byte).collect();
-        assert_eq!(Sha256::digest(client_key).to_vec(), keys.stored);
+        assert_eq!(client_key, Mechanism::Sha256.client_key(&salted));
+    }
+
+    /// The expected key was computed with Python's `hashlib`.
+    #[test]
+    fn sha_512_derives_the_stored_key() {
+        let keys = Mechanism::Sha512.keys(&Mechanism::Sha512.salted_password(b"pencil", b"salt", 4096));
+        let expected = "/0HobAjy5SWocoXto9Y01mm66KtsLls+Ca0AFKaR+rnrJlVwYv+XjuAR2bI+a4dDffNmz3zUyHR9+Sd9Bn/TMA==";
+        assert_eq!(STANDARD.encode(keys.stored), expected);
     }
 
     #[test]

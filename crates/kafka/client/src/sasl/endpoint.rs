@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use andiron_security::tls::{Tls, TlsFailure, TlsSettings};
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::header::{ACCEPT, AUTHORIZATION, CACHE_CONTROL, CONTENT_TYPE, HOST};
@@ -20,7 +21,6 @@ use crate::backoff::Backoff;
 use crate::http::Credentials;
 use crate::limits::TOKEN_RESPONSE_BYTES_MAX;
 use crate::secret::Secret;
-use crate::security::tls::{Tls, TlsFailure, TlsSettings};
 
 pub(super) const SETTING: &str = "sasl.oauthbearer.token.endpoint.url";
 /// Java's connection has no time-outs if none are given. A server that says nothing must not stop the client for good.

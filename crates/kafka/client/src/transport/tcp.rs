@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use andiron_security::tls::{Tls, TlsFailure};
 use bytes::{Bytes, BytesMut};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
@@ -23,7 +24,6 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use super::{Address, Connection, PendingResponse, RequestFrame, Transport, TransportError};
 use crate::error::AuthenticationError;
 use crate::limits::{REQUESTS_UNANSWERED_PER_CONNECTION_MAX, RESPONSE_BYTES_MAX, RESPONSE_BYTES_RESERVED_MAX};
-use crate::security::tls::{Tls, TlsFailure};
 
 /// Bytes read ahead of a frame: enough for the small answers, while large ones are read straight into their own buffer.
 const READ_BUFFER_BYTES: usize = 16 * 1024;

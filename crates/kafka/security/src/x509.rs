@@ -3,7 +3,7 @@
 
 use std::net::IpAddr;
 
-use super::der::{DerError, INTEGER, Reader, SEQUENCE, SET, context};
+use crate::der::{DerError, INTEGER, Reader, SEQUENCE, SET, context};
 
 const COMMON_NAME: &[u8] = &[0x55, 4, 3];
 const ALTERNATIVE_NAMES: &[u8] = &[0x55, 0x1d, 17];
@@ -20,27 +20,27 @@ const GENERALIZED_TIME: u8 = 0x18;
 
 /// The parts of a certificate that a client looks at.
 #[derive(Debug)]
-pub(super) struct Certificate<'a> {
+pub(crate) struct Certificate<'a> {
     /// 0 for version 1.
-    pub(super) version: u32,
+    pub(crate) version: u32,
     /// What the issuer has signed.
-    pub(super) signed: &'a [u8],
-    pub(super) signature_algorithm: &'a [u8],
-    pub(super) signature: &'a [u8],
-    pub(super) issuer: &'a [u8],
-    pub(super) subject: &'a [u8],
+    pub(crate) signed: &'a [u8],
+    pub(crate) signature_algorithm: &'a [u8],
+    pub(crate) signature: &'a [u8],
+    pub(crate) issuer: &'a [u8],
+    pub(crate) subject: &'a [u8],
     /// In seconds since 1970, the last one included.
-    pub(super) valid: (i64, i64),
+    pub(crate) valid: (i64, i64),
     /// Algorithm and key with the tag of both.
-    pub(super) key_info: &'a [u8],
-    pub(super) key_algorithm: &'a [u8],
-    pub(super) key: &'a [u8],
+    pub(crate) key_info: &'a [u8],
+    pub(crate) key_algorithm: &'a [u8],
+    pub(crate) key: &'a [u8],
     dns_names: Vec<String>,
     addresses: Vec<&'a [u8]>,
 }
 
 impl<'a> Certificate<'a> {
-    pub(super) fn parse(der: &'a [u8]) -> Result<Self, DerError> {
+    pub(crate) fn parse(der: &'a [u8]) -> Result<Self, DerError> {
         let mut outer = Reader::new(der).enter(SEQUENCE)?;
         let signed = outer.value(SEQUENCE)?;
         let signature_algorithm = outer.value(SEQUENCE)?.content;
@@ -90,9 +90,9 @@ impl<'a> Certificate<'a> {
                 continue;
             }
             let mut value = extension.any()?;
-            if value.tag != super::der::OCTET_STRING {
+            if value.tag != crate::der::OCTET_STRING {
                 // It was the mark of a critical extension.
-                value = extension.value(super::der::OCTET_STRING)?;
+                value = extension.value(crate::der::OCTET_STRING)?;
             }
             let mut names = Reader::new(value.content).enter(SEQUENCE)?;
             while !names.is_empty() {
@@ -108,7 +108,7 @@ impl<'a> Certificate<'a> {
     }
 
     /// The hash of the signature, if it is one that webpki no longer verifies.
-    pub(super) fn weak_hash(&self) -> Option<&'static str> {
+    pub(crate) fn weak_hash(&self) -> Option<&'static str> {
         let id = Reader::new(self.signature_algorithm).object_id().ok()?;
         match (id.strip_prefix(PKCS1), id.strip_prefix(ELLIPTIC)) {
             (Some([4]), _) => Some("MD5"),
@@ -118,7 +118,7 @@ impl<'a> Certificate<'a> {
     }
 
     /// Describes the public key, if its signatures cannot be verified.
-    pub(super) fn unsupported_key(&self) -> Option<String> {
+    pub(crate) fn unsupported_key(&self) -> Option<String> {
         let mut algorithm = Reader::new(self.key_algorithm);
         let id = algorithm.object_id().ok()?;
         if id.starts_with(PKCS1) {
@@ -133,7 +133,7 @@ impl<'a> Certificate<'a> {
     }
 
     /// Checks that the certificate is for this host: RFC 2818, as `HostnameChecker` of Java has it. The error is in its words.
-    pub(super) fn check_host(&self, host: &str) -> Result<(), String> {
+    pub(crate) fn check_host(&self, host: &str) -> Result<(), String> {
         if let Ok(address) = host.parse::<IpAddr>() {
             let octets = match address {
                 IpAddr::V4(address) => address.octets().to_vec(),
@@ -177,7 +177,7 @@ fn matches(host: &str, name: &str) -> bool {
 }
 
 /// The last common name of a subject or issuer, the most specific one.
-pub(super) fn common_name(name: &[u8]) -> Option<String> {
+pub(crate) fn common_name(name: &[u8]) -> Option<String> {
     let mut found = None;
     let mut parts = Reader::new(name).enter(SEQUENCE).ok()?;
     while !parts.is_empty() {
@@ -224,7 +224,7 @@ fn time(reader: &mut Reader<'_>) -> Result<i64, DerError> {
 }
 
 /// Adds to a chain the issuer of its last certificate, again and again, as long as there is one among the others.
-pub(super) fn complete_chain<'a>(chain: &mut Vec<Vec<u8>>, others: impl Iterator<Item = &'a Vec<u8>> + Clone) {
+pub(crate) fn complete_chain<'a>(chain: &mut Vec<Vec<u8>>, others: impl Iterator<Item = &'a Vec<u8>> + Clone) {
     while let Some(last) = chain.last() {
         let Ok(last) = Certificate::parse(last) else { return };
         let is_issuer = |der: &&Vec<u8>| Certificate::parse(der).is_ok_and(|other| other.subject == last.issuer);
@@ -265,7 +265,7 @@ mod tests {
 
     #[test]
     fn times_are_counted_from_1970() {
-        let read = |tag: u8, text: &str| time(&mut Reader::new(&super::super::der::wrap(tag, text.as_bytes())));
+        let read = |tag: u8, text: &str| time(&mut Reader::new(&crate::der::wrap(tag, text.as_bytes())));
         assert_eq!(read(UTC_TIME, "700101000000Z"), Ok(0));
         assert_eq!(read(UTC_TIME, "261218181500Z"), Ok(1_797_617_700));
         assert_eq!(read(GENERALIZED_TIME, "20000229235959Z"), Ok(951_868_799));

@@ -1,8 +1,8 @@
 //! Key stores of PKCS #12, as keytool, OpenSSL and browsers write them.
 
-use super::der::{self, Reader, SEQUENCE, SET, context};
-use super::pbe::{self, PbeError};
-use super::store::{Entry, StoreError};
+use crate::der::{self, Reader, SEQUENCE, SET, context};
+use crate::pbe::{self, PbeError};
+use crate::store::{Entry, StoreError};
 
 const DATA: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 7, 1];
 const ENCRYPTED_DATA: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 7, 6];
@@ -33,7 +33,7 @@ struct Certificate {
 }
 
 /// Reads a store. Without a password only what is not encrypted is read, as by Java.
-pub(super) fn read(store: &[u8], password: Option<&str>, key_password: &str) -> Result<Vec<Entry>, StoreError> {
+pub(crate) fn read(store: &[u8], password: Option<&str>, key_password: &str) -> Result<Vec<Entry>, StoreError> {
     let mut outer = Reader::new(store).enter(SEQUENCE)?;
     outer.number()?;
     let content = data(outer.enter(SEQUENCE)?)?;
@@ -140,7 +140,7 @@ fn entries(bags: Bags) -> Vec<Entry> {
         let mut chain = Vec::new();
         if let Some(own) = own {
             chain.push(certificates.remove(own).der);
-            super::x509::complete_chain(&mut chain, certificates.iter().filter(|c| !c.trusted).map(|c| &c.der));
+            crate::x509::complete_chain(&mut chain, certificates.iter().filter(|c| !c.trusted).map(|c| &c.der));
         }
         entries.push(Entry::Key { key, chain });
     }

@@ -12,11 +12,11 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsAcceptor;
 
-use super::store;
-use super::tls::{Tls, TlsFailure, TlsSettings};
 use crate::secret::Secret;
+use crate::store;
+use crate::tls::{Tls, TlsFailure, TlsSettings};
 
-pub(crate) fn path(name: &str) -> String {
+fn path(name: &str) -> String {
     format!("{}/testdata/stores/{name}", env!("CARGO_MANIFEST_DIR"))
 }
 
@@ -26,10 +26,6 @@ fn text(name: &str) -> String {
 
 fn certificate(name: &str) -> Vec<u8> {
     store::pem_certificates(&Secret::new(&text(name)), name).unwrap().remove(0)
-}
-
-pub(crate) fn public_key(name: &str) -> Vec<u8> {
-    super::x509::Certificate::parse(&certificate(name)).unwrap().key.to_vec()
 }
 
 fn tls(properties: &[(&str, &str)]) -> Result<Tls, String> {
@@ -123,8 +119,22 @@ fn a_key_comes_with_the_certificates_of_its_issuers() {
     }
 }
 
+#[test]
+fn a_signature_is_verified_by_the_key_of_the_certificate() {
+    use ::ring::signature::{ECDSA_P256_SHA256_FIXED, RSA_PKCS1_2048_8192_SHA256, UnparsedPublicKey};
+
+    for (algorithm, name, verification) in [
+        ("ES256", "client-aes.pem", &ECDSA_P256_SHA256_FIXED as &dyn ::ring::signature::VerificationAlgorithm),
+        ("RS256", "rsa-ca.pem", &RSA_PKCS1_2048_8192_SHA256),
+    ] {
+        let signature = super::signer::sign(algorithm, &path(name), Some(&Secret::new("keypass")), "", b"text");
+        let key = super::x509::Certificate::parse(&certificate(name)).unwrap().key.to_vec();
+        UnparsedPublicKey::new(verification, key).verify(b"text", &signature.unwrap()).unwrap();
+    }
+}
+
 fn name_of(der: &[u8]) -> String {
-    super::x509::common_name(super::x509::Certificate::parse(der).unwrap().subject).unwrap()
+    crate::x509::common_name(crate::x509::Certificate::parse(der).unwrap().subject).unwrap()
 }
 
 #[test]
@@ -205,8 +215,8 @@ fn damaged_stores_are_errors() {
 fn damaged_certificates_are_errors_or_those_of_others() {
     let whole = store::pem_certificates(&Secret::new(&text("broker.pem")), "broker").unwrap().remove(0);
     let look = |der: &[u8]| {
-        let certificate = super::x509::Certificate::parse(der).map_err(|_| "damaged".to_owned())?;
-        super::x509::common_name(certificate.issuer);
+        let certificate = crate::x509::Certificate::parse(der).map_err(|_| "damaged".to_owned())?;
+        crate::x509::common_name(certificate.issuer);
         certificate.check_host("localhost")
     };
     look(&whole).unwrap();
@@ -230,7 +240,7 @@ async fn server(pem: &str, asks: bool) -> (u16, tokio::task::JoinHandle<Result<V
     let builder =
         rustls::ServerConfig::builder_with_provider(provider.clone()).with_safe_default_protocol_versions().unwrap();
     let mut roots = RootCertStore::empty();
-    let ca = store::pem_certificates(&Secret::new(&super::tests::text("ca.pem")), "ca").unwrap().remove(0);
+    let ca = store::pem_certificates(&Secret::new(&crate::tests::text("ca.pem")), "ca").unwrap().remove(0);
     roots.add(CertificateDer::from(ca)).unwrap();
     let builder = if asks {
         let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider).build().unwrap();
@@ -324,7 +334,7 @@ fn a_certificate_that_only_java_accepts_is_refused_with_the_cause() {
         ("ca.pem", "rsa-ca.pem", "UnknownIssuer"),
     ] {
         let algorithms = ring::default_provider().signature_verification_algorithms;
-        let verifier = super::verifier::Verifier::new(vec![certificate(trusted).into()], algorithms, true);
+        let verifier = crate::verifier::Verifier::new(vec![certificate(trusted).into()], algorithms, true);
         let (name, now) = ("localhost".try_into().unwrap(), rustls::pki_types::UnixTime::now());
         let error =
             format!("{:?}", verifier.verify_server_cert(&certificate(own).into(), &[], &name, &[], now).unwrap_err());

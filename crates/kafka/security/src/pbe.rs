@@ -7,12 +7,12 @@ use cipher::block_padding::Pkcs7;
 use cipher::{BlockCipher, BlockDecryptMut, InnerIvInit, KeyInit, KeyIvInit};
 use ring::{digest, hmac, pbkdf2};
 
-use super::der::{self, DerError, INTEGER, Reader, SEQUENCE};
+use crate::der::{self, DerError, INTEGER, Reader, SEQUENCE};
 use crate::limits::KEY_STORE_ITERATIONS_MAX;
 
 /// Why something stayed encrypted.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(super) enum PbeError {
+pub(crate) enum PbeError {
     #[error("the data is damaged")]
     Malformed,
     #[error("encryption by the algorithm {0} is not supported")]
@@ -29,22 +29,22 @@ impl From<DerError> for PbeError {
 
 /// Object identifiers as they stand in files, without tag and length.
 mod id {
-    pub(super) const PBES2: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 5, 13];
-    pub(super) const PBKDF2: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 5, 12];
-    pub(super) const HMAC_SHA1: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 2, 7];
-    pub(super) const HMAC_SHA256: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 2, 9];
-    pub(super) const HMAC_SHA384: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 2, 10];
-    pub(super) const HMAC_SHA512: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 2, 11];
-    pub(super) const AES_128_CBC: &[u8] = &[0x60, 0x86, 0x48, 1, 0x65, 3, 4, 1, 2];
-    pub(super) const AES_192_CBC: &[u8] = &[0x60, 0x86, 0x48, 1, 0x65, 3, 4, 1, 22];
-    pub(super) const AES_256_CBC: &[u8] = &[0x60, 0x86, 0x48, 1, 0x65, 3, 4, 1, 42];
-    pub(super) const DES_EDE3_CBC: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 3, 7];
+    pub(crate) const PBES2: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 5, 13];
+    pub(crate) const PBKDF2: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 5, 12];
+    pub(crate) const HMAC_SHA1: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 2, 7];
+    pub(crate) const HMAC_SHA256: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 2, 9];
+    pub(crate) const HMAC_SHA384: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 2, 10];
+    pub(crate) const HMAC_SHA512: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 2, 11];
+    pub(crate) const AES_128_CBC: &[u8] = &[0x60, 0x86, 0x48, 1, 0x65, 3, 4, 1, 2];
+    pub(crate) const AES_192_CBC: &[u8] = &[0x60, 0x86, 0x48, 1, 0x65, 3, 4, 1, 22];
+    pub(crate) const AES_256_CBC: &[u8] = &[0x60, 0x86, 0x48, 1, 0x65, 3, 4, 1, 42];
+    pub(crate) const DES_EDE3_CBC: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 3, 7];
     /// `pbeWithSHAAnd…` of PKCS #12; one byte more says which.
-    pub(super) const PKCS12_PBE: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 12, 1];
-    pub(super) const SHA1: &[u8] = &[0x2b, 0x0e, 3, 2, 26];
-    pub(super) const SHA256: &[u8] = &[0x60, 0x86, 0x48, 1, 0x65, 3, 4, 2, 1];
-    pub(super) const SHA384: &[u8] = &[0x60, 0x86, 0x48, 1, 0x65, 3, 4, 2, 2];
-    pub(super) const SHA512: &[u8] = &[0x60, 0x86, 0x48, 1, 0x65, 3, 4, 2, 3];
+    pub(crate) const PKCS12_PBE: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 12, 1];
+    pub(crate) const SHA1: &[u8] = &[0x2b, 0x0e, 3, 2, 26];
+    pub(crate) const SHA256: &[u8] = &[0x60, 0x86, 0x48, 1, 0x65, 3, 4, 2, 1];
+    pub(crate) const SHA384: &[u8] = &[0x60, 0x86, 0x48, 1, 0x65, 3, 4, 2, 2];
+    pub(crate) const SHA512: &[u8] = &[0x60, 0x86, 0x48, 1, 0x65, 3, 4, 2, 3];
 }
 
 /// What the derived bytes of PKCS #12 are for.
@@ -82,14 +82,14 @@ fn iterations(number: u32) -> Result<NonZeroU32, PbeError> {
 }
 
 /// Decrypts `EncryptedPrivateKeyInfo`: the algorithm and the data.
-pub(super) fn decrypt_key(encrypted: &[u8], password: &str) -> Result<Vec<u8>, PbeError> {
+pub(crate) fn decrypt_key(encrypted: &[u8], password: &str) -> Result<Vec<u8>, PbeError> {
     let mut parts = Reader::new(encrypted).enter(SEQUENCE)?;
     let algorithm = parts.enter(SEQUENCE)?;
     decrypt(algorithm, password, &parts.octets()?)
 }
 
 /// Decrypts data by the algorithm and parameters that stand beside it.
-pub(super) fn decrypt(mut algorithm: Reader<'_>, password: &str, data: &[u8]) -> Result<Vec<u8>, PbeError> {
+pub(crate) fn decrypt(mut algorithm: Reader<'_>, password: &str, data: &[u8]) -> Result<Vec<u8>, PbeError> {
     let id = algorithm.object_id()?;
     let mut parameters = algorithm.enter(SEQUENCE)?;
     if id == id::PBES2 {
@@ -169,7 +169,7 @@ fn bmp(password: &str) -> Vec<u8> {
 }
 
 /// Compares the `MacData` of a PKCS #12 store with its content.
-pub(super) fn verify_mac(mut mac: Reader<'_>, password: &str, content: &[u8]) -> Result<(), PbeError> {
+pub(crate) fn verify_mac(mut mac: Reader<'_>, password: &str, content: &[u8]) -> Result<(), PbeError> {
     let mut info = mac.enter(SEQUENCE)?;
     let algorithm = info.enter(SEQUENCE)?.object_id()?;
     let expected = info.octets()?;
@@ -224,7 +224,7 @@ fn derive_pkcs12(
 }
 
 /// The key inside a `PrivateKeyInfo` is checked by its outer form only: enough to tell a wrong password.
-pub(super) fn is_private_key(plain: &[u8]) -> bool {
+pub(crate) fn is_private_key(plain: &[u8]) -> bool {
     let read = || -> Result<(), DerError> {
         let mut key = Reader::new(plain).enter(SEQUENCE)?;
         key.number()?;

@@ -6,14 +6,14 @@ use base64::engine::general_purpose::STANDARD;
 
 /// One entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Entry {
+pub(crate) struct Entry {
     /// What stands behind BEGIN, such as `CERTIFICATE`.
-    pub(super) label: String,
-    pub(super) der: Vec<u8>,
+    pub(crate) label: String,
+    pub(crate) der: Vec<u8>,
 }
 
 /// All entries; the text of what cannot be decoded is never repeated, for it may be a key.
-pub(super) fn entries(text: &str) -> Result<Vec<Entry>, String> {
+pub(crate) fn entries(text: &str) -> Result<Vec<Entry>, String> {
     let mut entries = Vec::new();
     let mut rest = text;
     while let Some((_, after)) = rest.split_once("-----BEGIN") {

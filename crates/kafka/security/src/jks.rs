@@ -2,11 +2,11 @@
 
 use ring::digest::{self, SHA1_FOR_LEGACY_USE_ONLY as SHA1};
 
-use super::der::{Reader, SEQUENCE};
-use super::pbe::{self, PbeError};
-use super::store::{Entry, StoreError};
+use crate::der::{Reader, SEQUENCE};
+use crate::pbe::{self, PbeError};
+use crate::store::{Entry, StoreError};
 
-pub(super) const MAGIC: [u8; 4] = [0xfe, 0xed, 0xfe, 0xed];
+pub(crate) const MAGIC: [u8; 4] = [0xfe, 0xed, 0xfe, 0xed];
 /// The store is hashed with the password and these words.
 const WHITENER: &[u8] = b"Mighty Aphrodite";
 /// The algorithm that protects a key, which Java alone has.
@@ -41,7 +41,7 @@ impl<'a> Input<'a> {
 }
 
 /// Reads a store. Its password is looked at if there is one; the keys have their own.
-pub(super) fn read(store: &[u8], password: Option<&str>, key_password: &str) -> Result<Vec<Entry>, StoreError> {
+pub(crate) fn read(store: &[u8], password: Option<&str>, key_password: &str) -> Result<Vec<Entry>, StoreError> {
     let (content, hash) =
         store.split_at_checked(store.len().saturating_sub(DIGEST_BYTES)).ok_or(StoreError::Malformed)?;
     if let Some(password) = password {

@@ -1,87 +1,53 @@
-//! SCRAM (RFC 5802) as Kafka has it: without channel binding, passwords as they are.
+//! The client's side of SCRAM (RFC 5802) as Kafka has it: without channel binding and without SASLprep.
 
-use std::num::NonZeroU32;
-
+use andiron_protocol::scram::{ITERATIONS_MIN, Mechanism};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use ring::{digest, hmac, pbkdf2};
 
 use crate::limits::SCRAM_ITERATIONS_MAX;
 use crate::secret::Secret;
 
-/// RFC 7677 and Kafka ask for no fewer.
-const ITERATIONS_MIN: u32 = 4096;
 /// `n,,` in base 64: no channel binding.
 const HEADER: &str = "biws";
 
-/// The hash of the mechanism.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Hash {
-    Sha256,
-    Sha512,
-}
-
-impl Hash {
-    pub(super) fn mechanism(self) -> &'static str {
-        match self {
-            Hash::Sha256 => "SCRAM-SHA-256",
-            Hash::Sha512 => "SCRAM-SHA-512",
-        }
-    }
-
-    fn key(self, key: &[u8]) -> hmac::Key {
-        let algorithm = match self {
-            Hash::Sha256 => hmac::HMAC_SHA256,
-            Hash::Sha512 => hmac::HMAC_SHA512,
-        };
-        hmac::Key::new(algorithm, key)
-    }
-
-    fn sign(self, key: &[u8], text: &[u8]) -> hmac::Tag {
-        hmac::sign(&self.key(key), text)
-    }
-}
-
 /// One exchange with a broker.
-pub(crate) struct Exchange {
-    hash: Hash,
+pub struct Exchange {
+    mechanism: Mechanism,
     password: Secret,
     nonce: String,
     /// The first message without its header.
     first: String,
-    /// With this key the broker must sign this text in the end, to prove that it knows the password too.
-    proof: Option<(hmac::Key, String)>,
+    /// `ServerKey` and `AuthMessage`, by which the broker's final message is verified.
+    proof: Option<(Vec<u8>, String)>,
 }
 
 impl Exchange {
     /// Begins an exchange. With `token` the user is a delegation token.
-    pub(super) fn new(hash: Hash, user: &str, password: Secret, token: bool, nonce: String) -> Exchange {
+    pub fn new(mechanism: Mechanism, user: &str, password: Secret, token: bool, nonce: String) -> Exchange {
         let user = user.replace('=', "=3D").replace(',', "=2C");
         let extensions = if token { ",tokenauth=true" } else { "" };
         let first = format!("n={user},r={nonce}{extensions}");
-        Exchange { hash, password, nonce, first, proof: None }
+        Exchange { mechanism, password, nonce, first, proof: None }
     }
 
-    pub(super) fn first_message(&self) -> Vec<u8> {
+    /// `client-first-message`.
+    pub fn first_message(&self) -> Vec<u8> {
         format!("n,,{}", self.first).into_bytes()
     }
 
-    /// The answer to the broker's message; `None` once it has proved itself.
-    pub(super) fn answer(&mut self, message: &[u8]) -> Result<Option<Vec<u8>>, String> {
+    /// The response to the broker's message; `None` once the broker has proved that it knows the password.
+    pub fn answer(&mut self, message: &[u8]) -> Result<Option<Vec<u8>>, String> {
         let message = std::str::from_utf8(message).map_err(|_| "Invalid SCRAM message format".to_owned())?;
-        match self.proof.take() {
-            None => self.final_message(message).map(Some),
-            Some((key, signed)) => {
-                let mechanism = self.hash.mechanism();
-                if let Some(error) = field(message, "e") {
-                    return Err(format!("Sasl authentication using {mechanism} failed with error: {error}"));
-                }
-                let signature = field(message, "v").and_then(|v| STANDARD.decode(v).ok()).unwrap_or_default();
-                hmac::verify(&key, signed.as_bytes(), &signature)
-                    .map(|()| None)
-                    .map_err(|_| "Invalid server signature in server final message".to_owned())
-            }
+        let Some((server_key, signed)) = self.proof.take() else { return self.final_message(message).map(Some) };
+
+        if let Some(error) = field(message, "e") {
+            return Err(format!("Sasl authentication using {} failed with error: {error}", self.mechanism.name()));
         }
+        let signature = field(message, "v").and_then(|v| STANDARD.decode(v).ok()).unwrap_or_default();
+        if !self.mechanism.verify(&server_key, signed.as_bytes(), &signature) {
+            return Err("Invalid server signature in server final message".to_owned());
+        }
+        Ok(None)
     }
 
     fn final_message(&mut self, message: &str) -> Result<Vec<u8>, String> {
@@ -89,32 +55,31 @@ impl Exchange {
         let nonce = field(message, "r").ok_or_else(invalid)?;
         let salt = field(message, "s").and_then(|salt| STANDARD.decode(salt).ok()).ok_or_else(invalid)?;
         let iterations: u32 = field(message, "i").and_then(|i| i.parse().ok()).ok_or_else(invalid)?;
+
         if !nonce.starts_with(&self.nonce) {
             return Err("Invalid server nonce: does not start with client nonce".to_owned());
         }
-        let mechanism = self.hash.mechanism();
-        if iterations < ITERATIONS_MIN {
+        let (mechanism, name) = (self.mechanism, self.mechanism.name());
+        if iterations < ITERATIONS_MIN.cast_unsigned() {
             return Err(format!(
-                "Requested iterations {iterations} is less than the minimum {ITERATIONS_MIN} for {mechanism}"
+                "Requested iterations {iterations} is less than the minimum {ITERATIONS_MIN} for {name}"
             ));
         }
-        let iterations = NonZeroU32::new(iterations).filter(|i| i.get() <= SCRAM_ITERATIONS_MAX).ok_or_else(|| {
-            format!("Requested iterations {iterations} is more than the maximum {SCRAM_ITERATIONS_MAX} for {mechanism}")
-        })?;
-        let (derivation, digest, length) = match self.hash {
-            Hash::Sha256 => (pbkdf2::PBKDF2_HMAC_SHA256, &digest::SHA256, 32),
-            Hash::Sha512 => (pbkdf2::PBKDF2_HMAC_SHA512, &digest::SHA512, 64),
-        };
-        let mut salted = vec![0; length];
-        pbkdf2::derive(derivation, iterations, &salt, self.password.expose().as_bytes(), &mut salted);
+        if iterations > SCRAM_ITERATIONS_MAX {
+            return Err(format!(
+                "Requested iterations {iterations} is more than the maximum {SCRAM_ITERATIONS_MAX} for {name}"
+            ));
+        }
+
+        let salted = mechanism.salted_password(self.password.expose().as_bytes(), &salt, iterations.cast_signed());
+        let keys = mechanism.keys(&salted);
         let without_proof = format!("c={HEADER},r={nonce}");
         let signed = format!("{},{message},{without_proof}", self.first);
-        let client_key = self.hash.sign(&salted, b"Client Key");
-        let stored_key = digest::digest(digest, client_key.as_ref());
-        let signature = self.hash.sign(stored_key.as_ref(), signed.as_bytes());
-        let proof: Vec<u8> = client_key.as_ref().iter().zip(signature.as_ref()).map(|(key, sign)| key ^ sign).collect();
-        let server_key = self.hash.sign(&salted, b"Server Key");
-        self.proof = Some((self.hash.key(server_key.as_ref()), signed));
+        let signature = mechanism.sign(&keys.stored, signed.as_bytes());
+        let proof: Vec<u8> =
+            mechanism.client_key(&salted).iter().zip(signature).map(|(key, sign)| key ^ sign).collect();
+
+        self.proof = Some((keys.server, signed));
         Ok(format!("{without_proof},p={}", STANDARD.encode(proof)).into_bytes())
     }
 }
@@ -130,7 +95,7 @@ mod tests {
     use super::*;
 
     fn exchange() -> Exchange {
-        Exchange::new(Hash::Sha256, "user", Secret::new("pencil"), false, "rOprNGfwEbeRWgbNEkqO".to_owned())
+        Exchange::new(Mechanism::Sha256, "user", Secret::new("pencil"), false, "rOprNGfwEbeRWgbNEkqO".to_owned())
     }
 
     /// The example of RFC 7677.
@@ -165,7 +130,7 @@ mod tests {
 
     #[test]
     fn names_are_escaped_and_tokens_are_told_apart() {
-        let exchange = Exchange::new(Hash::Sha512, "a=b,c", Secret::new("x"), true, "n".to_owned());
+        let exchange = Exchange::new(Mechanism::Sha512, "a=b,c", Secret::new("x"), true, "n".to_owned());
         assert_eq!(exchange.first_message(), b"n,,n=a=3Db=2Cc,r=n,tokenauth=true");
     }
 }

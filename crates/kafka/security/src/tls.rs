@@ -13,14 +13,14 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-use super::store::{self, KeyPair, StoreSettings};
-use super::verifier::{Refusal, Verifier};
-use super::x509::Certificate;
 use crate::secret::Secret;
+use crate::store::{self, KeyPair, StoreSettings};
+use crate::verifier::{Refusal, Verifier};
+use crate::x509::Certificate;
 
-/// The properties `ssl.*`, as they stand.
+/// The unvalidated properties `ssl.*`.
 #[derive(Debug, Clone)]
-pub(crate) struct TlsSettings {
+pub struct TlsSettings {
     protocol: String,
     enabled_protocols: Option<String>,
     cipher_suites: Option<String>,
@@ -35,7 +35,7 @@ pub(crate) struct TlsSettings {
 
 /// Connects by TLS.
 #[derive(Clone)]
-pub(crate) struct Tls {
+pub struct Tls {
     connector: TlsConnector,
     has_truststore: bool,
     has_key: bool,
@@ -47,18 +47,18 @@ impl std::fmt::Debug for Tls {
     }
 }
 
-/// Why a connection is not one by TLS.
+/// Why a TLS handshake failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum TlsFailure {
-    /// One side refuses the other, as it will again.
+pub enum TlsFailure {
+    /// One side refused the other; a retry would fail too.
     Refused(String),
-    /// The connection ended before it was one.
+    /// The connection was closed during the handshake.
     Ended(String),
 }
 
 impl TlsSettings {
-    /// Reads the properties by their names; what is empty is not given, as for Java's client.
-    pub(crate) fn read(mut property: impl FnMut(&'static str) -> Option<String>) -> Result<TlsSettings, String> {
+    /// Reads the properties by their names; an empty one counts as not set, as for Java's client.
+    pub fn read(mut property: impl FnMut(&'static str) -> Option<String>) -> Result<TlsSettings, String> {
         if let Some(class) = property("ssl.engine.factory.class")
             && !matches!(class.trim().rsplit('.').next(), Some("" | "DefaultSslEngineFactory"))
         {
@@ -147,7 +147,7 @@ impl TlsSettings {
         Ok(provider)
     }
 
-    /// What is believed: the trust store, or what the system trusts.
+    /// The certificates of the trust store, or else the system's.
     fn trusted(&self) -> Result<Vec<CertificateDer<'static>>, String> {
         let TlsSettings { truststore, truststore_certificates, .. } = self;
         let password_with_pem = || "SSL trust store password cannot be specified for PEM format.".to_owned();
@@ -176,7 +176,7 @@ impl TlsSettings {
         Ok(certificates.into_iter().map(CertificateDer::from).collect())
     }
 
-    /// What the client shows of itself.
+    /// The client's keys with their certificate chains.
     fn keys(&self) -> Result<Vec<KeyPair>, String> {
         let TlsSettings { keystore, keystore_key, keystore_chain, key_password, .. } = self;
         let pem = |key: &Secret, chain: &Secret, source: &str| -> Result<Vec<KeyPair>, String> {
@@ -228,7 +228,7 @@ fn system_certificates() -> Result<Vec<CertificateDer<'static>>, String> {
 
 impl Tls {
     /// Reads the stores; the error says which setting is wrong.
-    pub(crate) fn new(settings: &TlsSettings) -> Result<Tls, String> {
+    pub fn new(settings: &TlsSettings) -> Result<Tls, String> {
         let check_host = match settings.endpoint_identification.trim() {
             "" => false,
             https if https.eq_ignore_ascii_case("https") => true,
@@ -258,7 +258,7 @@ impl Tls {
     }
 
     /// Secures an open connection to a host.
-    pub(crate) async fn connect<S: AsyncRead + AsyncWrite + Unpin>(
+    pub async fn connect<S: AsyncRead + AsyncWrite + Unpin>(
         &self,
         host: &str,
         stream: S,
@@ -271,8 +271,8 @@ impl Tls {
             .map_err(|error| self.refusal(&error).map_or_else(|| TlsFailure::Ended(ended(&error)), TlsFailure::Refused))
     }
 
-    /// What TLS itself has against the other side, or the other side against this one; `None` for errors of the network.
-    pub(crate) fn refusal(&self, error: &std::io::Error) -> Option<String> {
+    /// Describes a TLS error or an alert of the peer; `None` for errors of the network.
+    pub fn refusal(&self, error: &std::io::Error) -> Option<String> {
         let error = error.get_ref()?.downcast_ref::<Error>()?;
         Some(match error {
             Error::InvalidCertificate(reason) => self.distrust(reason),
@@ -361,7 +361,7 @@ fn certified(pair: KeyPair, provider: &CryptoProvider) -> Result<Arc<CertifiedKe
     Ok(Arc::new(CertifiedKey::new(pair.chain.into_iter().map(CertificateDer::from).collect(), key)))
 }
 
-/// The keys of a store. A broker may say whose certificates it takes.
+/// The keys of a store. A broker may name the issuers that it accepts.
 #[derive(Debug)]
 struct Keys(Vec<Arc<CertifiedKey>>);
 
@@ -372,7 +372,7 @@ impl ResolvesClientCert for Keys {
             let mut chain = key.cert.iter().filter_map(|der| Certificate::parse(der).ok());
             chain.any(|certificate| issuers.contains(&certificate.issuer))
         };
-        // Where none fits, the first one is shown, so that the broker can say what it has against it.
+        // If none fits, send the first, so that the broker's alert gives the reason.
         usable().find(is_named).or_else(|| usable().next()).cloned()
     }
 

@@ -2,47 +2,47 @@
 
 /// Bytes that are not what they should be.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct DerError;
+pub(crate) struct DerError;
 
-pub(super) const INTEGER: u8 = 0x02;
-pub(super) const BIT_STRING: u8 = 0x03;
-pub(super) const OCTET_STRING: u8 = 0x04;
-pub(super) const OBJECT_ID: u8 = 0x06;
-pub(super) const SEQUENCE: u8 = 0x30;
-pub(super) const SET: u8 = 0x31;
+pub(crate) const INTEGER: u8 = 0x02;
+pub(crate) const BIT_STRING: u8 = 0x03;
+pub(crate) const OCTET_STRING: u8 = 0x04;
+pub(crate) const OBJECT_ID: u8 = 0x06;
+pub(crate) const SEQUENCE: u8 = 0x30;
+pub(crate) const SET: u8 = 0x31;
 const CONSTRUCTED_OCTET_STRING: u8 = 0x24;
 
 /// The tag `[number]` of a constructed value.
-pub(super) const fn context(number: u8) -> u8 {
+pub(crate) const fn context(number: u8) -> u8 {
     0xa0 | number
 }
 
 /// One value with its tag.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Value<'a> {
-    pub(super) tag: u8,
-    pub(super) content: &'a [u8],
+pub(crate) struct Value<'a> {
+    pub(crate) tag: u8,
+    pub(crate) content: &'a [u8],
     /// Tag, length and content.
-    pub(super) whole: &'a [u8],
+    pub(crate) whole: &'a [u8],
 }
 
 /// Reads values one after the other.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Reader<'a> {
+pub(crate) struct Reader<'a> {
     rest: &'a [u8],
 }
 
 impl<'a> Reader<'a> {
-    pub(super) fn new(bytes: &'a [u8]) -> Self {
+    pub(crate) fn new(bytes: &'a [u8]) -> Self {
         Reader { rest: bytes }
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.rest.is_empty()
     }
 
     /// The next value, whatever it is. The indefinite lengths of BER are refused.
-    pub(super) fn any(&mut self) -> Result<Value<'a>, DerError> {
+    pub(crate) fn any(&mut self) -> Result<Value<'a>, DerError> {
         let (&tag, after) = self.rest.split_first().ok_or(DerError)?;
         let (&first, after) = after.split_first().ok_or(DerError)?;
         let (length, after) = match first {
@@ -60,26 +60,26 @@ impl<'a> Reader<'a> {
     }
 
     /// The next value, which must have this tag.
-    pub(super) fn value(&mut self, tag: u8) -> Result<Value<'a>, DerError> {
+    pub(crate) fn value(&mut self, tag: u8) -> Result<Value<'a>, DerError> {
         self.optional(tag)?.ok_or(DerError)
     }
 
     /// The next value if it has this tag.
-    pub(super) fn optional(&mut self, tag: u8) -> Result<Option<Value<'a>>, DerError> {
+    pub(crate) fn optional(&mut self, tag: u8) -> Result<Option<Value<'a>>, DerError> {
         if self.rest.first() == Some(&tag) { self.any().map(Some) } else { Ok(None) }
     }
 
     /// The inside of the next value, which must have this tag.
-    pub(super) fn enter(&mut self, tag: u8) -> Result<Reader<'a>, DerError> {
+    pub(crate) fn enter(&mut self, tag: u8) -> Result<Reader<'a>, DerError> {
         Ok(Reader::new(self.value(tag)?.content))
     }
 
-    pub(super) fn object_id(&mut self) -> Result<&'a [u8], DerError> {
+    pub(crate) fn object_id(&mut self) -> Result<&'a [u8], DerError> {
         Ok(self.value(OBJECT_ID)?.content)
     }
 
     /// A number that is not negative.
-    pub(super) fn number(&mut self) -> Result<u32, DerError> {
+    pub(crate) fn number(&mut self) -> Result<u32, DerError> {
         let bytes = self.value(INTEGER)?.content;
         let digits = bytes.strip_prefix(&[0]).unwrap_or(bytes);
         if bytes.first().is_none_or(|first| *first > 0x7f) || digits.len() > 4 {
@@ -89,12 +89,12 @@ impl<'a> Reader<'a> {
     }
 
     /// A bit string of whole bytes.
-    pub(super) fn bits(&mut self) -> Result<&'a [u8], DerError> {
+    pub(crate) fn bits(&mut self) -> Result<&'a [u8], DerError> {
         self.value(BIT_STRING)?.content.strip_prefix(&[0]).ok_or(DerError)
     }
 
     /// An octet string, in one part or in several.
-    pub(super) fn octets(&mut self) -> Result<Vec<u8>, DerError> {
+    pub(crate) fn octets(&mut self) -> Result<Vec<u8>, DerError> {
         let value = self.any()?;
         match value.tag {
             OCTET_STRING => Ok(value.content.to_vec()),
@@ -105,7 +105,7 @@ impl<'a> Reader<'a> {
 }
 
 /// The octet strings that follow one another, as one.
-pub(super) fn joined(content: &[u8]) -> Result<Vec<u8>, DerError> {
+pub(crate) fn joined(content: &[u8]) -> Result<Vec<u8>, DerError> {
     let (mut parts, mut all) = (Reader::new(content), Vec::with_capacity(content.len()));
     while !parts.is_empty() {
         all.extend_from_slice(parts.value(OCTET_STRING)?.content);
@@ -115,7 +115,7 @@ pub(super) fn joined(content: &[u8]) -> Result<Vec<u8>, DerError> {
 
 /// One value of content and tag.
 #[cfg(test)]
-pub(super) fn wrap(tag: u8, content: &[u8]) -> Vec<u8> {
+pub(crate) fn wrap(tag: u8, content: &[u8]) -> Vec<u8> {
     let mut bytes = vec![tag];
     match content.len() {
         short @ 0..=0x7f => bytes.push(short as u8),

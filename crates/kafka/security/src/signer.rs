@@ -3,11 +3,11 @@
 use ring::rand::SystemRandom;
 use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, RSA_PKCS1_SHA256, RsaKeyPair};
 
-use super::store;
 use crate::secret::Secret;
+use crate::store;
 
 /// The signature of a message by the algorithm ES256 or else RS256. `setting` names the key's file in errors.
-pub(crate) fn sign(
+pub fn sign(
     algorithm: &str,
     key_file: &str,
     passphrase: Option<&Secret>,

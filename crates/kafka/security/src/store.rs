@@ -2,26 +2,26 @@
 
 use std::path::Path;
 
-use super::der::DerError;
-use super::pbe::PbeError;
-use super::{jks, pem, pkcs12};
+use crate::der::DerError;
+use crate::pbe::PbeError;
 use crate::secret::Secret;
+use crate::{jks, pem, pkcs12};
 
 const CERTIFICATE: &str = "CERTIFICATE";
 const JCEKS_MAGIC: [u8; 4] = [0xce; 4];
 
 /// One entry of a store.
 #[derive(Debug)]
-pub(super) enum Entry {
+pub(crate) enum Entry {
     /// A private key, if it could be decrypted, and its certificate with those of its issuers.
     Key { key: Result<Vec<u8>, PbeError>, chain: Vec<Vec<u8>> },
-    /// A certificate whose owner is believed.
+    /// A trusted certificate.
     Trusted(Vec<u8>),
 }
 
 /// Why a store cannot be read.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(super) enum StoreError {
+pub(crate) enum StoreError {
     #[error("Invalid keystore format: the file is damaged")]
     Malformed,
     #[error("keystore password was incorrect")]
@@ -54,20 +54,20 @@ impl From<PbeError> for StoreError {
 
 /// The properties of one store, `ssl.keystore.*` or `ssl.truststore.*`.
 #[derive(Debug, Clone)]
-pub(super) struct StoreSettings {
-    pub(super) kind: String,
-    pub(super) location: Option<String>,
-    pub(super) password: Option<Secret>,
+pub(crate) struct StoreSettings {
+    pub(crate) kind: String,
+    pub(crate) location: Option<String>,
+    pub(crate) password: Option<Secret>,
 }
 
 /// A key with the certificates that a broker is shown.
-pub(super) struct KeyPair {
-    pub(super) key: Vec<u8>,
-    pub(super) chain: Vec<Vec<u8>>,
+pub(crate) struct KeyPair {
+    pub(crate) key: Vec<u8>,
+    pub(crate) chain: Vec<Vec<u8>>,
 }
 
 impl StoreSettings {
-    pub(super) fn is_pem(&self) -> bool {
+    pub(crate) fn is_pem(&self) -> bool {
         self.kind.eq_ignore_ascii_case("PEM")
     }
 
@@ -92,8 +92,8 @@ impl StoreSettings {
         }
     }
 
-    /// The certificates to believe, and those of the store's own keys, as `PKIX` of Java takes them.
-    pub(super) fn trusted(&self, location: &str) -> Result<Vec<Vec<u8>>, String> {
+    /// The trusted certificates, and those of the store's own keys, as `PKIX` of Java takes them.
+    pub(crate) fn trusted(&self, location: &str) -> Result<Vec<Vec<u8>>, String> {
         let failed = |error: &dyn std::fmt::Display| self.failed(location, error, "ssl.truststore");
         let file = read(location).map_err(|error| failed(&error))?;
         let entries = self.entries(&file, None).map_err(|error| failed(&error))?;
@@ -111,7 +111,7 @@ impl StoreSettings {
     }
 
     /// The keys with their certificates.
-    pub(super) fn keys(&self, location: &str, key_password: Option<&Secret>) -> Result<Vec<KeyPair>, String> {
+    pub(crate) fn keys(&self, location: &str, key_password: Option<&Secret>) -> Result<Vec<KeyPair>, String> {
         let failed = |error: &dyn std::fmt::Display| self.failed(location, error, "ssl.keystore");
         let file = read(location).map_err(|error| failed(&error))?;
         let entries = self.entries(&file, key_password).map_err(|error| failed(&error))?;
@@ -156,7 +156,7 @@ fn read(location: &str) -> Result<Vec<u8>, String> {
 }
 
 /// The text of a PEM file.
-pub(super) fn read_pem(location: &str, setting: &str) -> Result<Secret, String> {
+pub(crate) fn read_pem(location: &str, setting: &str) -> Result<Secret, String> {
     let bytes =
         read(location).map_err(|error| format!("Failed to load PEM SSL keystore {location}: {error} ({setting})"))?;
     // Comments may be in any encoding; what counts is ASCII.
@@ -164,7 +164,7 @@ pub(super) fn read_pem(location: &str, setting: &str) -> Result<Secret, String> 
 }
 
 /// The certificates of a PEM text.
-pub(super) fn pem_certificates(text: &Secret, source: &str) -> Result<Vec<Vec<u8>>, String> {
+pub(crate) fn pem_certificates(text: &Secret, source: &str) -> Result<Vec<Vec<u8>>, String> {
     let entries =
         pem::entries(text.expose()).map_err(|error| format!("Invalid PEM keystore configs: {error} ({source})"))?;
     let is_certificate = |label: &str| label.ends_with(CERTIFICATE);
@@ -176,7 +176,7 @@ pub(super) fn pem_certificates(text: &Secret, source: &str) -> Result<Vec<Vec<u8
 }
 
 /// The one private key of a PEM text. Beside PKCS #8, which is all that Java takes, the forms of OpenSSL can be read.
-pub(super) fn pem_key(text: &Secret, password: Option<&Secret>, source: &str) -> Result<Vec<u8>, String> {
+pub(crate) fn pem_key(text: &Secret, password: Option<&Secret>, source: &str) -> Result<Vec<u8>, String> {
     let invalid = |what: String| format!("Invalid PEM keystore configs: {what} ({source})");
     let entries = pem::entries(text.expose()).map_err(invalid)?;
     let mut keys: Vec<pem::Entry> = entries.into_iter().filter(|entry| entry.label.ends_with("PRIVATE KEY")).collect();
@@ -193,8 +193,8 @@ pub(super) fn pem_key(text: &Secret, password: Option<&Secret>, source: &str) ->
             "Invalid PEM keystore configs: the private key is encrypted and ssl.key.password is not set".to_owned()
         );
     };
-    let plain = super::pbe::decrypt_key(&key.der, password.expose());
-    match plain.and_then(|plain| if super::pbe::is_private_key(&plain) { Ok(plain) } else { Err(PbeError::Password) }) {
+    let plain = crate::pbe::decrypt_key(&key.der, password.expose());
+    match plain.and_then(|plain| if crate::pbe::is_private_key(&plain) { Ok(plain) } else { Err(PbeError::Password) }) {
         Ok(plain) => Ok(plain),
         Err(PbeError::Password) => {
             Err("Invalid PEM keystore configs: the password of the private key was incorrect (ssl.key.password)"
