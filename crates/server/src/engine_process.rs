@@ -23,7 +23,7 @@ use crate::queries;
 pub use child::run_engine;
 pub use messages::EngineLog;
 
-#[allow(missing_docs, clippy::all)]
+#[allow(clippy::all)]
 pub(crate) mod messages {
     include!(concat!(env!("OUT_DIR"), "/andiron.engine.rs"));
 }

@@ -9,7 +9,7 @@ pub struct Member {
 }
 
 /// (crate, the crates it may use directly).
-const ALLOWED: [(&str, &[&str]); 18] = [
+const ALLOWED: &[(&str, &[&str])] = &[
     ("protocol", &[]),
     ("storage", &["protocol"]),
     ("replication", &["protocol"]),
@@ -22,7 +22,11 @@ const ALLOWED: [(&str, &[&str]); 18] = [
     ("client", &["security"]),
     ("plan", &[]),
     ("streaming", &[]),
-    ("engine", &["plan", "streaming", "client", "schemas"]),
+    ("values", &["plan", "client"]),
+    ("codecs", &["values", "schemas"]),
+    ("functions", &["codecs"]),
+    ("execution", &["functions"]),
+    ("engine", &["execution", "streaming"]),
     ("server", &["broker", "engine", "client"]),
     ("cli", &["server", "client", "storage"]),
     ("simulator", &["broker", "client", "plan", "streaming"]),
@@ -34,19 +38,19 @@ const ALLOWED: [(&str, &[&str]); 18] = [
 const RESTRICTED: [(&[&str], &[&str], &str); 2] = [
     (
         &["tokio", "tonic", "axum", "hyper", "reqwest"],
-        &["security", "client", "engine", "server", "cli"],
-        "protocol logic is sans-I/O; only security, client, engine, server and cli may use an async runtime",
+        &["security", "client", "codecs", "functions", "execution", "engine", "server", "cli"],
+        "protocol logic is sans-I/O; only the client, the engine and the server may use an async runtime",
     ),
     (
         &["datafusion", "deltalake", "buoyant_kernel", "arrow", "parquet", "ballista"],
-        &["engine"],
+        &["values", "codecs", "functions", "execution", "engine"],
         "DataFusion and Arrow are known to engine only, so that the broker half builds without them",
     ),
 ];
 
 /// Returns a message for every forbidden dependency.
 pub fn check(members: &[Member]) -> Vec<String> {
-    let table: BTreeMap<&str, &[&str]> = ALLOWED.into_iter().collect();
+    let table: BTreeMap<&str, &[&str]> = ALLOWED.iter().copied().collect();
     let mut refusals = Vec::new();
     for member in members {
         let short_name = short_name(&member.name);

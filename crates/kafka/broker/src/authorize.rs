@@ -5,7 +5,6 @@ use crate::session::Principal;
 
 /// An ACL operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[allow(missing_docs)]
 pub enum Operation {
     Read,
     Write,

@@ -17,7 +17,6 @@ const NAMES: [&str; 4] = [PARENT, "andiron_broker", "andiron_server", "andiron_s
 
 /// How much is logged, from the least on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[allow(missing_docs)] // each is Kafka's level of its name
 pub enum Level {
     Fatal,
     Error,

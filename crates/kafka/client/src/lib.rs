@@ -5,6 +5,7 @@
 //!
 //! What it does not know: Arrow, Spark, the broker's insides. All I/O goes through [`transport::Transport`]: TCP in
 //! production, scripted brokers in tests.
+#![warn(missing_docs)]
 
 pub mod admin;
 mod backoff;

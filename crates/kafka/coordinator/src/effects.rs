@@ -55,7 +55,6 @@ pub struct GroupOffsets {
 /// A request to the coordinator. The broker splits requests that name several groups, so each holds only groups of this
 /// coordinator's partition.
 #[derive(Clone, Debug)]
-#[allow(missing_docs)] // each is the Kafka API of its name
 pub enum Request {
     JoinGroup(JoinGroupRequest),
     SyncGroup(SyncGroupRequest),
@@ -79,7 +78,6 @@ pub enum Request {
 
 /// The answer to the request of the same name, shaped for the version that the client speaks.
 #[derive(Clone, Debug, PartialEq)]
-#[allow(missing_docs)] // each is the Kafka API of its name
 pub enum Response {
     JoinGroup(JoinGroupResponse),
     SyncGroup(SyncGroupResponse),

@@ -1,5 +1,4 @@
 //! Events that an operator wants to see. The coordinators return them with their decisions; the broker logs them.
-#![allow(missing_docs, reason = "the fields are Kafka's of the same name")]
 
 use std::sync::Arc;
 

@@ -49,7 +49,6 @@ use sessions::Sessions;
 
 /// A request to the controller.
 #[derive(Clone, Debug)]
-#[allow(missing_docs)] // each is the Kafka API of its name
 pub enum Request {
     /// The first request of an epoch: if the log holds no metadata yet, these records (of `bootstrap.checkpoint`) begin it.
     /// Starts a session for every unfenced broker.
@@ -90,7 +89,6 @@ pub enum Request {
 
 /// The answer to the request of the same name.
 #[derive(Clone, Debug, PartialEq)]
-#[allow(missing_docs)] // each is the Kafka API of its name
 pub enum Response {
     Activate,
     RegisterController(ControllerRegistrationResponse),

@@ -46,7 +46,6 @@ macro_rules! records {
     ($($key:literal $name:ident($type:ident),)*) => {
         /// A record of the metadata log.
         #[derive(Clone, Debug, PartialEq)]
-        #[allow(missing_docs)] // each is the record of its name
         pub enum Record { $($name($type),)* }
 
         impl Record {

@@ -120,7 +120,6 @@ pub enum ControlError {
 
 /// A control record that the quorum reads.
 #[derive(Clone, Debug, PartialEq)]
-#[allow(missing_docs)] // each is the record of its name
 pub enum ControlRecord {
     LeaderChange(LeaderChangeMessage),
     SnapshotHeader(SnapshotHeaderRecord),

@@ -7,10 +7,10 @@ use std::fmt::Write;
 use std::sync::Arc;
 use std::time::Instant;
 
-use andiron_engine::datetime::Zone;
-use andiron_engine::json::{JsonReadOptions, JsonReader};
+use andiron_codecs::json::{JsonReadOptions, JsonReader};
 use andiron_engine::{Engine, EngineOptions};
 use andiron_plan::spec::{Command, Expr, Relation, RelationNode, SaveMode, Write as SaveRows, WriteTarget};
+use andiron_values::datetime::Zone;
 use arrow::array::{ArrayRef, BinaryViewBuilder, RecordBatch};
 use arrow::datatypes::{DataType, Field, Schema};
 

@@ -10,14 +10,14 @@ use futures::StreamExt;
 use tokio::task::JoinSet;
 
 use crate::catalog::Catalog;
-use crate::codec::registry::RegistryClients;
 use crate::conf::{Conf, Settings};
 use crate::limits::WRITE_AHEAD_BYTES;
-use crate::memory::with_result_limit;
 use crate::physical::{ConcatenateExec, ahead};
 use crate::python::UserCode;
 use crate::query::QueryManager;
+use crate::registry::RegistryClients;
 use crate::resolved::{BatchStream, Resolved, streaming_must_be_started};
+use crate::result_limit::with_result_limit;
 use crate::{Engine, SparkError, resolve, show, types};
 
 /// A client's session.
@@ -171,7 +171,7 @@ impl Session {
 
     /// DataFusion's side of the session, made at its first use.
     pub fn context(&self) -> &SessionContext {
-        self.context.get_or_init(|| crate::context::context(&self.engine))
+        self.context.get_or_init(|| crate::context::context(self.engine.options().partitions, self.engine.memory()))
     }
 
     /// Resolves a relation: names, types and functions are known afterwards, sources have been looked at, nothing has run.

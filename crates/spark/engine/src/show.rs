@@ -7,8 +7,8 @@ use datafusion::physical_plan::displayable;
 use futures::TryStreamExt;
 
 use crate::datetime::Zone;
-use crate::functions::cast::Printer;
 use crate::limits::SHOW_ROWS_MAX;
+use crate::print::Printer;
 use crate::resolved::OutputColumn;
 use crate::{ExplainMode, Resolved, Session, SparkError};
 

@@ -1,4 +1,4 @@
 //! Spark Connect's messages, as `build.rs` makes them of the definitions under `proto/`.
-#![allow(missing_docs, clippy::all)]
+#![allow(clippy::all)]
 
 include!(concat!(env!("OUT_DIR"), "/spark.connect.rs"));

@@ -7,7 +7,6 @@ use andiron_protocol::iso_duration;
 
 /// The type of a config. The number is the one in DescribeConfigs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[allow(missing_docs)] // each is Kafka's type of its name
 pub enum Kind {
     /// The type of an unknown key.
     Unknown = 0,

@@ -10,7 +10,6 @@ use crate::image::{Configs, Image, Resource, ResourceKind};
 
 /// Where a value comes from. The number is the one in DescribeConfigs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[allow(missing_docs)] // each is Kafka's source of its name
 pub enum Source {
     Topic = 1,
     DynamicBroker = 2,

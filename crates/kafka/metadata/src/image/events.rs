@@ -12,7 +12,6 @@ const HIDDEN: &str = "[hidden]";
 
 /// A change of the cluster's metadata.
 #[derive(Clone, Debug, PartialEq)]
-#[allow(missing_docs, reason = "the names say it")]
 pub enum MetadataEvent {
     TopicCreated {
         topic: Arc<Topic>,
@@ -57,7 +56,6 @@ pub enum MetadataEvent {
 
 /// A change of a partition besides that of its leader and ISR.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[allow(missing_docs, reason = "the names say it")]
 pub enum PartitionEvent {
     UncleanElection,
     ReassignmentStarted,
@@ -81,7 +79,6 @@ impl PartitionEvent {
 
 /// A change of a broker's registration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[allow(missing_docs, reason = "the names say it")]
 pub enum BrokerEvent {
     Registered,
     Unfenced,

@@ -8,7 +8,6 @@ use super::{Address, LogPosition, ReplicaKey, SnapshotId, Voter, VoterEndpoint};
 
 /// A request to a replica. `epoch` is the sender's; `voter` is the replica that the sender expects to reach or to change.
 #[derive(Clone, Debug, PartialEq)]
-#[allow(missing_docs)] // each is the Kafka API of its name
 pub enum Request {
     Vote(Vote),
     BeginQuorumEpoch { epoch: i32, leader: i32, endpoints: Vec<VoterEndpoint>, voter: ReplicaKey },
@@ -74,7 +73,6 @@ impl Response {
 
 /// The result of a request.
 #[derive(Clone, Debug, PartialEq)]
-#[allow(missing_docs)] // the fields are those of Kafka's responses
 pub enum Body {
     /// An acknowledgement, an error or a rejected vote.
     Empty,

@@ -33,7 +33,6 @@ const NEVER: i64 = i64::MAX;
 
 /// The settings of a replica. Times and sizes are the `controller.quorum.*` settings of the same names.
 #[derive(Clone, Debug)]
-#[allow(missing_docs)]
 pub struct QuorumConfig {
     /// This replica.
     pub key: ReplicaKey,

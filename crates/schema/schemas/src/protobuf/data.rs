@@ -100,7 +100,6 @@ pub struct Field {
 
 /// The type of a field.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[allow(missing_docs, reason = "Protobuf's own names")]
 pub enum Kind {
     Double,
     Float,

@@ -15,7 +15,7 @@ use futures::{FutureExt as _, TryStreamExt as _};
 
 use crate::conf::SparkVersion;
 use crate::datetime::Zone;
-use crate::functions::cast::Printer;
+use crate::print::Printer;
 use crate::{CommandOutcome, Engine, EngineOptions, Session, SparkError};
 use corpus::Entry;
 

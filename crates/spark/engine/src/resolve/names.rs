@@ -6,7 +6,7 @@ use andiron_plan::spec::{DataType, Expr, FrameBound, Function, Literal, SortOrde
 use andiron_plan::types::sql_string;
 
 use crate::SparkError;
-use crate::functions::interval_cast::interval_text;
+use crate::print::interval_text;
 
 /// The name of a select list's element.
 pub(crate) fn column_name(expr: &Expr) -> String {

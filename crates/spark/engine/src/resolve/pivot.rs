@@ -15,7 +15,7 @@ use super::names::{column_name, pretty};
 use super::project::Item;
 use super::scope::{Scope, Typed};
 use super::walk::{parts, with_parts};
-use crate::functions::cast::to_text;
+use crate::print::to_text;
 use crate::{Resolved, SparkError};
 
 /// As many as Spark takes without being told them: `spark.sql.pivotMaxValues`.

@@ -40,7 +40,7 @@ async fn rows(session: &Session, relation: &Relation) -> Result<Vec<String>, Spa
         let printers: Vec<_> = batch
             .columns()
             .iter()
-            .map(|c| crate::functions::cast::Printer::new(c, crate::datetime::Zone::UTC, true).unwrap())
+            .map(|c| crate::print::Printer::new(c, crate::datetime::Zone::UTC, true).unwrap())
             .collect();
         for row in 0..batch.num_rows() {
             let mut line = String::new();

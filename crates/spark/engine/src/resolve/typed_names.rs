@@ -87,7 +87,7 @@ impl Scope<'_> {
                     .ok()
                     .filter(|value| matches!(value.data_type, DataType::Date32 | DataType::Timestamp(..)))?;
                 let datafusion::logical_expr::Expr::Literal(literal, _) = &value.expr else { return None };
-                let text = crate::functions::cast::to_text(&literal.to_array().ok()?, self.rules.zone).ok()?;
+                let text = crate::print::to_text(&literal.to_array().ok()?, self.rules.zone).ok()?;
                 Some(format!("{} '{}'", sql_name(&value.data_type), text.value(0)))
             }
             Expr::Attribute { name, .. } => {

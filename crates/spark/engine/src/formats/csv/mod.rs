@@ -1,13 +1,5 @@
 //! CSV files as Spark reads and writes them.
 
-mod columns;
-mod infer;
-pub mod number;
-pub mod options;
-pub mod record;
-pub(crate) mod texts;
-mod write;
-
 #[cfg(test)]
 mod tests;
 
@@ -19,16 +11,16 @@ use arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions, StringViewBuilder}
 use arrow::compute::filter_record_batch;
 use arrow::datatypes::SchemaRef;
 
-use self::columns::Column;
-use self::infer::Guess;
-use self::options::CsvReadOptions;
-use self::record::{Cell, RecordEnd, Records, Refused, with_signs};
-pub use self::write::{CsvWriteOptions, CsvWriter};
 use super::files::input::{Blocks, TextFormat, lines, read_whole};
-use super::files::options::{ParseMode, malformed, only_corrupt_records, sampled};
+use super::files::options::only_corrupt_records;
 use super::files::paths::FoundFile;
 use super::files::scan::{Piece, RowReader};
+use crate::csv::columns::Column;
+use crate::csv::infer::Guess;
+use crate::csv::options::CsvReadOptions;
+use crate::csv::record::{Cell, RecordEnd, Records, Refused, with_signs};
 use crate::limits::{BATCH_BYTES, BATCH_ROWS};
+use crate::parse_mode::{ParseMode, malformed, sampled};
 use crate::{Exception, SparkError, types};
 
 /// How one table's CSV files are read.

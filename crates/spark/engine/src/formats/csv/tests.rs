@@ -10,10 +10,11 @@ use arrow::datatypes::{DataType, Field, Schema};
 
 use super::*;
 use crate::Options;
+use crate::csv::{CsvWriteOptions, CsvWriter};
 use crate::datetime::Zone;
 use crate::formats::files::paths::files_of;
 use crate::formats::files::scan::TableFile;
-use crate::functions::cast::Printer;
+use crate::print::Printer;
 
 fn structure(schema: &str) -> StructType {
     match schema_from_text(schema).unwrap() {

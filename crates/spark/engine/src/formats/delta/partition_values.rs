@@ -9,7 +9,7 @@ use arrow::datatypes::{DataType, TimeUnit, TimestampMicrosecondType};
 use super::mapping::physical_name;
 use crate::SparkError;
 use crate::datetime::{SECOND_US, Zone, parse_timestamp, write_json_timestamp};
-use crate::functions::cast::Printer;
+use crate::print::Printer;
 
 /// The texts of one row's or file's partition columns; none stands for null.
 pub(super) type PartitionText = Vec<Option<String>>;

@@ -14,7 +14,8 @@ use serde_json::Value;
 
 use super::schema::{declared, same_name};
 use crate::datetime::Zone;
-use crate::functions::cast::{CastRules, Printer};
+use crate::functions::cast::CastRules;
+use crate::print::Printer;
 use crate::{Exception, Session, SparkError};
 
 const GENERATED: &str = "delta.generationExpression";

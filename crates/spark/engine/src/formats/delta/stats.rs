@@ -11,7 +11,7 @@ use serde_json::{Map, Value, json};
 
 use crate::SparkError;
 use crate::datetime::{DAY_US, Zone, write_json_timestamp};
-use crate::functions::cast::Printer;
+use crate::print::Printer;
 
 /// Columns of a table that have statistics, as Delta's `dataSkippingNumIndexedCols` has it.
 const COLUMNS_MAX: usize = 32;

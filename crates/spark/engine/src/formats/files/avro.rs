@@ -11,8 +11,9 @@ use arrow::datatypes::{DataType, SchemaRef};
 use super::legacy_calendar;
 use super::paths::FoundFile;
 use super::scan::{Piece, RowReader};
-use crate::codec::avro::{Container, Matching, RecordNames, Schemas, Shape, Step, check_target, parse, spark_type};
-use crate::codec::{Column, Input};
+use crate::avro::{Container, Matching, RecordNames, Schemas, Shape, Step, check_target, parse, spark_type};
+use crate::columns::Column;
+use crate::input::Input;
 use crate::limits::BATCH_ROWS;
 use crate::{Exception, Options, SparkError, types};
 

@@ -4,10 +4,9 @@ use std::fs::File;
 use std::io::{Read, Seek, SeekFrom};
 use std::path::Path;
 
-use super::bytes;
 use super::charset::Charset;
 use crate::limits::TEXT_BYTES_MAX;
-use crate::{Exception, Options, SparkError};
+use crate::{Exception, Options, SparkError, search};
 
 /// How much is read at once.
 const BLOCK_BYTES: usize = 1 << 20;
@@ -226,7 +225,7 @@ fn line_start(file: &mut File, position: u64) -> std::io::Result<u64> {
         if read == 0 {
             return Ok(at);
         }
-        if let Some(found) = bytes::find(b'\n', &buffer[..read]) {
+        if let Some(found) = search::find(b'\n', &buffer[..read]) {
             return Ok(at + found as u64 + 1);
         }
         at += read as u64;
@@ -241,12 +240,12 @@ pub fn lines<'a>(block: &'a [u8], line_end: &'a LineEnd) -> impl Iterator<Item =
             return None;
         }
         let (line, skipped) = match line_end {
-            LineEnd::Any => match bytes::find_either(b'\n', b'\r', rest) {
+            LineEnd::Any => match search::find_either(b'\n', b'\r', rest) {
                 Some(at) if rest[at] == b'\r' && rest.get(at + 1) == Some(&b'\n') => (at, 2),
                 Some(at) => (at, 1),
                 None => (rest.len(), 0),
             },
-            LineEnd::Only(end) => match bytes::find_text(end, rest) {
+            LineEnd::Only(end) => match search::find_text(end, rest) {
                 Some(at) => (at, end.len()),
                 None => (rest.len(), 0),
             },

@@ -7,11 +7,12 @@ use arrow::array::{RecordBatch, RecordBatchOptions};
 use arrow::datatypes::{Schema, SchemaRef};
 
 use super::input::{Blocks, TextFormat, lines, read_whole};
-use super::options::{ParseMode, only_corrupt_records, sampled};
+use super::options::only_corrupt_records;
 use super::paths::FoundFile;
 use super::scan::{Piece, RowReader};
 use crate::json::{InferRules, Inference, JsonReadOptions, JsonReader};
 use crate::limits::BATCH_ROWS;
+use crate::parse_mode::{ParseMode, sampled};
 use crate::{Options, SparkError, types};
 
 /// Reads JSON files.

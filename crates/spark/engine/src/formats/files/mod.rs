@@ -1,7 +1,6 @@
 //! Files in folders: parquet, json, csv, text, read and written as Spark does.
 
 mod avro;
-pub mod bytes;
 pub mod charset;
 pub mod input;
 mod json;
@@ -25,14 +24,15 @@ use datafusion::catalog::TableProvider;
 use futures::future::BoxFuture;
 
 use self::input::TextFormat;
-use self::options::{AVRO_READ, CHOOSING, JSON_READ, PARQUET_READ, check, sampling_ratio};
+use self::options::{AVRO_READ, CHOOSING, JSON_READ, PARQUET_READ, check};
 use self::paths::FoundFile;
 use self::scan::{FileTable, RowReader, TableFile};
-use super::csv::options::CsvReadOptions;
 use super::csv::{self, CsvReader};
 use super::{SinkFormat, SinkWrite, SourceFormat, SourceRead};
+use crate::csv::options::CsvReadOptions;
 use crate::datetime::Zone;
 use crate::json::InferRules;
+use crate::parse_mode::sampling_ratio;
 use crate::{Resolved, Session, SparkError, types};
 
 /// Which format.

@@ -8,8 +8,8 @@ use arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
 
 use super::paths::FoundFile;
+use crate::csv::number;
 use crate::datetime::{TimeFormats, Zone};
-use crate::formats::csv::number;
 use crate::functions::cast::cast_array;
 use crate::{Exception, Session, SparkError, types};
 

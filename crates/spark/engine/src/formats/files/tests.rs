@@ -9,7 +9,7 @@ use futures::TryStreamExt;
 
 use super::*;
 use crate::formats::TableWrite;
-use crate::functions::cast::Printer;
+use crate::print::Printer;
 use crate::{Engine, EngineOptions, Options};
 
 fn session() -> Arc<Session> {
@@ -59,7 +59,7 @@ async fn cells(session: &Session, relation: &Relation) -> Result<(String, Vec<St
     let schema = andiron_plan::types::catalog_string(&andiron_plan::spec::DataType::Struct(execution.schema));
     let mut rows = Vec::new();
     for batch in execution.batches.try_collect::<Vec<_>>().await? {
-        let columns = batch.columns().iter().map(|column| crate::functions::cast::to_text(column, Zone::UTC));
+        let columns = batch.columns().iter().map(|column| crate::print::to_text(column, Zone::UTC));
         let columns = columns.collect::<Result<Vec<_>, _>>()?;
         if columns.is_empty() {
             continue;

@@ -23,13 +23,13 @@ use super::Kind;
 use super::options::{AVRO_WRITE, JSON_WRITE, PARQUET_WRITE, TEXT_WRITE};
 use super::partitions::{NULL_PARTITION, escaped};
 use super::paths::local;
-use crate::codec::avro::{self, Codec, ContainerWriter};
+use crate::avro::{self, Codec, ContainerWriter};
+use crate::csv::{CsvWriteOptions, CsvWriter};
 use crate::datetime::Zone;
 use crate::formats::SinkWrite;
-use crate::formats::csv::{CsvWriteOptions, CsvWriter};
-use crate::functions::cast::to_text;
 use crate::json::{JsonWriteOptions, JsonWriter};
 use crate::limits::PARQUET_GROUP_BYTES_MAX;
+use crate::print::to_text;
 use crate::resolved::BatchStream;
 use crate::{Exception, Options, Resolved, Session, SparkError};
 

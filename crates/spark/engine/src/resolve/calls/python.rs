@@ -6,7 +6,8 @@ use andiron_plan::spec;
 
 use super::super::scope::{Scope, Typed};
 use crate::SparkError;
-use crate::functions::job::{Job as _, Keyed};
+use crate::functions::job::Keyed;
+use crate::job::Job as _;
 use crate::python::PythonFunction;
 
 impl Scope<'_> {
@@ -26,7 +27,7 @@ impl Scope<'_> {
         let mut args = arguments.iter().map(|argument| self.expr(argument)).collect::<Result<Vec<_>, _>>()?;
         let function = match udf.is_table_function() {
             true => self.python_table_function(udf, names, &mut args)?,
-            false => PythonFunction::new(self.session, udf, names)?,
+            false => PythonFunction::new(self.session.conf(), self.session.user_code(), udf, names)?,
         };
         let (returns, args) = (function.returns().clone(), args.into_iter().map(|arg| arg.expr).collect());
         Ok(Typed { expr: Keyed::call(Arc::new(function), returns.clone(), args), data_type: returns })
@@ -42,7 +43,12 @@ impl Scope<'_> {
         let constants = args.iter().map(|arg| Ok(if self.folded(arg)?.is_some() { '1' } else { '0' }));
         args.push(Typed::text(&constants.collect::<Result<String, SparkError>>()?));
         let returning = |of| {
-            PythonFunction::new(self.session, &spec::PythonUdf { output_type: Some(of), ..udf.clone() }, names.clone())
+            PythonFunction::new(
+                self.session.conf(),
+                self.session.user_code(),
+                &spec::PythonUdf { output_type: Some(of), ..udf.clone() },
+                names.clone(),
+            )
         };
         let row = match &udf.output_type {
             Some(declared) => declared.clone(),

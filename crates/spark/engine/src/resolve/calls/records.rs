@@ -14,13 +14,13 @@ use datafusion::logical_expr::{Expr, ExprSchemable};
 use super::super::coerce::sql_name;
 use super::super::names::pretty;
 use super::super::scope::{Scope, Typed, is_bytes};
-use crate::codec::avro::{self, Nulls, Origin, Reader, Shape, ToAvro};
-use crate::codec::protobuf::{self, Choices, ToProtobuf};
-use crate::codec::registry::{SchemaRegistry, Subject, option};
-use crate::codec::{Mode, json_schema};
+use crate::avro::{self, Nulls, Origin, Reader, Shape, ToAvro};
 use crate::functions::job::Keyed;
 use crate::json::{JsonReadOptions, JsonReader};
-use crate::{Options, SparkError, types};
+use crate::protobuf::{self, Choices, ToProtobuf};
+use crate::records::Mode;
+use crate::registry::{SchemaRegistry, Subject, option};
+use crate::{Options, SparkError, json_schema, types};
 
 impl Scope<'_> {
     /// The functions of this file, which look at their arguments before these become values.
@@ -44,9 +44,10 @@ impl Scope<'_> {
             }
             ("to_json", [value, options @ ..]) if self.names_registry(options) => {
                 let options = self.option_map(options)?;
-                let (Some(texts), Some(subject)) =
-                    (self.format_call(name, arguments, whole)?, Subject::of(self.session, &options, name)?)
-                else {
+                let (Some(texts), Some(subject)) = (
+                    self.format_call(name, arguments, whole)?,
+                    Subject::of(self.session.registry_clients(), &options, name)?,
+                ) else {
                     return Ok(None);
                 };
                 let framer = json_schema::Framer::new(
@@ -80,7 +81,7 @@ impl Scope<'_> {
         };
         let value = uncast.map_or_else(|| self.bytes_argument(value, whole), Ok)?;
         let (text, mut options) = (self.constant_text(schema)?, self.option_map(options)?);
-        let registry = SchemaRegistry::of(self.session, &options)?
+        let registry = SchemaRegistry::of(self.session.registry_clients(), &options)?
             .ok_or_else(|| SparkError::illegal_argument("the option `schema.registry.url` is empty"))?;
         let schema = match option(&options, "subject") {
             _ if !text.is_empty() => andiron_plan::types::schema_from_text(&text)?,
@@ -135,7 +136,7 @@ impl Scope<'_> {
             (None, Some(_)) => return Err(SparkError::unsupported("the option `avroSchemaUrl` for from_avro")),
             (None, None) => None,
         };
-        let (from, schema) = match SchemaRegistry::of(self.session, &options)? {
+        let (from, schema) = match SchemaRegistry::of(self.session.registry_clients(), &options)? {
             Some(registry) => {
                 let schema = match (wanted, option(&options, "subject")) {
                     (Some(wanted), _) => wanted,
@@ -166,7 +167,7 @@ impl Scope<'_> {
             [schema, options @ ..] => (Some(schema), self.option_map(options)?),
         };
         let text = schema.map(|schema| self.constant_text(schema)).transpose()?.unwrap_or_default();
-        let mut subject = Subject::of(self.session, &options, "to_avro")?;
+        let mut subject = Subject::of(self.session.registry_clients(), &options, "to_avro")?;
         let derived = |nullable, nulls| {
             avro::parse(&avro::avro_type(&types::from_arrow_type(&value.data_type)?, nullable, nulls)?)
         };
@@ -226,9 +227,11 @@ impl Scope<'_> {
         let name = self.constant_text(message)?;
         let (descriptor, options) = self.descriptor(rest)?;
         let (mode, choices) = (Mode::parse(&options, "from_protobuf")?, Choices::parse(&options)?);
-        let registry = SchemaRegistry::of(self.session, &options)?;
+        let registry = SchemaRegistry::of(self.session.registry_clients(), &options)?;
         let (schema, source) = match (&descriptor, &registry, option(&options, "subject")) {
-            (Some(bytes), ..) => (Arc::new(protobuf::Schema::of_set(bytes)?), hash(bytes)),
+            (Some(bytes), ..) => {
+                (Arc::new(protobuf::Schema::of_set(bytes).map_err(protobuf::schema_error)?), hash(bytes))
+            }
             (None, Some(registry), Some(subject)) => {
                 let (id, schema) = registry.latest(subject)?;
                 (schema, u64::from(id.cast_unsigned()))
@@ -252,10 +255,10 @@ impl Scope<'_> {
         let value = self.expr(value)?;
         let name = self.constant_text(message)?;
         let (descriptor, options) = self.descriptor(rest)?;
-        let mut subject = Subject::of(self.session, &options, "to_protobuf")?;
+        let mut subject = Subject::of(self.session.registry_clients(), &options, "to_protobuf")?;
         let descriptor = descriptor.as_deref().filter(|_| subject.as_ref().is_none_or(|subject| !subject.uses_latest));
         let schema = match (descriptor, &mut subject) {
-            (Some(bytes), _) => Arc::new(protobuf::Schema::of_set(bytes)?),
+            (Some(bytes), _) => Arc::new(protobuf::Schema::of_set(bytes).map_err(protobuf::schema_error)?),
             (None, Some(subject)) => subject.pin_latest()?,
             (None, None) => return Err(no_class(&name)),
         };

@@ -20,7 +20,7 @@ use futures::{StreamExt, TryStreamExt};
 
 use super::{Assignment, DeltaOutcome, DeltaWrite, Txn, has_txn};
 use crate::formats::TableWrite;
-use crate::functions::cast::to_text;
+use crate::print::to_text;
 use crate::resolved::BatchStream;
 use crate::{Engine, EngineOptions, Options, SparkError, types};
 

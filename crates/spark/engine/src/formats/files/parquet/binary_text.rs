@@ -18,7 +18,7 @@ use parquet::basic::{ConvertedType, Type};
 use parquet::errors::Result as ParquetResult;
 use parquet::file::metadata::ParquetMetaData;
 
-use crate::functions::cast::is_text;
+use crate::types::is_text;
 
 /// Whether a scan has opened a file with a binary column where the table has a string.
 #[derive(Debug)]

@@ -10,7 +10,8 @@ use arrow::compute::{CastOptions, cast, cast_with_options};
 use arrow::datatypes::{DataType, FieldRef, Fields, TimeUnit};
 
 use crate::datetime::Zone;
-use crate::functions::cast::{is_bytes, is_text, to_text};
+use crate::print::to_text;
+use crate::types::{is_bytes, is_text};
 use crate::{Exception, SparkError, types};
 
 /// The conversion from a type of a file to a type of a table.

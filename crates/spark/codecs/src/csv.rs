@@ -1,0 +1,12 @@
+//! CSV records as Spark reads and writes them.
+
+pub mod columns;
+pub mod infer;
+pub mod number;
+pub mod option_tables;
+pub mod options;
+pub mod record;
+pub mod texts;
+mod write;
+
+pub use write::{CsvWriteOptions, CsvWriter};

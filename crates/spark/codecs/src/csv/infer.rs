@@ -1,0 +1,102 @@
+//! The types of columns by their values, in the order in which Spark tries them: int, bigint, decimal, double, date, timestamp,
+//! boolean, and text for what is left.
+
+use andiron_plan::spec::DataType as SparkType;
+
+use super::columns::{real, truth};
+use super::number::{whole, whole_digits};
+use super::options::CsvReadOptions;
+use super::record::Cell;
+
+/// What a column may be after the values seen so far; `Null` before any.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Guess(SparkType);
+
+impl Default for Guess {
+    fn default() -> Self {
+        Self(SparkType::Null)
+    }
+}
+
+impl Guess {
+    /// The column's type: text if there was no value.
+    pub fn data_type(self) -> SparkType {
+        if self.0 == SparkType::Null { SparkType::String } else { self.0 }
+    }
+
+    /// Whether no value can change it.
+    pub fn is_settled(&self) -> bool {
+        self.0 == SparkType::String
+    }
+
+    /// Takes a value into account.
+    pub fn see(&mut self, cell: Cell<'_>, options: &CsvReadOptions) {
+        let text = match cell {
+            Cell::Missing => return,
+            Cell::Empty => options.empty_value.as_str(),
+            Cell::Text(text) => text,
+        };
+        if self.is_settled() || text.is_empty() || text == options.null_value {
+            return;
+        }
+        let seen = type_of(&self.0, text, options);
+        if seen != self.0 {
+            let before = std::mem::replace(&mut self.0, SparkType::String);
+            self.0 = common_type(before, seen, options);
+        }
+    }
+}
+
+/// The type of a value, not below the one that its column has anyway.
+fn type_of(so_far: &SparkType, text: &str, options: &CsvReadOptions) -> SparkType {
+    let step = match so_far {
+        SparkType::Null | SparkType::Integer => 0,
+        SparkType::Long => 1,
+        SparkType::Decimal { .. } => 2,
+        SparkType::Double => 3,
+        SparkType::Date => 4,
+        SparkType::Timestamp => 5,
+        _ => 6,
+    };
+    if step <= 0 && whole::<i32>(text).is_some() {
+        return SparkType::Integer;
+    }
+    if step <= 1 && whole::<i64>(text).is_some() {
+        return SparkType::Long;
+    }
+    if step <= 2
+        && let Some(precision) = whole_digits(text)
+    {
+        return SparkType::Decimal { precision, scale: 0 };
+    }
+    if step <= 3 && real(text, options).is_some() {
+        return SparkType::Double;
+    }
+    if (step == 4 || (step < 4 && options.prefer_date)) && options.times.is_date(text) {
+        return SparkType::Date;
+    }
+    if step <= 5 && options.times.is_timestamp(text) {
+        return SparkType::Timestamp;
+    }
+    if truth(text).is_some() { SparkType::Boolean } else { SparkType::String }
+}
+
+fn common_type(a: SparkType, b: SparkType, options: &CsvReadOptions) -> SparkType {
+    use SparkType::{Date, Decimal, Double, Integer, Long, Null, String, Timestamp};
+    match (a, b) {
+        (Null, other) | (other, Null) => other,
+        (a, b) if a == b => a,
+        (Integer, Long) | (Long, Integer) => Long,
+        (Integer | Long | Decimal { .. }, Double) | (Double, Integer | Long | Decimal { .. }) => Double,
+        (Decimal { precision, .. }, Integer) | (Integer, Decimal { precision, .. }) => {
+            Decimal { precision: precision.max(10), scale: 0 }
+        }
+        (Decimal { precision, .. }, Long) | (Long, Decimal { precision, .. }) => {
+            Decimal { precision: precision.max(20), scale: 0 }
+        }
+        (Decimal { precision: a, .. }, Decimal { precision: b, .. }) => Decimal { precision: a.max(b), scale: 0 },
+        // A date can be read as a timestamp unless timestamps have a form of their own.
+        (Date, Timestamp) | (Timestamp, Date) if !options.times.has_patterns() => Timestamp,
+        _ => String,
+    }
+}

@@ -1,0 +1,235 @@
+//! The bytes of one record, read from front to back.
+
+use std::fmt;
+
+use arrow::array::{BinaryViewArray, ByteView, MAX_INLINE_VIEW_LEN};
+
+/// Why a record cannot be read.
+#[derive(Debug)]
+pub struct DecodeError(Box<(Cause, String)>);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Cause {
+    Malformed,
+    /// The record is valid, but the reader's schema cannot hold it. Spark treats it as malformed.
+    Unresolved,
+    /// The same for a record whose schema came from a registry, which fails the query in every mode.
+    UnresolvedVersion,
+}
+
+impl DecodeError {
+    #[cold]
+    pub fn new(why: impl Into<String>) -> Self {
+        Self(Box::new((Cause::Malformed, why.into())))
+    }
+
+    /// The error for a valid record that the reader's schema cannot hold.
+    #[cold]
+    pub(crate) fn unresolved(why: impl Into<String>) -> Self {
+        Self(Box::new((Cause::Unresolved, why.into())))
+    }
+
+    /// Marks the error as that of a record with this schema id.
+    #[cold]
+    pub(crate) fn with_schema_id(self, id: i32) -> Self {
+        if self.0.0 != Cause::Unresolved {
+            return self;
+        }
+        let why = format!("a record with the schema id {id} cannot be read with the query's schema: {self}");
+        Self(Box::new((Cause::UnresolvedVersion, why)))
+    }
+
+    /// Whether the query fails even in PERMISSIVE mode.
+    pub(crate) fn fails_query(&self) -> bool {
+        self.0.0 == Cause::UnresolvedVersion
+    }
+}
+
+impl fmt::Display for DecodeError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0.1)
+    }
+}
+
+pub type Read<T> = Result<T, DecodeError>;
+
+/// The bytes are in no buffer of the column: they have to be copied to be kept.
+const NOWHERE: u32 = u32::MAX;
+
+/// Elements of lists that take no byte of their record, for one batch: a few bytes could ask for any number of them.
+const FREE_ELEMENTS_MAX: usize = 1 << 16;
+
+/// Part of a record, and where its column keeps it.
+#[derive(Debug, Clone, Copy)]
+pub struct Slice<'a> {
+    pub bytes: &'a [u8],
+    pub buffer: u32,
+    pub offset: u32,
+}
+
+impl<'a> Slice<'a> {
+    /// Bytes that no column keeps.
+    pub(crate) fn elsewhere(bytes: &'a [u8]) -> Self {
+        Self { bytes, buffer: NOWHERE, offset: 0 }
+    }
+
+    /// A part of them.
+    pub fn part(&self, start: usize, len: usize) -> Self {
+        let offset = if self.is_kept() { self.offset + u32::try_from(start).unwrap_or_default() } else { 0 };
+        Self { bytes: &self.bytes[start..start + len], buffer: self.buffer, offset }
+    }
+
+    /// Whether a column keeps them.
+    pub(crate) fn is_kept(&self) -> bool {
+        self.buffer != NOWHERE
+    }
+}
+
+/// What is left of a record.
+#[derive(Debug)]
+pub struct Input<'a> {
+    rest: &'a [u8],
+    len: usize,
+    buffer: u32,
+    offset: u32,
+    /// See [`FREE_ELEMENTS_MAX`].
+    pub free: usize,
+}
+
+impl<'a> Input<'a> {
+    pub fn free_elements() -> usize {
+        FREE_ELEMENTS_MAX
+    }
+
+    /// A record of a column.
+    pub(crate) fn of_row(records: &'a BinaryViewArray, row: usize, free: usize) -> Self {
+        let rest = records.value(row);
+        let view = ByteView::from(records.views()[row]);
+        let is_inline = view.length <= MAX_INLINE_VIEW_LEN;
+        let (buffer, offset) = if is_inline { (NOWHERE, 0) } else { (view.buffer_index, view.offset) };
+        Self { rest, len: rest.len(), buffer, offset, free }
+    }
+
+    /// Bytes that no column keeps.
+    pub(crate) fn of_bytes(rest: &'a [u8], free: usize) -> Self {
+        Self { rest, len: rest.len(), buffer: NOWHERE, offset: 0, free }
+    }
+
+    pub fn left(&self) -> usize {
+        self.rest.len()
+    }
+
+    /// The records of a block, kept in the first buffer of their column.
+    pub fn of_buffer(rest: &'a [u8], free: usize) -> Self {
+        Self { rest, len: rest.len(), buffer: 0, offset: 0, free }
+    }
+
+    /// A part of a record as one by itself.
+    pub(crate) fn of_slice(slice: Slice<'a>) -> Self {
+        let Slice { bytes, buffer, offset } = slice;
+        Self { rest: bytes, len: bytes.len(), buffer, offset, free: 0 }
+    }
+
+    /// Where the next byte is, counted from the first.
+    #[inline]
+    pub fn at(&self) -> usize {
+        self.len - self.rest.len()
+    }
+
+    /// The next bytes.
+    #[inline]
+    pub fn take(&mut self, count: usize) -> Read<Slice<'a>> {
+        let Some((bytes, rest)) = self.rest.split_at_checked(count) else { return Err(self.short(count)) };
+        let offset = self.offset + u32::try_from(self.at()).unwrap_or_default();
+        self.rest = rest;
+        Ok(Slice { bytes, buffer: self.buffer, offset: if self.buffer == NOWHERE { 0 } else { offset } })
+    }
+
+    #[cold]
+    fn short(&self, count: usize) -> DecodeError {
+        DecodeError::new(format!("{count} bytes are wanted where {} are left", self.rest.len()))
+    }
+
+    #[inline]
+    pub fn array<const N: usize>(&mut self) -> Read<[u8; N]> {
+        let Some((bytes, rest)) = self.rest.split_first_chunk::<N>() else { return Err(self.short(N)) };
+        self.rest = rest;
+        Ok(*bytes)
+    }
+
+    /// A number in groups of seven bits, the lowest first.
+    #[inline]
+    pub(crate) fn varint(&mut self) -> Read<u64> {
+        if let [byte, rest @ ..] = self.rest
+            && *byte < 0x80
+        {
+            self.rest = rest;
+            return Ok(u64::from(*byte));
+        }
+        self.long_varint()
+    }
+
+    fn long_varint(&mut self) -> Read<u64> {
+        let mut value = 0u64;
+        for (place, byte) in self.rest.iter().take(10).enumerate() {
+            let bits = u64::from(byte & 0x7F);
+            if place == 9 && bits > 1 {
+                break;
+            }
+            value |= bits << (7 * place);
+            if byte & 0x80 == 0 {
+                self.rest = &self.rest[place + 1..];
+                return Ok(value);
+            }
+        }
+        Err(if self.rest.len() < 10 {
+            self.short(self.rest.len() + 1)
+        } else {
+            DecodeError::new("a number is too long")
+        })
+    }
+
+    /// A varint with its sign in the lowest bit.
+    #[inline]
+    pub(crate) fn zigzag(&mut self) -> Read<i64> {
+        let value = self.varint()?;
+        Ok((value >> 1).cast_signed() ^ -(value & 1).cast_signed())
+    }
+
+    /// Counts an element that took no byte.
+    pub fn free_element(&mut self) -> Read<()> {
+        self.free = self.free.checked_sub(1).ok_or_else(|| DecodeError::new("too many elements without data"))?;
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn numbers_end_in_time() {
+        let number = |bytes: &[u8]| Input::of_bytes(bytes, 0).zigzag().map_err(|bad| bad.to_string());
+        assert_eq!(number(&[1]), Ok(-1));
+        assert_eq!(number(&[0xFE, 0xFF, 0xFF, 0xFF, 0x0F]), Ok(i64::from(i32::MAX)));
+        let mut lowest = [0xFF; 10];
+        lowest[9] = 1;
+        assert_eq!(number(&lowest), Ok(i64::MIN));
+        assert!(number(&[0xFF; 20]).unwrap_err().contains("too long"));
+        assert!(number(&[0x80, 0x80]).unwrap_err().contains("2 are left"));
+        assert!(number(&[]).is_err());
+    }
+
+    #[test]
+    fn parts_of_a_record_are_found_again_in_its_buffers() {
+        let long = b"a record of more than twelve bytes".as_slice();
+        let records = BinaryViewArray::from_iter_values([b"short".as_slice(), long]);
+        let mut input = Input::of_row(&records, 1, 0);
+        input.take(2).unwrap();
+        let slice = input.take(16).unwrap();
+        let at = slice.offset as usize;
+        assert_eq!(&records.data_buffers()[slice.buffer as usize][at..at + 16], slice.bytes);
+        assert!(slice.is_kept() && !Input::of_row(&records, 0, 0).take(3).unwrap().is_kept());
+    }
+}

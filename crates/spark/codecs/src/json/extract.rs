@@ -1,0 +1,121 @@
+//! Values out of a text: by a path, or what a value consists of.
+
+use andiron_plan::spec::DataType as SparkType;
+
+use super::infer::InferRules;
+use super::lenient;
+use super::options::JsonReadOptions;
+use super::tape::{TapeNode, Token, write_compact};
+use crate::datetime::Zone;
+
+/// A step into a value.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub enum Step {
+    Field(String),
+    Index(usize),
+    /// All elements: `[*]`.
+    Each,
+}
+
+/// Where a key's value is, or that of an element.
+fn step_into<N: TapeNode>(tape: &[N], at: usize, step: &Step) -> Option<usize> {
+    let mut next = at + 1;
+    match (tape.get(at)?.token(), step) {
+        (Token::Object(len), Step::Field(name)) => {
+            for _ in 0..len {
+                if tape.get(next)?.token() == Token::Text(name) {
+                    return Some(next + 1);
+                }
+                next += 1 + tape.get(next + 1)?.size();
+            }
+            None
+        }
+        (Token::Array(len), Step::Index(index)) if *index < len => {
+            for _ in 0..*index {
+                next += tape.get(next)?.size();
+            }
+            Some(next)
+        }
+        _ => None,
+    }
+}
+
+/// The values that a path leads to, each as JSON.
+fn gather<N: TapeNode>(tape: &[N], at: usize, steps: &[Step], out: &mut Vec<String>) -> Option<()> {
+    let Some((step, rest)) = steps.split_first() else {
+        if tape.get(at)?.token() != Token::Null {
+            let mut text = String::new();
+            write_compact(tape, at, &mut text);
+            out.push(text);
+        }
+        return Some(());
+    };
+    if *step != Step::Each {
+        return step_into(tape, at, step).and_then(|next| gather(tape, next, rest, out));
+    }
+    let Token::Array(len) = tape.get(at)?.token() else { return None };
+    let mut found = Vec::new();
+    let mut next = at + 1;
+    for _ in 0..len {
+        // An element without the rest of the path is passed over.
+        let _ = gather(tape, next, rest, &mut found);
+        next += tape.get(next)?.size();
+    }
+    // Several are a list; a single one stands for itself.
+    match found.len() {
+        0 => {}
+        1 => out.append(&mut found),
+        _ => out.push(format!("[{}]", found.join(","))),
+    }
+    Some(())
+}
+
+/// The value at a path: text as it is, anything else as compact JSON; none if it is not there, null or the text malformed.
+pub fn extract(text: &str, steps: &[Step]) -> Option<String> {
+    let tape = lenient::parse(text, &JsonReadOptions::new(Zone::UTC))?;
+    if steps.contains(&Step::Each) {
+        let mut found = Vec::new();
+        gather(&tape, 0, steps, &mut found)?;
+        return found.pop();
+    }
+    let at = steps.iter().try_fold(0, |at, step| step_into(&tape, at, step))?;
+    match tape.get(at)?.token() {
+        Token::Null => None,
+        Token::Text(text) => Some(text.to_owned()),
+        _ => {
+            let mut out = String::new();
+            write_compact(&tape, at, &mut out);
+            Some(out)
+        }
+    }
+}
+
+/// How many elements a list has; none if the text is no list.
+pub fn array_length(text: &str) -> Option<usize> {
+    let tape = lenient::parse(text, &JsonReadOptions::new(Zone::UTC))?;
+    match tape.first()?.token() {
+        Token::Array(length) => Some(length),
+        _ => None,
+    }
+}
+
+/// The keys of an object; none if the text is no object.
+pub fn object_keys(text: &str) -> Option<Vec<String>> {
+    let tape = lenient::parse(text, &JsonReadOptions::new(Zone::UTC))?;
+    let Token::Object(length) = tape.first()?.token() else { return None };
+    let mut keys = Vec::with_capacity(length);
+    let mut next = 1;
+    for _ in 0..length {
+        if let Token::Text(key) = tape.get(next)?.token() {
+            keys.push(key.to_owned());
+        }
+        next += 1 + tape.get(next + 1)?.size();
+    }
+    Some(keys)
+}
+
+/// The type of a value; none if the text is malformed.
+pub fn type_of(text: &str, rules: &InferRules) -> Option<SparkType> {
+    let tape = lenient::parse(text, &rules.options)?;
+    super::infer::type_of(&tape, rules)
+}

@@ -1,0 +1,25 @@
+//! Converts between Arrow columns and JSON, CSV, Avro and Protobuf, for functions and for files.
+
+pub mod avro;
+pub mod columns;
+pub mod csv;
+#[cfg(test)]
+mod fuzz;
+pub mod input;
+pub mod job;
+pub mod json;
+pub mod json_schema;
+mod map_keys;
+pub mod parse_mode;
+pub mod protobuf;
+pub mod records;
+pub mod registry;
+pub mod search;
+#[cfg(test)]
+mod testing;
+
+// Transitional: keeps `crate::` paths to lower layers working.
+#[allow(unused_imports)]
+use andiron_values::{
+    Exception, Options, SparkError, conf, datetime, error, keys, limits, number, options, print, seeded, types,
+};

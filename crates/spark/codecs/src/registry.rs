@@ -1,0 +1,431 @@
+//! The schema registry of a function's options, with the parsed schemas that came from it.
+
+use std::collections::{HashMap, HashSet};
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use andiron_client::schema_registry::{
+    Reference, RegistryClient, RegistryError, RuleMode, Schema, SchemaId, SchemaVersion, check_rules, context_of,
+    frame, optional,
+};
+use andiron_schemas::protobuf::SourceFile;
+use andiron_schemas::{avro, json_schema, protobuf};
+use parking_lot::Mutex;
+use serde_json::Value;
+
+use crate::input::{DecodeError, Input, Read};
+use crate::{Exception, Options, SparkError};
+
+/// Clients that a session keeps, before all are forgotten.
+const CLIENTS_MAX: usize = 64;
+
+/// The pauses before an id is asked for again that a query misses for the first time: a server of a registry may lag.
+const MISS_PAUSES_MS: [u64; 3] = [100, 300, 600];
+
+/// Unknown ids that a query waits for and logs. Data without ids may seem to have any number of them.
+const MISSES_MAX: usize = 16;
+
+/// Options of Confluent's serializers that would change which schema is used or where its id is.
+const UNSUPPORTED: [&str; 8] = [
+    "use.schema.id",
+    "use.schema.guid",
+    "use.latest.with.metadata",
+    "context.name.strategy",
+    "key.schema.id.serializer",
+    "value.schema.id.serializer",
+    "rule.executors",
+    "rule.actions",
+];
+
+/// The registry clients of a session, with their OAuth tokens and the server that responded last. They hold no schemas.
+#[derive(Debug, Default)]
+pub struct RegistryClients(Mutex<HashMap<u64, Arc<RegistryClient>>>);
+
+impl RegistryClients {
+    fn get(&self, key: u64, urls: &str, options: &Options) -> Result<Arc<RegistryClient>, SparkError> {
+        if let Some(known) = self.0.lock().get(&key) {
+            return Ok(Arc::clone(known));
+        }
+        let client = RegistryClient::new(urls, property(options))
+            .map_err(|why| SparkError::illegal_argument(format!("option `schema.registry.url`: {why}")))?;
+        let client = Arc::new(client.with_headers(options.iter()));
+
+        let mut known = self.0.lock();
+        if known.len() >= CLIENTS_MAX {
+            known.clear();
+        }
+        known.insert(key, Arc::clone(&client));
+        Ok(client)
+    }
+}
+
+/// The schema of a record, or why its id is a fault of the record.
+pub(crate) type Lookup<T> = Result<Arc<T>, String>;
+
+type Cache<T> = Mutex<HashMap<i32, Lookup<T>>>;
+
+/// A registry as one call of a function sees it. Its schemas go with the plan: a registry that is set up again reuses
+/// ids.
+#[derive(Debug)]
+pub struct SchemaRegistry {
+    client: Arc<RegistryClient>,
+    key: String,
+    options: Options,
+    /// The subject's latest version in the API's form, if records are converted to it.
+    latest: OnceLock<Value>,
+    /// Unknown ids that have been waited for and logged.
+    missed: Mutex<HashSet<i32>>,
+    avro: Cache<avro::DataSchema>,
+    protobuf: Cache<protobuf::data::Schema>,
+    json: Cache<json_schema::DataSchema>,
+}
+
+/// A parsed schema of one language.
+pub trait Language: Sized {
+    /// Its `schemaType`.
+    const KIND: &str;
+
+    fn from_text(text: &str, references: &[(String, String)]) -> Result<Self, String>;
+
+    fn cache(registry: &SchemaRegistry) -> &Cache<Self>;
+}
+
+impl Language for avro::DataSchema {
+    const KIND: &str = "AVRO";
+
+    fn from_text(text: &str, references: &[(String, String)]) -> Result<Self, String> {
+        Self::parse(text, references)
+    }
+
+    fn cache(registry: &SchemaRegistry) -> &Cache<Self> {
+        &registry.avro
+    }
+}
+
+impl Language for protobuf::data::Schema {
+    const KIND: &str = "PROTOBUF";
+
+    fn from_text(text: &str, references: &[(String, String)]) -> Result<Self, String> {
+        Self::parse(text, references).map_err(|error| error.to_string())
+    }
+
+    fn cache(registry: &SchemaRegistry) -> &Cache<Self> {
+        &registry.protobuf
+    }
+}
+
+impl Language for json_schema::DataSchema {
+    const KIND: &str = "JSON";
+
+    fn from_text(text: &str, references: &[(String, String)]) -> Result<Self, String> {
+        Self::parse(text, references)
+    }
+
+    fn cache(registry: &SchemaRegistry) -> &Cache<Self> {
+        &registry.json
+    }
+}
+
+fn setting<'a>(options: &'a Options, name: &str) -> Option<&'a str> {
+    ["schema.registry.", "confluent.schema.registry.", ""]
+        .into_iter()
+        .find_map(|prefix| options.get(&format!("{prefix}{name}")))
+}
+
+/// The options as properties of the client. Inherited SASL settings may be spelled as those of the Kafka source.
+fn property(options: &Options) -> impl Fn(&str) -> Option<String> + '_ {
+    |name| {
+        let kafkas = || options.get(&format!("kafka.{name}")).filter(|_| name.starts_with("sasl."));
+        setting(options, name).or_else(kafkas).map(str::to_owned)
+    }
+}
+
+/// An option of the registry, with or without the prefixes under which it is known.
+pub fn option<'a>(options: &'a Options, name: &str) -> Option<&'a str> {
+    setting(options, name).filter(|value| !value.is_empty())
+}
+
+fn flag(options: &Options, name: &str) -> Result<Option<bool>, SparkError> {
+    Options::new(option(options, name).map(|value| (name, value))).bool(name)
+}
+
+impl SchemaRegistry {
+    /// The registry that the options name, if they do.
+    pub fn of(clients: &RegistryClients, options: &Options) -> Result<Option<Arc<Self>>, SparkError> {
+        let Some(urls) = option(options, "url") else { return Ok(None) };
+        let is_default = |value: &str| {
+            value == "-1" || value.ends_with(".NullContextNameStrategy") || value.ends_with(".PrefixSchemaIdSerializer")
+        };
+        if let Some(name) =
+            UNSUPPORTED.iter().find(|name| option(options, name).is_some_and(|value| !is_default(value)))
+        {
+            return Err(SparkError::unsupported(format!("the option `{name}` of the schema registry")));
+        }
+
+        let mut hasher = DefaultHasher::new();
+        for (key, value) in options.iter() {
+            (key, value).hash(&mut hasher);
+            // A client reads its key store and trust store once.
+            if key.to_lowercase().ends_with("store.location") {
+                std::fs::metadata(value).ok().map(|file| (file.modified().ok(), file.len())).hash(&mut hasher);
+            }
+        }
+        let client = clients.get(hasher.finish(), urls, options)?;
+
+        // Without user and password.
+        let shown: Vec<&str> = urls.split(',').map(|url| url.rsplit('@').next().unwrap_or_default().trim()).collect();
+        let key = format!("{} {:x}", shown.join(","), hasher.finish());
+        let (latest, missed, avro, protobuf, json) = Default::default();
+        Ok(Some(Arc::new(Self { client, key, options: options.clone(), latest, missed, avro, protobuf, json })))
+    }
+
+    /// What tells it from others, without its secrets.
+    pub fn key(&self) -> String {
+        self.key.clone()
+    }
+
+    fn subject(&self) -> &str {
+        option(&self.options, "subject").unwrap_or_default()
+    }
+
+    fn check_rules(&self, json: &Value, mode: RuleMode) -> Result<(), SparkError> {
+        Ok(check_rules(json, mode, property(&self.options))?)
+    }
+
+    /// Parses a schema in the API's form.
+    fn parse<T: Language>(&self, id: i32, json: &Value) -> Result<Lookup<T>, SparkError> {
+        let schema = Schema::from_json(json).ok_or_else(no_schema)?;
+        if schema.kind != T::KIND {
+            return Ok(Err(format!("the schema with the id {id} is of the type {}, not {}", schema.kind, T::KIND)));
+        }
+
+        // The registry may have found the subject in another context, where its references are too.
+        let subject = json["subject"].as_str().filter(|found| !context_of(found).is_empty()).unwrap_or(self.subject());
+        let parsed = T::from_text(&schema.text, &self.client.resolve(subject, &schema)?);
+        let unusable =
+            |why| SparkError::plain(Exception::Spark, format!("the schema with the id {id} cannot be used: {why}"));
+        Ok(Ok(Arc::new(parsed.map_err(unusable)?)))
+    }
+
+    fn by_id<T: Language>(&self, id: i32) -> Result<Lookup<T>, SparkError> {
+        if let Some(known) = T::cache(self).lock().get(&id) {
+            return Ok(known.clone());
+        }
+        let Some(json) = self.fetch(id)? else {
+            return Ok(Err(format!("the schema registry does not know the schema id {id}")));
+        };
+
+        self.check_rules(&json, RuleMode::Read)?;
+        self.check_migration(id, &json)?;
+        let parsed = self.parse(id, &json)?;
+        T::cache(self).lock().insert(id, parsed.clone());
+        Ok(parsed)
+    }
+
+    fn fetch(&self, id: i32) -> Result<Option<Value>, SparkError> {
+        let ask = || self.client.by_id_json(SchemaId::Number(id), self.subject());
+        if let Some(json) = ask()? {
+            return Ok(Some(json));
+        }
+        let is_waited_for = |missed: &HashSet<i32>| missed.len() < MISSES_MAX && !missed.contains(&id);
+        if id <= 0 || !is_waited_for(&self.missed.lock()) {
+            return Ok(None);
+        }
+
+        for pause_ms in MISS_PAUSES_MS {
+            self.client.fail_over_after(Duration::from_millis(pause_ms))?;
+            if let Some(json) = ask()? {
+                return Ok(Some(json));
+            }
+        }
+        if self.missed.lock().insert(id) {
+            tracing::warn!(
+                id,
+                subject = self.subject(),
+                "schema id not found in the registry; its records count as malformed"
+            );
+        }
+        Ok(None)
+    }
+
+    /// Refuses the migration rules between the version of a record and the latest one, to which it is converted.
+    fn check_migration(&self, id: i32, writer: &Value) -> Result<(), SparkError> {
+        let Some(reader) = self.latest.get().filter(|reader| reader["id"] != id) else { return Ok(()) };
+        let number = |json: &Value| json["version"].as_i64().and_then(|number| i32::try_from(number).ok());
+        let versions = number(writer).zip(number(reader)).filter(|_| writer["subject"] == reader["subject"]);
+        let is_upgrade = versions.map_or(reader["id"].as_i64() > Some(id.into()), |(from, to)| from < to);
+        let (mode, newer) = if is_upgrade { (RuleMode::Upgrade, reader) } else { (RuleMode::Downgrade, writer) };
+        self.check_rules(newer, mode)?;
+
+        let Some((from, to)) = versions else { return Ok(()) };
+        for version in (from.min(to)..from.max(to)).skip(1) {
+            if let Some(between) = optional(self.client.version_json(self.subject(), version))? {
+                self.check_rules(&between, mode)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The latest schema of a subject, with its id, as the schema that records are read with.
+    pub fn latest<T: Language>(&self, subject: &str) -> Result<(i32, Arc<T>), SparkError> {
+        self.latest_for(subject, RuleMode::Read)
+    }
+
+    fn latest_for<T: Language>(&self, subject: &str, mode: RuleMode) -> Result<(i32, Arc<T>), SparkError> {
+        let json = self.client.version_json(subject, -1)?;
+        let id = SchemaVersion::from_json(&json).ok_or_else(no_schema)?.id;
+        self.check_rules(&json, mode)?;
+
+        let other_type = |why| SparkError::plain(Exception::Analysis, format!("the subject {subject}: {why}"));
+        let schema = self.parse(id, &json)?.map_err(other_type)?;
+        self.latest.get_or_init(|| json);
+        Ok((id, schema))
+    }
+}
+
+fn no_schema() -> RegistryError {
+    RegistryError::Response("It has no schema".to_owned())
+}
+
+/// The id with which a record of Confluent's serializers begins.
+#[inline]
+pub(crate) fn framed_id(input: &mut Input<'_>) -> Read<i32> {
+    match input.array::<5>() {
+        Ok([0, id @ ..]) => Ok(i32::from_be_bytes(id)),
+        Ok([first, ..]) => {
+            Err(DecodeError::new(format!("the record begins with {first}, not with 0 and the id of its schema")))
+        }
+        Err(_) => Err(DecodeError::new("the record is too short to begin with the id of its schema")),
+    }
+}
+
+/// What a decoder made of the schemas in one batch, of which there are few.
+pub(crate) struct BatchSchemas<'a, P> {
+    registry: &'a SchemaRegistry,
+    prepared: Vec<(i32, P)>,
+    /// Ids without a usable schema, and why. The next batch asks for them again.
+    unusable: HashMap<i32, String>,
+    /// A registry that fails is no fault of a record: it ends the query in every mode.
+    failure: Option<SparkError>,
+}
+
+impl<'a, P> BatchSchemas<'a, P> {
+    pub(crate) fn new(registry: &'a SchemaRegistry) -> Self {
+        Self { registry, prepared: Vec::new(), unusable: HashMap::new(), failure: None }
+    }
+
+    /// What `prepare` made of the schema with this id.
+    #[inline]
+    pub(crate) fn get<T: Language>(&mut self, id: i32, prepare: impl FnOnce(Arc<T>) -> Read<P>) -> Read<&P> {
+        let index = self.prepared.iter().position(|(known, _)| *known == id).unwrap_or(self.prepared.len());
+        if index == self.prepared.len() {
+            let prepared = prepare(self.fetch(id)?)?;
+            self.prepared.push((id, prepared));
+        }
+        Ok(&self.prepared[index].1)
+    }
+
+    #[cold]
+    fn fetch<T: Language>(&mut self, id: i32) -> Read<Arc<T>> {
+        if let Some(why) = self.unusable.get(&id) {
+            return Err(DecodeError::new(why));
+        }
+        if self.failure.is_none() {
+            match self.registry.by_id(id) {
+                Ok(Ok(schema)) => return Ok(schema),
+                Ok(Err(why)) => return Err(DecodeError::new(self.unusable.entry(id).or_insert(why).as_str())),
+                Err(error) => self.failure = Some(error),
+            }
+        }
+        Err(DecodeError::new("the schema registry failed"))
+    }
+
+    /// The result of the batch, unless the registry failed.
+    pub(crate) fn finish<T>(self, result: Result<T, SparkError>) -> Result<T, SparkError> {
+        self.failure.map_or(result, Err)
+    }
+}
+
+/// The subject of the records that a function writes.
+pub struct Subject {
+    registry: Arc<SchemaRegistry>,
+    name: String,
+    /// Whether a schema that is not there yet is added.
+    registers: bool,
+    /// `normalize.schemas`.
+    normalizes: bool,
+    /// Whether the subject's latest schema is used, not one that is derived from the columns.
+    pub uses_latest: bool,
+    /// Set with the first rows, so that a plan that never runs registers nothing.
+    id: OnceLock<i32>,
+}
+
+impl Subject {
+    /// The subject that the options name, if they name a registry.
+    pub fn of(clients: &RegistryClients, options: &Options, function: &str) -> Result<Option<Self>, SparkError> {
+        let Some(registry) = SchemaRegistry::of(clients, options)? else { return Ok(None) };
+        let Some(name) = option(options, "subject") else {
+            return Err(SparkError::illegal_argument(format!(
+                "{function} with `schema.registry.url` needs the option `schema.registry.subject`, such as `orders-value`"
+            )));
+        };
+        Ok(Some(Self {
+            registry,
+            name: name.to_owned(),
+            registers: flag(options, "auto.register.schemas")?.unwrap_or(true),
+            normalizes: flag(options, "normalize.schemas")?.unwrap_or(false),
+            uses_latest: flag(options, "use.latest.version")?.unwrap_or(false),
+            id: OnceLock::new(),
+        }))
+    }
+
+    /// What tells it from others.
+    pub fn key(&self) -> String {
+        format!("{} {} {} {:?}", self.registry.key, self.name, self.registers, self.id.get())
+    }
+
+    /// The latest schema, whose id the records then carry.
+    pub fn pin_latest<T: Language>(&mut self) -> Result<Arc<T>, SparkError> {
+        let (id, schema) = self.registry.latest_for(&self.name, RuleMode::Write)?;
+        self.id = OnceLock::from(id);
+        Ok(schema)
+    }
+
+    /// What the records begin with. Unless a schema is pinned, the first call registers `schema` or looks it up.
+    pub fn prefix(&self, schema: impl FnOnce() -> Result<Schema, SparkError>) -> Result<Vec<u8>, SparkError> {
+        let id = match self.id.get() {
+            Some(id) => *id,
+            None => {
+                let (client, rules) = (&self.registry.client, property(&self.registry.options));
+                client.id_for_writing(&self.name, &schema()?, self.registers, self.normalizes, rules)?
+            }
+        };
+        Ok(frame(*self.id.get_or_init(|| id), &[]))
+    }
+
+    /// The last of some Protobuf files as a schema. The others are registered under their paths, as Confluent's serializers do.
+    pub(crate) fn with_imports(&self, files: &[SourceFile]) -> Result<Schema, SparkError> {
+        let (main, imports) =
+            files.split_last().ok_or_else(|| SparkError::internal("a Protobuf schema without files"))?;
+        let schema_of = |file: &SourceFile, done: &[Reference]| Schema {
+            references: file
+                .imports
+                .iter()
+                .filter_map(|path| done.iter().find(|of| of.name == *path))
+                .cloned()
+                .collect(),
+            ..Schema::new("PROTOBUF", &file.text)
+        };
+        let (client, mut done) = (&self.registry.client, Vec::new());
+        for file in imports {
+            let (subject, schema) = (format!("{}{}", context_of(&self.name), file.path), schema_of(file, &done));
+            if self.registers {
+                client.register(&subject, &schema, self.normalizes)?;
+            }
+            let version = client.look_up(&subject, &schema, self.normalizes)?.version;
+            done.push(Reference { name: file.path.clone(), subject: file.path.clone(), version });
+        }
+        Ok(schema_of(main, &done))
+    }
+}

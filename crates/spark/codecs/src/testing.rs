@@ -1,0 +1,49 @@
+//! What the tests of both formats share.
+#![allow(clippy::unwrap_used, clippy::expect_used)]
+
+use std::sync::Arc;
+
+use arrow::array::{Array, ArrayRef, BinaryViewArray};
+
+use crate::Options;
+use crate::datetime::Zone;
+use crate::json::{JsonWriteOptions, JsonWriter};
+use crate::print::Printer;
+
+/// The JSON of every value, as Spark shows it; a value that is no JSON by itself as text.
+pub(super) fn shown(values: &ArrayRef) -> Vec<Option<String>> {
+    if values.data_type().is_nested() {
+        let writer = JsonWriter::new(JsonWriteOptions::parse(&Options::default(), Zone::UTC).unwrap());
+        return writer.write(values).unwrap().iter().map(|text| text.map(str::to_owned)).collect();
+    }
+    let printer = Printer::new(values, Zone::UTC, true).unwrap();
+    let text = |row| {
+        let mut text = String::new();
+        printer.write_or_null(row, &mut text);
+        Some(text)
+    };
+    (0..values.len()).map(text).collect()
+}
+
+pub(super) fn records(records: &[&[u8]]) -> ArrayRef {
+    Arc::new(BinaryViewArray::from_iter_values(records))
+}
+
+pub(super) fn from_hex(digits: &str) -> Vec<u8> {
+    let pairs = digits.as_bytes().chunks(2).map(|two| std::str::from_utf8(two).unwrap());
+    pairs.map(|two| u8::from_str_radix(two, 16).unwrap()).collect()
+}
+
+/// The record with each of its bytes changed in several ways, and with bytes left out and put in.
+pub(super) fn mutations(record: &[u8]) -> impl Iterator<Item = Vec<u8>> + '_ {
+    (0..record.len()).flat_map(move |at| {
+        let changed = [0x00, 0x01, 0x7F, 0x80, 0xFF].map(|byte| {
+            let mut changed = record.to_vec();
+            changed[at] = byte;
+            changed
+        });
+        let without = [&record[..at], &record[at + 1..]].concat();
+        let longer = [&record[..at], &[0xFF; 9], &record[at..]].concat();
+        changed.into_iter().chain([without, longer])
+    })
+}

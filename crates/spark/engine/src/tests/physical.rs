@@ -1,0 +1,217 @@
+//! The order of rows, and joins beyond memory.
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
+
+use std::sync::Arc;
+
+use andiron_plan::spec::{Relation, RelationNode, Statement};
+use arrow::array::{ArrayRef, AsArray, Int64Array, RecordBatch, StringViewArray};
+use arrow::datatypes::{DataType, Field, Int64Type, Schema};
+use futures::TryStreamExt;
+
+use crate::physical::MemoryTable;
+use crate::{Engine, EngineOptions, Session};
+
+fn session(memory_bytes_max: Option<usize>) -> Arc<Session> {
+    Engine::new(EngineOptions { partitions: 2, memory_bytes_max, ..EngineOptions::default() }).session("u", "s")
+}
+
+fn query(text: &str) -> Relation {
+    match andiron_plan::sql::statement(text, &andiron_plan::sql::Parameters::default()).unwrap() {
+        Statement::Query(relation) => *relation,
+        other => panic!("{other:?}"),
+    }
+}
+
+/// A view with the columns n, k = n % keys and v; its batches have various sizes.
+fn view(session: &Session, name: &str, partitions: i64, rows: i64, keys: i64) {
+    let fields = [("n", DataType::Int64), ("k", DataType::Int64), ("v", DataType::Utf8View)];
+    let schema = Arc::new(Schema::new(fields.map(|(name, kind)| Field::new(name, kind, true)).to_vec()));
+    let share = rows / partitions;
+    let partition = |number: i64| {
+        let (mut from, until, mut batches) = (number * share, (number + 1) * share, Vec::new());
+        while from < until {
+            let to = (from + 500 + from % 977).min(until);
+            let columns: [ArrayRef; 3] = [
+                Arc::new(Int64Array::from_iter_values(from..to)),
+                Arc::new(Int64Array::from_iter_values((from..to).map(|n| n % keys))),
+                Arc::new(StringViewArray::from_iter_values((from..to).map(|n| format!("the value of {n}")))),
+            ];
+            batches.push(RecordBatch::try_new(Arc::clone(&schema), columns.to_vec()).unwrap());
+            from = to;
+        }
+        batches
+    };
+    let table = MemoryTable::new(Arc::clone(&schema), (0..partitions).map(partition).collect());
+    let rows = crate::resolve::table(session, Arc::new(table), &[]).unwrap();
+    session.catalog().create_view(name, rows, true).unwrap();
+}
+
+/// The first column.
+async fn numbers(session: &Session, relation: &Relation) -> Vec<i64> {
+    let rows = session.resolve(relation).await.unwrap();
+    let batches: Vec<RecordBatch> = session.run(&rows).await.unwrap().try_collect().await.unwrap();
+    batches.iter().flat_map(|batch| batch.column(0).as_primitive::<Int64Type>().values().to_vec()).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn narrow_operations_keep_the_order_of_every_partition() {
+    for partitions in [1, 3, 12] {
+        let session = session(None);
+        view(&session, "t", partitions, 120_000, 100);
+        let all: Vec<i64> = (0..120_000).collect();
+        assert_eq!(numbers(&session, &query("SELECT n, upper(v) FROM t")).await, all);
+        let odd = query("SELECT n, length(v) FROM (SELECT * FROM t WHERE n % 2 = 1) WHERE v LIKE 'the%'");
+        assert!(numbers(&session, &odd).await.iter().copied().eq((0..60_000).map(|i| 2 * i + 1)));
+        let both = query("SELECT n + 1 FROM t UNION ALL SELECT n FROM t WHERE n < 100000");
+        assert!(numbers(&session, &both).await.into_iter().eq((1..=120_000).chain(0..100_000)));
+        assert_eq!(numbers(&session, &query("SELECT n FROM t WHERE upper(v) > '' LIMIT 3")).await, [0, 1, 2]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn first_and_last_see_the_rows_in_order() {
+    let session = session(None);
+    view(&session, "t", 3, 60_000, 10);
+    assert_eq!(numbers(&session, &query("SELECT first(n) FROM t")).await, [0]);
+    assert_eq!(numbers(&session, &query("SELECT last(n) FROM t")).await, [59_999]);
+    let after_sort = "(SELECT * FROM t ORDER BY n DESC)";
+    assert_eq!(numbers(&session, &query(&format!("SELECT first(n) FROM {after_sort}"))).await, [59_999]);
+    let by_key = format!("SELECT first(n) FROM {after_sort} GROUP BY k");
+    let mut found = numbers(&session, &query(&by_key)).await;
+    found.sort_unstable();
+    assert!(found.into_iter().eq(59_990..60_000));
+    let sorted = query(&format!("SELECT n FROM {after_sort} UNION ALL SELECT n FROM t"));
+    assert!(numbers(&session, &sorted).await.into_iter().eq((0..60_000).rev().chain(0..60_000)));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn coalesce_joins_neighbours_and_sort_within_partitions_leaves_them() {
+    let session = session(None);
+    view(&session, "t", 6, 60_000, 10);
+    let coalesced = |input: Relation, num_partitions| -> Relation {
+        RelationNode::Repartition { input: Box::new(input), num_partitions, shuffle: false }.into()
+    };
+    for (wanted, partitions) in [(1, 1), (2, 2), (4, 4), (9, 6)] {
+        let relation = coalesced(query("SELECT n, upper(v) FROM t"), wanted);
+        assert!(numbers(&session, &relation).await.into_iter().eq(0..60_000));
+        let rows = session.resolve(&relation).await.unwrap();
+        assert_eq!(session.run_partitioned(&rows).await.unwrap().len(), partitions);
+    }
+    let order = match &query("SELECT * FROM t SORT BY n DESC").node {
+        RelationNode::Sort { order, is_global: false, .. } => order.clone(),
+        other => panic!("{other:?}"),
+    };
+    let input = Box::new(coalesced(query("SELECT n FROM t"), 2));
+    let relation = RelationNode::Sort { input, order, is_global: false }.into();
+    assert!(numbers(&session, &relation).await.into_iter().eq((0..30_000).rev().chain((30_000..60_000).rev())));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn joins_give_the_same_rows_beyond_memory() {
+    let (small, large) = (session(Some(8 << 20)), session(Some(1 << 30)));
+    for session in [&small, &large] {
+        view(session, "l", 2, 200_000, 150_000);
+        view(session, "r", 2, 300_000, 250_000);
+    }
+    for join in ["JOIN", "LEFT JOIN", "RIGHT JOIN", "FULL JOIN", "LEFT SEMI JOIN", "LEFT ANTI JOIN"] {
+        let right = if join.contains("SEMI") || join.contains("ANTI") { "0" } else { "coalesce(r.n, -2)" };
+        let text = format!("SELECT coalesce(l.n, -1) * 1000000 + {right} FROM l {join} r ON l.k = r.k AND l.v <> r.v");
+        let mut found = [numbers(&small, &query(&text)).await, numbers(&large, &query(&text)).await];
+        found.iter_mut().for_each(|rows| rows.sort_unstable());
+        assert!(!found[0].is_empty() && found[0] == found[1], "{join}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_key_with_more_rows_than_memory_is_joined_piece_by_piece() {
+    let session = session(Some(8 << 20));
+    view(&session, "l", 2, 200_000, 1);
+    view(&session, "r", 2, 400_000, 200_000);
+    let text = "SELECT count(*), min(l.n), max(l.n) FROM l JOIN r ON l.k = r.k";
+    assert_eq!(numbers(&session, &query(text)).await, [400_000]);
+    let outer = query("SELECT l.n FROM l FULL JOIN r ON l.k = r.k");
+    let rows = session.resolve(&outer).await.unwrap();
+    let error = session.run(&rows).await.unwrap().try_collect::<Vec<_>>().await.unwrap_err();
+    assert_eq!(error.class(), Some("UNABLE_TO_ACQUIRE_MEMORY"), "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sorts_aggregations_and_windows_stay_within_memory() {
+    let session = session(Some(80 << 20));
+    view(&session, "t", 2, 1_200_000, 600_000);
+    let sorted = numbers(&session, &query("SELECT n FROM t ORDER BY v, n")).await;
+    let mut expected: Vec<i64> = (0..1_200_000).collect();
+    expected.sort_by_key(|n| n.to_string());
+    assert!(sorted == expected);
+    let sums = "SELECT count(*) FROM (SELECT k, sum(n) s, max(v) FROM t GROUP BY k) WHERE s = 2 * k + 600000";
+    assert_eq!(numbers(&session, &query(sums)).await, [600_000]);
+    assert_eq!(numbers(&session, &query("SELECT count(*) FROM (SELECT DISTINCT n, v FROM t)")).await, [1_200_000]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_window_over_more_rows_than_memory_fails_by_name() {
+    let session = session(Some(16 << 20));
+    view(&session, "t", 2, 600_000, 300_000);
+    // Every row needs the sum of all, so that all are held.
+    let rows = session.resolve(&query("SELECT sum(n) OVER (), v FROM t")).await.unwrap();
+    let held = session.run(&rows).await.unwrap().try_collect::<Vec<_>>().await;
+    assert_eq!(held.unwrap_err().class(), Some("UNABLE_TO_ACQUIRE_MEMORY"));
+}
+
+/// The rows of a query, and the size of its largest batch.
+async fn rows_and_largest_batch(session: &Session, text: &str) -> Result<(usize, usize), crate::SparkError> {
+    let batches = session.run(&session.resolve(&query(text)).await?).await?;
+    let add = |(rows, largest): (usize, usize), batch: RecordBatch| {
+        std::future::ready(Ok((rows + batch.num_rows(), largest.max(crate::physical::used_bytes(&batch)))))
+    };
+    batches.try_fold((0, 0), add).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn batches_of_long_values_are_bounded_by_bytes() {
+    let session = session(Some(128 << 20));
+    let long = "(SELECT id, repeat(string(id) || repeat('x', 1000), 200) v FROM range(0, 500, 1, 1))";
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("long.parquet");
+    let rows = session.run(&session.resolve(&query(&format!("SELECT * FROM {long}"))).await.unwrap()).await.unwrap();
+    let batches: Vec<RecordBatch> = rows.try_collect().await.unwrap();
+    let file = std::fs::File::create(&path).unwrap();
+    let mut writer = parquet::arrow::ArrowWriter::try_new(file, batches[0].schema(), None).unwrap();
+    batches.iter().for_each(|batch| writer.write(batch).unwrap());
+    writer.close().unwrap();
+
+    for text in [
+        format!("SELECT * FROM {long}"),
+        format!("SELECT * FROM {long} WHERE length(v) > 0"),
+        format!("SELECT * FROM {long} DISTRIBUTE BY id"),
+        format!("SELECT * FROM parquet.`{}`", path.display()),
+        format!("SELECT * FROM parquet.`{}` JOIN range(500) USING (id)", path.display()),
+    ] {
+        let (rows, largest) = rows_and_largest_batch(&session, &text).await.unwrap();
+        assert_eq!(rows, 500, "{text}");
+        assert!(largest <= 3 * crate::limits::BATCH_BYTES, "{text}: {largest} bytes");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn slices_of_a_batch_keep_their_order() {
+    let text = "SELECT id + length(repeat(repeat('x', 1000), 50 + id % 2)) * 0 FROM range(0, 2000, 1, 1)";
+    assert_eq!(numbers(&session(None), &query(text)).await, (0..2000).collect::<Vec<_>>());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_value_larger_than_the_pool_is_an_error() {
+    let session = session(Some(32 << 20));
+    let text = "repeat('x', 100000)";
+    for value in [
+        format!("replace({text}, 'x', {text})"),
+        format!("repeat({text}, 1000 + id)"),
+        format!("concat_ws({text}, array_repeat('x', 100000))"),
+        format!("array_join(array_repeat({text}, 100000), '')"),
+        "lpad('x', 2000000000, 'y')".to_owned(),
+        "sequence(id, 90000000)".to_owned(),
+    ] {
+        let error = rows_and_largest_batch(&session, &format!("SELECT {value} FROM range(3)")).await.unwrap_err();
+        assert_eq!(error.class(), Some("UNABLE_TO_ACQUIRE_MEMORY"), "{value}: {error}");
+    }
+}

@@ -1,0 +1,111 @@
+//! DataFusion's optimizer, restricted so that it keeps the meaning of a query and the size of its plan.
+//!
+//! DataFusion assumes that any expression may be evaluated for any row, and any number of times. Here that holds only for
+//! pure expressions (see [`Effects`]). The others see no row that an earlier filter or condition has removed, and are not
+//! copied unless they are deterministic and small.
+
+mod filters;
+mod lowering;
+mod physical;
+mod separation;
+
+use std::sync::Arc;
+
+use datafusion::common::Result;
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
+use datafusion::logical_expr::{Expr, JoinType, LogicalPlan};
+use datafusion::optimizer::optimize_projections::OptimizeProjections;
+use datafusion::optimizer::{ApplyOrder, Optimizer, OptimizerConfig, OptimizerRule};
+
+use crate::functions::effects::Effects;
+use crate::functions::prune::PruneJsonFields;
+pub(crate) use lowering::lowered;
+pub(crate) use physical::restricted;
+
+type Rule = Arc<dyn OptimizerRule + Send + Sync>;
+
+/// The rules for logical plans.
+pub(crate) fn rules() -> Vec<Rule> {
+    let projections = || Arc::new(separation::OptimizeProjections(Arc::new(OptimizeProjections::new()))) as Rule;
+    let adapted = |rule: Rule| -> Vec<Rule> {
+        match rule.name() {
+            // These push the access of a field into the projection that makes the struct, which repeats `from_json`.
+            "extract_leaf_expressions" | "push_down_leaf_projections" => Vec::new(),
+            "eliminate_cross_join" => vec![Arc::new(Unless(has_ordered_join_conditions, rule))],
+            "eliminate_outer_join" => vec![Arc::new(Unless(is_filter_over_computations, rule))],
+            "push_down_limit" => vec![Arc::new(Unless(is_limit_over_state, rule))],
+            // A filter between two projections would keep a column from moving into the branch of CASE that uses it.
+            "push_down_filter" => vec![projections(), Arc::new(filters::PushDownFilters(rule))],
+            "common_sub_expression_eliminate" => vec![Arc::new(separation::EliminateCommonSubexpressions(rule))],
+            "optimize_projections" => vec![projections(), Arc::new(PruneJsonFields)],
+            _ => vec![rule],
+        }
+    };
+    Optimizer::new().rules.into_iter().flat_map(adapted).collect()
+}
+
+/// A rule that is skipped for the plans that meet a condition.
+#[derive(Debug)]
+struct Unless(fn(&LogicalPlan) -> Result<bool>, Rule);
+
+impl OptimizerRule for Unless {
+    fn name(&self) -> &str {
+        self.1.name()
+    }
+
+    fn apply_order(&self) -> Option<ApplyOrder> {
+        self.1.apply_order()
+    }
+
+    fn rewrite(&self, plan: LogicalPlan, config: &dyn OptimizerConfig) -> Result<Transformed<LogicalPlan>> {
+        if self.0(&plan)? { Ok(Transformed::no(plan)) } else { self.1.rewrite(plan, config) }
+    }
+}
+
+/// Below such a projection an offset would change the row ids and seeded random numbers.
+fn is_limit_over_state(plan: &LogicalPlan) -> Result<bool> {
+    Ok(match plan {
+        LogicalPlan::Limit(limit) => {
+            is_limit_over_state(&limit.input)? || projection_effects(&limit.input).is_stateful()
+        }
+        _ => false,
+    })
+}
+
+/// No effects for any other operator.
+fn projection_effects(plan: &LogicalPlan) -> Effects {
+    match plan {
+        LogicalPlan::Projection(projection) => Effects::of_all(&projection.expr),
+        _ => Effects::default(),
+    }
+}
+
+/// The search for an outer join below a filter inlines all projections on the way into the condition, without a limit.
+fn is_filter_over_computations(plan: &LogicalPlan) -> Result<bool> {
+    let LogicalPlan::Filter(filter) = plan else { return Ok(false) };
+    let is_column = |expr: &Expr| match expr {
+        Expr::Alias(alias) => matches!(*alias.expr, Expr::Column(_)),
+        other => matches!(other, Expr::Column(_)),
+    };
+    let (mut below, mut computing) = (&*filter.input, 0);
+    while let LogicalPlan::Projection(projection) = below {
+        computing += usize::from(!projection.expr.iter().all(is_column));
+        below = &projection.input;
+    }
+    Ok(computing > 1)
+}
+
+/// Reordering inner joins reverses the order of their conditions, and takes keys from the filter above them.
+fn has_ordered_join_conditions(plan: &LogicalPlan) -> Result<bool> {
+    let found = plan.apply_with_subqueries(|node| {
+        let is_ordered = match node {
+            LogicalPlan::Join(join) => join.join_type == JoinType::Inner && !Effects::of_all(&join.filter).is_pure(),
+            LogicalPlan::Filter(filter) => {
+                matches!(*filter.input, LogicalPlan::Join(_)) && !Effects::of(&filter.predicate).is_deterministic()
+            }
+            _ => false,
+        };
+        Ok(if is_ordered { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
+    })?;
+    Ok(found == TreeNodeRecursion::Stop)
+}

@@ -1,0 +1,215 @@
+//! Plan nodes for explicit partition operations that DataFusion lacks: `coalesce`, `repartition(1)` and `sortWithinPartitions`.
+
+use std::cmp::Ordering;
+use std::collections::HashSet;
+use std::fmt;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use datafusion::catalog::Session;
+use datafusion::common::tree_node::TreeNodeRecursion;
+use datafusion::common::{DFSchemaRef, DataFusionError, Result as DataFusionResult};
+use datafusion::execution::context::QueryPlanner;
+use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::logical_expr::expr::Sort;
+use datafusion::logical_expr::physical_planning_context::PhysicalPlanningContext;
+use datafusion::logical_expr::{Expr, Extension, LogicalPlan, UserDefinedLogicalNode, UserDefinedLogicalNodeCore};
+use datafusion::physical_expr::{LexOrdering, PhysicalExpr, create_physical_sort_exprs};
+use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties};
+use datafusion::physical_planner::{DefaultPhysicalPlanner, ExtensionPlanner, PhysicalPlanner};
+
+use super::concatenate::ConcatenateExec;
+use super::sort::sorted;
+
+/// A partition operation.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+enum Change {
+    /// Merges adjacent partitions down to at most this count.
+    Coalesce(usize),
+    /// Sorts each partition independently.
+    Sort(Vec<Sort>),
+}
+
+/// The logical plan node of a partition operation.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+struct Layout {
+    input: LogicalPlan,
+    change: Change,
+}
+
+impl PartialOrd for Layout {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        self.input.partial_cmp(&other.input)
+    }
+}
+
+/// The same rows in at most `partitions` partitions, in their order.
+pub fn coalesced(input: LogicalPlan, partitions: usize) -> LogicalPlan {
+    LogicalPlan::Extension(Extension { node: Arc::new(Layout { input, change: Change::Coalesce(partitions.max(1)) }) })
+}
+
+/// The same partitions, each of them sorted.
+pub fn sorted_within_partitions(input: LogicalPlan, order: Vec<Sort>) -> LogicalPlan {
+    LogicalPlan::Extension(Extension { node: Arc::new(Layout { input, change: Change::Sort(order) }) })
+}
+
+/// Whether a node of a plan is `sortWithinPartitions`.
+pub fn is_sort(node: &dyn UserDefinedLogicalNode) -> bool {
+    node.as_any().downcast_ref::<Layout>().is_some_and(|layout| matches!(layout.change, Change::Sort(_)))
+}
+
+impl UserDefinedLogicalNodeCore for Layout {
+    fn name(&self) -> &str {
+        match self.change {
+            Change::Coalesce(_) => "Coalesce",
+            Change::Sort(_) => "SortWithinPartitions",
+        }
+    }
+
+    fn inputs(&self) -> Vec<&LogicalPlan> {
+        vec![&self.input]
+    }
+
+    fn schema(&self) -> &DFSchemaRef {
+        self.input.schema()
+    }
+
+    fn expressions(&self) -> Vec<Expr> {
+        match &self.change {
+            Change::Coalesce(_) => Vec::new(),
+            Change::Sort(order) => order.iter().map(|sort| sort.expr.clone()).collect(),
+        }
+    }
+
+    fn prevent_predicate_push_down_columns(&self) -> HashSet<String> {
+        // Filters can be pushed down: neither operation depends on the row count.
+        HashSet::new()
+    }
+
+    fn fmt_for_explain(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.change {
+            Change::Coalesce(partitions) => write!(f, "Coalesce: {partitions}"),
+            Change::Sort(order) => {
+                let order: Vec<String> = order.iter().map(ToString::to_string).collect();
+                write!(f, "SortWithinPartitions: {}", order.join(", "))
+            }
+        }
+    }
+
+    fn with_exprs_and_inputs(&self, exprs: Vec<Expr>, mut inputs: Vec<LogicalPlan>) -> DataFusionResult<Self> {
+        let change = match &self.change {
+            Change::Coalesce(partitions) => Change::Coalesce(*partitions),
+            Change::Sort(order) => {
+                let sorts = order.iter().zip(exprs);
+                Change::Sort(sorts.map(|(sort, expr)| Sort::new(expr, sort.asc, sort.nulls_first)).collect())
+            }
+        };
+        match inputs.pop() {
+            Some(input) => Ok(Self { input, change }),
+            None => Err(DataFusionError::Internal("partitions of no relation".to_owned())),
+        }
+    }
+
+    fn necessary_children_exprs(&self, output_columns: &[usize]) -> Option<Vec<Vec<usize>>> {
+        Some(vec![output_columns.to_vec()])
+    }
+}
+
+/// DataFusion's planner, extended with this module's nodes.
+#[derive(Debug)]
+pub(super) struct Planner;
+
+#[async_trait]
+impl QueryPlanner for Planner {
+    async fn create_physical_plan(
+        &self,
+        plan: &LogicalPlan,
+        session: &dyn Session,
+    ) -> DataFusionResult<Arc<dyn ExecutionPlan>> {
+        let planner = DefaultPhysicalPlanner::with_extension_planners(vec![Arc::new(LayoutPlanner)]);
+        let plan = &crate::optimizer::lowered(plan.clone())?;
+        super::batch_size::bound_batches(planner.create_physical_plan(plan, session).await?, session).await
+    }
+}
+
+struct LayoutPlanner;
+
+#[async_trait]
+impl ExtensionPlanner for LayoutPlanner {
+    async fn plan_extension(
+        &self,
+        _planner: &dyn PhysicalPlanner,
+        node: &dyn UserDefinedLogicalNode,
+        _logical_inputs: &[&LogicalPlan],
+        physical_inputs: &[Arc<dyn ExecutionPlan>],
+        session: &dyn Session,
+        context: &PhysicalPlanningContext,
+    ) -> DataFusionResult<Option<Arc<dyn ExecutionPlan>>> {
+        let (Some(layout), [input]) = (node.as_any().downcast_ref::<Layout>(), physical_inputs) else {
+            return Ok(None);
+        };
+        let input = Arc::clone(input);
+        Ok(Some(match &layout.change {
+            Change::Coalesce(partitions) => Arc::new(ConcatenateExec::new(input, *partitions)),
+            Change::Sort(order) => {
+                let schema = layout.input.schema();
+                let order = create_physical_sort_exprs(order, schema, session.execution_props(), context)?;
+                match LexOrdering::new(order) {
+                    Some(order) => Arc::new(SortWithinExec { order, input }),
+                    None => input,
+                }
+            }
+        }))
+    }
+}
+
+/// Sorts each partition. The optimizer would remove DataFusion's own sort, because no parent requires the ordering.
+#[derive(Debug)]
+pub(super) struct SortWithinExec {
+    order: LexOrdering,
+    input: Arc<dyn ExecutionPlan>,
+}
+
+impl DisplayAs for SortWithinExec {
+    fn fmt_as(&self, _t: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "SortWithinExec: [{}]", self.order)
+    }
+}
+
+impl ExecutionPlan for SortWithinExec {
+    fn name(&self) -> &str {
+        "SortWithinExec"
+    }
+
+    fn properties(&self) -> &Arc<PlanProperties> {
+        // Do not advertise the ordering, so that no parent relies on it.
+        self.input.properties()
+    }
+
+    fn children(&self) -> Vec<&Arc<dyn ExecutionPlan>> {
+        vec![&self.input]
+    }
+
+    fn benefits_from_input_partitioning(&self) -> Vec<bool> {
+        vec![false]
+    }
+
+    fn apply_expressions(
+        &self,
+        f: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> DataFusionResult<TreeNodeRecursion>,
+    ) -> DataFusionResult<TreeNodeRecursion> {
+        datafusion::physical_plan::apply_expression_roots(self.order.iter().map(|sort| &sort.expr), f)
+    }
+
+    fn with_new_children(
+        self: Arc<Self>,
+        mut children: Vec<Arc<dyn ExecutionPlan>>,
+    ) -> DataFusionResult<Arc<dyn ExecutionPlan>> {
+        Ok(Arc::new(Self { order: self.order.clone(), input: children.swap_remove(0) }))
+    }
+
+    fn execute(&self, partition: usize, context: Arc<TaskContext>) -> DataFusionResult<SendableRecordBatchStream> {
+        let rows = self.input.execute(partition, Arc::clone(&context))?;
+        Ok(sorted(rows, self.order.clone(), context))
+    }
+}

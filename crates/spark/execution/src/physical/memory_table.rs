@@ -1,0 +1,170 @@
+//! Batches in memory as a table. DataFusion's own redistributes them by their size, so that rows lose their order.
+
+use std::fmt;
+use std::sync::Arc;
+
+use arrow::array::RecordBatch;
+use arrow::datatypes::SchemaRef;
+use datafusion::catalog::{Session, TableProvider};
+use datafusion::common::tree_node::TreeNodeRecursion;
+use datafusion::common::{DataFusionError, Result as DataFusionResult, Statistics};
+use datafusion::datasource::TableType;
+use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::logical_expr::Expr;
+use datafusion::physical_expr::{EquivalenceProperties, PhysicalExpr};
+use datafusion::physical_plan::common::compute_record_batch_statistics;
+use datafusion::physical_plan::execution_plan::{Boundedness, EmissionType};
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use datafusion::physical_plan::{
+    DisplayAs, DisplayFormatType, ExecutionPlan, Partitioning, PlanProperties, StatisticsArgs,
+};
+
+use crate::table_scan::{Planned, table_scan};
+
+/// Batches by partition; partitions and the rows in them stay in their order.
+#[derive(Debug)]
+pub struct MemoryTable {
+    schema: SchemaRef,
+    partitions: Arc<[Vec<RecordBatch>]>,
+}
+
+impl MemoryTable {
+    /// The table of these partitions; without any it has an empty one.
+    pub fn new(schema: SchemaRef, mut partitions: Vec<Vec<RecordBatch>>) -> Self {
+        if partitions.is_empty() {
+            partitions.push(Vec::new());
+        }
+        Self { schema, partitions: partitions.into() }
+    }
+
+    /// A single batch in as many partitions as Spark makes of local rows on this number of cores.
+    pub fn sliced(&self, cores: usize) -> Option<Self> {
+        let [partition] = &*self.partitions else { return None };
+        let [batch] = partition.as_slice() else { return None };
+        let slices = cores.min(batch.num_rows());
+        let start = |slice: usize| slice * batch.num_rows() / slices;
+        let partitions = (0..slices).map(|slice| vec![batch.slice(start(slice), start(slice + 1) - start(slice))]);
+        Some(Self::new(Arc::clone(&self.schema), partitions.collect()))
+    }
+
+    /// The plan that reads some of the columns.
+    pub fn plan(&self, projection: Option<&Vec<usize>>) -> DataFusionResult<Arc<dyn ExecutionPlan>> {
+        let schema = match projection {
+            Some(wanted) => Arc::new(self.schema.project(wanted)?),
+            None => Arc::clone(&self.schema),
+        };
+        let properties = PlanProperties::new(
+            EquivalenceProperties::new(schema),
+            Partitioning::UnknownPartitioning(self.partitions.len()),
+            EmissionType::Incremental,
+            Boundedness::Bounded,
+        );
+        Ok(Arc::new(MemoryScan {
+            stored: Arc::clone(&self.schema),
+            partitions: Arc::clone(&self.partitions),
+            projection: projection.cloned(),
+            properties: Arc::new(properties),
+        }))
+    }
+}
+
+impl TableProvider for MemoryTable {
+    fn schema(&self) -> SchemaRef {
+        Arc::clone(&self.schema)
+    }
+
+    fn table_type(&self) -> TableType {
+        TableType::Temporary
+    }
+
+    table_scan!(planned);
+}
+
+impl MemoryTable {
+    fn planned<'a>(
+        &'a self,
+        _state: &'a dyn Session,
+        projection: Option<&'a Vec<usize>>,
+        _filters: &'a [Expr],
+        _limit: Option<usize>,
+    ) -> Planned<'a> {
+        Box::pin(async move { self.plan(projection) })
+    }
+}
+
+/// Reads a [`MemoryTable`].
+struct MemoryScan {
+    /// The schema of the batches, of which `projection` takes some columns.
+    stored: SchemaRef,
+    partitions: Arc<[Vec<RecordBatch>]>,
+    projection: Option<Vec<usize>>,
+    properties: Arc<PlanProperties>,
+}
+
+impl fmt::Debug for MemoryScan {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("MemoryScan").field("projection", &self.projection).finish_non_exhaustive()
+    }
+}
+
+impl DisplayAs for MemoryScan {
+    fn fmt_as(&self, _t: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let rows: usize = self.partitions.iter().flatten().map(RecordBatch::num_rows).sum();
+        write!(f, "MemoryScan: partitions={}, rows={rows}", self.partitions.len())
+    }
+}
+
+impl ExecutionPlan for MemoryScan {
+    fn name(&self) -> &str {
+        "MemoryScan"
+    }
+
+    fn properties(&self) -> &Arc<PlanProperties> {
+        &self.properties
+    }
+
+    fn children(&self) -> Vec<&Arc<dyn ExecutionPlan>> {
+        Vec::new()
+    }
+
+    fn apply_expressions(
+        &self,
+        _f: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> DataFusionResult<TreeNodeRecursion>,
+    ) -> DataFusionResult<TreeNodeRecursion> {
+        Ok(TreeNodeRecursion::Continue)
+    }
+
+    fn with_new_children(
+        self: Arc<Self>,
+        _children: Vec<Arc<dyn ExecutionPlan>>,
+    ) -> DataFusionResult<Arc<dyn ExecutionPlan>> {
+        Ok(self)
+    }
+
+    fn execute(&self, partition: usize, _context: Arc<TaskContext>) -> DataFusionResult<SendableRecordBatchStream> {
+        let (partitions, projection) = (Arc::clone(&self.partitions), self.projection.clone());
+        let count = partitions
+            .get(partition)
+            .map(Vec::len)
+            .ok_or_else(|| DataFusionError::Internal(format!("a scan has no partition {partition}")))?;
+        let batches = (0..count).map(move |number| {
+            let batch = &partitions[partition][number];
+            let batch = projection.as_ref().map_or_else(|| Ok(batch.clone()), |wanted| batch.project(wanted))?;
+            Ok::<_, DataFusionError>(batch)
+        });
+        let schema = Arc::clone(self.properties.eq_properties.schema());
+        Ok(Box::pin(RecordBatchStreamAdapter::new(schema, futures::stream::iter(batches))))
+    }
+
+    fn statistics_from_inputs(
+        &self,
+        _inputs: &[Arc<Statistics>],
+        arguments: &StatisticsArgs,
+    ) -> DataFusionResult<Arc<Statistics>> {
+        let partitions = match arguments.partition() {
+            Some(one) => self.partitions.get(one..=one).unwrap_or_default(),
+            None => &self.partitions,
+        };
+        Ok(Arc::new(compute_record_batch_statistics(partitions, &self.stored, self.projection.clone())))
+    }
+}

@@ -1,0 +1,200 @@
+//! The order of rows. Spark reads one task per partition of a topic, keeps a partition's order through every narrow operation and
+//! takes partitions one after another; `union`, `coalesce`, `limit`, `first` and a write after `orderBy` depend on it. DataFusion
+//! treats rows as a set unless the plan sorts them, so two rules around its own put the order back.
+
+use std::sync::Arc;
+
+use datafusion::common::Result as DataFusionResult;
+use datafusion::common::config::ConfigOptions;
+use datafusion::datasource::physical_plan::{FileGroup, FileScanConfig, FileScanConfigBuilder};
+use datafusion::datasource::source::DataSourceExec;
+use datafusion::physical_expr::{Distribution, OrderingRequirements};
+use datafusion::physical_optimizer::PhysicalOptimizerRule;
+use datafusion::physical_optimizer::output_requirements::OutputRequirementExec;
+use datafusion::physical_plan::aggregates::{AggregateExec, AggregateMode};
+use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
+use datafusion::physical_plan::joins::{CrossJoinExec, HashJoinExec, NestedLoopJoinExec};
+use datafusion::physical_plan::limit::{GlobalLimitExec, LocalLimitExec};
+use datafusion::physical_plan::repartition::RepartitionExec;
+use datafusion::physical_plan::sorts::sort::SortExec;
+use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties, Partitioning, replace_children_if_necessary};
+
+use super::concatenate::ConcatenateExec;
+use super::steps::{StepsExec, is_step, split_steps};
+use crate::physical::per_partition::PerPartitionExec;
+
+/// Aggregate functions whose result depends on the order of the rows.
+const ORDERED_FUNCTIONS: [&str; 11] = [
+    "first_value",
+    "last_value",
+    "nth_value",
+    "array_agg",
+    "collect_list",
+    "collect_set",
+    "string_agg",
+    "listagg",
+    "mode",
+    "max_by",
+    "min_by",
+];
+
+/// The operator of the Delta library that reads a table's files.
+const DELTA_SCAN: &str = "DeltaScanExec";
+
+/// Whether an aggregation gives another result when its rows come in another order.
+fn is_ordered(aggregate: &AggregateExec) -> bool {
+    aggregate.aggr_expr().iter().any(|call| ORDERED_FUNCTIONS.contains(&call.fun().name().to_lowercase().as_str()))
+}
+
+/// Whether an aggregation merges the moments of all partitions; the last digits depend on their order.
+fn merges_moments(aggregate: &AggregateExec) -> bool {
+    *aggregate.mode() == AggregateMode::Final
+        && aggregate.aggr_expr().iter().any(|call| crate::aggregates::uses_moments(call.fun()))
+}
+
+/// Whether a plan takes the first rows and leaves the others out.
+fn is_limit(plan: &dyn ExecutionPlan) -> bool {
+    plan.is::<GlobalLimitExec>() || plan.is::<LocalLimitExec>() || plan.fetch().is_some()
+}
+
+type Plan = Arc<dyn ExecutionPlan>;
+
+/// The plan with each child changed.
+pub(super) fn with_children(plan: Plan, change: impl Fn(Plan) -> DataFusionResult<Plan>) -> DataFusionResult<Plan> {
+    let children = plan.children().into_iter().map(|child| change(Arc::clone(child)));
+    let children = children.collect::<DataFusionResult<Vec<_>>>()?;
+    if children.is_empty() { Ok(plan) } else { replace_children_if_necessary(plan, children) }
+}
+
+/// Keeps DataFusion from dropping an `orderBy` whose order some operator above it needs without saying so. It drops the others, as
+/// Spark's `EliminateSorts` does.
+#[derive(Debug)]
+pub(super) struct KeepSorts;
+
+impl KeepSorts {
+    fn apply(plan: Plan, matters: bool) -> DataFusionResult<Plan> {
+        if let Some(sort) = plan.downcast_ref::<SortExec>() {
+            let (order, fetch) = (sort.expr().clone(), sort.fetch());
+            // What an inner sort did is done again here, except that it may have chosen rows.
+            let plan = with_children(plan, |child| Self::apply(child, false))?;
+            if !matters {
+                return Ok(plan);
+            }
+            let required = Some(OrderingRequirements::from(order));
+            return Ok(Arc::new(OutputRequirementExec::new(plan, required, Distribution::SinglePartition, fetch)));
+        }
+        let below = match plan.downcast_ref::<AggregateExec>() {
+            Some(aggregate) => is_ordered(aggregate),
+            None if plan.is::<HashJoinExec>() || plan.is::<CrossJoinExec>() || plan.is::<NestedLoopJoinExec>() => false,
+            None => matters || is_limit(plan.as_ref()) || plan.is::<PerPartitionExec>(),
+        };
+        // The requirement of the whole query is there already.
+        if plan.is::<OutputRequirementExec>() {
+            return with_children(plan, |child| match child.is::<SortExec>() {
+                true => with_children(child, |below| Self::apply(below, false)),
+                false => Self::apply(child, below),
+            });
+        }
+        with_children(plan, |child| Self::apply(child, below))
+    }
+}
+
+impl PhysicalOptimizerRule for KeepSorts {
+    fn optimize(&self, plan: Plan, _config: &ConfigOptions) -> DataFusionResult<Plan> {
+        Self::apply(plan, true)
+    }
+
+    fn name(&self) -> &str {
+        "KeepSorts"
+    }
+
+    fn schema_check(&self) -> bool {
+        true
+    }
+}
+
+/// Takes out what mixes the rows of a partition, and joins partitions in their order, wherever the result shows it. Work on few
+/// partitions is spread over the cores by batches instead.
+#[derive(Debug)]
+pub(super) struct KeepOrder;
+
+impl KeepOrder {
+    fn apply(plan: Plan, matters: bool, cores: usize) -> DataFusionResult<Plan> {
+        if matters && plan.name() == DELTA_SCAN {
+            return with_children(plan, |files| match one_after_another(&files) {
+                Some(in_order) => Ok(in_order),
+                None if files.is::<CoalescePartitionsExec>() => Ok(files),
+                None => Self::apply(files, true, cores),
+            });
+        }
+        if matters {
+            if let Some(input) = dealt_out(&plan) {
+                return Self::apply(input, true, cores);
+            }
+            if is_step(plan.as_ref()) {
+                return Self::steps(plan, cores);
+            }
+        }
+        let below = match plan.downcast_ref::<AggregateExec>() {
+            Some(aggregate) => is_ordered(aggregate) || merges_moments(aggregate),
+            None if plan.is::<SortExec>() => false,
+            None => matters || is_limit(plan.as_ref()),
+        };
+        let plan = with_children(plan, |child| Self::apply(child, below, cores))?;
+        let Some(joined) = plan.downcast_ref::<CoalescePartitionsExec>().filter(|_| below) else { return Ok(plan) };
+        if joined.input().output_partitioning().partition_count() == 1 {
+            return Ok(plan);
+        }
+        let in_order: Plan = Arc::new(ConcatenateExec::new(Arc::clone(joined.input()), 1));
+        Ok(match plan.fetch() {
+            Some(fetch) => Arc::new(GlobalLimitExec::new(in_order, 0, Some(fetch))),
+            None => in_order,
+        })
+    }
+
+    /// Projections and filters, of which there may be several, and what they read from.
+    fn steps(plan: Plan, cores: usize) -> DataFusionResult<Plan> {
+        let (steps, input) = split_steps(plan);
+        let spread = dealt_out(&input);
+        let is_spread = spread.is_some();
+        let mut plan = Self::apply(spread.unwrap_or(input), true, cores)?;
+        for step in steps {
+            plan = replace_children_if_necessary(step, vec![plan])?;
+        }
+        Ok(if is_spread { Arc::new(StepsExec::new(plan, cores)) } else { plan })
+    }
+}
+
+/// Files that are read at the same time and joined, read by one task instead. A Delta table with deletion vectors takes its files
+/// in no other form.
+fn one_after_another(plan: &Plan) -> Option<Plan> {
+    let joined = plan.downcast_ref::<CoalescePartitionsExec>().filter(|joined| joined.fetch().is_none())?;
+    let source = joined.input().downcast_ref::<DataSourceExec>()?;
+    let scan = source.data_source().downcast_ref::<FileScanConfig>()?;
+    let files = scan.file_groups.iter().flat_map(|group| group.files().iter().cloned()).collect();
+    let scan = FileScanConfigBuilder::from(scan.clone())
+        .with_file_groups(vec![FileGroup::new(files)])
+        .with_output_partitioning(Some(Partitioning::UnknownPartitioning(1)))
+        .build();
+    Some(DataSourceExec::from_data_source(scan))
+}
+
+/// What an operator reads from that deals batches out to partitions in turn.
+fn dealt_out(plan: &Plan) -> Option<Plan> {
+    let repartition = plan.downcast_ref::<RepartitionExec>()?;
+    matches!(repartition.partitioning(), Partitioning::RoundRobinBatch(_)).then(|| Arc::clone(repartition.input()))
+}
+
+impl PhysicalOptimizerRule for KeepOrder {
+    fn optimize(&self, plan: Plan, config: &ConfigOptions) -> DataFusionResult<Plan> {
+        Self::apply(plan, true, config.execution.target_partitions)
+    }
+
+    fn name(&self) -> &str {
+        "KeepOrder"
+    }
+
+    fn schema_check(&self) -> bool {
+        true
+    }
+}

@@ -1,0 +1,131 @@
+//! Gives `rand`, `monotonically_increasing_id` and their like a new state for each partition of a projection or filter.
+//! DataFusion does not tell a function which partition it computes.
+
+use std::fmt;
+use std::sync::Arc;
+
+use arrow::datatypes::Schema;
+use datafusion::common::Result;
+use datafusion::common::config::ConfigOptions;
+use datafusion::common::tree_node::{Transformed, TransformedResult as _, TreeNode as _, TreeNodeRecursion};
+use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
+use datafusion::physical_optimizer::PhysicalOptimizerRule;
+use datafusion::physical_plan::filter::{FilterExec, FilterExecBuilder};
+use datafusion::physical_plan::projection::ProjectionExec;
+use datafusion::physical_plan::{
+    DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties, replace_children_if_necessary,
+};
+
+use crate::functions::compiled::{Compiled, effects_of};
+use crate::functions::udf::{SparkFunction, is_random};
+
+type Plan = Arc<dyn ExecutionPlan>;
+type Part = Arc<dyn PhysicalExpr>;
+
+fn has_state(expr: &Part) -> bool {
+    !effects_of(expr).is_deterministic()
+}
+
+/// The expression with its functions as they are at the start of a partition.
+fn restarted(expr: &Part, partition: usize, options: &Arc<ConfigOptions>) -> Result<Part> {
+    let restart = |part: Part| {
+        let Some(call) = part.downcast_ref::<ScalarFunctionExpr>() else { return Ok(Transformed::no(part)) };
+        let function = match Compiled::of(call.fun()) {
+            Some(compiled) if compiled.effects().is_deterministic() => None,
+            Some(compiled) => Some(compiled.with_parts(|part| restarted(part, partition, options))?),
+            None if is_random(call.name()) => SparkFunction::for_partition(call.fun(), partition),
+            None => None,
+        };
+        let Some(function) = function else { return Ok(Transformed::no(part)) };
+
+        let (args, returns) = (call.args().to_vec(), call.return_field(&Schema::empty())?);
+        let call = ScalarFunctionExpr::new(call.name(), Arc::new(function), args, returns, Arc::clone(options));
+        Ok(Transformed::yes(Arc::new(call) as Part))
+    };
+    Arc::clone(expr).transform_up(restart).data()
+}
+
+/// Must run before the rules that move projections and add partitions.
+#[derive(Debug)]
+pub(crate) struct StatePerPartition;
+
+impl PhysicalOptimizerRule for StatePerPartition {
+    fn optimize(&self, plan: Plan, _config: &ConfigOptions) -> Result<Plan> {
+        plan.transform_up(|step| {
+            let projects =
+                step.downcast_ref::<ProjectionExec>().is_some_and(|p| p.expr().iter().any(|e| has_state(&e.expr)));
+            let filters = step.downcast_ref::<FilterExec>().is_some_and(|filter| has_state(filter.predicate()));
+            Ok(if projects || filters {
+                Transformed::yes(Arc::new(PerPartitionExec(step)) as Plan)
+            } else {
+                Transformed::no(step)
+            })
+        })
+        .data()
+    }
+
+    fn name(&self) -> &str {
+        "StatePerPartition"
+    }
+
+    fn schema_check(&self) -> bool {
+        true
+    }
+}
+
+/// Takes the place of a projection or filter.
+#[derive(Debug)]
+pub(crate) struct PerPartitionExec(Plan);
+
+impl DisplayAs for PerPartitionExec {
+    fn fmt_as(&self, format: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt_as(format, f)
+    }
+}
+
+impl ExecutionPlan for PerPartitionExec {
+    fn name(&self) -> &str {
+        "PerPartitionExec"
+    }
+
+    fn properties(&self) -> &Arc<PlanProperties> {
+        self.0.properties()
+    }
+
+    fn children(&self) -> Vec<&Plan> {
+        self.0.children()
+    }
+
+    // It does, but DataFusion would then move a sort below it and give the rows other values.
+    fn maintains_input_order(&self) -> Vec<bool> {
+        vec![false]
+    }
+
+    fn benefits_from_input_partitioning(&self) -> Vec<bool> {
+        vec![false]
+    }
+
+    fn apply_expressions(
+        &self,
+        visit: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>,
+    ) -> Result<TreeNodeRecursion> {
+        self.0.apply_expressions(visit)
+    }
+
+    fn with_new_children(self: Arc<Self>, children: Vec<Plan>) -> Result<Plan> {
+        Ok(Arc::new(Self(replace_children_if_necessary(Arc::clone(&self.0), children)?)))
+    }
+
+    fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
+        let (input, options) = (Arc::clone(self.children()[0]), Arc::clone(context.session_config().options()));
+        let restarted = |expr: &Part| restarted(expr, partition, &options);
+        if let Some(filter) = self.0.downcast_ref::<FilterExec>() {
+            let filter = FilterExecBuilder::from(filter).with_predicate(restarted(filter.predicate())?).build()?;
+            return crate::physical::execute_unsliced(&filter, partition, context);
+        }
+        let exprs = self.0.downcast_ref::<ProjectionExec>().into_iter().flat_map(ProjectionExec::expr);
+        let exprs = exprs.map(|e| Ok((restarted(&e.expr)?, e.alias.clone()))).collect::<Result<Vec<_>>>()?;
+        ProjectionExec::try_new(exprs, input)?.execute(partition, context)
+    }
+}

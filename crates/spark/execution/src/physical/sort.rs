@@ -1,0 +1,168 @@
+//! Sorts of many rows. DataFusion sorts the batches as they come and merges them; merging costs less when they are larger and fewer.
+
+use std::fmt;
+use std::sync::Arc;
+
+use arrow::array::{Array, ArrayRef, AsArray, RecordBatch, RecordBatchOptions};
+use arrow::compute::BatchCoalescer;
+use arrow::datatypes::{DataType, SchemaRef};
+use arrow::error::ArrowError;
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
+use datafusion::common::{DataFusionError, Result as DataFusionResult};
+use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::physical_expr::{LexOrdering, PhysicalExpr};
+use datafusion::physical_plan::sorts::sort::SortExec;
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use datafusion::physical_plan::{
+    DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties, replace_children_if_necessary,
+};
+use futures::{StreamExt, TryStreamExt};
+
+use super::batch_size::with_batch_size;
+use super::stream_input::StreamInput;
+use crate::limits::{BATCH_ROWS, SORT_BATCH_ROWS};
+use crate::memory::{pool_bytes, sort_batch_bytes};
+
+/// A sort of all rows on larger batches.
+#[derive(Debug)]
+pub(super) struct LargeSortExec {
+    sort: Arc<dyn ExecutionPlan>,
+    order: LexOrdering,
+    input: Arc<dyn ExecutionPlan>,
+}
+
+impl LargeSortExec {
+    /// In the place of a sort of all rows; one that keeps only the first ones stays as it is.
+    pub(super) fn replace(plan: Arc<dyn ExecutionPlan>) -> DataFusionResult<Transformed<Arc<dyn ExecutionPlan>>> {
+        let Some(sort) = plan.downcast_ref::<SortExec>().filter(|sort| sort.fetch().is_none()) else {
+            return Ok(Transformed::no(plan));
+        };
+        let (order, input) = (sort.expr().clone(), Arc::clone(sort.input()));
+        Ok(Transformed::yes(Arc::new(Self { sort: plan, order, input })))
+    }
+}
+
+impl DisplayAs for LargeSortExec {
+    fn fmt_as(&self, kind: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Large")?;
+        self.sort.fmt_as(kind, f)
+    }
+}
+
+impl ExecutionPlan for LargeSortExec {
+    fn name(&self) -> &str {
+        "LargeSortExec"
+    }
+
+    fn properties(&self) -> &Arc<PlanProperties> {
+        self.sort.properties()
+    }
+
+    fn children(&self) -> Vec<&Arc<dyn ExecutionPlan>> {
+        vec![&self.input]
+    }
+
+    fn apply_expressions(
+        &self,
+        f: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> DataFusionResult<TreeNodeRecursion>,
+    ) -> DataFusionResult<TreeNodeRecursion> {
+        self.sort.apply_expressions(f)
+    }
+
+    fn with_new_children(
+        self: Arc<Self>,
+        children: Vec<Arc<dyn ExecutionPlan>>,
+    ) -> DataFusionResult<Arc<dyn ExecutionPlan>> {
+        Ok(Self::replace(replace_children_if_necessary(Arc::clone(&self.sort), children)?)?.data)
+    }
+
+    fn execute(&self, partition: usize, context: Arc<TaskContext>) -> DataFusionResult<SendableRecordBatchStream> {
+        let rows = self.input.execute(partition, Arc::clone(&context))?;
+        Ok(sorted(rows, self.order.clone(), context))
+    }
+}
+
+/// The rows in order; what does not fit into memory is merged from files.
+pub(super) fn sorted(
+    mut rows: SendableRecordBatchStream,
+    order: LexOrdering,
+    context: Arc<TaskContext>,
+) -> SendableRecordBatchStream {
+    let schema = rows.schema();
+    if schema.fields().is_empty() {
+        return rows;
+    }
+    let none = Arc::clone(&schema);
+    let result = async move {
+        let first = loop {
+            match rows.next().await.transpose()? {
+                Some(batch) if batch.num_rows() == 0 => {}
+                Some(batch) => break batch,
+                None => {
+                    let none = RecordBatchStreamAdapter::new(none, futures::stream::empty());
+                    return Ok(Box::pin(none) as SendableRecordBatchStream);
+                }
+            }
+        };
+        let batch_rows = batch_rows(&first, &context)?;
+        let rows = futures::stream::iter([Ok(first)]).chain(rows).boxed();
+        let input = StreamInput::plan(larger(rows, none, batch_rows))?;
+        let sorted = SortExec::new(order, input).execute(0, with_batch_size(&context, batch_rows))?;
+        Ok::<SendableRecordBatchStream, DataFusionError>(sorted)
+    };
+    let sorted = futures::stream::once(result).try_flatten();
+    // The texts of a merged batch lie in the buffers of all batches that were merged: keeping it would keep them all in memory.
+    let compacted = sorted.and_then(|batch| std::future::ready(compact(&batch).map_err(DataFusionError::from)));
+    let usual = compacted.map_ok(|batch| {
+        let starts = (0..batch.num_rows()).step_by(BATCH_ROWS);
+        let cut = starts
+            .map(move |from| Ok::<_, DataFusionError>(batch.slice(from, (batch.num_rows() - from).min(BATCH_ROWS))));
+        futures::stream::iter(cut)
+    });
+    Box::pin(RecordBatchStreamAdapter::new(schema, usual.try_flatten()))
+}
+
+/// How many rows a batch is to have, by the length of the first ones: a small part of the memory that there is.
+fn batch_rows(first: &RecordBatch, context: &TaskContext) -> DataFusionResult<usize> {
+    let bytes = sort_batch_bytes(pool_bytes(context.memory_pool().as_ref()));
+    let row = compact(first)?.get_array_memory_size().div_ceil(first.num_rows().max(1)).max(1);
+    Ok((bytes / row).clamp(1, SORT_BATCH_ROWS))
+}
+
+type Rows = futures::stream::BoxStream<'static, DataFusionResult<RecordBatch>>;
+
+/// The same rows in batches of another size.
+fn larger(rows: Rows, schema: SchemaRef, batch_rows: usize) -> SendableRecordBatchStream {
+    let batches = BatchCoalescer::new(Arc::clone(&schema), batch_rows);
+    let rows = futures::stream::try_unfold((rows, batches, false), |(mut rows, mut batches, mut ended)| async move {
+        loop {
+            if let Some(batch) = batches.next_completed_batch() {
+                return Ok::<_, DataFusionError>(Some((compact(&batch)?, (rows, batches, ended))));
+            }
+            if ended {
+                return Ok(None);
+            }
+            match rows.next().await.transpose()? {
+                Some(batch) => batches.push_batch(batch)?,
+                None => {
+                    ended = true;
+                    batches.finish_buffered_batch()?;
+                }
+            }
+        }
+    });
+    Box::pin(RecordBatchStreamAdapter::new(schema, rows))
+}
+
+/// The same rows without the bytes that only others need: a view of a text keeps the whole buffer that the text is in.
+pub fn compact(batch: &RecordBatch) -> Result<RecordBatch, ArrowError> {
+    let columns = batch.columns().iter().map(|column| -> ArrayRef {
+        match column.data_type() {
+            DataType::Utf8View => Arc::new(column.as_string_view().gc()),
+            DataType::BinaryView => Arc::new(column.as_binary_view().gc()),
+            _ => Arc::clone(column),
+        }
+    });
+    let options = RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));
+    RecordBatch::try_new_with_options(batch.schema(), columns.collect(), &options)
+}

@@ -1,0 +1,36 @@
+//! `TableProvider::scan` of our tables, without `async_trait`.
+//!
+//! The compiler proves for every boxed future that it may go to another thread. With the lifetime bounds that `async_trait` writes, it
+//! does so again for each method, and a proof about DataFusion's plans takes seconds; without bounds it remembers the first. Methods of
+//! our own traits return a `BoxFuture<'a, _>` for the same reason.
+
+/// The method `scan`, which hands over to an inherent method with one lifetime.
+#[macro_export]
+macro_rules! table_scan {
+    ($planned:ident) => {
+        fn scan<'s, 'state, 'columns, 'filters, 'future>(
+            &'s self,
+            state: &'state dyn datafusion::catalog::Session,
+            projection: Option<&'columns Vec<usize>>,
+            filters: &'filters [datafusion::logical_expr::Expr],
+            limit: Option<usize>,
+        ) -> $crate::table_scan::Planned<'future>
+        where
+            's: 'future,
+            'state: 'future,
+            'columns: 'future,
+            'filters: 'future,
+            Self: 'future,
+        {
+            self.$planned(state, projection, filters, limit)
+        }
+    };
+}
+
+pub use table_scan;
+
+/// The plan of a scan.
+pub type Planned<'a> = futures::future::BoxFuture<
+    'a,
+    datafusion::error::Result<std::sync::Arc<dyn datafusion::physical_plan::ExecutionPlan>>,
+>;

@@ -1,0 +1,67 @@
+//! `max_by` and `min_by`, and with them `max` and `min` of arrays and structs.
+
+use arrow::array::{Array, ArrayRef, make_comparator};
+use arrow::compute::SortOptions;
+use arrow::datatypes::DataType;
+use datafusion::common::{Result, ScalarValue};
+use datafusion::logical_expr::Accumulator;
+
+use super::Aggregator;
+
+/// The value at the greatest or least key. Of equal keys the last one counts; null keys do not.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub struct Extreme {
+    pub is_max: bool,
+    pub value: ScalarValue,
+    pub key: ScalarValue,
+}
+
+impl Aggregator for Extreme {
+    fn name(&self) -> &'static str {
+        if self.is_max { "max_by" } else { "min_by" }
+    }
+
+    fn returns(&self) -> DataType {
+        self.value.data_type()
+    }
+
+    fn state(&self) -> Vec<DataType> {
+        vec![self.value.data_type(), self.key.data_type()]
+    }
+
+    fn accumulator(&self) -> Result<Box<dyn Accumulator>> {
+        Ok(Box::new(self.clone()))
+    }
+}
+
+impl Accumulator for Extreme {
+    fn update_batch(&mut self, columns: &[ArrayRef]) -> Result<()> {
+        let (values, keys) = (&columns[0], &columns[1]);
+        let order = SortOptions { descending: !self.is_max, nulls_first: self.is_max };
+        let (compare, nulls) = (make_comparator(keys, keys, order)?, keys.logical_nulls());
+        let rows = (0..keys.len()).filter(|row| nulls.as_ref().is_none_or(|nulls| nulls.is_valid(*row)));
+        if let Some(best) = rows.max_by(|a, b| compare(*a, *b))
+            && (self.key.is_null() || make_comparator(keys, &self.key.to_array()?, order)?(best, 0).is_ge())
+        {
+            self.key = ScalarValue::try_from_array(keys, best)?.compacted();
+            self.value = ScalarValue::try_from_array(values, best)?.compacted();
+        }
+        Ok(())
+    }
+
+    fn merge_batch(&mut self, states: &[ArrayRef]) -> Result<()> {
+        self.update_batch(states)
+    }
+
+    fn state(&mut self) -> Result<Vec<ScalarValue>> {
+        Ok(vec![self.value.clone(), self.key.clone()])
+    }
+
+    fn evaluate(&mut self) -> Result<ScalarValue> {
+        Ok(self.value.clone())
+    }
+
+    fn size(&self) -> usize {
+        self.value.size() + self.key.size()
+    }
+}

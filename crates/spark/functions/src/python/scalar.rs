@@ -1,0 +1,424 @@
+//! Functions of `udf` and `pandas_udf` over columns: a worker process takes Arrow and gives Arrow. Workers are kept for a while
+//! and used again, each by one partition at a time.
+
+use std::collections::HashSet;
+use std::ffi::OsString;
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::io::{BufReader, Read, Write};
+use std::path::PathBuf;
+use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
+use std::sync::{Arc, LazyLock};
+use std::time::{Duration, Instant};
+
+use andiron_plan::spec::PythonUdf;
+use arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions};
+use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
+use arrow::ipc::reader::StreamReader;
+use arrow::ipc::writer::StreamWriter;
+use parking_lot::Mutex;
+use tempfile::TempDir;
+
+use super::UserCode;
+use super::worker::{Tail, python};
+use crate::conf::Conf;
+use crate::job::Job;
+use crate::limits::{WORKER_ANSWER_BYTES_MAX, WORKER_FUNCTIONS_MAX, WORKERS_IDLE_MAX, WORKERS_IDLE_SECONDS};
+use crate::{Exception, SparkError, types};
+
+const WORKER: &str = include_str!("functions.py");
+
+/// PySpark's numbers for functions of rows, series and arrays.
+const SCALAR: [i32; 6] = [100, 101, 200, 204, 250, 251];
+
+/// One call of a Python function.
+pub struct PythonFunction {
+    udf: PythonUdf,
+    /// The names of the arguments that were given by name.
+    names: Vec<Option<String>>,
+    zone: String,
+    returns: DataType,
+    /// An Arrow stream that says nothing but the type of the result.
+    result: Vec<u8>,
+    files: Option<Arc<TempDir>>,
+    /// What the function is known by to its workers.
+    code: String,
+    key: String,
+}
+
+impl PythonFunction {
+    /// A call with arguments of these names.
+    pub fn new(
+        conf: &Conf,
+        user_code: &UserCode,
+        udf: &PythonUdf,
+        names: Vec<Option<String>>,
+    ) -> Result<Self, SparkError> {
+        if !SCALAR.contains(&udf.eval_type) && !udf.is_table_function() {
+            return Err(SparkError::unsupported(format!(
+                "the Python function {} of the kind {} in a select list: only functions of rows, series and arrays are",
+                udf.name, udf.eval_type
+            )));
+        }
+        let Some(output) = &udf.output_type else {
+            return Err(SparkError::internal(format!("the Python function {} has no type", udf.name)));
+        };
+        let returns = types::to_arrow(output)?;
+        let zone = conf.time_zone_name();
+        let schema = client_schema(vec![Field::new("result", returns.clone(), true)], &zone);
+        let files = user_code.folder();
+        let mut hasher = DefaultHasher::new();
+        (&udf.command, &udf.additional_includes).hash(&mut hasher);
+        let code = format!("{:x}-{}", hasher.finish(), udf.command.len());
+        let key = format!("{} {code} {names:?} {zone} {returns} {} {}", udf.name, udf.eval_type, udf.deterministic);
+        let udf = PythonUdf { arguments: Vec::new(), ..udf.clone() };
+        Ok(Self { result: stream(&schema, None)?, udf, names, zone, returns, files, code, key })
+    }
+
+    /// The type of the result.
+    pub fn returns(&self) -> &DataType {
+        &self.returns
+    }
+
+    fn call(&self, python: OsString, args: &[ArrayRef], rows: usize) -> Result<ArrayRef, SparkError> {
+        let fields = args.iter().enumerate().map(|(at, arg)| Field::new(at.to_string(), arg.data_type().clone(), true));
+        let fields: Vec<Field> = fields.collect();
+        let schema = client_schema(fields.clone(), &self.zone);
+        let options = RecordBatchOptions::new().with_row_count(Some(rows));
+        let batch = RecordBatch::try_new_with_options(Arc::new(Schema::new(fields)), args.to_vec(), &options)?;
+        let arguments = stream(&schema, Some(&types::to_client(&batch, &schema)?))?;
+        let place = Place { python, files: self.files.as_ref().map(|files| files.path().to_owned()) };
+        let mut worker = Worker::take(place)?;
+        let answer = worker.ask(self, rows, &arguments)?;
+        // A worker that did not answer has ended; one that did is ready for the next call.
+        worker.give_back();
+        let answer = answer.map_err(|traceback| SparkError::plain(Exception::Python, traceback))?;
+        let mut batches = StreamReader::try_new(answer.as_slice(), None)?;
+        let column = match batches.next() {
+            Some(batch) => Arc::clone(batch?.column(0)),
+            None => return Err(SparkError::internal("the Python worker's answer has no column")),
+        };
+        types::conform(&column, &Field::new("result", self.returns.clone(), true))
+    }
+}
+
+fn client_schema(fields: Vec<Field>, zone: &str) -> SchemaRef {
+    types::client_schema(&Schema::new(fields), &andiron_plan::spec::StructType { fields: Vec::new() }, zone)
+}
+
+fn stream(schema: &SchemaRef, batch: Option<&RecordBatch>) -> Result<Vec<u8>, SparkError> {
+    let mut writer = StreamWriter::try_new(Vec::new(), schema)?;
+    if let Some(batch) = batch {
+        writer.write(batch)?;
+    }
+    Ok(writer.into_inner()?)
+}
+
+impl Job for PythonFunction {
+    fn name(&self) -> &'static str {
+        "python_function"
+    }
+
+    fn key(&self) -> &str {
+        &self.key
+    }
+
+    fn run(&self, args: &[ArrayRef], rows: usize) -> Result<ArrayRef, SparkError> {
+        // The function may take its time: others use this thread's queue meanwhile.
+        let flavor = tokio::runtime::Handle::try_current().map(|handle| handle.runtime_flavor());
+        if matches!(flavor, Ok(tokio::runtime::RuntimeFlavor::MultiThread)) {
+            return tokio::task::block_in_place(|| self.call(python(), args, rows));
+        }
+        self.call(python(), args, rows)
+    }
+
+    fn is_per_row(&self) -> bool {
+        true
+    }
+
+    fn is_deterministic(&self) -> bool {
+        self.udf.deterministic
+    }
+}
+
+/// Which workers can stand in for one another.
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct Place {
+    python: OsString,
+    files: Option<PathBuf>,
+}
+
+struct Worker {
+    place: Place,
+    child: Child,
+    requests: ChildStdin,
+    answers: BufReader<ChildStdout>,
+    /// The functions that it has.
+    known: HashSet<String>,
+    stderr: Arc<Mutex<Tail>>,
+}
+
+/// Workers without work.
+#[derive(Default)]
+struct Idle {
+    /// The last one used is at the end.
+    workers: Vec<(Worker, Instant)>,
+    /// Whether a thread ends the unused ones.
+    is_watched: bool,
+}
+
+static IDLE: LazyLock<Mutex<Idle>> = LazyLock::new(Mutex::default);
+
+impl Drop for Worker {
+    fn drop(&mut self) {
+        // Errors mean that it has ended already.
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}
+
+impl Worker {
+    fn take(place: Place) -> Result<Self, SparkError> {
+        let mut idle = IDLE.lock();
+        if let Some(at) = idle.workers.iter().rposition(|(worker, _)| worker.place == place) {
+            return Ok(idle.workers.remove(at).0);
+        }
+        drop(idle);
+        Self::start(place)
+    }
+
+    fn give_back(self) {
+        let mut idle = IDLE.lock();
+        if !std::mem::replace(&mut idle.is_watched, true) {
+            std::thread::spawn(retire);
+        }
+        idle.workers.push((self, Instant::now()));
+        let oldest = (idle.workers.len() > WORKERS_IDLE_MAX).then(|| idle.workers.remove(0));
+        drop(idle);
+        drop(oldest);
+    }
+
+    fn start(place: Place) -> Result<Self, SparkError> {
+        let failed = |why: String| {
+            SparkError::plain(
+                Exception::Spark,
+                format!(
+                    "cannot run {} (set PYSPARK_PYTHON to a Python that has pyspark): {why}",
+                    place.python.display()
+                ),
+            )
+        };
+        let mut command = Command::new(&place.python);
+        if let Some(files) = &place.files {
+            command.current_dir(files.join("files"));
+        }
+        let mut child = command
+            .args(["-c", WORKER])
+            .env("PYTHONHASHSEED", "0")
+            .env("SPARK_PYTHON_RUNTIME", "PYTHON_WORKER")
+            .env_remove("SPARK_REMOTE")
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn()
+            .map_err(|error| failed(error.to_string()))?;
+        let stderr = Arc::new(Mutex::new(Tail::default()));
+        let (Some(requests), Some(answers), Some(mut errors)) =
+            (child.stdin.take(), child.stdout.take(), child.stderr.take())
+        else {
+            return Err(SparkError::internal("a worker without its pipes"));
+        };
+        let kept = Arc::clone(&stderr);
+        std::thread::spawn(move || {
+            let mut buffer = vec![0; 8192];
+            while let Ok(count @ 1..) = errors.read(&mut buffer) {
+                kept.lock().add(&buffer[..count]);
+                // What functions print.
+                let _ = std::io::stderr().write_all(&buffer[..count]);
+            }
+        });
+        let answers = BufReader::new(answers);
+        Ok(Self { place, child, requests, answers, known: HashSet::new(), stderr })
+    }
+
+    /// The Arrow stream of the results, or the traceback of what went wrong in the function.
+    fn ask(
+        &mut self,
+        function: &PythonFunction,
+        rows: usize,
+        arguments: &[u8],
+    ) -> Result<Result<Vec<u8>, String>, SparkError> {
+        let is_full = self.known.len() >= WORKER_FUNCTIONS_MAX;
+        if is_full {
+            self.known.clear();
+        }
+        let is_new = self.known.insert(function.code.clone());
+        match self.exchange(function, is_new, is_full, rows, arguments) {
+            Ok(answer) => {
+                if answer.is_err() {
+                    // It may be that the function could not be read.
+                    self.known.remove(&function.code);
+                }
+                Ok(answer)
+            }
+            Err(error) => Err(self.died(&error)),
+        }
+    }
+
+    fn exchange(
+        &mut self,
+        function: &PythonFunction,
+        is_new: bool,
+        forgets: bool,
+        rows: usize,
+        arguments: &[u8],
+    ) -> std::io::Result<Result<Vec<u8>, String>> {
+        let command: &[u8] = if is_new { &function.udf.command } else { &[] };
+        let request = serde_json::json!({
+            "key": function.code,
+            "forget": forgets,
+            "python": function.udf.python_version,
+            "includes": function.udf.additional_includes,
+            "files": self.place.files,
+            "kind": function.udf.eval_type,
+            "rows": rows,
+            "zone": function.zone,
+            "names": function.names,
+            "lengths": [command.len(), arguments.len(), function.result.len()],
+        });
+        writeln!(self.requests, "{request}")?;
+        self.requests.write_all(command)?;
+        self.requests.write_all(arguments)?;
+        self.requests.write_all(&function.result)?;
+        self.requests.flush()?;
+        let (mut status, mut length) = ([0; 4], [0; 8]);
+        self.answers.read_exact(&mut status)?;
+        self.answers.read_exact(&mut length)?;
+        let length = u64::from_be_bytes(length);
+        if length > WORKER_ANSWER_BYTES_MAX {
+            let why = format!("{length} bytes from the worker for one batch");
+            return Err(std::io::Error::new(std::io::ErrorKind::InvalidData, why));
+        }
+        let mut content = Vec::new();
+        let read = (&mut self.answers).take(length).read_to_end(&mut content)?;
+        if u64::try_from(read) != Ok(length) {
+            return Err(std::io::ErrorKind::UnexpectedEof.into());
+        }
+        Ok(match i32::from_be_bytes(status) {
+            0 => Ok(content),
+            _ => Err(String::from_utf8_lossy(&content).into_owned()),
+        })
+    }
+
+    fn died(&mut self, error: &std::io::Error) -> SparkError {
+        // The pipe's last bytes come with the process's end.
+        let mut status = None;
+        for _ in 0..40 {
+            status = self.child.try_wait().ok().flatten();
+            std::thread::sleep(Duration::from_millis(50));
+            if status.is_some() {
+                break;
+            }
+        }
+        let status = status.map_or_else(|| error.to_string(), |status| status.to_string());
+        let output = self.stderr.lock().text();
+        let hint = if output.contains("ImportError") || output.contains("ModuleNotFoundError") {
+            "\nSet PYSPARK_PYTHON to a Python that has pyspark and pyarrow."
+        } else {
+            ""
+        };
+        SparkError::plain(
+            Exception::Spark,
+            format!("Python worker exited unexpectedly (crashed): {status}\n{output}{hint}").trim_end().to_owned(),
+        )
+    }
+}
+
+/// Ends workers that were idle for a while; returns when there are none.
+fn retire() {
+    let limit = Duration::from_secs(WORKERS_IDLE_SECONDS);
+    loop {
+        std::thread::sleep(limit / 4);
+        let mut idle = IDLE.lock();
+        let all = std::mem::take(&mut idle.workers);
+        let (old, kept): (Vec<_>, Vec<_>) = all.into_iter().partition(|(_, since)| since.elapsed() > limit);
+        let is_done = kept.is_empty();
+        idle.workers = kept;
+        idle.is_watched = !is_done;
+        drop(idle);
+        drop(old);
+        if is_done {
+            return;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use std::os::unix::fs::PermissionsExt;
+
+    use arrow::array::{AsArray, Int32Array};
+    use arrow::datatypes::Int32Type;
+
+    use super::*;
+
+    /// Speaks as our worker does, in a Python that needs no packages: the "function" says what becomes of the arguments.
+    const STAND_IN: &str = r#"
+import json, struct, sys
+requests, answers = sys.stdin.buffer, sys.stdout.buffer
+known = {}
+for line in iter(requests.readline, b""):
+    request = json.loads(line)
+    command, arguments, result = map(requests.read, request["lengths"])
+    if command:
+        known[request["key"]] = command
+    command = known[request["key"]]
+    if command == b"die":
+        sys.exit("out of ideas")
+    status, content = (-2, b"Traceback: no") if command == b"fail" else (0, arguments)
+    answers.write(struct.pack("!iQ", status, len(content)) + content)
+    answers.flush()
+"#;
+
+    fn function(command: &'static str) -> PythonFunction {
+        let udf = PythonUdf {
+            name: "f".to_owned(),
+            deterministic: true,
+            arguments: Vec::new(),
+            output_type: Some(andiron_plan::spec::DataType::Integer),
+            eval_type: 100,
+            command: command.as_bytes().into(),
+            python_version: "3.11".to_owned(),
+            additional_includes: Vec::new(),
+            is_distinct: false,
+        };
+        PythonFunction::new(&Conf::default(), &UserCode::default(), &udf, vec![None]).unwrap()
+    }
+
+    #[test]
+    fn workers_take_columns_and_give_columns() {
+        let folder = tempfile::tempdir().unwrap();
+        let python = folder.path().join("python");
+        std::fs::write(folder.path().join("stand_in.py"), STAND_IN).unwrap();
+        let script = format!("#!/bin/sh\nexec python3 {}/stand_in.py\n", folder.path().display());
+        std::fs::write(&python, script).unwrap();
+        std::fs::set_permissions(&python, std::fs::Permissions::from_mode(0o755)).unwrap();
+        let python = OsString::from(python);
+        let column: ArrayRef = Arc::new(Int32Array::from(vec![Some(1), None, Some(3)]));
+        let ask = |command| function(command).call(python.clone(), &[Arc::clone(&column)], 3);
+        for _ in 0..2 {
+            let values = ask("return").unwrap();
+            assert_eq!(values.as_primitive::<Int32Type>().iter().collect::<Vec<_>>(), [Some(1), None, Some(3)]);
+        }
+        let failed = ask("fail").unwrap_err();
+        assert_eq!((failed.exception(), failed.message()), (Exception::Python, "Traceback: no"));
+        let died = ask("die").unwrap_err().to_string();
+        assert!(
+            died.starts_with("Python worker exited unexpectedly (crashed)") && died.contains("out of ideas"),
+            "{died}"
+        );
+        let missing = function("return").call("/no/python".into(), &[column], 3).unwrap_err().to_string();
+        assert!(missing.contains("PYSPARK_PYTHON"), "{missing}");
+    }
+}

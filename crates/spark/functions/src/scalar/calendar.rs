@@ -1,0 +1,506 @@
+//! Functions of dates and timestamps. Timestamps are instants; what is asked of them is what the clocks of the session's zone show.
+
+use std::sync::Arc;
+
+use arrow::array::{Array, ArrayRef, AsArray, Date32Array, PrimitiveArray, TimestampMicrosecondArray};
+use arrow::datatypes::{
+    DataType, Date32Type, Decimal128Type, Float64Type, Int32Type, Int64Type, TimeUnit, TimestampMicrosecondType,
+};
+
+use super::arithmetic::Mode;
+use super::table::{Arg, Call, Gives, Nulls, Out, Row, each, each_text, micros, numbers, text};
+use crate::datetime::{DAY_US, Pattern, Purpose, SECOND_US, Temporal, Zone, civil, days_of, first_of, weekday};
+use crate::number::{Half, round_double};
+use crate::{Exception, SparkError, types};
+
+use Arg::{AnyTimestamp, Boolean, Date, Days, Int, Integral, Long, Only, Text, Timestamp};
+use Nulls::{Always, Given};
+
+pub const TABLE: &[Row] = &[
+    Row::new("year", &[Date], Gives::Int, Given, of_date),
+    Row::new("yearofweek", &[Date], Gives::Int, Given, of_date),
+    Row::new("quarter", &[Date], Gives::Int, Given, of_date),
+    Row::new("month", &[Date], Gives::Int, Given, of_date),
+    Row::new("dayofmonth", &[Date], Gives::Int, Given, of_date),
+    Row::new("dayofweek", &[Date], Gives::Int, Given, of_date),
+    Row::new("dayofweek_iso", &[Date], Gives::Int, Given, of_date),
+    Row::new("dayofyear", &[Date], Gives::Int, Given, of_date),
+    Row::new("weekday", &[Date], Gives::Int, Given, of_date),
+    Row::new("weekofyear", &[Date], Gives::Int, Given, of_date),
+    Row::new("unix_date", &[Only(&Date)], Gives::Int, Given, of_date),
+    Row::new("monthname", &[Date], Gives::Text, Given, named_part),
+    Row::new("dayname", &[Date], Gives::Text, Given, named_part),
+    Row::new("hour", &[AnyTimestamp], Gives::Int, Given, of_time),
+    Row::new("minute", &[AnyTimestamp], Gives::Int, Given, of_time),
+    Row::new("second", &[AnyTimestamp], Gives::Int, Given, of_time),
+    Row::new("date_add", &[Date, Days], Gives::Date, Given, date_add),
+    Row::new("date_sub", &[Date, Days], Gives::Date, Given, date_add),
+    Row::new("datediff", &[Date, Date], Gives::Int, Given, datediff),
+    Row::new("add_months", &[Date, Int], Gives::Date, Given, add_months),
+    Row::new("last_day", &[Date], Gives::Date, Given, last_day),
+    Row::new("next_day", &[Date, Text], Gives::Date, Always, next_day),
+    Row::new("trunc", &[Date, Text], Gives::Date, Always, trunc),
+    Row::new("date_trunc", &[Text, Timestamp], Gives::Timestamp, Always, date_trunc),
+    Row::new("months_between", &[Timestamp, Timestamp, Boolean], Gives::Double, Given, months_between).least(2),
+    Row::new("date_from_unix_date", &[Int], Gives::Date, Given, date_from_unix_date),
+    Row::new("unix_seconds", &[Only(&AnyTimestamp)], Gives::Long, Given, unix),
+    Row::new("unix_millis", &[Only(&AnyTimestamp)], Gives::Long, Given, unix),
+    Row::new("unix_micros", &[Only(&AnyTimestamp)], Gives::Long, Given, unix),
+    Row::new("timestamp_seconds", &[Only(&Arg::Number)], Gives::Timestamp, Given, timestamp_of),
+    Row::new("timestamp_millis", &[Only(&Integral)], Gives::Timestamp, Given, timestamp_of),
+    Row::new("timestamp_micros", &[Only(&Integral)], Gives::Timestamp, Given, timestamp_of),
+    Row::new("from_utc_timestamp", &[Timestamp, Text], Gives::Timestamp, Given, between_zones),
+    Row::new("to_utc_timestamp", &[Timestamp, Text], Gives::Timestamp, Given, between_zones),
+    Row::new("make_date", &[Int, Int, Int], Gives::Date, Nulls::Failure, make_date),
+    Row::new("date_format", &[Timestamp, Text], Gives::Text, Given, date_format),
+    Row::new("from_unixtime", &[Long, Text], Gives::Text, Always, date_format),
+];
+
+/// Year and week of ISO 8601: a week belongs to the year that its Thursday is in.
+fn iso_week(days: i64) -> (i64, i64) {
+    let thursday = days - weekday(days) + 3;
+    let (year, ..) = civil(thursday);
+    (year, (thursday - first_of(year, 1)) / 7 + 1)
+}
+
+pub(crate) fn to_date(days: i64) -> i32 {
+    i32::try_from(days).unwrap_or(if days < 0 { i32::MIN } else { i32::MAX })
+}
+
+fn of_date(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let dates = args[0].as_primitive::<Date32Type>();
+    let part: fn(i64) -> i64 = match call.name {
+        "year" => |d| civil(d).0,
+        "yearofweek" => |d| iso_week(d).0,
+        "quarter" => |d| i64::from((civil(d).1 - 1) / 3 + 1),
+        "month" => |d| i64::from(civil(d).1),
+        "dayofmonth" => |d| i64::from(civil(d).2),
+        "dayofweek" => |d| (weekday(d) + 1) % 7 + 1,
+        "dayofweek_iso" => |d| weekday(d) + 1,
+        "dayofyear" => |d| d - first_of(civil(d).0, 1) + 1,
+        "weekday" => weekday,
+        "weekofyear" => |d| iso_week(d).1,
+        _ => |d| d,
+    };
+    Ok(Arc::new(dates.unary::<_, Int32Type>(|days| to_date(part(i64::from(days))))))
+}
+
+fn named_part(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let dates = args[0].as_primitive::<Date32Type>();
+    let mut patterns = Patterns::new(call, false);
+    let pattern = patterns.get(if call.name == "monthname" { "MMM" } else { "EEE" });
+    each_text(args, |row, out| {
+        pattern.format(out, Temporal::Date(dates.value(row)))?;
+        Ok(true)
+    })
+}
+
+fn of_time(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let zone = call.zone_of(&args[0]);
+    let part: fn(i64) -> i64 = match call.name {
+        "hour" => |s| s / 3600,
+        "minute" => |s| s / 60 % 60,
+        _ => |s| s % 60,
+    };
+    let times = micros(&args[0])?;
+    Ok(Arc::new(times.unary::<_, Int32Type>(|us| to_date(part(zone.to_local(us).rem_euclid(DAY_US) / SECOND_US)))))
+}
+
+/// `extract(SECOND FROM ..)`: with its fraction.
+pub fn seconds_with_fraction(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let zone = call.zone_of(&args[0]);
+    let times = micros(&args[0])?;
+    let seconds = times.unary::<_, Decimal128Type>(|us| i128::from(zone.to_local(us).rem_euclid(60 * SECOND_US)));
+    Ok(Arc::new(seconds.with_data_type(call.returns.clone())))
+}
+
+fn date_add(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let (dates, days) = (args[0].as_primitive::<Date32Type>(), numbers::<Int32Type>(&args[1])?);
+    Ok(Arc::new(each::<Date32Type>(args, |row| {
+        let (date, days) = (dates.value(row), days.value(row));
+        Ok(Some(if call.name == "date_sub" { date.wrapping_sub(days) } else { date.wrapping_add(days) }))
+    })?))
+}
+
+fn datediff(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let (end, start) = (args[0].as_primitive::<Date32Type>(), args[1].as_primitive::<Date32Type>());
+    Ok(Arc::new(each::<Int32Type>(args, |row| Ok(Some(end.value(row).wrapping_sub(start.value(row)))))?))
+}
+
+fn days_in(year: i64, month: u32) -> i64 {
+    if month == 12 { 31 } else { first_of(year, month + 1) - first_of(year, month) }
+}
+
+/// The same day so many months later, or the month's last if it has no such day.
+pub(crate) fn plus_months(days: i64, months: i64) -> Option<i32> {
+    let (year, month, day) = civil(days);
+    let total = (year * 12 + i64::from(month) - 1).checked_add(months)?;
+    let (year, month) = (i32::try_from(total.div_euclid(12)).ok()?, total.rem_euclid(12) as u32 + 1);
+    (1..=day).rev().find_map(|day| days_of(year, month, day))
+}
+
+fn add_months(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let (dates, months) = (args[0].as_primitive::<Date32Type>(), numbers::<Int32Type>(&args[1])?);
+    Ok(Arc::new(each::<Date32Type>(args, |row| {
+        plus_months(dates.value(row).into(), months.value(row).into())
+            .map(Some)
+            .ok_or_else(|| super::arithmetic::overflow("integer", None))
+    })?))
+}
+
+fn last_day(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let dates = args[0].as_primitive::<Date32Type>();
+    Ok(Arc::new(dates.unary::<_, Date32Type>(|days| {
+        let (year, month, _) = civil(i64::from(days));
+        to_date(first_of(year, month) + days_in(year, month) - 1)
+    })))
+}
+
+fn next_day(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let (dates, names) = (args[0].as_primitive::<Date32Type>(), text(&args[1])?);
+    Ok(Arc::new(each::<Date32Type>(args, |row| {
+        let name = names.value(row);
+        let wanted = match name.to_uppercase().as_str() {
+            "MO" | "MON" | "MONDAY" => 0,
+            "TU" | "TUE" | "TUESDAY" => 1,
+            "WE" | "WED" | "WEDNESDAY" => 2,
+            "TH" | "THU" | "THURSDAY" => 3,
+            "FR" | "FRI" | "FRIDAY" => 4,
+            "SA" | "SAT" | "SATURDAY" => 5,
+            "SU" | "SUN" | "SUNDAY" => 6,
+            _ if call.rules.ansi => {
+                return Err(SparkError::new(
+                    Exception::IllegalArgument,
+                    "ILLEGAL_DAY_OF_WEEK",
+                    "22009",
+                    format!("Illegal input for day of week: {name}."),
+                ));
+            }
+            _ => return Ok(None),
+        };
+        let days = i64::from(dates.value(row));
+        let ahead = (wanted - weekday(days)).rem_euclid(7);
+        Ok(Some(to_date(days + if ahead == 0 { 7 } else { ahead })))
+    })?))
+}
+
+/// The first day of the year, quarter, month or week that a day is in; none for other units.
+fn first_day(days: i64, unit: &str) -> Option<i64> {
+    let (year, month, _) = civil(days);
+    Some(match unit {
+        "YEAR" | "YYYY" | "YY" => first_of(year, 1),
+        "QUARTER" => first_of(year, (month - 1) / 3 * 3 + 1),
+        "MONTH" | "MON" | "MM" => first_of(year, month),
+        "WEEK" => days - weekday(days),
+        _ => return None,
+    })
+}
+
+fn trunc(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let (dates, units) = (args[0].as_primitive::<Date32Type>(), text(&args[1])?);
+    Ok(Arc::new(each::<Date32Type>(args, |row| {
+        Ok(first_day(i64::from(dates.value(row)), &units.value(row).to_uppercase()).map(to_date))
+    })?))
+}
+
+/// Microseconds as the engine's timestamps, or as those without a zone if that is what the call yields.
+pub(crate) fn timestamps(call: &Call<'_>, values: PrimitiveArray<TimestampMicrosecondType>) -> ArrayRef {
+    let zone = match call.returns {
+        DataType::Timestamp(_, zone) => zone.clone(),
+        _ => Some(types::UTC.into()),
+    };
+    Arc::new(values.with_timezone_opt(zone))
+}
+
+fn date_trunc(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let (units, times) = (text(&args[0])?, micros(&args[1])?);
+    let zone = call.rules.zone;
+    let cut = each::<TimestampMicrosecondType>(args, |row| {
+        let local = zone.to_local(times.value(row));
+        let unit = units.value(row).to_uppercase();
+        let step = match unit.as_str() {
+            "MICROSECOND" => 1,
+            "MILLISECOND" => 1000,
+            "SECOND" => SECOND_US,
+            "MINUTE" => 60 * SECOND_US,
+            "HOUR" => 3600 * SECOND_US,
+            "DAY" | "DD" => DAY_US,
+            unit => return Ok(first_day(local.div_euclid(DAY_US), unit).map(|day| zone.to_utc(day * DAY_US))),
+        };
+        // Below a day what is cut off is the same for the instant, even where clocks change.
+        let cut = local.rem_euclid(step);
+        Ok(Some(if step < DAY_US { times.value(row) - cut } else { zone.to_utc(local - cut) }))
+    })?;
+    Ok(timestamps(call, cut))
+}
+
+fn months_between(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let (end, start) = (micros(&args[0])?, micros(&args[1])?);
+    let zone = call.rules.zone;
+    Ok(Arc::new(each::<Float64Type>(args, |row| {
+        let round = args.get(2).is_none_or(|round| round.as_boolean().value(row));
+        let (a, b) = (zone.to_local(end.value(row)), zone.to_local(start.value(row)));
+        let ((y1, m1, d1), (y2, m2, d2)) = (civil(a.div_euclid(DAY_US)), civil(b.div_euclid(DAY_US)));
+        let months = (y1 - y2) * 12 + i64::from(m1) - i64::from(m2);
+        let last = |year: i64, month: u32, day: u32| i64::from(day) == days_in(year, month);
+        #[allow(clippy::cast_precision_loss, reason = "as Java does it")]
+        if d1 == d2 || (last(y1, m1, d1) && last(y2, m2, d2)) {
+            return Ok(Some(months as f64));
+        }
+        // Every month has 31 days here.
+        let seconds = |utc: i64, local: i64| (utc - zone.to_utc(local - local.rem_euclid(DAY_US))) / SECOND_US;
+        let difference =
+            (i64::from(d1) - i64::from(d2)) * 86_400 + seconds(end.value(row), a) - seconds(start.value(row), b);
+        #[allow(clippy::cast_precision_loss, reason = "as Java does it")]
+        let value = months as f64 + difference as f64 / (31.0 * 86_400.0);
+        Ok(Some(if round { round_double(value, 8, Half::Up) } else { value }))
+    })?))
+}
+
+fn date_from_unix_date(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+    Ok(Arc::new(numbers::<Int32Type>(&args[0])?.unary::<_, Date32Type>(|days| days)))
+}
+
+pub fn unix(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let unit = match call.name {
+        "unix_seconds" | "unix_timestamp" => SECOND_US,
+        "unix_millis" => 1000,
+        _ => 1,
+    };
+    Ok(Arc::new(
+        micros(&args[0])?
+            .unary::<_, Int64Type>(|us| if call.name == "unix_timestamp" { us / unit } else { us.div_euclid(unit) }),
+    ))
+}
+
+fn timestamp_of(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    if let DataType::Decimal128(_, scale @ 7..) = args[0].data_type()
+        && args[0]
+            .as_primitive::<Decimal128Type>()
+            .iter()
+            .flatten()
+            .any(|v| v % 10i128.pow(scale.abs_diff(6).into()) != 0)
+    {
+        return Err(SparkError::plain(Exception::Arithmetic, "Rounding necessary"));
+    }
+    if !args[0].data_type().is_integer() {
+        return super::cast::cast_array(&args[0], call.returns, super::cast::CastRules { ansi: false, ..call.rules });
+    }
+    let unit = match call.name {
+        "timestamp_seconds" => SECOND_US,
+        "timestamp_millis" => 1000,
+        _ => 1,
+    };
+    let values = numbers::<Int64Type>(&args[0])?;
+    let times = each::<TimestampMicrosecondType>(args, |row| {
+        let us = values.value(row).checked_mul(unit);
+        us.map(Some).ok_or_else(super::intervals::datetime_overflow)
+    })?;
+    Ok(timestamps(call, times))
+}
+
+fn zone_of(name: &str) -> Result<Zone, SparkError> {
+    Zone::parse(name).ok_or_else(|| {
+        SparkError::new(
+            Exception::DateTime,
+            "INVALID_TIMEZONE",
+            "22009",
+            format!("The timezone: {name} is invalid. The timezone must be either a region-based zone ID or a zone offset. Region IDs must have the form 'area/city', such as 'America/Los_Angeles'. Zone offsets must be in the format '(+|-)HH', '(+|-)HH:mm’ or '(+|-)HH:mm:ss', e.g '-08' , '+01:00' or '-13:33:33', and must be in the range from -18:00 to +18:00. 'Z' and 'UTC' are accepted as synonyms for '+00:00'."),
+        )
+    })
+}
+
+fn between_zones(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let (times, zones) = (micros(&args[0])?, text(&args[1])?);
+    let mut kept: Option<(String, Zone)> = None;
+    let moved = each::<TimestampMicrosecondType>(args, |row| {
+        let name = zones.value(row);
+        let zone = match &kept {
+            Some((known, zone)) if known == name => *zone,
+            _ => {
+                let zone = zone_of(name)?;
+                kept = Some((name.to_owned(), zone));
+                zone
+            }
+        };
+        let us = times.value(row);
+        Ok(Some(if call.name == "from_utc_timestamp" { zone.to_local(us) } else { zone.to_utc(us) }))
+    })?;
+    Ok(timestamps(call, moved))
+}
+
+/// `convert_timezone(from, to, timestamp_ntz)`.
+pub fn convert_timezone(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let (from, to, times) = (text(&args[0])?, text(&args[1])?, micros(&args[2])?);
+    let moved = each::<TimestampMicrosecondType>(args, |row| {
+        let instant = zone_of(from.value(row))?.to_utc(times.value(row));
+        Ok(Some(zone_of(to.value(row))?.to_local(instant)))
+    })?;
+    Ok(timestamps(call, moved))
+}
+
+fn wrong_field(what: &str) -> SparkError {
+    SparkError::new(
+        Exception::DateTime,
+        "DATETIME_FIELD_OUT_OF_BOUNDS.WITHOUT_SUGGESTION",
+        "22023",
+        format!(
+            "Invalid value for {what}. If necessary set \"spark.sql.ansi.enabled\" to \"false\" to bypass this error."
+        ),
+    )
+}
+
+fn make_date(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let [year, month, day] = [0, 1, 2].map(|i| numbers::<Int32Type>(&args[i]));
+    let (year, month, day) = (year?, month?, day?);
+    Ok(Arc::new(each::<Date32Type>(args, |row| {
+        let part = |a: &arrow::array::Int32Array| u32::try_from(a.value(row)).ok();
+        let days = part(&month).zip(part(&day)).and_then(|(month, day)| days_of(year.value(row), month, day));
+        if days.is_none() && call.rules.ansi { Err(wrong_field("DayOfMonth or MonthOfYear")) } else { Ok(days) }
+    })?))
+}
+
+/// `make_timestamp(year, month, day, hour, minute, second[, zone])`; seconds are a DECIMAL(16,6).
+pub fn make_timestamp(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let parts = (0..5).map(|i| numbers::<Int32Type>(&args[i])).collect::<Result<Vec<_>, _>>()?;
+    let seconds = args[5].as_primitive::<Decimal128Type>();
+    let zones = args.get(6).map(text).transpose()?;
+    let has_zone = !matches!(call.returns, DataType::Timestamp(_, None));
+    let made = each::<TimestampMicrosecondType>(args, |row| {
+        let part = |i: usize| u32::try_from(parts[i].value(row)).ok();
+        let us = i64::try_from(seconds.value(row)).ok();
+        let local =
+            part(1).zip(part(2)).and_then(|(month, day)| days_of(parts[0].value(row), month, day)).zip(us).and_then(
+                |(days, us)| {
+                    let (hour, minute) = (part(3)?, part(4)?);
+                    // The sixtieth second is the next minute's first.
+                    let fits = hour < 24 && minute < 60 && (0..=60 * SECOND_US).contains(&us);
+                    let time = (i64::from(hour) * 60 + i64::from(minute)) * 60 * SECOND_US + us;
+                    i64::from(days).checked_mul(DAY_US)?.checked_add(time).filter(|_| fits)
+                },
+            );
+        if call.mode() == Mode::Ansi && us.is_some_and(|us| us > 60 * SECOND_US && us < 61 * SECOND_US) {
+            return Err(SparkError::new(
+                Exception::DateTime,
+                "INVALID_FRACTION_OF_SECOND",
+                "22023",
+                "Valid range for seconds is [0, 60] (inclusive).",
+            ));
+        }
+        let Some(local) = local else {
+            return if call.mode() == Mode::Ansi { Err(wrong_field("a field of a timestamp")) } else { Ok(None) };
+        };
+        let zone = match &zones {
+            Some(zones) => zone_of(zones.value(row))?,
+            None => call.rules.zone,
+        };
+        Ok(Some(if has_zone { zone.to_utc(local) } else { local }))
+    })?;
+    Ok(timestamps(call, made))
+}
+
+/// The pattern of the row before, which nearly always is that of this row too.
+struct Patterns {
+    purpose: Purpose,
+    last: Option<Pattern>,
+}
+
+impl Patterns {
+    fn new(call: &Call<'_>, is_parsing: bool) -> Self {
+        let is_ntz = matches!(call.returns, DataType::Timestamp(_, None));
+        Self {
+            purpose: Purpose { policy: call.settings.parser_policy, is_parsing, is_ntz, is_option: false },
+            last: None,
+        }
+    }
+
+    fn get(&mut self, text: &str) -> &Pattern {
+        self.last.take_if(|last| last.text() != text);
+        self.last.get_or_insert_with(|| Pattern::new(text, self.purpose))
+    }
+}
+
+/// `date_format` of timestamps, `from_unixtime` of seconds.
+fn date_format(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let (times, formats) = (micros(&args[0])?, text(&args[1])?);
+    let unit = if call.name == "from_unixtime" { SECOND_US } else { 1 };
+    let mut patterns = Patterns::new(call, false);
+    each_text(args, |row, out| {
+        let us = times.value(row).wrapping_mul(unit);
+        patterns.get(formats.value(row)).format(out, Temporal::Instant(us, call.rules.zone))?;
+        Ok(true)
+    })
+}
+
+/// Text to an instant by a pattern.
+pub fn parse_time(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let (values, formats) = (text(&args[0])?, text(&args[1])?);
+    let has_zone = !matches!(call.returns, DataType::Timestamp(_, None));
+    let zone = call.rules.zone;
+    let mut patterns = Patterns::new(call, true);
+    let times: TimestampMicrosecondArray = each::<TimestampMicrosecondType>(args, |row| {
+        let (value, pattern) = (values.value(row), patterns.get(formats.value(row)));
+        match pattern.parse(value, zone)? {
+            None if call.mode() == Mode::Ansi => Err(unparsed(value, pattern.text())),
+            parsed => Ok(parsed.map(|parsed| if has_zone { parsed.instant(zone) } else { parsed.local_us })),
+        }
+    })?;
+    match call.returns {
+        DataType::Date32 => {
+            let days = times.unary::<_, Date32Type>(|us| to_date(zone.to_local(us).div_euclid(DAY_US)));
+            Ok(Arc::new(Date32Array::from(days)))
+        }
+        DataType::Int64 => Ok(Arc::new(times.unary::<_, Int64Type>(|us| us / SECOND_US))),
+
+        _ => Ok(timestamps(call, times)),
+    }
+}
+
+fn unparsed(value: &str, pattern: &str) -> SparkError {
+    SparkError::new(
+        Exception::DateTime,
+        "CANNOT_PARSE_TIMESTAMP",
+        "22007",
+        format!(
+            "Text '{value}' could not be parsed by the pattern {pattern}. Use `try_to_timestamp` to tolerate invalid input string and return NULL instead. \
+             If necessary set \"spark.sql.ansi.enabled\" to \"false\" to bypass this error."
+        ),
+    )
+}
+
+/// The windows that an instant is in, the earliest first: lists of start and end.
+pub fn windows(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let (times, sizes) = (micros(&args[0])?, [1, 2, 3].map(|i| micros(&args[i])));
+    let [size, slide, start] = sizes;
+    let (size, slide, start) = (size?, slide?, start?);
+    let (mut from, mut to, mut lists) = (Vec::new(), Vec::new(), super::table::Lists::new());
+    for row in 0..times.len() {
+        let valid = times.is_valid(row);
+        if valid {
+            let (us, size, slide) = (times.value(row), size.value(row), slide.value(row));
+            let last = us - (us - start.value(row)).rem_euclid(slide);
+            let count = (size + slide - 1) / slide;
+            for i in (0..count).rev() {
+                let begins = last - i * slide;
+                if us < begins + size {
+                    from.push(begins);
+                    to.push(begins + size);
+                }
+            }
+        }
+        lists.end(from.len(), valid)?;
+    }
+    let instant =
+        |values: Vec<i64>| -> ArrayRef { Arc::new(TimestampMicrosecondArray::from(values).with_timezone(types::UTC)) };
+    let DataType::List(field) = call.returns else { return Err(SparkError::internal("windows are lists")) };
+    let DataType::Struct(fields) = field.data_type() else { return Err(SparkError::internal("a window is a struct")) };
+    let pairs = arrow::array::StructArray::try_new(fields.clone(), vec![instant(from), instant(to)], None)?;
+    lists.finish(Arc::new(pairs), call.returns)
+}
+
+/// The type of a window.
+pub fn window_type() -> DataType {
+    let instant = DataType::Timestamp(TimeUnit::Microsecond, Some(types::UTC.into()));
+    let field = |name: &str| arrow::datatypes::Field::new(name, instant.clone(), true);
+    DataType::Struct(vec![field("start"), field("end")].into())
+}

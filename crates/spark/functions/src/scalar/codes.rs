@@ -1,0 +1,367 @@
+//! Text and bytes in other notations: hexadecimal, binary, Base64, character sets, URLs, other bases.
+
+use arrow::array::ArrayRef;
+use arrow::datatypes::{Int32Type, Int64Type};
+use base64::Engine as _;
+use base64::engine::general_purpose::{GeneralPurpose, NO_PAD, STANDARD};
+
+use super::table::{Arg, Call, Gives, Nulls, Out, Row, bytes, each_bytes, each_text, numbers, text};
+use crate::{Exception, SparkError};
+
+use Arg::{Any, Bytes, Int, Long, Text, TextOrBytes};
+use Nulls::{Always, Given};
+
+pub const TABLE: &[Row] = &[
+    Row::new("hex", &[Any], Gives::Text, Given, hex),
+    Row::new("unhex", &[Text], Gives::Bytes, Always, unhex),
+    Row::new("bin", &[Long], Gives::Text, Given, bin),
+    Row::new("conv", &[Text, Int, Int], Gives::Text, Always, conv),
+    Row::new("base64", &[Bytes], Gives::Text, Given, base64),
+    Row::new("unbase64", &[Text], Gives::Bytes, Given, unbase64),
+    Row::new("to_base32", &[Bytes], Gives::Text, Given, to_base32),
+    Row::new("from_base32", &[Text], Gives::Bytes, Given, from_base32),
+    Row::new("is_valid_utf8", &[TextOrBytes], Gives::Boolean, Always, utf8),
+    Row::new("make_valid_utf8", &[TextOrBytes], Gives::Text, Always, utf8),
+    Row::new("validate_utf8", &[TextOrBytes], Gives::Text, Always, utf8),
+    Row::new("try_validate_utf8", &[TextOrBytes], Gives::Text, Always, utf8),
+    Row::new("encode", &[Text, Text], Gives::Bytes, Nulls::Spark4, encode),
+    Row::new("decode", &[Bytes, Text], Gives::Text, Nulls::Spark4, decode),
+    Row::new("to_binary", &[Text, Text], Gives::Bytes, Always, to_binary).least(1),
+    Row::new("try_to_binary", &[Text, Text], Gives::Bytes, Always, to_binary).least(1),
+];
+
+pub(super) fn write_hex(out: &mut String, bytes: &[u8]) {
+    const DIGITS: &[u8; 16] = b"0123456789ABCDEF";
+    for byte in bytes {
+        out.push(char::from(DIGITS[usize::from(byte >> 4)]));
+        out.push(char::from(DIGITS[usize::from(byte & 15)]));
+    }
+}
+
+fn hex(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+    if args[0].data_type().is_numeric() {
+        let values = numbers::<Int64Type>(&args[0])?;
+        return each_text(args, |row, out| {
+            out.push_str(&format!("{:X}", values.value(row)));
+            Ok(true)
+        });
+    }
+    let values = bytes(&args[0])?;
+    each_text(args, |row, out| {
+        write_hex(out, values.value(row));
+        Ok(true)
+    })
+}
+
+/// Bytes of hexadecimal digits; a lone first one is a byte by itself.
+fn from_hex(text: &str) -> Option<Vec<u8>> {
+    let digits = text.chars().map(|c| c.to_digit(16).and_then(|d| u8::try_from(d).ok())).collect::<Option<Vec<_>>>()?;
+    let (head, pairs) = digits.split_at(digits.len() % 2);
+    Some(head.iter().copied().chain(pairs.chunks(2).map(|pair| pair[0] << 4 | pair[1])).collect())
+}
+
+fn unhex(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let values = text(&args[0])?;
+    each_bytes(args, |row| Ok(from_hex(values.value(row))))
+}
+
+fn bin(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let values = numbers::<Int64Type>(&args[0])?;
+    each_text(args, |row, out| {
+        out.push_str(&format!("{:b}", values.value(row)));
+        Ok(true)
+    })
+}
+
+/// From one base to another. Digits end at the first one that the base does not have; a negative target base keeps the sign.
+fn conv(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let (values, from, to) = (text(&args[0])?, numbers::<Int32Type>(&args[1])?, numbers::<Int32Type>(&args[2])?);
+    each_text(args, |row, out| {
+        let (from, to) = (from.value(row), to.value(row));
+        let value = values.value(row).trim();
+        if !(2..=36).contains(&from) || !(2..=36).contains(&to.unsigned_abs()) || value.is_empty() {
+            return Ok(false);
+        }
+        let (negative, digits) = value.strip_prefix('-').map_or((false, value), |digits| (true, digits));
+        let base = u64::from(from.unsigned_abs());
+        let mut size = 0u64;
+        for digit in digits.chars().map_while(|c| c.to_digit(from.unsigned_abs())) {
+            // Too large a number is the largest one.
+            size = match size.checked_mul(base).and_then(|s| s.checked_add(u64::from(digit))) {
+                None if call.rules.ansi => return Err(super::arithmetic::overflow("conv", None)),
+                size => size.unwrap_or(u64::MAX),
+            };
+        }
+        let mut sign = false;
+        if negative && to > 0 {
+            size = if size > i64::MAX.unsigned_abs() { u64::MAX } else { size.wrapping_neg() };
+        } else if to < 0 {
+            (sign, size) = (negative || size.cast_signed() < 0, size.cast_signed().unsigned_abs());
+        }
+        let base = u64::from(to.unsigned_abs());
+        let mut reversed = Vec::new();
+        loop {
+            let digit = u32::try_from(size % base).unwrap_or(0);
+            reversed.extend(char::from_digit(digit, 36).map(|c| c.to_ascii_uppercase()));
+            size /= base;
+            if size == 0 {
+                break;
+            }
+        }
+        if sign {
+            out.push('-');
+        }
+        out.extend(reversed.iter().rev());
+        Ok(true)
+    })
+}
+
+fn base64(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let values = bytes(&args[0])?;
+    each_text(args, |row, out| {
+        write_base64(out, values.value(row));
+        Ok(true)
+    })
+}
+
+/// As Java's MIME decoder: what is no letter of the alphabet is passed over.
+fn from_base64(text: &str) -> Option<Vec<u8>> {
+    let letters: String = text.chars().filter(|c| c.is_ascii_alphanumeric() || matches!(c, '+' | '/')).collect();
+    const LENIENT: GeneralPurpose =
+        GeneralPurpose::new(&base64::alphabet::STANDARD, NO_PAD.with_decode_allow_trailing_bits(true));
+    LENIENT.decode(letters).ok()
+}
+
+fn unbase64(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let values = text(&args[0])?;
+    each_bytes(args, |row| {
+        let value = values.value(row);
+        from_base64(value)
+            .map(Some)
+            .ok_or_else(|| SparkError::plain(Exception::IllegalArgument, format!("Input is no Base64: '{value}'")))
+    })
+}
+
+/// Java's character sets that Spark names.
+enum Charset {
+    Utf8,
+    Latin1,
+    Ascii,
+    /// Big-endian or not, and whether a mark says so.
+    Utf16(bool, bool),
+    Utf32,
+}
+
+impl Charset {
+    fn of(function: &str, name: &str) -> Result<Self, SparkError> {
+        Ok(match name.to_ascii_uppercase().as_str() {
+            "UTF-8" | "UTF8" => Self::Utf8,
+            "ISO-8859-1" | "LATIN1" => Self::Latin1,
+            "US-ASCII" | "ASCII" => Self::Ascii,
+            "UTF-16" => Self::Utf16(true, true),
+            "UTF-16BE" => Self::Utf16(true, false),
+            "UTF-16LE" => Self::Utf16(false, false),
+            "UTF-32" => Self::Utf32,
+            _ => {
+                return Err(SparkError::new(
+                    Exception::IllegalArgument,
+                    "INVALID_PARAMETER_VALUE.CHARSET",
+                    "22023",
+                    format!(
+                        "The value of parameter(s) `charset` in `{function}` is invalid: expects one of the 'iso-8859-1', 'us-ascii', 'utf-16', 'utf-16be', 'utf-16le', 'utf-32', 'utf-8', but got '{name}'."
+                    ),
+                ));
+            }
+        })
+    }
+
+    /// What the set does not have becomes a question mark.
+    fn encode(&self, text: &str) -> Vec<u8> {
+        let narrow = |most: u32| {
+            text.chars()
+                .map(|c| u8::try_from(u32::from(c)).ok().filter(|b| u32::from(*b) <= most).unwrap_or(b'?'))
+                .collect()
+        };
+        match self {
+            Self::Utf8 => text.as_bytes().to_vec(),
+            Self::Latin1 => narrow(0xFF),
+            Self::Ascii => narrow(0x7F),
+            Self::Utf16(big, mark) => {
+                let units = (*mark && !text.is_empty()).then_some(0xFEFF).into_iter().chain(text.encode_utf16());
+                units.flat_map(|unit| if *big { unit.to_be_bytes() } else { unit.to_le_bytes() }).collect()
+            }
+            Self::Utf32 => text.chars().flat_map(|c| u32::from(c).to_be_bytes()).collect(),
+        }
+    }
+
+    fn decode(&self, bytes: &[u8], out: &mut String) {
+        match self {
+            Self::Utf8 => out.push_str(&String::from_utf8_lossy(bytes)),
+            Self::Latin1 => out.extend(bytes.iter().copied().map(char::from)),
+            Self::Ascii => out
+                .extend(bytes.iter().map(|b| if b.is_ascii() { char::from(*b) } else { char::REPLACEMENT_CHARACTER })),
+            Self::Utf16(big, mark) => {
+                let (big, bytes) = match bytes {
+                    [0xFE, 0xFF, rest @ ..] if *mark => (true, rest),
+                    [0xFF, 0xFE, rest @ ..] if *mark => (false, rest),
+                    _ => (*big, bytes),
+                };
+                let units = bytes.chunks(2).map(|pair| match *pair {
+                    [a, b] if big => u16::from_be_bytes([a, b]),
+                    [a, b] => u16::from_le_bytes([a, b]),
+                    _ => 0xFFFD,
+                });
+                out.extend(char::decode_utf16(units).map(|c| c.unwrap_or(char::REPLACEMENT_CHARACTER)));
+            }
+            Self::Utf32 => out.extend(bytes.chunks(4).map(|unit| {
+                let code = <[u8; 4]>::try_from(unit).ok().map(u32::from_be_bytes);
+                code.and_then(char::from_u32).unwrap_or(char::REPLACEMENT_CHARACTER)
+            })),
+        }
+    }
+}
+
+fn encode(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let (values, charset) = (text(&args[0])?, text(&args[1])?);
+    each_bytes(args, |row| {
+        let (set, value) = (Charset::of(call.name, charset.value(row))?, values.value(row));
+        let fits = match set {
+            Charset::Ascii => value.is_ascii(),
+            Charset::Latin1 => value.chars().all(|c| c <= '\u{ff}'),
+            _ => true,
+        };
+        if call.settings.spark_4 && !fits {
+            return Err(malformed(call, charset.value(row)));
+        }
+        Ok(Some(set.encode(value)))
+    })
+}
+
+fn decode(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let (values, charset) = (bytes(&args[0])?, text(&args[1])?);
+    each_text(args, |row, out| {
+        let (set, value) = (Charset::of(call.name, charset.value(row))?, values.value(row));
+        set.decode(value, out);
+        if call.settings.spark_4 && out.contains(char::REPLACEMENT_CHARACTER) && !set.encode(out).ends_with(value) {
+            return Err(malformed(call, charset.value(row)));
+        }
+        Ok(true)
+    })
+}
+
+fn to_binary(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let values = text(&args[0])?;
+    let format = args.get(1).map(text).transpose()?;
+    each_bytes(args, |row| {
+        let value = values.value(row);
+        let format = format.as_ref().map_or("hex", |format| format.value(row)).to_lowercase();
+        let parsed = match format.as_str() {
+            "hex" => from_hex(value),
+            "utf-8" | "utf8" => Some(value.as_bytes().to_vec()),
+            "base64" if value.bytes().all(|b| b.is_ascii_alphanumeric() || b"+/= \t\r\n".contains(&b)) => {
+                from_base64(value)
+            }
+            _ => None,
+        };
+        if parsed.is_none() && !call.name.starts_with("try_") {
+            return Err(SparkError::new(
+                Exception::IllegalArgument,
+                "CONVERSION_INVALID_INPUT",
+                "22018",
+                format!(
+                    "The value '{value}' (\"STRING\") cannot be converted to \"BINARY\" because it is malformed. Correct the value as per the syntax, or change its format. Use `try_to_binary` to tolerate malformed input and return NULL instead."
+                ),
+            ));
+        }
+        Ok(parsed)
+    })
+}
+
+/// What `to_char` makes of bytes.
+pub fn bytes_to_char(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let (values, format) = (bytes(&args[0])?, text(&args[1])?);
+    each_text(args, |row, out| {
+        let value = values.value(row);
+        match format.value(row).to_lowercase().as_str() {
+            "base64" => write_base64(out, value),
+            "hex" => write_hex(out, value),
+            "utf-8" => out.push_str(&String::from_utf8_lossy(value)),
+            other => {
+                return Err(SparkError::new(
+                    Exception::IllegalArgument,
+                    "INVALID_PARAMETER_VALUE.BINARY_FORMAT",
+                    "22023",
+                    format!(
+                        "The value of parameter(s) `format` in `to_char` is invalid: expects one of binary formats 'base64', 'hex', 'utf-8', but got '{other}'."
+                    ),
+                ));
+            }
+        }
+        Ok(true)
+    })
+}
+
+fn malformed(call: &Call<'_>, charset: &str) -> SparkError {
+    let message = format!("Invalid value found when performing `{}` with {charset}", call.name);
+    SparkError::new(Exception::Runtime, "MALFORMED_CHARACTER_CODING", "22000", message)
+}
+
+/// As MIME has it: in lines of 76 characters.
+fn write_base64(out: &mut String, bytes: &[u8]) {
+    for (i, line) in bytes.chunks(57).enumerate() {
+        if i > 0 {
+            out.push_str("\r\n");
+        }
+        STANDARD.encode_string(line, out);
+    }
+}
+
+const BASE32: &[u8; 32] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567";
+
+fn to_base32(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let values = bytes(&args[0])?;
+    each_text(args, |row, out| {
+        for group in values.value(row).chunks(5) {
+            let bits = group.iter().fold(0u64, |bits, byte| bits << 8 | u64::from(*byte)) << (40 - 8 * group.len());
+            let letter = |i: usize| char::from(BASE32[(bits >> (35 - 5 * i) & 31) as usize]);
+            out.extend((0..8).map(|i| if i * 5 < group.len() * 8 { letter(i) } else { '=' }));
+        }
+        Ok(true)
+    })
+}
+
+/// What is not in the alphabet is skipped.
+fn from_base32(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let values = text(&args[0])?;
+    each_bytes(args, |row| {
+        let (mut out, mut bits, mut count) = (Vec::new(), 0usize, 0);
+        let letters = values.value(row).bytes().take_while(|b| *b != b'=');
+        for digit in letters.filter_map(|b| BASE32.iter().position(|known| known.eq_ignore_ascii_case(&b))) {
+            (bits, count) = (bits << 5 | digit, count + 5);
+            if count >= 8 {
+                count -= 8;
+                out.push((bits >> count) as u8);
+            }
+        }
+        // Spark makes a byte of a single letter at the end.
+        out.extend((count == 5).then_some((bits >> 2) as u8));
+        Ok(Some(out))
+    })
+}
+
+/// The functions that check and repair UTF-8.
+fn utf8(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let values = bytes(&args[0])?;
+    if call.name == "is_valid_utf8" {
+        return super::table::each_boolean(args, |row| Ok(Some(str::from_utf8(values.value(row)).is_ok())));
+    }
+    each_text(args, |row, out| {
+        out.push_str(&String::from_utf8_lossy(values.value(row)));
+        let is_valid = call.name == "make_valid_utf8" || out.as_bytes() == values.value(row);
+        if !is_valid && call.name == "validate_utf8" {
+            let message = format!("Invalid UTF8 byte sequence found in string: {}.", values.value(row).escape_ascii());
+            return Err(SparkError::new(Exception::IllegalArgument, "INVALID_UTF8_STRING", "22029", message));
+        }
+        Ok(is_valid)
+    })
+}

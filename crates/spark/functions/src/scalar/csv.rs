@@ -1,0 +1,77 @@
+//! `from_csv` and `to_csv` as calls: two of them are the same if their schemas and options are.
+
+use std::fmt;
+use std::hash::{Hash, Hasher};
+use std::sync::Arc;
+
+use andiron_plan::spec::StructType;
+use arrow::array::{ArrayRef, AsArray, StructArray};
+use arrow::datatypes::DataType;
+
+use super::table::{Call, Out, each_text, text};
+use crate::csv::options::CsvReadOptions;
+use crate::csv::{CsvWriteOptions, texts};
+
+/// What one call does.
+pub struct CsvKernel {
+    key: String,
+    how: How,
+}
+
+enum How {
+    Read(StructType, Box<CsvReadOptions>),
+    Write(Box<CsvWriteOptions>),
+}
+
+impl CsvKernel {
+    pub fn read(fields: StructType, options: CsvReadOptions) -> Arc<Self> {
+        let key = format!("{fields:?} {options:?}");
+        Arc::new(Self { key, how: How::Read(fields, Box::new(options)) })
+    }
+
+    pub fn write(options: CsvWriteOptions) -> Arc<Self> {
+        Arc::new(Self { key: format!("{options:?}"), how: How::Write(Box::new(options)) })
+    }
+
+    pub fn run(&self, values: &ArrayRef) -> Out {
+        match &self.how {
+            How::Read(fields, options) => texts::read_texts(&text(values)?, fields, options),
+            How::Write(options) => Ok(Arc::new(texts::write_texts(values, options)?)),
+        }
+    }
+}
+
+impl fmt::Debug for CsvKernel {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.key)
+    }
+}
+
+impl PartialEq for CsvKernel {
+    fn eq(&self, other: &Self) -> bool {
+        self.key == other.key
+    }
+}
+
+impl Eq for CsvKernel {}
+
+impl Hash for CsvKernel {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.key.hash(state);
+    }
+}
+
+/// A struct with those fields printed that are text in the call's type.
+pub fn printed_fields(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let (_, mut columns, nulls) = args[0].as_struct().clone().into_parts();
+    let DataType::Struct(fields) = call.returns else { return Ok(Arc::clone(&args[0])) };
+    for (column, _) in columns.iter_mut().zip(fields).filter(|(column, field)| column.data_type() != field.data_type())
+    {
+        let printer = crate::print::Printer::new(column, call.rules.zone, true)?.with_null("");
+        *column = each_text(&[Arc::clone(column)], |row, out| {
+            printer.write_or_null(row, out);
+            Ok(true)
+        })?;
+    }
+    Ok(Arc::new(StructArray::try_new_with_length(fields.clone(), columns, nulls, call.rows)?))
+}

@@ -1,0 +1,248 @@
+//! Spark's hashes of values, `hash` and `xxhash64`: Murmur3 and xxHash with 42 to begin with, where each value's hash is the seed
+//! of the next. Nulls leave the seed as it is.
+
+use std::sync::Arc;
+
+use arrow::array::{Array, ArrayRef, AsArray, Int32Array, Int64Array};
+use arrow::datatypes::{DataType, Decimal128Type, Float32Type, Float64Type, Int32Type, Int64Type, IntervalUnit};
+
+use super::table::{Arg, Call, Gives, Nulls, Out, Row, bytes, numbers, range};
+use crate::SparkError;
+
+pub const TABLE: &[Row] = &[
+    Row::new("hash", &[], Gives::Int, Nulls::Never, hash).more(Arg::Any),
+    Row::new("xxhash64", &[], Gives::Long, Nulls::Never, xxhash64).more(Arg::Any),
+];
+
+/// How a hash takes in the three forms that all values are brought to.
+trait Hasher: Copy {
+    fn int(self, value: i32) -> Self;
+    fn long(self, value: i64) -> Self;
+    fn bytes(self, value: &[u8]) -> Self;
+}
+
+#[derive(Clone, Copy)]
+struct Murmur(u32);
+
+impl Murmur {
+    fn mix(self, word: u32) -> Self {
+        let word = word.wrapping_mul(0xcc9e_2d51).rotate_left(15).wrapping_mul(0x1b87_3593);
+        Self((self.0 ^ word).rotate_left(13).wrapping_mul(5).wrapping_add(0xe654_6b64))
+    }
+
+    fn end(self, length: u32) -> Self {
+        let mut h = self.0 ^ length;
+        h = (h ^ (h >> 16)).wrapping_mul(0x85eb_ca6b);
+        h = (h ^ (h >> 13)).wrapping_mul(0xc2b2_ae35);
+        Self(h ^ (h >> 16))
+    }
+}
+
+impl Hasher for Murmur {
+    fn int(self, value: i32) -> Self {
+        self.mix(value.cast_unsigned()).end(4)
+    }
+
+    fn long(self, value: i64) -> Self {
+        #[allow(clippy::cast_possible_truncation, reason = "both halves are taken")]
+        let (low, high) = (value.cast_unsigned() as u32, (value.cast_unsigned() >> 32) as u32);
+        self.mix(low).mix(high).end(8)
+    }
+
+    /// Unlike the common Murmur3, each byte behind the last whole word is a word, with its sign.
+    fn bytes(self, value: &[u8]) -> Self {
+        let (words, rest) = value.as_chunks::<4>();
+        let hash = words.iter().fold(self, |hash, word| hash.mix(u32::from_le_bytes(*word)));
+        let hash = rest.iter().fold(hash, |hash, byte| hash.mix(i32::from(byte.cast_signed()).cast_unsigned()));
+        hash.end(u32::try_from(value.len()).unwrap_or(u32::MAX))
+    }
+}
+
+#[derive(Clone, Copy)]
+struct Xx(u64);
+
+const P1: u64 = 0x9E37_79B1_85EB_CA87;
+const P2: u64 = 0xC2B2_AE3D_27D4_EB4F;
+const P3: u64 = 0x1656_67B1_9E37_79F9;
+const P4: u64 = 0x85EB_CA77_C2B2_AE63;
+const P5: u64 = 0x27D4_EB2F_1656_67C5;
+
+fn xx_round(lane: u64, word: u64) -> u64 {
+    lane.wrapping_add(word.wrapping_mul(P2)).rotate_left(31).wrapping_mul(P1)
+}
+
+fn xx_end(mut hash: u64) -> u64 {
+    hash = (hash ^ (hash >> 33)).wrapping_mul(P2);
+    hash = (hash ^ (hash >> 29)).wrapping_mul(P3);
+    hash ^ (hash >> 32)
+}
+
+impl Hasher for Xx {
+    fn int(self, value: i32) -> Self {
+        self.bytes(&value.to_le_bytes())
+    }
+
+    fn long(self, value: i64) -> Self {
+        self.bytes(&value.to_le_bytes())
+    }
+
+    fn bytes(self, value: &[u8]) -> Self {
+        let length = value.len() as u64;
+        let (blocks, rest) = value.as_chunks::<32>();
+        let mut hash = if blocks.is_empty() {
+            self.0.wrapping_add(P5)
+        } else {
+            let mut lanes =
+                [self.0.wrapping_add(P1).wrapping_add(P2), self.0.wrapping_add(P2), self.0, self.0.wrapping_sub(P1)];
+            for block in blocks {
+                for (lane, word) in lanes.iter_mut().zip(block.as_chunks::<8>().0) {
+                    *lane = xx_round(*lane, u64::from_le_bytes(*word));
+                }
+            }
+            let turned =
+                lanes.iter().zip([1, 7, 12, 18]).fold(0u64, |sum, (lane, by)| sum.wrapping_add(lane.rotate_left(by)));
+            lanes.iter().fold(turned, |hash, lane| (hash ^ xx_round(0, *lane)).wrapping_mul(P1).wrapping_add(P4))
+        };
+        hash = hash.wrapping_add(length);
+        let (words, rest) = rest.as_chunks::<8>();
+        for word in words {
+            hash = (hash ^ xx_round(0, u64::from_le_bytes(*word))).rotate_left(27).wrapping_mul(P1).wrapping_add(P4);
+        }
+        let (halves, rest) = rest.as_chunks::<4>();
+        for half in halves {
+            let half = u64::from(u32::from_le_bytes(*half));
+            hash = (hash ^ half.wrapping_mul(P1)).rotate_left(23).wrapping_mul(P2).wrapping_add(P3);
+        }
+        for byte in rest {
+            hash = (hash ^ u64::from(*byte).wrapping_mul(P5)).rotate_left(11).wrapping_mul(P1);
+        }
+        Self(xx_end(hash))
+    }
+}
+
+/// Takes rows `of` the column into the hashes beside them.
+fn take_in<H: Hasher>(column: &ArrayRef, of: &mut [(usize, H)]) -> Result<(), SparkError> {
+    let nulls = column.logical_nulls();
+    let valid = |row: usize| nulls.as_ref().is_none_or(|nulls| nulls.is_valid(row));
+    macro_rules! each {
+        ($values:expr, |$hash:ident, $value:ident| $next:expr) => {{
+            let values = $values;
+            for (row, hash) in of.iter_mut().filter(|(row, _)| valid(*row)) {
+                let ($hash, $value) = (*hash, values.value(*row));
+                *hash = $next;
+            }
+        }};
+    }
+    match column.data_type() {
+        DataType::Null => {}
+        DataType::Boolean => each!(column.as_boolean(), |hash, value| hash.int(i32::from(value))),
+        DataType::Int8 | DataType::Int16 | DataType::Int32 | DataType::Date32 => {
+            each!(numbers::<Int32Type>(column)?, |hash, value| hash.int(value));
+        }
+        DataType::Duration(arrow::datatypes::TimeUnit::Second) => {
+            let micros = arrow::compute::cast(column, &DataType::Duration(arrow::datatypes::TimeUnit::Microsecond))?;
+            take_in(&micros, of)?;
+        }
+        DataType::Int64 | DataType::Timestamp(..) | DataType::Duration(_) | DataType::Time64(_) => {
+            each!(numbers::<Int64Type>(column)?, |hash, value| hash.long(value));
+        }
+        // Both zeros are one.
+        DataType::Float32 => each!(column.as_primitive::<Float32Type>(), |hash, value| {
+            hash.int(if value == 0.0 { 0 } else { value.to_bits().cast_signed() })
+        }),
+        DataType::Float64 => each!(column.as_primitive::<Float64Type>(), |hash, value| {
+            hash.long(if value == 0.0 { 0 } else { value.to_bits().cast_signed() })
+        }),
+        DataType::Decimal128(precision, _) => {
+            let short = *precision <= 18;
+            each!(column.as_primitive::<Decimal128Type>(), |hash, value| match i64::try_from(value) {
+                Ok(value) if short => hash.long(value),
+                _ => hash.bytes(least_bytes(&value.to_be_bytes())),
+            });
+        }
+        DataType::Interval(IntervalUnit::YearMonth) => {
+            each!(column.as_primitive::<arrow::datatypes::IntervalYearMonthType>(), |hash, value| hash.int(value));
+        }
+        DataType::Interval(IntervalUnit::MonthDayNano) => {
+            let values = column.as_primitive::<arrow::datatypes::IntervalMonthDayNanoType>();
+            each!(values, |hash, value| hash.long(value.nanoseconds / 1000).int(value.days).int(value.months));
+        }
+        DataType::Struct(_) => {
+            let mut within: Vec<(usize, H)> = of.iter().filter(|(row, _)| valid(*row)).copied().collect();
+            for field in column.as_struct().columns() {
+                take_in(field, &mut within)?;
+            }
+            put_back(of, within);
+        }
+        DataType::List(_) => {
+            let list = column.as_list::<i32>();
+            elements(list.value_offsets(), &[Arc::clone(list.values())], of, &valid)?;
+        }
+        DataType::Map(..) => {
+            let map = column.as_map();
+            elements(map.value_offsets(), &[Arc::clone(map.keys()), Arc::clone(map.values())], of, &valid)?;
+        }
+        _ => each!(bytes(column)?, |hash, value| hash.bytes(value)),
+    }
+    Ok(())
+}
+
+/// `java.math.BigInteger.toByteArray`: no more bytes than the number needs.
+fn least_bytes(bytes: &[u8]) -> &[u8] {
+    let mut bytes = bytes;
+    while let [first, second, ..] = bytes {
+        let spare = (*first == 0 && *second < 0x80) || (*first == 0xFF && *second >= 0x80);
+        if !spare {
+            break;
+        }
+        bytes = &bytes[1..];
+    }
+    bytes
+}
+
+fn put_back<H: Hasher>(of: &mut [(usize, H)], within: Vec<(usize, H)>) {
+    let mut changed = within.into_iter().peekable();
+    for (row, hash) in of.iter_mut() {
+        if let Some((_, new)) = changed.next_if(|(known, _)| known == row) {
+            *hash = new;
+        }
+    }
+}
+
+/// The elements of lists, one place of all rows after the other.
+fn elements<H: Hasher>(
+    offsets: &[i32],
+    columns: &[ArrayRef],
+    of: &mut [(usize, H)],
+    valid: &dyn Fn(usize) -> bool,
+) -> Result<(), SparkError> {
+    for (row, hash) in of.iter_mut().filter(|(row, _)| valid(*row)) {
+        for element in range(offsets, *row) {
+            for column in columns {
+                let mut one = [(element, *hash)];
+                take_in(column, &mut one)?;
+                *hash = one[0].1;
+            }
+        }
+    }
+    Ok(())
+}
+
+fn hashes<H: Hasher>(call: &Call<'_>, args: &[ArrayRef], seed: H) -> Result<Vec<(usize, H)>, SparkError> {
+    let rows = args.first().map_or(call.rows, |a| a.len());
+    let mut hashes: Vec<(usize, H)> = (0..rows).map(|row| (row, seed)).collect();
+    for column in args {
+        take_in(column, &mut hashes)?;
+    }
+    Ok(hashes)
+}
+
+fn hash(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let hashes = hashes(call, args, Murmur(42))?;
+    Ok(Arc::new(hashes.into_iter().map(|(_, hash)| Some(hash.0.cast_signed())).collect::<Int32Array>()))
+}
+
+fn xxhash64(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let hashes = hashes(call, args, Xx(42))?;
+    Ok(Arc::new(hashes.into_iter().map(|(_, hash)| Some(hash.0.cast_signed())).collect::<Int64Array>()))
+}

@@ -1,0 +1,93 @@
+//! Casts from and to intervals, which depend on the interval's first and last field: `HOUR TO MINUTE`.
+
+use std::sync::Arc;
+
+use andiron_plan::spec::{DataType as SparkType, Literal};
+use arrow::array::{ArrayRef, AsArray, Decimal128Array};
+use arrow::datatypes::{DataType, Decimal128Type, UInt8Type};
+
+use super::arithmetic::Mode;
+use super::cast::{Cast, type_name};
+use super::intervals::{YEAR_MONTH, amounts, is_ansi_interval, is_interval, of_amounts, of_parts};
+use super::table::{Call, Out, each_text, text};
+use crate::datetime::SECOND_US;
+use crate::number::{Half, rescale};
+use crate::print::{interval_text, interval_units};
+use crate::types::is_text;
+use crate::{Exception, SparkError};
+
+/// A cast whose second and third argument are the first and last field, which Arrow's types do not hold.
+pub fn with_fields(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let field = |i: usize| args[i].as_primitive::<UInt8Type>().values().first().copied().unwrap_or(0);
+    let (start, end) = (field(1), field(2));
+    let declared = match [args[0].data_type(), call.returns].contains(&&YEAR_MONTH) {
+        true => SparkType::YearMonthInterval { start, end },
+        false => SparkType::DayTimeInterval { start, end },
+    };
+    run(&Cast { input: &args[0], to: call.returns, mode: call.mode(), zone: call.rules.zone }, Some(declared))
+}
+
+pub(super) fn run(cast: &Cast<'_>, declared: Option<SparkType>) -> Out {
+    let (from, to) = (cast.input.data_type(), cast.to);
+    let declared =
+        declared.map_or_else(|| crate::types::from_arrow_type(if is_interval(to) { to } else { from }), Ok)?;
+    let unit = interval_units(&declared).last().map_or(1, |field| i128::from(field.1));
+    // Only seconds have a fraction.
+    let (step, scale) = if unit == i128::from(SECOND_US) { (1, 6) } else { (unit, 0) };
+    // These casts fail outside ANSI mode too.
+    let cast = Cast { mode: if cast.mode == Mode::Try { Mode::Try } else { Mode::Ansi }, ..*cast };
+    let args = std::slice::from_ref(cast.input);
+    if is_text(from) {
+        return parse(&cast, &declared);
+    }
+    if from.is_numeric() {
+        let counts = cast.other(cast.input, &DataType::Decimal128(38, 6))?;
+        let counts = counts.as_primitive::<Decimal128Type>();
+        return of_amounts(args, to, cast.mode, |row| {
+            Ok(rescale(counts.value(row).saturating_mul(unit), 6, 0, Half::Up).map(|amount| amount / step * step))
+        });
+    }
+    if !is_ansi_interval(from) {
+        return Ok(arrow::compute::cast(cast.input, to)?);
+    }
+    let values = amounts(cast.input)?;
+    let value = |row: usize| i128::from(values.value(row));
+    match to {
+        _ if is_text(to) => each_text(args, |row, out| {
+            out.push_str(&interval_text(values.value(row), &declared));
+            Ok(true)
+        }),
+        _ if is_ansi_interval(to) => of_amounts(args, to, cast.mode, |row| Ok(Some(value(row) / step * step))),
+        DataType::Decimal128(..) => {
+            let counts: Decimal128Array = values.unary(|value| i128::from(value) / step);
+            cast.other(&(Arc::new(counts.with_precision_and_scale(38, scale)?) as ArrayRef), to)
+        }
+        _ => cast.integers(|row| value(row) / unit),
+    }
+}
+
+fn parse(cast: &Cast<'_>, declared: &SparkType) -> Out {
+    let (values, args) = (text(cast.input)?, std::slice::from_ref(cast.input));
+    let parsed = |row: usize| andiron_plan::sql::interval_of_type(values.value(row), declared);
+    if !is_ansi_interval(cast.to) {
+        return of_parts(args, Mode::Try, |row| {
+            Ok(match parsed(row) {
+                Some(Literal::CalendarInterval { months, days, microseconds }) => {
+                    Some([months.into(), days.into(), microseconds.into()])
+                }
+                _ => None,
+            })
+        });
+    }
+    of_amounts(args, cast.to, cast.mode, |row| match parsed(row) {
+        Some(Literal::YearMonthInterval(months)) => Ok(Some(months.into())),
+        Some(Literal::DayTimeInterval(us)) => Ok(Some(us.into())),
+        _ if cast.mode == Mode::Try => Ok(None),
+        _ => {
+            let notice = if cast.to == &YEAR_MONTH { "" } else { "_WITH_NOTICE" };
+            let class = format!("INVALID_INTERVAL_FORMAT.UNMATCHED_FORMAT_STRING{notice}");
+            let message = format!("Error parsing '{}' to {}.", values.value(row), type_name(cast.to));
+            Err(SparkError::new(Exception::IllegalArgument, &class, "22006", message))
+        }
+    })
+}

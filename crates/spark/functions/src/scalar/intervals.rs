@@ -1,0 +1,335 @@
+//! Intervals: months and days go by the clocks of the session's zone, hours and less by time that passes.
+
+use std::sync::Arc;
+
+use arrow::array::{Array, ArrayRef, AsArray, Int64Array};
+use arrow::datatypes::{
+    DataType, Date32Type, Decimal128Type, Float64Type, Int32Type, Int64Type, IntervalMonthDayNano,
+    IntervalMonthDayNanoType, IntervalUnit, IntervalYearMonthType, TimeUnit, TimestampMicrosecondType,
+};
+
+use super::arithmetic::{Mode, overflow};
+use super::calendar::{plus_months, timestamps};
+use super::table::{Arg, Call, Gives, Nulls, Out, Row, each, micros, numbers, text};
+use crate::datetime::{DAY_US, SECOND_US, Zone, civil};
+use crate::{Exception, SparkError};
+
+pub const TABLE: &[Row] = &[
+    Row::new("timestampadd", &[Arg::Text, Arg::Long, Arg::AnyTimestamp], Gives::Last, Nulls::Given, timestampadd),
+    Row::new("timestampdiff", &[Arg::Text, Arg::Timestamp, Arg::Timestamp], Gives::Long, Nulls::Given, timestampdiff),
+];
+
+pub const YEAR_MONTH: DataType = DataType::Interval(IntervalUnit::YearMonth);
+pub const DAY_TIME: DataType = DataType::Duration(TimeUnit::Microsecond);
+pub const WHOLE_DAYS: DataType = DataType::Duration(TimeUnit::Second);
+pub const CALENDAR: DataType = DataType::Interval(IntervalUnit::MonthDayNano);
+
+/// An interval in months, days and microseconds.
+pub type Parts = (i64, i64, i64);
+
+/// What lies between two dates or two timestamps, by the clocks of the zone.
+pub fn time_between(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    if call.returns == &DataType::Duration(TimeUnit::Second) {
+        let (end, start) = (args[0].as_primitive::<Date32Type>(), args[1].as_primitive::<Date32Type>());
+        return Ok(Arc::new(each::<arrow::datatypes::DurationSecondType>(args, |row| {
+            Ok(Some((i64::from(end.value(row)) - i64::from(start.value(row))) * (DAY_US / SECOND_US)))
+        })?));
+    }
+    let (end, start) = (micros(&args[0])?, micros(&args[1])?);
+    let zone = call.zone_of(&args[0]);
+    Ok(Arc::new(each::<arrow::datatypes::DurationMicrosecondType>(args, |row| {
+        zone.to_local(end.value(row))
+            .checked_sub(zone.to_local(start.value(row)))
+            .map(Some)
+            .ok_or_else(datetime_overflow)
+    })?))
+}
+
+/// Months, days and microseconds of one unit.
+fn unit_parts(function: &str, unit: &str) -> Result<Parts, SparkError> {
+    Ok(match unit.to_uppercase().as_str() {
+        "YEAR" => (12, 0, 0),
+        "QUARTER" => (3, 0, 0),
+        "MONTH" => (1, 0, 0),
+        "WEEK" => (0, 7, 0),
+        "DAY" | "DAYOFYEAR" => (0, 1, 0),
+        "HOUR" => (0, 0, 3600 * SECOND_US),
+        "MINUTE" => (0, 0, 60 * SECOND_US),
+        "SECOND" => (0, 0, SECOND_US),
+        "MILLISECOND" => (0, 0, 1000),
+        "MICROSECOND" => (0, 0, 1),
+        _ => {
+            return Err(SparkError::analysis(
+                "INVALID_PARAMETER_VALUE.DATETIME_UNIT",
+                "22023",
+                format!(
+                    "The value of parameter(s) `unit` in `{function}` is invalid: expects one of the units without quotes YEAR, QUARTER, MONTH, WEEK, DAY, DAYOFYEAR, HOUR, MINUTE, SECOND, MILLISECOND, MICROSECOND, but got '{unit}'."
+                ),
+            ));
+        }
+    })
+}
+
+fn timestampdiff(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let (units, start, end) = (text(&args[0])?, micros(&args[1])?, micros(&args[2])?);
+    let zone = call.rules.zone;
+    Ok(Arc::new(each::<Int64Type>(args, |row| {
+        let (months, days, time) = unit_parts(call.name, units.value(row))?;
+        let (start, end) = (zone.to_local(start.value(row)), zone.to_local(end.value(row)));
+        if months == 0 {
+            return Ok(Some(end.checked_sub(start).ok_or_else(datetime_overflow)? / (days * DAY_US + time)));
+        }
+        // Whole months: one less where the day and time of the month have not been reached.
+        let (from, to) = (start.div_euclid(DAY_US), start.div_euclid(DAY_US) + end.saturating_sub(start) / DAY_US);
+        let place = |(year, month, day): (i64, u32, u32)| (year * 12 + i64::from(month)) * 32 + i64::from(day);
+        let whole = (place(civil(to)) - place(civil(from))) / 32;
+        Ok(Some(whole / months))
+    })?))
+}
+
+pub fn is_interval(data_type: &DataType) -> bool {
+    matches!(data_type, DataType::Interval(_) | DataType::Duration(_))
+}
+
+/// A year-month or a day-time interval, which unlike a calendar interval is one number.
+pub fn is_ansi_interval(data_type: &DataType) -> bool {
+    matches!(data_type, DataType::Interval(IntervalUnit::YearMonth) | DataType::Duration(_))
+}
+
+pub(crate) fn datetime_overflow() -> SparkError {
+    SparkError::new(Exception::Arithmetic, "DATETIME_OVERFLOW", "22008", "Datetime operation overflow.")
+}
+
+/// An instant plus a multiple of an interval.
+pub(crate) fn shifted(us: i64, zone: Zone, (months, days, time): Parts, times: i64) -> Result<i64, SparkError> {
+    let moved = || {
+        let time = time.checked_mul(times)?;
+        if times == 0 || (months == 0 && days == 0) {
+            return us.checked_add(time);
+        }
+        let local = zone.to_local(us);
+        let date = i64::from(plus_months(local.div_euclid(DAY_US), months.checked_mul(times)?)?);
+        let moved =
+            date.checked_add(days.checked_mul(times)?)?.checked_mul(DAY_US)?.checked_add(local.rem_euclid(DAY_US))?;
+        // A time that occurs twice keeps its offset if it can.
+        let same_offset = moved.checked_sub(local - us)?;
+        if zone.to_local(same_offset) == moved { same_offset } else { zone.to_utc(moved) }.checked_add(time)
+    };
+    moved().ok_or_else(datetime_overflow)
+}
+
+/// Intervals of any kind in their parts.
+pub fn intervals(array: &ArrayRef) -> Result<Vec<Parts>, SparkError> {
+    if let Some(values) = array.as_primitive_opt::<IntervalMonthDayNanoType>() {
+        return Ok(values.values().iter().map(|v| (v.months.into(), v.days.into(), v.nanoseconds / 1000)).collect());
+    }
+    let of_months = array.data_type() == &YEAR_MONTH;
+    Ok(amounts(array)?
+        .values()
+        .iter()
+        .map(|v| if of_months { (*v, 0, 0) } else { (0, v / DAY_US, v % DAY_US) })
+        .collect())
+}
+
+/// The months or the microseconds of ANSI intervals.
+pub(crate) fn amounts(array: &ArrayRef) -> Result<Int64Array, SparkError> {
+    match array.as_primitive_opt::<IntervalYearMonthType>() {
+        Some(months) => Ok(months.unary(i64::from)),
+        None => micros(&arrow::compute::cast(array, &DAY_TIME)?),
+    }
+}
+
+/// [`amounts`] as a function.
+pub fn amount(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+    Ok(Arc::new(amounts(&args[0])?))
+}
+
+/// ANSI intervals of months or microseconds.
+pub(super) fn of_amounts(
+    args: &[ArrayRef],
+    returns: &DataType,
+    mode: Mode,
+    amount: impl Fn(usize) -> Result<Option<i128>, SparkError>,
+) -> Out {
+    fn narrowed<N: TryFrom<i128>>(amount: Option<i128>, mode: Mode) -> Result<Option<N>, SparkError> {
+        match amount.map(N::try_from) {
+            Some(Err(_)) if mode != Mode::Try => Err(SparkError::new(
+                Exception::Arithmetic,
+                "INTERVAL_ARITHMETIC_OVERFLOW.WITHOUT_SUGGESTION",
+                "22015",
+                "Integer overflow while operating with intervals.",
+            )),
+            amount => Ok(amount.and_then(Result::ok)),
+        }
+    }
+    if returns == &YEAR_MONTH {
+        return Ok(Arc::new(each::<IntervalYearMonthType>(args, |row| narrowed(amount(row)?, mode))?));
+    }
+    let values = each::<arrow::datatypes::DurationMicrosecondType>(args, |row| narrowed(amount(row)?, mode))?;
+    Ok(arrow::compute::cast(&values, returns)?)
+}
+
+/// Calendar intervals of months, days and microseconds.
+pub(super) fn of_parts(
+    args: &[ArrayRef],
+    mode: Mode,
+    parts: impl Fn(usize) -> Result<Option<[i128; 3]>, SparkError>,
+) -> Out {
+    Ok(Arc::new(each::<IntervalMonthDayNanoType>(args, |row| {
+        let Some([months, days, us]) = parts(row)? else { return Ok(None) };
+        match (months.try_into(), days.try_into(), us.saturating_mul(1000).try_into()) {
+            (Ok(months), Ok(days), Ok(nanos)) => Ok(Some(IntervalMonthDayNano::new(months, days, nanos))),
+            (Ok(_), Ok(_), _) => Err(SparkError::unsupported("a calendar interval whose hours exceed 292 years")),
+            _ if mode == Mode::Ansi => Err(overflow("integer", None)),
+            _ => Ok(None),
+        }
+    })?))
+}
+
+fn sign(call: &Call<'_>) -> i64 {
+    if matches!(call.name, "-" | "try_subtract") { -1 } else { 1 }
+}
+
+/// The sum or the difference of two intervals of one kind.
+pub fn interval_sum(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let sum = |a: i64, b: i64| i128::from(a) + i128::from(b) * i128::from(sign(call));
+    if call.returns == &CALENDAR {
+        let (a, b) = (intervals(&args[0])?, intervals(&args[1])?);
+        return of_parts(args, Mode::Ansi, |i| {
+            Ok(Some([sum(a[i].0, b[i].0), sum(a[i].1, b[i].1), sum(a[i].2, b[i].2)]))
+        });
+    }
+    let (a, b) = (amounts(&args[0])?, amounts(&args[1])?);
+    of_amounts(args, call.returns, call.mode(), |row| Ok(Some(sum(a.value(row), b.value(row)))))
+}
+
+fn divided_by_zero<T>(is_null: bool) -> Result<Option<T>, SparkError> {
+    let message = "Division by zero. Use `try_divide` to tolerate divisor being 0 and return NULL instead.";
+    if is_null {
+        Ok(None)
+    } else {
+        Err(SparkError::new(Exception::Arithmetic, "INTERVAL_DIVIDED_BY_ZERO", "22012", message))
+    }
+}
+
+/// An interval multiplied or divided by a number.
+pub fn interval_scaled(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let (by, divides) = (numbers::<Float64Type>(&args[1])?, matches!(call.name, "/" | "try_divide"));
+    let scaled = |value: i64, by: f64| if divides { value as f64 / by } else { value as f64 * by };
+    if call.returns == &CALENDAR {
+        let parts = intervals(&args[0])?;
+        return of_parts(args, call.mode(), |row| {
+            if divides && by.value(row) == 0.0 {
+                return divided_by_zero(call.mode() != Mode::Ansi);
+            }
+            // A part of a month is lost, a part of a day becomes time.
+            let [months, days, time] = <[i64; 3]>::from(parts[row]).map(|part| scaled(part, by.value(row)));
+            Ok(Some([months, days, (time + days.fract() * DAY_US as f64).round()].map(|part| part as i128)))
+        });
+    }
+    let values = amounts(&args[0])?;
+    of_amounts(args, call.returns, call.mode(), |row| match (values.value(row), by.value(row)) {
+        (_, 0.0) if divides => divided_by_zero(call.mode() == Mode::Try),
+        (_, by) if by.is_nan() => Ok(Some(i128::MAX)),
+        (value, by) if !divides && by.fract() == 0.0 => Ok(Some(i128::from(value).saturating_mul(by as i128))),
+        (value, by) => Ok(Some(scaled(value, by).round() as i128)),
+    })
+}
+
+/// A timestamp or date plus or minus an interval.
+pub fn plus_interval(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let by = intervals(&args[1])?;
+    let moved = |us: i64, zone: Zone, row: usize| call.or_null(shifted(us, zone, by[row], sign(call)));
+    if let Some(dates) = args[0].as_primitive_opt::<Date32Type>() {
+        return Ok(Arc::new(each::<Date32Type>(args, |row| {
+            if by[row].2 != 0 && call.rules.ansi {
+                let message = "Cannot add an interval to a date because its microseconds part is not 0.";
+                return Err(SparkError::new(
+                    Exception::IllegalArgument,
+                    "INVALID_INTERVAL_WITH_MICROSECONDS_ADDITION",
+                    "22006",
+                    message,
+                ));
+            }
+            let zone = if by[row].2 == 0 { Zone::UTC } else { call.rules.zone };
+            let midnight = i64::from(dates.value(row)).checked_mul(DAY_US).ok_or_else(datetime_overflow)?;
+            Ok(moved(zone.to_utc(midnight), zone, row)?.map(|us| zone.to_local(us).div_euclid(DAY_US) as i32))
+        })?));
+    }
+    let (times, zone) = (micros(&args[0])?, call.zone_of(&args[0]));
+    Ok(timestamps(call, each(args, |row| moved(times.value(row), zone, row))?))
+}
+
+/// `make_interval(years, months, weeks, days, hours, minutes, seconds)`, `make_ym_interval`, `make_dt_interval`.
+pub fn make_interval(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let part = |i: usize, row: usize| i128::from(args[i].as_primitive::<Int32Type>().value(row));
+    let months = |row: usize| part(0, row) * 12 + part(1, row);
+    let time = |hours: usize, row: usize| {
+        let minutes = part(hours, row) * 60 + part(hours + 1, row);
+        minutes * i128::from(60 * SECOND_US) + args[hours + 2].as_primitive::<Decimal128Type>().value(row)
+    };
+    match args.len() {
+        2 => of_amounts(args, call.returns, call.mode(), |row| Ok(Some(months(row)))),
+        4 => of_amounts(args, call.returns, call.mode(), |row| {
+            Ok(Some(part(0, row) * i128::from(DAY_US) + time(1, row)))
+        }),
+        _ => of_parts(args, call.mode(), |row| Ok(Some([months(row), part(2, row) * 7 + part(3, row), time(4, row)]))),
+    }
+}
+
+/// `extract` from an interval; the call has the name of the function for the same field of a timestamp.
+pub fn interval_field(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let parts = intervals(&args[0])?;
+    let values = each::<Int64Type>(args, |row| {
+        let (months, days, time) = parts[row];
+        Ok(Some(match call.name {
+            "year" => months / 12,
+            "month" => months % 12,
+            "dayofmonth" => days + time / DAY_US,
+            "hour" => time % DAY_US / (3600 * SECOND_US),
+            "minute" => time / (60 * SECOND_US) % 60,
+            _ => time % (60 * SECOND_US),
+        }))
+    })?;
+    Ok(match call.returns {
+        DataType::Decimal128(..) => {
+            Arc::new(values.unary::<_, Decimal128Type>(i128::from).with_data_type(call.returns.clone()))
+        }
+        other => arrow::compute::cast(&values, other)?,
+    })
+}
+
+fn timestampadd(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let (units, counts, times) = (text(&args[0])?, numbers::<Int64Type>(&args[1])?, micros(&args[2])?);
+    let moved = each::<TimestampMicrosecondType>(args, |row| {
+        let (unit, count) = (unit_parts(call.name, units.value(row))?, counts.value(row));
+        // In Spark 3 every 24 hours count as a calendar day.
+        let time = unit.2.checked_mul(count).ok_or_else(datetime_overflow)?;
+        let (by, count) =
+            if time == 0 || call.settings.spark_4 { (unit, count) } else { ((0, time / DAY_US, time % DAY_US), 1) };
+        shifted(times.value(row), call.zone_of(&args[2]), by, count).map(Some)
+    })?;
+    Ok(timestamps(call, moved))
+}
+
+/// `time_bucket(size, timestamp, origin)`: the last origin plus a multiple of the size that is not after the timestamp.
+pub fn time_bucket(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    const AVERAGE_MONTH_US: i128 = 2_629_746_000_000;
+    let (sizes, times, origins) = (intervals(&args[0])?, micros(&args[1])?, micros(&args[2])?);
+    let starts = each::<TimestampMicrosecondType>(args, |row| {
+        let ((months, days, time), at, origin) = (sizes[row], times.value(row), origins.value(row));
+        let length = i128::from(months) * AVERAGE_MONTH_US + i128::from(days * DAY_US + time);
+        let start = |count: i64| match (days * DAY_US + time).checked_mul(count) {
+            Some(us) if days > 0 => shifted(origin, call.zone_of(&args[1]), (0, us / DAY_US, us % DAY_US), 1),
+            _ => shifted(origin, call.zone_of(&args[1]), sizes[row], count),
+        };
+        // The estimate is off by at most one.
+        let estimate = (i128::from(at) - i128::from(origin)).div_euclid(length) + 1;
+        let mut count = i64::try_from(estimate).map_err(|_| datetime_overflow())?;
+        while start(count)? > at {
+            count -= 1;
+        }
+        start(count).map(Some)
+    })?;
+    Ok(timestamps(call, starts))
+}

@@ -1,0 +1,99 @@
+//! Functions of JSON text: `get_json_object` by a path such as `$.a.b[0]`, and what a text consists of.
+
+use std::sync::Arc;
+
+use arrow::array::ArrayRef;
+use arrow::datatypes::Int32Type;
+
+use super::table::{Arg, Call, Gives, Nulls, Out, Row, each, each_text, each_texts, text};
+
+use crate::json::{Step, array_length, extract, object_keys};
+
+pub const TABLE: &[Row] = &[
+    Row::new("get_json_object", &[Arg::Text, Arg::Text], Gives::Text, Nulls::Always, get_json_object),
+    Row::new("json_field", &[Arg::Text, Arg::Text], Gives::Text, Nulls::Always, json_field),
+    Row::new("json_array_length", &[Arg::Text], Gives::Int, Nulls::Always, json_array_length),
+    Row::new("json_object_keys", &[Arg::Text], Gives::Texts, Nulls::Always, json_object_keys),
+];
+
+/// A path.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub(crate) struct JsonPath {
+    steps: Vec<Step>,
+}
+
+impl JsonPath {
+    /// Reads `$.a['b'][0][*]`; none for a path that Spark does not read either, and yields null for.
+    pub(crate) fn parse(text: &str) -> Option<Self> {
+        let mut rest = text.strip_prefix('$')?;
+        let mut steps = Vec::new();
+        while !rest.is_empty() {
+            if let Some(name) = rest.strip_prefix('.') {
+                let end = name.find(['.', '[']).unwrap_or(name.len());
+                if matches!(&name[..end], "" | "*") {
+                    return None;
+                }
+                steps.push(Step::Field(name[..end].to_owned()));
+                rest = &name[end..];
+                continue;
+            }
+            let inner = rest.strip_prefix('[')?;
+            if let Some(quoted) = inner.strip_prefix('\'') {
+                let (name, behind) = quoted.split_once("']")?;
+                steps.push(Step::Field(name.to_owned()));
+                rest = behind;
+                continue;
+            }
+            let (key, behind) = inner.split_once(']')?;
+            steps.push(match (key, key.parse()) {
+                ("*", _) => Step::Each,
+                (_, Ok(index)) => Step::Index(index),
+                _ => return None,
+            });
+            rest = behind;
+        }
+        Some(Self { steps })
+    }
+}
+
+fn get_json_object(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let (values, paths) = (text(&args[0])?, text(&args[1])?);
+    // The path of the row before, which nearly always is that of this row too.
+    let mut kept: Option<(String, Option<JsonPath>)> = None;
+    each_text(args, |row, out| {
+        let path = paths.value(row);
+        if kept.as_ref().is_none_or(|(known, _)| known != path) {
+            kept = Some((path.to_owned(), JsonPath::parse(path)));
+        }
+        let path = kept.as_ref().and_then(|(_, path)| path.as_ref());
+        let found = path.and_then(|path| extract(values.value(row), &path.steps));
+        out.push_str(found.as_deref().unwrap_or(""));
+        Ok(found.is_some())
+    })
+}
+
+/// One column of `json_tuple`: the second argument is a key, not a path.
+fn json_field(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let (values, keys) = (text(&args[0])?, text(&args[1])?);
+    each_text(args, |row, out| {
+        let found = extract(values.value(row), &[Step::Field(keys.value(row).to_owned())]);
+        out.push_str(found.as_deref().unwrap_or(""));
+        Ok(found.is_some())
+    })
+}
+
+fn json_array_length(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let values = text(&args[0])?;
+    Ok(Arc::new(each::<Int32Type>(args, |row| {
+        Ok(array_length(values.value(row)).and_then(|length| i32::try_from(length).ok()))
+    })?))
+}
+
+fn json_object_keys(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let values = text(&args[0])?;
+    each_texts(args, call.returns, |row, out| {
+        let keys = object_keys(values.value(row));
+        keys.iter().flatten().for_each(|key| out.append_value(key));
+        Ok(keys.is_some())
+    })
+}

@@ -1,0 +1,496 @@
+//! Functions of arrays. Elements are compared as Spark orders them: nulls are one value, so are both zeros, NaN is the greatest.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use arrow::array::{
+    Array, ArrayRef, AsArray, Float32Array, Float64Array, ListArray, UInt32Array, new_empty_array, new_null_array,
+};
+use arrow::compute::{self, SortOptions};
+use arrow::datatypes::{DataType, Float32Type, Float64Type, Int32Type, Int64Type};
+use arrow::row::{RowConverter, Rows, SortField};
+
+use super::table::{
+    Arg, Call, Gives, Lists, Nulls, Out, Row, each, each_boolean, each_text, element_of, list, nulls_of, numbers,
+    range, text,
+};
+use super::text::invalid_index;
+use crate::{Exception, SparkError};
+
+use Arg::{Boolean, Element, Int, List, Ordered, Same, Text};
+use Nulls::{Always, Given};
+
+pub const TABLE: &[Row] = &[
+    Row::new("array_size", &[List], Gives::Int, Given, array_size),
+    Row::new("array_contains", &[Ordered, Element], Gives::Boolean, Nulls::Elements, array_contains),
+    Row::new("array_position", &[Ordered, Element], Gives::Long, Given, array_position),
+    Row::new("array_distinct", &[Ordered], Gives::Same, Given, array_distinct),
+    Row::new("array_compact", &[List], Gives::Same, Given, array_compact),
+    Row::new("array_remove", &[Ordered, Element], Gives::Same, Given, array_remove),
+    Row::new("array_except", &[Ordered, Same], Gives::Same, Given, array_set),
+    Row::new("array_intersect", &[Ordered, Same], Gives::Same, Given, array_set),
+    Row::new("array_union", &[Ordered, Same], Gives::Same, Given, array_set),
+    Row::new("arrays_overlap", &[Ordered, Same], Gives::Boolean, Nulls::Elements, arrays_overlap),
+    Row::new("array_join", &[Arg::Texts, Text, Text], Gives::Text, Given, array_join).least(2),
+    Row::new("array_max", &[Ordered], Gives::Element, Always, array_max),
+    Row::new("array_min", &[Ordered], Gives::Element, Always, array_max),
+    Row::new("array_append", &[List, Element], Gives::Extended, Nulls::First, array_append),
+    Row::new("array_prepend", &[List, Element], Gives::Extended, Nulls::First, array_append),
+    Row::new("array_insert", &[List, Int, Element], Gives::Extended, Given, array_insert),
+    Row::new("sort_array", &[Ordered, Boolean], Gives::Same, Given, sort_array),
+    Row::new("array_sort", &[Ordered], Gives::Same, Given, array_sort),
+    Row::new("slice", &[List, Int, Int], Gives::Same, Given, slice),
+    Row::new("flatten", &[Arg::Lists], Gives::Element, Nulls::Elements, flatten),
+    Row::new("element_at", &[List, Int], Gives::Element, Always, get),
+    Row::new("try_element_at", &[List, Int], Gives::Element, Always, get),
+    Row::new("get", &[List, Int], Gives::Element, Always, get),
+];
+
+/// Floating-point zeros without their sign.
+fn without_signed_zeros(values: &ArrayRef) -> ArrayRef {
+    match values.data_type() {
+        DataType::Float64 => {
+            let values: Float64Array =
+                values.as_primitive::<Float64Type>().unary(|x| if x.is_nan() { f64::NAN } else { x + 0.0 });
+            Arc::new(values)
+        }
+        DataType::Float32 => {
+            let values: Float32Array =
+                values.as_primitive::<Float32Type>().unary(|x| if x.is_nan() { f32::NAN } else { x + 0.0 });
+            Arc::new(values)
+        }
+        _ => Arc::clone(values),
+    }
+}
+
+/// Makes values comparable, which works for all types but maps.
+pub(crate) struct Keys(RowConverter);
+
+impl Keys {
+    pub(crate) fn new(data_type: &DataType, options: SortOptions) -> Result<Self, SparkError> {
+        Ok(Self(RowConverter::new(vec![SortField::new_with_options(data_type.clone(), options)])?))
+    }
+
+    pub(crate) fn of(&self, values: &ArrayRef) -> Result<Rows, SparkError> {
+        Ok(self.0.convert_columns(&[without_signed_zeros(values)])?)
+    }
+}
+
+/// Keys of the elements of some arrays, all of the type of the first one's.
+fn keys_of(values: &[ArrayRef]) -> Result<Vec<Rows>, SparkError> {
+    let data_type = values.first().map_or(DataType::Null, |v| v.data_type().clone());
+    let keys = Keys::new(&data_type, SortOptions::default())?;
+    values
+        .iter()
+        .map(|v| if v.data_type() == &data_type { keys.of(v) } else { keys.of(&compute::cast(v, &data_type)?) })
+        .collect()
+}
+
+/// Lists made of elements of other arrays: which array, and which of its elements.
+pub(crate) struct Picks {
+    sources: Vec<ArrayRef>,
+    picked: Vec<(usize, usize)>,
+    lists: Lists,
+}
+
+impl Picks {
+    /// The last source is a null.
+    pub(crate) fn new(sources: &[&ArrayRef], element: &DataType) -> Result<Self, SparkError> {
+        let mut own = Vec::with_capacity(sources.len() + 1);
+        for source in sources {
+            own.push(if source.data_type() == element { Arc::clone(source) } else { compute::cast(source, element)? });
+        }
+        own.push(new_null_array(element, 1));
+        Ok(Self { sources: own, picked: Vec::new(), lists: Lists::new() })
+    }
+
+    pub(crate) fn pick(&mut self, source: usize, element: usize) {
+        self.picked.push((source, element));
+    }
+
+    pub(crate) fn pick_null(&mut self) {
+        self.picked.push((self.sources.len() - 1, 0));
+    }
+
+    pub(crate) fn end(&mut self, valid: bool) -> Result<(), SparkError> {
+        self.lists.end(self.picked.len(), valid)
+    }
+
+    pub(crate) fn finish(self, returns: &DataType) -> Out {
+        let elements = if self.picked.is_empty() {
+            new_empty_array(&element_of(returns))
+        } else {
+            let sources: Vec<&dyn Array> = self.sources.iter().map(AsRef::as_ref).collect();
+            compute::interleave(&sources, &self.picked)?
+        };
+        self.lists.finish(elements, returns)
+    }
+}
+
+/// Lists each made of some elements of the same row's list, given by their places.
+pub(super) fn chosen(
+    call: &Call<'_>,
+    args: &[ArrayRef],
+    from: &ListArray,
+    mut choose: impl FnMut(usize, std::ops::Range<usize>, &mut Vec<u32>) -> Result<bool, SparkError>,
+) -> Out {
+    let nulls = nulls_of(args);
+    let (mut places, mut lists) = (Vec::new(), Lists::new());
+    for row in 0..from.len() {
+        let valid = nulls.as_ref().is_none_or(|nulls| nulls.is_valid(row));
+        let valid = valid && choose(row, range(from.value_offsets(), row), &mut places)?;
+        lists.end(places.len(), valid)?;
+    }
+    let elements = compute::take(from.values(), &UInt32Array::from(places), None)?;
+    lists.finish(elements, call.returns)
+}
+
+pub(crate) fn place(at: usize) -> u32 {
+    u32::try_from(at).unwrap_or(u32::MAX)
+}
+
+fn array_size(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let lists = list(&args[0])?;
+    Ok(Arc::new(each::<Int32Type>(args, |row| Ok(Some(lists.value_length(row))))?))
+}
+
+/// `size` and `cardinality`: -1 for null outside ANSI mode.
+pub fn size(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let offsets = match args[0].data_type() {
+        DataType::Map(..) => args[0].as_map().value_offsets().to_vec(),
+        _ => list(&args[0])?.value_offsets().to_vec(),
+    };
+    let nulls = args[0].logical_nulls();
+    let sizes = (0..args[0].len()).map(|row| {
+        let valid = nulls.as_ref().is_none_or(|nulls| nulls.is_valid(row));
+        if valid { Some(offsets[row + 1] - offsets[row]) } else { (!call.rules.ansi).then_some(-1) }
+    });
+    Ok(Arc::new(sizes.collect::<arrow::array::Int32Array>()))
+}
+
+fn array_contains(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let lists = list(&args[0])?;
+    let keys = keys_of(&[Arc::clone(lists.values()), Arc::clone(&args[1])])?;
+    let element_nulls = lists.values().logical_nulls();
+    each_boolean(args, |row| {
+        let mut elements = range(lists.value_offsets(), row);
+        if elements.clone().any(|i| keys[0].row(i) == keys[1].row(row)) {
+            return Ok(Some(true));
+        }
+        // An unknown element might have been it.
+        let unknown = element_nulls.as_ref().is_some_and(|nulls| elements.any(|i| nulls.is_null(i)));
+        Ok((!unknown).then_some(false))
+    })
+}
+
+fn array_position(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let lists = list(&args[0])?;
+    let keys = keys_of(&[Arc::clone(lists.values()), Arc::clone(&args[1])])?;
+    Ok(Arc::new(each::<Int64Type>(args, |row| {
+        let found = range(lists.value_offsets(), row).position(|i| keys[0].row(i) == keys[1].row(row));
+        Ok(Some(found.map_or(0, |at| i64::try_from(at + 1).unwrap_or(0))))
+    })?))
+}
+
+fn array_distinct(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let lists = list(&args[0])?;
+    let keys = keys_of(&[Arc::clone(lists.values())])?;
+    chosen(call, args, &lists, |_, elements, places| {
+        let mut seen = HashSet::new();
+        places.extend(elements.filter(|i| seen.insert(keys[0].row(*i))).map(place));
+        Ok(true)
+    })
+}
+
+fn array_compact(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let lists = list(&args[0])?;
+    let nulls = lists.values().logical_nulls();
+    chosen(call, args, &lists, |_, elements, places| {
+        places.extend(elements.filter(|i| nulls.as_ref().is_none_or(|nulls| nulls.is_valid(*i))).map(place));
+        Ok(true)
+    })
+}
+
+fn array_remove(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let lists = list(&args[0])?;
+    let keys = keys_of(&[Arc::clone(lists.values()), Arc::clone(&args[1])])?;
+    chosen(call, args, &lists, |row, elements, places| {
+        places.extend(elements.filter(|i| keys[0].row(*i) != keys[1].row(row)).map(place));
+        Ok(true)
+    })
+}
+
+/// Except, intersect and union: every element once, in the order of its first occurrence.
+fn array_set(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let (a, b) = (list(&args[0])?, list(&args[1])?);
+    let keys = keys_of(&[Arc::clone(a.values()), Arc::clone(b.values())])?;
+    let nulls = nulls_of(args);
+    let mut picks = Picks::new(&[a.values(), b.values()], &element_of(call.returns))?;
+    for row in 0..a.len() {
+        let valid = nulls.as_ref().is_none_or(|nulls| nulls.is_valid(row));
+        if valid {
+            let (left, right) = (range(a.value_offsets(), row), range(b.value_offsets(), row));
+            let mut seen = HashSet::new();
+            if call.name == "array_union" {
+                left.filter(|i| seen.insert(keys[0].row(*i))).for_each(|i| picks.pick(0, i));
+                right.filter(|i| seen.insert(keys[1].row(*i))).for_each(|i| picks.pick(1, i));
+            } else {
+                let other: HashSet<_> = right.map(|i| keys[1].row(i)).collect();
+                let wanted = call.name == "array_intersect";
+                left.filter(|i| other.contains(&keys[0].row(*i)) == wanted && seen.insert(keys[0].row(*i)))
+                    .for_each(|i| picks.pick(0, i));
+            }
+        }
+        picks.end(valid)?;
+    }
+    picks.finish(call.returns)
+}
+
+fn arrays_overlap(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let (a, b) = (list(&args[0])?, list(&args[1])?);
+    let keys = keys_of(&[Arc::clone(a.values()), Arc::clone(b.values())])?;
+    let (a_nulls, b_nulls) = (a.values().logical_nulls(), b.values().logical_nulls());
+    let is_null =
+        |nulls: &Option<arrow::buffer::NullBuffer>, i: usize| nulls.as_ref().is_some_and(|nulls| nulls.is_null(i));
+    each_boolean(args, |row| {
+        let (left, right) = (range(a.value_offsets(), row), range(b.value_offsets(), row));
+        let known: HashSet<_> = left.clone().filter(|i| !is_null(&a_nulls, *i)).map(|i| keys[0].row(i)).collect();
+        if right.clone().any(|i| !is_null(&b_nulls, i) && known.contains(&keys[1].row(i))) {
+            return Ok(Some(true));
+        }
+        let both = !left.is_empty() && !right.is_empty();
+        let unknown = left.clone().any(|i| is_null(&a_nulls, i)) || right.clone().any(|i| is_null(&b_nulls, i));
+        Ok((!(both && unknown)).then_some(false))
+    })
+}
+
+fn array_join(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let (lists, by) = (list(&args[0])?, text(&args[1])?);
+    let values = text(lists.values())?;
+    let for_null = args.get(2).map(text).transpose()?;
+    each_text(args, |row, out| {
+        let mut first = true;
+        for i in range(lists.value_offsets(), row) {
+            let value =
+                if values.is_valid(i) { Some(values.value(i)) } else { for_null.as_ref().map(|with| with.value(row)) };
+            let Some(value) = value else { continue };
+            if !std::mem::take(&mut first) {
+                super::table::append(out, by.value(row))?;
+            }
+            super::table::append(out, value)?;
+        }
+        Ok(true)
+    })
+}
+
+fn array_max(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let lists = list(&args[0])?;
+    let keys = keys_of(&[Arc::clone(lists.values())])?;
+    let nulls = lists.values().logical_nulls();
+    let places: UInt32Array = (0..lists.len())
+        .map(|row| {
+            if lists.is_null(row) {
+                return None;
+            }
+            let known =
+                range(lists.value_offsets(), row).filter(|i| nulls.as_ref().is_none_or(|nulls| nulls.is_valid(*i)));
+            let key = |i: &usize| keys[0].row(*i);
+            let found = if call.name == "array_max" {
+                known.rev().max_by(|a, b| key(a).cmp(&key(b)))
+            } else {
+                known.min_by(|a, b| key(a).cmp(&key(b)))
+            };
+            found.map(place)
+        })
+        .collect();
+    Ok(compute::take(lists.values(), &places, None)?)
+}
+
+/// An element behind or before the others; a null one too.
+fn array_append(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let lists = list(&args[0])?;
+    let mut picks = Picks::new(&[lists.values(), &args[1]], &element_of(call.returns))?;
+    for row in 0..lists.len() {
+        if call.name == "array_prepend" {
+            picks.pick(1, row);
+        }
+        range(lists.value_offsets(), row).for_each(|i| picks.pick(0, i));
+        if call.name == "array_append" {
+            picks.pick(1, row);
+        }
+        picks.end(lists.is_valid(row))?;
+    }
+    picks.finish(call.returns)
+}
+
+fn array_insert(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let (lists, positions) = (list(&args[0])?, numbers::<Int32Type>(&args[1])?);
+    let mut picks = Picks::new(&[lists.values(), &args[2]], &element_of(call.returns))?;
+    for row in 0..lists.len() {
+        let valid = lists.is_valid(row) && positions.is_valid(row);
+        if valid {
+            let elements = range(lists.value_offsets(), row);
+            let length = i64::try_from(elements.len()).unwrap_or(i64::MAX);
+            // Places count from 1, or from behind the last element downwards.
+            let at = match i64::from(positions.value(row)) {
+                0 => return Err(invalid_zero()),
+                at if at > 0 => at - 1,
+                at => length + at + 1,
+            };
+            super::new_lists::check_size(picks.picked.len() as i128 + i128::from(at.abs()))?;
+            if at < 0 {
+                // Before the beginning: the gap is filled with nulls.
+                picks.pick(1, row);
+                (0..-at).for_each(|_| picks.pick_null());
+                elements.for_each(|i| picks.pick(0, i));
+            } else {
+                let at = usize::try_from(at).unwrap_or(usize::MAX);
+                let size = elements.len();
+                let start = elements.start;
+                elements.clone().take(at).for_each(|i| picks.pick(0, i));
+                (size..at).for_each(|_| picks.pick_null());
+                picks.pick(1, row);
+                (start + at.min(size)..elements.end).for_each(|i| picks.pick(0, i));
+            }
+        }
+        picks.end(valid)?;
+    }
+    picks.finish(call.returns)
+}
+
+pub(super) fn invalid_zero() -> SparkError {
+    SparkError::new(
+        Exception::Runtime,
+        "INVALID_INDEX_OF_ZERO",
+        "22003",
+        "The index 0 is invalid. An index shall be either < 0 or > 0 (the first element has index 1).",
+    )
+}
+
+fn sorted(call: &Call<'_>, args: &[ArrayRef], options: impl Fn(usize) -> SortOptions) -> Out {
+    let lists = list(&args[0])?;
+    let element = lists.values().data_type().clone();
+    let mut keys: Option<(SortOptions, Rows)> = None;
+    chosen(call, args, &lists, |row, elements, places| {
+        let options = options(row);
+        if keys.as_ref().is_none_or(|(known, _)| *known != options) {
+            keys = Some((options, Keys::new(&element, options)?.of(lists.values())?));
+        }
+        let Some((_, keys)) = &keys else { return Err(SparkError::internal("keys that were not kept")) };
+        let mut order: Vec<usize> = elements.collect();
+        // `array_sort` puts null elements last, but not the nulls inside elements.
+        order.sort_by_key(|i| (call.name == "array_sort" && lists.values().is_null(*i), keys.row(*i)));
+        places.extend(order.into_iter().map(place));
+        Ok(true)
+    })
+}
+
+fn sort_array(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let ascending = args[1].as_boolean();
+    sorted(call, args, |row| {
+        let ascending = ascending.value(row);
+        SortOptions { descending: !ascending, nulls_first: ascending }
+    })
+}
+
+fn array_sort(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    sorted(call, args, |_| SortOptions::default())
+}
+
+fn slice(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let (lists, starts, lengths) = (list(&args[0])?, numbers::<Int32Type>(&args[1])?, numbers::<Int32Type>(&args[2])?);
+    let wrong = |name: &str, why: String| {
+        SparkError::new(
+            Exception::Runtime,
+            &format!("INVALID_PARAMETER_VALUE.{name}"),
+            "22023",
+            format!("The value of parameter(s) `{}` in `slice` is invalid: {why}.", name.to_lowercase()),
+        )
+    };
+    chosen(call, args, &lists, |row, elements, places| {
+        let (start, length) = (starts.value(row), lengths.value(row));
+        if start == 0 {
+            return Err(wrong("START", "Expects a positive or a negative value for `start`, but got 0".to_owned()));
+        }
+        let Ok(length) = usize::try_from(length) else {
+            return Err(wrong("LENGTH", format!("Expects `length` greater than or equal to 0, but got {length}")));
+        };
+        let skipped = usize::try_from(start.unsigned_abs()).unwrap_or(usize::MAX);
+        let from = if start > 0 { Some(skipped - 1) } else { elements.len().checked_sub(skipped) };
+        if let Some(from) = from {
+            places.extend(elements.skip(from).take(length).map(place));
+        }
+        Ok(true)
+    })
+}
+
+/// A list of lists as one; null if one of them is.
+fn flatten(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let outer = list(&args[0])?;
+    let inner = list(outer.values())?;
+    let mut lists = Lists::new();
+    let mut places = Vec::new();
+    for row in 0..outer.len() {
+        let within = range(outer.value_offsets(), row);
+        let valid = outer.is_valid(row) && within.clone().all(|i| inner.is_valid(i));
+        if valid {
+            within.for_each(|i| places.extend(range(inner.value_offsets(), i).map(place)));
+        }
+        lists.end(places.len(), valid)?;
+    }
+    let elements = compute::take(inner.values(), &UInt32Array::from(places), None)?;
+    lists.finish(elements, call.returns)
+}
+
+/// `get` counts from 0, and so does `array[i]`, which in ANSI mode is an error outside the array; `element_at` counts from 1 or
+/// from the end.
+pub fn get(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let (lists, index) = (list(&args[0])?, numbers::<Int32Type>(&args[1])?);
+    let from_one = call.name.ends_with("element_at");
+    let strict = call.rules.ansi && matches!(call.name, "element_at" | "array_item");
+    let mut places: Vec<Option<u32>> = Vec::with_capacity(lists.len());
+    for row in 0..lists.len() {
+        if lists.is_null(row) || index.is_null(row) {
+            places.push(None);
+            continue;
+        }
+        let elements = range(lists.value_offsets(), row);
+        let wanted = index.value(row);
+        let at = match wanted {
+            0 if from_one => return Err(invalid_zero()),
+            _ if !from_one => usize::try_from(wanted).ok(),
+            1.. => usize::try_from(wanted - 1).ok(),
+            _ => elements.len().checked_sub(usize::try_from(wanted.unsigned_abs()).unwrap_or(usize::MAX)),
+        };
+        let found = at.filter(|at| *at < elements.len()).map(|at| place(elements.start + at));
+        if found.is_none() && strict {
+            return Err(if from_one { outside(wanted, elements.len()) } else { invalid_index(wanted, elements.len()) });
+        }
+        places.push(found);
+    }
+    Ok(compute::take(lists.values(), &UInt32Array::from(places), None)?)
+}
+
+fn outside(index: i32, size: usize) -> SparkError {
+    SparkError::new(
+        Exception::ArrayIndex,
+        "INVALID_ARRAY_INDEX_IN_ELEMENT_AT",
+        "22003",
+        format!(
+            "The index {index} is out of bounds. The array has {size} elements. Use `try_element_at` to tolerate accessing element at invalid index and return NULL instead. \
+             If necessary set \"spark.sql.ansi.enabled\" to \"false\" to bypass this error."
+        ),
+    )
+    .with("indexValue", index.to_string())
+    .with("arraySize", size.to_string())
+    .with("ansiConfig", "\"spark.sql.ansi.enabled\"")
+}
+
+/// `reverse` of an array.
+pub fn array_reverse(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let lists = list(&args[0])?;
+    chosen(call, args, &lists, |_, elements, places| {
+        places.extend(elements.rev().map(place));
+        Ok(true)
+    })
+}

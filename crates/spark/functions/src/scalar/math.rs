@@ -1,0 +1,374 @@
+//! Functions of numbers. Where Spark uses Java's StrictMath, the last digit is that of the same algorithms, which `libm` has.
+
+use std::sync::Arc;
+
+use arrow::array::{Array, ArrayRef, AsArray, Int32Array, Int64Array};
+use arrow::datatypes::{DataType, Decimal128Type, Float32Type, Float64Type, Int8Type, Int16Type, Int32Type, Int64Type};
+
+use super::arithmetic::overflow;
+use super::intervals::{amounts, of_amounts};
+use super::table::{Arg, Call, Gives, Nulls, Out, Row, each, numbers};
+use crate::SparkError;
+use crate::number::{Half, rescale, round_double};
+
+use Arg::{Double, Int, Integral, Long};
+use Nulls::{Always, Given};
+
+/// A function of one DOUBLE. Its result can be null as far as a schema knows.
+macro_rules! real {
+    ($name:literal, $f:expr) => {
+        Row::new($name, &[Double], Gives::Double, Always, |_, args| {
+            let f: fn(f64) -> f64 = $f;
+            Ok(Arc::new(numbers::<Float64Type>(&args[0])?.unary::<_, Float64Type>(f)))
+        })
+    };
+}
+
+/// A logarithm: null where there is none.
+macro_rules! logarithm {
+    ($name:literal, $above:literal, $f:expr) => {
+        Row::new($name, &[Double], Gives::Double, Always, |_, args| {
+            let f: fn(f64) -> f64 = $f;
+            let values = numbers::<Float64Type>(&args[0])?;
+            Ok(Arc::new(values.unary_opt::<_, Float64Type>(|x| (x.is_nan() || x > $above).then(|| f(x)))))
+        })
+    };
+}
+
+/// A function of two DOUBLEs.
+macro_rules! real2 {
+    ($name:literal, $f:expr) => {
+        Row::new($name, &[Double, Double], Gives::Double, Given, |_, args| {
+            let f: fn(f64, f64) -> f64 = $f;
+            let (a, b) = (numbers::<Float64Type>(&args[0])?, numbers::<Float64Type>(&args[1])?);
+            Ok(Arc::new(arrow::compute::binary::<_, _, _, Float64Type>(&a, &b, f)?))
+        })
+    };
+}
+
+pub const TABLE: &[Row] = &[
+    real!("acos", libm::acos),
+    Row::new("acosh", &[Double], Gives::Double, Always, inverse_hyperbolic),
+    real!("asin", libm::asin),
+    Row::new("asinh", &[Double], Gives::Double, Always, inverse_hyperbolic),
+    real!("atan", libm::atan),
+    real!("atanh", |x| 0.5 * (x.ln_1p() - (-x).ln_1p())),
+    real!("cbrt", libm::cbrt),
+    real!("cos", f64::cos),
+    real!("cosh", libm::cosh),
+    real!("cot", |x| 1.0 / x.tan()),
+    real!("csc", |x| 1.0 / libm::sin(x)),
+    real!("degrees", |x| x * (180.0 / std::f64::consts::PI)),
+    real!("exp", libm::exp),
+    real!("expm1", libm::expm1),
+    real!("radians", |x| x * (std::f64::consts::PI / 180.0)),
+    real!("rint", f64::round_ties_even),
+    real!("sec", |x| 1.0 / x.cos()),
+    real!("signum", |x| if x == 0.0 || x.is_nan() { x } else { x.signum() }),
+    real!("sin", libm::sin),
+    real!("sinh", libm::sinh),
+    real!("sqrt", f64::sqrt),
+    real!("tan", f64::tan),
+    real!("tanh", libm::tanh),
+    logarithm!("ln", 0.0, libm::log),
+    logarithm!("log10", 0.0, libm::log10),
+    logarithm!("log2", 0.0, |x| libm::log(x) / libm::log(2.0)),
+    logarithm!("log1p", -1.0, libm::log1p),
+    real2!("atan2", |y, x| libm::atan2(y + 0.0, x + 0.0)),
+    real2!("hypot", libm::hypot),
+    real2!("power", |x, y| if x.abs() == 1.0 && !y.is_finite() { f64::NAN } else { libm::pow(x, y) }),
+    Row::new("log", &[Double, Double], Gives::Double, Always, log),
+    Row::new("isnan", &[Double], Gives::Boolean, Nulls::Never, isnan),
+    Row::new("bitmap_bit_position", &[Long], Gives::Long, Given, bitmap_place),
+    Row::new("bitmap_bucket_number", &[Long], Gives::Long, Given, bitmap_place),
+    Row::new("bitmap_count", &[Arg::Only(&Arg::Bytes)], Gives::Long, Given, bitmap_count),
+    Row::new("factorial", &[Int], Gives::Long, Always, factorial),
+    Row::new("bit_count", &[Arg::Only(&Integral)], Gives::Int, Given, bit_count),
+    Row::new("bitwise_not", &[Arg::Only(&Integral)], Gives::Same, Given, bitwise_not),
+    Row::new("width_bucket", &[Double, Double, Double, Long], Gives::Long, Always, width_bucket),
+];
+
+/// Java has neither function; Spark 3 uses the textbook formulas, which lose digits.
+fn inverse_hyperbolic(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let function: fn(f64) -> f64 = match (call.name, call.settings.spark_4) {
+        ("asinh", true) => libm::asinh,
+        ("asinh", false) => |x| if x == f64::NEG_INFINITY { x } else { libm::log(x + (x * x + 1.0).sqrt()) },
+        (_, true) => |x| {
+            if x < 1.0 { f64::NAN } else { libm::acosh(x) }
+        },
+        (_, false) => |x| libm::log(x + (x * x - 1.0).sqrt()),
+    };
+    Ok(Arc::new(numbers::<Float64Type>(&args[0])?.unary::<_, Float64Type>(function)))
+}
+
+fn log(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let (base, x) = (numbers::<Float64Type>(&args[0])?, numbers::<Float64Type>(&args[1])?);
+    Ok(Arc::new(each::<Float64Type>(args, |row| {
+        let (base, x) = (base.value(row), x.value(row));
+        Ok(if base <= 0.0 || x <= 0.0 { None } else { Some(libm::log(x) / libm::log(base)) })
+    })?))
+}
+
+pub fn nanvl(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let first = numbers::<Float64Type>(&args[0])?;
+    let is_nan: arrow::array::BooleanArray = first.iter().map(|x| Some(x.is_some_and(f64::is_nan))).collect();
+    Ok(arrow::compute::kernels::zip::zip(&is_nan, &args[1], &args[0])?)
+}
+
+/// `abs` and `negative`: the smallest whole number has no counterpart.
+pub fn abs(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let turn_all = call.name == "negative";
+    macro_rules! turned {
+        ($type:ty, $what:literal) => {{
+            let values = args[0].as_primitive::<$type>();
+            Arc::new(each::<$type>(args, |row| {
+                let value = values.value(row);
+                if !turn_all && value >= 0 {
+                    return Ok(Some(value));
+                }
+                match value.checked_neg() {
+                    None if call.rules.ansi => Err(overflow($what, None)),
+                    None => Ok(Some(value)),
+                    turned => Ok(turned),
+                }
+            })?)
+        }};
+    }
+    Ok(match args[0].data_type() {
+        DataType::Int8 => turned!(Int8Type, "byte"),
+        DataType::Int16 => turned!(Int16Type, "short"),
+        DataType::Int32 => turned!(Int32Type, "integer"),
+        DataType::Int64 => turned!(Int64Type, "long"),
+        DataType::Float32 => Arc::new(
+            args[0].as_primitive::<Float32Type>().unary::<_, Float32Type>(|x| if turn_all { -x } else { x.abs() }),
+        ),
+        DataType::Float64 => Arc::new(
+            args[0].as_primitive::<Float64Type>().unary::<_, Float64Type>(|x| if turn_all { -x } else { x.abs() }),
+        ),
+        DataType::Decimal128(..) => Arc::new(
+            args[0]
+                .as_primitive::<Decimal128Type>()
+                .unary::<_, Decimal128Type>(|x| if turn_all { -x } else { x.abs() })
+                .with_data_type(call.returns.clone()),
+        ),
+        DataType::Duration(_) | DataType::Interval(_) if turn_all => arrow::compute::kernels::numeric::neg(&args[0])?,
+        DataType::Duration(_) | DataType::Interval(_) => {
+            let values = amounts(&args[0])?;
+            of_amounts(args, call.returns, call.mode(), |row| Ok(Some(i128::from(values.value(row)).abs())))?
+        }
+        other => return Err(SparkError::internal(format!("{} of {other}", call.name))),
+    })
+}
+
+/// Which way `round` and its kin go.
+fn half_of(name: &str) -> Half {
+    if name == "bround" { Half::Even } else { Half::Up }
+}
+
+/// `round` and `bround`; decimals change their type, of which the resolver takes care.
+pub fn round(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let places = numbers::<Int32Type>(&args[1])?;
+    let half = half_of(call.name);
+    Ok(match args[0].data_type() {
+        DataType::Float64 | DataType::Float32 => {
+            let values = numbers::<Float64Type>(&args[0])?;
+            let rounded =
+                each::<Float64Type>(args, |row| Ok(Some(round_double(values.value(row), places.value(row), half))))?;
+            arrow::compute::cast(&rounded, call.returns)?
+        }
+        DataType::Decimal128(_, from) => {
+            let DataType::Decimal128(precision, to) = call.returns else {
+                return Err(SparkError::internal("a rounded decimal is a decimal"));
+            };
+            let limit = 10i128.pow(u32::from(*precision));
+            let values = args[0].as_primitive::<Decimal128Type>();
+            let rounded = each::<Decimal128Type>(args, |row| {
+                let places = places.value(row).min(i32::from(*from));
+                let cut = rescale(values.value(row), i32::from(*from), places, half);
+                let value = cut.and_then(|cut| rescale(cut, places, i32::from(*to), half)).filter(|v| v.abs() < limit);
+                if value.is_none() { Err(out_of_range(*precision, *to)) } else { Ok(value) }
+            })?;
+            Arc::new(rounded.with_data_type(call.returns.clone()))
+        }
+        _ => {
+            let values = numbers::<Int64Type>(&args[0])?;
+            let rounded = each::<Decimal128Type>(args, |row| {
+                let places = places.value(row).clamp(-20, 0);
+                Ok(rescale(values.value(row).into(), 0, places, half).and_then(|cut| rescale(cut, places, 0, half)))
+            })?;
+            let rounded: ArrayRef = Arc::new(rounded.with_precision_and_scale(38, 0)?);
+            super::cast::cast_array(&rounded, call.returns, call.rules).map_err(|_| overflow("integer", None))?
+        }
+    })
+}
+
+/// `ceil` and `floor` to whole numbers or, of decimals, to a scale.
+pub fn ceil(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let up = call.name == "ceil";
+    match (args[0].data_type(), call.returns) {
+        (DataType::Decimal128(_, from), DataType::Decimal128(precision, to)) => {
+            let values = args[0].as_primitive::<Decimal128Type>();
+            let places = args.get(1).map(numbers::<Int32Type>).transpose()?;
+            let turned = each::<Decimal128Type>(args, |row| {
+                let places = places.as_ref().map_or(0, |p| p.value(row)).min(i32::from(*from));
+                let unit = u32::try_from(i32::from(*from) - places).ok().and_then(|places| 10i128.checked_pow(places));
+                let Some(unit) = unit else { return Ok(None) };
+                let value = values.value(row);
+                let whole = value.div_euclid(unit) + i128::from(up && value.rem_euclid(unit) != 0);
+                let value = rescale(whole, places, i32::from(*to), Half::Up)
+                    .filter(|v| v.abs() < 10i128.pow(u32::from(*precision)));
+                value.map(Some).ok_or_else(|| out_of_range(*precision, *to))
+            })?;
+            Ok(Arc::new(turned.with_data_type(call.returns.clone())))
+        }
+        (DataType::Int64, _) => Ok(Arc::clone(&args[0])),
+        _ => {
+            let values = numbers::<Float64Type>(&args[0])?;
+            if call.rules.ansi && values.iter().flatten().any(|x| x.abs() > i64::MAX as f64) {
+                return Err(overflow("long", None));
+            }
+            #[allow(clippy::cast_possible_truncation, reason = "Java's narrowing of doubles is Rust's")]
+            let whole = values.unary::<_, Int64Type>(|x| if up { x.ceil() as i64 } else { x.floor() as i64 });
+            Ok(Arc::new(whole))
+        }
+    }
+}
+
+fn factorial(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let values = numbers::<Int32Type>(&args[0])?;
+    Ok(Arc::new(each::<Int64Type>(args, |row| {
+        let n = i64::from(values.value(row));
+        Ok((0..=20).contains(&n).then(|| (1..=n).product()))
+    })?))
+}
+
+fn bit_count(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let values = numbers::<Int64Type>(&args[0])?;
+    Ok(Arc::new(each::<Int32Type>(args, |row| Ok(i32::try_from(values.value(row).count_ones()).ok()))?))
+}
+
+fn bitwise_not(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let values = numbers::<Int64Type>(&args[0])?.unary::<_, Int64Type>(|x| !x);
+    Ok(arrow::compute::cast(&values, call.returns)?)
+}
+
+/// `shiftleft` and its kin, as Java: only the lowest bits of the distance count.
+pub fn shift(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let by = numbers::<Int32Type>(&args[1])?;
+    if args[0].data_type() == &DataType::Int64 {
+        let values = numbers::<Int64Type>(&args[0])?;
+        let shifted: Int64Array = each::<Int64Type>(args, |row| {
+            let (value, by) = (values.value(row), by.value(row).cast_unsigned());
+            Ok(Some(match call.name {
+                "shiftleft" => value.wrapping_shl(by),
+                "shiftright" => value.wrapping_shr(by),
+                _ => value.cast_unsigned().wrapping_shr(by).cast_signed(),
+            }))
+        })?;
+        return Ok(Arc::new(shifted));
+    }
+    let values = numbers::<Int32Type>(&args[0])?;
+    let shifted: Int32Array = each::<Int32Type>(args, |row| {
+        let (value, by) = (values.value(row), by.value(row).cast_unsigned());
+        Ok(Some(match call.name {
+            "shiftleft" => value.wrapping_shl(by),
+            "shiftright" => value.wrapping_shr(by),
+            _ => value.cast_unsigned().wrapping_shr(by).cast_signed(),
+        }))
+    })?;
+    Ok(Arc::new(shifted))
+}
+
+fn width_bucket(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let [value, low, high] = [0, 1, 2].map(|i| numbers::<Float64Type>(&args[i]));
+    let (value, low, high, buckets) = (value?, low?, high?, numbers::<Int64Type>(&args[3])?);
+    Ok(Arc::new(each::<Int64Type>(args, |row| {
+        let (value, low, high, buckets) = (value.value(row), low.value(row), high.value(row), buckets.value(row));
+        #[allow(clippy::float_cmp, reason = "bounds that are the same make no buckets")]
+        let none = buckets <= 0
+            || buckets == i64::MAX
+            || value.is_nan()
+            || !low.is_finite()
+            || !high.is_finite()
+            || low == high;
+        if none {
+            return Ok(None);
+        }
+        // Buckets may count downwards.
+        let (before, behind) = if low < high { (value < low, value >= high) } else { (value > low, value <= high) };
+        if before || behind {
+            return Ok(Some(if before { 0 } else { buckets + 1 }));
+        }
+        #[allow(clippy::cast_precision_loss, clippy::cast_possible_truncation, reason = "as Java does it")]
+        let bucket = (buckets as f64 * (value - low) / (high - low)) as i64 + 1;
+        Ok(Some(bucket))
+    })?))
+}
+
+/// Null is a number, as far as this goes.
+pub(crate) fn isnan(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let values = numbers::<Float64Type>(&args[0])?;
+    Ok(Arc::new(values.iter().map(|x| Some(x.is_some_and(f64::is_nan))).collect::<arrow::array::BooleanArray>()))
+}
+
+pub fn bit_get(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let (values, places) = (numbers::<Int64Type>(&args[0])?, numbers::<Int32Type>(&args[1])?);
+    let bits = 8 * args[0].data_type().primitive_width().unwrap_or(8) as i32;
+    Ok(Arc::new(each::<Int8Type>(args, |row| match places.value(row) {
+        place if (0..bits).contains(&place) => Ok(Some((values.value(row) >> place & 1) as i8)),
+        place => {
+            let why = format!("expects an integer value in [0, {bits}), but got {place}");
+            Err(super::table::invalid_parameter("BIT_POSITION_RANGE", call.name, "pos", &why))
+        }
+    })?))
+}
+
+/// Where a number is in bitmaps of 4 KiB: positive numbers count from 1, the others from 0 downwards.
+fn bitmap_place(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    const BITS: i64 = 32_768;
+    let is_bucket = call.name == "bitmap_bucket_number";
+    Ok(Arc::new(numbers::<Int64Type>(&args[0])?.unary::<_, Int64Type>(|value| match (is_bucket, value > 0) {
+        (true, true) => 1 + (value - 1) / BITS,
+        (true, false) => value / BITS,
+        (false, true) => (value - 1) % BITS,
+        (false, false) => -(value % BITS),
+    })))
+}
+
+fn bitmap_count(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let bitmaps = super::table::bytes(&args[0])?;
+    Ok(Arc::new(each::<Int64Type>(args, |row| {
+        Ok(Some(bitmaps.value(row).iter().map(|b| i64::from(b.count_ones())).sum()))
+    })?))
+}
+
+/// Processors make NaNs with a sign, which Arrow orders before all numbers. Spark has one NaN, the greatest value.
+pub(super) fn with_one_nan(values: ArrayRef) -> ArrayRef {
+    macro_rules! replace {
+        ($type:ty, $nan:expr) => {
+            if let Some(values) = values.as_primitive_opt::<$type>()
+                && values.values().iter().fold(false, |found, x| found | x.is_nan())
+            {
+                return Arc::new(values.unary::<_, $type>(|x| if x.is_nan() { $nan } else { x }));
+            }
+        };
+    }
+    replace!(Float64Type, f64::NAN);
+    replace!(Float32Type, f32::NAN);
+    values
+}
+
+/// DataFusion's optimiser takes `x ^ x` for 0 even where `x` is null.
+pub fn xor(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let values = arrow::compute::kernels::bitwise::bitwise_xor(
+        &numbers::<Int64Type>(&args[0])?,
+        &numbers::<Int64Type>(&args[1])?,
+    )?;
+    Ok(arrow::compute::cast(&values, call.returns)?)
+}
+
+/// Rounding fails outside ANSI mode too, so the error suggests no setting.
+fn out_of_range(precision: u8, scale: i8) -> SparkError {
+    let message = format!("The rounded value cannot be represented as Decimal({precision}, {scale}).");
+    SparkError::new(crate::Exception::Arithmetic, "NUMERIC_VALUE_OUT_OF_RANGE.WITHOUT_SUGGESTION", "22003", message)
+}

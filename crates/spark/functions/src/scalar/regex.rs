@@ -1,0 +1,320 @@
+//! The functions of regular expressions, and SQL's LIKE. Patterns are those of `java.util.regex`: `syntax` parses them, and
+//! `matcher` runs them as an automaton where that gives Java's matches, and otherwise by backtracking.
+
+mod automaton;
+mod backtrack;
+mod classes;
+mod matcher;
+mod program;
+mod syntax;
+
+use std::sync::Arc;
+
+use arrow::array::{ArrayRef, StringViewBuilder};
+use arrow::datatypes::Int32Type;
+
+use super::table::{Arg, Call, Gives, Nulls, Out, Row, each, each_boolean, each_text, each_texts, numbers, text};
+use crate::{Exception, SparkError};
+use matcher::{Match, Regex};
+
+use Arg::{Int, Text};
+use Nulls::{Always, Given};
+
+pub const TABLE: &[Row] = &[
+    Row::new("rlike", &[Text, Text], Gives::Boolean, Given, rlike),
+    Row::new("like", &[Text, Text, Text], Gives::Boolean, Given, like).least(2),
+    Row::new("ilike", &[Text, Text, Text], Gives::Boolean, Given, like).least(2),
+    Row::new("split", &[Text, Text, Int], Gives::Parts, Given, split).least(2),
+    Row::new("regexp_replace", &[Text, Text, Text, Int], Gives::Text, Given, regexp_replace).least(3),
+    Row::new("regexp_extract", &[Text, Text, Int], Gives::Text, Given, regexp_extract).least(2),
+    Row::new("regexp_extract_all", &[Text, Text, Int], Gives::Texts, Given, regexp_extract_all).least(2),
+    Row::new("regexp_count", &[Text, Text], Gives::Int, Given, regexp_count),
+    Row::new("regexp_instr", &[Text, Text, Int], Gives::Int, Given, regexp_instr).least(2),
+    Row::new("regexp_substr", &[Text, Text], Gives::Text, Always, regexp_substr),
+];
+
+/// The pattern of the row before, which nearly always is that of this row too.
+#[derive(Default)]
+pub struct Patterns(Option<(String, Regex)>);
+
+impl Patterns {
+    pub fn get(&mut self, function: &str, pattern: &str) -> Result<&mut Regex, SparkError> {
+        self.get_or_compile(pattern, || Regex::new(function, pattern))
+    }
+
+    fn get_or_compile(
+        &mut self,
+        pattern: &str,
+        compile: impl FnOnce() -> Result<Regex, SparkError>,
+    ) -> Result<&mut Regex, SparkError> {
+        if self.0.as_ref().is_none_or(|(known, _)| known != pattern) {
+            self.0 = Some((pattern.to_owned(), compile()?));
+        }
+        self.0.as_mut().map(|(_, regex)| regex).ok_or_else(|| SparkError::internal("a pattern that was not kept"))
+    }
+}
+
+fn rlike(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let (s, pattern) = (text(&args[0])?, text(&args[1])?);
+    let mut patterns = Patterns::default();
+    each_boolean(args, |row| {
+        let regex = patterns.get(call.name, pattern.value(row))?;
+        Ok(Some(regex.is_match(s.value(row))?))
+    })
+}
+
+/// LIKE's pattern as a regular expression.
+fn of_like(pattern: &str, escape: char, any_case: bool) -> Result<Regex, SparkError> {
+    let mut out = String::from(if any_case { "(?siu)^" } else { "(?s)^" });
+    let quoted = |c: char| format!("\\x{{{:x}}}", u32::from(c));
+    let mut chars = pattern.chars();
+    while let Some(c) = chars.next() {
+        match c {
+            c if c == escape => match chars.next() {
+                Some(next) if next == '_' || next == '%' || next == escape => {
+                    out.push_str(&quoted(next));
+                }
+                next => {
+                    let (class, why) = match next {
+                        Some(next) => (
+                            "INVALID_FORMAT.ESC_IN_THE_MIDDLE",
+                            format!("the escape character is not allowed to precede '{next}'"),
+                        ),
+                        None => (
+                            "INVALID_FORMAT.ESC_AT_THE_END",
+                            "the escape character is not allowed to end with".to_owned(),
+                        ),
+                    };
+                    return Err(SparkError::analysis(
+                        class,
+                        "42601",
+                        format!("The format is invalid: '{pattern}'. The pattern is invalid, {why}."),
+                    ));
+                }
+            },
+            '%' => out.push_str(".*"),
+            '_' => out.push('.'),
+            c => out.push_str(&quoted(c)),
+        }
+    }
+    out.push_str(r"\z");
+    Regex::new("like", &out)
+}
+
+fn like(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let (s, pattern) = (text(&args[0])?, text(&args[1])?);
+    let escape = args.get(2).map(text).transpose()?;
+    let mut patterns = Patterns::default();
+    each_boolean(args, |row| {
+        let escape = escape.as_ref().and_then(|escape| escape.value(row).chars().next()).unwrap_or('\\');
+        let pattern = pattern.value(row);
+        let regex = patterns.get_or_compile(pattern, || of_like(pattern, escape, call.name == "ilike"))?;
+        Ok(Some(regex.is_match(s.value(row))?))
+    })
+}
+
+/// The parts between the matches, at most `limit` if that is positive; trailing empty ones stay.
+pub(crate) fn parts<'t>(regex: &mut Regex, text: &'t str, limit: i32) -> Result<Vec<&'t str>, SparkError> {
+    let most = usize::try_from(limit).ok().filter(|limit| *limit > 0);
+    let mut parts = Vec::new();
+    let mut from = 0;
+    regex.each_match(text, false, |found| {
+        if most.is_some_and(|most| parts.len() + 1 >= most) {
+            return Ok(false);
+        }
+        // An empty match at the beginning parts nothing.
+        if found.range().end > 0 {
+            parts.push(&text[from..found.range().start]);
+            from = found.range().end;
+        }
+        Ok(true)
+    })?;
+    parts.push(&text[from..]);
+    Ok(parts)
+}
+
+/// `split` by nothing: characters, of which the last one takes the rest if there is a limit.
+fn characters(text: &str, limit: i32, out: &mut StringViewBuilder) {
+    let most = usize::try_from(limit).ok().filter(|limit| *limit > 0).unwrap_or(usize::MAX);
+    for (i, (at, c)) in text.char_indices().enumerate() {
+        if i + 1 == most {
+            out.append_value(&text[at..]);
+            return;
+        }
+        out.append_value(&text[at..at + c.len_utf8()]);
+    }
+}
+
+fn split(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let (s, pattern) = (text(&args[0])?, text(&args[1])?);
+    let limit = args.get(2).map(numbers::<Int32Type>).transpose()?;
+    let mut patterns = Patterns::default();
+    each_texts(args, call.returns, |row, out| {
+        let (value, pattern) = (s.value(row), pattern.value(row));
+        let limit = limit.as_ref().map_or(-1, |limit| limit.value(row));
+        if pattern.is_empty() && !value.is_empty() {
+            characters(value, limit, out);
+            return Ok(true);
+        }
+        // One character that means itself needs no engine.
+        let plain = pattern.len() == 1 && !".$|()[{^?*+\\".contains(pattern);
+        if plain && limit <= 0 {
+            value.split(pattern).for_each(|part| out.append_value(part));
+            return Ok(true);
+        }
+        for part in parts(patterns.get(call.name, pattern)?, value, limit)? {
+            out.append_value(part);
+        }
+        Ok(true)
+    })
+}
+
+/// Appends what a replacement says for a match: `$1` and `${name}` are groups, a backslash takes the next character as it is.
+fn expand(replacement: &str, found: &Match<'_>, out: &mut String) -> Result<(), SparkError> {
+    let no_group = |group: &str| SparkError::plain(Exception::Runtime, format!("No group {group}"));
+    let mut chars = replacement.chars().peekable();
+    while let Some(c) = chars.next() {
+        match c {
+            '\\' => out.push(chars.next().ok_or_else(|| no_group("or character after the backslash"))?),
+            '$' if chars.peek() == Some(&'{') => {
+                let name: String = std::iter::from_fn(|| chars.next_if(|c| *c != '}')).skip(1).collect();
+                let group = chars.next().and_then(|_| found.group_index(&name)).ok_or_else(|| no_group(&name))?;
+                out.push_str(found.group(group));
+            }
+            '$' => {
+                let first = chars.next().and_then(|c| c.to_digit(10));
+                let Some(mut group) = first else {
+                    return Err(SparkError::plain(Exception::Runtime, "Illegal group reference"));
+                };
+                // More digits belong to the number as long as there is such a group.
+                while let Some(digit) = chars.peek().and_then(|c| c.to_digit(10)) {
+                    let longer = group * 10 + digit;
+                    if usize::try_from(longer).is_ok_and(|longer| longer < found.group_count()) {
+                        group = longer;
+                        chars.next();
+                    } else {
+                        break;
+                    }
+                }
+                let at = usize::try_from(group).unwrap_or(usize::MAX);
+                if at >= found.group_count() {
+                    return Err(no_group(&group.to_string()));
+                }
+                out.push_str(found.group(at));
+            }
+            c => out.push(c),
+        }
+    }
+    Ok(())
+}
+
+fn regexp_replace(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let (s, pattern, with) = (text(&args[0])?, text(&args[1])?, text(&args[2])?);
+    let from = args.get(3).map(numbers::<Int32Type>).transpose()?;
+    let mut patterns = Patterns::default();
+    each_text(args, |row, out| {
+        let value = s.value(row);
+        let skipped = from.as_ref().map_or(0, |from| usize::try_from(from.value(row) - 1).unwrap_or(0));
+        let start = value.char_indices().nth(skipped).map_or(value.len(), |(at, _)| at);
+        let (head, rest) = value.split_at(start);
+        out.push_str(head);
+        if skipped > 0 && rest.is_empty() {
+            return Ok(true);
+        }
+        let regex = patterns.get(call.name, pattern.value(row))?;
+        let (mut last, with) = (0, with.value(row));
+        regex.each_match(rest, with.contains('$'), |found| {
+            out.push_str(&rest[last..found.range().start]);
+            last = found.range().end;
+            expand(with, found, out).map(|()| true).map_err(|error| {
+                let message = format!("Could not perform regexp_replace with the replacement \"{with}\": {error}.");
+                SparkError::new(Exception::Runtime, "INVALID_REGEXP_REPLACE", "22023", message)
+            })
+        })?;
+        out.push_str(&rest[last..]);
+        Ok(true)
+    })
+}
+
+/// The group that is asked for, if the pattern has it.
+fn group(name: &str, index: i32, groups: usize) -> Result<usize, SparkError> {
+    match usize::try_from(index) {
+        Ok(index) if index < groups => Ok(index),
+        _ => Err(SparkError::new(
+            Exception::Runtime,
+            "INVALID_PARAMETER_VALUE.REGEX_GROUP_INDEX",
+            "22023",
+            format!(
+                "The value of parameter(s) `idx` in `{name}` is invalid: Expects group index between 0 and {}, but got {index}.",
+                groups - 1
+            ),
+        )),
+    }
+}
+
+fn regexp_extract(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let (s, pattern) = (text(&args[0])?, text(&args[1])?);
+    let index = args.get(2).map(numbers::<Int32Type>).transpose()?;
+    let mut patterns = Patterns::default();
+    each_text(args, |row, out| {
+        let index = index.as_ref().map_or(1, |index| index.value(row));
+        patterns.get(call.name, pattern.value(row))?.each_match(s.value(row), index != 0, |found| {
+            out.push_str(found.group(group(call.name, index, found.group_count())?));
+            Ok(false)
+        })?;
+        Ok(true)
+    })
+}
+
+fn regexp_extract_all(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let (s, pattern) = (text(&args[0])?, text(&args[1])?);
+    let index = args.get(2).map(numbers::<Int32Type>).transpose()?;
+    let mut patterns = Patterns::default();
+    each_texts(args, call.returns, |row, out| {
+        let index = index.as_ref().map_or(1, |index| index.value(row));
+        patterns.get(call.name, pattern.value(row))?.each_match(s.value(row), index != 0, |found| {
+            out.append_value(found.group(group(call.name, index, found.group_count())?));
+            Ok(true)
+        })?;
+        Ok(true)
+    })
+}
+
+fn regexp_count(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let (s, pattern) = (text(&args[0])?, text(&args[1])?);
+    let mut patterns = Patterns::default();
+    Ok(Arc::new(each::<Int32Type>(args, |row| {
+        let mut count = 0;
+        patterns.get(call.name, pattern.value(row))?.each_match(s.value(row), false, |_| {
+            count += 1;
+            Ok(true)
+        })?;
+        Ok(Some(count))
+    })?))
+}
+
+fn regexp_instr(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let (s, pattern) = (text(&args[0])?, text(&args[1])?);
+    let mut patterns = Patterns::default();
+    Ok(Arc::new(each::<Int32Type>(args, |row| {
+        let (value, mut position) = (s.value(row), 0);
+        patterns.get(call.name, pattern.value(row))?.each_match(value, false, |found| {
+            position = value[..found.range().start].chars().count() + 1;
+            Ok(false)
+        })?;
+        Ok(Some(i32::try_from(position).unwrap_or(i32::MAX)))
+    })?))
+}
+
+fn regexp_substr(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let (s, pattern) = (text(&args[0])?, text(&args[1])?);
+    let mut patterns = Patterns::default();
+    each_text(args, |row, out| {
+        patterns.get(call.name, pattern.value(row))?.each_match(s.value(row), false, |found| {
+            out.push_str(found.group(0));
+            Ok(false)
+        })?;
+        // Nothing found and an empty match are the same.
+        Ok(!out.is_empty())
+    })
+}

@@ -1,0 +1,526 @@
+//! Parses the syntax of `java.util.regex`. Flags are applied here: the tree has only sets of characters and assertions.
+
+use regex_syntax::hir::ClassUnicode;
+
+use super::classes::{self, Case};
+
+/// How deep groups and classes may nest; every walk over the tree recurses into them.
+const NESTING_MAX: usize = 200;
+/// No upper bound of a repetition or a length.
+pub(super) const UNBOUNDED: usize = usize::MAX;
+
+/// Why a pattern is refused.
+#[derive(Debug)]
+pub enum Refusal {
+    /// Java refuses it too.
+    Invalid,
+    Unsupported(String),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Greed {
+    Greedy,
+    Lazy,
+    Possessive,
+}
+
+/// `is_unix` is the flag `d`: only `\n` ends a line.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Assertion {
+    Start,
+    End,
+    LineStart {
+        is_unix: bool,
+    },
+    LineEnd {
+        is_unix: bool,
+    },
+    /// At the end or before a final line terminator.
+    LastLineEnd {
+        is_unix: bool,
+    },
+    WordBoundary {
+        is_negated: bool,
+        is_unicode: bool,
+    },
+    PreviousMatchEnd,
+}
+
+#[derive(Debug)]
+pub enum Node {
+    Set(ClassUnicode),
+    Sequence(Vec<Node>),
+    Alternatives(Vec<Node>),
+    Capture(usize, Box<Node>),
+    Repeat { node: Box<Node>, min: usize, max: usize, greed: Greed },
+    Assert(Assertion),
+    Look { node: Box<Node>, is_behind: bool, is_negated: bool },
+    Atomic(Box<Node>),
+    Backreference(usize, Case),
+}
+
+impl Node {
+    /// The least and the most characters that the node matches.
+    pub fn lengths(&self) -> (usize, usize) {
+        match self {
+            Self::Set(_) => (1, 1),
+            Self::Sequence(nodes) => {
+                nodes.iter().map(Self::lengths).fold((0, 0), |a, b| (a.0.saturating_add(b.0), a.1.saturating_add(b.1)))
+            }
+            Self::Alternatives(nodes) => {
+                nodes.iter().map(Self::lengths).fold((UNBOUNDED, 0), |a, b| (a.0.min(b.0), a.1.max(b.1)))
+            }
+            Self::Capture(_, node) | Self::Atomic(node) => node.lengths(),
+            Self::Repeat { node, min, max, .. } => {
+                let (least, most) = node.lengths();
+                (least.saturating_mul(*min), most.saturating_mul(*max))
+            }
+            Self::Assert(_) | Self::Look { .. } => (0, 0),
+            Self::Backreference(..) => (0, UNBOUNDED),
+        }
+    }
+
+    /// Whether Java finds the "obvious maximum length" that a look-behind needs. `a*` has one for Java.
+    fn fits_look_behind(&self) -> bool {
+        match self {
+            Self::Set(_) | Self::Assert(_) | Self::Look { .. } => true,
+            Self::Sequence(nodes) | Self::Alternatives(nodes) => nodes.iter().all(Self::fits_look_behind),
+            Self::Capture(_, node) | Self::Atomic(node) => node.fits_look_behind(),
+            Self::Repeat { node, max, .. } => {
+                let (least, most) = node.lengths();
+                node.fits_look_behind() && (*max <= 1 || (least == most && (most <= 1 || *max != UNBOUNDED)))
+            }
+            Self::Backreference(..) => false,
+        }
+    }
+}
+
+/// A parsed pattern.
+pub struct Tree {
+    pub root: Node,
+    /// The names of the groups; the first group is the whole match.
+    pub groups: Vec<Option<String>>,
+    pub(super) has_backreference: bool,
+}
+
+pub fn parse(pattern: &str) -> Result<Tree, Refusal> {
+    let chars = without_quotations(pattern);
+    let mut parser =
+        Parser { chars, at: 0, flags: String::new(), depth: 0, groups: vec![None], has_backreference: false };
+    let root = parser.alternatives()?;
+    if parser.peek().is_some() {
+        return Err(Refusal::Invalid);
+    }
+    Ok(Tree { root, groups: parser.groups, has_backreference: parser.has_backreference })
+}
+
+/// The pattern with escapes in place of what stands between `\Q` and `\E`.
+fn without_quotations(mut pattern: &str) -> Vec<char> {
+    let mut chars = Vec::with_capacity(pattern.len());
+    while let Some((before, after)) = pattern.split_once('\\') {
+        chars.extend(before.chars());
+        if let Some(after) = after.strip_prefix('Q') {
+            let (quoted, rest) = after.split_once("\\E").unwrap_or((after, ""));
+            quoted.chars().for_each(|c| chars.extend(format!("\\x{{{:x}}}", u32::from(c)).chars()));
+            pattern = rest;
+        } else {
+            let mut rest = after.chars();
+            chars.extend(std::iter::once('\\').chain(rest.next()));
+            pattern = rest.as_str();
+        }
+    }
+    chars.extend(pattern.chars());
+    chars
+}
+
+/// What an escape or a character stands for, in a class or outside.
+enum Member {
+    /// A code point, which may be half of a surrogate pair.
+    Code(u32),
+    Class(ClassUnicode),
+}
+
+struct Parser {
+    chars: Vec<char>,
+    at: usize,
+    /// The letters of the flags that are on.
+    flags: String,
+    depth: usize,
+    groups: Vec<Option<String>>,
+    has_backreference: bool,
+}
+
+impl Parser {
+    fn has(&self, flag: char) -> bool {
+        self.flags.contains(flag)
+    }
+
+    fn case(&self) -> Case {
+        match (self.has('i'), self.has('u')) {
+            (false, _) => Case::Sensitive,
+            (true, false) => Case::Ascii,
+            (true, true) => Case::Unicode,
+        }
+    }
+
+    /// The next character, behind white space and comments if the flag `x` is on.
+    fn peek(&mut self) -> Option<char> {
+        let mut in_comment = false;
+        loop {
+            match *self.chars.get(self.at)? {
+                c if !self.has('x') => return Some(c),
+                '#' => in_comment = true,
+                '\n' | '\r' => in_comment = false,
+                ' ' | '\t' | '\x0B' | '\x0C' => {}
+                c if !in_comment => return Some(c),
+                _ => {}
+            }
+            self.at += 1;
+        }
+    }
+
+    fn next(&mut self) -> Result<char, Refusal> {
+        self.peek();
+        self.next_verbatim()
+    }
+
+    fn next_verbatim(&mut self) -> Result<char, Refusal> {
+        self.at += 1;
+        self.chars.get(self.at - 1).copied().ok_or(Refusal::Invalid)
+    }
+
+    fn take(&mut self, c: char) -> bool {
+        let found = self.peek() == Some(c);
+        self.at += usize::from(found);
+        found
+    }
+
+    fn expect(&mut self, c: char) -> Result<(), Refusal> {
+        if self.take(c) { Ok(()) } else { Err(Refusal::Invalid) }
+    }
+
+    /// A number of `min` to `max` digits.
+    fn number(&mut self, radix: u32, min: usize, max: usize) -> Result<u32, Refusal> {
+        let (mut value, mut digits) = (0_i32, 0);
+        while digits < max
+            && let Some(digit) = self.peek().and_then(|c| c.to_digit(radix))
+        {
+            let longer = value.checked_mul(radix.cast_signed()).and_then(|v| v.checked_add(digit.cast_signed()));
+            (value, digits, self.at) = (longer.ok_or(Refusal::Invalid)?, digits + 1, self.at + 1);
+        }
+        if digits < min { Err(Refusal::Invalid) } else { Ok(value.cast_unsigned()) }
+    }
+
+    fn text_until(&mut self, end: char) -> Result<String, Refusal> {
+        let mut text = String::new();
+        while !self.take(end) {
+            text.push(self.next()?);
+        }
+        Ok(text)
+    }
+
+    fn nested<T>(&mut self, parse: impl FnOnce(&mut Self) -> Result<T, Refusal>) -> Result<T, Refusal> {
+        if self.depth == NESTING_MAX {
+            return Err(Refusal::Unsupported(format!("more than {NESTING_MAX} levels of groups")));
+        }
+        self.depth += 1;
+        let parsed = parse(self);
+        self.depth -= 1;
+        parsed
+    }
+
+    fn alternatives(&mut self) -> Result<Node, Refusal> {
+        let mut branches = vec![self.sequence()?];
+        while self.take('|') {
+            branches.push(self.sequence()?);
+        }
+        Ok(if branches.len() == 1 { branches.swap_remove(0) } else { Node::Alternatives(branches) })
+    }
+
+    fn sequence(&mut self) -> Result<Node, Refusal> {
+        let mut nodes = Vec::new();
+        while self.peek().is_some_and(|c| c != '|' && c != ')') {
+            if let Some(atom) = self.atom()? {
+                nodes.push(self.repeated(atom)?);
+            }
+        }
+        Ok(if nodes.len() == 1 { nodes.swap_remove(0) } else { Node::Sequence(nodes) })
+    }
+
+    /// None for a change of flags.
+    fn atom(&mut self) -> Result<Option<Node>, Refusal> {
+        // Java lets a count repeat nothing: `a{2}{3}` is `a{2}`.
+        if self.peek() == Some('{') {
+            return Ok(Some(Node::Sequence(Vec::new())));
+        }
+        let is_unix = self.has('d');
+        Ok(Some(match self.next()? {
+            '(' => return self.nested(Self::group),
+            '[' => Node::Set(self.nested(Self::bracket)?),
+            '\\' => self.escape()?,
+            '^' if self.has('m') => Node::Assert(Assertion::LineStart { is_unix }),
+            '^' => Node::Assert(Assertion::Start),
+            '$' if self.has('m') => Node::Assert(Assertion::LineEnd { is_unix }),
+            '$' => Node::Assert(Assertion::LastLineEnd { is_unix }),
+            '.' => Node::Set(classes::dot(self.has('s'), is_unix)),
+            '*' | '+' | '?' => return Err(Refusal::Invalid),
+            c => Node::Set(self.set_of(Member::Code(c.into()))),
+        }))
+    }
+
+    fn repeated(&mut self, node: Node) -> Result<Node, Refusal> {
+        let (min, max) = if self.take('{') {
+            let min = self.number(10, 1, UNBOUNDED)? as usize;
+            let max = match self.take(',') {
+                false => min,
+                true if self.peek() == Some('}') => UNBOUNDED,
+                true => self.number(10, 1, UNBOUNDED)? as usize,
+            };
+            self.expect('}')?;
+            (min, max)
+        } else {
+            let bounds = match self.peek() {
+                Some('?') => (0, 1),
+                Some('*') => (0, UNBOUNDED),
+                Some('+') => (1, UNBOUNDED),
+                _ => return Ok(node),
+            };
+            self.at += 1;
+            bounds
+        };
+
+        let greed = match self.peek() {
+            Some('?') => Greed::Lazy,
+            Some('+') => Greed::Possessive,
+            _ => Greed::Greedy,
+        };
+        self.at += usize::from(greed != Greed::Greedy);
+        if min > max { Err(Refusal::Invalid) } else { Ok(Node::Repeat { node: Box::new(node), min, max, greed }) }
+    }
+
+    /// What follows `(`; none if it only changes flags, which then hold to the end of the enclosing group.
+    fn group(&mut self) -> Result<Option<Node>, Refusal> {
+        let outer_flags = self.flags.clone();
+        let node = if !self.take('?') {
+            self.capture(None)?
+        } else if self.take('>') {
+            Node::Atomic(Box::new(self.alternatives()?))
+        } else {
+            let is_behind = self.take('<');
+            let is_negated = self.take('!');
+            if is_negated || self.take('=') {
+                let node = Box::new(self.alternatives()?);
+                if is_behind && !node.fits_look_behind() {
+                    return Err(Refusal::Invalid);
+                }
+                Node::Look { node, is_behind, is_negated }
+            } else if is_behind {
+                let name = self.text_until('>')?;
+                self.capture(Some(name))?
+            } else {
+                self.change_flags()?;
+                if self.take(')') {
+                    return Ok(None);
+                }
+                self.expect(':')?;
+                self.alternatives()?
+            }
+        };
+
+        self.expect(')')?;
+        self.flags = outer_flags;
+        Ok(Some(node))
+    }
+
+    fn capture(&mut self, name: Option<String>) -> Result<Node, Refusal> {
+        if let Some(text) = &name {
+            let is_word =
+                text.starts_with(|c: char| c.is_ascii_alphabetic()) && text.chars().all(|c| c.is_ascii_alphanumeric());
+            if !is_word || self.groups.contains(&name) {
+                return Err(Refusal::Invalid);
+            }
+        }
+        let index = self.groups.len();
+        self.groups.push(name);
+        Ok(Node::Capture(index, Box::new(self.alternatives()?)))
+    }
+
+    fn change_flags(&mut self) -> Result<(), Refusal> {
+        let mut is_on = true;
+        loop {
+            match self.peek() {
+                Some('-') if is_on => is_on = false,
+                Some('c') if is_on => return Err(Refusal::Unsupported("the flag c".to_owned())),
+                Some(flag @ ('i' | 'm' | 's' | 'd' | 'u' | 'x' | 'U' | 'c')) => {
+                    let changed = [flag, flag.to_ascii_lowercase()];
+                    self.flags.retain(|known| !changed.contains(&known));
+                    self.flags.extend(changed.into_iter().filter(|_| is_on));
+                }
+                _ => return Ok(()),
+            }
+            self.at += 1;
+        }
+    }
+
+    /// What follows a backslash outside a class.
+    fn escape(&mut self) -> Result<Node, Refusal> {
+        let (is_unix, is_unicode) = (self.has('d'), self.has('U'));
+        Ok(match self.next_verbatim()? {
+            'A' => Node::Assert(Assertion::Start),
+            'z' => Node::Assert(Assertion::End),
+            'Z' => Node::Assert(Assertion::LastLineEnd { is_unix }),
+            'G' => Node::Assert(Assertion::PreviousMatchEnd),
+            'b' if self.chars[self.at..].starts_with(&['{', 'g']) => {
+                return Err(Refusal::Unsupported(r"\b{g}".to_owned()));
+            }
+            'X' => return Err(Refusal::Unsupported(r"\X".to_owned())),
+            c @ ('b' | 'B') => Node::Assert(Assertion::WordBoundary { is_negated: c == 'B', is_unicode }),
+            'R' => {
+                let pair = ['\r', '\n'].map(|c| Node::Set(self.set_of(Member::Code(c.into()))));
+                let single = classes::predefined('v', false).ok_or(Refusal::Invalid)?;
+                let line_break = Node::Alternatives(vec![Node::Sequence(pair.into()), Node::Set(single)]);
+                // Java does not go back into an iteration of `\R`.
+                if matches!(self.peek(), Some('*' | '+' | '?' | '{')) {
+                    Node::Atomic(Box::new(line_break))
+                } else {
+                    line_break
+                }
+            }
+            'k' => {
+                self.expect('<')?;
+                let name = Some(self.text_until('>')?);
+                let group = self.groups.iter().position(|known| *known == name).ok_or(Refusal::Invalid)?;
+                self.backreference(group)
+            }
+            first @ '1'..='9' => {
+                // More digits belong to the number as long as there is such a group.
+                let mut group = first as usize - '0' as usize;
+                while let Some(digit) = self.peek().and_then(|c| c.to_digit(10))
+                    && group * 10 + (digit as usize) < self.groups.len()
+                {
+                    (group, self.at) = (group * 10 + digit as usize, self.at + 1);
+                }
+                self.backreference(group)
+            }
+            c => {
+                let member = self.escaped_member(c)?;
+                Node::Set(self.set_of(member))
+            }
+        })
+    }
+
+    fn backreference(&mut self, group: usize) -> Node {
+        self.has_backreference = true;
+        Node::Backreference(group, self.case())
+    }
+
+    fn escaped_member(&mut self, c: char) -> Result<Member, Refusal> {
+        Ok(Member::Code(match c {
+            'p' | 'P' => {
+                let name = if self.take('{') { self.text_until('}')? } else { self.next()?.to_string() };
+                let class = classes::property(&name, self.has('i'), self.has('U'))?;
+                return Ok(Member::Class(classes::negated_if(c == 'P', class)));
+            }
+            'N' => return Err(Refusal::Unsupported(r"\N{name}".to_owned())),
+            'a' => 0x07,
+            'e' => 0x1B,
+            'f' => 0x0C,
+            'n' => 0x0A,
+            'r' => 0x0D,
+            't' => 0x09,
+            'c' => u32::from(self.next()?) ^ 64,
+            '0' => {
+                let digits_max = if matches!(self.peek(), Some('0'..='3')) { 3 } else { 2 };
+                self.number(8, 1, digits_max)?
+            }
+            'x' if self.take('{') => {
+                let code = self.number(16, 1, UNBOUNDED)?;
+                self.expect('}')?;
+                Some(code).filter(|code| *code <= u32::from(char::MAX)).ok_or(Refusal::Invalid)?
+            }
+            'x' => self.number(16, 2, 2)?,
+            'u' => self.utf16_escape()?,
+            c if c.is_ascii_alphanumeric() => {
+                return classes::predefined(c, self.has('U')).map(Member::Class).ok_or(Refusal::Invalid);
+            }
+            c => c.into(),
+        }))
+    }
+
+    /// The digits of `\u`, with those of a second one if the two are a surrogate pair.
+    fn utf16_escape(&mut self) -> Result<u32, Refusal> {
+        let first = self.number(16, 4, 4)?;
+        let before = self.at;
+        if (0xD800..0xDC00).contains(&first) && self.take('\\') && self.take('u') {
+            let second = self.number(16, 4, 4)?;
+            if (0xDC00..0xE000).contains(&second) {
+                return Ok(0x10000 + ((first - 0xD800) << 10) + (second - 0xDC00));
+            }
+        }
+        self.at = before;
+        Ok(first)
+    }
+
+    fn set_of(&self, member: Member) -> ClassUnicode {
+        match member {
+            Member::Code(code) => classes::range(code, code, self.case()),
+            Member::Class(class) => class,
+        }
+    }
+
+    /// What follows `[`.
+    fn bracket(&mut self) -> Result<ClassUnicode, Refusal> {
+        let is_negated = self.chars.get(self.at) == Some(&'^');
+        self.at += usize::from(is_negated);
+
+        // The operands of `&&`, each a union of members.
+        let (mut operands, mut union) = (Vec::new(), None::<ClassUnicode>);
+        loop {
+            // A bracket right behind the opening one is itself.
+            if (union.is_some() || !operands.is_empty()) && self.take(']') {
+                break;
+            }
+            if self.peek() == Some('&') && self.chars.get(self.at + 1) == Some(&'&') {
+                self.at += 2;
+                if union.is_none() && self.peek() == Some('&') {
+                    return Err(Refusal::Invalid);
+                }
+                operands.push(union.take());
+                continue;
+            }
+            let class = if self.take('[') { self.nested(Self::bracket)? } else { self.range()? };
+            union.get_or_insert_with(ClassUnicode::empty).union(&class);
+        }
+
+        let class = operands.into_iter().flatten().chain(union).reduce(|mut all, operand| {
+            all.intersect(&operand);
+            all
+        });
+        Ok(classes::negated_if(is_negated, class.ok_or(Refusal::Invalid)?))
+    }
+
+    fn member(&mut self) -> Result<Member, Refusal> {
+        match self.next()? {
+            '\\' => match self.next_verbatim()? {
+                'v' if self.chars.get(self.at) == Some(&'-') => Ok(Member::Code(0x0B)),
+                c => self.escaped_member(c),
+            },
+            c => Ok(Member::Code(c.into())),
+        }
+    }
+
+    fn range(&mut self) -> Result<ClassUnicode, Refusal> {
+        match self.member()? {
+            Member::Code(first)
+                if self.peek() == Some('-') && !matches!(self.chars.get(self.at + 1), Some('[' | ']')) =>
+            {
+                self.at += 1;
+                match self.member()? {
+                    Member::Code(last) if first <= last => Ok(classes::range(first, last, self.case())),
+                    _ => Err(Refusal::Invalid),
+                }
+            }
+            member => Ok(self.set_of(member)),
+        }
+    }
+}

@@ -1,0 +1,424 @@
+//! What the tables of functions are made of. A row says what a function is called, what it takes, what it gives and what computes
+//! it; the resolver brings the arguments to those types, so that what computes finds them as the row says.
+
+use std::sync::Arc;
+
+use arrow::array::{
+    Array, ArrayRef, ArrowPrimitiveType, AsArray, BinaryViewArray, BinaryViewBuilder, BooleanArray, ListArray,
+    MapArray, PrimitiveArray, StringViewArray, StringViewBuilder,
+};
+use arrow::buffer::NullBuffer;
+use arrow::compute;
+use arrow::datatypes::{DataType, Field, TimeUnit};
+use parking_lot::Mutex;
+
+use super::arithmetic::Mode;
+use super::cast::CastRules;
+use crate::datetime::{ParserPolicy, Zone};
+use crate::result_limit::check_result_size;
+use crate::{SparkError, types};
+
+/// One call while it runs.
+pub struct Call<'a> {
+    pub name: &'static str,
+    pub returns: &'a DataType,
+    pub rules: CastRules,
+    pub settings: Settings,
+    pub rows: usize,
+    /// Where a random function is in its partition.
+    pub state: &'a Mutex<super::random::PartitionState>,
+}
+
+/// What a function depends on in the session, besides ANSI mode and the zone.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub struct Settings {
+    pub spark_4: bool,
+    /// `spark.sql.mapKeyDedupPolicy`.
+    pub last_key_wins: bool,
+    pub parser_policy: ParserPolicy,
+}
+
+impl Call<'_> {
+    pub fn mode(&self) -> Mode {
+        Mode::of(self.name, self.rules.ansi)
+    }
+
+    /// An error as null, if this is a `try_` function.
+    pub(crate) fn or_null<T>(&self, result: Result<T, SparkError>) -> Result<Option<T>, SparkError> {
+        match result {
+            Err(_) if self.mode() == Mode::Try => Ok(None),
+            result => result.map(Some),
+        }
+    }
+
+    /// The zone in which an argument's timestamps are read.
+    pub(crate) fn zone_of(&self, times: &ArrayRef) -> Zone {
+        if matches!(times.data_type(), DataType::Timestamp(_, None)) { Zone::UTC } else { self.rules.zone }
+    }
+}
+
+/// Spark's error for an argument's value; `kind` is the subclass.
+pub fn invalid_parameter(kind: &str, function: &str, parameter: &str, why: &str) -> SparkError {
+    let message = format!("The value of parameter(s) `{parameter}` in `{function}` is invalid: {why}.");
+    SparkError::new(crate::Exception::IllegalArgument, &format!("INVALID_PARAMETER_VALUE.{kind}"), "22023", message)
+}
+
+/// What a function yields: a value for each row.
+pub type Out = Result<ArrayRef, SparkError>;
+
+/// What computes a function. Every argument has as many values as there are rows.
+pub type Run = fn(&Call<'_>, &[ArrayRef]) -> Out;
+
+/// What an argument must be. Spark casts what it can to that.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Arg {
+    Any,
+    Text,
+    Bytes,
+    /// Bytes stay bytes; anything else becomes text.
+    TextOrBytes,
+    Boolean,
+    Int,
+    Long,
+    Double,
+    /// Any number; text becomes a DOUBLE.
+    Number,
+    /// Any integer.
+    Integral,
+    /// An INT that is not narrowed from a wider number.
+    Days,
+    /// A DECIMAL(18,6).
+    Seconds,
+    Date,
+    Timestamp,
+    /// A timestamp, which stays without a zone if it has none.
+    AnyTimestamp,
+    /// The type itself or null: nothing is cast to it.
+    Only(&'static Arg),
+    Map,
+    List,
+    /// A list whose elements have an order.
+    Ordered,
+    /// A list of lists.
+    Lists,
+    /// A list of FLOATs.
+    Vector,
+    /// A list of texts.
+    Texts,
+    /// A list of texts; anything else becomes a text.
+    TextOrTexts,
+    /// What the list that is the first argument holds.
+    Element,
+    /// The first argument's type.
+    Same,
+}
+
+/// The type of the result.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Gives {
+    Text,
+    Bytes,
+    Boolean,
+    Int,
+    Long,
+    Double,
+    Date,
+    Timestamp,
+    /// The first argument's type.
+    Same,
+    /// What the list that is the first argument holds.
+    Element,
+    /// The first argument's type, a list, with nullable elements.
+    Extended,
+    /// The last argument's type.
+    Last,
+    Float,
+    /// A list of texts.
+    Texts,
+    /// A list of texts that are never null.
+    Parts,
+    /// A list of lists of texts.
+    Sentences,
+    Null,
+}
+
+/// When the result can be null, which is part of a schema.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum Nulls {
+    Never,
+    /// If one of the arguments can be.
+    Given,
+    /// If the first argument can be.
+    First,
+    /// If every argument can be.
+    All,
+    /// If an argument or one of its elements can be.
+    Elements,
+    /// As `Given` in ANSI mode, where a failure is an error; else always.
+    Failure,
+    /// Always in Spark 4, as `Given` before.
+    Spark4,
+    Always,
+}
+
+/// A function.
+pub struct Row {
+    pub name: &'static str,
+    pub args: &'static [Arg],
+    /// How many of them must be there.
+    pub least: usize,
+    /// What may follow them in any number.
+    pub more: Option<Arg>,
+    pub gives: Gives,
+    pub nulls: Nulls,
+    pub run: Run,
+}
+
+impl Row {
+    pub const fn new(name: &'static str, args: &'static [Arg], gives: Gives, nulls: Nulls, run: Run) -> Self {
+        Self { name, args, least: args.len(), more: None, gives, nulls, run }
+    }
+
+    pub const fn least(mut self, least: usize) -> Self {
+        self.least = least;
+        self
+    }
+
+    pub const fn more(mut self, more: Arg) -> Self {
+        self.more = Some(more);
+        self
+    }
+}
+
+/// The instants of the engine.
+pub fn instant() -> DataType {
+    DataType::Timestamp(TimeUnit::Microsecond, Some(types::UTC.into()))
+}
+
+/// A list whose elements can be null.
+pub fn list_of(element: DataType) -> DataType {
+    DataType::List(Arc::new(Field::new("element", element, true)))
+}
+
+/// A list whose elements are never null.
+pub fn full_list_of(element: DataType) -> DataType {
+    DataType::List(Arc::new(Field::new("element", element, false)))
+}
+
+/// What a list holds.
+pub fn element_of(list: &DataType) -> DataType {
+    match list {
+        DataType::List(element) => element.data_type().clone(),
+        _ => DataType::Null,
+    }
+}
+
+/// Key and value of a map.
+pub fn pair_of(map: &DataType) -> (DataType, DataType) {
+    if let DataType::Map(entries, _) = map
+        && let DataType::Struct(pair) = entries.data_type()
+        && pair.len() == 2
+    {
+        return (pair[0].data_type().clone(), pair[1].data_type().clone());
+    }
+    (DataType::Null, DataType::Null)
+}
+
+/// A map's type.
+pub fn map_of(key: DataType, value: DataType) -> DataType {
+    map_with(key, value, true)
+}
+
+/// A map's type whose values can be null or not.
+pub fn map_with(key: DataType, value: DataType, nullable: bool) -> DataType {
+    let pair = vec![Field::new("key", key, false), Field::new("value", value, nullable)];
+    DataType::Map(Arc::new(Field::new("entries", DataType::Struct(pair.into()), false)), false)
+}
+
+/// Whether the values of a map can be null.
+pub fn has_nullable_values(map: &DataType) -> bool {
+    let DataType::Map(entries, _) = map else { return true };
+    matches!(entries.data_type(), DataType::Struct(pair) if pair.iter().any(|field| field.is_nullable()))
+}
+
+pub fn text(array: &ArrayRef) -> Result<StringViewArray, SparkError> {
+    Ok(compute::cast(array, &DataType::Utf8View)?.as_string_view().clone())
+}
+
+pub(crate) fn bytes(array: &ArrayRef) -> Result<BinaryViewArray, SparkError> {
+    let array = if crate::types::is_text(array.data_type()) {
+        return Ok(text(array)?.to_binary_view());
+    } else {
+        compute::cast(array, &DataType::BinaryView)?
+    };
+    Ok(array.as_binary_view().clone())
+}
+
+pub fn numbers<T: ArrowPrimitiveType>(array: &ArrayRef) -> Result<PrimitiveArray<T>, SparkError> {
+    if array.data_type() == &T::DATA_TYPE {
+        return Ok(array.as_primitive::<T>().clone());
+    }
+    let cast = compute::cast(array, &T::DATA_TYPE)?;
+    Ok(cast.as_primitive::<T>().clone())
+}
+
+/// Microseconds of timestamps.
+pub(crate) fn micros(array: &ArrayRef) -> Result<PrimitiveArray<arrow::datatypes::Int64Type>, SparkError> {
+    numbers(array)
+}
+
+pub(crate) fn list(array: &ArrayRef) -> Result<ListArray, SparkError> {
+    match array.data_type() {
+        DataType::List(_) => Ok(array.as_list::<i32>().clone()),
+        DataType::LargeList(field) | DataType::FixedSizeList(field, _) => {
+            Ok(compute::cast(array, &DataType::List(Arc::clone(field)))?.as_list::<i32>().clone())
+        }
+        other => Err(SparkError::internal(format!("a list was expected, not {other}"))),
+    }
+}
+
+pub(crate) fn map(array: &ArrayRef) -> Result<MapArray, SparkError> {
+    array.as_map_opt().cloned().ok_or_else(|| SparkError::internal("a map was expected"))
+}
+
+/// The places of a list's elements among all elements.
+pub(crate) fn range(offsets: &[i32], row: usize) -> std::ops::Range<usize> {
+    let at = |i: usize| usize::try_from(offsets[i]).unwrap_or(0);
+    at(row)..at(row + 1)
+}
+
+/// Where any argument is null.
+pub(crate) fn nulls_of(args: &[ArrayRef]) -> Option<NullBuffer> {
+    args.iter().fold(None, |nulls, arg| NullBuffer::union(nulls.as_ref(), arg.logical_nulls().as_ref()))
+}
+
+fn is_null(nulls: Option<&NullBuffer>, row: usize) -> bool {
+    nulls.is_some_and(|nulls| nulls.is_null(row))
+}
+
+/// A text for each row in which no argument is null; `write` says false if the result is null.
+pub(crate) fn each_text(
+    args: &[ArrayRef],
+    mut write: impl FnMut(usize, &mut String) -> Result<bool, SparkError>,
+) -> Out {
+    let nulls = nulls_of(args);
+    let rows = args.first().map_or(0, |a| a.len());
+    let mut out = StringViewBuilder::with_capacity(rows);
+    let (mut text, mut size) = (String::new(), 0);
+    for row in 0..rows {
+        text.clear();
+        if !is_null(nulls.as_ref(), row) && write(row, &mut text)? {
+            size += text.len();
+            check_result_size(size)?;
+            out.append_value(&text);
+        } else {
+            out.append_null();
+        }
+    }
+    Ok(Arc::new(out.finish()))
+}
+
+/// Appends to a text that may become much longer than the function's arguments.
+pub(crate) fn append(out: &mut String, part: &str) -> Result<(), SparkError> {
+    check_result_size(out.len() + part.len())?;
+    out.push_str(part);
+    Ok(())
+}
+
+/// Bytes for each row in which no argument is null.
+pub(crate) fn each_bytes(args: &[ArrayRef], mut make: impl FnMut(usize) -> Result<Option<Vec<u8>>, SparkError>) -> Out {
+    let nulls = nulls_of(args);
+    let rows = args.first().map_or(0, |a| a.len());
+    let (mut out, mut size) = (BinaryViewBuilder::with_capacity(rows), 0);
+    for row in 0..rows {
+        match if is_null(nulls.as_ref(), row) { None } else { make(row)? } {
+            Some(value) => {
+                size += value.len();
+                check_result_size(size)?;
+                out.append_value(value);
+            }
+            None => out.append_null(),
+        }
+    }
+    Ok(Arc::new(out.finish()))
+}
+
+/// A number for each row in which no argument is null.
+pub(crate) fn each<T: ArrowPrimitiveType>(
+    args: &[ArrayRef],
+    mut make: impl FnMut(usize) -> Result<Option<T::Native>, SparkError>,
+) -> Result<PrimitiveArray<T>, SparkError> {
+    let nulls = nulls_of(args);
+    let rows = args.first().map_or(0, |a| a.len());
+    let mut out = PrimitiveArray::<T>::builder(rows);
+    for row in 0..rows {
+        out.append_option(if is_null(nulls.as_ref(), row) { None } else { make(row)? });
+    }
+    Ok(out.finish())
+}
+
+/// A truth value for each row in which no argument is null.
+pub(crate) fn each_boolean(args: &[ArrayRef], mut make: impl FnMut(usize) -> Result<Option<bool>, SparkError>) -> Out {
+    let nulls = nulls_of(args);
+    let rows = args.first().map_or(0, |a| a.len());
+    let mut out = BooleanArray::builder(rows);
+    for row in 0..rows {
+        out.append_option(if is_null(nulls.as_ref(), row) { None } else { make(row)? });
+    }
+    Ok(Arc::new(out.finish()))
+}
+
+/// Lists put together element by element; nothing for a row means null.
+pub struct Lists {
+    offsets: Vec<i32>,
+    valid: Vec<bool>,
+}
+
+impl Lists {
+    pub fn new() -> Self {
+        Self { offsets: vec![0], valid: Vec::new() }
+    }
+
+    /// Ends a row whose elements, with all before them, are so many.
+    pub fn end(&mut self, elements: usize, valid: bool) -> Result<(), SparkError> {
+        let end = i32::try_from(elements).map_err(|_| SparkError::internal("more than 2^31 elements in one batch"))?;
+        self.offsets.push(end);
+        self.valid.push(valid);
+        Ok(())
+    }
+
+    pub fn finish(self, elements: ArrayRef, data_type: &DataType) -> Out {
+        let field = match data_type {
+            DataType::List(field) => Arc::clone(field),
+            _ => Arc::new(Field::new("element", elements.data_type().clone(), true)),
+        };
+        let elements = if elements.data_type() == field.data_type() {
+            elements
+        } else {
+            compute::cast(&elements, field.data_type())?
+        };
+        let offsets = arrow::buffer::OffsetBuffer::new(self.offsets.into());
+        Ok(Arc::new(ListArray::try_new(field, offsets, elements, Some(NullBuffer::from(self.valid)))?))
+    }
+
+    pub(crate) fn into_parts(self) -> (arrow::buffer::OffsetBuffer<i32>, NullBuffer) {
+        (arrow::buffer::OffsetBuffer::new(self.offsets.into()), NullBuffer::from(self.valid))
+    }
+}
+
+/// Lists of texts, one for each row in which no argument is null.
+pub(crate) fn each_texts(
+    args: &[ArrayRef],
+    returns: &DataType,
+    mut make: impl FnMut(usize, &mut StringViewBuilder) -> Result<bool, SparkError>,
+) -> Out {
+    let nulls = nulls_of(args);
+    let rows = args.first().map_or(0, |a| a.len());
+    let mut elements = StringViewBuilder::new();
+    let mut lists = Lists::new();
+    for row in 0..rows {
+        let valid = !is_null(nulls.as_ref(), row) && make(row, &mut elements)?;
+        lists.end(arrow::array::ArrayBuilder::len(&elements), valid)?;
+    }
+    lists.finish(Arc::new(elements.finish()), returns)
+}

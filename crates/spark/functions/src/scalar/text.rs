@@ -1,0 +1,571 @@
+//! Functions of text. Positions and lengths count characters.
+
+use std::sync::Arc;
+
+use Arg::{Boolean, Int, Long, Text, TextOrBytes};
+use Nulls::{Always, First, Given};
+use arrow::array::{Array, ArrayRef, AsArray, StringViewArray};
+use arrow::datatypes::{DataType, Int32Type, Int64Type};
+
+use super::table::{
+    Arg, Call, Gives, Nulls, Out, Row, append, bytes, each, each_boolean, each_bytes, each_text, list, numbers, range,
+    text,
+};
+use crate::result_limit::check_result_size;
+use crate::{Exception, SparkError};
+
+pub const TABLE: &[Row] = &[
+    Row::new("upper", &[Text], Gives::Text, Given, upper),
+    Row::new("lower", &[Text], Gives::Text, Given, lower),
+    Row::new("initcap", &[Text], Gives::Text, Given, initcap),
+    Row::new("trim", &[Text, Text], Gives::Text, Given, trim).least(1),
+    Row::new("ltrim", &[Text, Text], Gives::Text, Given, trim).least(1),
+    Row::new("rtrim", &[Text, Text], Gives::Text, Given, trim).least(1),
+    Row::new("btrim", &[Text, Text], Gives::Text, Given, btrim).least(1),
+    Row::new("lpad", &[TextOrBytes, Int, TextOrBytes], Gives::Same, Given, pad),
+    Row::new("rpad", &[TextOrBytes, Int, TextOrBytes], Gives::Same, Given, pad),
+    Row::new("left", &[TextOrBytes, Int], Gives::Same, Given, left),
+    Row::new("right", &[Text, Int], Gives::Text, Always, right),
+    Row::new("substring", &[TextOrBytes, Int, Int], Gives::Same, Given, substring).least(2),
+    Row::new("substring_index", &[Text, Text, Int], Gives::Text, Given, substring_index),
+    Row::new("length", &[TextOrBytes], Gives::Int, Given, length),
+    Row::new("octet_length", &[TextOrBytes], Gives::Int, Given, octet_length),
+    Row::new("bit_length", &[TextOrBytes], Gives::Int, Given, octet_length),
+    Row::new("instr", &[Text, Text, Int, Int], Gives::Int, Given, instr).least(2),
+    Row::new("locate", &[Text, Text, Int], Gives::Int, Given, locate).least(2),
+    Row::new("contains", &[TextOrBytes, TextOrBytes], Gives::Boolean, Given, contains),
+    Row::new("startswith", &[TextOrBytes, TextOrBytes], Gives::Boolean, Given, contains),
+    Row::new("endswith", &[TextOrBytes, TextOrBytes], Gives::Boolean, Given, contains),
+    Row::new("ascii", &[Text], Gives::Int, Given, ascii),
+    Row::new("chr", &[Long], Gives::Text, Given, chr),
+    Row::new("repeat", &[Text, Int], Gives::Text, Given, repeat),
+    Row::new("space", &[Int], Gives::Text, Given, space),
+    Row::new("replace", &[Text, Text, Text], Gives::Text, Given, replace).least(2),
+    Row::new("translate", &[Text, Text, Text], Gives::Text, Given, translate),
+    Row::new("overlay", &[TextOrBytes, TextOrBytes, Int, Int], Gives::Same, Given, overlay).least(3),
+    Row::new("split_part", &[Text, Text, Int], Gives::Text, Always, split_part),
+    Row::new("concat_ws", &[Text], Gives::Text, First, concat_ws).more(Arg::TextOrTexts),
+    Row::new("elt", &[Int, TextOrBytes], Gives::Last, Always, elt).more(TextOrBytes),
+    Row::new("reverse", &[Text], Gives::Text, Given, reverse),
+    Row::new("raise_error", &[Text], Gives::Null, Always, raise_error),
+    Row::new("assert_true", &[Boolean, Text], Gives::Null, Always, assert_true),
+];
+
+fn upper(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let s = text(&args[0])?;
+    each_text(args, |row, out| {
+        out.push_str(&s.value(row).to_uppercase());
+        Ok(true)
+    })
+}
+
+fn lower(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let s = text(&args[0])?;
+    each_text(args, |row, out| {
+        out.push_str(&s.value(row).to_lowercase());
+        Ok(true)
+    })
+}
+
+/// Words are what blanks separate, nothing else.
+fn initcap(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let s = text(&args[0])?;
+    each_text(args, |row, out| {
+        let mut first = true;
+        for c in s.value(row).to_lowercase().chars() {
+            match c {
+                _ if !first => out.push(c),
+                // These digraphs have a title case of their own, just before the lower case.
+                'ǆ' | 'ǉ' | 'ǌ' | 'ǳ' => out.extend(char::from_u32(u32::from(c) - 1)),
+                _ => out.extend(c.to_uppercase().take(1).chain(c.to_uppercase().skip(1).flat_map(char::to_lowercase))),
+            }
+            first = c == ' ';
+        }
+        Ok(true)
+    })
+}
+
+fn strip<'a>(name: &str, value: &'a str, set: &str) -> &'a str {
+    let within = |c: char| set.contains(c);
+    match name {
+        "ltrim" => value.trim_start_matches(within),
+        "rtrim" => value.trim_end_matches(within),
+        _ => value.trim_matches(within),
+    }
+}
+
+/// With two arguments the characters come first: `trim('xy', text)`.
+fn trim(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let first = text(&args[0])?;
+    let second = args.get(1).map(text).transpose()?;
+    each_text(args, |row, out| {
+        out.push_str(match &second {
+            Some(second) => strip(call.name, second.value(row), first.value(row)),
+            None => strip(call.name, first.value(row), " "),
+        });
+        Ok(true)
+    })
+}
+
+/// Here the text comes first.
+fn btrim(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let s = text(&args[0])?;
+    let set = args.get(1).map(text).transpose()?;
+    each_text(args, |row, out| {
+        out.push_str(strip(call.name, s.value(row), set.as_ref().map_or(" ", |set| set.value(row))));
+        Ok(true)
+    })
+}
+
+/// Appends the first characters, none if the number is negative.
+fn take(out: &mut String, from: &str, characters: i64) {
+    out.extend(from.chars().take(usize::try_from(characters).unwrap_or(0)));
+}
+
+fn pad(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let length = numbers::<Int32Type>(&args[1])?;
+    grown(" ", arrow::compute::max(&length).unwrap_or(0))?;
+    let at_left = call.name == "lpad";
+    if matches!(call.returns, DataType::BinaryView) {
+        let (s, with) = (bytes(&args[0])?, bytes(&args[2])?);
+        return each_bytes(args, |row| {
+            let wanted = usize::try_from(length.value(row)).unwrap_or(0);
+            let (value, with) = (s.value(row), with.value(row));
+            let mut kept = value[..value.len().min(wanted)].to_vec();
+            let filling: Vec<u8> = with.iter().copied().cycle().take(wanted - kept.len()).collect();
+            if at_left {
+                kept.splice(0..0, filling);
+            } else {
+                kept.extend(filling);
+            }
+            Ok(Some(kept))
+        });
+    }
+    let (s, with) = (text(&args[0])?, text(&args[2])?);
+    each_text(args, |row, out| {
+        let (value, with) = (s.value(row), with.value(row));
+        let missing = i64::from(length.value(row)) - i64::try_from(value.chars().count()).unwrap_or(i64::MAX);
+        if missing <= 0 || with.is_empty() {
+            take(out, value, i64::from(length.value(row)));
+            return Ok(true);
+        }
+        let filling = with.chars().cycle().take(usize::try_from(missing).unwrap_or(0));
+        if at_left {
+            out.extend(filling);
+            out.push_str(value);
+        } else {
+            out.push_str(value);
+            out.extend(filling);
+        }
+        Ok(true)
+    })
+}
+
+fn left(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let count = numbers::<Int32Type>(&args[1])?;
+    if matches!(call.returns, DataType::BinaryView) {
+        let s = bytes(&args[0])?;
+        return each_bytes(args, |row| {
+            let kept = usize::try_from(count.value(row)).unwrap_or(0).min(s.value(row).len());
+            Ok(Some(s.value(row)[..kept].to_vec()))
+        });
+    }
+    let s = text(&args[0])?;
+    each_text(args, |row, out| {
+        take(out, s.value(row), i64::from(count.value(row)));
+        Ok(true)
+    })
+}
+
+fn right(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let (s, count) = (text(&args[0])?, numbers::<Int32Type>(&args[1])?);
+    each_text(args, |row, out| {
+        let value = s.value(row);
+        let kept = usize::try_from(count.value(row)).unwrap_or(0);
+        let skipped = value.chars().count().saturating_sub(kept);
+        if kept > 0 {
+            out.extend(value.chars().skip(skipped));
+        }
+        Ok(true)
+    })
+}
+
+/// First and last place, counted from 0, of SQL's position and length within so many characters: a position counts from 1, a
+/// negative one from the end, and what lies before the beginning takes its part of the length.
+pub(crate) fn bounds(characters: usize, position: i32, length: Option<i32>) -> (usize, usize) {
+    let characters = i64::try_from(characters).unwrap_or(i64::MAX);
+    let start = match position {
+        0 => 0,
+        1.. => i64::from(position) - 1,
+        _ => characters + i64::from(position),
+    };
+    let end = length.map_or(i64::MAX, |length| start + i64::from(length));
+    let within = |at: i64| usize::try_from(at.clamp(0, characters)).unwrap_or(0);
+    (within(start), within(end).max(within(start)))
+}
+
+fn substring(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let position = numbers::<Int32Type>(&args[1])?;
+    let length = args.get(2).map(numbers::<Int32Type>).transpose()?;
+    let length = |row: usize| length.as_ref().map(|l| l.value(row));
+    if matches!(call.returns, DataType::BinaryView) {
+        let s = bytes(&args[0])?;
+        return each_bytes(args, |row| {
+            let value = s.value(row);
+            let (from, to) = bounds(value.len(), position.value(row), length(row));
+            Ok(Some(value[from..to].to_vec()))
+        });
+    }
+    let s = text(&args[0])?;
+    each_text(args, |row, out| {
+        let value = s.value(row);
+        if value.is_ascii() {
+            let (from, to) = bounds(value.len(), position.value(row), length(row));
+            out.push_str(&value[from..to]);
+        } else {
+            let (from, to) = bounds(value.chars().count(), position.value(row), length(row));
+            out.extend(value.chars().skip(from).take(to - from));
+        }
+        Ok(true)
+    })
+}
+
+fn substring_index(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let (s, by, count) = (text(&args[0])?, text(&args[1])?, numbers::<Int32Type>(&args[2])?);
+    each_text(args, |row, out| {
+        let (value, by, count) = (s.value(row), by.value(row), count.value(row));
+        if by.is_empty() || count == 0 {
+            return Ok(true);
+        }
+        let nth = usize::try_from(count.unsigned_abs()).unwrap_or(usize::MAX) - 1;
+        out.push_str(if count > 0 {
+            occurrences(value, by).nth(nth).map_or(value, |at| &value[..at])
+        } else {
+            occurrences(value, by).nth_back(nth).map_or(value, |at| &value[at + by.len()..])
+        });
+        Ok(true)
+    })
+}
+
+pub(crate) fn whole(length: usize) -> i32 {
+    i32::try_from(length).unwrap_or(i32::MAX)
+}
+
+fn length(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+    if crate::types::is_bytes(args[0].data_type()) {
+        let s = bytes(&args[0])?;
+        return Ok(Arc::new(each::<Int32Type>(args, |row| Ok(Some(whole(s.value(row).len()))))?));
+    }
+    let s = text(&args[0])?;
+    Ok(Arc::new(each::<Int32Type>(args, |row| Ok(Some(whole(s.value(row).chars().count()))))?))
+}
+
+fn octet_length(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let s = bytes(&args[0])?;
+    let factor = if call.name == "bit_length" { 8 } else { 1 };
+    Ok(Arc::new(each::<Int32Type>(args, |row| Ok(Some(whole(s.value(row).len() * factor))))?))
+}
+
+/// The place of a text within another from a character on; 0 if it is not there.
+fn find(within: &str, part: &str, from: i32) -> i32 {
+    let Ok(from) = usize::try_from(from) else { return 0 };
+    let Some(skipped) = from.checked_sub(1) else { return 0 };
+    if part.is_empty() {
+        return 1;
+    }
+    let Some((start, _)) = within.char_indices().nth(skipped) else { return 0 };
+    within[start..].find(part).map_or(0, |at| whole(within[..start + at].chars().count() + 1))
+}
+
+/// The byte offsets of a part, overlapping ones too.
+fn occurrences(within: &str, part: &str) -> impl DoubleEndedIterator<Item = usize> {
+    within.char_indices().map(|(at, _)| at).filter(move |at| within[*at..].starts_with(part))
+}
+
+/// `instr(text, part[, start[, occurrence]])`; a negative start searches backwards.
+fn instr(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let (s, part) = (text(&args[0])?, text(&args[1])?);
+    let number = |i: usize, row: usize| args.get(i).map_or(1, |a| a.as_primitive::<Int32Type>().value(row));
+    Ok(Arc::new(each::<Int32Type>(args, |row| {
+        let (value, part, start, nth) = (s.value(row), part.value(row), number(2, row), number(3, row));
+        if nth <= 0 {
+            return Err(super::table::invalid_parameter("OCCURRENCE", call.name, "occurrence", "it must be positive"));
+        }
+        if part.is_empty() {
+            return Ok(Some(1));
+        }
+        if start == 0 || (start > 0 && nth == 1) {
+            return Ok(Some(find(value, part, start.saturating_abs())));
+        }
+        let (skipped, nth) = (start.unsigned_abs() as usize - 1, nth as usize - 1);
+        let is_match = |(at, _): &(usize, char)| value[*at..].starts_with(part);
+        let found = match start > 0 {
+            true => value.char_indices().skip(skipped).filter(is_match).nth(nth),
+            false => value.char_indices().rev().skip(skipped).filter(is_match).nth(nth),
+        };
+        Ok(Some(found.map_or(0, |(at, _)| whole(value[..at].chars().count() + 1))))
+    })?))
+}
+
+fn locate(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let (part, s) = (text(&args[0])?, text(&args[1])?);
+    let from = args.get(2).map(numbers::<Int32Type>).transpose()?;
+    let found = s.iter().zip(&part).enumerate().map(|(row, (s, part))| match &from {
+        Some(from) if from.is_null(row) => Some(0),
+        from => Some(find(s?, part?, from.as_ref().map_or(1, |from| from.value(row)))),
+    });
+    Ok(Arc::new(found.collect::<arrow::array::Int32Array>()))
+}
+
+fn contains(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let (s, part) = (bytes(&args[0])?, bytes(&args[1])?);
+    each_boolean(args, |row| {
+        let (s, part) = (s.value(row), part.value(row));
+        Ok(Some(match call.name {
+            "startswith" => s.starts_with(part),
+            "endswith" => s.ends_with(part),
+            _ => part.is_empty() || s.windows(part.len()).any(|window| window == part),
+        }))
+    })
+}
+
+fn ascii(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let s = text(&args[0])?;
+    Ok(Arc::new(each::<Int32Type>(args, |row| {
+        Ok(Some(s.value(row).chars().next().map_or(0, |c| i32::try_from(u32::from(c)).unwrap_or(0))))
+    })?))
+}
+
+/// The character of the lowest byte, in Latin-1; nothing for a negative number.
+fn chr(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let code = numbers::<Int64Type>(&args[0])?;
+    each_text(args, |row, out| {
+        if let Ok(code) = u64::try_from(code.value(row)) {
+            out.push(char::from(u8::try_from(code & 0xFF).unwrap_or(0)));
+        }
+        Ok(true)
+    })
+}
+
+/// Checks the size of a text that is repeated, and returns how often that is.
+pub(super) fn grown(text: &str, times: i32) -> Result<usize, SparkError> {
+    let times = usize::try_from(times).unwrap_or(0);
+    check_result_size(text.len().saturating_mul(times))?;
+    Ok(times)
+}
+
+fn repeat(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let (s, times) = (text(&args[0])?, numbers::<Int32Type>(&args[1])?);
+    each_text(args, |row, out| {
+        for _ in 0..grown(s.value(row), times.value(row))? {
+            out.push_str(s.value(row));
+        }
+        Ok(true)
+    })
+}
+
+fn space(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let times = numbers::<Int32Type>(&args[0])?;
+    each_text(args, |row, out| {
+        out.extend(std::iter::repeat_n(' ', grown(" ", times.value(row))?));
+        Ok(true)
+    })
+}
+
+fn replace(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let (s, old) = (text(&args[0])?, text(&args[1])?);
+    let new = args.get(2).map(text).transpose()?;
+    each_text(args, |row, out| {
+        let (value, old) = (s.value(row), old.value(row));
+        if old.is_empty() {
+            out.push_str(value);
+        } else {
+            let new = new.as_ref().map_or("", |new| new.value(row));
+            if new.len() > old.len() {
+                check_result_size(value.len() + value.matches(old).count() * (new.len() - old.len()))?;
+            }
+            out.push_str(&value.replace(old, new));
+        }
+        Ok(true)
+    })
+}
+
+fn translate(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let (s, from, to) = (text(&args[0])?, text(&args[1])?, text(&args[2])?);
+    each_text(args, |row, out| {
+        for c in s.value(row).chars() {
+            match from.value(row).chars().position(|f| f == c) {
+                Some(at) => out.extend(to.value(row).chars().nth(at)),
+                None => out.push(c),
+            }
+        }
+        Ok(true)
+    })
+}
+
+fn overlay(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let position = numbers::<Int32Type>(&args[2])?;
+    let length = args.get(3).map(numbers::<Int32Type>).transpose()?;
+    // What is replaced is as long as what comes in its place, unless a length says otherwise.
+    let cut = |row: usize, size: usize, new: usize| {
+        let length = length.as_ref().map(|l| l.value(row)).filter(|l| *l >= 0).unwrap_or(whole(new));
+        let (_, head) = bounds(size, 1, Some(position.value(row).saturating_sub(1)));
+        let (tail, _) = bounds(size, position.value(row).saturating_add(length), None);
+        (head, tail)
+    };
+    if matches!(call.returns, DataType::BinaryView) {
+        let (s, new) = (bytes(&args[0])?, bytes(&args[1])?);
+        return each_bytes(args, |row| {
+            let (value, new) = (s.value(row), new.value(row));
+            let (head, tail) = cut(row, value.len(), new.len());
+            Ok(Some([&value[..head], new, &value[tail..]].concat()))
+        });
+    }
+    let (s, new) = (text(&args[0])?, text(&args[1])?);
+    each_text(args, |row, out| {
+        let (value, new) = (s.value(row), new.value(row));
+        let (head, tail) = cut(row, value.chars().count(), new.chars().count());
+        out.extend(value.chars().take(head));
+        out.push_str(new);
+        out.extend(value.chars().skip(tail));
+        Ok(true)
+    })
+}
+
+fn split_part(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let (s, by, part) = (text(&args[0])?, text(&args[1])?, numbers::<Int32Type>(&args[2])?);
+    each_text(args, |row, out| {
+        let (value, by, part) = (s.value(row), by.value(row), part.value(row));
+        if part == 0 {
+            return Err(super::lists::invalid_zero());
+        }
+        let parts: Vec<&str> = if by.is_empty() { vec![value] } else { value.split(by).collect() };
+        let nth = usize::try_from(part.unsigned_abs()).unwrap_or(usize::MAX);
+        let at = if part > 0 { nth.checked_sub(1) } else { parts.len().checked_sub(nth) };
+        out.push_str(at.and_then(|at| parts.get(at)).copied().unwrap_or(""));
+        Ok(true)
+    })
+}
+
+/// Texts and the texts of lists, nulls left out.
+fn concat_ws(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+    enum Part {
+        One(StringViewArray),
+        Many(arrow::array::ListArray, StringViewArray),
+    }
+    let by = text(&args[0])?;
+    let parts = args[1..]
+        .iter()
+        .map(|arg| {
+            if matches!(arg.data_type(), DataType::List(_)) {
+                let lists = list(arg)?;
+                let values = text(lists.values())?;
+                return Ok(Part::Many(lists, values));
+            }
+            Ok(Part::One(text(arg)?))
+        })
+        .collect::<Result<Vec<_>, SparkError>>()?;
+    each_text(&args[..1], |row, out| {
+        let mut first = true;
+        let mut add = |value: &str| {
+            if !std::mem::take(&mut first) {
+                append(out, by.value(row))?;
+            }
+            append(out, value)
+        };
+        for part in &parts {
+            match part {
+                Part::One(values) if values.is_valid(row) => add(values.value(row))?,
+                Part::Many(lists, values) if lists.is_valid(row) => {
+                    range(lists.value_offsets(), row)
+                        .filter(|i| values.is_valid(*i))
+                        .try_for_each(|i| add(values.value(i)))?;
+                }
+                _ => {}
+            }
+        }
+        Ok(true)
+    })
+}
+
+fn elt(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let at = numbers::<Int32Type>(&args[0])?;
+    let values = args[1..].iter().map(bytes).collect::<Result<Vec<_>, _>>()?;
+    let chosen = each_bytes(&args[..1], |row| {
+        match usize::try_from(at.value(row)).ok().and_then(|i| values.get(i.checked_sub(1)?)) {
+            None if call.rules.ansi => Err(invalid_index(at.value(row), values.len())),
+            values => Ok(values.filter(|values| values.is_valid(row)).map(|values| values.value(row).to_vec())),
+        }
+    })?;
+    Ok(arrow::compute::cast(&chosen, call.returns)?)
+}
+
+/// An index behind the end of an array, in ANSI mode.
+pub(crate) fn invalid_index(index: i32, size: usize) -> SparkError {
+    SparkError::new(
+        Exception::ArrayIndex,
+        "INVALID_ARRAY_INDEX",
+        "22003",
+        format!(
+            "The index {index} is out of bounds. The array has {size} elements. Use the SQL function `get()` to tolerate accessing element at invalid index and return NULL instead. \
+             If necessary set \"spark.sql.ansi.enabled\" to \"false\" to bypass this error."
+        ),
+    )
+    .with("indexValue", index.to_string())
+    .with("arraySize", size.to_string())
+    .with("ansiConfig", "\"spark.sql.ansi.enabled\"")
+}
+
+fn assert_true(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let (condition, message) = (args[0].as_boolean(), text(&args[1])?);
+    if let Some(row) = (0..condition.len()).find(|row| condition.is_null(*row) || !condition.value(*row)) {
+        let message = if message.is_valid(row) { message.value(row) } else { "null" };
+        return Err(SparkError::new(Exception::Runtime, "USER_RAISED_EXCEPTION", "P0001", message.to_owned()));
+    }
+    Ok(arrow::array::new_null_array(call.returns, condition.len()))
+}
+
+/// `concat` of texts or of bytes.
+pub fn concat(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    if matches!(call.returns, DataType::BinaryView) {
+        let parts = args.iter().map(bytes).collect::<Result<Vec<_>, _>>()?;
+        return each_bytes(args, |row| {
+            let values: Vec<&[u8]> = parts.iter().map(|part| part.value(row)).collect();
+            check_result_size(values.iter().map(|value| value.len()).sum())?;
+            Ok(Some(values.concat()))
+        });
+    }
+    let parts = args.iter().map(text).collect::<Result<Vec<_>, _>>()?;
+    each_text(args, |row, out| {
+        parts.iter().try_for_each(|part| append(out, part.value(row)))?;
+        Ok(true)
+    })
+}
+
+/// `reverse` of text.
+pub(crate) fn reverse(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let s = text(&args[0])?;
+    each_text(args, |row, out| {
+        out.extend(s.value(row).chars().rev());
+        Ok(true)
+    })
+}
+
+/// An error with the text of the first row that there is.
+pub(crate) fn raise_error(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let s = text(&args[0])?;
+    match s.iter().next() {
+        Some(message) => Err(SparkError::new(
+            Exception::Runtime,
+            "USER_RAISED_EXCEPTION",
+            "P0001",
+            message.unwrap_or("null").to_owned(),
+        )),
+        None => Ok(arrow::array::new_null_array(call.returns, 0)),
+    }
+}
+
+pub fn reverse_bytes(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let values = bytes(&args[0])?;
+    each_bytes(args, |row| Ok(Some(values.value(row).iter().rev().copied().collect())))
+}

@@ -1,0 +1,303 @@
+//! Numbers and others as text by a format: Java's `Formatter`.
+
+use arrow::array::{Array, ArrayRef, AsArray, StringViewArray};
+use arrow::datatypes::{DataType, Decimal128Type};
+
+use super::table::{Arg, Call, Gives, Nulls, Out, Row, each_text, numbers, text};
+use crate::number::{Digits, Half, grouped, rescale, write_decimal, write_double};
+use crate::{Exception, SparkError};
+use std::sync::Arc;
+
+use Arg::{Any, Text};
+use Nulls::First;
+
+pub const TABLE: &[Row] = &[Row::new("format_string", &[Text], Gives::Text, First, format_string).more(Any)];
+
+/// The digits of a decimal before and behind the point, with the sign apart.
+pub(super) fn decimal_parts(unscaled: i128, scale: i8) -> (bool, String, String) {
+    let mut out = String::new();
+    write_decimal(&mut out, unscaled.checked_abs().unwrap_or(i128::MAX), scale);
+    let (whole, fraction) = out.split_once('.').unwrap_or((&out, ""));
+    (unscaled < 0, whole.to_owned(), fraction.to_owned())
+}
+
+/// A value to be formatted.
+enum Value {
+    Null,
+    Whole(i64),
+    Double(f64),
+    Decimal(i128, i8),
+    Float(f32),
+    Text(String),
+}
+
+/// A column of values to be formatted; dates and timestamps are numbers here, as in Spark.
+enum Column {
+    Whole(arrow::array::Int64Array, DataType),
+    Double(arrow::array::Float64Array),
+    Float(arrow::array::Float32Array),
+    Decimal(arrow::array::Decimal128Array, i8),
+    Text(StringViewArray),
+}
+
+impl Column {
+    fn new(array: &ArrayRef, call: &Call<'_>) -> Result<Self, SparkError> {
+        Ok(match array.data_type() {
+            t if t.is_integer() || matches!(t, DataType::Date32 | DataType::Timestamp(..)) => {
+                let narrow = if t == &DataType::Date32 {
+                    arrow::compute::cast(array, &DataType::Int32)?
+                } else {
+                    Arc::clone(array)
+                };
+                Self::Whole(numbers(&narrow)?, t.clone())
+            }
+            DataType::Float32 => Self::Float(numbers(array)?),
+            t if t.is_floating() => Self::Double(numbers(array)?),
+            DataType::Decimal128(_, scale) => Self::Decimal(array.as_primitive::<Decimal128Type>().clone(), *scale),
+            _ => Self::Text(crate::print::to_text(array, call.rules.zone)?),
+        })
+    }
+
+    fn value(&self, row: usize) -> Value {
+        match self {
+            Self::Whole(a, _) if a.is_valid(row) => Value::Whole(a.value(row)),
+            Self::Float(a) if a.is_valid(row) => Value::Float(a.value(row)),
+            Self::Double(a) if a.is_valid(row) => Value::Double(a.value(row)),
+            Self::Decimal(a, scale) if a.is_valid(row) => Value::Decimal(a.value(row), *scale),
+            Self::Text(a) if a.is_valid(row) => Value::Text(a.value(row).to_owned()),
+            _ => Value::Null,
+        }
+    }
+
+    /// A negative number in another base has as many bits as its type.
+    fn bits(&self, value: i64) -> u64 {
+        let value = value.cast_unsigned();
+        match self {
+            Self::Whole(_, DataType::Int8) => value & 0xFF,
+            Self::Whole(_, DataType::Int16) => value & 0xFFFF,
+            Self::Whole(_, DataType::Int32) => value & 0xFFFF_FFFF,
+            _ => value,
+        }
+    }
+}
+
+/// `%[index$][flags][width][.precision]conversion`.
+#[derive(Default)]
+struct Spec {
+    index: Option<usize>,
+    flags: String,
+    width: usize,
+    precision: Option<usize>,
+    conversion: char,
+}
+
+impl Spec {
+    fn read(chars: &mut std::iter::Peekable<std::str::Chars<'_>>) -> Option<Self> {
+        let mut spec = Self::default();
+        let number = |chars: &mut std::iter::Peekable<std::str::Chars<'_>>| {
+            let mut digits = String::new();
+            while let Some(c) = chars.next_if(char::is_ascii_digit) {
+                digits.push(c);
+            }
+            digits.parse::<i32>().ok().and_then(|n| usize::try_from(n).ok())
+        };
+        // Digits are an index if a dollar follows; a zero in front is a flag.
+        if chars.peek().is_some_and(|c| ('1'..='9').contains(c)) {
+            let digits = number(chars)?;
+            if chars.next_if_eq(&'$').is_some() {
+                spec.index = Some(digits);
+            } else {
+                spec.width = digits;
+            }
+        }
+        while let Some(flag) = chars.next_if(|c| "-#+ 0,(<".contains(*c)) {
+            spec.flags.push(flag);
+        }
+        if chars.peek().is_some_and(char::is_ascii_digit) {
+            spec.width = number(chars)?;
+        }
+        if chars.next_if_eq(&'.').is_some() {
+            spec.precision = Some(number(chars)?);
+        }
+        spec.conversion = chars.next()?;
+        Some(spec)
+    }
+
+    fn has(&self, flag: char) -> bool {
+        self.flags.contains(flag)
+    }
+
+    fn padded(&self, text: &str, out: &mut String) {
+        let missing = self.width.saturating_sub(text.chars().count());
+        if self.has('-') {
+            out.push_str(text);
+            out.extend(std::iter::repeat_n(' ', missing));
+        } else {
+            out.extend(std::iter::repeat_n(' ', missing));
+            out.push_str(text);
+        }
+    }
+
+    /// A number's digits with its sign, grouped and filled with zeros as the flags say.
+    fn signed(&self, negative: bool, whole: &str, rest: &str, out: &mut String) {
+        let whole = if self.has(',') { grouped(whole) } else { whole.to_owned() };
+        let (before, after) = match negative {
+            true if self.has('(') => ("(", ")"),
+            true => ("-", ""),
+            false if self.has('+') => ("+", ""),
+            false if self.has(' ') => (" ", ""),
+            false => ("", ""),
+        };
+        let length = before.len() + whole.len() + rest.len() + after.len();
+        let zeros = if self.has('0') { self.width.saturating_sub(length) } else { 0 };
+        self.padded(&format!("{before}{}{whole}{rest}{after}", "0".repeat(zeros)), out);
+    }
+
+    fn write(&self, value: &Value, column: &Column, out: &mut String) -> Result<(), SparkError> {
+        let wrong = || {
+            SparkError::plain(
+                Exception::IllegalArgument,
+                format!("%{} does not take a value of this type", self.conversion),
+            )
+        };
+        let upper = self.conversion.is_ascii_uppercase();
+        let plain = |text: String, out: &mut String| {
+            let text = match self.precision {
+                Some(most) => text.chars().take(most).collect(),
+                None => text,
+            };
+            self.padded(&if upper { text.to_uppercase() } else { text }, out);
+        };
+        match (self.conversion.to_ascii_lowercase(), value) {
+            ('b', Value::Null) => plain("false".to_owned(), out),
+            ('b', Value::Text(text)) => plain(if text == "false" { "false" } else { "true" }.to_owned(), out),
+            ('b', _) => plain("true".to_owned(), out),
+            (_, Value::Null) => plain("null".to_owned(), out),
+            ('s', value) => plain(shown(value), out),
+            (_, Value::Float(v)) => return self.write(&Value::Double((*v).into()), column, out),
+            ('c', Value::Whole(code)) => {
+                plain(u32::try_from(*code).ok().and_then(char::from_u32).ok_or_else(wrong)?.to_string(), out);
+            }
+            ('d', Value::Whole(v)) => self.signed(*v < 0, &v.unsigned_abs().to_string(), "", out),
+            ('x' | 'o', Value::Whole(v)) => {
+                let bits = column.bits(*v);
+                let (prefix, digits) =
+                    if self.conversion == 'o' { ("0", format!("{bits:o}")) } else { ("0x", format!("{bits:x}")) };
+                let text = if self.has('#') { format!("{prefix}{digits}") } else { digits };
+                let zeros = if self.has('0') { self.width.saturating_sub(text.len()) } else { 0 };
+                let text = format!("{}{text}", "0".repeat(zeros));
+                self.padded(&if upper { text.to_uppercase() } else { text }, out);
+            }
+            ('f' | 'e' | 'g', Value::Double(v)) if !v.is_finite() => {
+                let mut text = String::new();
+                write_double(&mut text, *v);
+                self.padded(&text, out);
+            }
+            ('f', Value::Double(v)) => self.fixed(Digits::of(*v), out),
+            ('f', Value::Decimal(unscaled, scale)) => {
+                let places = i8::try_from(self.precision.unwrap_or(6)).unwrap_or(38);
+                let rounded = rescale(*unscaled, i32::from(*scale), i32::from(places), Half::Up).unwrap_or(*unscaled);
+                let (negative, whole, fraction) = decimal_parts(rounded, places);
+                let rest = if fraction.is_empty() { String::new() } else { format!(".{fraction}") };
+                self.signed(negative, &whole, &rest, out);
+            }
+            ('e', Value::Double(v)) => {
+                let text = self.scientific(*v, self.precision.unwrap_or(6));
+                self.signed(v.is_sign_negative(), "", &if upper { text.to_uppercase() } else { text }, out);
+            }
+            ('g', Value::Double(v)) => {
+                let precision = self.precision.unwrap_or(6).max(1);
+                let size = v.abs();
+                if size == 0.0 || (1e-4..10f64.powi(i32::try_from(precision).unwrap_or(6))).contains(&size) {
+                    let mut digits = Digits::of(*v);
+                    let places = (i32::try_from(precision).unwrap_or(6) - digits.point).max(0);
+                    digits.round(places, Half::Up);
+                    let (whole, fraction) = digits.parts(usize::try_from(places).unwrap_or(0));
+                    let rest = if fraction.is_empty() { String::new() } else { format!(".{fraction}") };
+                    self.signed(digits.negative, &whole, &rest, out);
+                } else {
+                    self.signed(v.is_sign_negative(), "", &self.scientific(*v, precision - 1), out);
+                }
+            }
+            _ => return Err(wrong()),
+        }
+        Ok(())
+    }
+
+    fn fixed(&self, mut digits: Digits, out: &mut String) {
+        let places = self.precision.unwrap_or(6);
+        digits.round(i32::try_from(places).unwrap_or(i32::MAX), Half::Up);
+        let (whole, fraction) = digits.parts(places);
+        let rest = if fraction.is_empty() { String::new() } else { format!(".{fraction}") };
+        self.signed(digits.negative, &whole, &rest, out);
+    }
+
+    /// `1.500000e+10`, without a sign.
+    fn scientific(&self, value: f64, places: usize) -> String {
+        let mut digits = Digits::of(value);
+        digits.round(i32::try_from(places).unwrap_or(i32::MAX) + 1 - digits.point, Half::Up);
+        let exponent = if value == 0.0 { 0 } else { digits.point - 1 };
+        let digit = |i: usize| char::from(b'0' + digits.digits.get(i).copied().unwrap_or(0));
+        let fraction: String = (1..=places).map(digit).collect();
+        let point = if fraction.is_empty() { "" } else { "." };
+        format!("{}{point}{fraction}e{}{:02}", digit(0), if exponent < 0 { '-' } else { '+' }, exponent.abs())
+    }
+}
+
+fn shown(value: &Value) -> String {
+    let mut text = String::new();
+    match value {
+        Value::Null => text.push_str("null"),
+        Value::Whole(v) => text = v.to_string(),
+        Value::Float(v) => crate::number::write_float(&mut text, *v),
+        Value::Double(v) => write_double(&mut text, *v),
+        Value::Decimal(unscaled, scale) => write_decimal(&mut text, *unscaled, *scale),
+        Value::Text(v) => text.clone_from(v),
+    }
+    text
+}
+
+fn format_string(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let formats = text(&args[0])?;
+    let columns = args[1..].iter().map(|a| Column::new(a, call)).collect::<Result<Vec<_>, _>>()?;
+    each_text(&args[..1], |row, out| {
+        let format = formats.value(row);
+        let mut chars = format.chars().peekable();
+        let (mut next, mut last) = (0, 0);
+        while let Some(c) = chars.next() {
+            if c != '%' {
+                out.push(c);
+                continue;
+            }
+            let spec = Spec::read(&mut chars).ok_or_else(|| {
+                SparkError::plain(Exception::IllegalArgument, format!("Conversion = '%' in the format '{format}'"))
+            })?;
+            // The precision of a text only shortens it.
+            let digits = spec.precision.filter(|_| "feEgG".contains(spec.conversion)).unwrap_or(0);
+            crate::result_limit::check_result_size(out.len() + spec.width.max(digits))?;
+            match spec.conversion {
+                '%' => spec.padded("%", out),
+                'n' => out.push('\n'),
+                _ => {
+                    let at = match spec.index {
+                        Some(index) => index.saturating_sub(1),
+                        None if spec.has('<') => last,
+                        None => {
+                            next += 1;
+                            next - 1
+                        }
+                    };
+                    last = at;
+                    let column = columns.get(at).ok_or_else(|| {
+                        SparkError::plain(
+                            Exception::IllegalArgument,
+                            format!("Format specifier '%{}'", spec.conversion),
+                        )
+                    })?;
+                    spec.write(&column.value(row), column, out)?;
+                }
+            }
+        }
+        Ok(true)
+    })
+}

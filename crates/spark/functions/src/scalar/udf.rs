@@ -1,0 +1,254 @@
+//! Our own functions as DataFusion knows functions. The resolver makes one instance for each call, with the types of that call
+//! already in it, so that nothing has to be coerced or looked up afterwards.
+
+use std::fmt;
+use std::hash::{Hash, Hasher};
+use std::sync::Arc;
+
+use arrow::array::{ArrayRef, AsArray as _};
+use arrow::datatypes::{DataType, Field, FieldRef};
+use datafusion::common::Result as DataFusionResult;
+use datafusion::logical_expr::expr::ScalarFunction;
+use datafusion::logical_expr::{
+    ColumnarValue, Expr, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
+};
+use parking_lot::Mutex;
+
+use super::arithmetic::{Mode, Operator};
+use super::cast::{CastRules, cast_array};
+use super::cast_rules::forces_nullable;
+use super::lambda::LambdaCall;
+use super::random::PartitionState;
+use super::table::{Call, Nulls, Run, Settings};
+use crate::SparkError;
+use crate::json::{JsonReader, JsonWriter};
+
+/// What one of our functions computes.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub enum ScalarKernel {
+    /// A cast.
+    Cast(DataType, CastRules),
+    /// `from_json`.
+    FromJson(JsonReader, DataType),
+    /// `to_json`.
+    ToJson(JsonWriter),
+    /// An operator of arithmetic.
+    Arithmetic(Operator, Mode),
+    /// A function of a table.
+    Run(TableKernel),
+    /// `from_csv` and `to_csv`.
+    Csv(Arc<super::csv::CsvKernel>),
+    /// A function with a schema or code of its own.
+    Job(super::job::Keyed),
+    /// A function that takes functions.
+    Lambda(LambdaCall),
+}
+
+/// What computes a function, and what it has to know.
+#[derive(Clone, Copy)]
+pub struct TableKernel {
+    pub run: Run,
+    pub nulls: Nulls,
+    pub rules: CastRules,
+    pub settings: Settings,
+}
+
+impl fmt::Debug for TableKernel {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("TableKernel").field("nulls", &self.nulls).field("rules", &self.rules).finish_non_exhaustive()
+    }
+}
+
+// The function's name, which the call has, says what runs.
+impl PartialEq for TableKernel {
+    fn eq(&self, other: &Self) -> bool {
+        self.nulls == other.nulls && self.rules == other.rules && self.settings == other.settings
+    }
+}
+
+impl Eq for TableKernel {}
+
+impl Hash for TableKernel {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        (self.nulls, self.rules, self.settings).hash(state);
+    }
+}
+
+/// One call of one of our functions.
+#[derive(Debug)]
+pub struct SparkFunction {
+    name: &'static str,
+    kernel: ScalarKernel,
+    returns: DataType,
+    signature: Signature,
+    /// See [`Call::state`].
+    state: Mutex<PartitionState>,
+}
+
+impl PartialEq for SparkFunction {
+    fn eq(&self, other: &Self) -> bool {
+        self.name == other.name && self.kernel == other.kernel && self.returns == other.returns
+    }
+}
+
+impl Eq for SparkFunction {}
+
+// DataFusion takes two calls for a common subexpression if their names and hashes are equal, so the hash must cover all that `eq` does.
+impl Hash for SparkFunction {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.name.hash(state);
+        self.kernel.hash(state);
+        self.returns.hash(state);
+    }
+}
+
+/// Functions whose result is another one for every row.
+pub fn is_random(name: &str) -> bool {
+    super::random::TABLE.iter().any(|row| row.name == name)
+}
+
+/// Functions that are an error by themselves, but only if there is a row.
+fn may_fail_alone(name: &str) -> bool {
+    matches!(name, "raise_error" | "assert_true")
+}
+
+impl SparkFunction {
+    /// The call as an expression.
+    pub fn call(name: &'static str, kernel: ScalarKernel, returns: DataType, args: Vec<Expr>) -> Expr {
+        let volatility = match &kernel {
+            // Keeps constant folding from calling Python or a schema registry while a query is planned.
+            ScalarKernel::FromJson(..) | ScalarKernel::Job(_) => Volatility::Volatile,
+            ScalarKernel::Run(_) if is_random(name) => Volatility::Volatile,
+            ScalarKernel::Lambda(call) if call.lambdas.iter().any(|own| own.body.is_volatile()) => Volatility::Volatile,
+            ScalarKernel::Run(_) if may_fail_alone(name) => Volatility::Stable,
+            _ => Volatility::Immutable,
+        };
+        let signature =
+            if args.is_empty() { Signature::nullary(volatility) } else { Signature::any(args.len(), volatility) };
+        let udf = ScalarUDF::new_from_impl(Self { name, kernel, returns, signature, state: Mutex::default() });
+        Expr::ScalarFunction(ScalarFunction::new_udf(Arc::new(udf), args))
+    }
+
+    /// The same function at the start of a partition.
+    pub fn for_partition(function: &ScalarUDF, partition: usize) -> Option<ScalarUDF> {
+        let Self { name, kernel, returns, signature, .. } = function.inner().downcast_ref::<Self>()?;
+        let state = Mutex::new(PartitionState::new(partition));
+        Some(
+            Self { name, kernel: kernel.clone(), returns: returns.clone(), signature: signature.clone(), state }.into(),
+        )
+    }
+
+    /// What a function of ours computes, if this is one.
+    pub fn kernel_of(function: &ScalarFunction) -> Option<&ScalarKernel> {
+        function.func.inner().downcast_ref::<Self>().map(|ours| &ours.kernel)
+    }
+}
+
+impl ScalarUDFImpl for SparkFunction {
+    fn name(&self) -> &str {
+        self.name
+    }
+
+    fn signature(&self) -> &Signature {
+        &self.signature
+    }
+
+    fn return_type(&self, _arg_types: &[DataType]) -> DataFusionResult<DataType> {
+        Ok(self.returns.clone())
+    }
+
+    fn return_field_from_args(&self, args: ReturnFieldArgs<'_>) -> DataFusionResult<FieldRef> {
+        let given = || args.arg_fields.iter().any(|f| f.is_nullable());
+        let nullable = match &self.kernel {
+            ScalarKernel::Cast(to, _) => {
+                let from = args.arg_fields.first();
+                from.is_none_or(|from| from.is_nullable() || forces_nullable(from.data_type(), to))
+            }
+            ScalarKernel::Csv(_) => given(),
+            ScalarKernel::Arithmetic(operator, mode) => {
+                let whole = self.returns.is_integer() || self.returns.is_floating();
+                let exact = matches!(operator, Operator::Add | Operator::Subtract | Operator::Multiply);
+                given() || *mode == Mode::Try || !exact || (*mode == Mode::Legacy && !whole)
+            }
+            ScalarKernel::Run(kernel) => match kernel.nulls {
+                Nulls::Never => false,
+                Nulls::Given => given(),
+                Nulls::First => args.arg_fields.first().is_none_or(|f| f.is_nullable()),
+                Nulls::All => args.arg_fields.iter().all(|f| f.is_nullable()),
+                Nulls::Elements => {
+                    given()
+                        || args.arg_fields.iter().any(|f| matches!(f.data_type(), DataType::List(e) if e.is_nullable()))
+                }
+                Nulls::Failure => given() || Mode::of(self.name, kernel.rules.ansi) != Mode::Ansi,
+                Nulls::Spark4 => given() || kernel.settings.spark_4,
+                Nulls::Always => true,
+            },
+            ScalarKernel::Lambda(call) => call.nullable,
+            _ => true,
+        };
+        Ok(Arc::new(Field::new(self.name, self.returns.clone(), nullable)))
+    }
+
+    fn invoke_with_args(&self, args: ScalarFunctionArgs) -> DataFusionResult<ColumnarValue> {
+        let per_row = is_random(self.name)
+            || may_fail_alone(self.name)
+            || (matches!(self.kernel, ScalarKernel::Lambda(_)) && self.signature.volatility == Volatility::Volatile)
+            || matches!(&self.kernel, ScalarKernel::Job(job) if job.0.is_per_row());
+        let constant = !per_row && args.args.iter().all(|a| matches!(a, ColumnarValue::Scalar(_)));
+        let rows = if constant { 1 } else { args.number_rows };
+        let arrays = args.args.iter().map(|a| to_array(a, rows)).collect::<DataFusionResult<Vec<_>>>()?;
+        let result = super::math::with_one_nan(self.run(&arrays, rows).map_err(SparkError::into_datafusion)?);
+        if constant {
+            // DataFusion prints the literal that this becomes, with each element that shares its bytes in full.
+            if let Some(texts) = result.as_list_opt::<i32>().and_then(|list| list.values().as_string_view_opt()) {
+                crate::result_limit::check_result_size(texts.total_buffer_bytes_used())
+                    .map_err(SparkError::into_datafusion)?;
+            }
+            return Ok(ColumnarValue::Scalar(datafusion::common::ScalarValue::try_from_array(&result, 0)?));
+        }
+        Ok(ColumnarValue::Array(result))
+    }
+}
+
+/// The values of `rows` rows. A constant array or map is copied for each; texts share their bytes.
+pub fn to_array(value: &ColumnarValue, rows: usize) -> DataFusionResult<ArrayRef> {
+    if let ColumnarValue::Scalar(constant) = value
+        && constant.data_type().is_nested()
+        && rows > 1
+    {
+        crate::result_limit::check_result_size(constant.size().saturating_mul(rows))
+            .map_err(SparkError::into_datafusion)?;
+    }
+    value.to_array_of_size(rows)
+}
+
+impl SparkFunction {
+    fn run(&self, args: &[ArrayRef], rows: usize) -> Result<ArrayRef, SparkError> {
+        let first = || args.first().ok_or_else(|| SparkError::internal(format!("{} without arguments", self.name)));
+        match &self.kernel {
+            ScalarKernel::Cast(to, rules) => cast_array(first()?, to, *rules),
+            ScalarKernel::FromJson(reader, _) => reader.read(first()?),
+            ScalarKernel::ToJson(writer) => Ok(Arc::new(writer.write(first()?)?)),
+            ScalarKernel::Arithmetic(operator, mode) => match args {
+                [left, right] => operator.run(*mode, left, right, &self.returns),
+                _ => Err(SparkError::internal("arithmetic takes two values")),
+            },
+            ScalarKernel::Run(kernel) => {
+                let call = Call {
+                    name: self.name,
+                    returns: &self.returns,
+                    rules: kernel.rules,
+                    settings: kernel.settings,
+                    rows,
+                    state: &self.state,
+                };
+                (kernel.run)(&call, args)
+            }
+            ScalarKernel::Csv(kernel) => kernel.run(first()?),
+            ScalarKernel::Job(job) => job.0.run(args, rows),
+            ScalarKernel::Lambda(LambdaCall { kind, lambdas, settings, .. }) => {
+                super::lambda::Run { kind: *kind, lambdas, settings: *settings, returns: &self.returns }.run(args)
+            }
+        }
+    }
+}

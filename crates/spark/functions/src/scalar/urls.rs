@@ -1,0 +1,140 @@
+//! URLs, as `java.net.URI` and `URLEncoder` treat them.
+
+use arrow::array::ArrayRef;
+
+use super::arithmetic::Mode;
+use super::codes::write_hex;
+use super::table::Arg::Text;
+use super::table::{Call, Gives, Nulls, Out, Row, each_text, text};
+use crate::{Exception, SparkError};
+
+pub const TABLE: &[Row] = &[
+    Row::new("url_encode", &[Text], Gives::Text, Nulls::Always, url_encode),
+    Row::new("url_decode", &[Text], Gives::Text, Nulls::Always, url_decode),
+    Row::new("try_url_decode", &[Text], Gives::Text, Nulls::Always, url_decode),
+    Row::new("parse_url", &[Text, Text, Text], Gives::Text, Nulls::Always, parse_url).least(2),
+    Row::new("try_parse_url", &[Text, Text, Text], Gives::Text, Nulls::Always, parse_url).least(2),
+];
+
+fn url_encode(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let values = text(&args[0])?;
+    each_text(args, |row, out| {
+        for byte in values.value(row).bytes() {
+            match byte {
+                b' ' => out.push('+'),
+                b'.' | b'-' | b'*' | b'_' => out.push(char::from(byte)),
+                byte if byte.is_ascii_alphanumeric() => out.push(char::from(byte)),
+                byte => {
+                    out.push('%');
+                    write_hex(out, &[byte]);
+                }
+            }
+        }
+        Ok(true)
+    })
+}
+
+fn url_decode(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let values = text(&args[0])?;
+    each_text(args, |row, out| {
+        let value = values.value(row);
+        match from_url(value) {
+            Some(decoded) => out.push_str(&decoded),
+            None if call.name.starts_with("try_") => return Ok(false),
+            None => {
+                return Err(SparkError::new(
+                    Exception::IllegalArgument,
+                    "CANNOT_DECODE_URL",
+                    "22546",
+                    format!(
+                        "The provided URL cannot be decoded: {value}. Please ensure that the URL is properly formatted and try again."
+                    ),
+                ));
+            }
+        }
+        Ok(true)
+    })
+}
+
+fn from_url(text: &str) -> Option<String> {
+    let mut out = Vec::with_capacity(text.len());
+    let mut bytes = text.bytes();
+    while let Some(byte) = bytes.next() {
+        match byte {
+            b'+' => out.push(b' '),
+            b'%' => {
+                let mut digit = || char::from(bytes.next()?).to_digit(16);
+                let (high, low) = (digit()?, digit()?);
+                out.push(u8::try_from(high * 16 + low).ok()?);
+            }
+            byte => out.push(byte),
+        }
+    }
+    Some(String::from_utf8_lossy(&out).into_owned())
+}
+
+fn split(text: &str, at: char) -> (&str, Option<&str>) {
+    text.split_once(at).map_or((text, None), |(before, after)| (before, Some(after)))
+}
+
+/// A part of a URL; none if the URL is invalid.
+fn part_of<'a>(url: &'a str, part: &str) -> Option<Option<&'a str>> {
+    if url.contains(|c: char| c.is_whitespace() || c.is_control() || "\"<>\\^`{|}".contains(c))
+        || url.matches('#').count() > 1
+    {
+        return None;
+    }
+    from_url(url)?;
+    let (rest, fragment) = split(url, '#');
+    let (scheme, rest) = match rest.split_once(':').filter(|(scheme, _)| !scheme.contains(['/', '?'])) {
+        Some((scheme, rest)) if !scheme.starts_with(|c: char| c.is_ascii_alphabetic()) || matches!(rest, "" | "//") => {
+            return None;
+        }
+        Some((scheme, rest)) => (Some(scheme), rest),
+        None => (None, rest),
+    };
+    let (authority, file) = match rest.strip_prefix("//") {
+        Some(rest) => rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len())),
+        None => ("", rest),
+    };
+    let (user, server) = authority.split_once('@').map_or((None, authority), |(user, server)| (Some(user), server));
+    let host = server
+        .rsplit_once(':')
+        .filter(|(_, port)| port.bytes().all(|b| b.is_ascii_digit()))
+        .map_or(server, |(host, _)| host);
+    let is_host = host.starts_with('[')
+        || (!host.is_empty() && host.bytes().all(|b| b.is_ascii_alphanumeric() || b".-".contains(&b)));
+    Some(match part {
+        "PROTOCOL" => scheme,
+        "REF" => fragment,
+        // `mailto:a@b` has no further parts.
+        _ if scheme.is_some() && !rest.starts_with('/') => None,
+        "AUTHORITY" if !authority.is_empty() => Some(authority),
+        "HOST" if is_host => Some(host),
+        "USERINFO" if is_host => user,
+        "FILE" => Some(file),
+        "PATH" => Some(split(file, '?').0),
+        "QUERY" => split(file, '?').1,
+        _ => None,
+    })
+}
+
+fn parse_url(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let (urls, parts, keys) = (text(&args[0])?, text(&args[1])?, args.get(2).map(text).transpose()?);
+    each_text(args, |row, out| {
+        let (url, part) = (urls.value(row), parts.value(row));
+        let found = match (part_of(url, part), &keys) {
+            (_, Some(_)) if part != "QUERY" => None,
+            (None, _) if call.mode() == Mode::Ansi => {
+                let message = format!("The url is invalid: {url}. Use `try_parse_url` to return NULL instead.");
+                return Err(SparkError::new(Exception::IllegalArgument, "INVALID_URL", "22P02", message));
+            }
+            (Some(Some(query)), Some(keys)) => {
+                query.split('&').find_map(|pair| pair.strip_prefix(keys.value(row))?.strip_prefix('='))
+            }
+            (found, _) => found.flatten(),
+        };
+        out.extend(found);
+        Ok(found.is_some())
+    })
+}

@@ -1,0 +1,78 @@
+//! Functions of vectors, which are arrays of FLOATs. A null element makes the result null.
+
+use std::sync::Arc;
+
+use arrow::array::{Array, ArrayRef, AsArray, Float32Array, ListArray};
+use arrow::datatypes::{Float32Type, Float64Type};
+
+use super::table::Arg::{Double, Vector};
+use super::table::{Call, Gives, Lists, Nulls, Out, Row, each, list, range};
+use crate::{Exception, SparkError};
+
+pub const TABLE: &[Row] = &[
+    Row::new("vector_cosine_similarity", &[Vector, Vector], Gives::Float, Nulls::Always, of_two),
+    Row::new("vector_inner_product", &[Vector, Vector], Gives::Float, Nulls::Always, of_two),
+    Row::new("vector_l2_distance", &[Vector, Vector], Gives::Float, Nulls::Always, of_two),
+    Row::new("vector_norm", &[Vector, Double], Gives::Float, Nulls::Always, vector_norm),
+    Row::new("vector_normalize", &[Vector, Double], Gives::Extended, Nulls::Always, normalize),
+];
+
+fn vector(lists: &ListArray, row: usize) -> Option<&[f32]> {
+    let (values, own) = (lists.values().as_primitive::<Float32Type>(), range(lists.value_offsets(), row));
+    (lists.is_valid(row) && own.clone().all(|i| values.is_valid(i))).then(|| &values.values()[own])
+}
+
+fn sum(a: &[f32], b: &[f32], term: impl Fn(f64, f64) -> f64) -> f64 {
+    a.iter().zip(b).fold(0.0, |sum, (a, b)| sum + term(f64::from(*a), f64::from(*b)))
+}
+
+fn dot(a: &[f32], b: &[f32]) -> f64 {
+    sum(a, b, |a, b| a * b)
+}
+
+fn of_two(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let (left, right) = (list(&args[0])?, list(&args[1])?);
+    Ok(Arc::new(each::<Float32Type>(args, |row| {
+        let (m, n) = (left.value_length(row), right.value_length(row));
+        if m != n {
+            let message =
+                format!("Vectors passed to `{}` must have the same dimension, but got {m} and {n}.", call.name);
+            return Err(SparkError::new(Exception::Runtime, "VECTOR_DIMENSION_MISMATCH", "22000", message));
+        }
+        let value = vector(&left, row).zip(vector(&right, row)).and_then(|(a, b)| match call.name {
+            "vector_inner_product" => Some(dot(a, b)),
+            "vector_l2_distance" => Some(sum(a, b, |a, b| (a - b) * (a - b)).sqrt()),
+            _ => Some((dot(a, a) * dot(b, b)).sqrt()).filter(|size| *size != 0.0).map(|size| dot(a, b) / size),
+        });
+        Ok(value.map(|value| value as f32))
+    })?))
+}
+
+fn norms(call: &Call<'_>, args: &[ArrayRef]) -> Result<arrow::array::Float64Array, SparkError> {
+    let (lists, degrees) = (list(&args[0])?, args[1].as_primitive::<Float64Type>());
+    each(args, |row| match degrees.value(row) {
+        1.0 => Ok(vector(&lists, row).map(|v| sum(v, v, |x, _| x.abs()))),
+        2.0 => Ok(vector(&lists, row).map(|v| dot(v, v).sqrt())),
+        f64::INFINITY => Ok(vector(&lists, row).map(|v| v.iter().fold(0.0, |most, x| f64::from(x.abs()).max(most)))),
+        other => {
+            let message = format!("The degree of `{}` must be 1.0, 2.0 or infinity, but got {other}.", call.name);
+            Err(SparkError::new(Exception::Runtime, "INVALID_VECTOR_NORM_DEGREE", "22023", message))
+        }
+    })
+}
+
+fn vector_norm(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    Ok(arrow::compute::cast(&norms(call, args)?, call.returns)?)
+}
+
+fn normalize(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let (lists, mut values, mut out) = (list(&args[0])?, Vec::new(), Lists::new());
+    for (row, norm) in norms(call, args)?.iter().enumerate() {
+        let known = vector(&lists, row).zip(norm).filter(|(vector, norm)| vector.is_empty() || *norm != 0.0);
+        if let Some((vector, norm)) = known {
+            values.extend(vector.iter().map(|x| (f64::from(*x) / norm) as f32));
+        }
+        out.end(values.len(), known.is_some())?;
+    }
+    out.finish(Arc::new(Float32Array::from(values)), call.returns)
+}

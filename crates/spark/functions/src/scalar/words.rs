@@ -1,0 +1,224 @@
+//! Functions that look at words and letters.
+
+use std::sync::Arc;
+
+use arrow::array::{Array, ArrayRef, StringViewArray};
+use arrow::datatypes::Int32Type;
+
+use super::table::{Arg, Call, Gives, Nulls, Out, Row, each, each_boolean, each_text, nulls_of, numbers, text};
+use super::text::whole;
+
+use Arg::{Int, Text};
+use Nulls::{Always, Given};
+
+pub const TABLE: &[Row] = &[
+    Row::new("levenshtein", &[Text, Text, Int], Gives::Int, Given, levenshtein).least(2),
+    Row::new("jaro_winkler_similarity", &[Text, Text], Gives::Double, Always, jaro_winkler),
+    Row::new("soundex", &[Text], Gives::Text, Given, soundex),
+    Row::new("find_in_set", &[Text, Text], Gives::Int, Given, find_in_set),
+    Row::new("mask", &[Text, Text, Text, Text, Text], Gives::Text, Always, mask).least(1),
+    Row::new("luhn_check", &[Text], Gives::Boolean, Always, luhn_check),
+    Row::new("quote", &[Text], Gives::Text, Always, quote),
+    Row::new("collation", &[Text], Gives::Text, Nulls::Never, collation),
+    Row::new("sentences", &[Text, Text, Text], Gives::Sentences, Always, sentences).least(1),
+];
+
+fn levenshtein(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let (a, b) = (text(&args[0])?, text(&args[1])?);
+    let limit = args.get(2).map(numbers::<Int32Type>).transpose()?;
+    Ok(Arc::new(each::<Int32Type>(args, |row| {
+        let edits = whole(distance(a.value(row), b.value(row)));
+        Ok(Some(if limit.as_ref().is_some_and(|limit| edits > limit.value(row)) { -1 } else { edits }))
+    })?))
+}
+
+/// The code of American Soundex. A text that does not begin with a letter stays as it is.
+fn soundex(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+    // For each letter its digit; 7 is skipped as if it were not there, 0 parts equal digits.
+    const CODES: &[u8; 26] = b"01230127022455012623017202";
+    let code = |c: u8| CODES[usize::from(c.to_ascii_uppercase() - b'A')];
+    let s = text(&args[0])?;
+    each_text(args, |row, out| {
+        let value = s.value(row);
+        let Some(first) = value.bytes().next().filter(u8::is_ascii_alphabetic) else {
+            out.push_str(value);
+            return Ok(true);
+        };
+        out.push(char::from(first.to_ascii_uppercase()));
+        let mut last = code(first);
+        for c in value.bytes().skip(1) {
+            if out.len() == 4 {
+                break;
+            }
+            if !c.is_ascii_alphabetic() {
+                last = b'0';
+                continue;
+            }
+            let digit = code(c);
+            if digit == b'7' {
+                continue;
+            }
+            if digit != b'0' && digit != last {
+                out.push(char::from(digit));
+            }
+            last = digit;
+        }
+        while out.len() < 4 {
+            out.push('0');
+        }
+        Ok(true)
+    })
+}
+
+/// Letters and digits replaced by one character each; null as a replacement keeps them.
+fn mask(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let s = text(&args[0])?;
+    let with = args[1..].iter().map(text).collect::<Result<Vec<_>, _>>()?;
+    const USUAL: [Option<char>; 4] = [Some('X'), Some('x'), Some('n'), None];
+    each_text(&args[..1], |row, out| {
+        let chosen = |kind: usize| match with.get(kind) {
+            Some(with) => with.is_valid(row).then(|| with.value(row).chars().next()).flatten(),
+            None => USUAL[kind],
+        };
+        for c in s.value(row).chars() {
+            let kind = match c {
+                c if c.is_uppercase() => 0,
+                c if c.is_lowercase() => 1,
+                c if c.is_numeric() => 2,
+                _ => 3,
+            };
+            out.push(chosen(kind).unwrap_or(c));
+        }
+        Ok(true)
+    })
+}
+
+fn luhn_check(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let s = text(&args[0])?;
+    each_boolean(args, |row| {
+        let value = s.value(row).as_bytes();
+        if value.is_empty() || !value.iter().all(u8::is_ascii_digit) {
+            return Ok(Some(false));
+        }
+        let sum: u32 = value
+            .iter()
+            .rev()
+            .enumerate()
+            .map(|(i, digit)| {
+                let digit = u32::from(digit - b'0') * if i % 2 == 1 { 2 } else { 1 };
+                if digit > 9 { digit - 9 } else { digit }
+            })
+            .sum();
+        Ok(Some(sum.is_multiple_of(10)))
+    })
+}
+
+fn quote(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let s = text(&args[0])?;
+    each_text(args, |row, out| {
+        out.push('\'');
+        out.push_str(&s.value(row).replace('\'', "\\'"));
+        out.push('\'');
+        Ok(true)
+    })
+}
+
+/// Every string has Spark's default collation, a null one too.
+fn collation(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+    Ok(Arc::new(StringViewArray::from(vec!["SYSTEM.BUILTIN.UTF8_BINARY"; args[0].len()])))
+}
+
+/// Sentences end at `.`, `!` or `?` before a blank; punctuation inside a word or number belongs to it.
+fn sentences(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let s = text(&args[0])?;
+    let nulls = nulls_of(&args[..1]);
+    let words_type = super::table::element_of(call.returns);
+    let mut words = arrow::array::StringViewBuilder::new();
+    let (mut inner, mut outer) = (super::table::Lists::new(), super::table::Lists::new());
+    let mut count = 0;
+    for row in 0..s.len() {
+        let valid = nulls.as_ref().is_none_or(|nulls| nulls.is_valid(row));
+        if valid {
+            let mut chars = s.value(row).chars().peekable();
+            let (mut word, mut any) = (String::new(), false);
+            while let Some(c) = chars.next() {
+                let between = |test: fn(char) -> bool| word.ends_with(test) && chars.clone().next().is_some_and(test);
+                let joins = (between(char::is_alphabetic) && "'.-_".contains(c))
+                    || (between(char::is_numeric) && "'.,".contains(c));
+                if c.is_alphanumeric() || joins {
+                    word.push(c);
+                    if chars.peek().is_some() {
+                        continue;
+                    }
+                }
+                if !word.is_empty() {
+                    words.append_value(std::mem::take(&mut word));
+                    any = true;
+                }
+                let ends = matches!(c, '.' | '!' | '?') && chars.peek().is_none_or(|next| next.is_whitespace());
+                let ends =
+                    ends && !(c == '.' && chars.clone().find(|c| !c.is_whitespace()).is_some_and(char::is_lowercase));
+                if any && (ends || chars.peek().is_none()) {
+                    inner.end(arrow::array::ArrayBuilder::len(&words), true)?;
+                    count += 1;
+                    any = false;
+                }
+            }
+        }
+        outer.end(count, valid)?;
+    }
+    let inner = inner.finish(Arc::new(words.finish()), &words_type)?;
+    outer.finish(inner, call.returns)
+}
+
+fn find_in_set(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let (s, set) = (text(&args[0])?, text(&args[1])?);
+    Ok(Arc::new(each::<Int32Type>(args, |row| {
+        let value = s.value(row);
+        let at = if value.contains(',') { None } else { set.value(row).split(',').position(|member| member == value) };
+        Ok(Some(at.map_or(0, |at| whole(at + 1))))
+    })?))
+}
+
+/// The number of edits between two texts.
+pub(crate) fn distance(a: &str, b: &str) -> usize {
+    let b: Vec<char> = b.chars().collect();
+    let mut row: Vec<usize> = (0..=b.len()).collect();
+    for (i, ca) in a.chars().enumerate() {
+        let mut diagonal = row[0];
+        row[0] = i + 1;
+        for (j, cb) in b.iter().enumerate() {
+            let substituted = diagonal + usize::from(ca != *cb);
+            diagonal = row[j + 1];
+            row[j + 1] = substituted.min(diagonal + 1).min(row[j] + 1);
+        }
+    }
+    row[b.len()]
+}
+
+fn jaro_winkler(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+    let (a, b) = (text(&args[0])?, text(&args[1])?);
+    Ok(Arc::new(each::<arrow::datatypes::Float64Type>(args, |row| {
+        let [a, b] = [&a, &b].map(|values| values.value(row).chars().collect::<Vec<_>>());
+        let jaro = if a == b { 1.0 } else { jaro(&a, &b) };
+        let prefix = a.iter().zip(&b).take(4).take_while(|(a, b)| a == b).count();
+        Ok(Some(jaro + 0.1 * prefix as f64 * (1.0 - jaro)))
+    })?))
+}
+
+fn jaro(a: &[char], b: &[char]) -> f64 {
+    let reach = (a.len().max(b.len()) / 2).saturating_sub(1);
+    let (mut taken, mut matched) = (vec![false; b.len()], Vec::new());
+    for (i, c) in a.iter().enumerate() {
+        if let Some(j) = (i.saturating_sub(reach)..b.len().min(i + reach + 1)).find(|j| !taken[*j] && b[*j] == *c) {
+            taken[j] = true;
+            matched.push(c);
+        }
+    }
+    if matched.is_empty() {
+        return 0.0;
+    }
+    let count = matched.len() as f64;
+    let swapped = b.iter().zip(taken).filter(|(_, taken)| *taken).zip(matched).filter(|((b, _), a)| a != b).count();
+    (count / a.len() as f64 + count / b.len() as f64 + (count - swapped as f64 / 2.0) / count) / 3.0
+}

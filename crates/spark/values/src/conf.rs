@@ -1,0 +1,228 @@
+//! A session's settings, `spark.conf`: text by key, and the few of them that the engine itself reads.
+
+use std::collections::BTreeMap;
+
+use parking_lot::RwLock;
+
+use crate::SparkError;
+use crate::datetime::{ParserPolicy, TimeSettings, Zone};
+use crate::options::OptionUse::{Harmless, Honoured, Only};
+use crate::options::{OptionTable, refuse};
+
+/// Spark's settings that change the rows of a query or what is written, each with what is done with it. What a setting of
+/// Delta's or of a format changes is looked at where it is used; settings that are nowhere change how fast something is done.
+pub const SETTINGS: &OptionTable = &[
+    ("spark.sql.ansi.doubleQuotedIdentifiers", Only("false")),
+    ("spark.sql.ansi.enabled", Honoured),
+    ("spark.sql.ansi.relationPrecedence", Only("false")),
+    ("spark.sql.avro.compression.codec", Honoured),
+    ("spark.sql.caseSensitive", Honoured),
+    ("spark.sql.charAsVarchar", Only("false")),
+    ("spark.sql.columnNameOfCorruptRecord", Honoured),
+    ("spark.sql.csv.parser.columnPruning.enabled", Only("true")),
+    ("spark.sql.decimalOperations.allowPrecisionLoss", Only("true")),
+    ("spark.sql.defaultCatalog", Only("spark_catalog")),
+    ("spark.sql.files.maxRecordsPerFile", Harmless),
+    ("spark.sql.function.concatBinaryAsString", Only("false")),
+    ("spark.sql.function.eltOutputAsString", Only("false")),
+    ("spark.sql.groupByAliases", Only("true")),
+    ("spark.sql.groupByOrdinal", Only("true")),
+    ("spark.sql.json.enablePartialResults", Only("true")),
+    ("spark.sql.jsonGenerator.ignoreNullFields", Honoured),
+    ("spark.sql.legacy.allowNegativeScaleOfDecimal", Only("false")),
+    ("spark.sql.legacy.castComplexTypesToString.enabled", Only("false")),
+    ("spark.sql.legacy.charVarcharAsString", Only("false")),
+    ("spark.sql.legacy.createEmptyCollectionUsingStringType", Only("false")),
+    ("spark.sql.legacy.exponentLiteralAsDecimal.enabled", Only("false")),
+    ("spark.sql.legacy.followThreeValuedLogicInArrayExists", Only("true")),
+    ("spark.sql.legacy.groupingIdWithAppendedUserGroupBy", Only("false")),
+    ("spark.sql.legacy.integerGroupingId", Only("false")),
+    ("spark.sql.legacy.interval.enabled", Only("false")),
+    ("spark.sql.legacy.json.allowEmptyString.enabled", Only("false")),
+    ("spark.sql.legacy.keepPartitionSpecAsStringLiteral", Only("false")),
+    ("spark.sql.legacy.literal.pickMinimumPrecision", Only("true")),
+    ("spark.sql.legacy.lpadRpadAlwaysReturnString", Only("false")),
+    ("spark.sql.legacy.negativeIndexInArrayInsert", Only("false")),
+    ("spark.sql.legacy.nullValueWrittenAsQuotedEmptyStringCsv", Only("false")),
+    ("spark.sql.legacy.parquet.nanosAsLong", Only("false")),
+    ("spark.sql.legacy.parser.havingWithoutGroupByAsWhere", Only("false")),
+    ("spark.sql.legacy.percentileDiscCalculation", Only("false")),
+    ("spark.sql.legacy.setopsPrecedence.enabled", Only("false")),
+    ("spark.sql.legacy.sizeOfNull", Only("true")),
+    ("spark.sql.legacy.statisticalAggregate", Only("false")),
+    ("spark.sql.legacy.timeParserPolicy", Honoured),
+    ("spark.sql.legacy.typeCoercion.datetimeToString.enabled", Only("false")),
+    ("spark.sql.mapKeyDedupPolicy", Honoured),
+    ("spark.sql.orderByOrdinal", Only("true")),
+    ("spark.sql.parquet.binaryAsString", Only("false")),
+    ("spark.sql.parquet.compression.codec", Honoured),
+    ("spark.sql.parquet.fieldId.read.enabled", Only("false")),
+    ("spark.sql.parquet.inferTimestampNTZ.enabled", Only("true")),
+    ("spark.sql.parquet.int96AsTimestamp", Only("true")),
+    ("spark.sql.parquet.int96TimestampConversion", Only("false")),
+    ("spark.sql.parquet.mergeSchema", Honoured),
+    ("spark.sql.parquet.outputTimestampType", Harmless),
+    ("spark.sql.parser.escapedStringLiterals", Only("false")),
+    ("spark.sql.parser.quotedRegexColumnNames", Only("false")),
+    ("spark.sql.retainGroupColumns", Only("true")),
+    ("spark.sql.session.timeZone", Honoured),
+    ("spark.sql.sources.default", Honoured),
+    ("spark.sql.sources.partitionColumnTypeInference.enabled", Honoured),
+    ("spark.sql.sources.partitionOverwriteMode", Honoured),
+    ("spark.sql.storeAssignmentPolicy", Only("ANSI")),
+    ("spark.sql.timestampType", Only("TIMESTAMP_LTZ")),
+];
+
+/// Refuses by name a setting that would change results and is not done.
+pub fn check_setting(key: &str, value: &str) -> Result<(), SparkError> {
+    refuse("setting", key, value, "a session", SETTINGS)
+}
+
+/// Which release of Spark a session behaves as: the one its client belongs to.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct SparkVersion {
+    /// 3 or 4.
+    pub major: u16,
+    /// The number behind the first point.
+    pub minor: u16,
+}
+
+impl SparkVersion {
+    /// Spark 3.5, the oldest one whose clients speak Spark Connect in full.
+    pub const V3_5: Self = Self { major: 3, minor: 5 };
+}
+
+/// The settings that change results, as a view or a read keeps them.
+pub type Settings = BTreeMap<String, String>;
+
+/// Settings of one session.
+#[derive(Debug)]
+pub struct Conf {
+    values: RwLock<BTreeMap<String, String>>,
+    version: RwLock<SparkVersion>,
+}
+
+impl Default for Conf {
+    fn default() -> Self {
+        Self { values: RwLock::default(), version: RwLock::new(SparkVersion::V3_5) }
+    }
+}
+
+impl Clone for Conf {
+    fn clone(&self) -> Self {
+        Self { values: RwLock::new(self.values.read().clone()), version: RwLock::new(*self.version.read()) }
+    }
+}
+
+impl Conf {
+    /// The value that was set, if one was; defaults are the caller's matter.
+    pub fn get(&self, key: &str) -> Option<String> {
+        self.values.read().get(key).cloned()
+    }
+
+    /// Sets a value.
+    pub fn set(&self, key: impl Into<String>, value: impl Into<String>) {
+        self.values.write().insert(key.into(), value.into());
+    }
+
+    /// Forgets a value.
+    pub fn unset(&self, key: &str) {
+        self.values.write().remove(key);
+    }
+
+    /// Everything that was set, by key.
+    pub fn all(&self) -> BTreeMap<String, String> {
+        self.values.read().clone()
+    }
+
+    /// The settings that change results, with the defaults that depend on the client and the machine.
+    pub fn settings(&self) -> Settings {
+        let mut settings = self.all();
+        settings.retain(|key, _| changes_results(key));
+        settings.insert("spark.sql.ansi.enabled".to_owned(), self.ansi().to_string());
+        settings.insert("spark.sql.session.timeZone".to_owned(), self.time_zone_name());
+        settings
+    }
+
+    /// A copy in which the settings that change results are these.
+    pub fn with_settings(&self, settings: &Settings) -> Self {
+        let mut values = self.all();
+        values.retain(|key, _| !changes_results(key));
+        values.extend(settings.clone());
+        Self { values: RwLock::new(values), version: RwLock::new(self.version()) }
+    }
+
+    /// Refuses by name a setting that was set and that the table does not have done, where it would change the result.
+    pub fn check(&self, what: &str, known: &OptionTable) -> Result<(), SparkError> {
+        self.values.read().iter().try_for_each(|(key, value)| refuse("setting", key, value, what, known))
+    }
+
+    /// Which release the session behaves as.
+    pub fn version(&self) -> SparkVersion {
+        *self.version.read()
+    }
+
+    /// Says which release the client belongs to.
+    pub fn set_version(&self, version: SparkVersion) {
+        *self.version.write() = version;
+    }
+
+    /// A setting that is true or false.
+    pub fn bool(&self, key: &str, default: bool) -> bool {
+        self.get(key).map_or(default, |text| text.trim().eq_ignore_ascii_case("true"))
+    }
+
+    /// Whether wrong values are errors (Spark 4's default) or null (Spark 3's).
+    pub fn ansi(&self) -> bool {
+        self.bool("spark.sql.ansi.enabled", self.version().major >= 4)
+    }
+
+    /// Whether names are compared with regard to case.
+    pub fn case_sensitive(&self) -> bool {
+        self.bool("spark.sql.caseSensitive", false)
+    }
+
+    /// The session's time zone as it was set, else that of the machine.
+    pub fn time_zone_name(&self) -> String {
+        self.get("spark.sql.session.timeZone").unwrap_or_else(machine_time_zone)
+    }
+
+    /// `spark.sql.legacy.timeParserPolicy`, whose default changed with Spark 4.
+    pub fn parser_policy(&self) -> ParserPolicy {
+        match self.get("spark.sql.legacy.timeParserPolicy").map(|value| value.to_ascii_uppercase()).as_deref() {
+            Some("LEGACY") => ParserPolicy::Legacy,
+            Some("EXCEPTION") => ParserPolicy::Exception,
+            None if self.version().major < 4 => ParserPolicy::Exception,
+            _ => ParserPolicy::Corrected,
+        }
+    }
+
+    /// The zone and the parser policy.
+    pub fn time_settings(&self) -> Result<TimeSettings, SparkError> {
+        Ok(TimeSettings { zone: Zone::of_session(&self.time_zone_name())?, policy: self.parser_policy() })
+    }
+
+    /// The format of reads and writes that name none.
+    pub fn default_format(&self) -> String {
+        self.get("spark.sql.sources.default").unwrap_or_else(|| "parquet".to_owned())
+    }
+}
+
+fn changes_results(key: &str) -> bool {
+    SETTINGS.iter().any(|(known, _)| *known == key)
+}
+
+/// The machine's zone by name: `TZ`, else where `/etc/localtime` points to, else UTC.
+pub fn machine_time_zone() -> String {
+    let known = |name: &str| name.parse::<chrono_tz::Tz>().is_ok();
+    if let Ok(name) = std::env::var("TZ")
+        && known(&name)
+    {
+        return name;
+    }
+    std::fs::read_link("/etc/localtime")
+        .ok()
+        .and_then(|path| Some(path.to_str()?.split_once("zoneinfo/")?.1.to_owned()))
+        .filter(|name| known(name))
+        .unwrap_or_else(|| "UTC".to_owned())
+}

@@ -1,0 +1,254 @@
+//! Dates and timestamps as Spark reads and prints them: ISO 8601 with everything optional behind the year, either `T` or a
+//! blank before the time, any zone form behind it.
+
+mod formats;
+mod pattern;
+mod zone;
+mod zone_names;
+
+use std::fmt::Write;
+
+use chrono::Utc;
+
+pub use formats::{TimeFormats, TimeSettings};
+pub use pattern::ParserPolicy;
+pub use pattern::{Pattern, Purpose, Temporal};
+pub use zone::Zone;
+
+/// Microseconds of a second.
+pub const SECOND_US: i64 = 1_000_000;
+/// Microseconds of a day.
+pub const DAY_US: i64 = 86_400 * SECOND_US;
+
+/// Days since 1970-01-01 of a date in the Gregorian calendar.
+pub fn days_of(year: i32, month: u32, day: u32) -> Option<i32> {
+    if !(1..=12).contains(&month) || day == 0 {
+        return None;
+    }
+    let leap = year % 4 == 0 && (year % 100 != 0 || year % 400 == 0);
+    let length = match month {
+        2 => 28 + u32::from(leap),
+        4 | 6 | 9 | 11 => 30,
+        _ => 31,
+    };
+    if day > length {
+        return None;
+    }
+    let y = i64::from(year) - i64::from(month <= 2);
+    let era = y.div_euclid(400);
+    let year_of_era = y.rem_euclid(400);
+    let month_from_march = i64::from((month + 9) % 12);
+    let day_of_year = (153 * month_from_march + 2) / 5 + i64::from(day) - 1;
+    let day_of_era = year_of_era * 365 + year_of_era / 4 - year_of_era / 100 + day_of_year;
+    i32::try_from(era * 146_097 + day_of_era - 719_468).ok()
+}
+
+/// Year, month and day of a number of days since 1970-01-01.
+pub fn civil(days: i64) -> (i64, u32, u32) {
+    let z = days + 719_468;
+    let era = z.div_euclid(146_097);
+    let day_of_era = z.rem_euclid(146_097);
+    let year_of_era = (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
+    let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
+    let mp = (5 * day_of_year + 2) / 153;
+    let day = u32::try_from(day_of_year - (153 * mp + 2) / 5 + 1).unwrap_or(1);
+    let month = u32::try_from(if mp < 10 { mp + 3 } else { mp - 9 }).unwrap_or(1);
+    (year_of_era + era * 400 + i64::from(month <= 2), month, day)
+}
+
+/// The day of the week, 0 for Monday.
+pub fn weekday(days: i64) -> i64 {
+    // 1970-01-01 was a Thursday.
+    (days + 3).rem_euclid(7)
+}
+
+/// The first day of a month.
+pub fn first_of(year: i64, month: u32) -> i64 {
+    i32::try_from(year).ok().and_then(|year| days_of(year, month, 1)).map_or(0, i64::from)
+}
+
+struct Reader<'a> {
+    rest: &'a [u8],
+}
+
+impl Reader<'_> {
+    /// A number of `min` to `max` digits.
+    fn digits(&mut self, min: usize, max: usize) -> Option<u32> {
+        let mut value = 0u32;
+        let mut n = 0;
+        while n < self.rest.len() && n < max && self.rest[n].is_ascii_digit() {
+            value = value * 10 + u32::from(self.rest[n] - b'0');
+            n += 1;
+        }
+        if n < min {
+            return None;
+        }
+        self.rest = &self.rest[n..];
+        Some(value)
+    }
+
+    fn take(&mut self, byte: u8) -> bool {
+        let found = self.rest.first() == Some(&byte);
+        if found {
+            self.rest = &self.rest[1..];
+        }
+        found
+    }
+
+    /// `[+-]yyyy[-m[m][-d[d]]]`; says whether the day was there.
+    fn date(&mut self) -> Option<(i32, bool)> {
+        let negative = self.take(b'-');
+        if !negative {
+            self.take(b'+');
+        }
+        let year = i32::try_from(self.digits(4, 7)?).ok()?;
+        let year = if negative { -year } else { year };
+        if !self.take(b'-') {
+            return Some((days_of(year, 1, 1)?, false));
+        }
+        let month = self.digits(1, 2)?;
+        if !self.take(b'-') {
+            return Some((days_of(year, month, 1)?, false));
+        }
+        let day = self.digits(1, 2)?;
+        Some((days_of(year, month, day)?, true))
+    }
+
+    /// `h[h][:m[m][:s[s][.fraction]]]` in microseconds.
+    fn time(&mut self) -> Option<i64> {
+        let hour = self.digits(1, 2)?;
+        let mut us = i64::from(hour) * 3_600 * SECOND_US;
+        let (mut minute, mut second) = (0, 0);
+        if self.take(b':') {
+            minute = self.digits(1, 2)?;
+            if self.take(b':') {
+                second = self.digits(1, 2)?;
+                if self.take(b'.') {
+                    us += self.fraction();
+                }
+            }
+        }
+        if hour > 23 || minute > 59 || second > 59 {
+            return None;
+        }
+        us += (i64::from(minute) * 60 + i64::from(second)) * SECOND_US;
+        Some(us)
+    }
+
+    /// Digits behind the point, cut after the sixth.
+    fn fraction(&mut self) -> i64 {
+        let mut us = 0;
+        let mut unit = 100_000;
+        while let Some(digit) = self.rest.first().filter(|b| b.is_ascii_digit()) {
+            us += i64::from(digit - b'0') * unit;
+            unit /= 10;
+            self.rest = &self.rest[1..];
+        }
+        us
+    }
+}
+
+/// Days since 1970-01-01 of text that Spark casts to a date: what follows `T` or a blank does not matter.
+pub fn parse_date(text: &str) -> Option<i32> {
+    let mut reader = Reader { rest: text.trim().as_bytes() };
+    let (days, whole) = reader.date()?;
+    let ended = reader.rest.is_empty() || (whole && matches!(reader.rest[0], b' ' | b'T'));
+    ended.then_some(days)
+}
+
+/// A timestamp's wall-clock time and, if the text has one, its zone.
+pub fn parse_parts(text: &str) -> Option<(i64, Option<Zone>)> {
+    let mut reader = Reader { rest: text.trim().as_bytes() };
+    let (days, whole) = reader.date()?;
+    let mut us = i64::from(days).checked_mul(DAY_US)?;
+    if reader.rest.is_empty() {
+        return Some((us, None));
+    }
+    if !whole || !(reader.take(b'T') || reader.take(b' ')) {
+        return None;
+    }
+    let time = reader.rest;
+    us = us.checked_add(reader.time()?)?;
+    // A zone can only follow seconds.
+    if !reader.rest.is_empty() && time[..time.len() - reader.rest.len()].split(|b| *b == b':').count() < 3 {
+        return None;
+    }
+    let rest = std::str::from_utf8(reader.rest).ok()?.trim();
+    let zone = if rest.is_empty() { None } else { Some(Zone::parse(rest)?) };
+    Some((us, zone))
+}
+
+/// Microseconds since the epoch of text that Spark casts to a timestamp. A time alone is one of today.
+pub fn parse_timestamp(text: &str, zone: Zone) -> Option<i64> {
+    if let Some((local, own)) = parse_parts(text) {
+        return Some(own.unwrap_or(zone).to_utc(local));
+    }
+    let (time, own) = parse_time(text)?;
+    let zone = own.unwrap_or(zone);
+    let now = zone.to_local(Utc::now().timestamp_micros());
+    Some(zone.to_utc(now - now.rem_euclid(DAY_US) + time))
+}
+
+/// `[T]h[h]:m[m][:s[s][.fraction]]` and, if the text has one, its zone.
+fn parse_time(text: &str) -> Option<(i64, Option<Zone>)> {
+    let text = text.trim().strip_prefix('T').unwrap_or(text.trim());
+    if !matches!(text.find(':'), Some(1 | 2)) {
+        return None;
+    }
+    let mut reader = Reader { rest: text.as_bytes() };
+    let time = reader.time()?;
+    let rest = std::str::from_utf8(reader.rest).ok()?.trim();
+    let zone = if rest.is_empty() { None } else { Some(Zone::parse(rest)?) };
+    Some((time, zone))
+}
+
+/// A timestamp without a zone; one with a zone is refused.
+pub fn parse_timestamp_ntz(text: &str) -> Option<i64> {
+    let (local, own) = parse_parts(text)?;
+    own.is_none().then_some(local)
+}
+
+/// Appends `2024-01-31`.
+pub fn write_date(out: &mut String, days: i64) {
+    let (year, month, day) = civil(days);
+    // Writing to a String cannot fail.
+    let _ = match year {
+        0..=9999 => write!(out, "{year:04}-{month:02}-{day:02}"),
+        10_000.. => write!(out, "+{year}-{month:02}-{day:02}"),
+        _ => write!(out, "-{:04}-{month:02}-{day:02}", -year),
+    };
+}
+
+/// Appends `2024-01-31 01:02:03.5` of a wall-clock time: no fraction if it is zero, and no zeros at its end.
+pub fn write_local_timestamp(out: &mut String, local_us: i64) {
+    write_date(out, local_us.div_euclid(DAY_US));
+    let us = local_us.rem_euclid(DAY_US);
+    let seconds = us / SECOND_US;
+    let _ = write!(out, " {:02}:{:02}:{:02}", seconds / 3600, seconds / 60 % 60, seconds % 60);
+    let fraction = us % SECOND_US;
+    if fraction != 0 {
+        let digits = format!("{fraction:06}");
+        out.push('.');
+        out.push_str(digits.trim_end_matches('0'));
+    }
+}
+
+/// Appends JSON's form, `2024-01-31T01:02:03.123Z` or `+02:00` in place of `Z`; without a zone nothing follows.
+pub fn write_json_timestamp(out: &mut String, utc_us: i64, zone: Option<Zone>) {
+    let offset = zone.map(|zone| zone.offset_at(utc_us));
+    let local = utc_us + i64::from(offset.unwrap_or(0)) * SECOND_US;
+    write_date(out, local.div_euclid(DAY_US));
+    let us = local.rem_euclid(DAY_US);
+    let seconds = us / SECOND_US;
+    let millis = us % SECOND_US / 1000;
+    let _ = write!(out, "T{:02}:{:02}:{:02}.{millis:03}", seconds / 3600, seconds / 60 % 60, seconds % 60);
+    match offset {
+        None => {}
+        Some(0) => out.push('Z'),
+        Some(seconds) => {
+            let sign = if seconds < 0 { '-' } else { '+' };
+            let minutes = seconds.abs() / 60;
+            let _ = write!(out, "{sign}{:02}:{:02}", minutes / 60, minutes % 60);
+        }
+    }
+}

@@ -1,0 +1,111 @@
+//! The English names of time zones, as Java 17 formats and parses them. `tests/golden/ZoneNames.java` writes the table.
+
+use std::collections::HashMap;
+use std::sync::LazyLock;
+
+use super::Zone;
+
+/// Which of a zone's names is meant: `PST` or `Pacific Standard Time`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum NameLength {
+    Short,
+    Long,
+}
+
+impl NameLength {
+    /// The length that so many pattern letters stand for.
+    pub(super) fn of_letters(count: usize) -> Self {
+        if count < 4 { Self::Short } else { Self::Long }
+    }
+}
+
+/// Values by words, which are compared without regard to case.
+struct Dictionary<T> {
+    values: HashMap<Vec<u8>, T>,
+    word_bytes_max: usize,
+}
+
+impl<T: Copy> Dictionary<T> {
+    fn new() -> Self {
+        Self { values: HashMap::new(), word_bytes_max: 0 }
+    }
+
+    fn insert(&mut self, word: &str, value: T) {
+        self.values.insert(word.as_bytes().to_ascii_lowercase(), value);
+        self.word_bytes_max = self.word_bytes_max.max(word.len());
+    }
+
+    /// The value and the length of the longest word with which a text begins.
+    fn longest_prefix(&self, text: &[u8]) -> Option<(T, usize)> {
+        let head = text[..text.len().min(self.word_bytes_max)].to_ascii_lowercase();
+        (1..=head.len()).rev().find_map(|length| Some((*self.values.get(&head[..length])?, length)))
+    }
+}
+
+struct Table {
+    /// By zone id, the short and then the long names: standard, daylight and generic.
+    names: HashMap<&'static str, [&'static str; 6]>,
+    ids: Dictionary<Zone>,
+    short: Dictionary<Zone>,
+    long: Dictionary<Zone>,
+    legacy_offsets: Dictionary<i32>,
+}
+
+static TABLE: LazyLock<Table> = LazyLock::new(|| {
+    let mut table = Table {
+        names: HashMap::new(),
+        ids: Dictionary::new(),
+        short: Dictionary::new(),
+        long: Dictionary::new(),
+        legacy_offsets: Dictionary::new(),
+    };
+    for line in include_str!("zone_names.tsv").lines() {
+        match line.split('\t').collect::<Vec<_>>()[..] {
+            ["zones", a, b, c, d, e, f, ids] => {
+                for (id, zone) in ids.split(' ').filter_map(|id| Some((id, Zone::parse(id)?))) {
+                    table.names.insert(id, [a, b, c, d, e, f]);
+                    table.ids.insert(id, zone);
+                    // Java's parser of names does not know the ids `Etc/GMT+1` and their like.
+                    if !a.starts_with("GMT+") && !a.starts_with("GMT-") {
+                        table.short.insert(id, zone);
+                        table.long.insert(id, zone);
+                    }
+                }
+            }
+            [length @ ("short" | "long"), name, id, ref offset @ ..] => {
+                if let Some(zone) = Zone::parse(id) {
+                    let dictionary = if length == "short" { &mut table.short } else { &mut table.long };
+                    dictionary.insert(name, zone);
+                }
+                if let Some(offset) = offset.first().and_then(|offset| offset.parse().ok()) {
+                    table.legacy_offsets.insert(name, offset);
+                }
+            }
+            _ => {}
+        }
+    }
+    table
+});
+
+/// A zone's standard, daylight and generic name; none for an offset.
+pub(super) fn names_of(zone: Zone, length: NameLength) -> Option<&'static [&'static str]> {
+    let names = match zone {
+        Zone::Named(tz) => TABLE.names.get(tz.name())?,
+        Zone::Fixed(..) => TABLE.names.get(zone.id().as_str())?,
+    };
+    Some(if length == NameLength::Short { &names[..3] } else { &names[3..] })
+}
+
+/// The zone whose id, or name of the given length, a text begins with, and the number of bytes of that.
+pub(super) fn zone_at_start(text: &[u8], names: Option<NameLength>) -> Option<(Zone, usize)> {
+    match names {
+        None => TABLE.ids.longest_prefix(text),
+        Some(NameLength::Short) => TABLE.short.longest_prefix(text),
+        Some(NameLength::Long) => TABLE.long.longest_prefix(text),
+    }
+}
+
+/// The offset for which the legacy parser takes the name that a text begins with, and the number of bytes of the name.
+pub(super) fn legacy_offset_at_start(text: &[u8]) -> Option<(i32, usize)> {
+    TABLE.legacy_offsets.longest_prefix(text)
+}

@@ -1,0 +1,15 @@
+//! The lowest layer of the engine: Spark's types, numbers, dates and errors, their text forms, options and settings.
+
+pub mod conf;
+pub mod datetime;
+pub mod error;
+pub mod keys;
+pub mod limits;
+pub mod number;
+pub mod options;
+pub mod print;
+pub mod seeded;
+pub mod types;
+
+pub use error::{Exception, SparkError};
+pub use options::Options;

@@ -1,0 +1,333 @@
+//! Values as text: what `CAST(.. AS STRING)` gives and what `show` prints.
+
+use std::sync::Arc;
+
+use andiron_plan::spec::DataType as SparkType;
+use arrow::array::{
+    Array, ArrayRef, AsArray, BooleanArray, ListArray, MapArray, PrimitiveArray, StringViewArray, StringViewBuilder,
+    StructArray,
+};
+use arrow::compute;
+use arrow::datatypes::{
+    DataType, Date32Type, Decimal128Type, Float32Type, Float64Type, Int64Type, IntervalMonthDayNano,
+    IntervalMonthDayNanoType, IntervalUnit, IntervalYearMonthType, TimeUnit, TimestampMicrosecondType,
+};
+
+use crate::SparkError;
+use crate::datetime::{DAY_US, SECOND_US, Zone, write_date, write_local_timestamp};
+use crate::number::{write_decimal, write_double, write_float};
+use crate::types::{IntervalFields, is_bytes, is_text, with_interval_fields};
+
+/// Any column as text, as `CAST(.. AS STRING)` prints it.
+pub fn to_text(input: &ArrayRef, zone: Zone) -> Result<StringViewArray, SparkError> {
+    if is_bytes(input.data_type()) {
+        return bytes_to_text(input);
+    }
+    if is_text(input.data_type()) {
+        return Ok(compute::cast(input, &DataType::Utf8View)?.as_string_view().clone());
+    }
+    let printer = Printer::new(input, zone, false)?;
+    let mut out = StringViewBuilder::with_capacity(input.len());
+    let mut text = String::new();
+    for row in 0..input.len() {
+        if printer.is_null(row) {
+            out.append_null();
+        } else {
+            text.clear();
+            printer.write(row, &mut text);
+            out.append_value(&text);
+        }
+    }
+    Ok(out.finish())
+}
+
+/// Bytes as text. Spark keeps bytes that are not UTF-8 as they are; Arrow's text cannot, so they become replacement characters.
+/// Valid text, which is nearly always all of it, is not copied.
+fn bytes_to_text(input: &ArrayRef) -> Result<StringViewArray, SparkError> {
+    let views = compute::cast(input, &DataType::BinaryView)?;
+    let views = views.as_binary_view();
+    if let Ok(text) = views.clone().to_string_view() {
+        return Ok(text);
+    }
+    Ok(views.iter().map(|v| v.map(String::from_utf8_lossy)).collect())
+}
+
+/// `1 years 2 months 3 days 4 hours 5.5 seconds`: every unit that is not zero.
+fn write_interval(out: &mut String, value: IntervalMonthDayNano) {
+    let us = value.nanoseconds / 1000;
+    let (hours, minutes, rest) = (us / (3600 * SECOND_US), us / (60 * SECOND_US) % 60, us % (60 * SECOND_US));
+    let mut parts = Vec::new();
+    let whole = [
+        (i64::from(value.months / 12), "years"),
+        (i64::from(value.months % 12), "months"),
+        (i64::from(value.days), "days"),
+        (hours, "hours"),
+        (minutes, "minutes"),
+    ];
+    parts.extend(whole.iter().filter(|(count, _)| *count != 0).map(|(count, unit)| format!("{count} {unit}")));
+    if rest != 0 {
+        let fraction = format!("{:06}", (rest % SECOND_US).abs());
+        let fraction = fraction.trim_end_matches('0');
+        let point = if fraction.is_empty() { "" } else { "." };
+        let sign = if rest < 0 { "-" } else { "" };
+        parts.push(format!("{sign}{}{point}{fraction} seconds", (rest / SECOND_US).abs()));
+    }
+    out.push_str(&if parts.is_empty() { "0 seconds".to_owned() } else { parts.join(" ") });
+}
+
+/// Prints the values of a column; also what `show` uses, whose nested nulls read `NULL`.
+pub struct Printer {
+    kind: Kind,
+    zone: Zone,
+    null: &'static str,
+    interval_fields: Option<IntervalFields>,
+}
+
+enum Kind {
+    Null,
+    Boolean(BooleanArray),
+    Whole(PrimitiveArray<Int64Type>),
+    Float(PrimitiveArray<Float32Type>),
+    Double(PrimitiveArray<Float64Type>),
+    Decimal(PrimitiveArray<Decimal128Type>, i8),
+    Text(StringViewArray),
+    Bytes(arrow::array::BinaryViewArray),
+    Date(PrimitiveArray<Date32Type>),
+    Timestamp(PrimitiveArray<TimestampMicrosecondType>, bool),
+    List(ListArray, Box<Printer>),
+    Map(MapArray, Box<Printer>, Box<Printer>),
+    Struct(StructArray, Vec<Printer>),
+    /// Of days to seconds; or of days alone.
+    Duration(PrimitiveArray<Int64Type>, bool),
+    Months(PrimitiveArray<IntervalYearMonthType>),
+    Interval(PrimitiveArray<IntervalMonthDayNanoType>),
+    Other(ArrayRef),
+}
+
+impl Printer {
+    /// A printer; for `show`, bytes are printed in hexadecimal and nested nulls in capitals.
+    pub fn new(input: &ArrayRef, zone: Zone, for_show: bool) -> Result<Self, SparkError> {
+        let child = |array: &ArrayRef| Self::new(array, zone, for_show);
+        let kind = match input.data_type() {
+            DataType::Null => Kind::Null,
+            DataType::Boolean => Kind::Boolean(input.as_boolean().clone()),
+            t if t.is_integer() => Kind::Whole(compute::cast(input, &DataType::Int64)?.as_primitive().clone()),
+            DataType::Float32 => Kind::Float(input.as_primitive().clone()),
+            DataType::Float64 => Kind::Double(input.as_primitive().clone()),
+            DataType::Decimal128(_, scale) => Kind::Decimal(input.as_primitive().clone(), *scale),
+            t if is_text(t) => Kind::Text(compute::cast(input, &DataType::Utf8View)?.as_string_view().clone()),
+            t if is_bytes(t) && for_show => {
+                Kind::Bytes(compute::cast(input, &DataType::BinaryView)?.as_binary_view().clone())
+            }
+            t if is_bytes(t) => Kind::Text(bytes_to_text(input)?),
+            DataType::Date32 => Kind::Date(input.as_primitive().clone()),
+            DataType::Timestamp(_, own) => {
+                let has_zone = own.is_some();
+                let micros = compute::cast(input, &DataType::Timestamp(TimeUnit::Microsecond, own.clone()))?;
+                Kind::Timestamp(micros.as_primitive().clone(), has_zone)
+            }
+            DataType::List(_) => {
+                let list = input.as_list::<i32>().clone();
+                let values = child(list.values())?;
+                Kind::List(list, Box::new(values))
+            }
+            DataType::LargeList(field) | DataType::FixedSizeList(field, _) => {
+                return Self::new(&compute::cast(input, &DataType::List(Arc::clone(field)))?, zone, for_show);
+            }
+            DataType::Map(..) => {
+                let map = input.as_map().clone();
+                let (keys, values) = (child(map.keys())?, child(map.values())?);
+                Kind::Map(map, Box::new(keys), Box::new(values))
+            }
+            DataType::Struct(_) => {
+                let array = input.as_struct().clone();
+                let children = array.columns().iter().map(child).collect::<Result<_, _>>()?;
+                Kind::Struct(array, children)
+            }
+            DataType::Duration(unit) => {
+                let micros = compute::cast(input, &DataType::Duration(TimeUnit::Microsecond))?;
+                Kind::Duration(
+                    compute::cast(&micros, &DataType::Int64)?.as_primitive().clone(),
+                    *unit == TimeUnit::Second,
+                )
+            }
+            DataType::Interval(IntervalUnit::YearMonth) => Kind::Months(input.as_primitive().clone()),
+            DataType::Interval(IntervalUnit::MonthDayNano) => Kind::Interval(input.as_primitive().clone()),
+            DataType::Dictionary(_, value) => return Self::new(&compute::cast(input, value)?, zone, for_show),
+            _ => Kind::Other(Arc::clone(input)),
+        };
+        Ok(Self { kind, zone, interval_fields: None, null: if for_show { "NULL" } else { "null" } })
+    }
+
+    /// The printer of `show` for a column of a relation.
+    pub fn of_column(
+        input: &ArrayRef,
+        zone: Zone,
+        interval_fields: Option<IntervalFields>,
+    ) -> Result<Self, SparkError> {
+        Ok(Self { interval_fields, ..Self::new(input, zone, true)? })
+    }
+
+    /// The same with another word for null.
+    pub fn with_null(self, null: &'static str) -> Self {
+        let inner = |printer: Box<Self>| Box::new(printer.with_null(null));
+        let kind = match self.kind {
+            Kind::List(array, child) => Kind::List(array, inner(child)),
+            Kind::Map(array, keys, values) => Kind::Map(array, keys, inner(values)),
+            Kind::Struct(array, children) => {
+                Kind::Struct(array, children.into_iter().map(|child| child.with_null(null)).collect())
+            }
+            other => other,
+        };
+        Self { kind, null, ..self }
+    }
+
+    fn is_null(&self, row: usize) -> bool {
+        match &self.kind {
+            Kind::Null => true,
+            Kind::Boolean(a) => a.is_null(row),
+            Kind::Whole(a) => a.is_null(row),
+            Kind::Float(a) => a.is_null(row),
+            Kind::Double(a) => a.is_null(row),
+            Kind::Decimal(a, _) => a.is_null(row),
+            Kind::Text(a) => a.is_null(row),
+            Kind::Bytes(a) => a.is_null(row),
+            Kind::Date(a) => a.is_null(row),
+            Kind::Timestamp(a, _) => a.is_null(row),
+            Kind::List(a, _) => a.is_null(row),
+            Kind::Map(a, ..) => a.is_null(row),
+            Kind::Struct(a, _) => a.is_null(row),
+            Kind::Duration(a, _) => a.is_null(row),
+            Kind::Months(a) => a.is_null(row),
+            Kind::Interval(a) => a.is_null(row),
+            Kind::Other(a) => a.is_null(row),
+        }
+    }
+
+    /// Appends a value, or the word for null.
+    pub fn write_or_null(&self, row: usize, out: &mut String) {
+        if self.is_null(row) {
+            out.push_str(self.null);
+            if self.null.is_empty() && out.ends_with(' ') {
+                out.pop();
+            }
+        } else {
+            self.write(row, out);
+        }
+    }
+
+    fn write(&self, row: usize, out: &mut String) {
+        use std::fmt::Write;
+        let range = |from: i32, to: i32| usize::try_from(from).unwrap_or(0)..usize::try_from(to).unwrap_or(0);
+        match &self.kind {
+            Kind::Null => out.push_str(self.null),
+            Kind::Boolean(a) => out.push_str(if a.value(row) { "true" } else { "false" }),
+            // Writing to a String cannot fail.
+            Kind::Whole(a) => {
+                let _ = write!(out, "{}", a.value(row));
+            }
+            Kind::Float(a) => write_float(out, a.value(row)),
+            Kind::Double(a) => write_double(out, a.value(row)),
+            Kind::Decimal(a, scale) => write_decimal(out, a.value(row), *scale),
+            Kind::Text(a) => out.push_str(a.value(row)),
+            Kind::Bytes(a) => {
+                out.push('[');
+                for (i, byte) in a.value(row).iter().enumerate() {
+                    let _ = write!(out, "{}{byte:02X}", if i == 0 { "" } else { " " });
+                }
+                out.push(']');
+            }
+            Kind::Date(a) => write_date(out, i64::from(a.value(row))),
+            Kind::Timestamp(a, has_zone) => {
+                let us = a.value(row);
+                write_local_timestamp(out, if *has_zone { self.zone.to_local(us) } else { us });
+            }
+            Kind::List(a, child) => {
+                out.push('[');
+                let range = range(a.value_offsets()[row], a.value_offsets()[row + 1]);
+                for i in range.clone() {
+                    if i > range.start {
+                        out.push_str(", ");
+                    }
+                    child.write_or_null(i, out);
+                }
+                out.push(']');
+            }
+            Kind::Map(a, keys, values) => {
+                out.push('{');
+                let range = range(a.value_offsets()[row], a.value_offsets()[row + 1]);
+                for i in range.clone() {
+                    if i > range.start {
+                        out.push_str(", ");
+                    }
+                    keys.write_or_null(i, out);
+                    out.push_str(" -> ");
+                    values.write_or_null(i, out);
+                }
+                out.push('}');
+            }
+            Kind::Struct(_, children) => {
+                out.push('{');
+                for (i, child) in children.iter().enumerate() {
+                    if i > 0 {
+                        out.push_str(", ");
+                    }
+                    child.write_or_null(row, out);
+                }
+                out.push('}');
+            }
+            Kind::Duration(a, days_only) => {
+                let of = SparkType::DayTimeInterval { start: 0, end: if *days_only { 0 } else { 3 } };
+                out.push_str(&interval_text(a.value(row), &with_interval_fields(of, self.interval_fields)));
+            }
+            Kind::Months(a) => {
+                let of = with_interval_fields(SparkType::YearMonthInterval { start: 0, end: 1 }, self.interval_fields);
+                out.push_str(&interval_text(a.value(row).into(), &of));
+            }
+            Kind::Interval(a) => write_interval(out, a.value(row)),
+            Kind::Other(a) => {
+                if let Ok(text) = arrow::util::display::array_value_to_string(a, row) {
+                    out.push_str(&text);
+                }
+            }
+        }
+    }
+}
+
+/// The name, the size in months or microseconds, and the separator before it.
+type Unit = (&'static str, i64, char);
+const MONTH_FIELDS: &[Unit] = &[("YEAR", 12, ' '), ("MONTH", 1, '-')];
+const TIME_FIELDS: &[Unit] = &[
+    ("DAY", DAY_US, ' '),
+    ("HOUR", 3600 * SECOND_US, ' '),
+    ("MINUTE", 60 * SECOND_US, ':'),
+    ("SECOND", SECOND_US, ':'),
+];
+
+pub fn interval_units(of: &SparkType) -> &'static [Unit] {
+    let (all, start, end) = match *of {
+        SparkType::YearMonthInterval { start, end } => (MONTH_FIELDS, start, end),
+        SparkType::DayTimeInterval { start, end } => (TIME_FIELDS, start, end),
+        _ => return TIME_FIELDS,
+    };
+    all.get(usize::from(start)..=usize::from(end)).filter(|own| !own.is_empty()).unwrap_or(all)
+}
+
+/// `INTERVAL '1 02:03' DAY TO MINUTE` of months or microseconds.
+pub fn interval_text(amount: i64, of: &SparkType) -> String {
+    let fields = interval_units(of);
+    let (mut text, mut rest) = (String::from(if amount < 0 { "-" } else { "" }), amount.unsigned_abs());
+    for (i, (name, size, separator)) in fields.iter().enumerate() {
+        let digits = if matches!(*name, "HOUR" | "MINUTE" | "SECOND") { 2 } else { 1 };
+        text.extend((i > 0).then_some(separator));
+        text += &format!("{:0digits$}", rest / size.unsigned_abs());
+        rest %= size.unsigned_abs();
+        if *size == SECOND_US && rest > 0 {
+            text += format!(".{rest:06}").trim_end_matches('0');
+        }
+    }
+    match fields {
+        [first, .., last] => format!("INTERVAL '{text}' {} TO {}", first.0, last.0),
+        _ => format!("INTERVAL '{text}' {}", fields[0].0),
+    }
+}
