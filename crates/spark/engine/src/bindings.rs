@@ -16,13 +16,10 @@ use datafusion::datasource::{TableType, provider_as_source, source_as_provider};
 use datafusion::logical_expr::{
     Expr, LogicalPlan, Projection, TableProviderFilterPushDown, TableScan, TableScanBuilder, cast,
 };
-use futures::future::BoxFuture;
 use parking_lot::Mutex;
 
 use crate::conf::Settings;
-use crate::formats::SourceRead;
-use crate::formats::files::Kind;
-use crate::formats::origin::FileProperty;
+use crate::connector::{Capability, Connector, Connectors, FileProperty, Pending, SourceRead, TableFormat};
 use crate::table_scan::{Planned, table_scan};
 use crate::tables::TableEntry;
 use crate::{Resolved, Session, SparkError, types};
@@ -30,6 +27,7 @@ use crate::{Resolved, Session, SparkError, types};
 /// A batch read that can be opened again.
 #[derive(Debug, Clone)]
 struct Binding {
+    connector: &'static dyn Connector,
     read: SourceRead,
     /// The table, if it was read by its name.
     entry: Option<TableEntry>,
@@ -56,65 +54,48 @@ pub(crate) struct BoundTable {
 }
 
 impl Binding {
-    fn is_delta(&self) -> bool {
-        self.read.format.eq_ignore_ascii_case("delta")
-    }
-
-    /// Whether it reads the latest version of a Delta table, not an older one or the change feed.
-    fn is_latest_delta(&self) -> bool {
-        let others = ["versionAsOf", "timestampAsOf", "readChangeFeed", "readChangeData"];
-        let is_set =
-            |option: &&str| self.read.options.get(option).is_some_and(|value| !value.eq_ignore_ascii_case("false"));
-        self.is_delta() && !others.iter().any(is_set)
-    }
-
-    fn is_files(&self) -> bool {
-        Kind::ALL.iter().any(|kind| kind.name().eq_ignore_ascii_case(&self.read.format))
+    /// The table format, if the read is of the latest version of a table that has one.
+    fn latest_format(&self) -> Option<&dyn TableFormat> {
+        self.connector.table_format().filter(|format| format.reads_latest(&self.read))
     }
 
     /// A value that changes when the read has to be opened again; none if it always has to.
     fn state(&self, session: &Session) -> Option<u64> {
-        if self.is_files() && self.entry.is_none() {
+        if self.connector.has(Capability::ListsFiles) && self.entry.is_none() {
             // Spark lists the files of a path once.
             return Some(0);
         }
-        let path = self.read.all_paths().pop().filter(|_| self.is_delta())?;
-        let log = std::path::Path::new(crate::formats::files::paths::local(&path).ok()?).join("_delta_log");
-        let files = std::fs::read_dir(&log).ok()?.flatten().map(|file| file.file_name());
-        let newest = files.filter(|name| name.to_str().is_some_and(is_commit)).max()?;
-        let file = log.join(&newest).metadata().ok()?;
+        let fingerprint = self.connector.table_format()?.fingerprint(&self.read.all_paths().pop()?)?;
 
         // An opened table belongs to the DataFusion context of its session.
         let mut hasher = DefaultHasher::new();
-        (newest, file.len(), file.modified().ok()?, session.context().session_id()).hash(&mut hasher);
+        (fingerprint, session.context().session_id()).hash(&mut hasher);
         Some(hasher.finish())
     }
 
     async fn open(&self, session: &Session) -> Result<Opened, SparkError> {
         let state = self.state(session);
         let own = session.with_settings(&self.settings);
-        let mut table = session.engine().source(&self.read.format)?.table(&own, &self.read).await?;
+        let mut table = self.connector.table(&own, &self.read).await?;
         for (property, name) in &self.properties {
-            table = property.appended_to_table(Arc::clone(&table), name).await?.unwrap_or(table);
+            table = self.connector.with_file_property(&*table, *property, name).await?.unwrap_or(table);
         }
         Ok(Opened { table, state })
     }
-}
-
-fn is_commit(file_name: &str) -> bool {
-    file_name.strip_suffix(".json").is_some_and(|version| version.bytes().all(|byte| byte.is_ascii_digit()))
 }
 
 impl BoundTable {
     /// Opens a read for a plan that is stored.
     pub(crate) async fn open(
         session: &Session,
+        connector: &'static dyn Connector,
         read: SourceRead,
         entry: Option<TableEntry>,
     ) -> Result<Arc<dyn TableProvider>, SparkError> {
-        let mut binding = Binding { read, entry, settings: session.conf().settings(), properties: Vec::new() };
+        let mut binding =
+            Binding { connector, read, entry, settings: session.conf().settings(), properties: Vec::new() };
         let opened = binding.open(session).await?;
-        if binding.is_files() {
+        if connector.has(Capability::ListsFiles) {
             // The columns of files are inferred once.
             binding.read.schema = Some(types::struct_from_arrow(opened.table.schema().fields())?);
         }
@@ -132,14 +113,16 @@ impl BoundTable {
     }
 
     /// The same table with a property of its files as the last column; none if it has no files.
-    pub(crate) fn with_property<'a>(
+    fn with_property<'a>(
         &'a self,
         property: FileProperty,
         name: &'a str,
-    ) -> BoxFuture<'a, Result<Option<Arc<dyn TableProvider>>, SparkError>> {
+    ) -> Pending<'a, Option<Arc<dyn TableProvider>>> {
         let Opened { table, state } = self.opened.lock().clone();
         Box::pin(async move {
-            let Some(table) = property.appended_to_table(table, name).await? else { return Ok(None) };
+            let Some(table) = self.binding.connector.with_file_property(&*table, property, name).await? else {
+                return Ok(None);
+            };
             let mut binding = self.binding.clone();
             binding.properties.push((property, name.to_owned()));
             Ok(Some(Self::leaf(binding, Opened { table, state })))
@@ -150,19 +133,13 @@ impl BoundTable {
     async fn latest(&self, session: &Session) -> Result<Opened, SparkError> {
         let known = self.opened.lock().clone();
         let is_unchanged = known.state.is_some() && known.state == self.binding.state(session);
-        if is_unchanged && (!self.binding.is_latest_delta() || crate::formats::delta::reuse(&*known.table)) {
+        if is_unchanged && self.binding.latest_format().is_none_or(|format| format.reuse(&*known.table)) {
             return Ok(known);
         }
 
         let columns = |schema: &SchemaRef| types::struct_from_arrow(schema.fields());
         let opened = match self.binding.open(session).await {
-            Err(error)
-                if self.binding.is_delta()
-                    && matches!(
-                        error.class(),
-                        Some("PATH_NOT_FOUND" | "DELTA_MISSING_DELTA_TABLE" | "DELTA_PATH_DOES_NOT_EXIST")
-                    ) =>
-            {
+            Err(error) if self.binding.connector.table_format().is_some_and(|format| format.is_missing(&error)) => {
                 return Err(schema_changed(&format!("The table is gone: {}", error.message())));
             }
             opened => opened?,
@@ -203,6 +180,25 @@ impl TableProvider for BoundTable {
     }
 
     table_scan!(planned);
+}
+
+/// The table with a property of its files as the last column; none if it has no files. No column is called `name` yet.
+pub(crate) async fn with_file_property(
+    connectors: Connectors,
+    table: &dyn TableProvider,
+    property: FileProperty,
+    name: &str,
+) -> Result<Option<Arc<dyn TableProvider>>, SparkError> {
+    let bound = (table as &dyn Any).downcast_ref::<BoundTable>();
+    if let Some(bound) = bound {
+        return bound.with_property(property, name).await;
+    }
+    for connector in connectors.iter() {
+        if let Some(table) = connector.with_file_property(table, property, name).await? {
+            return Ok(Some(table));
+        }
+    }
+    Ok(None)
 }
 
 fn schema_changed(change: &str) -> SparkError {
@@ -266,7 +262,9 @@ pub(crate) async fn current(session: &Session, rows: &Resolved, is_stored: bool)
     let mut tables: HashMap<usize, Arc<dyn TableProvider>> = HashMap::new();
     for leaf in leaves(&rows.plan)? {
         let opened = match latest.get(&key(&leaf)) {
-            Some((schema, opened)) if leaf.binding.is_delta() && *schema == leaf.schema => opened.clone(),
+            Some((schema, opened)) if leaf.binding.connector.table_format().is_some() && *schema == leaf.schema => {
+                opened.clone()
+            }
             _ => leaf.latest(session).await?,
         };
         latest.insert(key(&leaf), (leaf.schema(), opened.clone()));
@@ -333,11 +331,12 @@ pub(crate) fn sole_table(rows: &Resolved) -> Option<TableEntry> {
     }
 
     let leaf = BoundTable::of(plan)?;
-    let Binding { read, entry, .. } = &leaf.binding;
+    let Binding { connector, read, entry, .. } = &leaf.binding;
     let has_names =
         rows.columns.iter().map(|column| &column.name).eq(leaf.schema.fields().iter().map(|field| field.name()));
-    let is_whole = leaf.binding.is_latest_delta() || !leaf.binding.is_delta();
+    let has_log = connector.table_format().is_some();
+    let is_whole = !has_log || leaf.binding.latest_format().is_some();
     let by_path =
-        || read.all_paths().pop().filter(|_| leaf.binding.is_delta()).map(|path| TableEntry::delta(path, true));
+        || read.all_paths().pop().filter(|_| has_log).map(|path| TableEntry::new(connector.name(), path, true));
     entry.clone().or_else(by_path).filter(|_| has_names && is_whole)
 }

@@ -106,14 +106,14 @@ pub(crate) async fn run(session: &Session, operation: &Op) -> Rows {
         }
         Op::CreateTable { table, path, source, description, schema, options } => {
             let provider = source.clone().unwrap_or_else(|| session.conf().default_format());
-            let is_delta = provider.eq_ignore_ascii_case("delta");
+            let has_log = session.connectors().table_format(&provider).is_some();
             let create = CreateTable {
                 name: table.clone(),
                 schema: schema.clone().map(|own| {
                     StructType::new(
                         own.fields
                             .into_iter()
-                            .map(|field| StructField { nullable: field.nullable || !is_delta, ..field }),
+                            .map(|field| StructField { nullable: field.nullable || !has_log, ..field }),
                     )
                 }),
                 provider: Some(provider),
@@ -172,12 +172,13 @@ pub(crate) fn entry(session: &Session, name: &[String]) -> Result<Option<tables:
     table_command::get(session, name).map(Some)
 }
 
-/// As [`entry`], with what a Delta table keeps in its log.
+/// As [`entry`], with the metadata in the table's transaction log.
 async fn described(session: &Session, name: &[String]) -> Result<Option<tables::TableEntry>, SparkError> {
     let mut found = entry(session, name)?;
-    if let Some(table) = found.as_mut().filter(|table| table.is_delta()) {
+    if let Some(table) = &mut found {
+        let details = table_command::details(session, table).await?;
         (table.partition_by, table.comment, table.properties) =
-            crate::formats::delta::details_at(&table.location).await?;
+            (details.partition_by, details.comment, details.properties);
     }
     Ok(found)
 }

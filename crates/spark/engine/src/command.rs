@@ -5,7 +5,7 @@ use andiron_plan::spec::{
     WriteV2, WriteV2Mode,
 };
 
-use crate::formats::{Replaced, SinkWrite, TableWrite, delta};
+use crate::connector::{Capability, Replaced, SinkWrite, TableWrite};
 use crate::table_command::{self, Place};
 use crate::{CommandOutcome, Options, Resolved, Session, SparkError, catalog_command, databases, views};
 
@@ -79,7 +79,7 @@ async fn save(session: &Session, write: &Write) -> Result<CommandOutcome, SparkE
         }
     }
     let format = write.source.clone().filter(|f| !f.is_empty()).unwrap_or_else(|| session.conf().default_format());
-    let sink = session.engine().sink(&format)?;
+    let sink = session.connectors().get(&format, Capability::Write)?;
     let rows = session.resolve(&write.input).await?;
     refuse_streaming(&rows)?;
     let (mode, partition_by) = (write.mode, write.partitioning_columns.clone());
@@ -140,8 +140,9 @@ async fn save_v2(session: &Session, write: &WriteV2) -> Result<CommandOutcome, S
 }
 
 async fn merge_into(session: &Session, merge: &MergeIntoTable) -> Result<CommandOutcome, SparkError> {
-    let changed = table_command::changed(session, &merge.target, merge.target_alias.as_deref(), "MERGE").await?;
-    let counts = delta::merge(session, &changed, merge).await?;
+    let (format, changed) =
+        table_command::changed(session, &merge.target, merge.target_alias.as_deref(), "MERGE").await?;
+    let counts = format.merge(session, &changed, merge).await?;
     let schema = "num_affected_rows long, num_updated_rows long, num_deleted_rows long, num_inserted_rows long";
     counted(schema, counts.map(|of| vec![of.updated + of.deleted + of.inserted, of.updated, of.deleted, of.inserted]))
 }
@@ -204,13 +205,13 @@ async fn run_statement(session: &Session, statement: &Statement) -> Result<Comma
         }
         Statement::Truncate { table } => table_command::truncate(session, table).await.map(done),
         Statement::Delete { table, alias, condition } => {
-            let changed = table_command::changed(session, table, alias.as_deref(), "DELETE").await?;
-            delta::delete(session, &changed, condition.as_ref()).await?;
+            let (format, changed) = table_command::changed(session, table, alias.as_deref(), "DELETE").await?;
+            format.delete(session, &changed, condition.as_ref()).await?;
             Ok(CommandOutcome::Done)
         }
         Statement::Update { table, alias, assignments, condition } => {
-            let changed = table_command::changed(session, table, alias.as_deref(), "UPDATE").await?;
-            let counts = delta::update(session, &changed, assignments, condition.as_ref()).await?;
+            let (format, changed) = table_command::changed(session, table, alias.as_deref(), "UPDATE").await?;
+            let counts = format.update(session, &changed, assignments, condition.as_ref()).await?;
             counted("num_affected_rows long", counts.map(|counts| vec![counts.updated]))
         }
         Statement::Merge(merge) => merge_into(session, merge).await,

@@ -1,4 +1,4 @@
-//! What all sessions of a server share: formats by name, limits, and who is there. It is cheap to make: nothing of DataFusion
+//! What all sessions of a server share: limits, and who is there. It is cheap to make: nothing of DataFusion
 //! exists before a session asks for it.
 
 use std::collections::HashMap;
@@ -7,13 +7,10 @@ use std::sync::{Arc, OnceLock};
 
 use parking_lot::{Mutex, RwLock};
 
-use crate::formats::{self, SinkFormat, SourceFormat};
+use crate::Session;
+use crate::formats::kafka::{KafkaConnector, Sockets};
 use crate::memory::QueryMemory;
-use crate::resolved::StreamingSource;
-use crate::source::MicroBatchSource;
-use crate::source::kafka::{KafkaConnector, Sockets};
 use crate::views::TemporaryView;
-use crate::{Session, SparkError};
 
 /// How an engine is set up.
 #[derive(Debug, Clone)]
@@ -43,8 +40,6 @@ impl Default for EngineOptions {
 /// The engine of a server.
 pub struct Engine {
     options: EngineOptions,
-    sources: RwLock<HashMap<String, Arc<dyn SourceFormat>>>,
-    sinks: RwLock<HashMap<String, Arc<dyn SinkFormat>>>,
     sessions: Mutex<HashMap<(String, String), Arc<Session>>>,
     global_views: RwLock<HashMap<String, TemporaryView>>,
     kafka: RwLock<Arc<dyn KafkaConnector>>,
@@ -53,20 +48,16 @@ pub struct Engine {
 }
 
 impl Engine {
-    /// An engine with the formats that need nothing from outside: delta, parquet, json, csv, noop.
+    /// An engine without sessions.
     pub fn new(options: EngineOptions) -> Arc<Self> {
-        let engine = Arc::new(Self {
+        Arc::new(Self {
             options,
-            sources: RwLock::default(),
-            sinks: RwLock::default(),
             sessions: Mutex::default(),
             global_views: RwLock::default(),
             kafka: RwLock::new(Arc::new(Sockets::default())),
             connect_url: RwLock::default(),
             memory: OnceLock::new(),
-        });
-        formats::register_builtin(&engine);
-        engine
+        })
     }
 
     /// How the engine was set up.
@@ -77,28 +68,6 @@ impl Engine {
     /// What queries share, made when the first one runs.
     pub(crate) fn memory(&self) -> &QueryMemory {
         self.memory.get_or_init(|| QueryMemory::new(self.options.memory_bytes_max, &self.options.local_dirs))
-    }
-
-    /// Makes a source known under its name, in place of one of the same name.
-    pub fn register_source(&self, format: Arc<dyn SourceFormat>) {
-        self.sources.write().insert(format.name().to_lowercase(), format);
-    }
-
-    /// Makes a sink known under its name, in place of one of the same name.
-    pub fn register_sink(&self, format: Arc<dyn SinkFormat>) {
-        self.sinks.write().insert(format.name().to_lowercase(), format);
-    }
-
-    /// The source of a name in any case, or Spark's error for an unknown one.
-    pub fn source(&self, name: &str) -> Result<Arc<dyn SourceFormat>, SparkError> {
-        let found = self.sources.read().get(&name.to_lowercase()).cloned();
-        found.ok_or_else(|| SparkError::data_source_not_found(name))
-    }
-
-    /// The sink of a name in any case, or Spark's error for an unknown one.
-    pub fn sink(&self, name: &str) -> Result<Arc<dyn SinkFormat>, SparkError> {
-        let found = self.sinks.read().get(&name.to_lowercase()).cloned();
-        found.ok_or_else(|| SparkError::data_source_not_found(name))
     }
 
     /// How Kafka is reached: over sockets unless said otherwise.
@@ -120,11 +89,6 @@ impl Engine {
     /// Says where the Spark Connect door is.
     pub fn set_connect_url(&self, url: impl Into<String>) {
         *self.connect_url.write() = Some(url.into());
-    }
-
-    /// The reader of a streaming source of a plan, for one query.
-    pub(crate) fn micro_batch_source(&self, leaf: &StreamingSource) -> Result<Box<dyn MicroBatchSource>, SparkError> {
-        self.source(&leaf.read.format)?.micro_batch_source(self, &leaf.read)
     }
 
     /// The session of a user's client, made when it is first asked for.

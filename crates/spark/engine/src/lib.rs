@@ -4,7 +4,10 @@
 mod bindings;
 pub mod catalog;
 mod catalog_command;
+mod checkpoint;
 mod command;
+pub mod connector;
+mod connectors;
 mod databases;
 mod durable;
 pub mod engine;
@@ -17,8 +20,7 @@ pub mod resolve;
 pub mod resolved;
 pub mod session;
 pub mod show;
-pub mod sink;
-pub mod source;
+mod sink;
 mod table_command;
 pub mod tables;
 #[cfg(test)]

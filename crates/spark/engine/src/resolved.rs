@@ -18,7 +18,7 @@ use datafusion::physical_plan::ExecutionPlan;
 use futures::Stream;
 
 use crate::SparkError;
-use crate::formats::SourceRead;
+use crate::connector::SourceRead;
 use crate::types;
 
 /// Batches of rows, under the names the user sees.

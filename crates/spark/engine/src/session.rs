@@ -11,6 +11,7 @@ use tokio::task::JoinSet;
 
 use crate::catalog::Catalog;
 use crate::conf::{Conf, Settings};
+use crate::connector::Connectors;
 use crate::limits::WRITE_AHEAD_BYTES;
 use crate::physical::{ConcatenateExec, ahead};
 use crate::python::UserCode;
@@ -121,6 +122,11 @@ impl Session {
     /// The engine it belongs to.
     pub fn engine(&self) -> &Arc<Engine> {
         &self.engine
+    }
+
+    /// The data sources that `format(name)` finds.
+    pub fn connectors(&self) -> Connectors {
+        crate::connectors::ALL
     }
 
     /// Whose it is.

@@ -6,15 +6,17 @@ use andiron_plan::spec::{
 };
 use andiron_plan::types::{schema_from_json, simple_string, to_json};
 
-use crate::formats::delta::{TargetTable, inserted_rows};
-use crate::formats::{Replaced, SinkWrite, TableWrite};
+use crate::connector::{
+    Capability, Connector, Replaced, SinkWrite, TableDetails, TableFormat, TableWrite, TargetTable,
+};
+use crate::connectors::DEFAULT_PROVIDER;
 use crate::tables::{self, TableEntry};
 use crate::{CommandOutcome, Options, Session, SparkError, bindings, durable, views};
 
 /// A format and a path where a table's name is expected: ``delta.`/path` ``.
 pub(crate) fn as_path(session: &Session, name: &[String]) -> Option<(String, String)> {
     match name {
-        [format, path] if path.contains('/') && session.engine().sink(format).is_ok() => {
+        [format, path] if path.contains('/') && session.connectors().get(format, Capability::Write).is_ok() => {
             Some((format.clone(), path.clone()))
         }
         _ => None,
@@ -24,7 +26,7 @@ pub(crate) fn as_path(session: &Session, name: &[String]) -> Option<(String, Str
 /// The table of a name or path.
 pub(crate) fn find(session: &Session, name: &[String]) -> Result<Option<TableEntry>, SparkError> {
     match as_path(session, name) {
-        Some((provider, location)) => Ok(Some(TableEntry { provider, ..TableEntry::delta(location, true) })),
+        Some((provider, location)) => Ok(Some(TableEntry::new(provider, location, true))),
         None => tables::find(session, name),
     }
 }
@@ -45,19 +47,19 @@ pub(crate) async fn target(session: &Session, name: &NameParts, operation: &str)
     table.ok_or_else(|| views::not_a_table(name, operation))
 }
 
-/// A Delta table whose rows are changed; tables of files have none that can be.
+/// The table of a DELETE, UPDATE or MERGE, with its format. Tables of plain files are refused.
 pub(crate) async fn changed(
     session: &Session,
     name: &NameParts,
     alias: Option<&str>,
     operation: &str,
-) -> Result<TargetTable, SparkError> {
+) -> Result<(&'static dyn TableFormat, TargetTable), SparkError> {
     let entry = target(session, name, operation).await?;
-    if !entry.is_delta() {
+    let Some(format) = entry.format(session) else {
         return Err(SparkError::unsupported(format!("changing rows of a {} table", entry.provider)));
-    }
+    };
     let alias = alias.or(name.last().map(String::as_str)).unwrap_or_default().to_owned();
-    Ok(TargetTable { path: entry.location, alias })
+    Ok((format, TargetTable { path: entry.location, alias }))
 }
 
 pub(crate) fn read(name: &NameParts) -> Relation {
@@ -81,8 +83,8 @@ pub(crate) async fn create_table(session: &Session, create: &CreateTable) -> Res
     }
     let path = as_path(session, &create.name);
     let provider = create.provider.clone().or_else(|| path.as_ref().map(|(format, _)| format.clone()));
-    let provider = provider.unwrap_or_else(|| "delta".to_owned()).to_lowercase();
-    let sink = session.engine().sink(&provider)?;
+    let provider = provider.unwrap_or_else(|| DEFAULT_PROVIDER.to_owned()).to_lowercase();
+    let sink = session.connectors().get(&provider, Capability::Write)?;
     let known = if path.is_some() { None } else { tables::find(session, &create.name)? };
     if path.is_none() && known.is_none() {
         tables::check_database(session, &create.name)?;
@@ -90,7 +92,7 @@ pub(crate) async fn create_table(session: &Session, create: &CreateTable) -> Res
     match (&known, create.mode) {
         (Some(_), SaveMode::Ignore) => return Ok(CommandOutcome::Done),
         (Some(_), SaveMode::ErrorIfExists) => return Err(tables::exists(&create.name)),
-        (_, SaveMode::Overwrite) if provider != "delta" => {
+        (_, SaveMode::Overwrite) if sink.table_format().is_none() => {
             return Err(SparkError::unsupported(format!("CREATE OR REPLACE TABLE USING {provider}")));
         }
         _ => {}
@@ -113,7 +115,7 @@ pub(crate) async fn create_table(session: &Session, create: &CreateTable) -> Res
     };
     let mut options = Options::new(create.options.iter().cloned());
     options.set("path", &entry.location);
-    let mut request = SinkWrite {
+    let request = SinkWrite {
         options,
         mode: create.mode,
         partition_by: create.partitioning.clone(),
@@ -124,77 +126,16 @@ pub(crate) async fn create_table(session: &Session, create: &CreateTable) -> Res
             ..TableWrite::default()
         },
     };
-    if entry.is_delta() {
-        create_delta(session, create, &entry, &mut request, sink.as_ref()).await?;
-        entry = TableEntry::delta(entry.location, entry.external);
+    if let Some(format) = sink.table_format() {
+        format.create(session, create, request, path.is_none()).await?;
+        entry = TableEntry::new(provider, entry.location, entry.external);
     } else {
-        entry.schema = Some(create_files(session, create, &entry, &request, sink.as_ref()).await?);
+        entry.schema = Some(create_files(session, create, &entry, &request, sink).await?);
     }
     if path.is_none() {
         tables::remember(session, &create.name, &entry)?;
     }
     Ok(CommandOutcome::Done)
-}
-
-async fn create_delta(
-    session: &Session,
-    create: &CreateTable,
-    entry: &TableEntry,
-    request: &mut SinkWrite,
-    sink: &dyn crate::formats::SinkFormat,
-) -> Result<(), SparkError> {
-    if create.mode == SaveMode::Overwrite {
-        request.options.set("overwriteSchema", "true");
-    }
-    if let Some(query) = &create.query {
-        request.table.operation =
-            Some(if request.table.replaces { "CREATE OR REPLACE TABLE AS SELECT" } else { "CREATE TABLE AS SELECT" });
-        let rows = session.resolve(query).await?;
-        return sink.write(session, &rows, request).await;
-    }
-    if create.mode != SaveMode::Overwrite
-        && let Some(own) = crate::formats::delta::schema_at(&entry.location).await?
-    {
-        // A table that is there already gets a name; what is said of its columns must be true.
-        return match &create.schema {
-            Some(declared) if !same_columns(declared, &own) => Err(SparkError::analysis(
-                "DELTA_CREATE_TABLE_SCHEME_MISMATCH",
-                "42KD7",
-                format!(
-                    "The specified schema does not match the existing schema at {}.\n\n== Specified ==\n{}\n\n== Existing ==\n{}",
-                    entry.location,
-                    andiron_plan::types::tree_string(declared, None),
-                    andiron_plan::types::tree_string(&own, None)
-                ),
-            )),
-            _ if create.mode == SaveMode::Ignore && as_path(session, &create.name).is_some() => Ok(()),
-            _ => crate::formats::delta::check_definition(session, &entry.location, create).await,
-        };
-    }
-    let Some(schema) = &create.schema else {
-        return Err(SparkError::analysis(
-            "DELTA_SCHEMA_NOT_PROVIDED",
-            "42908",
-            "Table schema is not provided. Please provide the schema (column definition) of the table.",
-        ));
-    };
-    request.table.operation = Some(if request.table.replaces { "CREATE OR REPLACE TABLE" } else { "CREATE TABLE" });
-    request.table.declared = Some(schema.clone());
-    let rows = session.resolve(&empty(schema)).await?;
-    sink.write(session, &rows, request).await
-}
-
-fn same_columns(a: &StructType, b: &StructType) -> bool {
-    let text = |data_type: &DataType| simple_string(data_type).replace("varchar", "char");
-    a.fields.len() == b.fields.len()
-        && a.fields.iter().zip(&b.fields).all(|(a, b)| {
-            a.name.eq_ignore_ascii_case(&b.name)
-                && (text(&a.data_type) == text(&b.data_type)
-                    || matches!(
-                        (&a.data_type, &b.data_type),
-                        (DataType::VarChar(_) | DataType::Char(_), DataType::String)
-                    ))
-        })
 }
 
 fn empty(schema: &StructType) -> Relation {
@@ -207,7 +148,7 @@ async fn create_files(
     create: &CreateTable,
     entry: &TableEntry,
     request: &SinkWrite,
-    sink: &dyn crate::formats::SinkFormat,
+    sink: &dyn Connector,
 ) -> Result<String, SparkError> {
     let text = |schema: &StructType| to_json(&DataType::Struct(partitions_last(schema, &create.partitioning)));
     if let Some(query) = &create.query {
@@ -280,7 +221,7 @@ pub(crate) async fn save_as_table(
             SaveMode::Overwrite => {}
         }
     }
-    let default = || session.conf().get("spark.sql.sources.default").unwrap_or_else(|| "delta".to_owned());
+    let default = || session.conf().get("spark.sql.sources.default").unwrap_or_else(|| DEFAULT_PROVIDER.to_owned());
     let provider = asked.or_else(|| known.as_ref().map(|known| known.provider.clone())).unwrap_or_else(default);
     let mut options = Options::new(write.options.iter().cloned());
     let external = options.get("path").map(str::to_owned);
@@ -298,13 +239,13 @@ pub(crate) async fn save_as_table(
         partition_by: write.partitioning_columns.clone(),
         table: TableWrite { by_name: true, replaces, properties: properties.to_vec(), ..TableWrite::default() },
     };
-    session.engine().sink(&provider)?.write(session, &rows, &request).await?;
+    session.connectors().get(&provider, Capability::Write)?.write(session, &rows, &request).await?;
     if as_path(session, name).is_some() {
         return Ok(CommandOutcome::Done);
     }
     let is_external = external.is_some() || known.as_ref().is_some_and(|known| known.external);
-    let mut entry = TableEntry { provider, ..TableEntry::delta(location, is_external) };
-    if !entry.is_delta() {
+    let mut entry = TableEntry::new(provider, location, is_external);
+    if entry.format(session).is_none() {
         let schema = partitions_last(&rows.schema()?, &write.partitioning_columns);
         entry.schema = Some(to_json(&DataType::Struct(schema)));
         entry.partition_by = write.partitioning_columns.clone();
@@ -344,9 +285,9 @@ pub(crate) async fn insert_where(
     if place == Place::ByPosition {
         let own = columns(session, entry).await?;
         let names: Vec<String> = own.fields.iter().map(|field| field.name.clone()).collect();
-        rows = match entry.is_delta() {
-            true => inserted_rows(session, rows, &own, &names)?,
-            false => renamed(rows, &names, &entry.location)?,
+        rows = match entry.format(session) {
+            Some(format) => format.inserted_rows(session, rows, &own, &names)?,
+            None => renamed(rows, &names, &entry.location)?,
         };
     }
     write_rows(session, write, entry, rows, replaced).await
@@ -375,17 +316,18 @@ async fn write_rows(
     let mut options = Options::new(entry.options.iter().chain(&write.options).cloned());
     options.set("path", &entry.location);
     crate::command::refuse_streaming(&rows)?;
-    if !entry.is_delta() {
+    let has_log = entry.format(session).is_some();
+    if !has_log {
         if replaced.is_some() {
             return Err(SparkError::unsupported(format!("INSERT OVERWRITE PARTITION of a {} table", entry.provider)));
         }
         rows = as_stored(session, rows, &columns(session, entry).await?).await?;
     }
     let mode = if write.mode == SaveMode::Overwrite { SaveMode::Overwrite } else { SaveMode::Append };
-    let partition_by = if entry.is_delta() { write.partitioning_columns.clone() } else { entry.partition_by.clone() };
+    let partition_by = if has_log { write.partitioning_columns.clone() } else { entry.partition_by.clone() };
     let table = TableWrite { by_name: true, replaced, ..TableWrite::default() };
     let request = SinkWrite { options, mode, partition_by, table };
-    session.engine().sink(&entry.provider)?.write(session, &rows, &request).await?;
+    session.connectors().get(&entry.provider, Capability::Write)?.write(session, &rows, &request).await?;
     Ok(CommandOutcome::Done)
 }
 
@@ -427,12 +369,21 @@ pub(crate) async fn columns(session: &Session, entry: &TableEntry) -> Result<Str
     if let Some(schema) = &entry.schema {
         return Ok(schema_from_json(schema)?);
     }
-    if entry.is_delta() {
-        let schema = crate::formats::delta::schema_at(&entry.location).await?;
+    if let Some(format) = entry.format(session) {
+        let schema = format.schema(&entry.location).await?;
         return schema.ok_or_else(|| SparkError::table_not_found(&entry.location));
     }
     let read = read(&vec![entry.provider.clone(), entry.location.clone()]);
     session.analyze_schema(&read).await
+}
+
+/// The metadata of a table, from its transaction log or else from the catalog.
+pub(crate) async fn details(session: &Session, entry: &TableEntry) -> Result<TableDetails, SparkError> {
+    if let Some(format) = entry.format(session) {
+        return format.details(&entry.location).await;
+    }
+    let TableEntry { partition_by, comment, properties, .. } = entry.clone();
+    Ok(TableDetails { partition_by, comment, properties })
 }
 
 /// INSERT INTO and INSERT OVERWRITE.
@@ -460,11 +411,12 @@ pub(crate) async fn insert_statement(
     };
 
     let mut rows = session.resolve(query).await?;
-    if is_listed || !entry.is_delta() {
+    let format = entry.format(session);
+    if is_listed || format.is_none() {
         rows = renamed(rows, &names, &table.join("."))?;
     }
-    if entry.is_delta() {
-        rows = inserted_rows(session, rows, &own, &names)?;
+    if let Some(format) = format {
+        rows = format.inserted_rows(session, rows, &own, &names)?;
     }
     if !fixed.is_empty() {
         let mut expressions = vec![Expr::Star { target: Vec::new(), plan_id: None, except: Vec::new() }];
@@ -475,7 +427,7 @@ pub(crate) async fn insert_statement(
 
     // In dynamic mode only the partitions that get rows are replaced, whatever PARTITION says.
     let mode = session.conf().get("spark.sql.sources.partitionOverwriteMode");
-    let is_dynamic = entry.is_delta() && mode.is_some_and(|mode| mode.eq_ignore_ascii_case("dynamic"));
+    let is_dynamic = format.is_some() && mode.is_some_and(|mode| mode.eq_ignore_ascii_case("dynamic"));
     let replaced = (overwrite && !fixed.is_empty() && !is_dynamic).then(|| {
         let equal = |(name, value): &(&str, Expr)| Expr::function("<=>", vec![Expr::attribute([*name]), value.clone()]);
         let condition = fixed.iter().map(equal).reduce(|a, b| Expr::function("and", vec![a, b]));
@@ -504,9 +456,9 @@ pub(crate) async fn truncate(session: &Session, name: &NameParts) -> Result<(), 
     let Some(entry) = crate::catalog_command::entry(session, name)? else {
         return Err(views::not_a_table(name, "TRUNCATE TABLE"));
     };
-    if entry.is_delta() || entry.external {
-        let table = changed(session, name, None, "TRUNCATE TABLE").await?;
-        return crate::formats::delta::delete(session, &table, None).await.map(drop);
+    if entry.format(session).is_some() || entry.external {
+        let (format, table) = changed(session, name, None, "TRUNCATE TABLE").await?;
+        return format.delete(session, &table, None).await;
     }
     tokio::fs::remove_dir_all(&entry.location).await?;
     durable::create_directory(entry.location.as_ref())
@@ -584,11 +536,7 @@ pub(crate) async fn describe(
     };
     let mut rows: Vec<_> = schema.fields.iter().map(of_field).collect();
     let Some(entry) = entry else { return Ok(text_rows(&["col_name", "data_type", "comment"], rows)) };
-    let details = match entry.is_delta() {
-        true => crate::formats::delta::details_at(&entry.location).await?,
-        false => (entry.partition_by.clone(), entry.comment.clone(), entry.properties.clone()),
-    };
-    let (partition_by, comment, properties) = details;
+    let TableDetails { partition_by, comment, properties } = details(session, &entry).await?;
     if !partition_by.is_empty() {
         rows.push(row("# Partition Information", "", Some("")));
         rows.push(row("# col_name", "data_type", Some("comment")));

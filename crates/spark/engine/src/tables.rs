@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use andiron_plan::spec::StructType;
 use serde::{Deserialize, Serialize};
 
+use crate::connector::{Connector, TableFormat};
 use crate::formats::files::partitions::{escaped, unescaped};
 use crate::{Exception, Session, SparkError, databases, durable};
 
@@ -42,10 +43,10 @@ pub struct TableEntry {
 }
 
 impl TableEntry {
-    /// A Delta table, which needs no more words.
-    pub fn delta(location: impl Into<String>, external: bool) -> Self {
+    /// An entry without metadata, which is all that a table with a transaction log needs.
+    pub fn new(provider: impl Into<String>, location: impl Into<String>, external: bool) -> Self {
         Self {
-            provider: "delta".to_owned(),
+            provider: provider.into(),
             location: location.into(),
             external,
             schema: None,
@@ -56,9 +57,9 @@ impl TableEntry {
         }
     }
 
-    /// Whether the table keeps a log of its own.
-    pub fn is_delta(&self) -> bool {
-        self.provider.eq_ignore_ascii_case("delta")
+    /// The table format, if the table has a transaction log.
+    pub fn format(&self, session: &Session) -> Option<&'static dyn TableFormat> {
+        session.connectors().table_format(&self.provider)
     }
 
     /// The columns, where they are known here.
@@ -106,8 +107,11 @@ pub(crate) fn known_file(session: &Session, name: &[String]) -> Result<PathBuf, 
     Ok(warehouse(session).join(KNOWN).join(format!("{}.{}.json", escaped(&database), escaped(&table))))
 }
 
-fn is_delta(path: &Path) -> bool {
-    path.join("_delta_log").is_dir()
+/// The provider of the table with a transaction log in a directory, if there is one.
+fn provider_at(session: &Session, directory: &Path) -> Option<&'static str> {
+    let is_table = |format: &dyn TableFormat| format.is_table(directory);
+    let found = session.connectors().iter().find(|connector| connector.table_format().is_some_and(is_table));
+    found.map(Connector::name)
 }
 
 /// The table of a name, if there is one.
@@ -123,7 +127,7 @@ pub fn find(session: &Session, name: &[String]) -> Result<Option<TableEntry>, Sp
         Err(error) => return Err(error.into()),
     }
     let path = managed_path(session, name)?;
-    Ok(is_delta(Path::new(&path)).then(|| TableEntry::delta(path, false)))
+    Ok(provider_at(session, Path::new(&path)).map(|provider| TableEntry::new(provider, path, false)))
 }
 
 /// The table of a name, or Spark's error.
@@ -145,7 +149,9 @@ pub(crate) fn not_found(session: &Session, name: &[String]) -> SparkError {
 fn bare_name_note(session: &Session, name: &[String]) -> Option<String> {
     let (table, database) = name.split_last()?;
     let bare = managed_path(session, &[DEFAULT_DATABASE.to_owned(), table.clone()]).ok()?;
-    let is_meant = !database.is_empty() && is_delta(Path::new(&bare)) && databases::get(session, database).is_err();
+    let is_meant = !database.is_empty()
+        && provider_at(session, Path::new(&bare)).is_some()
+        && databases::get(session, database).is_err();
     is_meant.then(|| {
         format!(
             "There is no database `{}`, but the database `default` has a table `{table}`. If a version of Andiron without \
@@ -167,10 +173,10 @@ pub(crate) fn check_database(session: &Session, name: &[String]) -> Result<(), S
     }
 }
 
-/// Makes a table known under its name. A Delta table in its own place is known by being there.
+/// Makes a table known under its name. A managed table with a transaction log needs no entry.
 pub fn remember(session: &Session, name: &[String], entry: &TableEntry) -> Result<(), SparkError> {
     let file = known_file(session, name)?;
-    if entry.is_delta() && !entry.external {
+    if entry.format(session).is_some() && !entry.external {
         return forget(session, name);
     }
     store(&file, entry)
@@ -195,7 +201,7 @@ pub fn names(session: &Session, database: &str) -> Vec<String> {
     let entries = |folder: &Path| std::fs::read_dir(folder).into_iter().flatten().flatten().collect::<Vec<_>>();
     let mut names: Vec<String> = entries(&own)
         .iter()
-        .filter(|entry| is_delta(&entry.path()))
+        .filter(|entry| provider_at(session, &entry.path()).is_some())
         .map(|entry| entry.file_name().to_string_lossy().into_owned())
         .collect();
     names.extend(known_names(session, &database, ".json"));

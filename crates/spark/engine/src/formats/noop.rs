@@ -1,24 +1,43 @@
-//! The format `noop`: everything is computed and nothing is kept. Benchmarks use it.
+//! The connector `noop`: all rows are computed and discarded. Benchmarks use it.
 
-use futures::future::BoxFuture;
+use std::sync::Arc;
 
-use super::{SinkFormat, SinkWrite};
+use crate::connector::{Batch, Capability, Connector, MicroBatchSink, Pending, SinkWrite, StreamWrite};
 use crate::session::count_rows;
-use crate::{Resolved, Session, SparkError};
+use crate::{Resolved, Session};
 
-pub(super) struct Noop;
+/// The connector, which is also its own streaming sink.
+#[derive(Debug)]
+pub struct Noop;
 
-impl SinkFormat for Noop {
-    fn name(&self) -> &str {
+impl Connector for Noop {
+    fn name(&self) -> &'static str {
         "noop"
     }
 
-    fn write<'a>(
-        &'a self,
-        session: &'a Session,
-        rows: &'a Resolved,
-        _request: &'a SinkWrite,
-    ) -> BoxFuture<'a, Result<(), SparkError>> {
+    fn capabilities(&self) -> &'static [Capability] {
+        &[Capability::Write, Capability::StreamWrite, Capability::TemporaryCheckpoint]
+    }
+
+    fn write<'a>(&'a self, session: &'a Session, rows: &'a Resolved, _request: &'a SinkWrite) -> Pending<'a, ()> {
         Box::pin(async move { count_rows(session, rows).await.map(drop) })
+    }
+
+    fn micro_batch_sink<'a>(
+        &'a self,
+        _session: &'a Arc<Session>,
+        _request: StreamWrite<'a>,
+    ) -> Pending<'a, Box<dyn MicroBatchSink>> {
+        Box::pin(async { Ok(Box::new(Self) as _) })
+    }
+}
+
+impl MicroBatchSink for Noop {
+    fn description(&self) -> String {
+        "org.apache.spark.sql.execution.datasources.noop.NoopTable$".to_owned()
+    }
+
+    fn add_batch<'a>(&'a mut self, batch: &'a Batch<'a>) -> Pending<'a, Option<i64>> {
+        Box::pin(async move { count_rows(batch.session, batch.rows).await.map(Some) })
     }
 }

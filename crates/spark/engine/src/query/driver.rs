@@ -15,12 +15,11 @@ use andiron_streaming::{Action, MicroBatch, Outcome, events};
 use datafusion::catalog::TableProvider;
 use datafusion::datasource::empty::EmptyTable;
 
-use super::checkpoint::CheckpointStore;
 use super::handle::StreamingQuery;
 use super::now_ms;
 use super::progress::{BatchStats, ProgressReporter};
-use crate::sink::{Batch, MicroBatchSink};
-use crate::source::{BoundedRows, MicroBatchSource};
+use crate::checkpoint::CheckpointStore;
+use crate::connector::{Batch, BoundedRows, MicroBatchSink, MicroBatchSource};
 use crate::{Resolved, Session, SparkError, StreamingSource, bindings};
 
 /// A source of the plan and the one that reads for it.

@@ -3,7 +3,6 @@
 //! Nothing here decides when to write a checkpoint or how far a batch reads: that is `andiron-streaming`'s. Nothing there
 //! knows of files, plans or tasks: that is here.
 
-mod checkpoint;
 mod driver;
 mod handle;
 mod listeners;
@@ -11,13 +10,10 @@ mod manager;
 mod progress;
 mod start;
 
-pub use checkpoint::CheckpointStore;
 pub use handle::{QueryFailure, StreamingQuery};
 pub use listeners::{EventStream, ListenerBus};
 pub use manager::QueryManager;
 pub use start::{Started, start};
-
-pub(crate) use checkpoint::{checkpoint_unreadable, local_path};
 
 #[cfg(test)]
 mod tests;

@@ -13,7 +13,7 @@ use indexmap::IndexMap;
 use super::handle::StreamingQuery;
 use super::listeners::ListenerBus;
 use super::now_ms;
-use crate::source::MicroBatchSource;
+use crate::connector::MicroBatchSource;
 
 /// The offsets and row counts of a batch; the vectors have one entry per source.
 #[derive(Default)]

@@ -9,13 +9,13 @@ use andiron_streaming::trigger::Trigger;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::logical_expr::{JoinType, LogicalPlan};
 
-use super::checkpoint::{CheckpointStore, local_path};
 use super::driver::{Driver, PlannedSource};
 use super::handle::StreamingQuery;
 use super::now_ms;
 use super::progress::ProgressReporter;
-use crate::sink::{self, SinkKind};
-use crate::{Exception, Resolved, Session, SparkError};
+use crate::checkpoint::{CheckpointStore, local_path};
+use crate::connector::{Capability, Connector};
+use crate::{Exception, Resolved, Session, SparkError, sink};
 
 /// A query that runs.
 pub struct Started {
@@ -71,15 +71,16 @@ pub(super) async fn prepare(
     }
     supported(&rows, &start.output_mode)?;
     let trigger = trigger(&start.trigger)?;
-    let kind = SinkKind::of(session, start)?;
+    let connector = sink::connector(session, start)?;
     let name = (!start.query_name.is_empty()).then(|| start.query_name.clone());
-    let place = checkpoint_place(session, start, kind, name.as_deref())?;
+    let place = checkpoint_place(session, start, connector, name.as_deref())?;
     let (root, temporary) = match place {
         CheckpointLocation::Configured(root) => (root, None),
         CheckpointLocation::Temporary(root) => (root.clone(), Some(root)),
     };
     let store = CheckpointStore::new(root);
-    if kind == SinkKind::Memory && !is_complete(&start.output_mode) && store.root().join("offsets").exists() {
+    if connector.has(Capability::Volatile) && !is_complete(&start.output_mode) && store.root().join("offsets").exists()
+    {
         return Err(SparkError::analysis(
             "RECOVER_FROM_CHECKPOINT_UNSUPPORTED",
             "0A000",
@@ -91,7 +92,8 @@ pub(super) async fn prepare(
     }
     let mut sources = Vec::new();
     for leaf in rows.streaming_sources() {
-        let source = session.engine().micro_batch_source(&leaf)?;
+        let reader = session.connectors().get(&leaf.read.format, Capability::Read)?;
+        let source = reader.micro_batch_source(session, &leaf.read).await?;
         sources.push(PlannedSource { leaf, source });
     }
     let metadata = store.metadata().await?;
@@ -100,7 +102,7 @@ pub(super) async fn prepare(
         running.stop().await;
     }
     let query = StreamingQuery::new(metadata.id, name.clone());
-    let sink = sink::make(session, start, kind, &rows, query.id()).await?;
+    let sink = sink::create(session, start, connector, &rows, query.id()).await?;
     session.queries().admit(&query)?;
     Ok(Driver {
         progress: ProgressReporter::new(Arc::clone(&query)),
@@ -144,7 +146,7 @@ enum CheckpointLocation {
 fn checkpoint_place(
     session: &Session,
     start: &WriteStreamStart,
-    kind: SinkKind,
+    connector: &dyn Connector,
     name: Option<&str>,
 ) -> Result<CheckpointLocation, SparkError> {
     if let Some(given) = start.option("checkpointLocation").filter(|l| !l.is_empty()) {
@@ -154,7 +156,7 @@ fn checkpoint_place(
         let folder = name.map_or_else(|| uuid::Uuid::new_v4().to_string(), str::to_owned);
         return Ok(CheckpointLocation::Configured(local_path(&root)?.join(folder)));
     }
-    if kind.may_be_temporary() {
+    if connector.has(Capability::TemporaryCheckpoint) {
         return Ok(CheckpointLocation::Temporary(
             std::env::temp_dir().join(format!("temporary-{}", uuid::Uuid::new_v4())),
         ));

@@ -17,10 +17,10 @@ use datafusion::logical_expr::{LogicalPlanBuilder, cast, ident};
 use futures::StreamExt;
 
 use super::start::{prepare, start_resolved};
-use crate::formats::SourceRead;
+use crate::connector::SourceRead;
+use crate::formats::kafka::decode;
+use crate::formats::kafka::fake::FakeKafka;
 use crate::resolved::{OutputColumn, StreamingTable};
-use crate::source::kafka::decode;
-use crate::source::kafka::fake::FakeKafka;
 use crate::{Engine, EngineOptions, Options, Resolved, Session, SparkError, StreamingSource};
 
 mod order;
@@ -123,7 +123,7 @@ async fn rows_of(session: &Session, name: &str) -> BTreeSet<(i32, i64)> {
 /// The offsets in the files of a parquet sink, as often as they are there.
 fn written(folder: &str) -> Vec<(i32, i64)> {
     let mut seen = Vec::new();
-    for file in crate::sink::committed_files(Path::new(folder)).unwrap().unwrap_or_default() {
+    for file in crate::formats::files::committed_files(Path::new(folder)).unwrap().unwrap_or_default() {
         let file = std::fs::File::open(file).unwrap();
         let reader = parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder::try_new(file).unwrap();
         for batch in reader.build().unwrap() {
@@ -275,7 +275,7 @@ async fn a_batch_that_is_run_again_has_the_time_of_its_offsets() {
     let query = start_resolved(&world.session(), &start, stamped()).await.unwrap().query;
     query.await_termination(None).await.unwrap();
     let mut times = Vec::new();
-    for file in crate::sink::committed_files(Path::new(&out)).unwrap().unwrap() {
+    for file in crate::formats::files::committed_files(Path::new(&out)).unwrap().unwrap() {
         let file = std::fs::File::open(file).unwrap();
         let reader = parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder::try_new(file).unwrap();
         for batch in reader.build().unwrap() {

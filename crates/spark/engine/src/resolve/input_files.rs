@@ -11,9 +11,9 @@ use super::project::Item;
 use super::scope::{HIDDEN, Scope, Typed, column};
 use super::walk::parts;
 use super::{ColumnIds, Resolver};
-use crate::formats::origin::FileProperty;
+use crate::connector::{Connectors, FileProperty};
 use crate::functions::conditional::coalesce;
-use crate::{Resolved, SparkError};
+use crate::{Resolved, SparkError, bindings};
 
 fn calls(expr: &spec::Expr, function: &str) -> bool {
     matches!(expr, spec::Expr::Function(call) if call.name.eq_ignore_ascii_case(function))
@@ -35,8 +35,10 @@ impl Resolver<'_> {
             if !expressions.iter().any(|expr| calls(expr, property.function())) {
                 continue;
             }
-            let name = self.ids.column();
-            let Some(plan) = with_property(&self.ids, &input.plan, property, &name).await? else { continue };
+            let (name, connectors) = (self.ids.column(), self.session.connectors());
+            let Some(plan) = with_property(&self.ids, connectors, &input.plan, property, &name).await? else {
+                continue;
+            };
             let value = Typed {
                 expr: coalesce(vec![column(&name), lit(property.absent())], property.absent().data_type()),
                 data_type: property.absent().data_type(),
@@ -64,6 +66,7 @@ fn extended(original: &LogicalPlan, plan: LogicalPlan, added: Expr) -> Result<Lo
 /// The plan with the property as the column `name`; none if its rows are not those of files.
 fn with_property<'a>(
     ids: &'a ColumnIds,
+    connectors: Connectors,
     plan: &'a LogicalPlan,
     property: FileProperty,
     name: &'a str,
@@ -72,7 +75,8 @@ fn with_property<'a>(
         match plan {
             LogicalPlan::Aggregate(_) | LogicalPlan::Distinct(_) => Ok(None),
             LogicalPlan::TableScan(scan) => {
-                let Some(table) = property.appended_to_table(source_as_provider(&scan.source)?, &ids.alias()).await?
+                let table = source_as_provider(&scan.source)?;
+                let Some(table) = bindings::with_file_property(connectors, &*table, property, &ids.alias()).await?
                 else {
                     return Ok(None);
                 };
@@ -85,7 +89,7 @@ fn with_property<'a>(
             _ => {
                 let mut inputs = Vec::new();
                 for input in plan.inputs() {
-                    inputs.push(with_property(ids, input, property, name).await?);
+                    inputs.push(with_property(ids, connectors, input, property, name).await?);
                 }
                 over_inputs(plan, inputs, property, name)
             }

@@ -11,8 +11,8 @@ use futures::future::BoxFuture;
 use super::coerce::sql_name;
 use super::project::{Item, renamed};
 use super::{ColumnIds, Names, Resolver};
+use crate::connector::{Capability, SourceRead};
 use crate::error::quote_name;
-use crate::formats::SourceRead;
 use crate::functions::cast_rules::is_up_cast;
 use crate::views::{self, Definition};
 use crate::{Exception, Options, Resolved, Session, SparkError, bindings, tables, types};
@@ -85,16 +85,16 @@ impl Resolver<'_> {
         };
         // delta.`path` and its likes, unless a database has the name of the format.
         if let [format, path] = name
-            && self.session.engine().source(format).is_ok()
+            && let Ok(connector) = self.session.connectors().get(format, Capability::Read)
             && !matches!(tables::find(self.session, name), Ok(Some(_)))
         {
-            if !format.eq_ignore_ascii_case("delta") {
+            if !connector.has(Capability::TimeTravel) {
                 refuse_time_travel(name, options)?;
             }
             return self.read(request(format, path, &[], None), None, is_streaming, names).await;
         }
         let table = tables::get(self.session, &qualified)?;
-        if !table.is_delta() {
+        if self.session.connectors().get(&table.provider, Capability::TimeTravel).is_err() {
             refuse_time_travel(name, options)?;
         }
         let request = request(&table.provider, &table.location, &table.options, table.columns()?);

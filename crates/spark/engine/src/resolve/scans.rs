@@ -16,7 +16,7 @@ use super::project::Item;
 use super::scope::Typed;
 use super::{Names, Resolver};
 use crate::bindings::BoundTable;
-use crate::formats::SourceRead;
+use crate::connector::{Capability, SourceRead};
 use crate::functions::cast::cast_array;
 use crate::physical::MemoryTable;
 use crate::resolved::{OutputColumn, StreamingSource, StreamingTable};
@@ -104,16 +104,16 @@ impl Resolver<'_> {
         is_streaming: bool,
         names: &Names,
     ) -> Result<Resolved, SparkError> {
-        let format = self.session.engine().source(&read.format)?;
+        let connector = self.session.connectors().get(&read.format, Capability::Read)?;
         let table: Arc<dyn TableProvider> = if is_streaming {
-            let schema = format.stream_schema(self.session, &read).await?;
+            let schema = connector.stream_schema(self.session, &read).await?;
             // Not counted: a plan may join the streams of several views.
             let (_, id) = uuid::Uuid::new_v4().as_u64_pair();
             Arc::new(StreamingTable { source: Arc::new(StreamingSource { id, read, schema }) })
         } else if names.is_stored {
-            BoundTable::open(self.session, read, entry).await?
+            BoundTable::open(self.session, connector, read, entry).await?
         } else {
-            format.table(self.session, &read).await?
+            connector.table(self.session, &read).await?
         };
         self.table_rows(table)
     }

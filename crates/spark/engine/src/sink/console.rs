@@ -1,20 +1,42 @@
-//! The format `console`: each batch as a table on the server's standard output.
+//! The connector `console`: each batch as a table on the server's standard output.
+
+use std::sync::Arc;
 
 use arrow::array::RecordBatch;
 use futures::StreamExt;
-use futures::future::BoxFuture;
 
-use super::{Batch, MicroBatchSink};
+use crate::connector::{Batch, Capability, Connector, MicroBatchSink, Pending, StreamWrite};
 use crate::limits::CONSOLE_BYTES_MAX;
-use crate::{Options, SparkError};
+use crate::{Options, Session, SparkError};
 
-pub(super) struct Console {
+#[derive(Debug)]
+pub(crate) struct Console;
+
+impl Connector for Console {
+    fn name(&self) -> &'static str {
+        "console"
+    }
+
+    fn capabilities(&self) -> &'static [Capability] {
+        &[Capability::StreamWrite, Capability::TemporaryCheckpoint]
+    }
+
+    fn micro_batch_sink<'a>(
+        &'a self,
+        _session: &'a Arc<Session>,
+        request: StreamWrite<'a>,
+    ) -> Pending<'a, Box<dyn MicroBatchSink>> {
+        Box::pin(async move { Ok(Box::new(ConsoleSink::new(&request.options)?) as _) })
+    }
+}
+
+struct ConsoleSink {
     rows: usize,
     truncate: usize,
 }
 
-impl Console {
-    pub(super) fn new(options: &Options) -> Result<Self, SparkError> {
+impl ConsoleSink {
+    fn new(options: &Options) -> Result<Self, SparkError> {
         let rows = options.integer("numRows")?.unwrap_or(20).max(0) as usize;
         // 20 characters a cell, unless the cells are to be whole.
         let truncate = if options.bool("truncate")?.unwrap_or(true) { 20 } else { 0 };
@@ -22,7 +44,7 @@ impl Console {
     }
 }
 
-impl MicroBatchSink for Console {
+impl MicroBatchSink for ConsoleSink {
     fn description(&self) -> String {
         format!(
             "org.apache.spark.sql.execution.streaming.ConsoleTable$@console[numRows={}, truncate={}]",
@@ -31,7 +53,7 @@ impl MicroBatchSink for Console {
         )
     }
 
-    fn add_batch<'a>(&'a mut self, batch: &'a Batch<'a>) -> BoxFuture<'a, Result<Option<i64>, SparkError>> {
+    fn add_batch<'a>(&'a mut self, batch: &'a Batch<'a>) -> Pending<'a, Option<i64>> {
         Box::pin(async move {
             let mut stream = batch.session.run(batch.rows).await?;
             let (mut shown, mut total, mut bytes) = (Vec::<RecordBatch>::new(), 0usize, 0usize);

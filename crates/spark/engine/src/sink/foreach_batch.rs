@@ -8,12 +8,36 @@ use andiron_plan::spec::WriteStreamStart;
 use futures::future::BoxFuture;
 
 use super::kept::KeptRows;
-use super::{Batch, MicroBatchSink};
+use crate::connector::{Batch, Capability, Connector, MicroBatchSink, Pending, StreamWrite};
 use crate::limits::FOREACH_BATCH_KEPT_BYTES_MAX;
 use crate::python::{BatchWorker, WorkerSetup};
 use crate::{Session, SparkError};
 
-pub(super) struct ForeachBatch {
+/// `writeStream.foreachBatch` selects this connector. It is not in the list, so `format(name)` does not find it.
+#[derive(Debug)]
+pub(super) struct ForeachBatch;
+
+impl Connector for ForeachBatch {
+    fn name(&self) -> &'static str {
+        "foreachbatch"
+    }
+
+    fn capabilities(&self) -> &'static [Capability] {
+        &[Capability::StreamWrite, Capability::TemporaryCheckpoint]
+    }
+
+    fn micro_batch_sink<'a>(
+        &'a self,
+        session: &'a Arc<Session>,
+        request: StreamWrite<'a>,
+    ) -> Pending<'a, Box<dyn MicroBatchSink>> {
+        Box::pin(
+            async move { Ok(Box::new(ForeachBatchSink::start(session, request.start, request.query_id).await?) as _) },
+        )
+    }
+}
+
+struct ForeachBatchSink {
     worker: BatchWorker,
     /// From PySpark 4.3 on the function runs in a copy of the session, made at the query's start.
     copy: Option<Arc<Session>>,
@@ -21,12 +45,8 @@ pub(super) struct ForeachBatch {
     too_large: Arc<AtomicBool>,
 }
 
-impl ForeachBatch {
-    pub(super) async fn start(
-        session: &Arc<Session>,
-        start: &WriteStreamStart,
-        query_id: &str,
-    ) -> Result<Self, SparkError> {
+impl ForeachBatchSink {
+    async fn start(session: &Arc<Session>, start: &WriteStreamStart, query_id: &str) -> Result<Self, SparkError> {
         let function =
             start.foreach_batch.as_ref().ok_or_else(|| SparkError::internal("foreachBatch without function"))?;
         let connect_url = session.engine().connect_url().ok_or_else(|| {
@@ -49,12 +69,12 @@ impl ForeachBatch {
     }
 }
 
-impl MicroBatchSink for ForeachBatch {
+impl MicroBatchSink for ForeachBatchSink {
     fn description(&self) -> String {
         "ForeachBatchSink".to_owned()
     }
 
-    fn add_batch<'a>(&'a mut self, batch: &'a Batch<'a>) -> BoxFuture<'a, Result<Option<i64>, SparkError>> {
+    fn add_batch<'a>(&'a mut self, batch: &'a Batch<'a>) -> Pending<'a, Option<i64>> {
         Box::pin(async move {
             let session = self.copy.as_ref().unwrap_or(batch.session);
             let frame = uuid::Uuid::new_v4().to_string();

@@ -1,4 +1,4 @@
-//! The format `memory`: batches are kept and shown as a temporary view under the query's name.
+//! The connector `memory`: batches are kept and shown as a temporary view under the query's name.
 
 use std::sync::Arc;
 
@@ -10,14 +10,34 @@ use datafusion::datasource::TableType;
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
 use datafusion::logical_expr::Expr;
 use futures::StreamExt;
-use futures::future::BoxFuture;
 use parking_lot::RwLock;
 
-use super::{Batch, MicroBatchSink};
+use crate::connector::{Batch, Capability, Connector, MicroBatchSink, Pending, StreamWrite};
 use crate::limits::MEMORY_SINK_BYTES_MAX;
 use crate::physical::{MemoryTable, compact};
 use crate::table_scan::{Planned, table_scan};
 use crate::{Exception, Resolved, Session, SparkError};
+
+#[derive(Debug)]
+pub(crate) struct Memory;
+
+impl Connector for Memory {
+    fn name(&self) -> &'static str {
+        "memory"
+    }
+
+    fn capabilities(&self) -> &'static [Capability] {
+        &[Capability::StreamWrite, Capability::TemporaryCheckpoint, Capability::Volatile]
+    }
+
+    fn micro_batch_sink<'a>(
+        &'a self,
+        session: &'a Arc<Session>,
+        request: StreamWrite<'a>,
+    ) -> Pending<'a, Box<dyn MicroBatchSink>> {
+        Box::pin(async move { Ok(Box::new(MemorySink::new(session, request.start, request.rows)?) as _) })
+    }
+}
 
 /// The rows of a memory sink. A scan sees the batches that were complete when it began.
 #[derive(Debug)]
@@ -55,13 +75,13 @@ impl SinkTable {
     }
 }
 
-pub(super) struct Memory {
+struct MemorySink {
     kept: Arc<SinkTable>,
     bytes: usize,
 }
 
-impl Memory {
-    pub(super) fn new(session: &Arc<Session>, start: &WriteStreamStart, rows: &Resolved) -> Result<Self, SparkError> {
+impl MemorySink {
+    fn new(session: &Arc<Session>, start: &WriteStreamStart, rows: &Resolved) -> Result<Self, SparkError> {
         if start.query_name.is_empty() {
             return Err(SparkError::analysis(
                 "_LEGACY_ERROR_TEMP_1288",
@@ -89,12 +109,12 @@ impl Memory {
     }
 }
 
-impl MicroBatchSink for Memory {
+impl MicroBatchSink for MemorySink {
     fn description(&self) -> String {
         "MemorySink".to_owned()
     }
 
-    fn add_batch<'a>(&'a mut self, batch: &'a Batch<'a>) -> BoxFuture<'a, Result<Option<i64>, SparkError>> {
+    fn add_batch<'a>(&'a mut self, batch: &'a Batch<'a>) -> Pending<'a, Option<i64>> {
         Box::pin(async move {
             let mut stream = batch.session.run(batch.rows).await?;
             let mut kept = Vec::new();

@@ -2,14 +2,8 @@
 
 use andiron_plan::spec::{CreateTable, SaveMode, StreamTarget, WriteStreamStart};
 
-use crate::{Exception, Options, Resolved, Session, SparkError, table_command};
-
-/// A folder, with the options and partition columns of the query and of the table.
-pub(super) struct Target {
-    pub(super) path: String,
-    pub(super) options: Options,
-    pub(super) partition_by: Vec<String>,
-}
+use crate::connector::StreamWrite;
+use crate::{Exception, Options, Session, SparkError, table_command};
 
 /// The sink's format in lower case. An existing table is written in its own format: its readers would not see other files.
 pub(super) fn format(session: &Session, start: &WriteStreamStart) -> Result<String, SparkError> {
@@ -30,51 +24,47 @@ pub(super) fn format(session: &Session, start: &WriteStreamStart) -> Result<Stri
     Ok(if format.is_empty() { session.conf().default_format().to_ascii_lowercase() } else { format })
 }
 
-impl Target {
-    /// Creates the table if it does not exist, so that it can be read as soon as the query has started.
-    pub(super) async fn of(
-        session: &Session,
-        start: &WriteStreamStart,
-        options: Options,
-        rows: &Resolved,
-    ) -> Result<Self, SparkError> {
-        let partition_by = start.partitioning_columns.clone();
-        let location = options.get("path").map(str::to_owned);
-        let name = match &start.target {
-            StreamTarget::Table(name) => name,
-            StreamTarget::Path(path) if !path.is_empty() => {
-                return Ok(Self { path: path.clone(), options, partition_by });
-            }
-            StreamTarget::Path(_) | StreamTarget::None => {
-                let path = location.ok_or_else(|| SparkError::illegal_argument("'path' is not specified"))?;
-                return Ok(Self { path, options, partition_by });
-            }
-        };
-        if crate::views::is_stored(session, name) {
-            return Err(crate::views::not_a_table(name, "toTable"));
+/// Sets the path of a write, and the options and partition columns of its table. Creates the table if it does not exist,
+/// so that it can be read as soon as the query has started.
+pub(super) async fn resolve(session: &Session, request: &mut StreamWrite<'_>) -> Result<(), SparkError> {
+    let location = request.options.get("path").map(str::to_owned);
+    let name = match &request.start.target {
+        StreamTarget::Table(name) => name,
+        StreamTarget::Path(path) if !path.is_empty() => {
+            request.path = Some(path.clone());
+            return Ok(());
         }
-        if table_command::find(session, name)?.is_none() {
-            let create = CreateTable {
-                name: name.clone(),
-                mode: SaveMode::Ignore,
-                provider: Some(format(session, start)?),
-                schema: Some(crate::types::nullable_schema(&rows.schema()?)),
-                partitioning: partition_by.clone(),
-                location,
-                options: Vec::new(),
-                properties: Vec::new(),
-                comment: None,
-                query: None,
-            };
-            table_command::create_table(session, &create).await?;
+        StreamTarget::Path(_) | StreamTarget::None => {
+            request.path = location;
+            return Ok(());
         }
-        let table = table_command::get(session, name)?;
-        Ok(Self {
-            partition_by: if table.is_delta() { partition_by } else { table.partition_by },
-            options: Options::new(
-                table.options.iter().map(|(key, value)| (key.as_str(), value.as_str())).chain(options.iter()),
-            ),
-            path: table.location,
-        })
+    };
+    if crate::views::is_stored(session, name) {
+        return Err(crate::views::not_a_table(name, "toTable"));
     }
+
+    if table_command::find(session, name)?.is_none() {
+        let create = CreateTable {
+            name: name.clone(),
+            mode: SaveMode::Ignore,
+            provider: Some(format(session, request.start)?),
+            schema: Some(crate::types::nullable_schema(&request.rows.schema()?)),
+            partitioning: request.partition_by.clone(),
+            location,
+            options: Vec::new(),
+            properties: Vec::new(),
+            comment: None,
+            query: None,
+        };
+        table_command::create_table(session, &create).await?;
+    }
+
+    let table = table_command::get(session, name)?;
+    let stored = table.options.iter().map(|(key, value)| (key.as_str(), value.as_str()));
+    request.options = Options::new(stored.chain(request.options.iter()));
+    if table.format(session).is_none() {
+        request.partition_by = table.partition_by;
+    }
+    request.path = Some(table.location);
+    Ok(())
 }

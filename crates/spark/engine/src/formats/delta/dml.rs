@@ -15,16 +15,8 @@ use super::reads::{Predicate, ReadFiles};
 use super::rules::Rules;
 use super::transaction::{FileChanges, Transaction};
 use super::{features, log, not_a_table, options, replace};
+use crate::connector::{RowCounts, TargetTable};
 use crate::{Options, Session, SparkError};
-
-/// A table that is changed, by its path and what expressions call it.
-#[derive(Debug, Clone)]
-pub struct TargetTable {
-    /// Its folder.
-    pub path: String,
-    /// Its name or alias.
-    pub alias: String,
-}
 
 /// A version of the table with what is needed to rewrite its rows.
 pub(super) struct Version<'a> {
@@ -45,28 +37,15 @@ pub(super) struct Rewritten {
     pub(super) counts: RowCounts,
 }
 
-/// How many rows an UPDATE or a MERGE has changed.
-#[derive(Debug, Clone, Copy, Default)]
-pub struct RowCounts {
-    /// Rows that got new values.
-    pub updated: u64,
-    /// Rows that were deleted.
-    pub deleted: u64,
-    /// New rows.
-    pub inserted: u64,
-}
-
-impl TargetTable {
-    /// The newest version, with a plan that leaves its metadata as it is.
-    pub(super) async fn open(&self) -> Result<(DeltaTable, WritePlan), SparkError> {
-        #[cfg(test)]
-        super::tests::schedule::pause().await;
-        let table = log::open(&self.path).await?.ok_or_else(|| not_a_table(&self.path))?;
-        let state = TableState::of(&table)?;
-        let (schema, partition_by) = (state.schema()?, state.partition_by());
-        features::check_writable(&self.path, &state.protocol, &schema)?;
-        Ok((table, WritePlan { before: Some(state.clone()), after: state, schema, partition_by }))
-    }
+/// Opens the newest version, with a plan that leaves its metadata as it is.
+pub(super) async fn open(target: &TargetTable) -> Result<(DeltaTable, WritePlan), SparkError> {
+    #[cfg(test)]
+    super::tests::schedule::pause().await;
+    let table = log::open(&target.path).await?.ok_or_else(|| not_a_table(&target.path))?;
+    let state = TableState::of(&table)?;
+    let (schema, partition_by) = (state.schema()?, state.partition_by());
+    features::check_writable(&target.path, &state.protocol, &schema)?;
+    Ok((table, WritePlan { before: Some(state.clone()), after: state, schema, partition_by }))
 }
 
 impl<'a> Version<'a> {
@@ -79,7 +58,7 @@ impl<'a> Version<'a> {
     ) -> Result<Option<Self>, SparkError> {
         let txn = options::txn(session, &Options::default())?;
         let Some(transaction) = Transaction::begin(session, &table, txn).await? else {
-            options::forget_number(session, &Options::default());
+            options::reset_txn_version(session, &Options::default());
             return Ok(None);
         };
         Ok(Some(Self { session, table, alias: changed.alias.clone(), plan, transaction }))
@@ -162,14 +141,14 @@ impl<'a> Version<'a> {
             change_data: changed.changes.adds,
         };
         self.transaction.commit(&self.plan, &operation, &changes).await?;
-        options::forget_number(self.session, &Options::default());
+        options::reset_txn_version(self.session, &Options::default());
         Ok(())
     }
 }
 
 /// Deletes the rows for which a condition is true, or all.
 pub async fn delete(session: &Session, changed: &TargetTable, condition: Option<&Expr>) -> Result<(), SparkError> {
-    let (table, plan) = changed.open().await?;
+    let (table, plan) = open(changed).await?;
     if let Some(condition) = condition {
         // Delta reports a mistake in the condition before anything about the table.
         let columns = replace::no_rows(session, &table, &changed.alias).await?;

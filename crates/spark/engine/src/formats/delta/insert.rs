@@ -15,7 +15,7 @@ use crate::{Resolved, Session, SparkError, types};
 
 /// The rows with their first columns renamed to `names`, and cast to the table's types. Further columns are left to schema
 /// evolution. As in Delta, fields of structs are matched by name only if no column needs a new name or a cast.
-pub(crate) fn inserted_rows(
+pub(super) fn inserted_rows(
     session: &Session,
     rows: Resolved,
     table: &StructType,

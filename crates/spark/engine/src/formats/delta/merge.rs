@@ -9,10 +9,11 @@ use andiron_plan::spec::{Expr, Literal, MergeIntoTable};
 use self::analysis::{Analyzer, When, WhenClause, check_clauses};
 use self::queries::Queries;
 use super::clause::{Action, Clause, Clauses, projected};
-use super::dml::{Rewritten, RowCounts, TargetTable, Version};
+use super::dml::{Rewritten, Version};
 use super::files::write_files;
 use super::schema::same_name;
 use super::{options, replace, schema};
+use crate::connector::{RowCounts, TargetTable};
 use crate::{Options, Resolved, Session, SparkError};
 
 /// Merges a source into a table. None if the session's `txnVersion` is committed already.
@@ -25,7 +26,7 @@ pub async fn merge(
     let now_ms = chrono::Utc::now().timestamp_millis();
     let source = session.resolve(&merge.source).await?.at_time(now_ms)?;
     crate::command::refuse_streaming(&source)?;
-    let (table, mut plan) = changed.open().await?;
+    let (table, mut plan) = super::dml::open(changed).await?;
 
     let evolves = options::merge_schema(session, &Options::default())? || merge.with_schema_evolution;
     let target = replace::no_rows(session, &table, &changed.alias).await?;

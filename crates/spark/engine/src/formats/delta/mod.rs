@@ -25,10 +25,12 @@ mod properties;
 mod reads;
 mod replace;
 mod rules;
-pub(super) mod scan;
+mod scan;
 mod schema;
+mod sink;
 mod stats;
 mod store;
+mod table_format;
 mod transaction;
 mod update;
 mod write;
@@ -38,35 +40,35 @@ mod tests;
 
 use std::sync::Arc;
 
-use andiron_plan::spec::{CreateTable, SaveMode, StructField, StructType};
+use andiron_plan::spec::{SaveMode, StructType};
 use datafusion::catalog::TableProvider;
 use deltalake::DeltaTableError;
-use futures::future::BoxFuture;
 
 pub use self::assign::Assignment;
-pub use self::dml::{RowCounts, TargetTable, delete};
 use self::history::TimeTravel;
-pub(crate) use self::insert::inserted_rows;
 use self::log::open;
-pub use self::merge::merge;
-pub use self::options::{merge_schema, user_metadata};
 pub use self::reads::track_reads;
-pub(crate) use self::scan::reuse;
-pub use self::update::update;
 use super::files::paths::local;
-use super::{Replaced, SinkFormat, SinkWrite, SourceFormat, SourceRead, TableWrite};
+use crate::connector::{
+    Capability, Connector, FileProperty, MicroBatchSink, Pending, Replaced, SinkWrite, SourceRead, StreamWrite,
+    TableFormat, TableWrite, path_missing,
+};
 use crate::resolved::BatchStream;
 use crate::{Exception, Options, Resolved, Session, SparkError};
 
-/// The format `delta`.
+/// The connector's name.
+pub const NAME: &str = "delta";
+
+/// Reads and writes Delta tables.
+#[derive(Debug)]
 pub struct Delta;
 
-/// An application's own number of a write, kept in the table's log: a number that is there already is not written again.
+/// A transaction identifier, kept in the table's log. A write whose version is committed already is skipped.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Txn {
-    /// Whose number: a streaming query's id, or the option `txnAppId`.
+    /// A streaming query's id, or the option `txnAppId`.
     pub app_id: String,
-    /// The number: a batch id, or the option `txnVersion`.
+    /// A batch id, or the option `txnVersion`.
     pub version: i64,
 }
 
@@ -77,7 +79,7 @@ pub struct DeltaWrite {
     pub path: String,
     /// What is done with rows that are there already.
     pub mode: SaveMode,
-    /// The application's number of this write.
+    /// Makes the write idempotent.
     pub txn: Option<Txn>,
     /// `partitionBy`; must be the table's if it exists.
     pub partition_by: Vec<String>,
@@ -111,11 +113,11 @@ pub enum DeltaOutcome {
         /// Rows written.
         rows: u64,
     },
-    /// The table's log already had this application's number, the mode was `ignore`, or there was nothing to write.
+    /// The table's log already had the transaction version, the mode was `ignore`, or there was nothing to write.
     Skipped,
 }
 
-/// Whether the table's log has this number of the application or a later one, so that rows need not even be computed.
+/// Whether the table's log has this transaction version or a later one, so that the rows need not be computed.
 pub async fn has_txn(path: &str, txn: &Txn) -> Result<bool, SparkError> {
     match open(path).await? {
         Some(table) => transaction::is_committed(&table, txn).await,
@@ -137,47 +139,6 @@ pub async fn write(
     }
 }
 
-/// The columns of the table at a path, if there is one.
-pub async fn schema_at(path: &str) -> Result<Option<StructType>, SparkError> {
-    let Some(table) = open(path).await? else { return Ok(None) };
-    let schema = commit::TableState::of(&table)?.schema()?;
-    let declared = |field: &StructField| StructField {
-        data_type: schema::declared(field).unwrap_or_else(|| field.data_type.clone()),
-        ..field.clone()
-    };
-    Ok(Some(StructType::new(schema.fields.iter().map(declared))))
-}
-
-/// Fails if CREATE TABLE over the table at a path states other partition columns or properties than it has.
-pub async fn check_definition(session: &Session, path: &str, create: &CreateTable) -> Result<(), SparkError> {
-    let state = commit::TableState::of(&open(path).await?.ok_or_else(|| not_a_table(path))?)?;
-    let (stated, existing) = (create.partitioning.join(", "), state.partition_by().join(", "));
-    if !stated.is_empty() && !schema::same_name(&stated, &existing) {
-        let message = format!(
-            "The specified partitioning does not match the existing partitioning at {path}.\n\n== Specified ==\n{stated}\n\n\
-             == Existing ==\n{existing}"
-        );
-        return Err(SparkError::analysis("DELTA_CREATE_TABLE_WITH_DIFFERENT_PARTITIONING", "42KD7", message));
-    }
-    properties::check_stated(session, path, &create.properties, &state)
-}
-
-/// What DESCRIBE tells of the table at a path besides its columns: partition columns, comment, properties.
-pub async fn details_at(path: &str) -> Result<(Vec<String>, Option<String>, Vec<(String, String)>), SparkError> {
-    let table = open(path).await?.ok_or_else(|| not_a_table(path))?;
-    let state = commit::TableState::of(&table)?;
-    let text = |value: &serde_json::Value| value.as_str().map(str::to_owned);
-    let mut properties: Vec<_> =
-        state.configuration().iter().filter_map(|(key, value)| Some((key.clone(), text(value)?))).collect();
-    for (key, property) in
-        [("minReaderVersion", "delta.minReaderVersion"), ("minWriterVersion", "delta.minWriterVersion")]
-    {
-        properties.push((property.to_owned(), state.protocol[key].to_string()));
-    }
-    properties.sort();
-    Ok((state.partition_by(), text(&state.metadata["description"]), properties))
-}
-
 /// An error of deltalake in Spark's terms.
 fn failed(error: DeltaTableError) -> SparkError {
     match error {
@@ -191,22 +152,22 @@ fn not_a_table(path: &str) -> SparkError {
         .with("tableName", format!("`{path}`"))
 }
 
-impl SourceFormat for Delta {
-    fn name(&self) -> &str {
-        "delta"
+impl Connector for Delta {
+    fn name(&self) -> &'static str {
+        NAME
     }
 
-    fn table<'a>(
-        &'a self,
-        session: &'a Session,
-        read: &'a SourceRead,
-    ) -> BoxFuture<'a, Result<Arc<dyn TableProvider>, SparkError>> {
+    fn capabilities(&self) -> &'static [Capability] {
+        use Capability::{Directory, Read, StreamWrite, TimeTravel, Write};
+        &[Read, Write, StreamWrite, Directory, TimeTravel]
+    }
+
+    fn table<'a>(&'a self, session: &'a Session, read: &'a SourceRead) -> Pending<'a, Arc<dyn TableProvider>> {
         Box::pin(async move {
             read.options.check("reading delta", options::READ)?;
             let paths = read.all_paths();
-            let [path] = paths.as_slice() else {
-                return Err(SparkError::illegal_argument("'path' is not specified"));
-            };
+            let [path] = paths.as_slice() else { return Err(path_missing()) };
+
             let (path, travel) = TimeTravel::of(session, path, &read.options)?;
             let exists = std::path::Path::new(local(path)?).exists();
             let missing = || if exists { not_a_table(path) } else { SparkError::path_not_found(path) };
@@ -220,32 +181,40 @@ impl SourceFormat for Delta {
             }
         })
     }
-}
 
-impl SinkFormat for Delta {
-    fn name(&self) -> &str {
-        "delta"
-    }
-
-    fn write<'a>(
-        &'a self,
-        session: &'a Session,
-        rows: &'a Resolved,
-        request: &'a SinkWrite,
-    ) -> BoxFuture<'a, Result<(), SparkError>> {
+    fn write<'a>(&'a self, session: &'a Session, rows: &'a Resolved, request: &'a SinkWrite) -> Pending<'a, ()> {
         Box::pin(async move {
-            let Some(path) = request.options.get("path") else {
-                return Err(SparkError::illegal_argument("'path' is not specified"));
-            };
+            let path = request.options.get("path").ok_or_else(path_missing)?;
             let write = options::write(session, path, request)?;
             if let Some(prepared) = write::prepare(session, &rows.schema()?, &write).await? {
                 let streams = session.run_partitioned(rows).await?;
                 prepared.run(streams).await?;
             }
             if write.txn.is_some() {
-                options::forget_number(session, &request.options);
+                options::reset_txn_version(session, &request.options);
             }
             Ok(())
         })
+    }
+
+    fn micro_batch_sink<'a>(
+        &'a self,
+        session: &'a Arc<Session>,
+        request: StreamWrite<'a>,
+    ) -> Pending<'a, Box<dyn MicroBatchSink>> {
+        Box::pin(async move { Ok(Box::new(sink::DeltaSink::new(session, request)?) as _) })
+    }
+
+    fn with_file_property<'a>(
+        &'a self,
+        table: &'a dyn TableProvider,
+        property: FileProperty,
+        _name: &'a str,
+    ) -> Pending<'a, Option<Arc<dyn TableProvider>>> {
+        Box::pin(scan::with_file_property(table, property))
+    }
+
+    fn table_format(&self) -> Option<&dyn TableFormat> {
+        Some(self)
     }
 }

@@ -4,7 +4,7 @@ use andiron_plan::spec::SaveMode;
 
 use super::assign::Assignment;
 use super::{DeltaWrite, Txn, properties};
-use crate::formats::{Replaced, SinkWrite};
+use crate::connector::{Replaced, SinkWrite};
 use crate::limits::DELTA_COMMIT_RETRIES_DEFAULT;
 use crate::options::OptionTable;
 use crate::options::OptionUse::{Harmless, Honoured, Only, Refused};
@@ -129,8 +129,8 @@ pub(super) fn txn(session: &Session, options: &Options) -> Result<Option<Txn>, S
     }
 }
 
-/// Forgets the session's number of a write that is done, if the session says so.
-pub(super) fn forget_number(session: &Session, options: &Options) {
+/// Unsets the session's transaction version after a write, if the session says so.
+pub(super) fn reset_txn_version(session: &Session, options: &Options) {
     if options.get("txnVersion").is_none() && session.conf().bool(&format!("{TXN_VERSION}.autoReset.enabled"), false) {
         session.conf().unset(TXN_VERSION);
     }

@@ -1,5 +1,6 @@
 //! The rows of a version of a table, all of them or those of some files.
 
+use std::any::Any;
 use std::sync::Arc;
 
 use andiron_plan::spec::{DataType as SparkType, StructType};
@@ -21,6 +22,7 @@ use super::failed;
 use super::mapping::physical_name;
 use super::partition_values::is_utc;
 use super::reads::{self, Predicate};
+use crate::connector::FileProperty;
 use crate::datetime::{Zone, parse_timestamp_ntz};
 use crate::formats::files::parquet::adapter::ByName;
 use crate::functions::cast::CastRules;
@@ -119,7 +121,7 @@ async fn provider(
 /// The library's table, whose filters are computed again over its rows: it says that it has done those over partition
 /// columns, and leaves out the ones that it cannot put to its own use.
 #[derive(Debug)]
-pub(crate) struct Filtered {
+struct Filtered {
     rows: Arc<dyn TableProvider>,
     table: DeltaTable,
     only: Option<Vec<Add>>,
@@ -127,9 +129,26 @@ pub(crate) struct Filtered {
 }
 
 /// Takes a table that an earlier statement opened for the newest version; false if it has to be opened again.
-pub(crate) fn reuse(table: &dyn TableProvider) -> bool {
-    let delta = (table as &dyn std::any::Any).downcast_ref::<Filtered>();
+pub(super) fn reuse(table: &dyn TableProvider) -> bool {
+    let delta = (table as &dyn Any).downcast_ref::<Filtered>();
     delta.inspect(|delta| reads::record_resolved(&delta.table)).is_some()
+}
+
+/// The same rows with the URL of their file in the last column; none if the table is not a Delta table.
+pub(super) async fn with_file_property(
+    table: &dyn TableProvider,
+    property: FileProperty,
+) -> Result<Option<Arc<dyn TableProvider>>, SparkError> {
+    // The change feed and tables whose files are split by time zone are views.
+    let is_view = (table as &dyn Any).is::<ViewTable>();
+    let delta = (table as &dyn Any).downcast_ref::<Filtered>();
+    match delta {
+        Some(delta) if property == FileProperty::Name => {
+            provider(&delta.table, delta.only.clone(), true, delta.is_tracked).await.map(Some)
+        }
+        None if !is_view => Ok(None),
+        _ => Err(SparkError::unsupported(format!("the function {} over this Delta table", property.function()))),
+    }
 }
 
 impl TableProvider for Filtered {
@@ -149,11 +168,6 @@ impl TableProvider for Filtered {
 }
 
 impl Filtered {
-    /// The same rows with the URL of their file in the last column.
-    pub(crate) async fn with_file_column(&self) -> Result<Arc<dyn TableProvider>, SparkError> {
-        provider(&self.table, self.only.clone(), true, self.is_tracked).await
-    }
-
     fn planned<'a>(
         &'a self,
         state: &'a dyn PlanSession,

@@ -3,11 +3,12 @@
 use andiron_plan::spec::{Expr, Literal};
 
 use super::clause::{Action, COPY, Clause, Clauses, assigned_path, extended, number, only_if, projected, set_items};
-use super::dml::{Rewritten, RowCounts, TargetTable, Version};
+use super::dml::{Rewritten, Version};
 use super::files::write_files;
 use super::properties::Properties;
 use super::reads::ReadFiles;
 use super::replace;
+use crate::connector::{RowCounts, TargetTable};
 use crate::{Session, SparkError};
 
 /// The column with the number of a row's clause: 1 if it is updated.
@@ -21,7 +22,7 @@ pub async fn update(
     assignments: &[(Expr, Expr)],
     condition: Option<&Expr>,
 ) -> Result<Option<RowCounts>, SparkError> {
-    let (table, plan) = changed.open().await?;
+    let (table, plan) = super::dml::open(changed).await?;
     let columns = replace::no_rows(session, &table, &changed.alias).await?;
     let mut paths = Vec::with_capacity(assignments.len());
     for (target, value) in assignments {

@@ -10,25 +10,29 @@ pub(super) mod parquet;
 pub mod partitions;
 pub mod paths;
 pub mod scan;
+mod sink;
 mod text;
 pub mod write;
 
 #[cfg(test)]
 mod tests;
 
+use std::any::Any;
 use std::sync::Arc;
 
 use andiron_plan::spec::StructType;
 use arrow::datatypes::{Schema, SchemaRef};
 use datafusion::catalog::TableProvider;
-use futures::future::BoxFuture;
 
 use self::input::TextFormat;
 use self::options::{AVRO_READ, CHOOSING, JSON_READ, PARQUET_READ, check};
 use self::paths::FoundFile;
 use self::scan::{FileTable, RowReader, TableFile};
+pub use self::sink::committed_files;
 use super::csv::{self, CsvReader};
-use super::{SinkFormat, SinkWrite, SourceFormat, SourceRead};
+use crate::connector::{
+    Capability, Connector, FileProperty, MicroBatchSink, Pending, SinkWrite, SourceRead, StreamWrite,
+};
 use crate::csv::options::CsvReadOptions;
 use crate::datetime::Zone;
 use crate::json::InferRules;
@@ -67,6 +71,7 @@ impl Kind {
 }
 
 /// Files of one format.
+#[derive(Debug)]
 pub struct Files(pub Kind);
 
 /// The session's name for the column of corrupt records.
@@ -80,16 +85,45 @@ fn without(schema: &StructType, partitions: &StructType, case_sensitive: bool) -
     StructType { fields: schema.fields.iter().filter(|field| is_own(&field.name)).cloned().collect() }
 }
 
-impl SourceFormat for Files {
-    fn name(&self) -> &str {
+impl Connector for Files {
+    fn name(&self) -> &'static str {
         self.0.name()
     }
 
-    fn table<'a>(
+    fn capabilities(&self) -> &'static [Capability] {
+        use Capability::{Directory, ListsFiles, Read, StreamWrite, Write};
+        &[Read, Write, StreamWrite, Directory, ListsFiles]
+    }
+
+    fn write<'a>(&'a self, session: &'a Session, rows: &'a Resolved, request: &'a SinkWrite) -> Pending<'a, ()> {
+        Box::pin(write::write(self.0, session, rows, request))
+    }
+
+    fn micro_batch_sink<'a>(
         &'a self,
-        session: &'a Session,
-        read: &'a SourceRead,
-    ) -> BoxFuture<'a, Result<Arc<dyn TableProvider>, SparkError>> {
+        session: &'a Arc<Session>,
+        request: StreamWrite<'a>,
+    ) -> Pending<'a, Box<dyn MicroBatchSink>> {
+        Box::pin(async move { Ok(Box::new(sink::FileSink::new(self.0, session, &request)?) as _) })
+    }
+
+    fn with_file_property<'a>(
+        &'a self,
+        table: &'a dyn TableProvider,
+        property: FileProperty,
+        name: &'a str,
+    ) -> Pending<'a, Option<Arc<dyn TableProvider>>> {
+        Box::pin(async move {
+            let table: &dyn Any = table;
+            if let Some(files) = table.downcast_ref::<FileTable>() {
+                return Ok(Some(Arc::new(files.with_property(property, name)) as _));
+            }
+            let files = table.downcast_ref::<parquet::ParquetTable>();
+            Ok(files.map(|files| Arc::new(files.with_property(property, name)) as _))
+        })
+    }
+
+    fn table<'a>(&'a self, session: &'a Session, read: &'a SourceRead) -> Pending<'a, Arc<dyn TableProvider>> {
         Box::pin(async move {
             let conf = session.conf();
             let zone = Zone::of_session(&conf.time_zone_name())?;
@@ -237,20 +271,5 @@ impl Files {
             Kind::Text => "Text",
             Kind::Avro => "Avro",
         }
-    }
-}
-
-impl SinkFormat for Files {
-    fn name(&self) -> &str {
-        self.0.name()
-    }
-
-    fn write<'a>(
-        &'a self,
-        session: &'a Session,
-        rows: &'a Resolved,
-        request: &'a SinkWrite,
-    ) -> BoxFuture<'a, Result<(), SparkError>> {
-        Box::pin(async move { write::write(self.0, session, rows, request).await })
     }
 }

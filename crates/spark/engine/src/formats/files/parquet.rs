@@ -30,7 +30,7 @@ use self::adapter::ByName;
 use self::binary_text::{BinaryText, Inspecting};
 use super::paths::FoundFile;
 use super::scan::{TableFile, may_pass};
-use crate::formats::origin::FileProperty;
+use crate::connector::FileProperty;
 use crate::table_scan::{Planned, table_scan};
 use crate::{Session, SparkError, types};
 
@@ -88,7 +88,7 @@ impl ParquetTable {
         let table = TableSchema::builder(Arc::clone(self.table.file_schema()))
             .with_table_partition_cols(partitions.fields().clone())
             .build();
-        let files = self.files.iter().map(|file| property.appended_to_file(file)).collect();
+        let files = self.files.iter().map(|file| file.with_property(property)).collect();
         Self { table, case_sensitive: self.case_sensitive, partitions, files }
     }
 }

@@ -71,6 +71,19 @@ pub fn local(path: &str) -> Result<&str, SparkError> {
     }
 }
 
+/// A path as `java.net.URI` prints it: reserved ASCII characters are escaped, letters of any script are not.
+pub(super) fn uri(path: &Path) -> String {
+    let mut uri = "file://".to_owned();
+    for c in path.to_string_lossy().chars() {
+        if c.is_ascii_control() || " \"#%<>?[\\]^`{|}".contains(c) {
+            uri += &format!("%{:02X}", u32::from(c));
+        } else {
+            uri.push(c);
+        }
+    }
+    uri
+}
+
 /// Spark passes over such files and folders; a folder `_k=1` is one of a partition.
 fn is_hidden(name: &str) -> bool {
     name.starts_with('.') || (name.starts_with('_') && !name.contains('=')) || name.ends_with("._COPYING_")
@@ -118,7 +131,7 @@ fn files_below(root: &Path, choice: &Choice, found: &mut Vec<FoundFile>) -> Resu
         found.push(described(root.to_owned(), folders_of(root, &base))?);
         return Ok(());
     }
-    if let Some(committed) = crate::sink::committed_files(root)? {
+    if let Some(committed) = super::committed_files(root)? {
         // The log spells the folder as its writer did.
         let base = base.canonicalize()?;
         for file in committed {

@@ -18,9 +18,9 @@ use datafusion::physical_plan::execution_plan::{Boundedness, EmissionType};
 use datafusion::physical_plan::stream::RecordBatchReceiverStreamBuilder;
 use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, Partitioning, PlanProperties};
 
-use super::paths::FoundFile;
+use super::paths::{FoundFile, uri};
 use crate::SparkError;
-use crate::formats::origin::FileProperty;
+use crate::connector::FileProperty;
 use crate::table_scan::{Planned, table_scan};
 
 /// Below this size two tasks are slower than one.
@@ -33,6 +33,22 @@ pub struct TableFile {
     pub file: FoundFile,
     /// Its values in the columns of the partitions.
     pub values: Vec<ScalarValue>,
+}
+
+impl TableFile {
+    /// The file with the property after the values of its partition.
+    pub(super) fn with_property(&self, property: FileProperty) -> Self {
+        let mut file = self.clone();
+        let path = &self.file.path;
+        file.values.push(match property {
+            FileProperty::Name => {
+                ScalarValue::Utf8View(Some(uri(std::path::absolute(path).as_deref().unwrap_or(path))))
+            }
+            FileProperty::BlockStart => 0i64.into(),
+            FileProperty::BlockLength => i64::try_from(self.file.size).unwrap_or(i64::MAX).into(),
+        });
+        file
+    }
 }
 
 /// A file or a range of its bytes: the lines that begin there.
@@ -91,7 +107,7 @@ impl FileTable {
         Self {
             schema: property.appended_to_schema(&self.schema, name),
             partitions: property.appended_to_schema(&self.partitions, name),
-            files: self.files.iter().map(|file| Arc::new(property.appended_to_file(file))).collect(),
+            files: self.files.iter().map(|file| Arc::new(file.with_property(property))).collect(),
             reader: Arc::clone(&self.reader),
         }
     }

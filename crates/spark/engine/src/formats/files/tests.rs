@@ -8,7 +8,7 @@ use arrow::array::{Array, ArrayRef, StructArray};
 use futures::TryStreamExt;
 
 use super::*;
-use crate::formats::TableWrite;
+use crate::connector::TableWrite;
 use crate::print::Printer;
 use crate::{Engine, EngineOptions, Options};
 

@@ -24,9 +24,9 @@ use super::options::{AVRO_WRITE, JSON_WRITE, PARQUET_WRITE, TEXT_WRITE};
 use super::partitions::{NULL_PARTITION, escaped};
 use super::paths::local;
 use crate::avro::{self, Codec, ContainerWriter};
+use crate::connector::{SinkWrite, path_missing};
 use crate::csv::{CsvWriteOptions, CsvWriter};
 use crate::datetime::Zone;
-use crate::formats::SinkWrite;
 use crate::json::{JsonWriteOptions, JsonWriter};
 use crate::limits::PARQUET_GROUP_BYTES_MAX;
 use crate::print::to_text;
@@ -425,9 +425,7 @@ fn partition_columns(
 
 /// Writes rows as files of a format.
 pub async fn write(kind: Kind, session: &Session, rows: &Resolved, request: &SinkWrite) -> Result<(), SparkError> {
-    let Some(path) = request.options.get("path") else {
-        return Err(SparkError::illegal_argument("'path' is not specified"));
-    };
+    let path = request.options.get("path").ok_or_else(path_missing)?;
     let folder = PathBuf::from(local(path)?);
     let writer = FolderWriter::new(kind, session, folder.clone(), rows, &request.options, &request.partition_by)?;
     let mut old = Vec::new();

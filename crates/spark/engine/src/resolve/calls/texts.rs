@@ -7,7 +7,7 @@ use super::super::coerce::decimal_for;
 use super::super::scope::{Scope, Typed, is_bytes, is_text};
 use super::arguments::type_of_first;
 use super::{Args, MANY, Resolution, Rule, rule};
-use crate::formats::origin::FileProperty;
+use crate::connector::FileProperty;
 use crate::functions::number_format::{self, NumberFormat};
 use crate::functions::table::{Arg, Nulls};
 use crate::functions::{codes, new_lists, text};

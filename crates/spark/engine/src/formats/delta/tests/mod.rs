@@ -19,7 +19,7 @@ use arrow::datatypes::{DataType, Field, Schema, SchemaRef, TimeUnit};
 use futures::{StreamExt, TryStreamExt};
 
 use super::{Assignment, DeltaOutcome, DeltaWrite, Txn, has_txn};
-use crate::formats::TableWrite;
+use crate::connector::TableWrite;
 use crate::print::to_text;
 use crate::resolved::BatchStream;
 use crate::{Engine, EngineOptions, Options, SparkError, types};

@@ -10,11 +10,9 @@ use arrow::array::{Array, ArrayRef, AsArray, BinaryViewArray, Int32Array, ListAr
 use arrow::compute::cast;
 use arrow::datatypes::{DataType, Int32Type, SchemaRef};
 use futures::StreamExt;
-use futures::future::BoxFuture;
 use tokio::task::JoinSet;
 
-use super::{Batch, MicroBatchSink};
-use crate::formats::{SinkFormat, SinkWrite};
+use crate::connector::{Batch, MicroBatchSink, Pending, SinkWrite};
 use crate::{Exception, Options, Resolved, Session, SparkError};
 
 /// Where the parts of a record are among a batch's columns.
@@ -238,7 +236,7 @@ pub(super) struct KafkaSink {
 }
 
 impl KafkaSink {
-    pub(super) fn new(_session: &Session, options: Options, rows: &Resolved) -> Result<Self, SparkError> {
+    pub(super) fn new(options: Options, rows: &Resolved) -> Result<Self, SparkError> {
         sink_client_options(options.iter()).map_err(|e| SparkError::illegal_argument(e.to_string()))?;
         let columns = Columns::of(&rows.arrow_schema(), options.get("topic"))?;
         Ok(Self { columns, options, producer: None })
@@ -250,7 +248,7 @@ impl MicroBatchSink for KafkaSink {
         "org.apache.spark.sql.kafka010.KafkaSourceProvider$KafkaTable".to_owned()
     }
 
-    fn add_batch<'a>(&'a mut self, batch: &'a Batch<'a>) -> BoxFuture<'a, Result<Option<i64>, SparkError>> {
+    fn add_batch<'a>(&'a mut self, batch: &'a Batch<'a>) -> Pending<'a, Option<i64>> {
         Box::pin(async move {
             let producer = match &self.producer {
                 Some(producer) => producer.clone(),
@@ -261,37 +259,21 @@ impl MicroBatchSink for KafkaSink {
     }
 }
 
-/// The format `kafka`, for `df.write`.
-pub struct KafkaBatchSink;
-
-impl SinkFormat for KafkaBatchSink {
-    fn name(&self) -> &str {
-        "kafka"
+/// `df.write`.
+pub(super) async fn write_batch(session: &Session, rows: &Resolved, request: &SinkWrite) -> Result<(), SparkError> {
+    let refused = match request.mode {
+        SaveMode::Append | SaveMode::ErrorIfExists => None,
+        SaveMode::Overwrite => Some("Overwrite"),
+        SaveMode::Ignore => Some("Ignore"),
+    };
+    if let Some(mode) = refused {
+        let message = format!(
+            "Save mode {mode} not allowed for Kafka. Allowed save modes are Append and ErrorIfExists (default)."
+        );
+        return Err(SparkError::plain(Exception::Analysis, message));
     }
 
-    fn write<'a>(
-        &'a self,
-        session: &'a Session,
-        rows: &'a Resolved,
-        request: &'a SinkWrite,
-    ) -> BoxFuture<'a, Result<(), SparkError>> {
-        Box::pin(async move {
-            let mode = match request.mode {
-                SaveMode::Append | SaveMode::ErrorIfExists => None,
-                SaveMode::Overwrite => Some("Overwrite"),
-                SaveMode::Ignore => Some("Ignore"),
-            };
-            if let Some(mode) = mode {
-                return Err(SparkError::plain(
-                    Exception::Analysis,
-                    format!(
-                        "Save mode {mode} not allowed for Kafka. Allowed save modes are Append and ErrorIfExists (default)."
-                    ),
-                ));
-            }
-            let columns = Columns::of(&rows.arrow_schema(), request.options.get("topic"))?;
-            let producer = producer(session, &request.options)?;
-            write(session, rows, &columns, &producer).await.map(drop)
-        })
-    }
+    let columns = Columns::of(&rows.arrow_schema(), request.options.get("topic"))?;
+    let producer = producer(session, &request.options)?;
+    write(session, rows, &columns, &producer).await.map(drop)
 }

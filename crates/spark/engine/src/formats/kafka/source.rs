@@ -21,36 +21,23 @@ use arrow::datatypes::SchemaRef;
 use async_trait::async_trait;
 use datafusion::catalog::TableProvider;
 use datafusion::common::utils::datafusion_strsim::levenshtein;
-use futures::future::BoxFuture;
 use indexmap::IndexMap;
 
-use super::{BoundedRows, MicroBatchSource};
-use crate::formats::{SourceFormat, SourceRead};
-use crate::query::CheckpointStore;
-use crate::{Engine, Exception, Session, SparkError};
-
-pub mod access;
-pub mod decode;
-#[cfg(test)]
-pub(crate) mod fake;
-pub mod scan;
-
-pub use access::{KafkaAccess, KafkaConnector, RunStream, Sockets};
-pub use scan::{KafkaTable, Reading};
-
-use scan::{data_loss, offsets_failed, topics_failed, unknown_topic};
+use super::access::KafkaAccess;
+use super::decode;
+use super::scan::{KafkaTable, Reading, data_loss, offsets_failed, topics_failed, unknown_topic};
+use crate::checkpoint::CheckpointStore;
+use crate::connector::{BoundedRows, MicroBatchSource, SourceRead};
+use crate::{Exception, Session, SparkError};
 
 /// A batch query fails if no broker is reachable within this time.
 const NO_BROKER_AFTER: Duration = Duration::from_secs(10);
 /// The timeout for listing topics to suggest a name in an error message.
 const SUGGESTION_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The format `kafka`, for reading.
-pub struct KafkaFormat;
-
-fn cluster(engine: &Engine, read: &SourceRead, mode: Mode) -> Result<Cluster, SparkError> {
+fn cluster(session: &Session, read: &SourceRead, mode: Mode) -> Result<Cluster, SparkError> {
     let options = checked(read, mode)?;
-    let access = engine.kafka().access(&options.client)?;
+    let access = session.engine().kafka().access(&options.client)?;
     Cluster::new(access, options)
 }
 
@@ -63,43 +50,30 @@ fn checked(read: &SourceRead, mode: Mode) -> Result<KafkaSourceOptions, SparkErr
     KafkaSourceOptions::read(read.options.iter(), mode).map_err(|e| SparkError::illegal_argument(e.to_string()))
 }
 
-impl SourceFormat for KafkaFormat {
-    fn name(&self) -> &str {
-        "kafka"
-    }
+pub(super) fn stream_schema(read: &SourceRead) -> Result<SchemaRef, SparkError> {
+    Ok(decode::schema(checked(read, Mode::Stream)?.include_headers))
+}
 
-    fn stream_schema<'a>(
-        &'a self,
-        _session: &'a Session,
-        read: &'a SourceRead,
-    ) -> BoxFuture<'a, Result<SchemaRef, SparkError>> {
-        Box::pin(async move { Ok(decode::schema(checked(read, Mode::Stream)?.include_headers)) })
-    }
+pub(super) fn stream(session: &Session, read: &SourceRead) -> Result<Box<dyn MicroBatchSource>, SparkError> {
+    Ok(Box::new(KafkaSource::new(cluster(session, read, Mode::Stream)?)))
+}
 
-    fn micro_batch_source(&self, engine: &Engine, read: &SourceRead) -> Result<Box<dyn MicroBatchSource>, SparkError> {
-        Ok(Box::new(KafkaSource::new(cluster(engine, read, Mode::Stream)?)))
-    }
+/// Fixes the offset ranges of a batch read.
+pub(super) async fn table(session: &Session, read: &SourceRead) -> Result<Arc<dyn TableProvider>, SparkError> {
+    let cluster = cluster(session, read, Mode::Batch)?;
+    let options = &cluster.options;
+    // Fail fast on a wrong address, because the user is waiting for this query.
+    cluster.reading.access.reach(NO_BROKER_AFTER).await.map_err(|e| topics_failed(&e))?;
 
-    fn table<'a>(
-        &'a self,
-        session: &'a Session,
-        read: &'a SourceRead,
-    ) -> BoxFuture<'a, Result<Arc<dyn TableProvider>, SparkError>> {
-        Box::pin(async move {
-            let cluster = cluster(session.engine(), read, Mode::Batch)?;
-            let options = &cluster.options;
-            // Fail fast on a wrong address, because the user is waiting for this query.
-            cluster.reading.access.reach(NO_BROKER_AFTER).await.map_err(|e| topics_failed(&e))?;
-            let assigned = cluster.assigned().await?;
-            let from = cluster.resolve(&options.starting, options.on_no_match, &assigned).await?;
-            let until = cluster.resolve(&options.ending, OnNoMatch::Latest, &assigned).await?;
-            let until = cluster.within_log(until).await?;
-            let plan = planning::ranges(&from, &until, &Offsets::new());
-            cluster.report(&plan.losses)?;
-            let ranges = planning::divide(plan.ranges, options.min_partitions, options.max_records_per_partition);
-            Ok(Arc::new(KafkaTable::new(cluster.reading.clone(), ranges)) as Arc<dyn TableProvider>)
-        })
-    }
+    let assigned = cluster.assigned().await?;
+    let from = cluster.resolve(&options.starting, options.on_no_match, &assigned).await?;
+    let until = cluster.resolve(&options.ending, OnNoMatch::Latest, &assigned).await?;
+    let until = cluster.within_log(until).await?;
+
+    let plan = planning::ranges(&from, &until, &Offsets::new());
+    cluster.report(&plan.losses)?;
+    let ranges = planning::divide(plan.ranges, options.min_partitions, options.max_records_per_partition);
+    Ok(Arc::new(KafkaTable::new(cluster.reading.clone(), ranges)))
 }
 
 /// A cluster with the options of one source.
@@ -381,7 +355,7 @@ impl MicroBatchSource for KafkaSource {
 
     async fn initialize(&mut self, store: &CheckpointStore, place: &Path) -> Result<(), SparkError> {
         if let Some(bytes) = store.read_optional(&place.join("0")).await? {
-            let text = decode_initial_offset(&bytes).map_err(|e| crate::query::checkpoint_unreadable(&e))?;
+            let text = decode_initial_offset(&bytes).map_err(|e| crate::checkpoint::checkpoint_unreadable(&e))?;
             self.initial = offsets(&text)?;
             return Ok(());
         }

@@ -3,15 +3,15 @@
 
 use std::path::{Path, PathBuf};
 
-use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 
-use super::{Batch, MicroBatchSink, Target};
-use crate::formats::files::partitions::unescaped;
-use crate::formats::files::write::FolderWriter;
-use crate::formats::files::{Kind, blocking};
-use crate::query::{local_path, now_ms};
-use crate::{Exception, Resolved, Session, SparkError, durable};
+use super::partitions::unescaped;
+use super::paths::uri;
+use super::write::FolderWriter;
+use super::{Kind, blocking};
+use crate::checkpoint::local_path;
+use crate::connector::{Batch, MicroBatchSink, Pending, StreamWrite, path_missing};
+use crate::{Exception, Session, SparkError, durable};
 
 /// Spark's `spark.sql.streaming.fileSink.log.compactInterval`: every tenth entry holds all the files before it too.
 const COMPACT_INTERVAL: i64 = 10;
@@ -40,9 +40,10 @@ pub(super) struct FileSink {
 }
 
 impl FileSink {
-    pub(super) fn new(kind: Kind, session: &Session, target: &Target, rows: &Resolved) -> Result<Self, SparkError> {
-        let folder = local_path(&target.path)?;
-        let writer = FolderWriter::new(kind, session, folder.clone(), rows, &target.options, &target.partition_by)?;
+    pub(super) fn new(kind: Kind, session: &Session, request: &StreamWrite) -> Result<Self, SparkError> {
+        let folder = local_path(request.path.as_deref().ok_or_else(path_missing)?)?;
+        let writer =
+            FolderWriter::new(kind, session, folder.clone(), request.rows, &request.options, &request.partition_by)?;
         std::fs::create_dir_all(&folder)?;
         Ok(Self { folder, writer, is_log_synced: false })
     }
@@ -79,19 +80,6 @@ impl FileSink {
     }
 }
 
-/// A path as Java writes it in a URI: what may not stand there is escaped, letters of any script may.
-fn uri_path(path: &str) -> String {
-    let mut out = String::with_capacity(path.len());
-    for c in path.chars() {
-        if c <= ' ' || c == '\u{7f}' || "\"#%<>?[\\]^`{|}".contains(c) {
-            out.push_str(&format!("%{:02X}", u32::from(c)));
-        } else {
-            out.push(c);
-        }
-    }
-    out
-}
-
 /// The place that an entry of the log names. Entries were not always escaped.
 fn place_of(file: &SinkFile) -> Result<PathBuf, SparkError> {
     let plain = local_path(&file.path)?;
@@ -101,10 +89,10 @@ fn place_of(file: &SinkFile) -> Result<PathBuf, SparkError> {
 
 fn described(path: &Path, size: u64) -> SinkFile {
     SinkFile {
-        path: format!("file://{}", uri_path(&path.to_string_lossy())),
+        path: uri(path),
         size,
         is_dir: false,
-        modification_time: now_ms(),
+        modification_time: chrono::Utc::now().timestamp_millis(),
         block_replication: 1,
         block_size: 33_554_432,
         action: "add".to_owned(),
@@ -165,7 +153,7 @@ impl MicroBatchSink for FileSink {
         format!("FileSink[{}]", self.folder.display())
     }
 
-    fn add_batch<'a>(&'a mut self, batch: &'a Batch<'a>) -> BoxFuture<'a, Result<Option<i64>, SparkError>> {
+    fn add_batch<'a>(&'a mut self, batch: &'a Batch<'a>) -> Pending<'a, Option<i64>> {
         Box::pin(async move {
             let is_written = self.entry(batch.id).exists();
             if is_written || !self.is_log_synced {
@@ -190,5 +178,4 @@ impl MicroBatchSink for FileSink {
 }
 
 #[cfg(test)]
-#[path = "files_tests.rs"]
 mod tests;

@@ -14,46 +14,42 @@ use datafusion::catalog::streaming::StreamingTable;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::streaming::PartitionStream;
-use futures::future::BoxFuture;
 
-use super::{BoundedRows, MicroBatchSource};
-use crate::formats::{SourceFormat, SourceRead};
+use crate::checkpoint::CheckpointStore;
+use crate::connector::{BoundedRows, Capability, Connector, MicroBatchSource, Pending, SourceRead};
 use crate::limits::LOCAL_BATCH_ROWS;
-use crate::query::CheckpointStore;
-use crate::{Engine, Exception, Session, SparkError, types};
+use crate::{Exception, Session, SparkError, types};
 
-/// The format `rate`, for streaming reads.
-pub struct RateFormat;
+/// The connector `rate`, for streaming reads only.
+#[derive(Debug)]
+pub struct Rate;
 
-impl SourceFormat for RateFormat {
-    fn name(&self) -> &str {
+impl Connector for Rate {
+    fn name(&self) -> &'static str {
         "rate"
     }
 
-    fn stream_schema<'a>(
+    fn capabilities(&self) -> &'static [Capability] {
+        &[Capability::Read]
+    }
+
+    fn stream_schema<'a>(&'a self, session: &'a Session, read: &'a SourceRead) -> Pending<'a, SchemaRef> {
+        Box::pin(async move { RateOptions::of(session, read).map(|_| schema()) })
+    }
+
+    fn micro_batch_source<'a>(
         &'a self,
         session: &'a Session,
         read: &'a SourceRead,
-    ) -> BoxFuture<'a, Result<SchemaRef, SparkError>> {
-        Box::pin(async move { Rate::of(session.engine(), read).map(|_| schema()) })
+    ) -> Pending<'a, Box<dyn MicroBatchSource>> {
+        Box::pin(async move {
+            let rate = RateOptions::of(session, read)?;
+            let partitions = read.options.get("numPartitions").unwrap_or("default").to_owned();
+            Ok(Box::new(RateSource { rate, partitions, created_ms: 0, latest: None, available: None }) as _)
+        })
     }
 
-    fn micro_batch_source(&self, engine: &Engine, read: &SourceRead) -> Result<Box<dyn MicroBatchSource>, SparkError> {
-        let partitions = read.options.get("numPartitions").unwrap_or("default").to_owned();
-        Ok(Box::new(RateSource {
-            rate: Rate::of(engine, read)?,
-            partitions,
-            created_ms: 0,
-            latest: None,
-            available: None,
-        }))
-    }
-
-    fn table<'a>(
-        &'a self,
-        _session: &'a Session,
-        _read: &'a SourceRead,
-    ) -> BoxFuture<'a, Result<Arc<dyn TableProvider>, SparkError>> {
+    fn table<'a>(&'a self, _session: &'a Session, _read: &'a SourceRead) -> Pending<'a, Arc<dyn TableProvider>> {
         Box::pin(async { Err(SparkError::plain(Exception::Analysis, "rate is not a valid Spark SQL Data Source.")) })
     }
 }
@@ -65,14 +61,14 @@ fn schema() -> SchemaRef {
 
 /// The rate source's options.
 #[derive(Debug, Clone, Copy)]
-struct Rate {
+struct RateOptions {
     rows_per_second: i64,
     ramp_up_seconds: i64,
     partitions: i64,
 }
 
-impl Rate {
-    fn of(engine: &Engine, read: &SourceRead) -> Result<Self, SparkError> {
+impl RateOptions {
+    fn of(session: &Session, read: &SourceRead) -> Result<Self, SparkError> {
         let invalid = |value: &str, option: &str, rule: &str| {
             SparkError::illegal_argument(format!("Invalid value '{value}'. The option '{option}' must {rule}"))
         };
@@ -99,7 +95,7 @@ impl Rate {
                 }
             },
         };
-        let partitions = i64::try_from(engine.options().partitions).unwrap_or(1);
+        let partitions = i64::try_from(session.engine().options().partitions).unwrap_or(1);
         let rate = Self {
             rows_per_second: positive("rowsPerSecond", 1)?,
             ramp_up_seconds,
@@ -134,7 +130,7 @@ impl Rate {
 }
 
 struct RateSource {
-    rate: Rate,
+    rate: RateOptions,
     /// `numPartitions` as it was given, for the description.
     partitions: String,
     created_ms: i64,
@@ -167,7 +163,7 @@ impl MicroBatchSource for RateSource {
         let file = place.join("0");
         if let Some(bytes) = store.read_optional(&file).await? {
             let text = andiron_streaming::checkpoint::decode_initial_offset(&bytes)
-                .map_err(|error| crate::query::checkpoint_unreadable(&error))?;
+                .map_err(|error| crate::checkpoint::checkpoint_unreadable(&error))?;
             self.created_ms = seconds(&text)?;
             return Ok(());
         }
@@ -285,10 +281,10 @@ mod tests {
 
     #[test]
     fn the_rate_grows_until_the_ramp_ends() {
-        let rate = Rate { rows_per_second: 10, ramp_up_seconds: 4, partitions: 1 };
+        let rate = RateOptions { rows_per_second: 10, ramp_up_seconds: 4, partitions: 1 };
         let ends: Vec<i64> = (0..=6).map(|second| rate.value_at(second)).collect();
         assert_eq!(ends, [0, 2, 6, 12, 20, 30, 40]);
-        let steady = Rate { rows_per_second: 3, ramp_up_seconds: 0, partitions: 1 };
+        let steady = RateOptions { rows_per_second: 3, ramp_up_seconds: 0, partitions: 1 };
         assert_eq!((steady.value_at(0), steady.value_at(7)), (0, 21));
     }
 

@@ -1,12 +1,10 @@
-//! The format `delta`: each batch is one commit that carries the query's id and the batch's number, by which a batch that
+//! The streaming sink: each batch is one commit that carries the query's id and the batch's number, by which a batch that
 //! is written again after a crash is recognised and left out.
 
 use andiron_plan::spec::SaveMode;
-use futures::future::BoxFuture;
 
-use super::{Batch, MicroBatchSink, Target};
-use crate::formats::TableWrite;
-use crate::formats::delta::{self, Assignment, DeltaOutcome, DeltaWrite, Txn};
+use super::{Assignment, DeltaOutcome, DeltaWrite, Txn, options};
+use crate::connector::{Batch, MicroBatchSink, Pending, StreamWrite, TableWrite, path_missing};
 use crate::{Options, Session, SparkError};
 
 pub(super) struct DeltaSink {
@@ -18,9 +16,11 @@ pub(super) struct DeltaSink {
 }
 
 impl DeltaSink {
-    pub(super) fn new(session: &Session, Target { path, options, partition_by }: Target) -> Result<Self, SparkError> {
-        let merge_schema = delta::merge_schema(session, &options)?;
-        let user_metadata = delta::user_metadata(session, &options);
+    pub(super) fn new(session: &Session, request: StreamWrite) -> Result<Self, SparkError> {
+        let StreamWrite { path, options, partition_by, .. } = request;
+        let path = path.ok_or_else(path_missing)?;
+        let merge_schema = options::merge_schema(session, &options)?;
+        let user_metadata = options::user_metadata(session, &options);
         Ok(Self { path, options, partition_by, merge_schema, user_metadata })
     }
 }
@@ -30,10 +30,10 @@ impl MicroBatchSink for DeltaSink {
         format!("DeltaSink[{}]", self.path)
     }
 
-    fn add_batch<'a>(&'a mut self, batch: &'a Batch<'a>) -> BoxFuture<'a, Result<Option<i64>, SparkError>> {
+    fn add_batch<'a>(&'a mut self, batch: &'a Batch<'a>) -> Pending<'a, Option<i64>> {
         Box::pin(async move {
             let txn = Txn { app_id: batch.query_id.to_owned(), version: batch.id };
-            if batch.again && delta::has_txn(&self.path, &txn).await? {
+            if batch.again && super::has_txn(&self.path, &txn).await? {
                 tracing::info!("batch {} of query {} is in {} already", batch.id, batch.query_id, self.path);
                 return Ok(None);
             }
@@ -53,7 +53,7 @@ impl MicroBatchSink for DeltaSink {
                 options: self.options.clone(),
             };
             let streams = batch.session.run_partitioned(batch.rows).await?;
-            match delta::write(batch.session, streams, &batch.rows.schema()?, &write).await? {
+            match super::write(batch.session, streams, &batch.rows.schema()?, &write).await? {
                 DeltaOutcome::Committed { rows, .. } => Ok(i64::try_from(rows).ok()),
                 DeltaOutcome::Skipped => Ok(None),
             }

@@ -1,22 +1,43 @@
-//! Query sources. For each micro-batch, a source reports its latest offset, the `andiron-streaming` state machine chooses a
-//! range, and the source provides that range as a table.
+//! Reads. For each micro-batch, a streaming source reports its latest offset, the `andiron-streaming` state machine
+//! chooses a range, and the source provides that range as a table.
 
 use std::path::Path;
 use std::sync::Arc;
 
+use andiron_plan::spec::StructType;
 use andiron_streaming::machine::OffsetText;
 use async_trait::async_trait;
 use datafusion::catalog::TableProvider;
 use indexmap::IndexMap;
 
-use crate::SparkError;
-use crate::query::CheckpointStore;
+use crate::checkpoint::CheckpointStore;
+use crate::{Options, SparkError};
 
-pub mod kafka;
-mod rate;
+/// A batch or streaming read.
+#[derive(Debug, Clone)]
+pub struct SourceRead {
+    /// The format's name as the user wrote it.
+    pub format: String,
+    /// The reader's options.
+    pub options: Options,
+    /// The schema the user gave.
+    pub schema: Option<StructType>,
+    /// `load(paths)`; the option `path` is not in here.
+    pub paths: Vec<String>,
+    /// A name for the source's place in the checkpoint.
+    pub source_name: Option<String>,
+}
 
-pub use kafka::{KafkaAccess, KafkaFormat};
-pub(crate) use rate::RateFormat;
+impl SourceRead {
+    /// The paths to read: `load`'s, else the option `path`.
+    pub fn all_paths(&self) -> Vec<String> {
+        if self.paths.is_empty() {
+            self.options.get("path").map(str::to_owned).into_iter().collect()
+        } else {
+            self.paths.clone()
+        }
+    }
+}
 
 /// The rows of one micro-batch of one source, and how many of them have been read.
 #[derive(Clone)]

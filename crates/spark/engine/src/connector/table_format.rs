@@ -1,0 +1,109 @@
+//! Table formats, such as Delta. Unlike a directory of plain files, such a table keeps its schema, partitioning and
+//! properties in a transaction log, has versions, and supports DELETE, UPDATE and MERGE.
+
+use std::path::Path;
+
+use andiron_plan::spec::{CreateTable, Expr, MergeIntoTable, StructType};
+use datafusion::catalog::TableProvider;
+
+use super::{Pending, SinkWrite, SourceRead};
+use crate::{Resolved, Session, SparkError};
+
+/// The table of a DELETE, UPDATE or MERGE.
+#[derive(Debug, Clone)]
+pub struct TargetTable {
+    /// The table's directory.
+    pub path: String,
+    /// The name or alias by which expressions refer to it.
+    pub alias: String,
+}
+
+/// How many rows an UPDATE or a MERGE has changed.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct RowCounts {
+    /// Rows that got new values.
+    pub updated: u64,
+    /// Rows that were deleted.
+    pub deleted: u64,
+    /// New rows.
+    pub inserted: u64,
+}
+
+/// The metadata of a table apart from its schema.
+#[derive(Debug, Clone)]
+pub struct TableDetails {
+    /// PARTITIONED BY.
+    pub partition_by: Vec<String>,
+    /// COMMENT.
+    pub comment: Option<String>,
+    /// TBLPROPERTIES, sorted by key.
+    pub properties: Vec<(String, String)>,
+}
+
+/// The operations on tables with a transaction log.
+pub trait TableFormat: Send + Sync {
+    /// Whether a directory holds a table. The catalog needs no entry for such a directory in the warehouse.
+    fn is_table(&self, directory: &Path) -> bool;
+
+    /// The columns of the table at a path; none if there is no table.
+    fn schema<'a>(&'a self, path: &'a str) -> Pending<'a, Option<StructType>>;
+
+    /// Reads the metadata from the log.
+    fn details<'a>(&'a self, path: &'a str) -> Pending<'a, TableDetails>;
+
+    /// CREATE TABLE at the path of `request`. If a table exists there, checks it against the statement. `is_named` is
+    /// false if the statement has a path in place of the name.
+    fn create<'a>(
+        &'a self,
+        session: &'a Session,
+        create: &'a CreateTable,
+        request: SinkWrite,
+        is_named: bool,
+    ) -> Pending<'a, ()>;
+
+    /// Renames the first columns of an INSERT to `names` and casts them to the table's types.
+    fn inserted_rows(
+        &self,
+        session: &Session,
+        rows: Resolved,
+        table: &StructType,
+        names: &[String],
+    ) -> Result<Resolved, SparkError>;
+
+    /// DELETE; of all rows if there is no condition.
+    fn delete<'a>(
+        &'a self,
+        session: &'a Session,
+        table: &'a TargetTable,
+        condition: Option<&'a Expr>,
+    ) -> Pending<'a, ()>;
+
+    /// UPDATE. Returns none if the statement was skipped because its transaction version is committed already.
+    fn update<'a>(
+        &'a self,
+        session: &'a Session,
+        table: &'a TargetTable,
+        assignments: &'a [(Expr, Expr)],
+        condition: Option<&'a Expr>,
+    ) -> Pending<'a, Option<RowCounts>>;
+
+    /// MERGE. Returns none like [`TableFormat::update`].
+    fn merge<'a>(
+        &'a self,
+        session: &'a Session,
+        table: &'a TargetTable,
+        merge: &'a MergeIntoTable,
+    ) -> Pending<'a, Option<RowCounts>>;
+
+    /// Whether a read is of the latest version, not of an older one or of the change feed.
+    fn reads_latest(&self, read: &SourceRead) -> bool;
+
+    /// A hash that changes with every commit and is cheaper than opening the table; none if the log cannot be read.
+    fn fingerprint(&self, path: &str) -> Option<u64>;
+
+    /// Lets the current statement use the latest version that an earlier one opened; false if it must be opened again.
+    fn reuse(&self, table: &dyn TableProvider) -> bool;
+
+    /// Whether an error of a read means that there is no table.
+    fn is_missing(&self, error: &SparkError) -> bool;
+}
