@@ -4,17 +4,21 @@
 mod authentication;
 mod rest;
 mod rules;
+mod runtime;
 #[cfg(test)]
 mod tests;
 
 use std::collections::{HashMap, HashSet};
 use std::fmt;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 pub use hyper::Method;
 use parking_lot::Mutex;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
 
+use crate::Secret;
 use rest::Servers;
 pub use rules::{RuleMode, check_rules};
 
@@ -176,7 +180,9 @@ impl SchemaVersion {
 /// The servers of one registry.
 #[derive(Debug)]
 pub struct RegistryClient {
-    servers: Servers,
+    servers: Arc<Servers>,
+    /// `request.header.*`.
+    headers: Vec<(String, Secret)>,
     /// Ids that were not found, by subject, and when.
     unknown: Mutex<HashMap<(String, SchemaId), Instant>>,
     /// `missing.id.cache.ttl.sec`, by default 0.
@@ -189,7 +195,7 @@ impl RegistryClient {
     pub fn new(urls: &str, property: impl Fn(&str) -> Option<String>) -> Result<RegistryClient, RegistryError> {
         let servers = Servers::new(urls, &property).map_err(RegistryError::Config)?;
         let seconds = rest::number(&property, "missing.id.cache.ttl.sec", 0).map_err(RegistryError::Config)?;
-        Ok(RegistryClient { servers, unknown: Mutex::default(), unknown_for: Duration::from_secs(seconds.into()) })
+        Ok(RegistryClient { servers: Arc::new(servers), headers: Vec::new(), unknown: Mutex::default(), unknown_for: Duration::from_secs(seconds.into()) })
     }
 
     /// The same client with a header in every request for each `request.header.NAME` among the properties, whatever its
@@ -198,7 +204,7 @@ impl RegistryClient {
     pub fn with_headers<'a>(mut self, properties: impl IntoIterator<Item = (&'a str, &'a str)>) -> RegistryClient {
         for (property, value) in properties {
             if let Some((_, name)) = property.split_once("request.header.") {
-                self.servers.add_header(name, value);
+                self.headers.push((name.to_owned(), Secret::new(value)));
             }
         }
         self
@@ -207,13 +213,15 @@ impl RegistryClient {
     /// Any request of the API. It goes to the server that responded last, then to the others, and is retried after I/O
     /// errors and the statuses 408, 429, 500 and 502 to 504.
     pub fn request(&self, method: Method, path: &str, body: Option<&Value>) -> Result<Value, RegistryError> {
-        wait(self.servers.request(&method, path, body))
+        let (servers, headers) = (Arc::clone(&self.servers), self.headers.clone());
+        let (path, body) = (path.to_owned(), body.map(Value::to_string));
+        runtime::block_on(async move { servers.request(&method, &path, body.as_deref(), &headers).await })
     }
 
     /// Waits, and makes the next request start at the next server: for an id that a lagging server may not know yet.
     pub fn fail_over_after(&self, pause: Duration) -> Result<(), RegistryError> {
         self.servers.rotate();
-        wait(async {
+        runtime::block_on(async move {
             tokio::time::sleep(pause).await;
             Ok(())
         })
@@ -374,27 +382,6 @@ pub fn context_of(subject: &str) -> &str {
 
 /// A name as a segment of a path.
 pub fn escape(name: &str) -> String {
-    let escape = |byte: u8| match byte {
-        b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'.' | b'-' | b'~' | b'_' => char::from(byte).to_string(),
-        other => format!("%{other:02X}"),
-    };
-    name.bytes().map(escape).collect()
-}
-
-/// Runs a request on a thread of its own, as the caller's thread may belong to a runtime.
-fn wait<T: Send>(request: impl Future<Output = Result<T, RegistryError>> + Send) -> Result<T, RegistryError> {
-    let run = || {
-        std::thread::scope(|scope| {
-            let thread = scope.spawn(|| {
-                let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-                runtime.map_err(|error| RegistryError::Unreachable(error.to_string()))?.block_on(request)
-            });
-            thread.join().map_err(|_| RegistryError::Unreachable("the request's thread failed".to_owned()))?
-        })
-    };
-    // The registry may be served by the very threads that would wait here.
-    match tokio::runtime::Handle::try_current().map(|handle| handle.runtime_flavor()) {
-        Ok(tokio::runtime::RuntimeFlavor::MultiThread) => tokio::task::block_in_place(run),
-        _ => run(),
-    }
+    const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'.').remove(b'-').remove(b'~').remove(b'_');
+    utf8_percent_encode(name, ESCAPED).to_string()
 }

@@ -3,15 +3,11 @@
 
 use std::time::Duration;
 
-use andiron_security::tls::{Tls, TlsFailure, TlsSettings};
 use bytes::Bytes;
-use http_body_util::{BodyExt as _, Full, Limited};
+use http_body_util::Full;
 use hyper::header::{ACCEPT, AUTHORIZATION, CACHE_CONTROL, CONTENT_TYPE, HOST};
 use hyper::{Request, StatusCode, Uri};
-use hyper_util::rt::TokioIo;
 use serde_json::Value;
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
 use tokio::time::Instant;
 
 use super::assertion::{self, Assertion};
@@ -19,6 +15,7 @@ use super::jaas::LoginModule;
 use super::{Property, SaslFailure, flag, given, number};
 use crate::backoff::Backoff;
 use crate::http::Credentials;
+use crate::http::connection::{HttpClient, HttpFailure, Origin};
 use crate::limits::TOKEN_RESPONSE_BYTES_MAX;
 use crate::secret::Secret;
 
@@ -88,24 +85,28 @@ pub(super) struct Endpoint {
     setting: &'static str,
     /// Path and query, which may contain credentials.
     target: Secret,
-    /// Host and port as they stand in the address.
-    authority: String,
-    host: String,
-    port: u16,
-    /// `None` for http.
-    tls: Option<Tls>,
+    origin: Origin,
+    client: HttpClient,
     grant: Grant,
     scope: Option<String>,
-    connect_timeout: Duration,
-    read_timeout: Duration,
     retry_backoff: Backoff,
     retry_for: Duration,
 }
 
-enum Attempt {
-    /// It may go well the next time.
-    Later(String),
-    Never(String),
+enum TokenError {
+    Retriable(String),
+    Fatal(String),
+}
+
+impl From<HttpFailure> for TokenError {
+    fn from(failure: HttpFailure) -> Self {
+        Self::Retriable(match failure {
+            HttpFailure::Fatal(reason) => return Self::Fatal(reason),
+            HttpFailure::Io(reason) => reason,
+            HttpFailure::ConnectTimeout(_) => "no connection in time (sasl.login.connect.timeout.ms)".to_owned(),
+            HttpFailure::ReadTimeout(_) => "no answer in time (sasl.login.read.timeout.ms)".to_owned(),
+        })
+    }
 }
 
 impl Endpoint {
@@ -132,13 +133,8 @@ impl Endpoint {
         // The address is not repeated: there may be a password in it.
         let invalid = || format!("Invalid value for configuration {setting}: not an address of http, https or file");
         let uri: Uri = url.parse().map_err(|_| invalid())?;
-        let host = uri.host().ok_or_else(invalid)?.trim_matches(['[', ']']).to_owned();
-        let is_secure = match uri.scheme_str() {
-            Some("https") => true,
-            Some("http") => false,
-            _ => return Err(invalid()),
-        };
-        let tls = if is_secure { Some(Tls::new(&TlsSettings::read(ssl)?)?) } else { None };
+        let origin = Origin::of(&uri).ok_or_else(invalid)?;
+        let mut client = HttpClient::new(&origin, TOKEN_RESPONSE_BYTES_MAX, ssl)?;
 
         let mut time = |name: &'static str, default: Duration| {
             number(property, name, default.as_millis() as u64, 0..=u64::MAX)
@@ -146,17 +142,16 @@ impl Endpoint {
         };
         let first = time("sasl.login.retry.backoff.ms", Duration::from_millis(100))?;
         let most = time("sasl.login.retry.backoff.max.ms", Duration::from_secs(10))?;
+        client.connect_timeout = time("sasl.login.connect.timeout.ms", DEFAULT_TIMEOUT)?;
+        client.read_timeout = time("sasl.login.read.timeout.ms", DEFAULT_TIMEOUT)?;
+
         Ok(Endpoint {
-            port: uri.port_u16().unwrap_or(if is_secure { 443 } else { 80 }),
             target: Secret::new(uri.path_and_query().map_or("/", |target| target.as_str())),
-            authority: uri.authority().and_then(|all| all.as_str().rsplit('@').next()).unwrap_or_default().to_owned(),
-            host,
-            tls,
+            origin,
+            client,
             setting,
             grant,
             scope: scope.filter(|scope| !scope.trim().is_empty()),
-            connect_timeout: time("sasl.login.connect.timeout.ms", DEFAULT_TIMEOUT)?,
-            read_timeout: time("sasl.login.read.timeout.ms", DEFAULT_TIMEOUT)?,
             retry_backoff: Backoff::new(first.as_millis() as i64, most.as_millis() as i64),
             retry_for: most,
         })
@@ -167,10 +162,10 @@ impl Endpoint {
         let deadline = Instant::now() + if retries { self.retry_for } else { Duration::ZERO };
         let mut failures = 0;
         loop {
-            let reason = match self.ask().await {
+            let reason = match self.request_token().await {
                 Ok(token) => return Ok(token),
-                Err(Attempt::Never(reason)) => return Err(SaslFailure::Refused(self.failed(&reason))),
-                Err(Attempt::Later(reason)) => reason,
+                Err(TokenError::Fatal(reason)) => return Err(SaslFailure::Refused(self.failed(&reason))),
+                Err(TokenError::Retriable(reason)) => reason,
             };
             failures += 1;
             let wait = self.retry_backoff.after(failures);
@@ -182,47 +177,16 @@ impl Endpoint {
     }
 
     fn failed(&self, reason: &str) -> String {
-        format!("no OAuth token from {}:{}: {reason} ({})", self.host, self.port, self.setting)
+        format!("no OAuth token from {}:{}: {reason} ({})", self.origin.host, self.origin.port, self.setting)
     }
 
-    async fn ask(&self) -> Result<(Secret, Option<Duration>), Attempt> {
-        let connecting = TcpStream::connect((self.host.as_str(), self.port));
-        let stream = match tokio::time::timeout(self.connect_timeout, connecting).await {
-            Ok(Ok(stream)) => stream,
-            Ok(Err(error)) => return Err(Attempt::Later(error.to_string())),
-            Err(_) => return Err(Attempt::Later("no connection in time (sasl.login.connect.timeout.ms)".to_owned())),
-        };
-        let exchange = async {
-            let Some(tls) = &self.tls else { return self.post(stream).await };
-            match tls.connect(&self.host, stream).await {
-                Ok(stream) => self.post(stream).await,
-                Err(TlsFailure::Refused(reason)) => Err(Attempt::Never(format!("SSL handshake failed: {reason}"))),
-                Err(TlsFailure::Ended(reason)) => Err(Attempt::Later(reason)),
-            }
-        };
-        let in_time = tokio::time::timeout(self.read_timeout, exchange).await;
-        in_time.unwrap_or_else(|_| Err(Attempt::Later("no answer in time (sasl.login.read.timeout.ms)".to_owned())))
-    }
-
-    async fn post<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
-        &self,
-        stream: S,
-    ) -> Result<(Secret, Option<Duration>), Attempt> {
-        let later = |error: hyper::Error| Attempt::Later(error.to_string());
-        let (mut sender, connection) =
-            hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.map_err(later)?;
-        // Ends with the sender.
-        tokio::spawn(async move {
-            if let Err(error) = connection.await {
-                tracing::debug!("the connection to an OAuth server ended: {error}");
-            }
-        });
-
-        let form = self.grant.form().map_err(Attempt::Never)?;
+    async fn request_token(&self) -> Result<(Secret, Option<Duration>), TokenError> {
+        let form = self.grant.form().map_err(TokenError::Fatal)?;
         let scope =
             self.scope.as_ref().map(|scope| format!("&scope={}", form_encoded(scope.trim()))).unwrap_or_default();
+
         let mut request = Request::post(self.target.expose())
-            .header(HOST, &self.authority)
+            .header(HOST, &self.origin.authority)
             .header(ACCEPT, "application/json")
             .header(CACHE_CONTROL, "no-cache")
             .header(CONTENT_TYPE, "application/x-www-form-urlencoded");
@@ -232,17 +196,15 @@ impl Endpoint {
         }
         let request = request
             .body(Full::new(Bytes::from(format!("{form}{scope}"))))
-            .map_err(|error| Attempt::Never(error.to_string()))?;
-        let response = sender.send_request(request).await.map_err(later)?;
-        let status = response.status();
-        let body = Limited::new(response.into_body(), TOKEN_RESPONSE_BYTES_MAX).collect().await;
-        let body = body.map_err(|error| Attempt::Later(error.to_string()))?.to_bytes();
-        read(status, &body)
+            .map_err(|error| TokenError::Fatal(error.to_string()))?;
+
+        let response = self.client.send(&self.origin, request).await?;
+        read(response.status, &response.body)
     }
 }
 
-/// Takes a response apart. Of its text only the fields that explain an error are repeated.
-fn read(status: StatusCode, body: &[u8]) -> Result<(Secret, Option<Duration>), Attempt> {
+/// Parses a response. Of its text only the fields that explain an error are repeated.
+fn read(status: StatusCode, body: &[u8]) -> Result<(Secret, Option<Duration>), TokenError> {
     let body: Value = serde_json::from_slice(body).unwrap_or_default();
     if status != StatusCode::OK && status != StatusCode::CREATED {
         let field = |names: [&str; 2]| names.iter().find_map(|name| body.get(*name)?.as_str()).unwrap_or_default();
@@ -250,11 +212,11 @@ fn read(status: StatusCode, body: &[u8]) -> Result<(Secret, Option<Duration>), A
         let reason = format!("the server answers {status} {{{error} - {description}}}");
         let passes = status.is_server_error() && status != StatusCode::NOT_IMPLEMENTED
             || matches!(status, StatusCode::REQUEST_TIMEOUT | StatusCode::TOO_MANY_REQUESTS);
-        return Err(if passes { Attempt::Later(reason) } else { Attempt::Never(reason) });
+        return Err(if passes { TokenError::Retriable(reason) } else { TokenError::Fatal(reason) });
     }
     let token = |name: &str| body[name].as_str().filter(|token| !token.trim().is_empty());
     let Some(token) = token("access_token").or_else(|| token("id_token")) else {
-        return Err(Attempt::Never(
+        return Err(TokenError::Fatal(
             "The token endpoint response did not contain an access_token or id_token".to_owned(),
         ));
     };
@@ -264,12 +226,7 @@ fn read(status: StatusCode, body: &[u8]) -> Result<(Secret, Option<Duration>), A
 
 /// As `URLEncoder` of Java.
 fn form_encoded(text: &str) -> String {
-    let encode = |byte: u8| match byte {
-        b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'.' | b'-' | b'*' | b'_' => char::from(byte).to_string(),
-        b' ' => "+".to_owned(),
-        other => format!("%{other:02X}"),
-    };
-    text.bytes().map(encode).collect()
+    form_urlencoded::byte_serialize(text.as_bytes()).collect()
 }
 
 #[cfg(test)]

@@ -3,14 +3,15 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use hyper::Method;
+use hyper::{Method, StatusCode};
 use serde_json::Value;
 
 use super::RegistryError;
 use super::authentication::Authentication;
 use crate::Secret;
 use crate::backoff::{Backoff, random_u32};
-use crate::http::{HttpFailure, HttpServer, Response, TIMEOUT};
+use crate::http::HttpServer;
+use crate::http::connection::{HttpFailure, Response, TIMEOUT};
 
 const MEDIA_TYPE: &str = "application/vnd.schemaregistry.v1+json";
 
@@ -52,7 +53,7 @@ impl Servers {
             if !url.contains("://") {
                 return Err("the address of a schema registry begins with http:// or https://".to_owned());
             }
-            all.push(HttpServer::new(url, MEDIA_TYPE, None, property)?.with_timeouts(connect, read));
+            all.push(HttpServer::new(url, MEDIA_TYPE, None, property)?.with_timeouts(connect, read).with_keep_alive());
         }
         if all.is_empty() {
             return Err("the address of the schema registry is empty".to_owned());
@@ -71,10 +72,6 @@ impl Servers {
         })
     }
 
-    pub(super) fn add_header(&mut self, name: &str, value: &str) {
-        self.authentication.headers.push((name.to_owned(), Secret::new(value)));
-    }
-
     /// Makes the next request start at the next server.
     pub(super) fn rotate(&self) {
         self.current.store((self.current.load(Ordering::Relaxed) + 1) % self.all.len(), Ordering::Relaxed);
@@ -85,16 +82,16 @@ impl Servers {
         &self,
         method: &Method,
         path: &str,
-        body: Option<&Value>,
+        body: Option<&str>,
+        headers: &[(String, Secret)],
     ) -> Result<Value, RegistryError> {
-        let body = body.map(Value::to_string);
         let mut retries = 0;
         loop {
             let (first, mut failures) = (self.current.load(Ordering::Relaxed), Vec::new());
             for index in (first..self.all.len()).chain(0..first) {
                 let server = &self.all[index];
-                match self.send(server, method, path, body.as_deref()).await? {
-                    Ok(response) if response.status < 500 && !is_retriable(response.status) => {
+                match self.send(server, method, path, body, headers).await? {
+                    Ok(response) if response.status.as_u16() < 500 && !is_retriable(response.status) => {
                         self.current.store(index, Ordering::Relaxed);
                         return self.parse(server.authority(), &response);
                     }
@@ -104,7 +101,7 @@ impl Servers {
 
             let may_pass = failures.iter().any(|(_, failure)| match failure {
                 Ok(response) => is_retriable(response.status),
-                Err(failure) => failure.is_retriable,
+                Err(failure) => failure.is_retriable(),
             });
             if !may_pass || retries == self.retries_max {
                 return match failures.as_slice() {
@@ -114,7 +111,7 @@ impl Servers {
             }
 
             retries += 1;
-            let requested = failures.iter().filter_map(|(_, failure)| failure.as_ref().ok()?.retry_after).min();
+            let requested = failures.iter().filter_map(|(_, failure)| failure.as_ref().ok()?.retry_after()).min();
             let wait = self.backoff.after(retries).max(requested.unwrap_or_default()).min(self.wait_max);
             tracing::debug!(failures = describe(&failures), ?wait, "request to the schema registry failed; retrying");
             tokio::time::sleep(wait).await;
@@ -129,12 +126,13 @@ impl Servers {
         method: &Method,
         path: &str,
         body: Option<&str>,
+        headers: &[(String, Secret)],
     ) -> Result<Result<Response, HttpFailure>, RegistryError> {
         let once = || async {
             let credentials = self.authentication.credentials().await.map_err(RegistryError::Unreachable)?;
             let authorization = credentials.map(|credentials| ("authorization".to_owned(), credentials.header()));
             let headers: Vec<_> =
-                authorization.into_iter().chain(self.authentication.headers.iter().cloned()).collect();
+                authorization.into_iter().chain(self.authentication.headers.iter().chain(headers).cloned()).collect();
             Ok(server.request(method, path, body, &headers).await)
         };
         match once().await? {
@@ -144,7 +142,7 @@ impl Servers {
     }
 
     fn parse(&self, place: &str, response: &Response) -> Result<Value, RegistryError> {
-        let (status, json) = (response.status, serde_json::from_slice::<Value>(&response.body));
+        let (status, json) = (response.status.as_u16(), serde_json::from_slice::<Value>(&response.body));
         if status < 300 {
             return json.map_err(|_| RegistryError::Response(format!("{place} does not return JSON")));
         }
@@ -160,14 +158,14 @@ impl Servers {
     }
 }
 
-fn is_retriable(status: u16) -> bool {
-    matches!(status, 408 | 429 | 500 | 502..=504)
+fn is_retriable(status: StatusCode) -> bool {
+    matches!(status.as_u16(), 408 | 429 | 500 | 502..=504)
 }
 
 fn describe(failures: &[(&str, Result<Response, HttpFailure>)]) -> String {
     let one = |(place, failure): &(&str, Result<Response, HttpFailure>)| match failure {
-        Ok(response) => format!("{place}: HTTP status {}", response.status),
-        Err(failure) => format!("{place}: {}", failure.reason),
+        Ok(response) => format!("{place}: HTTP status {}", response.status.as_u16()),
+        Err(failure) => format!("{place}: {failure}"),
     };
     failures.iter().map(one).collect::<Vec<_>>().join("; ")
 }

@@ -91,6 +91,35 @@ fn a_server_that_hangs_is_left_after_the_read_timeout() {
 }
 
 #[test]
+fn a_connection_is_reused_until_the_server_closes_it() {
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    // Responds with the number of the connection, and closes it when its third request has arrived.
+    std::thread::spawn(move || {
+        for (number, stream) in listener.incoming().enumerate() {
+            let stream = stream.unwrap();
+            let requests = BufReader::new(&stream).lines().map_while(Result::ok).filter(String::is_empty);
+            for (index, _) in requests.take(3).enumerate() {
+                if index < 2 {
+                    write!(&stream, "HTTP/1.1 200 OK\r\ncontent-length: 1\r\n\r\n{number}").unwrap();
+                }
+            }
+        }
+    });
+
+    let client = client(&url, &[("max.retries", "0")]).unwrap();
+    assert_eq!([(); 3].map(|()| client.get("/x").unwrap()), [0, 0, 1]);
+    assert_eq!(client.request(Method::DELETE, "/x", None).unwrap(), 2);
+}
+
+#[tokio::test]
+async fn a_subject_of_dots_stays_in_the_path() {
+    let mock = Mock::new(&["200 [1]"]);
+    client(&mock.url, &[]).unwrap().versions("..", false).unwrap();
+    assert_eq!(mock.paths(), ["/subjects/../versions?deleted=false"]);
+}
+
+#[test]
 fn redirects_are_followed_and_credentials_stay_with_their_server() {
     let other = Mock::new(&[SCHEMA]);
     let first = Mock::new(&["307 /moved/a?x=1", "308 b", &format!("307 {}/c", other.url)]);

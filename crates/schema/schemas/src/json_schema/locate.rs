@@ -2,6 +2,8 @@
 
 use std::collections::HashMap;
 
+use percent_encoding::percent_decode_str;
+
 use crate::json::Json;
 use crate::limits::recurse;
 
@@ -174,7 +176,7 @@ fn pointed<'a>(json: &'a Json, fragment: &str) -> Option<&'a Json> {
     }
     let mut at = json;
     for (depth, token) in fragment.strip_prefix('/')?.split('/').enumerate() {
-        let token = percent_decoded(token).replace("~1", "/").replace("~0", "~");
+        let token = percent_decode_str(token).decode_utf8_lossy().replace("~1", "/").replace("~0", "~");
         at = match at {
             Json::Object(members) => match members.get(&token) {
                 Some(next) => next,
@@ -187,23 +189,4 @@ fn pointed<'a>(json: &'a Json, fragment: &str) -> Option<&'a Json> {
         };
     }
     Some(at)
-}
-
-fn percent_decoded(text: &str) -> String {
-    let mut bytes = Vec::with_capacity(text.len());
-    let mut rest = text.as_bytes();
-    while let Some((first, tail)) = rest.split_first() {
-        let digits = tail.get(..2).and_then(|digits| std::str::from_utf8(digits).ok());
-        match digits.and_then(|digits| u8::from_str_radix(digits, 16).ok()).filter(|_| *first == b'%') {
-            Some(byte) => {
-                bytes.push(byte);
-                rest = &tail[2..];
-            }
-            None => {
-                bytes.push(*first);
-                rest = tail;
-            }
-        }
-    }
-    String::from_utf8_lossy(&bytes).into_owned()
 }
