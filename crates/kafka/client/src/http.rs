@@ -94,7 +94,8 @@ impl HttpServer {
     /// Asks for a path with its query, or posts a body to it: the status and the body of the answer.
     pub async fn ask(&self, path: &str, body: Option<String>) -> Result<(u16, Bytes), String> {
         let method = if body.is_some() { Method::POST } else { Method::GET };
-        let response = self.request(&method, path, body.as_deref(), &[]).await.map_err(|failure| failure.to_string())?;
+        let response =
+            self.request(&method, path, body.as_deref(), &[]).await.map_err(|failure| failure.to_string())?;
         Ok((response.status.as_u16(), response.body))
     }
 
@@ -130,8 +131,7 @@ impl HttpServer {
 
             let response = self.client.send(&origin, request.map_err(HttpFailure::fatal)?).await?;
             let status = response.status.as_u16();
-            let is_followed =
-                matches!(status, 307 | 308) || matches!(status, 301..=303) && method == Method::GET;
+            let is_followed = matches!(status, 307 | 308) || matches!(status, 301..=303) && method == Method::GET;
             match response.header(LOCATION) {
                 Some(location) if is_followed => (origin, target) = self.redirected(origin, &target, location)?,
                 _ => return Ok(response),
@@ -162,7 +162,10 @@ impl HttpServer {
             let reason = format!("a redirect to another protocol is not followed; use {other}://{authority}");
             return Err(HttpFailure::fatal(reason));
         }
-        Ok((Origin::of(&uri).ok_or_else(invalid)?, uri.path_and_query().map_or("/", |target| target.as_str()).to_owned()))
+        Ok((
+            Origin::of(&uri).ok_or_else(invalid)?,
+            uri.path_and_query().map_or("/", |target| target.as_str()).to_owned(),
+        ))
     }
 }
 

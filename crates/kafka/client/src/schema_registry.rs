@@ -195,7 +195,12 @@ impl RegistryClient {
     pub fn new(urls: &str, property: impl Fn(&str) -> Option<String>) -> Result<RegistryClient, RegistryError> {
         let servers = Servers::new(urls, &property).map_err(RegistryError::Config)?;
         let seconds = rest::number(&property, "missing.id.cache.ttl.sec", 0).map_err(RegistryError::Config)?;
-        Ok(RegistryClient { servers: Arc::new(servers), headers: Vec::new(), unknown: Mutex::default(), unknown_for: Duration::from_secs(seconds.into()) })
+        Ok(RegistryClient {
+            servers: Arc::new(servers),
+            headers: Vec::new(),
+            unknown: Mutex::default(),
+            unknown_for: Duration::from_secs(seconds.into()),
+        })
     }
 
     /// The same client with a header in every request for each `request.header.NAME` among the properties, whatever its

@@ -1,11 +1,10 @@
-//! The few parts of ASN.1 that key stores and certificates are made of, in their distinguished encoding.
+//! The few parts of ASN.1 that key stores are made of, in their distinguished encoding.
 
 /// Bytes that are not what they should be.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct DerError;
 
 pub(crate) const INTEGER: u8 = 0x02;
-pub(crate) const BIT_STRING: u8 = 0x03;
 pub(crate) const OCTET_STRING: u8 = 0x04;
 pub(crate) const OBJECT_ID: u8 = 0x06;
 pub(crate) const SEQUENCE: u8 = 0x30;
@@ -86,11 +85,6 @@ impl<'a> Reader<'a> {
             return Err(DerError);
         }
         Ok(digits.iter().fold(0, |sum, byte| sum << 8 | u32::from(*byte)))
-    }
-
-    /// A bit string of whole bytes.
-    pub(crate) fn bits(&mut self) -> Result<&'a [u8], DerError> {
-        self.value(BIT_STRING)?.content.strip_prefix(&[0]).ok_or(DerError)
     }
 
     /// An octet string, in one part or in several.

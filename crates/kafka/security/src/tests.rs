@@ -127,14 +127,14 @@ fn a_signature_is_verified_by_the_key_of_the_certificate() {
         ("ES256", "client-aes.pem", &ECDSA_P256_SHA256_FIXED as &dyn ::ring::signature::VerificationAlgorithm),
         ("RS256", "rsa-ca.pem", &RSA_PKCS1_2048_8192_SHA256),
     ] {
-        let signature = super::signer::sign(algorithm, &path(name), Some(&Secret::new("keypass")), "", b"text");
-        let key = super::x509::Certificate::parse(&certificate(name)).unwrap().key.to_vec();
+        let signature = crate::signer::sign(algorithm, &path(name), Some(&Secret::new("keypass")), "", b"text");
+        let key = crate::x509::Certificate::parse(&certificate(name)).unwrap().key().to_vec();
         UnparsedPublicKey::new(verification, key).verify(b"text", &signature.unwrap()).unwrap();
     }
 }
 
 fn name_of(der: &[u8]) -> String {
-    crate::x509::common_name(crate::x509::Certificate::parse(der).unwrap().subject).unwrap()
+    crate::x509::Certificate::parse(der).unwrap().common_name().unwrap()
 }
 
 #[test]
@@ -192,7 +192,7 @@ fn settings_that_do_not_fit_are_refused_in_javas_words() {
 }
 
 #[test]
-fn damaged_stores_are_errors() {
+fn damaged_stores_cause_no_panic() {
     let settings = store::StoreSettings { kind: "JKS".to_owned(), location: None, password: None };
     let file = tempfile::NamedTempFile::new().unwrap();
     let location = file.path().to_str().unwrap();
@@ -216,7 +216,7 @@ fn damaged_certificates_are_errors_or_those_of_others() {
     let whole = store::pem_certificates(&Secret::new(&text("broker.pem")), "broker").unwrap().remove(0);
     let look = |der: &[u8]| {
         let certificate = crate::x509::Certificate::parse(der).map_err(|_| "damaged".to_owned())?;
-        crate::x509::common_name(certificate.issuer);
+        certificate.common_name();
         certificate.check_host("localhost")
     };
     look(&whole).unwrap();
@@ -320,6 +320,28 @@ async fn what_is_not_trusted_is_named_with_the_setting() {
             words => assert!(outcome.clone().unwrap_err().contains(words), "{outcome:?}"),
         }
     }
+}
+
+#[test]
+fn a_version_1_certificate_needs_a_valid_signature_and_date() {
+    use rustls::client::danger::ServerCertVerifier as _;
+    use rustls::pki_types::UnixTime;
+
+    let algorithms = ring::default_provider().signature_verification_algorithms;
+    let verifier = crate::verifier::Verifier::new(vec![certificate("ca.pem").into()], algorithms, true);
+    let verify = |der: &[u8], seconds: u64| {
+        let now = UnixTime::since_unix_epoch(std::time::Duration::from_secs(seconds));
+        verifier.verify_server_cert(&der.into(), &[], &"localhost".try_into().unwrap(), &[], now).map(drop)
+    };
+    let mut der = certificate("version-1.pem");
+    let (first, last) = crate::x509::Certificate::parse(&der).unwrap().validity().into_inner();
+
+    assert_eq!((verify(&der, first), verify(&der, last)), (Ok(()), Ok(())));
+    assert_eq!(verify(&der, first - 1), Err(rustls::CertificateError::NotValidYet.into()));
+    assert_eq!(verify(&der, last + 1), Err(rustls::CertificateError::Expired.into()));
+
+    *der.last_mut().unwrap() ^= 1;
+    assert_eq!(verify(&der, first), Err(rustls::CertificateError::UnknownIssuer.into()));
 }
 
 #[test]

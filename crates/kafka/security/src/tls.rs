@@ -355,7 +355,7 @@ fn certified(pair: KeyPair, provider: &CryptoProvider) -> Result<Arc<CertifiedKe
     let key = provider.key_provider.load_private_key(key).map_err(|error| invalid(error.to_string()))?;
     let own = pair.chain.first().and_then(|own| Certificate::parse(own).ok());
     let own = own.ok_or_else(|| invalid("its certificate is damaged".to_owned()))?;
-    if key.public_key().is_some_and(|public| *public != *own.key_info) {
+    if key.public_key().is_some_and(|public| *public != *own.key_info()) {
         return Err(invalid("its certificate is that of another key".to_owned()));
     }
     Ok(Arc::new(CertifiedKey::new(pair.chain.into_iter().map(CertificateDer::from).collect(), key)))
@@ -370,7 +370,7 @@ impl ResolvesClientCert for Keys {
         let usable = || self.0.iter().filter(|key| key.key.choose_scheme(schemes).is_some());
         let is_named = |key: &&Arc<CertifiedKey>| {
             let mut chain = key.cert.iter().filter_map(|der| Certificate::parse(der).ok());
-            chain.any(|certificate| issuers.contains(&certificate.issuer))
+            chain.any(|certificate| certificate.has_issuer_among(issuers))
         };
         // If none fits, send the first, so that the broker's alert gives the reason.
         usable().find(is_named).or_else(|| usable().next()).cloned()

@@ -12,7 +12,7 @@ use rustls::pki_types::{
 use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, DigitallySignedStruct, Error, OtherError, RootCertStore, SignatureScheme};
 
-use crate::x509::{Certificate, common_name};
+use crate::x509::Certificate;
 
 /// The refusal of a certificate, in Java's words.
 #[derive(Debug, thiserror::Error)]
@@ -68,7 +68,7 @@ impl Verifier {
                 self.algorithms.all,
             ),
             Err(error) => match Certificate::parse(own) {
-                Ok(certificate) if certificate.version == 0 => self.verify_version_one(&certificate, now),
+                Ok(certificate) if certificate.is_version_one() => self.verify_version_one(&certificate, now),
                 _ => Err(error),
             },
         }
@@ -80,7 +80,8 @@ impl Verifier {
         let mut chain = vec![leaf];
         chain.extend(others.iter().filter_map(|der| Certificate::parse(der).ok()));
         let trusted = self.trusted.iter().filter_map(|der| Certificate::parse(der).ok());
-        let roots: Vec<_> = trusted.filter(|root| chain.iter().any(|issued| issued.issuer == root.subject)).collect();
+        let roots: Vec<_> =
+            trusted.filter(|root| chain.iter().any(|issued| issued.issuer() == root.subject())).collect();
         if roots.is_empty() {
             return CertificateError::UnknownIssuer.into();
         }
@@ -89,7 +90,7 @@ impl Verifier {
         if format!("{error:?}").contains("CaUsedAsEndEntity") {
             return unsupported(&chain[0], "is that of an authority (CA:TRUE)", "issue it with CA:FALSE");
         }
-        for certificate in chain.iter().filter(|certificate| certificate.issuer != certificate.subject) {
+        for certificate in chain.iter().filter(|certificate| certificate.issuer() != certificate.subject()) {
             if let Some(hash) = certificate.weak_hash() {
                 return unsupported(certificate, &format!("is signed with {hash}"), "issue it with SHA-256");
             }
@@ -100,21 +101,17 @@ impl Verifier {
     /// A certificate of version 1, as `openssl x509 -req` made them for long. It must be signed by a trusted one.
     fn verify_version_one(&self, certificate: &Certificate<'_>, now: UnixTime) -> Result<(), Error> {
         let issuers = self.trusted.iter().filter_map(|der| Certificate::parse(der).ok());
-        let mut issuers = issuers.filter(|issuer| issuer.subject == certificate.issuer);
+        let mut issuers = issuers.filter(|issuer| issuer.subject() == certificate.issuer());
         let signed_by = |issuer: Certificate<'_>| {
-            self.algorithms.all.iter().any(|algorithm| {
-                *algorithm.signature_alg_id() == *certificate.signature_algorithm
-                    && *algorithm.public_key_alg_id() == *issuer.key_algorithm
-                    && algorithm.verify_signature(issuer.key, certificate.signed, certificate.signature).is_ok()
-            })
+            self.algorithms.all.iter().any(|algorithm| certificate.is_signed_by(&issuer, *algorithm))
         };
         if !issuers.any(signed_by) {
             return Err(CertificateError::UnknownIssuer.into());
         }
-        let now = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
-        match certificate.valid {
-            (from, _) if now < from => Err(CertificateError::NotValidYet.into()),
-            (_, until) if now > until => Err(CertificateError::Expired.into()),
+
+        match now.as_secs() {
+            now if now < *certificate.validity().start() => Err(CertificateError::NotValidYet.into()),
+            now if now > *certificate.validity().end() => Err(CertificateError::Expired.into()),
             _ => Ok(()),
         }
     }
@@ -128,8 +125,7 @@ impl Verifier {
     ) -> Result<HandshakeSignatureValid, Error> {
         let of_scheme = self.algorithms.mapping.iter().filter(|(scheme, _)| *scheme == signed.scheme);
         let fits = |algorithm: &&'static dyn SignatureVerificationAlgorithm| {
-            *algorithm.public_key_alg_id() == *certificate.key_algorithm
-                && algorithm.verify_signature(certificate.key, message, signed.signature()).is_ok()
+            certificate.verifies(*algorithm, message, signed.signature())
         };
         if of_scheme.flat_map(|(_, algorithms)| algorithms.iter()).any(fits) {
             Ok(HandshakeSignatureValid::assertion())
@@ -140,7 +136,7 @@ impl Verifier {
 }
 
 fn unsupported(certificate: &Certificate<'_>, fact: &str, remedy: &str) -> Error {
-    let name = common_name(certificate.subject).unwrap_or_default();
+    let name = certificate.common_name().unwrap_or_default();
     Refusal(format!("the certificate CN={name} {fact}, which this client does not accept; {remedy}")).into()
 }
 
@@ -199,7 +195,7 @@ impl ServerCertVerifier for Verifier {
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
         if ParsedCertificate::try_from(own).is_err() {
-            let key = SubjectPublicKeyInfoDer::from(parse(own)?.key_info);
+            let key = SubjectPublicKeyInfoDer::from(parse(own)?.key_info());
             return verify_tls13_signature_with_raw_key(message, &key, signed, &self.algorithms);
         }
         verify_tls13_signature(message, own, signed, &self.algorithms)
