@@ -3,7 +3,6 @@
 use arrow::array::ArrayRef;
 
 use super::arithmetic::Mode;
-use super::codes::write_hex;
 use super::table::Arg::Text;
 use super::table::{Call, Gives, Nulls, Out, Row, each_text, text};
 use crate::{Exception, SparkError};
@@ -19,17 +18,7 @@ pub const TABLE: &[Row] = &[
 fn url_encode(_: &Call<'_>, args: &[ArrayRef]) -> Out {
     let values = text(&args[0])?;
     each_text(args, |row, out| {
-        for byte in values.value(row).bytes() {
-            match byte {
-                b' ' => out.push('+'),
-                b'.' | b'-' | b'*' | b'_' => out.push(char::from(byte)),
-                byte if byte.is_ascii_alphanumeric() => out.push(char::from(byte)),
-                byte => {
-                    out.push('%');
-                    write_hex(out, &[byte]);
-                }
-            }
-        }
+        out.extend(form_urlencoded::byte_serialize(values.value(row).as_bytes()));
         Ok(true)
     })
 }
