@@ -1,6 +1,5 @@
 //! The connectors to files, Delta tables and Kafka, and the connectors `rate` and `noop`.
 
-pub mod csv;
 pub mod delta;
 pub mod files;
 pub mod kafka;

@@ -20,7 +20,7 @@ use super::stats::{self, FloatStats};
 use crate::durable::{self, io_error};
 use crate::formats::files::blocking;
 use crate::formats::files::partitions::{NULL_PARTITION, escaped};
-use crate::formats::files::write::parquet_properties;
+use crate::formats::files::parquet::write::parquet_properties;
 use crate::limits::{DELTA_FILE_BYTES_TARGET, DELTA_PARTITIONS_OPEN_MAX};
 use crate::resolved::BatchStream;
 use crate::{Exception, SparkError};

@@ -13,7 +13,7 @@ use super::files::{NewFiles, Target};
 use super::properties::{self, IN_COMMIT_TIMESTAMPS, IN_COMMIT_TIMESTAMPS_TIMESTAMP, IN_COMMIT_TIMESTAMPS_VERSION};
 use super::rules::{self, Rules};
 use super::{DeltaWrite, change_feed, features, mapping, options, schema};
-use crate::formats::files::write::parquet_compression;
+use crate::formats::files::parquet::write::parquet_compression;
 use crate::{Options, Session, SparkError, types};
 
 /// A table before and after a write.

@@ -1,25 +1,98 @@
 //! Avro files.
 
+use std::path::Path;
 use std::sync::Arc;
 
 use andiron_plan::spec::{DataType as SparkType, StructType};
 use andiron_schemas::avro::DataSchema;
-use arrow::array::{AsArray, RecordBatch, RecordBatchOptions};
+use datafusion::catalog::TableProvider;
+use arrow::array::{ArrayRef, AsArray, RecordBatch, RecordBatchOptions, StructArray};
 use arrow::buffer::Buffer;
 use arrow::datatypes::{DataType, SchemaRef};
 
-use super::legacy_calendar;
+use super::listing::Listing;
+use crate::conf::Conf;
+use crate::connector::Pending;
+use super::{blocking, legacy_calendar};
+use super::format::{Encoder, FileFormat, FileWriter};
+use super::options::{AVRO_READ, AVRO_WRITE, CHOOSING, check};
 use super::paths::FoundFile;
 use super::scan::{Piece, RowReader};
-use crate::avro::{Container, Matching, RecordNames, Schemas, Shape, Step, check_target, parse, spark_type};
+use crate::avro::{Codec, ContainerWriter, avro_type_as, Container, Matching, RecordNames, Schemas, Shape, Step, check_target, parse, spark_type};
 use crate::columns::Column;
 use crate::input::Input;
 use crate::limits::BATCH_ROWS;
-use crate::{Exception, Options, SparkError, types};
+use crate::{Exception, Options, Session, SparkError, types};
+
+/// Avro's object container files.
+#[derive(Debug)]
+pub struct Avro;
+
+impl FileFormat for Avro {
+    fn name(&self) -> &'static str {
+        "avro"
+    }
+
+    fn title(&self) -> &'static str {
+        "Avro"
+    }
+
+    fn table<'a>(&'a self, _session: &'a Session, options: &'a Options, mut listing: Listing) -> Pending<'a, Arc<dyn TableProvider>> {
+        Box::pin(async move {
+check(options, "reading avro", [AVRO_READ, CHOOSING])?;
+let (options, files) = (options.clone(), listing.files.clone());
+let (columns, case_sensitive) = (listing.schema.take(), listing.case_sensitive);
+let reader = blocking(move || AvroFileReader::new(&options, &files, columns, case_sensitive)).await?;
+listing.into_table(&reader.schema(), Arc::new(reader))
+        })
+    }
+
+    fn encoder(&self, conf: &Conf, options: &Options, columns: &StructType) -> Result<Arc<dyn Encoder>, SparkError> {
+options.check("writing avro", AVRO_WRITE)?;
+let setting = conf.get("spark.sql.avro.compression.codec");
+let codec = Codec::of_option(options.get("compression").or(setting.as_deref()))?;
+
+let name = options.get("recordName").unwrap_or("topLevelRecord");
+let namespace = options.get("recordNamespace").unwrap_or("");
+let schema = match options.get("avroSchema") {
+    Some(text) => parse(text)?,
+    None => parse(&avro_type_as(&SparkType::Struct(columns.clone()), false, name, namespace)?)?,
+};
+Ok(Arc::new(AvroEncoder { schema, codec }))
+    }
+}
+
+struct AvroEncoder {
+    schema: Arc<DataSchema>,
+    codec: Codec,
+}
+
+impl Encoder for AvroEncoder {
+    fn extension(&self) -> String {
+        ".avro".to_owned()
+    }
+
+    fn create(&self, path: &Path, _schema: &SchemaRef) -> Result<Box<dyn FileWriter>, SparkError> {
+        Ok(Box::new(AvroWriter(ContainerWriter::create(path, Arc::clone(&self.schema), self.codec)?)))
+    }
+}
+
+struct AvroWriter(ContainerWriter);
+
+impl FileWriter for AvroWriter {
+    fn write(&mut self, batch: &RecordBatch) -> Result<(), SparkError> {
+        let rows: ArrayRef = Arc::new(StructArray::from(batch.clone()));
+        self.0.write(&rows)
+    }
+
+    fn finish(self: Box<Self>) -> Result<(), SparkError> {
+        self.0.finish()
+    }
+}
 
 /// Reads Avro files.
 #[derive(Debug)]
-pub struct AvroFileReader {
+struct AvroFileReader {
     /// The option `avroSchema`.
     wanted: Option<Arc<DataSchema>>,
     matching: Matching,
@@ -38,7 +111,7 @@ fn columns_of(schema: &DataSchema, shape: Shape) -> Result<StructType, SparkErro
 
 impl AvroFileReader {
     /// A reader of these columns, or of those that the first file has.
-    pub fn new(
+    fn new(
         options: &Options,
         files: &[FoundFile],
         own: Option<StructType>,
@@ -57,7 +130,7 @@ impl AvroFileReader {
     }
 
     /// The columns, all of which may be null.
-    pub fn schema(&self) -> SchemaRef {
+    fn schema(&self) -> SchemaRef {
         Arc::clone(&self.schema)
     }
 }

@@ -3,21 +3,91 @@
 use std::sync::Arc;
 
 use andiron_plan::spec::{DataType as SparkType, StructType};
-use arrow::array::{RecordBatch, RecordBatchOptions};
+use datafusion::catalog::TableProvider;
+use arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions, StructArray};
 use arrow::datatypes::{Schema, SchemaRef};
 
 use super::input::{Blocks, TextFormat, lines, read_whole};
-use super::options::only_corrupt_records;
+use super::listing::Listing;
+use crate::conf::Conf;
+use crate::connector::Pending;
+use super::blocking;
+use super::format::{Encoder, FileFormat};
+use super::output::{RowFormatter, line_separator, text_encoder};
+use super::options::{CHOOSING, JSON_READ, JSON_WRITE, check, corrupt_column, only_corrupt_records};
 use super::paths::FoundFile;
 use super::scan::{Piece, RowReader};
-use crate::json::{InferRules, Inference, JsonReadOptions, JsonReader};
+use crate::json::{InferRules, Inference, JsonReadOptions, JsonReader, JsonWriteOptions, JsonWriter};
 use crate::limits::BATCH_ROWS;
-use crate::parse_mode::{ParseMode, sampled};
-use crate::{Options, SparkError, types};
+use crate::parse_mode::{ParseMode, sampled, sampling_ratio};
+use crate::{Options, Session, SparkError, types};
+
+/// JSON lines, or one document in each file.
+#[derive(Debug)]
+pub struct Json;
+
+impl FileFormat for Json {
+    fn name(&self) -> &'static str {
+        "json"
+    }
+
+    fn title(&self) -> &'static str {
+        "JSON"
+    }
+
+    fn table<'a>(&'a self, session: &'a Session, options: &'a Options, mut listing: Listing) -> Pending<'a, Arc<dyn TableProvider>> {
+        Box::pin(async move {
+check(options, "reading json", [JSON_READ, CHOOSING])?;
+let values = value_options(options, &corrupt_column(session.conf()), session.conf().time_settings()?)?;
+let text = TextFormat::parse(options)?;
+
+let columns = match listing.schema.take() {
+    Some(columns) => columns,
+    None => {
+        let rules = InferRules::parse(options, values.clone())?;
+        let multi_line = options.bool("multiLine")?.unwrap_or(false);
+        let ratio = sampling_ratio(options)?;
+        let (files, text) = (listing.files.clone(), text.clone());
+        blocking(move || infer_schema(&files, &rules, &text, multi_line, ratio)).await?
+    }
+};
+
+let reader = JsonFileReader::new(options, values, text, columns)?;
+listing.into_table(&reader.schema(), Arc::new(reader))
+        })
+    }
+
+    fn encoder(&self, conf: &Conf, options: &Options, _columns: &StructType) -> Result<Arc<dyn Encoder>, SparkError> {
+options.check("writing json", JSON_WRITE)?;
+let mut values = JsonWriteOptions::parse(options, conf.time_settings()?)?;
+if options.get("ignoreNullFields").is_none() {
+    values.ignore_null_fields = conf.bool("spark.sql.jsonGenerator.ignoreNullFields", true);
+}
+
+let lines = JsonLines { writer: JsonWriter::new(values), separator: line_separator(options) };
+text_encoder(Arc::new(lines), "json", options)
+    }
+}
+
+struct JsonLines {
+    writer: JsonWriter,
+    separator: String,
+}
+
+impl RowFormatter for JsonLines {
+    fn format_rows(&self, batch: &RecordBatch, text: &mut String) -> Result<(), SparkError> {
+        let rows: ArrayRef = Arc::new(StructArray::from(batch.clone()));
+        for line in self.writer.write(&rows)?.iter().flatten() {
+            text.push_str(line);
+            text.push_str(&self.separator);
+        }
+        Ok(())
+    }
+}
 
 /// Reads JSON files.
 #[derive(Debug)]
-pub struct JsonFileReader {
+struct JsonFileReader {
     options: JsonReadOptions,
     mode: ParseMode,
     multi_line: bool,
@@ -27,7 +97,7 @@ pub struct JsonFileReader {
 }
 
 /// The options of the values, without the mode: files can leave out records, `from_json` cannot.
-pub fn value_options(
+fn value_options(
     options: &Options,
     corrupt_column: &str,
     settings: crate::datetime::TimeSettings,
@@ -41,7 +111,7 @@ pub fn value_options(
 }
 
 /// The columns of files without a given schema.
-pub fn infer_schema(
+fn infer_schema(
     files: &[FoundFile],
     rules: &InferRules,
     text: &TextFormat,
@@ -70,7 +140,7 @@ pub fn infer_schema(
 
 impl JsonFileReader {
     /// A reader for a schema.
-    pub fn new(
+    fn new(
         options: &Options,
         values: JsonReadOptions,
         text: TextFormat,
@@ -86,7 +156,7 @@ impl JsonFileReader {
     }
 
     /// The columns, all of which may be null.
-    pub fn schema(&self) -> SchemaRef {
+    fn schema(&self) -> SchemaRef {
         Arc::clone(&self.schema)
     }
 

@@ -1,6 +1,7 @@
 //! What the formats of files have in common: the options that choose files, the ways to treat rows that do not fit;
 //! and for each format the options that Spark documents.
 
+use crate::conf::Conf;
 use crate::options::OptionUse::{Harmless, Honoured, Only, Refused};
 use crate::options::{OptionTable, OptionUse};
 use crate::{Options, SparkError};
@@ -130,7 +131,12 @@ pub fn only_corrupt_records(format: &str) -> SparkError {
     )
 }
 
-/// One table out of two.
+/// The session's name for the column of corrupt records.
+pub(super) fn corrupt_column(conf: &Conf) -> String {
+    conf.get("spark.sql.columnNameOfCorruptRecord").unwrap_or_else(|| "_corrupt_record".to_owned())
+}
+
+/// Checks options against the union of two tables.
 pub fn check(options: &Options, what: &str, tables: [&OptionTable; 2]) -> Result<(), SparkError> {
     let all: Vec<(&'static str, OptionUse)> = tables.into_iter().flatten().copied().collect();
     options.check(what, &all)

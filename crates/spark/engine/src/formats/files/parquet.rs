@@ -4,6 +4,7 @@ pub(in crate::formats) mod adapter;
 mod binary_text;
 pub(in crate::formats) mod conversion;
 mod merge;
+pub(in crate::formats) mod write;
 
 use std::sync::Arc;
 
@@ -12,7 +13,7 @@ use arrow::datatypes::{Schema, SchemaRef};
 use datafusion::catalog::{Session as PlanSession, TableProvider};
 use datafusion::common::Result as DataFusionResult;
 use datafusion::datasource::TableType;
-use datafusion::datasource::file_format::FileFormat;
+use datafusion::datasource::file_format::FileFormat as _;
 use datafusion::datasource::file_format::parquet::ParquetFormat;
 use datafusion::datasource::listing::PartitionedFile;
 use datafusion::datasource::physical_plan::parquet::CachedParquetFileReaderFactory;
@@ -28,14 +29,58 @@ use object_store::{ObjectMeta, path::Path as ObjectPath};
 
 use self::adapter::ByName;
 use self::binary_text::{BinaryText, Inspecting};
+use super::listing::Listing;
+use crate::conf::Conf;
+use crate::connector::Pending;
+use super::format::{Encoder, FileFormat};
+use super::options::{CHOOSING, PARQUET_READ, check};
 use super::paths::FoundFile;
 use super::scan::{TableFile, may_pass};
 use crate::connector::FileProperty;
 use crate::table_scan::{Planned, table_scan};
-use crate::{Session, SparkError, types};
+use crate::{Options, Session, SparkError, types};
 
 /// Footers that are read at the same time to merge schemas.
 const FOOTERS_AT_ONCE: usize = 32;
+
+/// Apache Parquet.
+#[derive(Debug)]
+pub struct Parquet;
+
+impl FileFormat for Parquet {
+    fn name(&self) -> &'static str {
+        "parquet"
+    }
+
+    fn title(&self) -> &'static str {
+        "Parquet"
+    }
+
+    fn table<'a>(&'a self, session: &'a Session, options: &'a Options, mut listing: Listing) -> Pending<'a, Arc<dyn TableProvider>> {
+        Box::pin(async move {
+check(options, "reading parquet", [PARQUET_READ, CHOOSING])?;
+let merge = options.bool("mergeSchema")?;
+let merge = merge.unwrap_or_else(|| session.conf().bool("spark.sql.parquet.mergeSchema", false));
+let columns = match listing.schema.take() {
+    Some(columns) => columns,
+    None => infer_schema(session, &listing.files, merge).await?,
+};
+
+// A partition column hides a column of its name in the files.
+let columns = types::arrow_schema(&types::nullable_schema(&columns))?;
+let is_partition = |name: &str| listing.partitions.fields.iter().any(|field| field.name.eq_ignore_ascii_case(name));
+let columns: Vec<_> = columns.fields().iter().filter(|field| !is_partition(field.name())).cloned().collect();
+
+let (columns, case_sensitive) = (Schema::new(columns), listing.case_sensitive);
+let (partitions, files) = listing.into_files(&columns)?;
+Ok(Arc::new(ParquetTable::new(&columns, partitions, files, case_sensitive)) as _)
+        })
+    }
+
+    fn encoder(&self, conf: &Conf, options: &Options, columns: &StructType) -> Result<Arc<dyn Encoder>, SparkError> {
+Ok(Arc::new(write::ParquetEncoder::new(conf, options, columns)?))
+    }
+}
 
 /// Parquet files, whose fields are matched with those of the table by name.
 #[derive(Debug)]
@@ -76,7 +121,7 @@ pub async fn infer_schema(session: &Session, files: &[FoundFile], merge: bool) -
 
 impl ParquetTable {
     /// The table whose columns are these, which must be nullable at every depth, and behind them those of the partitions.
-    pub fn new(columns: &Schema, partitions: SchemaRef, files: Vec<TableFile>, case_sensitive: bool) -> Self {
+    fn new(columns: &Schema, partitions: SchemaRef, files: Vec<TableFile>, case_sensitive: bool) -> Self {
         let table = TableSchema::builder(Arc::new(columns.clone()))
             .with_table_partition_cols(partitions.fields().clone())
             .build();

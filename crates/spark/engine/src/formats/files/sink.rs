@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::partitions::unescaped;
 use super::paths::uri;
 use super::write::FolderWriter;
-use super::{Kind, blocking};
+use super::{FileFormat, blocking};
 use crate::checkpoint::local_path;
 use crate::connector::{Batch, MicroBatchSink, Pending, StreamWrite, path_missing};
 use crate::{Exception, Session, SparkError, durable};
@@ -40,10 +40,10 @@ pub(super) struct FileSink {
 }
 
 impl FileSink {
-    pub(super) fn new(kind: Kind, session: &Session, request: &StreamWrite) -> Result<Self, SparkError> {
+    pub(super) fn new(format: &dyn FileFormat, session: &Session, request: &StreamWrite) -> Result<Self, SparkError> {
         let folder = local_path(request.path.as_deref().ok_or_else(path_missing)?)?;
         let writer =
-            FolderWriter::new(kind, session, folder.clone(), request.rows, &request.options, &request.partition_by)?;
+            FolderWriter::new(format, session, folder.clone(), request.rows, &request.options, &request.partition_by)?;
         std::fs::create_dir_all(&folder)?;
         Ok(Self { folder, writer, is_log_synced: false })
     }

@@ -9,6 +9,7 @@ use futures::TryStreamExt;
 
 use super::*;
 use crate::connector::TableWrite;
+use crate::datetime::Zone;
 use crate::print::Printer;
 use crate::{Engine, EngineOptions, Options};
 
@@ -115,10 +116,10 @@ async fn text_is_written_as_spark_writes_it() {
     let mut wrong = Vec::new();
     for case in &cases {
         let Some(query) = case["query"].as_str() else { continue };
-        let kind = Kind::ALL.into_iter().find(|kind| case["format"] == kind.name()).unwrap();
+        let format = case["format"].as_str().unwrap();
         let options = case["options"].as_object().into_iter().flatten();
         let options: Vec<_> = options.map(|(key, value)| (key.as_str(), value.as_str().unwrap())).collect();
-        let seen = save(&session, kind, folder.path(), query, SaveMode::Overwrite, &options, &[]).await.map(|()| {
+        let seen = save(&session, format, folder.path(), query, SaveMode::Overwrite, &options, &[]).await.map(|()| {
             let files =
                 paths::files_of(&[folder.path().to_string_lossy().into_owned()], &Options::default(), Zone::UTC);
             files.unwrap().iter().map(|file| std::fs::read_to_string(&file.path).unwrap()).collect::<String>()
@@ -137,7 +138,7 @@ async fn text_is_written_as_spark_writes_it() {
 
 async fn save(
     session: &Session,
-    format: Kind,
+    format: &str,
     path: &Path,
     query: &str,
     mode: SaveMode,
@@ -152,7 +153,7 @@ async fn save(
     options.set("path", path.to_str().unwrap());
     let rows = session.resolve(&relation).await?;
     let partition_by = by.iter().map(|name| (*name).to_owned()).collect();
-    Files(format).write(session, &rows, &SinkWrite { options, mode, partition_by, table: TableWrite::default() }).await
+    session.connectors().get(format, Capability::Write)?.write(session, &rows, &SinkWrite { options, mode, partition_by, table: TableWrite::default() }).await
 }
 
 const ROWS: &str = "SELECT * FROM VALUES (1, 'x y', date'1400-01-02'), (2, NULL, date'2024-01-31'), (3, 'a/b=c', NULL) AS t(n, word, day)";
@@ -161,11 +162,11 @@ const ROWS: &str = "SELECT * FROM VALUES (1, 'x y', date'1400-01-02'), (2, NULL,
 async fn what_is_written_is_read_back_with_its_partitions() {
     let session = session();
     for (format, options, reads) in [
-        (Kind::Parquet, &[("compression", "gzip")][..], &[][..]),
-        (Kind::Json, &[("compression", "gzip")], &[]),
-        (Kind::Csv, &[("header", "true"), ("compression", "bzip2")], &[("header", "true"), ("inferSchema", "true")]),
+        ("parquet", &[("compression", "gzip")][..], &[][..]),
+        ("json", &[("compression", "gzip")], &[]),
+        ("csv", &[("header", "true"), ("compression", "bzip2")], &[("header", "true"), ("inferSchema", "true")]),
         (
-            Kind::Csv,
+            "csv",
             &[("header", "true"), ("sep", "\t")],
             &[("header", "true"), ("inferSchema", "true"), ("sep", "\t")],
         ),
@@ -174,11 +175,11 @@ async fn what_is_written_is_read_back_with_its_partitions() {
         let path = folder.path().join("t");
         save(&session, format, &path, ROWS, SaveMode::ErrorIfExists, options, &["word"]).await.unwrap();
         assert!(path.join("word=a%2Fb%3Dc").is_dir() && path.join("word=__HIVE_DEFAULT_PARTITION__").is_dir());
-        let day = if format == Kind::Json { "string" } else { "date" };
-        let columns = if format == Kind::Json { format!("day:{day},n:bigint") } else { format!("n:int,day:{day}") };
-        let read = shown(&session, &reading(format.name(), &path, None, reads)).await.unwrap();
+        let day = if format == "json" { "string" } else { "date" };
+        let columns = if format == "json" { format!("day:{day},n:bigint") } else { format!("n:int,day:{day}") };
+        let read = shown(&session, &reading(format, &path, None, reads)).await.unwrap();
         let rows = match format {
-            Kind::Json => "{1400-01-02, 1, x y} {2024-01-31, 2, NULL} {NULL, 3, a/b=c}",
+            "json" => "{1400-01-02, 1, x y} {2024-01-31, 2, NULL} {NULL, 3, a/b=c}",
             _ => "{1, 1400-01-02, x y} {2, 2024-01-31, NULL} {3, NULL, a/b=c}",
         };
         assert_eq!(read, format!("struct<{columns},word:string> {rows}"), "{format:?}");
@@ -187,9 +188,9 @@ async fn what_is_written_is_read_back_with_its_partitions() {
         let one = "SELECT 4 AS n, date'2024-02-01' AS day, 'x y' AS word";
         let dynamic: Vec<_> = options.iter().copied().chain([("partitionOverwriteMode", "dynamic")]).collect();
         save(&session, format, &path, one, SaveMode::Overwrite, &dynamic, &["word"]).await.unwrap();
-        assert_eq!(shown(&session, &reading(format.name(), &path, None, reads)).await.unwrap().matches('{').count(), 3);
+        assert_eq!(shown(&session, &reading(format, &path, None, reads)).await.unwrap().matches('{').count(), 3);
         save(&session, format, &path, one, SaveMode::Overwrite, options, &["word"]).await.unwrap();
-        assert_eq!(shown(&session, &reading(format.name(), &path, None, reads)).await.unwrap().matches('{').count(), 1);
+        assert_eq!(shown(&session, &reading(format, &path, None, reads)).await.unwrap().matches('{').count(), 1);
     }
 }
 
@@ -244,16 +245,16 @@ async fn text_is_lines_or_files() {
         assert_eq!(read, format!("struct<value:string> {}", rows.join(" ")));
     }
     let out = folder.path().join("out");
-    save(&session, Kind::Text, &out, "SELECT 'x' AS a", SaveMode::Append, &[], &[]).await.unwrap();
+    save(&session, "text", &out, "SELECT 'x' AS a", SaveMode::Append, &[], &[]).await.unwrap();
     assert!(shown(&session, &reading("text", &out, None, &[])).await.unwrap().ends_with("{x}"));
-    assert!(save(&session, Kind::Text, &out, "SELECT 1 AS a", SaveMode::Append, &[], &[]).await.is_err());
+    assert!(save(&session, "text", &out, "SELECT 1 AS a", SaveMode::Append, &[], &[]).await.is_err());
 }
 
 #[tokio::test]
 async fn parquet_files_name_the_version_that_spark_looks_for() {
     let session = session();
     let folder = tempfile::tempdir().unwrap();
-    save(&session, Kind::Parquet, folder.path(), ROWS, SaveMode::Append, &[], &[]).await.unwrap();
+    save(&session, "parquet", folder.path(), ROWS, SaveMode::Append, &[], &[]).await.unwrap();
     let files =
         paths::files_of(&[folder.path().to_string_lossy().into_owned()], &Options::default(), Zone::UTC).unwrap();
     let file = std::fs::File::open(&files[0].path).unwrap();

@@ -2,19 +2,94 @@
 
 use std::sync::Arc;
 
-use arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions, StringViewBuilder};
+use andiron_plan::spec::StructType;
+use arrow::compute::cast;
+use datafusion::catalog::TableProvider;
+use arrow::array::{ArrayRef, AsArray, RecordBatch, RecordBatchOptions, StringViewBuilder};
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 
 use super::input::{Blocks, TextFormat, lines, read_whole};
-use super::options::{CHOOSING, TEXT_READ, check};
+use super::options::{CHOOSING, TEXT_READ, TEXT_WRITE, check};
 use super::paths::FoundFile;
 use super::scan::{Piece, RowReader};
 use crate::limits::{BATCH_BYTES, BATCH_ROWS};
-use crate::{Options, SparkError};
+use super::listing::Listing;
+use crate::conf::Conf;
+use crate::connector::Pending;
+use super::format::{Encoder, FileFormat};
+use super::output::{RowFormatter, line_separator, text_encoder};
+use crate::{Exception, Options, Session, SparkError};
+
+/// One column of strings.
+#[derive(Debug)]
+pub struct Text;
+
+impl FileFormat for Text {
+    fn name(&self) -> &'static str {
+        "text"
+    }
+
+    fn title(&self) -> &'static str {
+        "Text"
+    }
+
+    fn has_fixed_schema(&self) -> bool {
+ true
+ }
+
+    fn table<'a>(&'a self, _session: &'a Session, options: &'a Options, listing: Listing) -> Pending<'a, Arc<dyn TableProvider>> {
+        Box::pin(async move {
+let first = listing.schema.as_ref().and_then(|schema| schema.fields.first());
+let reader = TextReader::new(options, first.map_or("value", |field| &field.name))?;
+listing.into_table(&reader.schema(), Arc::new(reader))
+        })
+    }
+
+    fn encoder(&self, _conf: &Conf, options: &Options, columns: &StructType) -> Result<Arc<dyn Encoder>, SparkError> {
+options.check("writing text", TEXT_WRITE)?;
+                let [column] = columns.fields.as_slice() else {
+                    return Err(SparkError::plain(
+                        Exception::Analysis,
+                        format!(
+                            "Text data source supports only a single column, and you have {} columns.",
+                            columns.fields.len()
+                        ),
+                    ));
+                };
+                if column.data_type != andiron_plan::spec::DataType::String {
+                    return Err(SparkError::analysis(
+                        "UNSUPPORTED_DATA_TYPE_FOR_DATASOURCE",
+                        "0A000",
+                        format!(
+                            "The Text datasource doesn't support the column `{}` of the type \"{}\".",
+                            column.name,
+                            andiron_plan::types::sql_string(&column.data_type)
+                        ),
+                    ));
+                }
+
+text_encoder(Arc::new(Lines { separator: line_separator(options) }), "txt", options)
+    }
+}
+
+struct Lines {
+    separator: String,
+}
+
+impl RowFormatter for Lines {
+    fn format_rows(&self, batch: &RecordBatch, text: &mut String) -> Result<(), SparkError> {
+        let lines = cast(batch.column(0), &DataType::Utf8View)?;
+        for line in lines.as_string_view() {
+            text.push_str(line.unwrap_or_default());
+            text.push_str(&self.separator);
+        }
+        Ok(())
+    }
+}
 
 /// Reads files as text.
 #[derive(Debug)]
-pub struct TextReader {
+struct TextReader {
     text: TextFormat,
     whole: bool,
     schema: SchemaRef,
@@ -22,7 +97,7 @@ pub struct TextReader {
 
 impl TextReader {
     /// A reader whose one column has this name.
-    pub fn new(options: &Options, name: &str) -> Result<Self, SparkError> {
+    fn new(options: &Options, name: &str) -> Result<Self, SparkError> {
         check(options, "reading text", [TEXT_READ, CHOOSING])?;
         Ok(Self {
             text: TextFormat::parse(options)?,
@@ -32,7 +107,7 @@ impl TextReader {
     }
 
     /// The one column.
-    pub fn schema(&self) -> SchemaRef {
+    fn schema(&self) -> SchemaRef {
         Arc::clone(&self.schema)
     }
 

@@ -9,23 +9,81 @@ use std::sync::Arc;
 use andiron_plan::spec::{DataType as SparkType, StructField, StructType};
 use arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions, StringViewBuilder};
 use arrow::compute::filter_record_batch;
-use arrow::datatypes::SchemaRef;
+use datafusion::catalog::TableProvider;
+use arrow::datatypes::{Schema, SchemaRef};
 
-use super::files::input::{Blocks, TextFormat, lines, read_whole};
-use super::files::options::only_corrupt_records;
-use super::files::paths::FoundFile;
-use super::files::scan::{Piece, RowReader};
+use super::input::{Blocks, TextFormat, lines, read_whole};
+use super::listing::Listing;
+use crate::conf::Conf;
+use crate::connector::Pending;
+use super::blocking;
+use super::format::{Encoder, FileFormat};
+use super::output::{RowFormatter, text_encoder};
+use super::options::{CHOOSING, corrupt_column, only_corrupt_records};
+use crate::csv::{CsvWriteOptions, CsvWriter};
+use super::paths::FoundFile;
+use super::scan::{Piece, RowReader};
 use crate::csv::columns::Column;
 use crate::csv::infer::Guess;
 use crate::csv::options::CsvReadOptions;
 use crate::csv::record::{Cell, RecordEnd, Records, Refused, with_signs};
 use crate::limits::{BATCH_BYTES, BATCH_ROWS};
 use crate::parse_mode::{ParseMode, malformed, sampled};
-use crate::{Exception, SparkError, types};
+use crate::{Exception, Options, Session, SparkError, types};
+
+/// Delimited values.
+#[derive(Debug)]
+pub struct Csv;
+
+impl FileFormat for Csv {
+    fn name(&self) -> &'static str {
+        "csv"
+    }
+
+    fn title(&self) -> &'static str {
+        "CSV"
+    }
+
+    fn table<'a>(&'a self, session: &'a Session, options: &'a Options, mut listing: Listing) -> Pending<'a, Arc<dyn TableProvider>> {
+        Box::pin(async move {
+let (conf, case_sensitive) = (session.conf(), listing.case_sensitive);
+let parsed = CsvReadOptions::parse(options, &corrupt_column(conf), conf.time_settings()?)?;
+options.check("reading csv", CHOOSING)?;
+let text = TextFormat::parse(options)?;
+
+let columns = match listing.schema.take() {
+    Some(columns) => columns,
+    None => {
+        let (files, parsed, text) = (listing.files.clone(), parsed.clone(), text.clone());
+        blocking(move || infer_schema(&files, &parsed, &text, case_sensitive)).await?
+    }
+};
+
+let reader = CsvReader::new(parsed, text, columns, case_sensitive)?;
+listing.into_table(&reader.schema(), Arc::new(reader))
+        })
+    }
+
+    fn encoder(&self, conf: &Conf, options: &Options, columns: &StructType) -> Result<Arc<dyn Encoder>, SparkError> {
+let writer = CsvWriter::new(CsvWriteOptions::parse(options, conf.time_settings()?)?, columns)?;
+text_encoder(Arc::new(writer), "csv", options)
+    }
+}
+
+impl RowFormatter for CsvWriter {
+    fn format_header(&self, schema: &Schema, text: &mut String) {
+        let names: Vec<&str> = schema.fields().iter().map(|field| field.name().as_str()).collect();
+        self.write_header(&names, text);
+    }
+
+    fn format_rows(&self, batch: &RecordBatch, text: &mut String) -> Result<(), SparkError> {
+        self.write(batch, text)
+    }
+}
 
 /// How one table's CSV files are read.
 #[derive(Debug)]
-pub struct CsvReader {
+struct CsvReader {
     options: CsvReadOptions,
     text: TextFormat,
     /// The files' columns, the one for corrupt records among them.
@@ -38,12 +96,12 @@ pub struct CsvReader {
 
 impl CsvReader {
     /// The columns, all of which may be null.
-    pub fn schema(&self) -> SchemaRef {
+    fn schema(&self) -> SchemaRef {
         Arc::clone(&self.schema)
     }
 
     /// A reader for a schema.
-    pub fn new(
+    fn new(
         options: CsvReadOptions,
         text: TextFormat,
         fields: StructType,
@@ -143,13 +201,13 @@ fn for_each_record(
 
 fn record_end(text: &str, format: &TextFormat) -> RecordEnd {
     match &format.line_end {
-        super::files::input::LineEnd::Only(end) => RecordEnd::Separator(end[0], end.get(1).copied()),
-        super::files::input::LineEnd::Any => RecordEnd::detect(text),
+        super::input::LineEnd::Only(end) => RecordEnd::Separator(end[0], end.get(1).copied()),
+        super::input::LineEnd::Any => RecordEnd::detect(text),
     }
 }
 
 /// The columns of files without a given schema: names by the first record, types by the values if they are asked for.
-pub fn infer_schema(
+fn infer_schema(
     files: &[FoundFile],
     options: &CsvReadOptions,
     format: &TextFormat,

@@ -1,0 +1,104 @@
+//! Writes Parquet files.
+
+use std::fs::File;
+use std::path::Path;
+use std::sync::Arc;
+
+use andiron_plan::spec::StructType;
+use arrow::array::RecordBatch;
+use arrow::datatypes::{Schema, SchemaRef};
+use parquet::arrow::arrow_writer::ArrowWriterOptions;
+use parquet::arrow::{ArrowSchemaConverter, ArrowWriter};
+use parquet::basic::{Compression as ParquetCompression, Type};
+use parquet::errors::ParquetError;
+use parquet::file::metadata::KeyValue;
+use parquet::file::properties::{EnabledStatistics, WriterProperties, WriterPropertiesBuilder};
+
+use crate::conf::Conf;
+use crate::formats::files::format::{Encoder, FileWriter};
+use crate::formats::files::options::PARQUET_WRITE;
+use crate::limits::PARQUET_GROUP_BYTES_MAX;
+use crate::{Exception, Options, SparkError, types};
+
+/// The properties of every Parquet file. Without a Spark version in the metadata, Spark assumes the hybrid calendar for
+/// dates before 1582 and timestamps before 1900, and refuses them.
+///
+/// Floating-point columns have no statistics: Parquet's leave out NaN, which Spark sorts above every number, so readers
+/// would skip matching rows.
+pub fn parquet_properties(schema: &Schema) -> Result<WriterPropertiesBuilder, SparkError> {
+    let version = KeyValue::new("org.apache.spark.version".to_owned(), "3.5.0".to_owned());
+    let properties = WriterProperties::builder().set_key_value_metadata(Some(vec![version]));
+    let stored = ArrowSchemaConverter::new().convert(schema).map_err(|e| parquet_failed(&e))?;
+    let floats = stored.columns().iter().filter(|column| matches!(column.physical_type(), Type::FLOAT | Type::DOUBLE));
+    Ok(floats.fold(properties, |properties, column| {
+        properties.set_column_statistics_enabled(column.path().clone(), EnabledStatistics::None)
+    }))
+}
+
+/// Parquet's compression by Spark's name, and its part of the file extension.
+pub fn parquet_compression(name: Option<&str>) -> Result<(ParquetCompression, &'static str), SparkError> {
+    Ok(match name.map(str::to_ascii_lowercase).as_deref() {
+        None | Some("snappy") => (ParquetCompression::SNAPPY, ".snappy"),
+        Some("zstd") => (ParquetCompression::ZSTD(parquet::basic::ZstdLevel::default()), ".zstd"),
+        Some("gzip") => (ParquetCompression::GZIP(parquet::basic::GzipLevel::default()), ".gz"),
+        Some("brotli") => (ParquetCompression::BROTLI(parquet::basic::BrotliLevel::default()), ".br"),
+        Some("lz4") => (ParquetCompression::LZ4, ".lz4hadoop"),
+        Some("lz4_raw" | "lz4raw") => (ParquetCompression::LZ4_RAW, ".lz4raw"),
+        Some("none" | "uncompressed") => (ParquetCompression::UNCOMPRESSED, ""),
+        Some(other) => {
+            return Err(SparkError::illegal_argument(format!(
+                "Codec [{other}] is not available. Available codecs are brotli, uncompressed, lzo, snappy, none, zstd, lz4, gzip, lz4_raw."
+            )));
+        }
+    })
+}
+
+fn parquet_failed(error: &ParquetError) -> SparkError {
+    SparkError::plain(Exception::Spark, error.to_string())
+}
+
+pub(super) struct ParquetEncoder {
+    options: ArrowWriterOptions,
+    compression_extension: &'static str,
+}
+
+impl ParquetEncoder {
+    pub(super) fn new(conf: &Conf, options: &Options, columns: &StructType) -> Result<Self, SparkError> {
+        options.check("writing parquet", PARQUET_WRITE)?;
+        let setting = conf.get("spark.sql.parquet.compression.codec");
+        let (compression, compression_extension) = parquet_compression(options.get("compression").or(setting.as_deref()))?;
+
+        let schema = types::arrow_schema(columns)?;
+        let properties = parquet_properties(&schema)?.set_compression(compression).build();
+        let options = ArrowWriterOptions::new().with_properties(properties).with_skip_arrow_metadata(true);
+        Ok(Self { options, compression_extension })
+    }
+}
+
+impl Encoder for ParquetEncoder {
+    fn extension(&self) -> String {
+        format!("{}.parquet", self.compression_extension)
+    }
+
+    fn create(&self, path: &Path, schema: &SchemaRef) -> Result<Box<dyn FileWriter>, SparkError> {
+        let writer = ArrowWriter::try_new_with_options(File::create(path)?, Arc::clone(schema), self.options.clone());
+        Ok(Box::new(ParquetWriter(writer.map_err(|e| parquet_failed(&e))?)))
+    }
+}
+
+struct ParquetWriter(ArrowWriter<File>);
+
+impl FileWriter for ParquetWriter {
+    fn write(&mut self, batch: &RecordBatch) -> Result<(), SparkError> {
+        self.0.write(batch).map_err(|e| parquet_failed(&e))?;
+        // A full row group of large rows would not fit into memory.
+        if self.0.memory_size() > PARQUET_GROUP_BYTES_MAX {
+            self.0.flush().map_err(|e| parquet_failed(&e))?;
+        }
+        Ok(())
+    }
+
+    fn finish(self: Box<Self>) -> Result<(), SparkError> {
+        self.0.close().map(drop).map_err(|e| parquet_failed(&e))
+    }
+}
