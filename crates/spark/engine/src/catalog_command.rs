@@ -7,6 +7,7 @@ use andiron_plan::spec::{
 use andiron_plan::sql::name_parts;
 use andiron_plan::types::{schema_from_text, simple_string};
 
+use crate::store::Location;
 use crate::table_command::{self, matches, read, text};
 use crate::tables::{self, CATALOG, DEFAULT_DATABASE};
 use crate::views::{self, GLOBAL_DATABASE};
@@ -206,8 +207,7 @@ fn listed(
 }
 
 fn database_row(session: &Session, name: &str) -> Vec<Expr> {
-    let folder = databases::folder(session, name);
-    let location = format!("file:{}", std::path::absolute(&folder).unwrap_or(folder).display());
+    let location = Location::from(databases::folder(session, name)).absolute().to_string();
     vec![
         text(name),
         text(CATALOG),

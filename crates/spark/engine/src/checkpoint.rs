@@ -7,29 +7,14 @@ use std::path::{Path, PathBuf};
 use andiron_streaming::checkpoint::{CommitMetadata, Metadata, OffsetSeq};
 use andiron_streaming::recovery::CheckpointState;
 
-use crate::durable::{self, io_error};
-use crate::formats::files::blocking;
+use crate::store::blocking;
+use crate::store::durable::{self, io_error};
 use crate::{Exception, SparkError};
 
 /// A query's checkpoint directory.
 #[derive(Debug, Clone)]
 pub struct CheckpointStore {
     root: PathBuf,
-}
-
-/// A folder or file as users name it: a path or a `file:` URL.
-pub(crate) fn local_path(text: &str) -> Result<PathBuf, SparkError> {
-    let path = match text.split_once(':') {
-        Some(("file", rest)) => match rest.strip_prefix("//") {
-            Some(rest) => &rest[rest.find('/').unwrap_or(0)..],
-            None => rest,
-        },
-        Some((scheme, rest)) if rest.starts_with("//") => {
-            return Err(SparkError::unsupported(format!("a checkpoint or output under {scheme}://")));
-        }
-        _ => text,
-    };
-    std::path::absolute(path).map_err(SparkError::from)
 }
 
 /// A file of a checkpoint whose text is not what it should be.

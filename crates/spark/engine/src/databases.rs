@@ -2,8 +2,9 @@
 
 use std::path::PathBuf;
 
+use crate::store::durable;
 use crate::tables::{self, CATALOG, DEFAULT_DATABASE};
-use crate::{Exception, Session, SparkError, durable, views};
+use crate::{Exception, Session, SparkError, views};
 
 /// The name of a database without its catalog, in lower case.
 fn own_name(name: &[String]) -> String {

@@ -9,7 +9,6 @@ mod command;
 pub mod connector;
 mod connectors;
 mod databases;
-mod durable;
 pub mod engine;
 pub mod formats;
 #[cfg(test)]
@@ -21,6 +20,7 @@ pub mod resolved;
 pub mod session;
 pub mod show;
 mod sink;
+mod store;
 mod table_command;
 pub mod tables;
 #[cfg(test)]

@@ -19,6 +19,7 @@ use crate::query::QueryManager;
 use crate::registry::RegistryClients;
 use crate::resolved::{BatchStream, Resolved, streaming_must_be_started};
 use crate::result_limit::with_result_limit;
+use crate::store::Location;
 use crate::{Engine, SparkError, resolve, show, types};
 
 /// A client's session.
@@ -170,8 +171,8 @@ impl Session {
 
     /// Where a table without a path lives.
     pub fn table_path(&self, name: &str) -> String {
-        let folder = self.conf.get("spark.sql.warehouse.dir").map(|dir| dir.trim_start_matches("file:").to_owned());
-        let folder = folder.map_or_else(|| self.engine.options().warehouse_dir.clone(), std::path::PathBuf::from);
+        let folder = self.conf.get("spark.sql.warehouse.dir").map(|dir| Location::parse_catalog(&dir).into_path());
+        let folder = folder.unwrap_or_else(|| self.engine.options().warehouse_dir.clone());
         folder.join(name.to_lowercase()).to_string_lossy().into_owned()
     }
 

@@ -10,8 +10,9 @@ use crate::connector::{
     Capability, Connector, Replaced, SinkWrite, TableDetails, TableFormat, TableWrite, TargetTable,
 };
 use crate::connectors::DEFAULT_PROVIDER;
+use crate::store::{Location, durable};
 use crate::tables::{self, TableEntry};
-use crate::{CommandOutcome, Options, Session, SparkError, bindings, durable, views};
+use crate::{CommandOutcome, Options, Session, SparkError, bindings, views};
 
 /// A format and a path where a table's name is expected: ``delta.`/path` ``.
 pub(crate) fn as_path(session: &Session, name: &[String]) -> Option<(String, String)> {
@@ -182,7 +183,7 @@ async fn create_files(
     if schema.fields.iter().any(|field| !field.nullable) {
         return Err(SparkError::unsupported(format!("NOT NULL in a table of the format {}", entry.provider)));
     }
-    durable::create_directory(entry.location.trim_start_matches("file:").as_ref())?;
+    durable::create_directory(Location::parse_catalog(&entry.location).path())?;
     Ok(text(&schema))
 }
 
@@ -553,7 +554,7 @@ pub(crate) async fn describe(
         if let Some(comment) = comment {
             rows.push(row("Comment", &comment, Some("")));
         }
-        rows.push(row("Location", &format!("file:{}", entry.location.trim_start_matches("file:")), Some("")));
+        rows.push(row("Location", &Location::parse_catalog(&entry.location).to_string(), Some("")));
         rows.push(row("Provider", &entry.provider, Some("")));
         if !properties.is_empty() {
             let shown: Vec<String> = properties.iter().map(|(key, value)| format!("{key}={value}")).collect();

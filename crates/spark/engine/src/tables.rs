@@ -8,7 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::connector::{Connector, TableFormat};
 use crate::formats::files::partitions::{escaped, unescaped};
-use crate::{Exception, Session, SparkError, databases, durable};
+use crate::store::durable;
+use crate::{Exception, Session, SparkError, databases};
 
 /// The folder of a warehouse that holds what is known of tables; listings of tables leave out names that begin like this.
 const KNOWN: &str = "_andiron_tables";

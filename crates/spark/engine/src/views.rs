@@ -12,8 +12,9 @@ use serde::{Deserialize, Serialize};
 use crate::catalog::view_exists;
 use crate::conf::Settings;
 use crate::error::quote_name;
+use crate::store::durable;
 use crate::tables::{self, CATALOG};
-use crate::{Exception, Resolved, Session, SparkError, databases, durable, resolve};
+use crate::{Exception, Resolved, Session, SparkError, databases, resolve};
 
 /// The database of the temporary views that all sessions see.
 pub(crate) const GLOBAL_DATABASE: &str = "global_temp";

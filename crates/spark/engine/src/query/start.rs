@@ -13,8 +13,9 @@ use super::driver::{Driver, PlannedSource};
 use super::handle::StreamingQuery;
 use super::now_ms;
 use super::progress::ProgressReporter;
-use crate::checkpoint::{CheckpointStore, local_path};
+use crate::checkpoint::CheckpointStore;
 use crate::connector::{Capability, Connector};
+use crate::store::Location;
 use crate::{Exception, Resolved, Session, SparkError, sink};
 
 /// A query that runs.
@@ -150,11 +151,11 @@ fn checkpoint_place(
     name: Option<&str>,
 ) -> Result<CheckpointLocation, SparkError> {
     if let Some(given) = start.option("checkpointLocation").filter(|l| !l.is_empty()) {
-        return Ok(CheckpointLocation::Configured(local_path(given)?));
+        return Ok(CheckpointLocation::Configured(Location::parse_streaming(given)?.into_path()));
     }
     if let Some(root) = session.conf().get("spark.sql.streaming.checkpointLocation") {
         let folder = name.map_or_else(|| uuid::Uuid::new_v4().to_string(), str::to_owned);
-        return Ok(CheckpointLocation::Configured(local_path(&root)?.join(folder)));
+        return Ok(CheckpointLocation::Configured(Location::parse_streaming(&root)?.join(folder).into_path()));
     }
     if connector.has(Capability::TemporaryCheckpoint) {
         return Ok(CheckpointLocation::Temporary(

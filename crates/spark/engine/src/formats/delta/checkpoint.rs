@@ -11,7 +11,7 @@ use super::commit::TableState;
 use super::failed;
 use super::properties::{DELETED_FILE_RETENTION, Properties, TRANSACTION_RETENTION};
 use crate::SparkError;
-use crate::formats::files::blocking;
+use crate::store::blocking;
 
 const DAY_MS: i64 = 86_400_000;
 

@@ -17,12 +17,12 @@ use super::assign::assigned;
 use super::partition_values::{PartitionText, partition_texts};
 use super::rules::Rules;
 use super::stats::{self, FloatStats};
-use crate::durable::{self, io_error};
-use crate::formats::files::blocking;
-use crate::formats::files::partitions::{NULL_PARTITION, escaped};
 use crate::formats::files::parquet::write::parquet_properties;
+use crate::formats::files::partitions::{NULL_PARTITION, escaped};
 use crate::limits::{DELTA_FILE_BYTES_TARGET, DELTA_PARTITIONS_OPEN_MAX};
 use crate::resolved::BatchStream;
+use crate::store::blocking;
+use crate::store::durable::{self, io_error};
 use crate::{Exception, SparkError};
 
 /// Where files go and what they hold.

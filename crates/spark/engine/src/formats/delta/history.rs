@@ -10,8 +10,8 @@ use super::commit::TableState;
 use super::properties::{IN_COMMIT_TIMESTAMPS, IN_COMMIT_TIMESTAMPS_VERSION, Properties};
 use super::{features, log};
 use crate::datetime::{Zone, parse_timestamp, write_local_timestamp};
-use crate::durable::io_error;
-use crate::formats::files::{blocking, paths};
+use crate::store::durable::io_error;
+use crate::store::{Location, blocking};
 use crate::{Exception, Options, Session, SparkError};
 
 /// The version that a read asks for.
@@ -59,7 +59,7 @@ impl TimeTravel {
     fn of_path<'p>(session: &Session, path: &'p str) -> Result<Option<(&'p str, Self)>, SparkError> {
         let Some((table, suffix)) = path.rsplit_once('@') else { return Ok(None) };
         let is_enabled = session.conf().bool("spark.databricks.delta.timeTravel.resolveOnIdentifier.enabled", true);
-        if !is_enabled || Path::new(paths::local(path)?).exists() {
+        if !is_enabled || Location::parse(path)?.path().exists() {
             return Ok(None);
         }
         let is_number = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());

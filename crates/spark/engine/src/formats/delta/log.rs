@@ -13,9 +13,9 @@ use serde_json::Value;
 use super::failed;
 use super::store::LogFileStore;
 use crate::SparkError;
-use crate::durable::io_error;
-use crate::formats::files::{blocking, paths};
 use crate::limits::DELTA_DAMAGED_CHECKPOINTS_MAX;
+use crate::store::durable::io_error;
+use crate::store::{Location, blocking};
 
 const VERSION_DIGITS: usize = 20;
 
@@ -121,7 +121,7 @@ pub(super) fn unloaded(path: &str) -> Result<DeltaTable, SparkError> {
 }
 
 fn with_store(path: &str, store: LogFileStore) -> Result<DeltaTable, SparkError> {
-    let absolute = std::path::absolute(paths::local(path)?)?;
+    let absolute = std::path::absolute(Location::parse(path)?.path())?;
     let url = ensure_table_uri(absolute.to_string_lossy()).map_err(failed)?;
     let config = StorageConfig::default();
     let files = config.decorate_store(Arc::new(LocalFileSystem::new()), &url).map_err(failed)?;
@@ -130,7 +130,7 @@ fn with_store(path: &str, store: LogFileStore) -> Result<DeltaTable, SparkError>
 
 /// The newest version of the table at a path; none if there is no table.
 pub(super) async fn open(path: &str) -> Result<Option<DeltaTable>, SparkError> {
-    if Path::new(paths::local(path)?).is_dir() { load(path, None).await } else { Ok(None) }
+    if Location::parse(path)?.path().is_dir() { load(path, None).await } else { Ok(None) }
 }
 
 /// A version of a table.

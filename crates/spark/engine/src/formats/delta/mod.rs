@@ -48,12 +48,12 @@ pub use self::assign::Assignment;
 use self::history::TimeTravel;
 use self::log::open;
 pub use self::reads::track_reads;
-use super::files::paths::local;
 use crate::connector::{
     Capability, Connector, FileProperty, MicroBatchSink, Pending, Replaced, SinkWrite, SourceRead, StreamWrite,
     TableFormat, TableWrite, path_missing,
 };
 use crate::resolved::BatchStream;
+use crate::store::Location;
 use crate::{Exception, Options, Resolved, Session, SparkError};
 
 /// The connector's name.
@@ -169,7 +169,7 @@ impl Connector for Delta {
             let [path] = paths.as_slice() else { return Err(path_missing()) };
 
             let (path, travel) = TimeTravel::of(session, path, &read.options)?;
-            let exists = std::path::Path::new(local(path)?).exists();
+            let exists = Location::parse(path)?.path().exists();
             let missing = || if exists { not_a_table(path) } else { SparkError::path_not_found(path) };
             let table = open(path).await?.ok_or_else(missing)?;
             if read.options.bool("readChangeFeed")?.or(read.options.bool("readChangeData")?) == Some(true) {

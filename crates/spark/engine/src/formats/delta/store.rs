@@ -25,8 +25,8 @@ use object_store::{
 use uuid::Uuid;
 
 use super::log::{self, LogFile};
-use crate::formats::files::blocking;
-use crate::{SparkError, durable};
+use crate::SparkError;
+use crate::store::{blocking, durable};
 
 #[derive(Debug)]
 pub(super) struct LogFileStore {

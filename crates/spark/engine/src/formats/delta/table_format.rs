@@ -15,7 +15,7 @@ use super::{Delta, dml, insert, merge, not_a_table, properties, scan, schema, up
 use crate::connector::{
     Connector, Pending, RowCounts, SinkWrite, SourceRead, TableDetails, TableFormat, TargetTable, path_missing,
 };
-use crate::formats::files::paths::local;
+use crate::store::Location;
 use crate::{Resolved, Session, SparkError};
 
 impl TableFormat for Delta {
@@ -85,7 +85,7 @@ impl TableFormat for Delta {
     }
 
     fn fingerprint(&self, path: &str) -> Option<u64> {
-        let log = Path::new(local(path).ok()?).join("_delta_log");
+        let log = Location::parse(path).ok()?.path().join("_delta_log");
         let files = std::fs::read_dir(&log).ok()?.flatten().map(|file| file.file_name());
         let newest = files.filter(|name| name.to_str().is_some_and(is_commit)).max()?;
         let file = log.join(&newest).metadata().ok()?;

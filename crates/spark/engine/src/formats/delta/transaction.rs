@@ -24,9 +24,9 @@ use super::properties::{
 };
 use super::reads::{self, Predicate, Read, ReadFiles};
 use super::{Txn, checkpoint, features, log, options, replace};
-use crate::durable::{self, StagedFile};
 use crate::limits::DELTA_COMMIT_BACKOFF_MS_MAX;
 use crate::query::now_ms;
+use crate::store::durable::{self, StagedFile};
 use crate::{Exception, Session, SparkError};
 
 /// What a commit does to the files of a table.

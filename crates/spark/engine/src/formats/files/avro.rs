@@ -5,23 +5,27 @@ use std::sync::Arc;
 
 use andiron_plan::spec::{DataType as SparkType, StructType};
 use andiron_schemas::avro::DataSchema;
-use datafusion::catalog::TableProvider;
 use arrow::array::{ArrayRef, AsArray, RecordBatch, RecordBatchOptions, StructArray};
 use arrow::buffer::Buffer;
 use arrow::datatypes::{DataType, SchemaRef};
+use datafusion::catalog::TableProvider;
 
-use super::listing::Listing;
-use crate::conf::Conf;
-use crate::connector::Pending;
-use super::{blocking, legacy_calendar};
 use super::format::{Encoder, FileFormat, FileWriter};
+use super::legacy_calendar;
+use super::listing::Listing;
 use super::options::{AVRO_READ, AVRO_WRITE, CHOOSING, check};
 use super::paths::FoundFile;
 use super::scan::{Piece, RowReader};
-use crate::avro::{Codec, ContainerWriter, avro_type_as, Container, Matching, RecordNames, Schemas, Shape, Step, check_target, parse, spark_type};
+use crate::avro::{
+    Codec, Container, ContainerWriter, Matching, RecordNames, Schemas, Shape, Step, avro_type_as, check_target, parse,
+    spark_type,
+};
 use crate::columns::Column;
+use crate::conf::Conf;
+use crate::connector::Pending;
 use crate::input::Input;
 use crate::limits::BATCH_ROWS;
+use crate::store::blocking;
 use crate::{Exception, Options, Session, SparkError, types};
 
 /// Avro's object container files.
@@ -37,28 +41,33 @@ impl FileFormat for Avro {
         "Avro"
     }
 
-    fn table<'a>(&'a self, _session: &'a Session, options: &'a Options, mut listing: Listing) -> Pending<'a, Arc<dyn TableProvider>> {
+    fn table<'a>(
+        &'a self,
+        _session: &'a Session,
+        options: &'a Options,
+        mut listing: Listing,
+    ) -> Pending<'a, Arc<dyn TableProvider>> {
         Box::pin(async move {
-check(options, "reading avro", [AVRO_READ, CHOOSING])?;
-let (options, files) = (options.clone(), listing.files.clone());
-let (columns, case_sensitive) = (listing.schema.take(), listing.case_sensitive);
-let reader = blocking(move || AvroFileReader::new(&options, &files, columns, case_sensitive)).await?;
-listing.into_table(&reader.schema(), Arc::new(reader))
+            check(options, "reading avro", [AVRO_READ, CHOOSING])?;
+            let (options, files) = (options.clone(), listing.files.clone());
+            let (columns, case_sensitive) = (listing.schema.take(), listing.case_sensitive);
+            let reader = blocking(move || AvroFileReader::new(&options, &files, columns, case_sensitive)).await?;
+            listing.into_table(&reader.schema(), Arc::new(reader))
         })
     }
 
     fn encoder(&self, conf: &Conf, options: &Options, columns: &StructType) -> Result<Arc<dyn Encoder>, SparkError> {
-options.check("writing avro", AVRO_WRITE)?;
-let setting = conf.get("spark.sql.avro.compression.codec");
-let codec = Codec::of_option(options.get("compression").or(setting.as_deref()))?;
+        options.check("writing avro", AVRO_WRITE)?;
+        let setting = conf.get("spark.sql.avro.compression.codec");
+        let codec = Codec::of_option(options.get("compression").or(setting.as_deref()))?;
 
-let name = options.get("recordName").unwrap_or("topLevelRecord");
-let namespace = options.get("recordNamespace").unwrap_or("");
-let schema = match options.get("avroSchema") {
-    Some(text) => parse(text)?,
-    None => parse(&avro_type_as(&SparkType::Struct(columns.clone()), false, name, namespace)?)?,
-};
-Ok(Arc::new(AvroEncoder { schema, codec }))
+        let name = options.get("recordName").unwrap_or("topLevelRecord");
+        let namespace = options.get("recordNamespace").unwrap_or("");
+        let schema = match options.get("avroSchema") {
+            Some(text) => parse(text)?,
+            None => parse(&avro_type_as(&SparkType::Struct(columns.clone()), false, name, namespace)?)?,
+        };
+        Ok(Arc::new(AvroEncoder { schema, codec }))
     }
 }
 

@@ -9,26 +9,26 @@ use std::sync::Arc;
 use andiron_plan::spec::{DataType as SparkType, StructField, StructType};
 use arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions, StringViewBuilder};
 use arrow::compute::filter_record_batch;
-use datafusion::catalog::TableProvider;
 use arrow::datatypes::{Schema, SchemaRef};
+use datafusion::catalog::TableProvider;
 
+use super::format::{Encoder, FileFormat};
 use super::input::{Blocks, TextFormat, lines, read_whole};
 use super::listing::Listing;
-use crate::conf::Conf;
-use crate::connector::Pending;
-use super::blocking;
-use super::format::{Encoder, FileFormat};
-use super::output::{RowFormatter, text_encoder};
 use super::options::{CHOOSING, corrupt_column, only_corrupt_records};
-use crate::csv::{CsvWriteOptions, CsvWriter};
+use super::output::{RowFormatter, text_encoder};
 use super::paths::FoundFile;
 use super::scan::{Piece, RowReader};
+use crate::conf::Conf;
+use crate::connector::Pending;
 use crate::csv::columns::Column;
 use crate::csv::infer::Guess;
 use crate::csv::options::CsvReadOptions;
 use crate::csv::record::{Cell, RecordEnd, Records, Refused, with_signs};
+use crate::csv::{CsvWriteOptions, CsvWriter};
 use crate::limits::{BATCH_BYTES, BATCH_ROWS};
 use crate::parse_mode::{ParseMode, malformed, sampled};
+use crate::store::blocking;
 use crate::{Exception, Options, Session, SparkError, types};
 
 /// Delimited values.
@@ -44,29 +44,34 @@ impl FileFormat for Csv {
         "CSV"
     }
 
-    fn table<'a>(&'a self, session: &'a Session, options: &'a Options, mut listing: Listing) -> Pending<'a, Arc<dyn TableProvider>> {
+    fn table<'a>(
+        &'a self,
+        session: &'a Session,
+        options: &'a Options,
+        mut listing: Listing,
+    ) -> Pending<'a, Arc<dyn TableProvider>> {
         Box::pin(async move {
-let (conf, case_sensitive) = (session.conf(), listing.case_sensitive);
-let parsed = CsvReadOptions::parse(options, &corrupt_column(conf), conf.time_settings()?)?;
-options.check("reading csv", CHOOSING)?;
-let text = TextFormat::parse(options)?;
+            let (conf, case_sensitive) = (session.conf(), listing.case_sensitive);
+            let parsed = CsvReadOptions::parse(options, &corrupt_column(conf), conf.time_settings()?)?;
+            options.check("reading csv", CHOOSING)?;
+            let text = TextFormat::parse(options)?;
 
-let columns = match listing.schema.take() {
-    Some(columns) => columns,
-    None => {
-        let (files, parsed, text) = (listing.files.clone(), parsed.clone(), text.clone());
-        blocking(move || infer_schema(&files, &parsed, &text, case_sensitive)).await?
-    }
-};
+            let columns = match listing.schema.take() {
+                Some(columns) => columns,
+                None => {
+                    let (files, parsed, text) = (listing.files.clone(), parsed.clone(), text.clone());
+                    blocking(move || infer_schema(&files, &parsed, &text, case_sensitive)).await?
+                }
+            };
 
-let reader = CsvReader::new(parsed, text, columns, case_sensitive)?;
-listing.into_table(&reader.schema(), Arc::new(reader))
+            let reader = CsvReader::new(parsed, text, columns, case_sensitive)?;
+            listing.into_table(&reader.schema(), Arc::new(reader))
         })
     }
 
     fn encoder(&self, conf: &Conf, options: &Options, columns: &StructType) -> Result<Arc<dyn Encoder>, SparkError> {
-let writer = CsvWriter::new(CsvWriteOptions::parse(options, conf.time_settings()?)?, columns)?;
-text_encoder(Arc::new(writer), "csv", options)
+        let writer = CsvWriter::new(CsvWriteOptions::parse(options, conf.time_settings()?)?, columns)?;
+        text_encoder(Arc::new(writer), "csv", options)
     }
 }
 

@@ -28,7 +28,12 @@ pub trait FileFormat: Debug + Send + Sync {
     }
 
     /// Checks the reader's options, infers the schema unless the listing has one, and opens the files as a table.
-    fn table<'a>(&'a self, session: &'a Session, options: &'a Options, listing: Listing) -> Pending<'a, Arc<dyn TableProvider>>;
+    fn table<'a>(
+        &'a self,
+        session: &'a Session,
+        options: &'a Options,
+        listing: Listing,
+    ) -> Pending<'a, Arc<dyn TableProvider>>;
 
     /// Checks the writer's options and the columns, which do not include partition columns.
     fn encoder(&self, conf: &Conf, options: &Options, columns: &StructType) -> Result<Arc<dyn Encoder>, SparkError>;

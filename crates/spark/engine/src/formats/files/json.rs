@@ -3,23 +3,23 @@
 use std::sync::Arc;
 
 use andiron_plan::spec::{DataType as SparkType, StructType};
-use datafusion::catalog::TableProvider;
 use arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions, StructArray};
 use arrow::datatypes::{Schema, SchemaRef};
+use datafusion::catalog::TableProvider;
 
+use super::format::{Encoder, FileFormat};
 use super::input::{Blocks, TextFormat, lines, read_whole};
 use super::listing::Listing;
-use crate::conf::Conf;
-use crate::connector::Pending;
-use super::blocking;
-use super::format::{Encoder, FileFormat};
-use super::output::{RowFormatter, line_separator, text_encoder};
 use super::options::{CHOOSING, JSON_READ, JSON_WRITE, check, corrupt_column, only_corrupt_records};
+use super::output::{RowFormatter, line_separator, text_encoder};
 use super::paths::FoundFile;
 use super::scan::{Piece, RowReader};
+use crate::conf::Conf;
+use crate::connector::Pending;
 use crate::json::{InferRules, Inference, JsonReadOptions, JsonReader, JsonWriteOptions, JsonWriter};
 use crate::limits::BATCH_ROWS;
 use crate::parse_mode::{ParseMode, sampled, sampling_ratio};
+use crate::store::blocking;
 use crate::{Options, Session, SparkError, types};
 
 /// JSON lines, or one document in each file.
@@ -35,37 +35,42 @@ impl FileFormat for Json {
         "JSON"
     }
 
-    fn table<'a>(&'a self, session: &'a Session, options: &'a Options, mut listing: Listing) -> Pending<'a, Arc<dyn TableProvider>> {
+    fn table<'a>(
+        &'a self,
+        session: &'a Session,
+        options: &'a Options,
+        mut listing: Listing,
+    ) -> Pending<'a, Arc<dyn TableProvider>> {
         Box::pin(async move {
-check(options, "reading json", [JSON_READ, CHOOSING])?;
-let values = value_options(options, &corrupt_column(session.conf()), session.conf().time_settings()?)?;
-let text = TextFormat::parse(options)?;
+            check(options, "reading json", [JSON_READ, CHOOSING])?;
+            let values = value_options(options, &corrupt_column(session.conf()), session.conf().time_settings()?)?;
+            let text = TextFormat::parse(options)?;
 
-let columns = match listing.schema.take() {
-    Some(columns) => columns,
-    None => {
-        let rules = InferRules::parse(options, values.clone())?;
-        let multi_line = options.bool("multiLine")?.unwrap_or(false);
-        let ratio = sampling_ratio(options)?;
-        let (files, text) = (listing.files.clone(), text.clone());
-        blocking(move || infer_schema(&files, &rules, &text, multi_line, ratio)).await?
-    }
-};
+            let columns = match listing.schema.take() {
+                Some(columns) => columns,
+                None => {
+                    let rules = InferRules::parse(options, values.clone())?;
+                    let multi_line = options.bool("multiLine")?.unwrap_or(false);
+                    let ratio = sampling_ratio(options)?;
+                    let (files, text) = (listing.files.clone(), text.clone());
+                    blocking(move || infer_schema(&files, &rules, &text, multi_line, ratio)).await?
+                }
+            };
 
-let reader = JsonFileReader::new(options, values, text, columns)?;
-listing.into_table(&reader.schema(), Arc::new(reader))
+            let reader = JsonFileReader::new(options, values, text, columns)?;
+            listing.into_table(&reader.schema(), Arc::new(reader))
         })
     }
 
     fn encoder(&self, conf: &Conf, options: &Options, _columns: &StructType) -> Result<Arc<dyn Encoder>, SparkError> {
-options.check("writing json", JSON_WRITE)?;
-let mut values = JsonWriteOptions::parse(options, conf.time_settings()?)?;
-if options.get("ignoreNullFields").is_none() {
-    values.ignore_null_fields = conf.bool("spark.sql.jsonGenerator.ignoreNullFields", true);
-}
+        options.check("writing json", JSON_WRITE)?;
+        let mut values = JsonWriteOptions::parse(options, conf.time_settings()?)?;
+        if options.get("ignoreNullFields").is_none() {
+            values.ignore_null_fields = conf.bool("spark.sql.jsonGenerator.ignoreNullFields", true);
+        }
 
-let lines = JsonLines { writer: JsonWriter::new(values), separator: line_separator(options) };
-text_encoder(Arc::new(lines), "json", options)
+        let lines = JsonLines { writer: JsonWriter::new(values), separator: line_separator(options) };
+        text_encoder(Arc::new(lines), "json", options)
     }
 }
 

@@ -6,8 +6,8 @@ use andiron_plan::spec::StructType;
 use arrow::datatypes::{Schema, SchemaRef};
 use datafusion::catalog::TableProvider;
 
-use super::paths::{self, FoundFile};
 use super::partitions;
+use super::paths::{self, FoundFile};
 use super::scan::{FileTable, RowReader, TableFile};
 use crate::connector::SourceRead;
 use crate::datetime::Zone;
@@ -55,7 +55,11 @@ impl Listing {
     }
 
     /// The table of a format that is read by a [`RowReader`].
-    pub(super) fn into_table(self, columns: &Schema, reader: Arc<dyn RowReader>) -> Result<Arc<dyn TableProvider>, SparkError> {
+    pub(super) fn into_table(
+        self,
+        columns: &Schema,
+        reader: Arc<dyn RowReader>,
+    ) -> Result<Arc<dyn TableProvider>, SparkError> {
         let (partitions, files) = self.into_files(columns)?;
         Ok(Arc::new(FileTable::new(columns, partitions, files, reader)))
     }

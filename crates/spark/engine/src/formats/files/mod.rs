@@ -36,7 +36,9 @@ pub use self::parquet::Parquet;
 use self::scan::FileTable;
 pub use self::sink::committed_files;
 pub use self::text::Text;
-use crate::connector::{Capability, Connector, FileProperty, MicroBatchSink, Pending, SinkWrite, SourceRead, StreamWrite};
+use crate::connector::{
+    Capability, Connector, FileProperty, MicroBatchSink, Pending, SinkWrite, SourceRead, StreamWrite,
+};
 use crate::{Resolved, Session, SparkError};
 
 /// The connector of one file format.
@@ -91,13 +93,4 @@ impl Connector for Files {
             self.0.table(session, &read.options, listing).await
         })
     }
-}
-
-/// Runs file I/O away from the threads that serve connections.
-pub(crate) async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, SparkError> + Send + 'static,
-) -> Result<T, SparkError> {
-    tokio::task::spawn_blocking(work)
-        .await
-        .map_err(|e| SparkError::internal(format!("a task for file I/O ended: {e}")))?
 }

@@ -29,14 +29,14 @@ use object_store::{ObjectMeta, path::Path as ObjectPath};
 
 use self::adapter::ByName;
 use self::binary_text::{BinaryText, Inspecting};
-use super::listing::Listing;
-use crate::conf::Conf;
-use crate::connector::Pending;
 use super::format::{Encoder, FileFormat};
+use super::listing::Listing;
 use super::options::{CHOOSING, PARQUET_READ, check};
 use super::paths::FoundFile;
 use super::scan::{TableFile, may_pass};
+use crate::conf::Conf;
 use crate::connector::FileProperty;
+use crate::connector::Pending;
 use crate::table_scan::{Planned, table_scan};
 use crate::{Options, Session, SparkError, types};
 
@@ -56,29 +56,36 @@ impl FileFormat for Parquet {
         "Parquet"
     }
 
-    fn table<'a>(&'a self, session: &'a Session, options: &'a Options, mut listing: Listing) -> Pending<'a, Arc<dyn TableProvider>> {
+    fn table<'a>(
+        &'a self,
+        session: &'a Session,
+        options: &'a Options,
+        mut listing: Listing,
+    ) -> Pending<'a, Arc<dyn TableProvider>> {
         Box::pin(async move {
-check(options, "reading parquet", [PARQUET_READ, CHOOSING])?;
-let merge = options.bool("mergeSchema")?;
-let merge = merge.unwrap_or_else(|| session.conf().bool("spark.sql.parquet.mergeSchema", false));
-let columns = match listing.schema.take() {
-    Some(columns) => columns,
-    None => infer_schema(session, &listing.files, merge).await?,
-};
+            check(options, "reading parquet", [PARQUET_READ, CHOOSING])?;
+            let merge = options.bool("mergeSchema")?;
+            let merge = merge.unwrap_or_else(|| session.conf().bool("spark.sql.parquet.mergeSchema", false));
+            let columns = match listing.schema.take() {
+                Some(columns) => columns,
+                None => infer_schema(session, &listing.files, merge).await?,
+            };
 
-// A partition column hides a column of its name in the files.
-let columns = types::arrow_schema(&types::nullable_schema(&columns))?;
-let is_partition = |name: &str| listing.partitions.fields.iter().any(|field| field.name.eq_ignore_ascii_case(name));
-let columns: Vec<_> = columns.fields().iter().filter(|field| !is_partition(field.name())).cloned().collect();
+            // A partition column hides a column of its name in the files.
+            let columns = types::arrow_schema(&types::nullable_schema(&columns))?;
+            let is_partition =
+                |name: &str| listing.partitions.fields.iter().any(|field| field.name.eq_ignore_ascii_case(name));
+            let columns: Vec<_> =
+                columns.fields().iter().filter(|field| !is_partition(field.name())).cloned().collect();
 
-let (columns, case_sensitive) = (Schema::new(columns), listing.case_sensitive);
-let (partitions, files) = listing.into_files(&columns)?;
-Ok(Arc::new(ParquetTable::new(&columns, partitions, files, case_sensitive)) as _)
+            let (columns, case_sensitive) = (Schema::new(columns), listing.case_sensitive);
+            let (partitions, files) = listing.into_files(&columns)?;
+            Ok(Arc::new(ParquetTable::new(&columns, partitions, files, case_sensitive)) as _)
         })
     }
 
     fn encoder(&self, conf: &Conf, options: &Options, columns: &StructType) -> Result<Arc<dyn Encoder>, SparkError> {
-Ok(Arc::new(write::ParquetEncoder::new(conf, options, columns)?))
+        Ok(Arc::new(write::ParquetEncoder::new(conf, options, columns)?))
     }
 }
 
@@ -211,7 +218,7 @@ impl ParquetTable {
             }
             if schema.flattened_fields().iter().any(|field| field.data_type().is_temporal()) {
                 let columns: Vec<String> = schema.fields().iter().map(|field| field.name().clone()).collect();
-                super::blocking(move || {
+                crate::store::blocking(move || {
                     paths.iter().try_for_each(|path| super::legacy_calendar::check(path, &columns))
                 })
                 .await

@@ -5,6 +5,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use super::partitions::Folder;
 use crate::datetime::{Zone, parse_timestamp};
+use crate::store::Location;
 use crate::{Options, SparkError};
 
 /// A file that is read.
@@ -45,7 +46,7 @@ impl Choice {
         };
         Ok(Self {
             recursive: options.bool("recursiveFileLookup")?.unwrap_or(false),
-            base: options.get("basePath").map(|path| local(path).map(PathBuf::from)).transpose()?,
+            base: options.get("basePath").map(|path| Location::parse(path).map(Location::into_path)).transpose()?,
             name: options.get("pathGlobFilter").map(pattern).transpose()?,
             before: moment("modifiedBefore")?,
             after: moment("modifiedAfter")?,
@@ -61,29 +62,6 @@ impl Choice {
     }
 }
 
-/// A path without `file:`; places that are not on this machine are refused by name.
-pub fn local(path: &str) -> Result<&str, SparkError> {
-    match path.split_once("://") {
-        Some((scheme, _)) if scheme != "file" && !scheme.contains(['/', '*']) => {
-            Err(SparkError::unsupported(format!("files under {scheme}://")))
-        }
-        _ => Ok(path.strip_prefix("file://").or_else(|| path.strip_prefix("file:")).unwrap_or(path)),
-    }
-}
-
-/// A path as `java.net.URI` prints it: reserved ASCII characters are escaped, letters of any script are not.
-pub(super) fn uri(path: &Path) -> String {
-    let mut uri = "file://".to_owned();
-    for c in path.to_string_lossy().chars() {
-        if c.is_ascii_control() || " \"#%<>?[\\]^`{|}".contains(c) {
-            uri += &format!("%{:02X}", u32::from(c));
-        } else {
-            uri.push(c);
-        }
-    }
-    uri
-}
-
 /// Spark passes over such files and folders; a folder `_k=1` is one of a partition.
 fn is_hidden(name: &str) -> bool {
     name.starts_with('.') || (name.starts_with('_') && !name.contains('=')) || name.ends_with("._COPYING_")
@@ -94,11 +72,11 @@ pub fn files_of(paths: &[String], options: &Options, zone: Zone) -> Result<Vec<F
     let choice = Choice::parse(options, zone)?;
     let mut found = Vec::new();
     for path in paths {
-        let path = local(path)?;
-        let plain = PathBuf::from(path);
-        let roots = if plain.exists() { vec![plain.clone()] } else { matching(path)? };
+        let location = Location::parse(path)?;
+        let path = location.path();
+        let roots = if path.exists() { vec![path.to_owned()] } else { matching(&path.to_string_lossy())? };
         if roots.is_empty() && !choice.missing_is_fine {
-            return Err(SparkError::path_not_found(&format!("file:{}", absolute(&plain).display())));
+            return Err(SparkError::path_not_found(&location.absolute().to_string()));
         }
         for root in roots {
             files_below(&root, &choice, &mut found)?;
@@ -106,10 +84,6 @@ pub fn files_of(paths: &[String], options: &Options, zone: Zone) -> Result<Vec<F
     }
     found.retain(|file| choice.takes(file));
     Ok(found)
-}
-
-fn absolute(path: &Path) -> PathBuf {
-    std::path::absolute(path).unwrap_or_else(|_| path.to_owned())
 }
 
 fn described(path: PathBuf, folders: Vec<Folder>) -> Result<FoundFile, SparkError> {

@@ -18,9 +18,10 @@ use datafusion::physical_plan::execution_plan::{Boundedness, EmissionType};
 use datafusion::physical_plan::stream::RecordBatchReceiverStreamBuilder;
 use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, Partitioning, PlanProperties};
 
-use super::paths::{FoundFile, uri};
+use super::paths::FoundFile;
 use crate::SparkError;
 use crate::connector::FileProperty;
+use crate::store::Location;
 use crate::table_scan::{Planned, table_scan};
 
 /// Below this size two tasks are slower than one.
@@ -39,11 +40,8 @@ impl TableFile {
     /// The file with the property after the values of its partition.
     pub(super) fn with_property(&self, property: FileProperty) -> Self {
         let mut file = self.clone();
-        let path = &self.file.path;
         file.values.push(match property {
-            FileProperty::Name => {
-                ScalarValue::Utf8View(Some(uri(std::path::absolute(path).as_deref().unwrap_or(path))))
-            }
+            FileProperty::Name => ScalarValue::Utf8View(Some(Location::from(self.file.path.clone()).uri())),
             FileProperty::BlockStart => 0i64.into(),
             FileProperty::BlockLength => i64::try_from(self.file.size).unwrap_or(i64::MAX).into(),
         });

@@ -5,13 +5,12 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
+use super::FileFormat;
 use super::partitions::unescaped;
-use super::paths::uri;
 use super::write::FolderWriter;
-use super::{FileFormat, blocking};
-use crate::checkpoint::local_path;
 use crate::connector::{Batch, MicroBatchSink, Pending, StreamWrite, path_missing};
-use crate::{Exception, Session, SparkError, durable};
+use crate::store::{Location, blocking, durable};
+use crate::{Exception, Session, SparkError};
 
 /// Spark's `spark.sql.streaming.fileSink.log.compactInterval`: every tenth entry holds all the files before it too.
 const COMPACT_INTERVAL: i64 = 10;
@@ -41,7 +40,7 @@ pub(super) struct FileSink {
 
 impl FileSink {
     pub(super) fn new(format: &dyn FileFormat, session: &Session, request: &StreamWrite) -> Result<Self, SparkError> {
-        let folder = local_path(request.path.as_deref().ok_or_else(path_missing)?)?;
+        let folder = Location::parse_streaming(request.path.as_deref().ok_or_else(path_missing)?)?.into_path();
         let writer =
             FolderWriter::new(format, session, folder.clone(), request.rows, &request.options, &request.partition_by)?;
         std::fs::create_dir_all(&folder)?;
@@ -82,14 +81,14 @@ impl FileSink {
 
 /// The place that an entry of the log names. Entries were not always escaped.
 fn place_of(file: &SinkFile) -> Result<PathBuf, SparkError> {
-    let plain = local_path(&file.path)?;
-    let meant = local_path(&unescaped(&file.path))?;
+    let plain = Location::parse_streaming(&file.path)?.into_path();
+    let meant = Location::parse_streaming(&unescaped(&file.path))?.into_path();
     Ok(if meant != plain && !meant.exists() && plain.exists() { plain } else { meant })
 }
 
 fn described(path: &Path, size: u64) -> SinkFile {
     SinkFile {
-        path: uri(path),
+        path: Location::from(path.to_owned()).uri(),
         size,
         is_dir: false,
         modification_time: chrono::Utc::now().timestamp_millis(),

@@ -153,7 +153,11 @@ async fn save(
     options.set("path", path.to_str().unwrap());
     let rows = session.resolve(&relation).await?;
     let partition_by = by.iter().map(|name| (*name).to_owned()).collect();
-    session.connectors().get(format, Capability::Write)?.write(session, &rows, &SinkWrite { options, mode, partition_by, table: TableWrite::default() }).await
+    session
+        .connectors()
+        .get(format, Capability::Write)?
+        .write(session, &rows, &SinkWrite { options, mode, partition_by, table: TableWrite::default() })
+        .await
 }
 
 const ROWS: &str = "SELECT * FROM VALUES (1, 'x y', date'1400-01-02'), (2, NULL, date'2024-01-31'), (3, 'a/b=c', NULL) AS t(n, word, day)";
@@ -165,11 +169,7 @@ async fn what_is_written_is_read_back_with_its_partitions() {
         ("parquet", &[("compression", "gzip")][..], &[][..]),
         ("json", &[("compression", "gzip")], &[]),
         ("csv", &[("header", "true"), ("compression", "bzip2")], &[("header", "true"), ("inferSchema", "true")]),
-        (
-            "csv",
-            &[("header", "true"), ("sep", "\t")],
-            &[("header", "true"), ("inferSchema", "true"), ("sep", "\t")],
-        ),
+        ("csv", &[("header", "true"), ("sep", "\t")], &[("header", "true"), ("inferSchema", "true"), ("sep", "\t")]),
     ] {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("t");

@@ -3,21 +3,21 @@
 use std::sync::Arc;
 
 use andiron_plan::spec::StructType;
-use arrow::compute::cast;
-use datafusion::catalog::TableProvider;
 use arrow::array::{ArrayRef, AsArray, RecordBatch, RecordBatchOptions, StringViewBuilder};
+use arrow::compute::cast;
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
+use datafusion::catalog::TableProvider;
 
+use super::format::{Encoder, FileFormat};
 use super::input::{Blocks, TextFormat, lines, read_whole};
+use super::listing::Listing;
 use super::options::{CHOOSING, TEXT_READ, TEXT_WRITE, check};
+use super::output::{RowFormatter, line_separator, text_encoder};
 use super::paths::FoundFile;
 use super::scan::{Piece, RowReader};
-use crate::limits::{BATCH_BYTES, BATCH_ROWS};
-use super::listing::Listing;
 use crate::conf::Conf;
 use crate::connector::Pending;
-use super::format::{Encoder, FileFormat};
-use super::output::{RowFormatter, line_separator, text_encoder};
+use crate::limits::{BATCH_BYTES, BATCH_ROWS};
 use crate::{Exception, Options, Session, SparkError};
 
 /// One column of strings.
@@ -34,41 +34,46 @@ impl FileFormat for Text {
     }
 
     fn has_fixed_schema(&self) -> bool {
- true
- }
+        true
+    }
 
-    fn table<'a>(&'a self, _session: &'a Session, options: &'a Options, listing: Listing) -> Pending<'a, Arc<dyn TableProvider>> {
+    fn table<'a>(
+        &'a self,
+        _session: &'a Session,
+        options: &'a Options,
+        listing: Listing,
+    ) -> Pending<'a, Arc<dyn TableProvider>> {
         Box::pin(async move {
-let first = listing.schema.as_ref().and_then(|schema| schema.fields.first());
-let reader = TextReader::new(options, first.map_or("value", |field| &field.name))?;
-listing.into_table(&reader.schema(), Arc::new(reader))
+            let first = listing.schema.as_ref().and_then(|schema| schema.fields.first());
+            let reader = TextReader::new(options, first.map_or("value", |field| &field.name))?;
+            listing.into_table(&reader.schema(), Arc::new(reader))
         })
     }
 
     fn encoder(&self, _conf: &Conf, options: &Options, columns: &StructType) -> Result<Arc<dyn Encoder>, SparkError> {
-options.check("writing text", TEXT_WRITE)?;
-                let [column] = columns.fields.as_slice() else {
-                    return Err(SparkError::plain(
-                        Exception::Analysis,
-                        format!(
-                            "Text data source supports only a single column, and you have {} columns.",
-                            columns.fields.len()
-                        ),
-                    ));
-                };
-                if column.data_type != andiron_plan::spec::DataType::String {
-                    return Err(SparkError::analysis(
-                        "UNSUPPORTED_DATA_TYPE_FOR_DATASOURCE",
-                        "0A000",
-                        format!(
-                            "The Text datasource doesn't support the column `{}` of the type \"{}\".",
-                            column.name,
-                            andiron_plan::types::sql_string(&column.data_type)
-                        ),
-                    ));
-                }
+        options.check("writing text", TEXT_WRITE)?;
+        let [column] = columns.fields.as_slice() else {
+            return Err(SparkError::plain(
+                Exception::Analysis,
+                format!(
+                    "Text data source supports only a single column, and you have {} columns.",
+                    columns.fields.len()
+                ),
+            ));
+        };
+        if column.data_type != andiron_plan::spec::DataType::String {
+            return Err(SparkError::analysis(
+                "UNSUPPORTED_DATA_TYPE_FOR_DATASOURCE",
+                "0A000",
+                format!(
+                    "The Text datasource doesn't support the column `{}` of the type \"{}\".",
+                    column.name,
+                    andiron_plan::types::sql_string(&column.data_type)
+                ),
+            ));
+        }
 
-text_encoder(Arc::new(Lines { separator: line_separator(options) }), "txt", options)
+        text_encoder(Arc::new(Lines { separator: line_separator(options) }), "txt", options)
     }
 }
 

@@ -13,11 +13,11 @@ use futures::StreamExt;
 use super::format::{Encoder, FileFormat, FileWriter};
 use super::listing::check_names;
 use super::partitions::{NULL_PARTITION, escaped};
-use super::paths::local;
 use crate::connector::{SinkWrite, path_missing};
 use crate::datetime::Zone;
 use crate::print::to_text;
 use crate::resolved::BatchStream;
+use crate::store::Location;
 use crate::{Exception, Options, Resolved, Session, SparkError};
 
 /// Writes rows of one schema into a folder, for batch writes and for the streaming sink.
@@ -124,9 +124,15 @@ fn partition_columns(
 }
 
 /// Writes rows as files of a format.
-pub async fn write(format: &dyn FileFormat, session: &Session, rows: &Resolved, request: &SinkWrite) -> Result<(), SparkError> {
+pub async fn write(
+    format: &dyn FileFormat,
+    session: &Session,
+    rows: &Resolved,
+    request: &SinkWrite,
+) -> Result<(), SparkError> {
     let path = request.options.get("path").ok_or_else(path_missing)?;
-    let folder = PathBuf::from(local(path)?);
+    let location = Location::parse(path)?;
+    let folder = location.path().to_owned();
     let writer = FolderWriter::new(format, session, folder.clone(), rows, &request.options, &request.partition_by)?;
 
     let mut old = Vec::new();
@@ -137,11 +143,10 @@ pub async fn write(format: &dyn FileFormat, session: &Session, rows: &Resolved, 
                     "PATH_ALREADY_EXISTS",
                     "42K04",
                     format!(
-                        "Path file:{} already exists. Set mode as \"overwrite\" to overwrite the existing path.",
-                        folder.display()
+                        "Path {location} already exists. Set mode as \"overwrite\" to overwrite the existing path."
                     ),
                 )
-                .with("outputPath", format!("file:{}", folder.display())));
+                .with("outputPath", location.to_string()));
             }
             SaveMode::Ignore => return Ok(()),
             SaveMode::Overwrite if folder.is_file() => std::fs::remove_file(&folder)?,

@@ -6,8 +6,8 @@
 use futures::{TryFutureExt, TryStreamExt};
 
 use super::*;
-use crate::durable::power_loss::{CrashPoint, Disk, Fault, Image, restore};
 use crate::seeded::{Random, seeds};
+use crate::store::durable::power_loss::{CrashPoint, Disk, Fault, Image, restore};
 
 const RECORDS: [usize; 3] = [3, 2, 1];
 

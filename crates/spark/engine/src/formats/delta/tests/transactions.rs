@@ -7,7 +7,7 @@ use andiron_plan::spec::SaveMode::{Append, ErrorIfExists, Ignore, Overwrite};
 
 use super::Program;
 use super::schedule::Writer;
-use crate::durable::power_loss::{Disk, Fault};
+use crate::store::durable::power_loss::{Disk, Fault};
 
 const APP_ID: &str = "spark.databricks.delta.write.txnAppId";
 const VERSION: &str = "spark.databricks.delta.write.txnVersion";

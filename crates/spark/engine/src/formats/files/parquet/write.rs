@@ -66,7 +66,8 @@ impl ParquetEncoder {
     pub(super) fn new(conf: &Conf, options: &Options, columns: &StructType) -> Result<Self, SparkError> {
         options.check("writing parquet", PARQUET_WRITE)?;
         let setting = conf.get("spark.sql.parquet.compression.codec");
-        let (compression, compression_extension) = parquet_compression(options.get("compression").or(setting.as_deref()))?;
+        let (compression, compression_extension) =
+            parquet_compression(options.get("compression").or(setting.as_deref()))?;
 
         let schema = types::arrow_schema(columns)?;
         let properties = parquet_properties(&schema)?.set_compression(compression).build();

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 
 use futures::{StreamExt, TryStreamExt};
 
-use crate::formats::files::blocking;
+use super::blocking;
 use crate::limits::CONCURRENT_SYNCS_MAX;
 use crate::{Exception, SparkError};
 
