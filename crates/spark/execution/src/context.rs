@@ -8,7 +8,7 @@ use datafusion::prelude::SessionConfig;
 
 use crate::limits::{BATCH_ROWS, BROADCAST_BYTES_MAX, BROADCAST_ROWS_MAX, SORT_MERGE_BYTES_MAX, SORT_MERGE_BYTES_MIN};
 use crate::memory::QueryMemory;
-use crate::{functions, optimizer, physical, types};
+use crate::{functions, optimizer, physical, types, workarounds};
 
 /// DataFusion's context with Spark's functions in it.
 pub fn context(partitions: usize, memory: &QueryMemory) -> SessionContext {
@@ -21,8 +21,7 @@ pub fn context(partitions: usize, memory: &QueryMemory) -> SessionContext {
     let options = config.options_mut();
     options.sql_parser.enable_ident_normalization = false;
     options.optimizer.skip_failed_rules = false;
-    // The check takes `IS NOT DISTINCT FROM` for a mistake: the logical plan knows that it is never null, the physical does not.
-    options.execution.skip_physical_aggregate_schema_check = true;
+    workarounds::configure(options);
     options.execution.parquet.pushdown_filters = true;
     // Spark's timestamps of the old kind are instants, some of them beyond what nanoseconds can say.
     options.execution.parquet.coerce_int96 = Some("us".to_owned());

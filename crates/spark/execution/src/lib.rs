@@ -5,6 +5,7 @@ pub mod memory;
 pub mod optimizer;
 pub mod physical;
 pub mod table_scan;
+pub mod workarounds;
 
 // Transitional: keeps `crate::` paths to lower layers working.
 #[allow(unused_imports)]

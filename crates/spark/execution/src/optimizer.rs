@@ -19,6 +19,7 @@ use datafusion::optimizer::{ApplyOrder, Optimizer, OptimizerConfig, OptimizerRul
 
 use crate::functions::effects::Effects;
 use crate::functions::prune::PruneJsonFields;
+use crate::workarounds::{self, names};
 pub(crate) use lowering::lowered;
 pub(crate) use physical::restricted;
 
@@ -29,19 +30,17 @@ pub(crate) fn rules() -> Vec<Rule> {
     let projections = || Arc::new(separation::OptimizeProjections(Arc::new(OptimizeProjections::new()))) as Rule;
     let adapted = |rule: Rule| -> Vec<Rule> {
         match rule.name() {
-            // These push the access of a field into the projection that makes the struct, which repeats `from_json`.
-            "extract_leaf_expressions" | "push_down_leaf_projections" => Vec::new(),
-            "eliminate_cross_join" => vec![Arc::new(Unless(has_ordered_join_conditions, rule))],
-            "eliminate_outer_join" => vec![Arc::new(Unless(is_filter_over_computations, rule))],
-            "push_down_limit" => vec![Arc::new(Unless(is_limit_over_state, rule))],
+            names::ELIMINATE_CROSS_JOIN => vec![Arc::new(Unless(has_ordered_join_conditions, rule))],
+            names::ELIMINATE_OUTER_JOIN => vec![Arc::new(Unless(is_filter_over_computations, rule))],
+            names::PUSH_DOWN_LIMIT => vec![Arc::new(Unless(is_limit_over_state, rule))],
             // A filter between two projections would keep a column from moving into the branch of CASE that uses it.
-            "push_down_filter" => vec![projections(), Arc::new(filters::PushDownFilters(rule))],
-            "common_sub_expression_eliminate" => vec![Arc::new(separation::EliminateCommonSubexpressions(rule))],
-            "optimize_projections" => vec![projections(), Arc::new(PruneJsonFields)],
+            names::PUSH_DOWN_FILTER => vec![projections(), Arc::new(filters::PushDownFilters(rule))],
+            names::ELIMINATE_COMMON_SUBEXPRESSIONS => vec![Arc::new(separation::EliminateCommonSubexpressions(rule))],
+            names::OPTIMIZE_PROJECTIONS => vec![projections(), Arc::new(PruneJsonFields)],
             _ => vec![rule],
         }
     };
-    Optimizer::new().rules.into_iter().flat_map(adapted).collect()
+    Optimizer::new().rules.into_iter().filter(|rule| !workarounds::is_disabled(rule.name())).flat_map(adapted).collect()
 }
 
 /// A rule that is skipped for the plans that meet a condition.

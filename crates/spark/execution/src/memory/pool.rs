@@ -7,6 +7,8 @@ use datafusion::common::{DataFusionError, Result as DataFusionResult};
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryLimit, MemoryPool, MemoryReservation};
 use parking_lot::Mutex;
 
+use crate::workarounds::names;
+
 /// Operators that can spill take what they like while there is plenty. When less than half is left, one that holds more than an equal
 /// share is refused, and spills; the last three eighths are left to what cannot spill, above all to the merges that spilling needs: they
 /// hold the sort keys of all batches once more.
@@ -27,7 +29,7 @@ struct State {
 
 /// Whether this is one of the two consumers of DataFusion's sort: its buffer, which can spill, or its merge, which cannot.
 fn is_sort(consumer: &MemoryConsumer) -> bool {
-    consumer.name().starts_with("ExternalSorter")
+    consumer.name().starts_with(names::SORT_CONSUMER_PREFIX)
 }
 
 impl State {

@@ -16,6 +16,7 @@ use datafusion::physical_plan::{
 };
 
 use crate::functions::compiled::effects_of;
+use crate::workarounds::names;
 
 type Plan = Arc<dyn ExecutionPlan>;
 type Rule = Arc<dyn PhysicalOptimizerRule + Send + Sync>;
@@ -24,9 +25,9 @@ type Rule = Arc<dyn PhysicalOptimizerRule + Send + Sync>;
 pub(crate) fn restricted(rule: Rule) -> Rule {
     match rule.name() {
         // It would move the projection below a filter or a limit, or into a scan.
-        "ProjectionPushdown" => Arc::new(StopAtProjections { rule, having: |expr| !effects_of(expr).is_pure() }),
+        names::PROJECTION_PUSHDOWN => Arc::new(StopAtProjections { rule, having: |expr| !effects_of(expr).is_pure() }),
         // A filter below the projection would take over a condition with even a volatile expression inlined.
-        "FilterPushdown" => Arc::new(StopAtProjections { rule, having: is_volatile }),
+        names::FILTER_PUSHDOWN => Arc::new(StopAtProjections { rule, having: is_volatile }),
         _ => rule,
     }
 }

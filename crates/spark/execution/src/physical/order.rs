@@ -22,6 +22,7 @@ use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties, Partitio
 use super::concatenate::ConcatenateExec;
 use super::steps::{StepsExec, is_step, split_steps};
 use crate::physical::per_partition::PerPartitionExec;
+use crate::workarounds::names;
 
 /// Aggregate functions whose result depends on the order of the rows.
 const ORDERED_FUNCTIONS: [&str; 11] = [
@@ -37,9 +38,6 @@ const ORDERED_FUNCTIONS: [&str; 11] = [
     "max_by",
     "min_by",
 ];
-
-/// The operator of the Delta library that reads a table's files.
-const DELTA_SCAN: &str = "DeltaScanExec";
 
 /// Whether an aggregation gives another result when its rows come in another order.
 fn is_ordered(aggregate: &AggregateExec) -> bool {
@@ -120,7 +118,7 @@ pub(super) struct KeepOrder;
 
 impl KeepOrder {
     fn apply(plan: Plan, matters: bool, cores: usize) -> DataFusionResult<Plan> {
-        if matters && plan.name() == DELTA_SCAN {
+        if matters && plan.name() == names::DELTA_SCAN {
             return with_children(plan, |files| match one_after_another(&files) {
                 Some(in_order) => Ok(in_order),
                 None if files.is::<CoalescePartitionsExec>() => Ok(files),

@@ -19,7 +19,7 @@ type Plan = Arc<dyn ExecutionPlan>;
 
 /// Must run before the rules that add and remove sorts.
 #[derive(Debug)]
-pub(super) struct OuterJoinRule;
+pub(crate) struct OuterJoinRule;
 
 impl PhysicalOptimizerRule for OuterJoinRule {
     fn optimize(&self, plan: Plan, _config: &ConfigOptions) -> Result<Plan> {

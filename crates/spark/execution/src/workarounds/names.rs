@@ -1,0 +1,39 @@
+//! Parts of DataFusion that can be recognised only by their names. A renamed part would go unnoticed, so a test checks
+//! that each exists.
+
+/// Declares the names of rules, and their list for the test.
+macro_rules! rules {
+    ($list:ident: $($constant:ident = $name:literal,)*) => {
+        $(pub(crate) const $constant: &str = $name;)*
+
+        #[cfg(test)]
+        pub(super) const $list: &[&str] = &[$($constant),*];
+    };
+}
+
+rules! {
+    LOGICAL_RULES:
+    ELIMINATE_COMMON_SUBEXPRESSIONS = "common_sub_expression_eliminate",
+    ELIMINATE_CROSS_JOIN = "eliminate_cross_join",
+    ELIMINATE_OUTER_JOIN = "eliminate_outer_join",
+    EXTRACT_LEAF_EXPRESSIONS = "extract_leaf_expressions",
+    OPTIMIZE_PROJECTIONS = "optimize_projections",
+    PUSH_DOWN_FILTER = "push_down_filter",
+    PUSH_DOWN_LEAF_PROJECTIONS = "push_down_leaf_projections",
+    PUSH_DOWN_LIMIT = "push_down_limit",
+}
+
+rules! {
+    PHYSICAL_RULES:
+    AGGREGATE_STATISTICS = "aggregate_statistics",
+    DYNAMIC_FILTER_PUSHDOWN = "FilterPushdown(Post)",
+    FILTER_PUSHDOWN = "FilterPushdown",
+    OUTPUT_REQUIREMENTS = "OutputRequirements",
+    PROJECTION_PUSHDOWN = "ProjectionPushdown",
+}
+
+/// What the names of a sort's two memory consumers begin with.
+pub(crate) const SORT_CONSUMER_PREFIX: &str = "ExternalSorter";
+
+/// The operator of the Delta library that reads a table's files. The engine's tests check this name.
+pub const DELTA_SCAN: &str = "DeltaScanExec";
