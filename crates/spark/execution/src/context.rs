@@ -1,4 +1,4 @@
-//! DataFusion's side of a session: its functions, its rules and the memory it runs in.
+//! DataFusion's side of a session: its options, its rules and the memory it runs in.
 
 use std::sync::Arc;
 
@@ -8,9 +8,9 @@ use datafusion::prelude::SessionConfig;
 
 use crate::limits::{BATCH_ROWS, BROADCAST_BYTES_MAX, BROADCAST_ROWS_MAX, SORT_MERGE_BYTES_MAX, SORT_MERGE_BYTES_MIN};
 use crate::memory::QueryMemory;
-use crate::{functions, optimizer, physical, types, workarounds};
+use crate::{optimizer, physical, types, workarounds};
 
-/// DataFusion's context with Spark's functions in it.
+/// DataFusion's context with our rules and planner.
 pub fn context(partitions: usize, memory: &QueryMemory) -> SessionContext {
     let mut config = SessionConfig::new()
         .with_target_partitions(partitions)
@@ -42,7 +42,5 @@ pub fn context(partitions: usize, memory: &QueryMemory) -> SessionContext {
         .with_runtime_env(runtime)
         .with_default_features()
         .with_optimizer_rules(optimizer::rules());
-    let mut context = SessionContext::new_with_state(physical::planned(state).build());
-    functions::register(&mut context);
-    context
+    SessionContext::new_with_state(physical::planned(state).build())
 }

@@ -1,6 +1,7 @@
 //! Accumulators for the aggregate functions that DataFusion lacks or computes differently from Spark. The table of all aggregate
 //! functions is in `resolve::aggregates`.
 
+pub mod collect;
 mod distinct;
 pub mod extreme;
 pub mod finish;

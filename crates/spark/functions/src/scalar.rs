@@ -31,13 +31,3 @@ pub mod udf;
 pub mod urls;
 pub mod vectors;
 pub mod words;
-
-use datafusion::execution::context::SessionContext;
-
-/// Adds the functions of datafusion-spark that the resolver looks up by name.
-pub fn register(context: &mut SessionContext) {
-    use datafusion_spark::function::aggregate::{collect_list, collect_set};
-    for function in [collect_list(), collect_set()] {
-        context.register_udaf(std::sync::Arc::unwrap_or_clone(function));
-    }
-}

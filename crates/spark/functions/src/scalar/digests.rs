@@ -40,11 +40,7 @@ fn algorithm(name: &str) -> Option<Algorithm> {
 
 fn crc32(_: &Call<'_>, args: &[ArrayRef]) -> Out {
     let values = bytes(&args[0])?;
-    Ok(Arc::new(each::<Int64Type>(args, |row| {
-        let mut crc = flate2::Crc::new();
-        crc.update(values.value(row));
-        Ok(Some(crc.sum().into()))
-    })?))
+    Ok(Arc::new(each::<Int64Type>(args, |row| Ok(Some(crc32fast::hash(values.value(row)).into())))?))
 }
 
 fn hex_digest(call: &Call<'_>, args: &[ArrayRef]) -> Out {

@@ -61,22 +61,6 @@ impl Hasher for Murmur {
 #[derive(Clone, Copy)]
 struct Xx(u64);
 
-const P1: u64 = 0x9E37_79B1_85EB_CA87;
-const P2: u64 = 0xC2B2_AE3D_27D4_EB4F;
-const P3: u64 = 0x1656_67B1_9E37_79F9;
-const P4: u64 = 0x85EB_CA77_C2B2_AE63;
-const P5: u64 = 0x27D4_EB2F_1656_67C5;
-
-fn xx_round(lane: u64, word: u64) -> u64 {
-    lane.wrapping_add(word.wrapping_mul(P2)).rotate_left(31).wrapping_mul(P1)
-}
-
-fn xx_end(mut hash: u64) -> u64 {
-    hash = (hash ^ (hash >> 33)).wrapping_mul(P2);
-    hash = (hash ^ (hash >> 29)).wrapping_mul(P3);
-    hash ^ (hash >> 32)
-}
-
 impl Hasher for Xx {
     fn int(self, value: i32) -> Self {
         self.bytes(&value.to_le_bytes())
@@ -87,36 +71,7 @@ impl Hasher for Xx {
     }
 
     fn bytes(self, value: &[u8]) -> Self {
-        let length = value.len() as u64;
-        let (blocks, rest) = value.as_chunks::<32>();
-        let mut hash = if blocks.is_empty() {
-            self.0.wrapping_add(P5)
-        } else {
-            let mut lanes =
-                [self.0.wrapping_add(P1).wrapping_add(P2), self.0.wrapping_add(P2), self.0, self.0.wrapping_sub(P1)];
-            for block in blocks {
-                for (lane, word) in lanes.iter_mut().zip(block.as_chunks::<8>().0) {
-                    *lane = xx_round(*lane, u64::from_le_bytes(*word));
-                }
-            }
-            let turned =
-                lanes.iter().zip([1, 7, 12, 18]).fold(0u64, |sum, (lane, by)| sum.wrapping_add(lane.rotate_left(by)));
-            lanes.iter().fold(turned, |hash, lane| (hash ^ xx_round(0, *lane)).wrapping_mul(P1).wrapping_add(P4))
-        };
-        hash = hash.wrapping_add(length);
-        let (words, rest) = rest.as_chunks::<8>();
-        for word in words {
-            hash = (hash ^ xx_round(0, u64::from_le_bytes(*word))).rotate_left(27).wrapping_mul(P1).wrapping_add(P4);
-        }
-        let (halves, rest) = rest.as_chunks::<4>();
-        for half in halves {
-            let half = u64::from(u32::from_le_bytes(*half));
-            hash = (hash ^ half.wrapping_mul(P1)).rotate_left(23).wrapping_mul(P2).wrapping_add(P3);
-        }
-        for byte in rest {
-            hash = (hash ^ u64::from(*byte).wrapping_mul(P5)).rotate_left(11).wrapping_mul(P1);
-        }
-        Self(xx_end(hash))
+        Self(twox_hash::XxHash64::oneshot(self.0, value))
     }
 }
 

@@ -1,7 +1,5 @@
 //! Aggregate functions that collect all values of a group in a list, from which `aggregates::finish` makes the result.
 
-use std::sync::Arc;
-
 use andiron_plan::spec::{self, Function, Literal};
 use arrow::array::AsArray;
 use arrow::datatypes::{DataType, Field, Float64Type};
@@ -9,6 +7,7 @@ use datafusion::common::ScalarValue;
 use datafusion::logical_expr::{Expr, lit};
 
 use super::{Aggregation, Built, Input, literal};
+use crate::aggregates::collect::Collect;
 use crate::aggregates::finish;
 use crate::functions::table::{Nulls, Run, element_of, full_list_of, list_of};
 use crate::resolve::names::pretty;
@@ -31,11 +30,8 @@ impl Aggregation<'_> {
 
     /// The values that are not null.
     fn collect(&self, value: Typed) -> Result<Expr, SparkError> {
-        let (name, value) =
-            if self.distinct { ("collect_set", self.scope.key(value)) } else { ("collect_list", value) };
-        let function =
-            self.scope.state.aggregate_functions().get(name).ok_or_else(|| SparkError::unresolved_routine(name))?;
-        Ok(Self { distinct: false, ..self.clone() }.accumulate(Arc::clone(function), vec![value])?.expr)
+        let (function, value) = (Collect::function(self.distinct), if self.distinct { self.scope.key(value) } else { value });
+        Ok(Self { distinct: false, ..self.clone() }.accumulate(function, vec![value])?.expr)
     }
 
     /// The values of the first argument, sorted.
