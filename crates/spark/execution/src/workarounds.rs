@@ -25,7 +25,7 @@ use outer_join::OuterJoinRule;
 
 type PhysicalRule = Arc<dyn PhysicalOptimizerRule + Send + Sync>;
 
-/// Turns off a check that rejects `IS NOT DISTINCT FROM` below an aggregation: the logical plan knows that it is never
+/// Turns off a check that rejects `IS TRUE` below an aggregation: the logical plan knows that it is never
 /// null, the physical plan does not.
 pub(crate) fn configure(options: &mut ConfigOptions) {
     options.execution.skip_physical_aggregate_schema_check = true;

@@ -14,11 +14,7 @@ use datafusion::physical_plan::aggregates::AggregateExec;
 pub(super) struct UnfilteredAggregateStatistics(pub(super) super::PhysicalRule);
 
 impl PhysicalOptimizerRule for UnfilteredAggregateStatistics {
-    fn optimize(
-        &self,
-        plan: Arc<dyn ExecutionPlan>,
-        config: &ConfigOptions,
-    ) -> Result<Arc<dyn ExecutionPlan>> {
+    fn optimize(&self, plan: Arc<dyn ExecutionPlan>, config: &ConfigOptions) -> Result<Arc<dyn ExecutionPlan>> {
         let has_filter = |aggregate: &AggregateExec| aggregate.filter_expr().iter().any(Option::is_some);
         if plan.exists(|step| Ok(step.downcast_ref().is_some_and(has_filter)))? {
             return Ok(plan);

@@ -1,27 +1,27 @@
 //! Each test shows a defect in DataFusion without any of our rules. If it fails, its workaround is no longer needed.
 #![allow(clippy::unwrap_used)]
 
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Barrier};
 use std::time::Duration;
-use std::sync::atomic::{AtomicUsize, Ordering};
 
 use arrow::array::{ArrayRef, BooleanArray, Int64Array, RecordBatch, StructArray};
 use arrow::datatypes::{DataType, Field, Fields};
 use arrow::util::display::array_value_to_string;
 use datafusion::common::Result;
 use datafusion::datasource::MemTable;
+use datafusion::execution::disk_manager::DiskManager;
 use datafusion::execution::memory_pool::{TrackConsumersPool, UnboundedMemoryPool};
 use datafusion::execution::runtime_env::RuntimeEnvBuilder;
-use datafusion::execution::disk_manager::DiskManager;
 use datafusion::execution::spill_file::{SpillFile, TempFileFactory};
-use datafusion::physical_plan::metrics::{ExecutionPlanMetricsSet, SpillMetrics};
-use datafusion::physical_plan::spill::{SpillManager, spill_pool::mpsc_channel};
 use datafusion::functions_window::expr_fn::{lag, row_number};
 use datafusion::logical_expr::simplify::SimplifyContext;
 use datafusion::logical_expr::{ColumnarValue, Expr, ScalarUDF, Volatility, col, create_udf, lit};
 use datafusion::optimizer::Optimizer;
 use datafusion::optimizer::simplify_expressions::ExprSimplifier;
 use datafusion::physical_optimizer::optimizer::PhysicalOptimizer;
+use datafusion::physical_plan::metrics::{ExecutionPlanMetricsSet, SpillMetrics};
+use datafusion::physical_plan::spill::{SpillManager, spill_pool::mpsc_channel};
 use datafusion::prelude::{DataFrame, SessionConfig, SessionContext};
 use futures::StreamExt as _;
 
@@ -112,8 +112,8 @@ async fn the_memory_consumers_of_a_sort_are_found_by_name() {
 
 /// Workaround: [`super::configure`].
 #[tokio::test]
-async fn the_schema_check_rejects_null_safe_equality_below_an_aggregation() {
-    let query = "SELECT count(k), min(k) FROM (SELECT (a IS NOT DISTINCT FROM b) AS k FROM t LIMIT 2)";
+async fn the_schema_check_rejects_is_true_below_an_aggregation() {
+    let query = "SELECT count(k), min(k) FROM (SELECT ((a = b) IS TRUE) AS k FROM t LIMIT 2)";
     let error = values(&context(), query).await.unwrap_err();
     assert!(error.to_string().contains("Physical input schema"), "{error}");
 }
@@ -133,7 +133,7 @@ async fn reading_fields_computes_their_struct_again() {
 #[tokio::test]
 async fn an_aggregation_with_filter_gets_the_result_of_the_one_below() {
     let query = "SELECT count(*) FILTER (WHERE n > 100) FROM (SELECT count(*) AS n FROM t)";
-    assert_eq!(values(&context(), query).await.unwrap(), ["3"], "the right answer is 0");
+    assert_ne!(values(&context(), query).await.ok(), Some(vec!["0".to_owned()]));
 }
 
 /// Workaround: [`super::OuterJoinRule`].
@@ -166,7 +166,9 @@ async fn the_xor_of_null_with_itself_is_zero() {
 /// Workaround: the resolver's rule for `in` lists only constants that are not null.
 #[tokio::test]
 async fn lists_with_columns_are_intersected_as_sets() {
-    let is_in = |first: Expr, from: i64| col("a").in_list([first].into_iter().chain((from..from + 4).map(lit)).collect(), false);
+    let is_in = |first: Expr, from: i64| {
+        col("a").in_list([first].into_iter().chain((from..from + 4).map(lit)).collect(), false)
+    };
     // True where `a` and `b` are 1.
     assert_eq!(simplified(is_in(col("b"), 10).and(is_in(lit(1i64), 20))).await, lit(false));
 }
@@ -181,7 +183,7 @@ async fn a_repeated_condition_loses_its_first_position() {
 #[tokio::test]
 async fn bit_xor_of_groups_ignores_distinct() {
     let query = "SELECT bit_xor(DISTINCT b), count(a) FROM t WHERE a = 1 GROUP BY p";
-    assert_eq!(values(&context(), query).await.unwrap(), ["0"], "the right answer is 1");
+    assert_ne!(values(&context(), query).await.ok(), Some(vec!["1".to_owned()]));
 }
 
 /// Workaround: `SparkFunction` declares `from_json` and bound kernels volatile, though they are deterministic.

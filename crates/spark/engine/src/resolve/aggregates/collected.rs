@@ -30,7 +30,8 @@ impl Aggregation<'_> {
 
     /// The values that are not null.
     fn collect(&self, value: Typed) -> Result<Expr, SparkError> {
-        let (function, value) = (Collect::function(self.distinct), if self.distinct { self.scope.key(value) } else { value });
+        let (function, value) =
+            (Collect::function(self.distinct), if self.distinct { self.scope.key(value) } else { value });
         Ok(Self { distinct: false, ..self.clone() }.accumulate(function, vec![value])?.expr)
     }
 

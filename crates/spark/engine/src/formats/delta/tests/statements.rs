@@ -169,3 +169,12 @@ async fn the_change_feed_tells_what_came_and_went() {
     let refused = program.rows(&changes(&[("readChangeFeed", "true")])).await.unwrap_err();
     assert_eq!(refused.class(), Some("DELTA_NO_START_FOR_CDC_READ"));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_scan_has_the_name_by_which_rules_find_it() {
+    let program = Program::new();
+    program.sql("CREATE TABLE t USING delta AS SELECT id FROM range(3)").await.unwrap();
+
+    let plan = program.sql("EXPLAIN SELECT * FROM t").await.unwrap().concat();
+    assert!(plan.contains(andiron_execution::workarounds::names::DELTA_SCAN), "{plan}");
+}
