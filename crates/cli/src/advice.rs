@@ -87,7 +87,6 @@ pub(crate) fn replication(config: &BrokerConfig) -> Option<String> {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
 

@@ -53,7 +53,6 @@ pub(crate) fn has_topics(log_dir: &Path) -> bool {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
 

@@ -108,7 +108,6 @@ pub(crate) fn find_any(log_dirs: &[PathBuf]) -> Option<(PathBuf, Instance)> {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
 

@@ -151,7 +151,6 @@ async fn exchange(stream: &mut TcpStream, request: Bytes) -> io::Result<Bytes> {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use tokio::net::TcpListener;
     use tokio::sync::oneshot;

@@ -150,7 +150,6 @@ fn parts(url: &str) -> Option<(String, Parameters<'_>)> {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
 

@@ -1,5 +1,4 @@
 //! Each rule refuses what it is there for, and lets the rest pass.
-#![allow(clippy::unwrap_used, clippy::panic)]
 
 use super::dependencies::{self, Member};
 use super::files::{self, Source};

@@ -91,7 +91,6 @@ pub(super) fn path(bridge: &Path, more: Vec<PathBuf>) -> anyhow::Result<OsString
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
 

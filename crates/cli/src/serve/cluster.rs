@@ -111,7 +111,6 @@ fn stored_cluster_id(config: &BrokerConfig) -> Option<String> {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
 

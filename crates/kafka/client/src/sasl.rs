@@ -162,8 +162,6 @@ impl Exchange {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-
     use super::*;
 
     fn read(properties: &[(&str, &str)]) -> Result<Sasl, String> {

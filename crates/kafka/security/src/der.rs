@@ -126,8 +126,6 @@ pub(crate) fn wrap(tag: u8, content: &[u8]) -> Vec<u8> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-
     #[test]
     fn what_is_wrapped_is_read_again() {
         for length in [0, 1, 127, 128, 255, 256, 70_000] {

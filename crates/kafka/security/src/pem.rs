@@ -36,8 +36,6 @@ pub(crate) fn entries(text: &str) -> Result<Vec<Entry>, String> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-
     use super::*;
 
     #[test]

@@ -90,8 +90,6 @@ fn field<'a>(message: &'a str, name: &str) -> Option<&'a str> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-
     use super::*;
 
     fn exchange() -> Exchange {

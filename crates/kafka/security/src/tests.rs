@@ -1,5 +1,4 @@
 //! Stores as keytool and OpenSSL make them (testdata/stores/make.sh), and handshakes with a server in this process.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use std::sync::Arc;
 

@@ -74,7 +74,6 @@ impl<'s> Framing<'s> {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
     use crate::record::Record;

@@ -76,7 +76,6 @@ pub fn is_valid(subject: &str, settings: bool) -> bool {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
 

@@ -152,8 +152,6 @@ fn not_found(key: &str) -> SparkError {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-
     #[test]
     fn time_zones_by_name_and_offset() {
         for (text, is) in [("UTC", true), ("Europe/Berlin", true), ("+02:00", true), ("", false), ("a b", false)] {

@@ -322,8 +322,6 @@ pub(super) fn resources(given: &ParsedArgs, needed: bool) -> Result<Vec<Resource
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-
     use super::*;
 
     fn of(line: &str) -> Result<Vec<String>, String> {

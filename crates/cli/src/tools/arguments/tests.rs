@@ -1,7 +1,5 @@
 //! What argparse4j accepts and what it says to the rest: each sentence here was seen from `kafka-metadata-quorum.sh`.
 
-#![allow(clippy::unwrap_used)]
-
 use super::*;
 
 const PARSER: Parser = Parser {

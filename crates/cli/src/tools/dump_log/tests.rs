@@ -1,5 +1,4 @@
 //! Files made by hand and what is printed of them. The compatibility tests compare the output with Apache Kafka's.
-#![allow(clippy::unwrap_used)]
 
 use andiron_protocol::batch::{BatchBuilder, BatchOptions};
 

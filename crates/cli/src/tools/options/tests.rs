@@ -1,7 +1,5 @@
 //! What joptsimple accepts and what it says to the rest.
 
-#![allow(clippy::unwrap_used)]
-
 use super::*;
 
 const SPEC: ToolSpec = ToolSpec {

@@ -138,7 +138,6 @@ pub(super) fn place(
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "a test that fails may panic")]
 mod tests {
     use std::collections::BTreeSet;
 

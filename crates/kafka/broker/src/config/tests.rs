@@ -1,5 +1,4 @@
 //! What a node refuses to be started with, and where it says clients are to connect.
-#![allow(clippy::unwrap_used)]
 
 use super::BrokerConfig;
 

@@ -1,5 +1,4 @@
 //! Who is let in, who waits and who is turned away.
-#![allow(clippy::unwrap_used, clippy::panic)]
 
 use andiron_metadata::config::BrokerConfig;
 use andiron_metadata::records::{ClientQuotaRecord, QuotaEntity as FramePart};

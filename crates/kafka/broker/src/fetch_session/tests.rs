@@ -1,5 +1,4 @@
 //! Scenarios of fetch sessions.
-#![allow(clippy::unwrap_used, clippy::panic)]
 
 use super::*;
 

@@ -1,5 +1,4 @@
 //! Logger levels change atomically, and every change reaches the subscriber.
-#![allow(clippy::unwrap_used)]
 
 use std::sync::Arc;
 

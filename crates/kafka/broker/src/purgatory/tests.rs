@@ -1,5 +1,4 @@
 //! Deadlines come in order, once, and not for those who are done.
-#![allow(clippy::unwrap_used)]
 
 use super::*;
 

@@ -1,5 +1,4 @@
 //! Properties as users write them, and what they become.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::*;
 

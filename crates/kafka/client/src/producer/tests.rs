@@ -1,5 +1,4 @@
 //! The sending task against a scripted broker: answers lost, refused, late and out of order, leaders that move.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};

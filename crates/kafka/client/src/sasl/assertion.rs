@@ -110,8 +110,6 @@ impl Signed {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-
     use super::*;
 
     fn path(name: &str) -> String {

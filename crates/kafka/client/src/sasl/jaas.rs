@@ -208,8 +208,6 @@ impl Iterator for Tokens<'_> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-
     use super::*;
 
     fn options(text: &str) -> Vec<(String, String)> {

@@ -259,8 +259,6 @@ fn unsecured_token(claims: &serde_json::Map<String, Value>, lifetime: f64) -> Se
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-
     use super::*;
 
     fn tokens(options: &str, properties: &[(&str, &str)]) -> Result<Tokens, String> {

@@ -1,5 +1,4 @@
 //! The client against scripted HTTP servers on loopback.
-#![allow(clippy::unwrap_used)]
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::sync::Arc;

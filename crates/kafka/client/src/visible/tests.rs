@@ -1,5 +1,4 @@
 //! What a reader sees of logs with transactions, markers, compacted and broken batches.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use andiron_protocol::batch::{BatchBuilder, BatchOptions, control_key};
 

@@ -1,5 +1,4 @@
 //! The tables against what Apache Kafka 4.3.1 answers, and the file that a broker is started with.
-#![allow(clippy::unwrap_used)]
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,4 @@
 //! Controller scenarios, and tables of rejected requests. The complaints are those of Apache Kafka 4.3.1.
-#![allow(clippy::unwrap_used, clippy::panic)]
 
 mod metadata_versions;
 mod operators;

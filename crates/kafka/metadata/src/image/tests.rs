@@ -1,5 +1,4 @@
 //! The image as records change it.
-#![allow(clippy::unwrap_used)]
 
 use super::*;
 use crate::records::*;

@@ -1,5 +1,4 @@
 //! Records against the bytes that Apache Kafka 4.3.1 wrote, and those that it seldom writes against themselves.
-#![allow(clippy::unwrap_used)]
 
 use andiron_protocol::schema::Uuid;
 

@@ -1,5 +1,4 @@
 //! Against the files of Apache Kafka 4.3.1.
-#![allow(clippy::unwrap_used)]
 
 use super::*;
 

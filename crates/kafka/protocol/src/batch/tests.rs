@@ -1,5 +1,4 @@
 //! Batches built here are read back, and lies in a batch are seen.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use proptest::prelude::*;
 

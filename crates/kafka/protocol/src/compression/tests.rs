@@ -1,5 +1,4 @@
 //! Every codec gives back what it was given, and none can be made to give more than the limit.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::*;
 

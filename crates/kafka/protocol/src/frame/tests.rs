@@ -1,5 +1,4 @@
 //! Frames as strangers send them, and Fetch answers as kafka-protocol's own client side reads them.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use bytes::{BufMut, Bytes, BytesMut};
 use uuid::Uuid;

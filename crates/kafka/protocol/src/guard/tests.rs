@@ -1,5 +1,4 @@
 //! The guard agrees with the decoder on every request it lets through, and refuses the lies.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod cluster;
 mod responses;

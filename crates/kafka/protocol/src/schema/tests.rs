@@ -1,5 +1,4 @@
 //! The notation against bytes worked out by hand from Kafka's rules.
-#![allow(clippy::unwrap_used)]
 
 use super::*;
 use crate::message;

@@ -1,6 +1,5 @@
 //! Runs the directive files under `testdata/partition`: a directive, four dashes, what the machine says to it. UPDATE=1
 //! writes down what it says now.
-#![allow(clippy::unwrap_used, clippy::panic)]
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;

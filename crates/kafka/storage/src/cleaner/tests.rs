@@ -1,5 +1,4 @@
 //! Compaction in scenarios: what a reader sees of a log before and after, across producers, transactions, tombstones and crashes.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

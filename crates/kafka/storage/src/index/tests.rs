@@ -1,5 +1,4 @@
 //! What a search finds, from wherever the one before it ended.
-#![allow(clippy::unwrap_used)]
 
 use super::*;
 use crate::disk::RealDisk;

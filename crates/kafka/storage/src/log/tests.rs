@@ -1,5 +1,4 @@
 //! A log on the machine's own disk: what is appended is read back, across segments, closes and crashes.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod replicas;
 

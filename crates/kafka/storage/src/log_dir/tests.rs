@@ -1,5 +1,4 @@
 //! The files of a log directory, as Apache Kafka writes and reads them.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::*;
 use crate::disk::RealDisk;

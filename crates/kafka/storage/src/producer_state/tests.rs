@@ -1,5 +1,4 @@
 //! The rules of idempotence, in a row each.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use andiron_protocol::batch::Attributes;
 

@@ -1,5 +1,4 @@
 //! The API as a client sees it, on a registry whose log is a list.
-#![allow(clippy::unwrap_used, clippy::panic)]
 
 mod deletion;
 mod registering;

@@ -1,5 +1,4 @@
 //! The identity of schemas, their metadata and rules.
-#![allow(clippy::unwrap_used)]
 
 use andiron_schemas::json::Json;
 

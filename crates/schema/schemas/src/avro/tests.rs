@@ -1,5 +1,4 @@
 //! What is read, written and compared of Avro schemas, beside what Java does.
-#![allow(clippy::unwrap_used, clippy::panic)]
 
 use super::{AvroSchema, incompatibilities};
 use crate::sides::Sides;

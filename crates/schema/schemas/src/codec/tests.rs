@@ -1,6 +1,5 @@
 //! Records as JSON: examples of the specifications, error messages and limits. tests/compat/test_schema_tools.py compares with other
 //! libraries.
-#![allow(clippy::unwrap_used)]
 
 use base64::Engine as _;
 

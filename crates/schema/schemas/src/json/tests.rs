@@ -1,5 +1,4 @@
 //! JSON texts as Jackson reads and writes them.
-#![allow(clippy::unwrap_used)]
 
 use super::{Json, write_java_double};
 use crate::limits::JSON_DEPTH_MAX;

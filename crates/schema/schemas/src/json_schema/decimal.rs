@@ -69,7 +69,6 @@ pub(super) fn is_multiple(number: &str, of: &str) -> Option<bool> {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
 

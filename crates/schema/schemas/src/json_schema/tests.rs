@@ -1,5 +1,4 @@
 //! JSON schemas: their text, and which changes are compatible, by the rules of Confluent's `json.diff.SchemaDiff`.
-#![allow(clippy::unwrap_used, clippy::panic)]
 
 use super::{JsonSchema, incompatibilities};
 use crate::sides::Sides;

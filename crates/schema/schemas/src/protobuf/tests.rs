@@ -1,5 +1,4 @@
 //! Protobuf schemas: their text and descriptors, and which changes are compatible, beside Confluent's rule.
-#![allow(clippy::unwrap_used, clippy::panic)]
 
 use super::{DEPTH_MAX, ProtobufSchema, incompatibilities};
 use crate::sides::Sides;

@@ -1,5 +1,4 @@
 //! Columns in their order, whatever is asked for, and the JSON of coordinators' records.
-#![allow(clippy::unwrap_used)]
 
 use andiron_client::TopicPartition;
 

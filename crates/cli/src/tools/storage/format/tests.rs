@@ -1,5 +1,4 @@
 //! Which levels a folder begins with, and each refusal of `format` with its sentence.
-#![allow(clippy::unwrap_used)]
 
 use super::*;
 

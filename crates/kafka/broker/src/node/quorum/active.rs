@@ -197,7 +197,6 @@ fn encode(
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use andiron_metadata::records::NoOpRecord;
     use andiron_protocol::batch::Batches;

@@ -1,5 +1,4 @@
 //! Scenarios of a member of a classic group.
-#![allow(clippy::unwrap_used, clippy::panic)]
 
 use super::*;
 

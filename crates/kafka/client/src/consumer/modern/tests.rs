@@ -1,5 +1,4 @@
 //! Scenarios of a member whose coordinator assigns (KIP-848).
-#![allow(clippy::unwrap_used, clippy::panic)]
 
 use super::*;
 

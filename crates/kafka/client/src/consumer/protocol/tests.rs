@@ -1,5 +1,4 @@
 //! Partitions and user data that come back.
-#![allow(clippy::unwrap_used)]
 
 use super::*;
 

@@ -1,5 +1,4 @@
 //! Java's own vectors, and how long a record without a key sticks.
-#![allow(clippy::unwrap_used)]
 
 use super::*;
 

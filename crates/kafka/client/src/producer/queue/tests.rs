@@ -1,5 +1,4 @@
 //! One partition's life: batches that fill, and sequences that survive answers lost, refused and out of order.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use andiron_protocol::batch::Batch as View;
 use tokio::sync::Semaphore;

@@ -1,5 +1,4 @@
 //! What is written by hand must be what the message definitions read.
-#![allow(clippy::unwrap_used)]
 
 use andiron_protocol::kafka::protocol::Decodable;
 use andiron_protocol::messages::{ProduceRequest, RequestHeader};

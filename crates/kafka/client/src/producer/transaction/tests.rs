@@ -1,5 +1,4 @@
 //! What a transaction allows, and what its errors leave possible.
-#![allow(clippy::unwrap_used)]
 
 use super::*;
 

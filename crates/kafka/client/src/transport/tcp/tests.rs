@@ -1,5 +1,4 @@
 //! A connection against a peer that answers well, badly, or not at all.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::*;
 

@@ -1,5 +1,4 @@
 //! The assignors against what Apache Kafka's gave to the same members.
-#![allow(clippy::unwrap_used)]
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,5 +1,4 @@
 //! Patterns as members write them.
-#![allow(clippy::unwrap_used)]
 
 use super::{compile, unquoted};
 

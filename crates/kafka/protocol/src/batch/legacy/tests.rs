@@ -1,5 +1,4 @@
 //! Old messages come out as batches with the same offsets, times, keys and values.
-#![allow(clippy::unwrap_used)]
 
 use super::*;
 use crate::batch::Batches;

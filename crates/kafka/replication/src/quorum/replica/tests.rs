@@ -1,5 +1,4 @@
 //! The replica in a simulated quorum.
-#![allow(clippy::unwrap_used)]
 
 mod cluster;
 
