@@ -21,7 +21,7 @@ use parking_lot::Mutex;
 
 use crate::columns::Column;
 use crate::input::{DecodeError, Input, Read};
-use crate::job::Job;
+use crate::kernel::BoundKernel;
 use crate::records::{Mode, corrupt_row, read_each};
 use crate::registry::{BatchSchemas, SchemaRegistry, Subject, framed_id};
 use crate::{Exception, SparkError};
@@ -143,7 +143,7 @@ impl Reader {
     }
 }
 
-impl Job for Reader {
+impl BoundKernel for Reader {
     fn name(&self) -> &'static str {
         "from_avro"
     }
@@ -156,7 +156,7 @@ impl Job for Reader {
         self.read(args.first().ok_or_else(|| SparkError::internal("from_avro without a column"))?)
     }
 
-    fn with_fields(&self, wanted: &dyn Fn(&str) -> bool) -> Option<(Arc<dyn Job>, DataType)> {
+    fn with_fields(&self, wanted: &dyn Fn(&str) -> bool) -> Option<(Arc<dyn BoundKernel>, DataType)> {
         let SparkType::Struct(all) = &self.target else { return None };
         // The fields of a union's struct are its branches: a record has one of them, wanted or not.
         if types::is_struct_of_branches(&self.schema) {
@@ -218,7 +218,7 @@ impl ToAvro {
     }
 }
 
-impl Job for ToAvro {
+impl BoundKernel for ToAvro {
     fn name(&self) -> &'static str {
         "to_avro"
     }

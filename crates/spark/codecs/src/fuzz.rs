@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use arrow::array::Array;
 
-use crate::job::Job;
+use crate::kernel::BoundKernel;
 use crate::records::Mode;
 use crate::seeded::Random;
 use crate::testing::records;
@@ -29,7 +29,7 @@ fn mutate(random: &mut Random, bytes: &[u8]) -> Vec<u8> {
     bytes
 }
 
-fn decoder(is_avro: bool, text: &str, options: &Options, mode: Mode) -> Option<Box<dyn Job>> {
+fn decoder(is_avro: bool, text: &str, options: &Options, mode: Mode) -> Option<Box<dyn BoundKernel>> {
     if is_avro {
         let (schema, shape) = (avro::parse(text).ok()?, avro::Shape::parse(options).unwrap());
         return Some(Box::new(avro::Reader::new(avro::Origin::One(Arc::clone(&schema)), schema, mode, shape).ok()?));

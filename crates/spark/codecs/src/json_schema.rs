@@ -9,8 +9,8 @@ use arrow::array::{Array, ArrayRef, AsArray, BinaryViewBuilder};
 use arrow::datatypes::DataType;
 use serde_json::{Value, json};
 
-use crate::job::Job;
 use crate::json::{JsonMode, JsonReader};
+use crate::kernel::BoundKernel;
 use crate::records::records;
 use crate::registry::{BatchSchemas, SchemaRegistry, Subject};
 use crate::{Exception, Options, SparkError};
@@ -98,7 +98,7 @@ impl Reader {
     }
 }
 
-impl Job for Reader {
+impl BoundKernel for Reader {
     fn name(&self) -> &'static str {
         "from_json"
     }
@@ -114,7 +114,7 @@ impl Job for Reader {
         self.json.read(&schemas.finish(texts)?)
     }
 
-    fn with_fields(&self, wanted: &dyn Fn(&str) -> bool) -> Option<(Arc<dyn Job>, DataType)> {
+    fn with_fields(&self, wanted: &dyn Fn(&str) -> bool) -> Option<(Arc<dyn BoundKernel>, DataType)> {
         let json = self.json.with_fields(wanted)?;
         let returns = json.arrow_type().ok()?;
         let (registry, key) = (Arc::clone(&self.registry), format!("{} {returns}", self.key));
@@ -141,7 +141,7 @@ impl Framer {
     }
 }
 
-impl Job for Framer {
+impl BoundKernel for Framer {
     fn name(&self) -> &'static str {
         "to_json"
     }

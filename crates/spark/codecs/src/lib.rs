@@ -6,9 +6,9 @@ pub mod csv;
 #[cfg(test)]
 mod fuzz;
 pub mod input;
-pub mod job;
 pub mod json;
 pub mod json_schema;
+pub mod kernel;
 mod map_keys;
 pub mod parse_mode;
 pub mod protobuf;

@@ -1,9 +1,11 @@
 //! Options that the CSV and JSON readers share: the parse mode, and the sample for schema inference.
 
+use serde::{Deserialize, Serialize};
+
 use crate::{Exception, Options, SparkError};
 
 /// What is done with a row that does not fit.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ParseMode {
     /// Null where it does not fit, its text in the column for corrupt records.
     Permissive,

@@ -17,7 +17,7 @@ use arrow::datatypes::DataType;
 
 use crate::columns::{Column, Decoded};
 use crate::input::{DecodeError, Input, Read};
-use crate::job::Job;
+use crate::kernel::BoundKernel;
 use crate::records::{Mode, corrupt_row, read_each};
 use crate::registry::{BatchSchemas, SchemaRegistry, Subject, framed_id};
 use crate::{Exception, SparkError};
@@ -161,7 +161,7 @@ fn read_places(input: &mut Input<'_>, places: &mut Vec<usize>) -> Read<()> {
     Ok(())
 }
 
-impl Job for Reader {
+impl BoundKernel for Reader {
     fn name(&self) -> &'static str {
         "from_protobuf"
     }
@@ -174,7 +174,7 @@ impl Job for Reader {
         self.read(args.first().ok_or_else(|| SparkError::internal("from_protobuf without a column"))?)
     }
 
-    fn with_fields(&self, wanted: &dyn Fn(&str) -> bool) -> Option<(Arc<dyn Job>, DataType)> {
+    fn with_fields(&self, wanted: &dyn Fn(&str) -> bool) -> Option<(Arc<dyn BoundKernel>, DataType)> {
         let fields: Vec<_> = self.target.fields.iter().filter(|field| wanted(&field.name)).cloned().collect();
         // Any field can make a record malformed, and whether the result is null must not depend on the fields that a query uses.
         if fields.len() == self.target.fields.len() || self.mode == Mode::Permissive {
@@ -237,7 +237,7 @@ impl ToProtobuf {
     }
 }
 
-impl Job for ToProtobuf {
+impl BoundKernel for ToProtobuf {
     fn name(&self) -> &'static str {
         "to_protobuf"
     }

@@ -272,8 +272,18 @@ impl SchemaRegistry {
         self.latest_for(subject, RuleMode::Read)
     }
 
+    /// The version that was taken as the subject's latest, in the API's form.
+    pub fn pinned(&self) -> Option<&Value> {
+        self.latest.get()
+    }
+
+    /// Takes this version as the subject's latest, whatever the registry has by now.
+    pub fn pin(&self, version: Value) {
+        self.latest.get_or_init(|| version);
+    }
+
     fn latest_for<T: Language>(&self, subject: &str, mode: RuleMode) -> Result<(i32, Arc<T>), SparkError> {
-        let json = self.client.version_json(subject, -1)?;
+        let json = self.pinned().cloned().map_or_else(|| self.client.version_json(subject, -1), Ok)?;
         let id = SchemaVersion::from_json(&json).ok_or_else(no_schema)?.id;
         self.check_rules(&json, mode)?;
 
@@ -362,22 +372,21 @@ pub struct Subject {
 }
 
 impl Subject {
-    /// The subject that the options name, if they name a registry.
-    pub fn of(clients: &RegistryClients, options: &Options, function: &str) -> Result<Option<Self>, SparkError> {
-        let Some(registry) = SchemaRegistry::of(clients, options)? else { return Ok(None) };
+    /// The subject that the options name.
+    pub fn of(registry: Arc<SchemaRegistry>, options: &Options, function: &str) -> Result<Self, SparkError> {
         let Some(name) = option(options, "subject") else {
             return Err(SparkError::illegal_argument(format!(
                 "{function} with `schema.registry.url` needs the option `schema.registry.subject`, such as `orders-value`"
             )));
         };
-        Ok(Some(Self {
+        Ok(Self {
             registry,
             name: name.to_owned(),
             registers: flag(options, "auto.register.schemas")?.unwrap_or(true),
             normalizes: flag(options, "normalize.schemas")?.unwrap_or(false),
             uses_latest: flag(options, "use.latest.version")?.unwrap_or(false),
             id: OnceLock::new(),
-        }))
+        })
     }
 
     /// What tells it from others.

@@ -34,9 +34,7 @@ pub use session::{CommandOutcome, Execution, ExplainMode, Session};
 
 // Transitional: keeps `crate::` paths to lower layers working.
 #[allow(unused_imports)]
-use andiron_codecs::{
-    avro, columns, csv, input, job, json, json_schema, parse_mode, protobuf, records, registry, search,
-};
+use andiron_codecs::{avro, columns, csv, input, json, json_schema, parse_mode, protobuf, records, registry, search};
 #[allow(unused_imports)]
 use andiron_execution::{context, memory, optimizer, physical, table_scan};
 #[allow(unused_imports)]

@@ -9,9 +9,7 @@ pub mod workarounds;
 
 // Transitional: keeps `crate::` paths to lower layers working.
 #[allow(unused_imports)]
-use andiron_codecs::{
-    avro, columns, csv, input, job, json, json_schema, parse_mode, protobuf, records, registry, search,
-};
+use andiron_codecs::{avro, columns, csv, input, json, json_schema, parse_mode, protobuf, records, registry, search};
 #[allow(unused_imports)]
 use andiron_functions::{aggregates, python, result_limit, scalar as functions, scalar};
 #[allow(unused_imports)]

@@ -20,7 +20,7 @@ use datafusion::optimizer::{ApplyOrder, Optimizer, OptimizerConfig, OptimizerRul
 use crate::functions::effects::Effects;
 use crate::functions::prune::PruneJsonFields;
 use crate::workarounds::{self, names};
-pub(crate) use lowering::lowered;
+pub use lowering::lowered;
 pub(crate) use physical::restricted;
 
 type Rule = Arc<dyn OptimizerRule + Send + Sync>;

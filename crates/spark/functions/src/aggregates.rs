@@ -4,10 +4,11 @@
 pub mod collect;
 mod distinct;
 pub mod extreme;
-pub mod finish;
-pub mod numeric;
+mod numeric;
 pub mod registers;
 pub mod sliding;
+pub(crate) mod spec;
+pub mod statistics;
 
 use std::fmt::Debug;
 use std::hash::Hash;
@@ -20,7 +21,7 @@ use datafusion::logical_expr::{Accumulator, AggregateUDF, AggregateUDFImpl, Grou
 
 /// An aggregate function whose arguments already have the types that it needs.
 pub trait Aggregator: Debug + Clone + Eq + Hash + Send + Sync + 'static {
-    fn name(&self) -> &'static str;
+    fn name(&self) -> &str;
     fn returns(&self) -> DataType;
     fn state(&self) -> Vec<DataType>;
     fn accumulator(&self) -> Result<Box<dyn Accumulator>>;

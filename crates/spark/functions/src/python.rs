@@ -7,7 +7,8 @@ mod user_code;
 mod wire;
 mod worker;
 
-pub use scalar::PythonFunction;
+pub(crate) use scalar::PythonFunction;
+pub use scalar::PythonSpec;
 pub use user_code::UserCode;
 pub use worker::{BatchWorker, WorkerSetup};
 

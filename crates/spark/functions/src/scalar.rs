@@ -1,6 +1,7 @@
 //! Spark's scalar functions and casts over Arrow arrays, with a table for each family.
 
 pub mod arithmetic;
+pub mod bound;
 pub mod calendar;
 pub mod cast;
 pub mod cast_rules;
@@ -10,11 +11,13 @@ pub mod conditional;
 pub mod csv;
 pub mod digests;
 pub mod effects;
+mod finish;
 pub mod hash;
+mod internal;
 pub mod interval_cast;
 pub mod intervals;
-pub mod job;
 pub mod json_path;
+pub mod kernels;
 pub mod lambda;
 pub mod lists;
 pub mod maps;
@@ -23,6 +26,7 @@ pub mod new_lists;
 pub mod number_format;
 pub mod prune;
 pub mod random;
+mod records;
 pub mod regex;
 pub mod table;
 pub mod text;

@@ -3,11 +3,13 @@
 use std::collections::BTreeMap;
 
 use andiron_client::secret::{HIDDEN, is_secret};
+use serde::{Deserialize, Serialize};
 
 use crate::SparkError;
 
 /// Options of a source or a sink, by lower-case key.
-#[derive(Clone, Default, PartialEq, Eq)]
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(transparent)]
 pub struct Options {
     by_key: BTreeMap<String, (String, String)>,
 }

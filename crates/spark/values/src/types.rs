@@ -249,3 +249,21 @@ pub fn is_text(data_type: &DataType) -> bool {
 pub fn is_bytes(data_type: &DataType) -> bool {
     matches!(data_type, DataType::Binary | DataType::LargeBinary | DataType::BinaryView | DataType::FixedSizeBinary(_))
 }
+
+/// A Spark type in Spark's JSON, for `#[serde(with = "types::as_json")]`.
+pub mod as_json {
+    use andiron_plan::spec::{DataType, StructField, StructType};
+    use andiron_plan::types::{schema_from_json, to_json};
+    use serde::de::Error as _;
+    use serde::{Deserialize as _, Deserializer, Serializer};
+
+    pub fn serialize<S: Serializer>(data_type: &DataType, serializer: S) -> Result<S::Ok, S::Error> {
+        let fields = vec![StructField::new("value", data_type.clone(), true)];
+        serializer.serialize_str(&to_json(&DataType::Struct(StructType { fields })))
+    }
+
+    pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<DataType, D::Error> {
+        let mut schema = schema_from_json(&String::deserialize(deserializer)?).map_err(D::Error::custom)?;
+        schema.fields.pop().map(|field| field.data_type).ok_or_else(|| D::Error::missing_field("value"))
+    }
+}

@@ -1,12 +1,14 @@
 //! The options of CSV files, by Spark's names.
 
+use serde::{Deserialize, Serialize};
+
 use crate::csv::option_tables::CSV_READ;
 use crate::datetime::{TimeFormats, TimeSettings};
 use crate::parse_mode::{ParseMode, sampling_ratio};
 use crate::{Options, SparkError};
 
 /// What is done with a quote in a quoted value that neither closes it nor is escaped.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum UnescapedQuotes {
     /// The value goes on to the next quote with a separator behind it.
     StopAtClosingQuote,
@@ -21,7 +23,7 @@ pub enum UnescapedQuotes {
 }
 
 /// The signs of the format and what is done with blanks: each sign is one byte.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CsvFormat {
     /// `sep`.
     pub delimiter: u8,
@@ -68,7 +70,7 @@ impl CsvFormat {
 }
 
 /// How CSV files are read.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct CsvReadOptions {
     /// The signs.
     pub format: CsvFormat,

@@ -3,6 +3,7 @@
 use andiron_plan::spec::{DataType as SparkType, StructType};
 use arrow::array::{Array, ArrayRef, AsArray, RecordBatch, StringViewArray, StringViewBuilder};
 use arrow::datatypes::{DataType, Date32Type, Decimal128Type, TimestampMicrosecondType};
+use serde::{Deserialize, Serialize};
 
 use super::columns::unsupported_type;
 use super::options::{separator, sign};
@@ -13,7 +14,7 @@ use crate::print::to_text;
 use crate::{Options, SparkError};
 
 /// How CSV is written, by Spark's options.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct CsvWriteOptions {
     /// The first line of each file has the names.
     pub header: bool,

@@ -1,10 +1,12 @@
 //! The options of `from_json` and `to_json`, by Spark's names.
 
+use serde::{Deserialize, Serialize};
+
 use crate::datetime::{TimeFormats, TimeSettings, Zone};
 use crate::{Exception, Options, SparkError};
 
 /// What is done with a row that does not fit the schema.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum JsonMode {
     /// Null where it does not fit, its text in the column for corrupt records.
     Permissive,
@@ -13,7 +15,7 @@ pub enum JsonMode {
 }
 
 /// How text is read.
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct JsonReadOptions {
     /// What is done with a row that does not fit.
     pub mode: JsonMode,
@@ -98,7 +100,7 @@ impl JsonReadOptions {
 }
 
 /// How values are written.
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct JsonWriteOptions {
     /// How dates and timestamps are written.
     pub times: TimeFormats,

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use andiron_plan::spec::{DataType as SparkType, StructType};
 use arrow::array::{Array, ArrayRef, AsArray};
 use arrow::datatypes::DataType;
+use serde::{Deserialize, Serialize};
 use simd_json::{Buffers, Node, Tape};
 
 use super::columns::{Column, Fit, Shared, StructColumn};
@@ -17,8 +18,9 @@ use crate::{SparkError, types};
 pub(super) const PADDING_BYTES: usize = 64;
 
 /// Reads rows of text by a schema: a struct, a list or a map.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JsonReader {
+    #[serde(with = "crate::types::as_json")]
     schema: SparkType,
     options: JsonReadOptions,
     /// The strict parser turns decimals into doubles and drops digits.

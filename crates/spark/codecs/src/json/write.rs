@@ -13,6 +13,7 @@ use arrow::datatypes::{
     Int64Type, TimeUnit, TimestampMicrosecondType,
 };
 use base64::Engine as _;
+use serde::{Deserialize, Serialize};
 
 use super::options::JsonWriteOptions;
 use super::tape::write_text;
@@ -20,7 +21,7 @@ use crate::SparkError;
 use crate::number::{write_double, write_float, write_java_decimal};
 
 /// Writes structs, lists and maps as JSON text.
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct JsonWriter {
     options: JsonWriteOptions,
 }

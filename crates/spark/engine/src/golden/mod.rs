@@ -1,6 +1,7 @@
 //! Runs the golden corpus, `testdata/golden`: SQL with Apache Spark's recorded answers. docs/development/golden.md has the format.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
+mod calls;
 mod corpus;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -34,6 +35,7 @@ async fn answer(session: &Session, text: &str) -> Result<String, SparkError> {
         return Ok("\t".to_owned());
     };
     let resolved = session.resolve(&relation).await?;
+    calls::check_round_trips(session, &resolved.plan);
     let schema = resolved.schema()?;
     let header = |part: fn(&StructField) -> String| schema.fields.iter().map(part).collect::<Vec<_>>();
     let mut lines = vec![

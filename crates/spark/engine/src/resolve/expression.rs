@@ -14,8 +14,8 @@ use super::names::pretty;
 use super::scope::{Aggregates, Scope, Typed, column};
 use crate::functions::cast::cast_array;
 use crate::functions::conditional::{Conditional, Form};
+use crate::functions::kernels::KernelId;
 use crate::functions::table::{Nulls, pair_of};
-use crate::functions::{lists, maps, new_lists};
 use crate::{SparkError, datetime, types};
 
 impl Scope<'_> {
@@ -148,7 +148,7 @@ impl Scope<'_> {
                 let nulls =
                     if self.element_may_be_null(&child, index.as_integer()) { Nulls::Always } else { Nulls::Never };
                 let index = self.cast(index, &DataType::Int32)?;
-                Ok(self.run("array_item", lists::get, nulls, element, vec![child.expr, index.expr]))
+                Ok(self.run("array_item", KernelId::ArrayGet, nulls, element, vec![child.expr, index.expr]))
             }
             DataType::Map(..) => {
                 let key = self.expr(extraction)?;
@@ -165,7 +165,7 @@ impl Scope<'_> {
     pub(crate) fn map_value(&self, map: Typed, key: Typed) -> Result<Typed, SparkError> {
         let (key_type, value_type) = pair_of(&map.data_type);
         let key = self.cast(key, &key_type)?;
-        Ok(self.run("map_value", maps::map_value, Nulls::Always, value_type, vec![map.expr, key.expr]))
+        Ok(self.run("map_value", KernelId::MapValue, Nulls::Always, value_type, vec![map.expr, key.expr]))
     }
 
     fn update_fields(&self, of: Typed, field: &str, value: Option<&spec::Expr>) -> Result<Typed, SparkError> {
@@ -229,7 +229,7 @@ impl Scope<'_> {
             args.push(value.expr);
         }
         let returns = DataType::Struct(fields.into());
-        Ok(self.run("struct", new_lists::structure, Nulls::Never, returns, args))
+        Ok(self.run("struct", KernelId::Struct, Nulls::Never, returns, args))
     }
 
     /// A constant.

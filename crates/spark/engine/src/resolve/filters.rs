@@ -3,8 +3,7 @@
 use std::sync::Arc;
 
 use andiron_plan::spec::{Expr as E, Literal};
-use arrow::array::Int32Array;
-use arrow::datatypes::{DataType, Float64Type};
+use arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{BinaryExpr, Expr, Filter, LogicalPlan, Operator, binary_expr, lit};
@@ -14,7 +13,8 @@ use super::names::pretty;
 use super::operands::mismatch;
 use super::scope::{Scope, Typed, column};
 use super::{Resolver, generators, subqueries, windows};
-use crate::functions::table::{Call, Nulls, Out, numbers};
+use crate::functions::kernels::KernelId;
+use crate::functions::table::Nulls;
 use crate::physical::layout;
 use crate::{Resolved, SparkError, keys};
 
@@ -80,7 +80,7 @@ impl Resolver<'_> {
         let scope = self.scope(&input);
         let copies = scope.run(
             "poisson",
-            poisson,
+            KernelId::Poisson,
             Nulls::Never,
             DataType::Int32,
             vec![scope.expr(&random(seed))?.expr, lit(fraction)],
@@ -115,20 +115,6 @@ fn check_fraction(fraction: f64, most: f64) -> Result<(), SparkError> {
     Err(SparkError::illegal_argument(format!(
         "requirement failed: Sampling fraction ({fraction}) must be on interval [0, {most}]"
     )))
-}
-
-/// The quantile of a Poisson distribution, for a probability and a mean.
-fn poisson(_: &Call<'_>, args: &[arrow::array::ArrayRef]) -> Out {
-    let (uniform, means) = (numbers::<Float64Type>(&args[0])?, numbers::<Float64Type>(&args[1])?);
-    let quantiles = uniform.values().iter().zip(means.values()).map(|(uniform, mean)| {
-        let (mut count, mut probability, mut rest) = (0, (-mean).exp(), *uniform);
-        while rest > probability && probability > 0.0 {
-            (count, rest) = (count + 1, rest - probability);
-            probability *= mean / f64::from(count);
-        }
-        count
-    });
-    Ok(Arc::new(Int32Array::from_iter_values(quantiles)))
 }
 
 pub(super) fn random(seed: Option<i64>) -> E {

@@ -13,7 +13,7 @@ use super::operands::{check_arity, mismatch};
 use super::project::Item;
 use super::scope::{Scope, Typed, column};
 use super::{Resolver, subqueries, windows};
-use crate::functions::new_lists;
+use crate::functions::kernels::KernelId;
 use crate::functions::table::{Nulls, element_of, has_nullable_values, list_of};
 use crate::{Resolved, SparkError};
 
@@ -90,7 +90,7 @@ fn posexplode(scope: &Scope<'_>, args: Vec<Typed>, sql: &str) -> Result<Generate
     }
     columns.insert(0, ("pos".to_owned(), false));
     let returns = list_of(DataType::Struct(fields.into()));
-    let list = scope.run("with_positions", new_lists::with_positions, Nulls::Given, returns, vec![list.expr]);
+    let list = scope.run("with_positions", KernelId::WithPositions, Nulls::Given, returns, vec![list.expr]);
     Ok(Generated { list, columns, are_fields: true })
 }
 
@@ -214,7 +214,7 @@ impl Resolver<'_> {
         if outer {
             list = self.scope_of(&[], plan.schema()).run(
                 "never_empty",
-                new_lists::never_empty,
+                KernelId::NeverEmpty,
                 Nulls::Never,
                 list_of(data_type.clone()),
                 vec![list.expr],

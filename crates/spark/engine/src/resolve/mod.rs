@@ -154,7 +154,6 @@ impl<'a> Resolver<'a> {
     fn scope_of<'b>(&'b self, columns: &'b [OutputColumn], schema: &'b DFSchema) -> Scope<'b> {
         Scope {
             session: self.session,
-            state: &self.state,
             ids: &self.ids,
             columns,
             schema,

@@ -1,7 +1,5 @@
 //! Values as relational operators need them: as constants, as keys, and with Spark's nullability.
 
-use std::sync::Arc;
-
 use andiron_plan::spec;
 use arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
@@ -15,7 +13,8 @@ use super::scope::{Scope, Typed};
 use crate::functions::compiled;
 use crate::functions::conditional::{Conditional, Form};
 use crate::functions::effects::{Effects, has_subquery, node_count};
-use crate::functions::table::{Nulls, Run};
+use crate::functions::kernels::KernelId;
+use crate::functions::table::Nulls;
 use crate::limits::COPIED_OPERAND_NODES_MAX;
 use crate::{SparkError, keys};
 
@@ -113,7 +112,7 @@ impl Scope<'_> {
         if !keys::contains(&value.data_type, DataType::is_floating) {
             return value;
         }
-        self.run("normalize", |_, args| keys::normalized(&args[0]), Nulls::Given, value.data_type, vec![value.expr])
+        self.run("normalize", KernelId::Normalize, Nulls::Given, value.data_type, vec![value.expr])
     }
 
     /// A value as a key that is compared for order.
@@ -128,13 +127,7 @@ impl Scope<'_> {
     pub(super) fn sort_key(&self, value: Typed, order: &spec::SortOrder) -> Result<Sort, SparkError> {
         let mut key = self.ordered_key(value, &pretty(&order.child))?;
         if key.data_type.is_nested() {
-            key = self.run(
-                "sortable",
-                |_, args| keys::sortable(&args[0]),
-                Nulls::Given,
-                DataType::Binary,
-                vec![key.expr],
-            );
+            key = self.run("sortable", KernelId::Sortable, Nulls::Given, DataType::Binary, vec![key.expr]);
         }
         Ok(key.expr.sort(order.ascending, order.nulls_first))
     }
@@ -144,13 +137,7 @@ impl Scope<'_> {
         if value.data_type == to {
             return value;
         }
-        self.run(
-            "reinterpret",
-            |call, args| keys::reinterpreted(&args[0], call.returns),
-            Nulls::Given,
-            to,
-            vec![value.expr],
-        )
+        self.run("reinterpret", KernelId::Reinterpret, Nulls::Given, to, vec![value.expr])
     }
 
     pub(super) fn may_be_null(&self, value: &Typed) -> bool {
@@ -175,8 +162,7 @@ impl Scope<'_> {
         if value.expr.nullable(self.schema).ok() == Some(nullable) {
             return value;
         }
-        let same: Run = |_, args| Ok(Arc::clone(&args[0]));
         let (name, nulls) = if nullable { ("nullable", Nulls::Always) } else { ("not_null", Nulls::Never) };
-        self.run(name, same, nulls, value.data_type, vec![value.expr])
+        self.run(name, KernelId::Identity, nulls, value.data_type, vec![value.expr])
     }
 }

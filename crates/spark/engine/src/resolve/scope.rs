@@ -5,14 +5,13 @@ use std::sync::Arc;
 
 use arrow::datatypes::{DataType, Field, Fields};
 use datafusion::common::{Column, DFSchema, ScalarValue};
-use datafusion::execution::context::SessionState;
 use datafusion::logical_expr::{Expr, ExprSchemable};
 use parking_lot::Mutex;
 
 use super::ids::ColumnIds;
 use super::subqueries::{Known, Outer};
 use crate::functions::cast::CastRules;
-use crate::functions::new_lists;
+use crate::functions::kernels::KernelId;
 use crate::functions::table::{Nulls, list_of};
 use crate::resolved::OutputColumn;
 use crate::{Session, SparkError};
@@ -104,7 +103,6 @@ pub(crate) struct Variable {
 /// Where an expression is resolved.
 pub(crate) struct Scope<'a> {
     pub(crate) session: &'a Session,
-    pub(crate) state: &'a SessionState,
     pub(crate) ids: &'a ColumnIds,
     pub(crate) columns: &'a [OutputColumn],
     pub(crate) schema: &'a DFSchema,
@@ -242,7 +240,7 @@ impl Scope<'_> {
                 let at = self.find_field(fields, name)?;
                 let returns = list_of(fields[at].data_type().clone());
                 let place = Typed::literal(ScalarValue::Int32(i32::try_from(at).ok()));
-                Ok(self.run("array_field", new_lists::array_field, Nulls::Given, returns, vec![of.expr, place.expr]))
+                Ok(self.run("array_field", KernelId::ArrayField, Nulls::Given, returns, vec![of.expr, place.expr]))
             }
             other => {
                 let shown = crate::types::from_arrow_type(other)

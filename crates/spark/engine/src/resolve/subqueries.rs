@@ -19,7 +19,8 @@ use super::operands::mismatch;
 use super::scope::{Scope, Typed, column};
 use super::walk::parts;
 use super::{ColumnIds, Names, Resolver};
-use crate::functions::table::{Call, Nulls, Out, numbers};
+use crate::functions::kernels::KernelId;
+use crate::functions::table::Nulls;
 use crate::resolved::OutputColumn;
 use crate::{Resolved, SparkError};
 
@@ -166,15 +167,6 @@ fn any(ids: &ColumnIds, rows: &LogicalPlan, condition: Option<Expr>) -> Result<E
     Ok(Expr::ScalarSubquery(subquery(counted)).gt(lit(0i64)).is_true())
 }
 
-/// The first argument, unless the second, a number of rows, is more than one.
-fn only_row(_: &Call<'_>, args: &[arrow::array::ArrayRef]) -> Out {
-    if numbers::<arrow::datatypes::Int64Type>(&args[1])?.iter().flatten().any(|rows| rows > 1) {
-        let message = "More than one row returned by a subquery used as an expression.";
-        return Err(SparkError::new(crate::Exception::Runtime, "SCALAR_SUBQUERY_TOO_MANY_ROWS", "21000", message));
-    }
-    Ok(Arc::clone(&args[0]))
-}
-
 impl Resolver<'_> {
     /// The resolver of a query that may refer to the columns of a relation around it.
     pub(super) fn within(&self, around: &Resolved) -> Result<Self, SparkError> {
@@ -266,7 +258,7 @@ impl Scope<'_> {
                     ];
                     let checked = self.run(
                         "only_row",
-                        only_row,
+                        KernelId::OnlyRow,
                         Nulls::Always,
                         data_type.clone(),
                         vec![column(&value), column(&rows)],

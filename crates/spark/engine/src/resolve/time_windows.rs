@@ -11,6 +11,7 @@ use super::project::Item;
 use super::scope::{HIDDEN, Typed};
 use super::walk::{parts, with_parts};
 use crate::functions::calendar;
+use crate::functions::kernels::KernelId;
 use crate::functions::table::{Nulls, list_of};
 use crate::{Resolved, SparkError};
 
@@ -155,7 +156,7 @@ impl Resolver<'_> {
         let time = scope.timestamp(time)?;
         let number = |us: i64| Expr::Literal(ScalarValue::Int64(Some(us)), None);
         let args = vec![time.expr, number(size), number(slide), number(start)];
-        let list = scope.run("windows", calendar::windows, Nulls::Given, list_of(calendar::window_type()), args);
+        let list = scope.run("windows", KernelId::TimeWindows, Nulls::Given, list_of(calendar::window_type()), args);
         // A time that is null is in no window.
         let name = self.ids.column();
         let plan = super::generators::unnested(&self.ids, input.plan.clone(), list.expr, &name)?;

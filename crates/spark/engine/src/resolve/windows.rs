@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use andiron_plan::spec::{self, FrameBound};
-use arrow::array::{ArrayRef, AsArray};
 use arrow::datatypes::{DataType, TimeUnit};
 use datafusion::common::ScalarValue;
 use datafusion::common::tree_node::{Transformed, TreeNode};
@@ -23,16 +22,17 @@ use super::scope::{Scope, Typed, column, is_text};
 use super::walk::parts;
 use crate::aggregates::sliding::Sliding;
 use crate::datetime::SECOND_US;
-use crate::functions::table::{Call, Nulls, Out};
+use crate::functions::kernels::KernelId;
+use crate::functions::table::Nulls;
 use crate::{Exception, SparkError};
 
 type Built = Result<Typed, SparkError>;
 
 /// The name, the least and most arguments, and what builds the result.
-type Row = (&'static str, usize, usize, fn(&WindowCall<'_>) -> Built);
+type FunctionDef = (&'static str, usize, usize, fn(&WindowCall<'_>) -> Built);
 
 /// The functions that exist only over a window. Every aggregate function can be used there too.
-const TABLE: &[Row] = &[
+const TABLE: &[FunctionDef] = &[
     ("row_number", 0, 0, |w| w.ranking(row_number::row_number_udwf(), Vec::new())),
     ("rank", 0, usize::MAX, |w| w.ranking(rank::rank_udwf(), Vec::new())),
     ("dense_rank", 0, usize::MAX, |w| w.ranking(rank::dense_rank_udwf(), Vec::new())),
@@ -161,24 +161,12 @@ impl WindowCall<'_> {
         }
         let increase = when(is_reset.is_not_true(), cast(now.clone() - last, value.data_type.clone())).end()?;
         let args = vec![increase, now.lt(lit(0i8)), went_back];
-        Ok(scope.run("counter_diff", checked_counter, Nulls::Always, value.data_type.clone(), args))
+        Ok(scope.run("counter_diff", KernelId::CheckedCounter, Nulls::Always, value.data_type.clone(), args))
     }
 
     fn nth_value(&self) -> Built {
         let args = vec![self.args[0].expr.clone(), lit(self.number(1, "offset", 1)?)];
         self.over(nth_value::nth_value_udwf(), args, self.ignores_nulls(2))
-    }
-}
-
-/// The first argument, unless one of the two conditions behind it is true.
-fn checked_counter(_: &Call<'_>, args: &[ArrayRef]) -> Out {
-    let errors = [
-        ("COUNTER_DIFF_NEGATIVE_COUNTER_VALUE", "A negative counter value was provided to `counter_diff`."),
-        ("COUNTER_DIFF_START_TIME_DECREASED", "The start time provided to `counter_diff` decreased."),
-    ];
-    match errors.into_iter().zip(&args[1..]).find(|(_, failed)| failed.as_boolean().true_count() > 0) {
-        Some(((class, message), _)) => Err(SparkError::new(Exception::Runtime, class, "22003", message)),
-        None => Ok(Arc::clone(&args[0])),
     }
 }
 

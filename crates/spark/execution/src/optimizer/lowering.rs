@@ -13,7 +13,7 @@ use crate::functions::compiled::{Compiled, Kind, compile, lazy};
 use crate::functions::effects::Effects;
 
 /// An optimized plan as DataFusion's physical planner can take it.
-pub(crate) fn lowered(plan: LogicalPlan) -> Result<LogicalPlan> {
+pub fn lowered(plan: LogicalPlan) -> Result<LogicalPlan> {
     let lower = |node: LogicalPlan| {
         let schema = match node.inputs().as_slice() {
             [input] => Arc::clone(input.schema()),

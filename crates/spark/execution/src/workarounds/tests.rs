@@ -1,5 +1,4 @@
 //! Each test shows a defect in DataFusion without any of our rules. If it fails, its workaround is no longer needed.
-#![allow(clippy::unwrap_used)]
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Barrier};

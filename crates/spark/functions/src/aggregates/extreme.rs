@@ -11,13 +11,19 @@ use super::Aggregator;
 /// The value at the greatest or least key. Of equal keys the last one counts; null keys do not.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Extreme {
-    pub is_max: bool,
-    pub value: ScalarValue,
-    pub key: ScalarValue,
+    pub(super) is_max: bool,
+    pub(super) value: ScalarValue,
+    pub(super) key: ScalarValue,
+}
+
+impl Extreme {
+    pub fn new(is_max: bool, value: &DataType, key: &DataType) -> Result<Self> {
+        Ok(Self { is_max, value: ScalarValue::try_new_null(value)?, key: ScalarValue::try_new_null(key)? })
+    }
 }
 
 impl Aggregator for Extreme {
-    fn name(&self) -> &'static str {
+    fn name(&self) -> &str {
         if self.is_max { "max_by" } else { "min_by" }
     }
 

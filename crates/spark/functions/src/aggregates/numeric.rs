@@ -94,10 +94,10 @@ impl Fold<6> for CoMoments {
 }
 
 /// A function of one or two doubles. Rows with a null are skipped, and the result for no rows is null.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone)]
 pub struct Statistic<F, const N: usize> {
     /// Identifies `fold` and `finish`.
-    pub name: &'static str,
+    pub name: Arc<str>,
     pub fold: F,
     pub finish: fn([f64; N]) -> Option<f64>,
 }
@@ -117,8 +117,8 @@ impl<F, const N: usize> Hash for Statistic<F, N> {
 }
 
 impl<F: Fold<N>, const N: usize> Aggregator for Statistic<F, N> {
-    fn name(&self) -> &'static str {
-        self.name
+    fn name(&self) -> &str {
+        &self.name
     }
 
     fn returns(&self) -> DataType {
@@ -130,11 +130,11 @@ impl<F: Fold<N>, const N: usize> Aggregator for Statistic<F, N> {
     }
 
     fn accumulator(&self) -> Result<Box<dyn Accumulator>> {
-        Ok(Box::new(Groups { of: *self, states: vec![[0.0; N]] }))
+        Ok(Box::new(Groups { of: self.clone(), states: vec![[0.0; N]] }))
     }
 
     fn grouped(&self) -> Option<Box<dyn GroupsAccumulator>> {
-        Some(Box::new(Groups { of: *self, states: Vec::new() }))
+        Some(Box::new(Groups { of: self.clone(), states: Vec::new() }))
     }
 }
 
@@ -224,7 +224,7 @@ impl<F: Fold<N>, const N: usize> GroupsAccumulator for Groups<F, N> {
     }
 
     fn convert_to_state(&self, values: &[ArrayRef], filter: Option<&BooleanArray>) -> Result<Vec<ArrayRef>> {
-        let mut single = Self { of: self.of, states: vec![[0.0; N]; values[0].len()] };
+        let mut single = Self { of: self.of.clone(), states: vec![[0.0; N]; values[0].len()] };
         single.update(values, filter, |row| row);
         Ok(columns(&single.states))
     }

@@ -4,13 +4,14 @@ use arrow::array::{ArrayRef, AsArray};
 use arrow::datatypes::{DataType, Int64Type};
 use datafusion::common::{Result, ScalarValue};
 use datafusion::logical_expr::Accumulator;
+use serde::{Deserialize, Serialize};
 
 use super::Aggregator;
 use crate::{Exception, SparkError};
 
 const BITMAP_BYTES: usize = 4096;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum RegisterKind {
     /// Takes hashes, of which this many leading bits choose a register.
     HyperLogLog(u32),
@@ -21,7 +22,7 @@ pub enum RegisterKind {
 }
 
 impl Aggregator for RegisterKind {
-    fn name(&self) -> &'static str {
+    fn name(&self) -> &str {
         match self {
             Self::HyperLogLog(_) => "approx_count_distinct",
             Self::Bitmap => "bitmap_construct_agg",

@@ -15,44 +15,43 @@ use arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions};
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use arrow::ipc::reader::StreamReader;
 use arrow::ipc::writer::StreamWriter;
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use bytes::Bytes;
 use parking_lot::Mutex;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use tempfile::TempDir;
 
 use super::UserCode;
 use super::worker::{Tail, python};
-use crate::conf::Conf;
-use crate::job::Job;
 use crate::limits::{WORKER_ANSWER_BYTES_MAX, WORKER_FUNCTIONS_MAX, WORKERS_IDLE_MAX, WORKERS_IDLE_SECONDS};
 use crate::{Exception, SparkError, types};
+use andiron_codecs::kernel::BoundKernel;
 
 const WORKER: &str = include_str!("functions.py");
 
 /// PySpark's numbers for functions of rows, series and arrays.
 const SCALAR: [i32; 6] = [100, 101, 200, 204, 250, 251];
 
-/// One call of a Python function.
-pub struct PythonFunction {
-    udf: PythonUdf,
+/// A call of a Python function as the client defined it.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct PythonSpec {
+    name: String,
+    deterministic: bool,
+    /// PySpark's number for the kind of function.
+    eval_type: i32,
+    /// The pickled function.
+    #[serde(serialize_with = "to_base64", deserialize_with = "from_base64")]
+    command: Bytes,
+    python_version: String,
+    additional_includes: Vec<String>,
+    returns: DataType,
     /// The names of the arguments that were given by name.
     names: Vec<Option<String>>,
     zone: String,
-    returns: DataType,
-    /// An Arrow stream that says nothing but the type of the result.
-    result: Vec<u8>,
-    files: Option<Arc<TempDir>>,
-    /// What the function is known by to its workers.
-    code: String,
-    key: String,
 }
 
-impl PythonFunction {
-    /// A call with arguments of these names.
-    pub fn new(
-        conf: &Conf,
-        user_code: &UserCode,
-        udf: &PythonUdf,
-        names: Vec<Option<String>>,
-    ) -> Result<Self, SparkError> {
+impl PythonSpec {
+    pub fn new(udf: &PythonUdf, names: Vec<Option<String>>, zone: String) -> Result<Self, SparkError> {
         if !SCALAR.contains(&udf.eval_type) && !udf.is_table_function() {
             return Err(SparkError::unsupported(format!(
                 "the Python function {} of the kind {} in a select list: only functions of rows, series and arrays are",
@@ -62,27 +61,61 @@ impl PythonFunction {
         let Some(output) = &udf.output_type else {
             return Err(SparkError::internal(format!("the Python function {} has no type", udf.name)));
         };
-        let returns = types::to_arrow(output)?;
-        let zone = conf.time_zone_name();
-        let schema = client_schema(vec![Field::new("result", returns.clone(), true)], &zone);
-        let files = user_code.folder();
+
+        Ok(Self {
+            name: udf.name.clone(),
+            deterministic: udf.deterministic,
+            eval_type: udf.eval_type,
+            command: udf.command.clone(),
+            python_version: udf.python_version.clone(),
+            additional_includes: udf.additional_includes.clone(),
+            returns: types::to_arrow(output)?,
+            names,
+            zone,
+        })
+    }
+}
+
+fn to_base64<S: Serializer>(bytes: &Bytes, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_str(&BASE64_STANDARD.encode(bytes))
+}
+
+fn from_base64<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Bytes, D::Error> {
+    BASE64_STANDARD.decode(String::deserialize(deserializer)?).map(Bytes::from).map_err(serde::de::Error::custom)
+}
+
+/// One call of a Python function.
+pub struct PythonFunction {
+    spec: PythonSpec,
+    /// An Arrow stream that says nothing but the type of the result.
+    result: Vec<u8>,
+    files: Option<Arc<TempDir>>,
+    /// What the function is known by to its workers.
+    code: String,
+    key: String,
+}
+
+impl PythonFunction {
+    pub fn new(spec: PythonSpec, user_code: &UserCode) -> Result<Self, SparkError> {
+        let PythonSpec { name, deterministic, eval_type, command, returns, names, zone, .. } = &spec;
+        let schema = client_schema(vec![Field::new("result", returns.clone(), true)], zone);
+
         let mut hasher = DefaultHasher::new();
-        (&udf.command, &udf.additional_includes).hash(&mut hasher);
-        let code = format!("{:x}-{}", hasher.finish(), udf.command.len());
-        let key = format!("{} {code} {names:?} {zone} {returns} {} {}", udf.name, udf.eval_type, udf.deterministic);
-        let udf = PythonUdf { arguments: Vec::new(), ..udf.clone() };
-        Ok(Self { result: stream(&schema, None)?, udf, names, zone, returns, files, code, key })
+        (command, &spec.additional_includes).hash(&mut hasher);
+        let code = format!("{:x}-{}", hasher.finish(), command.len());
+        let key = format!("{name} {code} {names:?} {zone} {returns} {eval_type} {deterministic}");
+        Ok(Self { result: stream(&schema, None)?, spec, files: user_code.folder(), code, key })
     }
 
     /// The type of the result.
     pub fn returns(&self) -> &DataType {
-        &self.returns
+        &self.spec.returns
     }
 
     fn call(&self, python: OsString, args: &[ArrayRef], rows: usize) -> Result<ArrayRef, SparkError> {
         let fields = args.iter().enumerate().map(|(at, arg)| Field::new(at.to_string(), arg.data_type().clone(), true));
         let fields: Vec<Field> = fields.collect();
-        let schema = client_schema(fields.clone(), &self.zone);
+        let schema = client_schema(fields.clone(), &self.spec.zone);
         let options = RecordBatchOptions::new().with_row_count(Some(rows));
         let batch = RecordBatch::try_new_with_options(Arc::new(Schema::new(fields)), args.to_vec(), &options)?;
         let arguments = stream(&schema, Some(&types::to_client(&batch, &schema)?))?;
@@ -97,7 +130,7 @@ impl PythonFunction {
             Some(batch) => Arc::clone(batch?.column(0)),
             None => return Err(SparkError::internal("the Python worker's answer has no column")),
         };
-        types::conform(&column, &Field::new("result", self.returns.clone(), true))
+        types::conform(&column, &Field::new("result", self.spec.returns.clone(), true))
     }
 }
 
@@ -113,7 +146,7 @@ fn stream(schema: &SchemaRef, batch: Option<&RecordBatch>) -> Result<Vec<u8>, Sp
     Ok(writer.into_inner()?)
 }
 
-impl Job for PythonFunction {
+impl BoundKernel for PythonFunction {
     fn name(&self) -> &'static str {
         "python_function"
     }
@@ -136,7 +169,7 @@ impl Job for PythonFunction {
     }
 
     fn is_deterministic(&self) -> bool {
-        self.udf.deterministic
+        self.spec.deterministic
     }
 }
 
@@ -272,17 +305,17 @@ impl Worker {
         rows: usize,
         arguments: &[u8],
     ) -> std::io::Result<Result<Vec<u8>, String>> {
-        let command: &[u8] = if is_new { &function.udf.command } else { &[] };
+        let command: &[u8] = if is_new { &function.spec.command } else { &[] };
         let request = serde_json::json!({
             "key": function.code,
             "forget": forgets,
-            "python": function.udf.python_version,
-            "includes": function.udf.additional_includes,
+            "python": function.spec.python_version,
+            "includes": function.spec.additional_includes,
             "files": self.place.files,
-            "kind": function.udf.eval_type,
+            "kind": function.spec.eval_type,
             "rows": rows,
-            "zone": function.zone,
-            "names": function.names,
+            "zone": function.spec.zone,
+            "names": function.spec.names,
             "lengths": [command.len(), arguments.len(), function.result.len()],
         });
         writeln!(self.requests, "{request}")?;
@@ -393,7 +426,7 @@ for line in iter(requests.readline, b""):
             additional_includes: Vec::new(),
             is_distinct: false,
         };
-        PythonFunction::new(&Conf::default(), &UserCode::default(), &udf, vec![None]).unwrap()
+        PythonFunction::new(PythonSpec::new(&udf, vec![None], "UTC".to_owned()).unwrap(), &UserCode::default()).unwrap()
     }
 
     #[test]

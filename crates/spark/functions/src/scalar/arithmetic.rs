@@ -9,12 +9,13 @@ use arrow::datatypes::{
     ArrowNativeTypeOp, DataType, Decimal128Type, Float32Type, Float64Type, Int8Type, Int16Type, Int32Type, Int64Type,
     i256,
 };
+use serde::{Deserialize, Serialize};
 
 use super::table::nulls_of;
 use crate::{Exception, SparkError};
 
 /// An operator.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Operator {
     Add,
     Subtract,
@@ -28,7 +29,7 @@ pub enum Operator {
 }
 
 /// What becomes of a number that does not fit and of a zero divisor.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Mode {
     /// Whole numbers wrap around; the rest is null.
     Legacy,

@@ -8,7 +8,9 @@ use arrow::datatypes::{
 };
 
 use super::arithmetic::Mode;
-use super::table::{Arg, Call, Gives, Nulls, Out, Row, each, each_text, micros, numbers, text};
+use super::table::{
+    Arg, ArrayResult, Call, FunctionDef, Nulls, ReturnType, define, each, each_text, micros, numbers, text,
+};
 use crate::datetime::{DAY_US, Pattern, Purpose, SECOND_US, Temporal, Zone, civil, days_of, first_of, weekday};
 use crate::number::{Half, round_double};
 use crate::{Exception, SparkError, types};
@@ -16,44 +18,44 @@ use crate::{Exception, SparkError, types};
 use Arg::{AnyTimestamp, Boolean, Date, Days, Int, Integral, Long, Only, Text, Timestamp};
 use Nulls::{Always, Given};
 
-pub const TABLE: &[Row] = &[
-    Row::new("year", &[Date], Gives::Int, Given, of_date),
-    Row::new("yearofweek", &[Date], Gives::Int, Given, of_date),
-    Row::new("quarter", &[Date], Gives::Int, Given, of_date),
-    Row::new("month", &[Date], Gives::Int, Given, of_date),
-    Row::new("dayofmonth", &[Date], Gives::Int, Given, of_date),
-    Row::new("dayofweek", &[Date], Gives::Int, Given, of_date),
-    Row::new("dayofweek_iso", &[Date], Gives::Int, Given, of_date),
-    Row::new("dayofyear", &[Date], Gives::Int, Given, of_date),
-    Row::new("weekday", &[Date], Gives::Int, Given, of_date),
-    Row::new("weekofyear", &[Date], Gives::Int, Given, of_date),
-    Row::new("unix_date", &[Only(&Date)], Gives::Int, Given, of_date),
-    Row::new("monthname", &[Date], Gives::Text, Given, named_part),
-    Row::new("dayname", &[Date], Gives::Text, Given, named_part),
-    Row::new("hour", &[AnyTimestamp], Gives::Int, Given, of_time),
-    Row::new("minute", &[AnyTimestamp], Gives::Int, Given, of_time),
-    Row::new("second", &[AnyTimestamp], Gives::Int, Given, of_time),
-    Row::new("date_add", &[Date, Days], Gives::Date, Given, date_add),
-    Row::new("date_sub", &[Date, Days], Gives::Date, Given, date_add),
-    Row::new("datediff", &[Date, Date], Gives::Int, Given, datediff),
-    Row::new("add_months", &[Date, Int], Gives::Date, Given, add_months),
-    Row::new("last_day", &[Date], Gives::Date, Given, last_day),
-    Row::new("next_day", &[Date, Text], Gives::Date, Always, next_day),
-    Row::new("trunc", &[Date, Text], Gives::Date, Always, trunc),
-    Row::new("date_trunc", &[Text, Timestamp], Gives::Timestamp, Always, date_trunc),
-    Row::new("months_between", &[Timestamp, Timestamp, Boolean], Gives::Double, Given, months_between).least(2),
-    Row::new("date_from_unix_date", &[Int], Gives::Date, Given, date_from_unix_date),
-    Row::new("unix_seconds", &[Only(&AnyTimestamp)], Gives::Long, Given, unix),
-    Row::new("unix_millis", &[Only(&AnyTimestamp)], Gives::Long, Given, unix),
-    Row::new("unix_micros", &[Only(&AnyTimestamp)], Gives::Long, Given, unix),
-    Row::new("timestamp_seconds", &[Only(&Arg::Number)], Gives::Timestamp, Given, timestamp_of),
-    Row::new("timestamp_millis", &[Only(&Integral)], Gives::Timestamp, Given, timestamp_of),
-    Row::new("timestamp_micros", &[Only(&Integral)], Gives::Timestamp, Given, timestamp_of),
-    Row::new("from_utc_timestamp", &[Timestamp, Text], Gives::Timestamp, Given, between_zones),
-    Row::new("to_utc_timestamp", &[Timestamp, Text], Gives::Timestamp, Given, between_zones),
-    Row::new("make_date", &[Int, Int, Int], Gives::Date, Nulls::Failure, make_date),
-    Row::new("date_format", &[Timestamp, Text], Gives::Text, Given, date_format),
-    Row::new("from_unixtime", &[Long, Text], Gives::Text, Always, date_format),
+pub const TABLE: &[FunctionDef] = &[
+    define("year", &[Date], ReturnType::Int, Given, of_date),
+    define("yearofweek", &[Date], ReturnType::Int, Given, of_date),
+    define("quarter", &[Date], ReturnType::Int, Given, of_date),
+    define("month", &[Date], ReturnType::Int, Given, of_date),
+    define("dayofmonth", &[Date], ReturnType::Int, Given, of_date),
+    define("dayofweek", &[Date], ReturnType::Int, Given, of_date),
+    define("dayofweek_iso", &[Date], ReturnType::Int, Given, of_date),
+    define("dayofyear", &[Date], ReturnType::Int, Given, of_date),
+    define("weekday", &[Date], ReturnType::Int, Given, of_date),
+    define("weekofyear", &[Date], ReturnType::Int, Given, of_date),
+    define("unix_date", &[Only(&Date)], ReturnType::Int, Given, of_date),
+    define("monthname", &[Date], ReturnType::Text, Given, named_part),
+    define("dayname", &[Date], ReturnType::Text, Given, named_part),
+    define("hour", &[AnyTimestamp], ReturnType::Int, Given, of_time),
+    define("minute", &[AnyTimestamp], ReturnType::Int, Given, of_time),
+    define("second", &[AnyTimestamp], ReturnType::Int, Given, of_time),
+    define("date_add", &[Date, Days], ReturnType::Date, Given, date_add),
+    define("date_sub", &[Date, Days], ReturnType::Date, Given, date_add),
+    define("datediff", &[Date, Date], ReturnType::Int, Given, datediff),
+    define("add_months", &[Date, Int], ReturnType::Date, Given, add_months),
+    define("last_day", &[Date], ReturnType::Date, Given, last_day),
+    define("next_day", &[Date, Text], ReturnType::Date, Always, next_day),
+    define("trunc", &[Date, Text], ReturnType::Date, Always, trunc),
+    define("date_trunc", &[Text, Timestamp], ReturnType::Timestamp, Always, date_trunc),
+    define("months_between", &[Timestamp, Timestamp, Boolean], ReturnType::Double, Given, months_between).least(2),
+    define("date_from_unix_date", &[Int], ReturnType::Date, Given, date_from_unix_date),
+    define("unix_seconds", &[Only(&AnyTimestamp)], ReturnType::Long, Given, unix),
+    define("unix_millis", &[Only(&AnyTimestamp)], ReturnType::Long, Given, unix),
+    define("unix_micros", &[Only(&AnyTimestamp)], ReturnType::Long, Given, unix),
+    define("timestamp_seconds", &[Only(&Arg::Number)], ReturnType::Timestamp, Given, timestamp_of),
+    define("timestamp_millis", &[Only(&Integral)], ReturnType::Timestamp, Given, timestamp_of),
+    define("timestamp_micros", &[Only(&Integral)], ReturnType::Timestamp, Given, timestamp_of),
+    define("from_utc_timestamp", &[Timestamp, Text], ReturnType::Timestamp, Given, between_zones),
+    define("to_utc_timestamp", &[Timestamp, Text], ReturnType::Timestamp, Given, between_zones),
+    define("make_date", &[Int, Int, Int], ReturnType::Date, Nulls::Failure, make_date),
+    define("date_format", &[Timestamp, Text], ReturnType::Text, Given, date_format),
+    define("from_unixtime", &[Long, Text], ReturnType::Text, Always, date_format),
 ];
 
 /// Year and week of ISO 8601: a week belongs to the year that its Thursday is in.
@@ -67,7 +69,7 @@ pub(crate) fn to_date(days: i64) -> i32 {
     i32::try_from(days).unwrap_or(if days < 0 { i32::MIN } else { i32::MAX })
 }
 
-fn of_date(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn of_date(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let dates = args[0].as_primitive::<Date32Type>();
     let part: fn(i64) -> i64 = match call.name {
         "year" => |d| civil(d).0,
@@ -85,7 +87,7 @@ fn of_date(call: &Call<'_>, args: &[ArrayRef]) -> Out {
     Ok(Arc::new(dates.unary::<_, Int32Type>(|days| to_date(part(i64::from(days))))))
 }
 
-fn named_part(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn named_part(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let dates = args[0].as_primitive::<Date32Type>();
     let mut patterns = Patterns::new(call, false);
     let pattern = patterns.get(if call.name == "monthname" { "MMM" } else { "EEE" });
@@ -95,7 +97,7 @@ fn named_part(call: &Call<'_>, args: &[ArrayRef]) -> Out {
     })
 }
 
-fn of_time(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn of_time(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let zone = call.zone_of(&args[0]);
     let part: fn(i64) -> i64 = match call.name {
         "hour" => |s| s / 3600,
@@ -107,14 +109,14 @@ fn of_time(call: &Call<'_>, args: &[ArrayRef]) -> Out {
 }
 
 /// `extract(SECOND FROM ..)`: with its fraction.
-pub fn seconds_with_fraction(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+pub fn seconds_with_fraction(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let zone = call.zone_of(&args[0]);
     let times = micros(&args[0])?;
     let seconds = times.unary::<_, Decimal128Type>(|us| i128::from(zone.to_local(us).rem_euclid(60 * SECOND_US)));
     Ok(Arc::new(seconds.with_data_type(call.returns.clone())))
 }
 
-fn date_add(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn date_add(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (dates, days) = (args[0].as_primitive::<Date32Type>(), numbers::<Int32Type>(&args[1])?);
     Ok(Arc::new(each::<Date32Type>(args, |row| {
         let (date, days) = (dates.value(row), days.value(row));
@@ -122,7 +124,7 @@ fn date_add(call: &Call<'_>, args: &[ArrayRef]) -> Out {
     })?))
 }
 
-fn datediff(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn datediff(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (end, start) = (args[0].as_primitive::<Date32Type>(), args[1].as_primitive::<Date32Type>());
     Ok(Arc::new(each::<Int32Type>(args, |row| Ok(Some(end.value(row).wrapping_sub(start.value(row)))))?))
 }
@@ -139,7 +141,7 @@ pub(crate) fn plus_months(days: i64, months: i64) -> Option<i32> {
     (1..=day).rev().find_map(|day| days_of(year, month, day))
 }
 
-fn add_months(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn add_months(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (dates, months) = (args[0].as_primitive::<Date32Type>(), numbers::<Int32Type>(&args[1])?);
     Ok(Arc::new(each::<Date32Type>(args, |row| {
         plus_months(dates.value(row).into(), months.value(row).into())
@@ -148,7 +150,7 @@ fn add_months(_: &Call<'_>, args: &[ArrayRef]) -> Out {
     })?))
 }
 
-fn last_day(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn last_day(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let dates = args[0].as_primitive::<Date32Type>();
     Ok(Arc::new(dates.unary::<_, Date32Type>(|days| {
         let (year, month, _) = civil(i64::from(days));
@@ -156,7 +158,7 @@ fn last_day(_: &Call<'_>, args: &[ArrayRef]) -> Out {
     })))
 }
 
-fn next_day(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn next_day(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (dates, names) = (args[0].as_primitive::<Date32Type>(), text(&args[1])?);
     Ok(Arc::new(each::<Date32Type>(args, |row| {
         let name = names.value(row);
@@ -196,7 +198,7 @@ fn first_day(days: i64, unit: &str) -> Option<i64> {
     })
 }
 
-fn trunc(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn trunc(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (dates, units) = (args[0].as_primitive::<Date32Type>(), text(&args[1])?);
     Ok(Arc::new(each::<Date32Type>(args, |row| {
         Ok(first_day(i64::from(dates.value(row)), &units.value(row).to_uppercase()).map(to_date))
@@ -212,7 +214,7 @@ pub(crate) fn timestamps(call: &Call<'_>, values: PrimitiveArray<TimestampMicros
     Arc::new(values.with_timezone_opt(zone))
 }
 
-fn date_trunc(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn date_trunc(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (units, times) = (text(&args[0])?, micros(&args[1])?);
     let zone = call.rules.zone;
     let cut = each::<TimestampMicrosecondType>(args, |row| {
@@ -234,7 +236,7 @@ fn date_trunc(call: &Call<'_>, args: &[ArrayRef]) -> Out {
     Ok(timestamps(call, cut))
 }
 
-fn months_between(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn months_between(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (end, start) = (micros(&args[0])?, micros(&args[1])?);
     let zone = call.rules.zone;
     Ok(Arc::new(each::<Float64Type>(args, |row| {
@@ -257,11 +259,11 @@ fn months_between(call: &Call<'_>, args: &[ArrayRef]) -> Out {
     })?))
 }
 
-fn date_from_unix_date(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn date_from_unix_date(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     Ok(Arc::new(numbers::<Int32Type>(&args[0])?.unary::<_, Date32Type>(|days| days)))
 }
 
-pub fn unix(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+pub fn unix(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let unit = match call.name {
         "unix_seconds" | "unix_timestamp" => SECOND_US,
         "unix_millis" => 1000,
@@ -273,7 +275,7 @@ pub fn unix(call: &Call<'_>, args: &[ArrayRef]) -> Out {
     ))
 }
 
-fn timestamp_of(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn timestamp_of(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     if let DataType::Decimal128(_, scale @ 7..) = args[0].data_type()
         && args[0]
             .as_primitive::<Decimal128Type>()
@@ -310,7 +312,7 @@ fn zone_of(name: &str) -> Result<Zone, SparkError> {
     })
 }
 
-fn between_zones(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn between_zones(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (times, zones) = (micros(&args[0])?, text(&args[1])?);
     let mut kept: Option<(String, Zone)> = None;
     let moved = each::<TimestampMicrosecondType>(args, |row| {
@@ -330,7 +332,7 @@ fn between_zones(call: &Call<'_>, args: &[ArrayRef]) -> Out {
 }
 
 /// `convert_timezone(from, to, timestamp_ntz)`.
-pub fn convert_timezone(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+pub fn convert_timezone(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (from, to, times) = (text(&args[0])?, text(&args[1])?, micros(&args[2])?);
     let moved = each::<TimestampMicrosecondType>(args, |row| {
         let instant = zone_of(from.value(row))?.to_utc(times.value(row));
@@ -350,7 +352,7 @@ fn wrong_field(what: &str) -> SparkError {
     )
 }
 
-fn make_date(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn make_date(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let [year, month, day] = [0, 1, 2].map(|i| numbers::<Int32Type>(&args[i]));
     let (year, month, day) = (year?, month?, day?);
     Ok(Arc::new(each::<Date32Type>(args, |row| {
@@ -361,7 +363,7 @@ fn make_date(call: &Call<'_>, args: &[ArrayRef]) -> Out {
 }
 
 /// `make_timestamp(year, month, day, hour, minute, second[, zone])`; seconds are a DECIMAL(16,6).
-pub fn make_timestamp(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+pub fn make_timestamp(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let parts = (0..5).map(|i| numbers::<Int32Type>(&args[i])).collect::<Result<Vec<_>, _>>()?;
     let seconds = args[5].as_primitive::<Decimal128Type>();
     let zones = args.get(6).map(text).transpose()?;
@@ -421,7 +423,7 @@ impl Patterns {
 }
 
 /// `date_format` of timestamps, `from_unixtime` of seconds.
-fn date_format(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn date_format(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (times, formats) = (micros(&args[0])?, text(&args[1])?);
     let unit = if call.name == "from_unixtime" { SECOND_US } else { 1 };
     let mut patterns = Patterns::new(call, false);
@@ -433,7 +435,7 @@ fn date_format(call: &Call<'_>, args: &[ArrayRef]) -> Out {
 }
 
 /// Text to an instant by a pattern.
-pub fn parse_time(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+pub fn parse_time(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (values, formats) = (text(&args[0])?, text(&args[1])?);
     let has_zone = !matches!(call.returns, DataType::Timestamp(_, None));
     let zone = call.rules.zone;
@@ -469,7 +471,7 @@ fn unparsed(value: &str, pattern: &str) -> SparkError {
 }
 
 /// The windows that an instant is in, the earliest first: lists of start and end.
-pub fn windows(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+pub fn windows(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (times, sizes) = (micros(&args[0])?, [1, 2, 3].map(|i| micros(&args[i])));
     let [size, slide, start] = sizes;
     let (size, slide, start) = (size?, slide?, start?);

@@ -8,9 +8,10 @@ use arrow::datatypes::{
     DataType, Date32Type, Decimal128Type, Float32Type, Float64Type, Int8Type, Int16Type, Int32Type, Int64Type,
     TimeUnit, TimestampMicrosecondType,
 };
+use serde::{Deserialize, Serialize};
 
 use super::arithmetic::{Mode, out_of_range};
-use super::table::{Call, Out, each, each_boolean, numbers, text};
+use super::table::{ArrayResult, Call, each, each_boolean, numbers, text};
 use super::{interval_cast, intervals};
 use crate::datetime::{DAY_US, SECOND_US, Zone, parse_date, parse_parts, parse_timestamp};
 use crate::number::{Digits, Half, parse_decimal, rescale};
@@ -21,7 +22,7 @@ use crate::{Exception, SparkError, types};
 pub use super::cast_rules::{can_cast, is_plain};
 
 /// How a cast behaves.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct CastRules {
     /// What cannot be cast is an error.
     pub ansi: bool,
@@ -65,7 +66,7 @@ pub fn cast_array(input: &ArrayRef, to: &DataType, rules: CastRules) -> Result<A
 }
 
 /// `try_cast`: null wherever ANSI mode has an error.
-pub fn try_cast(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+pub fn try_cast(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     Cast { input: &args[0], to: call.returns, mode: Mode::Try, zone: call.rules.zone }.run()
 }
 
@@ -79,7 +80,7 @@ pub struct Cast<'a> {
 }
 
 impl Cast<'_> {
-    pub fn run(&self) -> Out {
+    pub fn run(&self) -> ArrayResult {
         use DataType::{Boolean, Date32, Decimal128, Timestamp};
         let Self { input, to, .. } = *self;
         match (input.data_type(), to) {
@@ -126,12 +127,12 @@ impl Cast<'_> {
         }
     }
 
-    pub fn other(&self, input: &ArrayRef, to: &DataType) -> Out {
+    pub fn other(&self, input: &ArrayRef, to: &DataType) -> ArrayResult {
         Cast { input, to, ..*self }.run()
     }
 
     /// A value for each row that is not null. Where there is none the result is null or, in ANSI mode, an error.
-    pub(super) fn each<T: ArrowPrimitiveType>(&self, value: impl Fn(usize) -> Option<T::Native>) -> Out {
+    pub(super) fn each<T: ArrowPrimitiveType>(&self, value: impl Fn(usize) -> Option<T::Native>) -> ArrayResult {
         let values = each::<T>(std::slice::from_ref(self.input), |row| self.or_failure(value(row), row))?;
         Ok(Arc::new(values.with_data_type(self.to.clone())))
     }
@@ -161,7 +162,7 @@ impl Cast<'_> {
     }
 
     /// Integers, which lose their upper bits outside ANSI mode.
-    pub(super) fn integers(&self, value: impl Fn(usize) -> i128) -> Out {
+    pub(super) fn integers(&self, value: impl Fn(usize) -> i128) -> ArrayResult {
         macro_rules! narrowed {
             ($type:ty) => {
                 self.each::<$type>(|row| match self.mode {
@@ -179,7 +180,7 @@ impl Cast<'_> {
         }
     }
 
-    fn decimals(&self, precision: u8, scale: i8) -> Out {
+    fn decimals(&self, precision: u8, scale: i8) -> ArrayResult {
         let (limit, scale) = (10u128.pow(u32::from(precision)), i32::from(scale));
         let fits = |value: &i128| value.unsigned_abs() < limit;
         match self.input.data_type() {
@@ -202,7 +203,7 @@ impl Cast<'_> {
         }
     }
 
-    fn of_decimal(&self, scale: i8) -> Out {
+    fn of_decimal(&self, scale: i8) -> ArrayResult {
         let values = self.input.as_primitive::<Decimal128Type>();
         let unit = 10i128.pow(scale.unsigned_abs().into());
         // Parsing rounds once, where a division of two rounded numbers would round three times.
@@ -218,7 +219,7 @@ impl Cast<'_> {
         }
     }
 
-    fn timestamps(&self, has_zone: bool) -> Out {
+    fn timestamps(&self, has_zone: bool) -> ArrayResult {
         match self.input.data_type() {
             DataType::Date32 => {
                 let days = self.input.as_primitive::<Date32Type>();
@@ -249,7 +250,7 @@ impl Cast<'_> {
         }
     }
 
-    fn of_timestamp(&self, has_zone: bool) -> Out {
+    fn of_timestamp(&self, has_zone: bool) -> ArrayResult {
         let input = self.input.as_primitive::<TimestampMicrosecondType>();
         let local = |us: i64| if has_zone { self.zone.to_local(us) } else { us };
         match self.to {
@@ -273,7 +274,7 @@ impl Cast<'_> {
         }
     }
 
-    fn nested(&self) -> Out {
+    fn nested(&self) -> ArrayResult {
         let (input, nulls) = (self.input, self.input.nulls().cloned());
         Ok(match (input.data_type(), self.to) {
             (DataType::List(_), DataType::List(field)) => {
@@ -297,7 +298,7 @@ impl Cast<'_> {
         })
     }
 
-    fn parse(&self) -> Out {
+    fn parse(&self) -> ArrayResult {
         let values = text(self.input)?;
         let value = |row: usize| trimmed(values.value(row));
         let whole = |row: usize| parse_whole(value(row), self.mode != Mode::Legacy);

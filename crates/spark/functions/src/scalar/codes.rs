@@ -5,29 +5,31 @@ use arrow::datatypes::{Int32Type, Int64Type};
 use base64::Engine as _;
 use base64::engine::general_purpose::{GeneralPurpose, NO_PAD, STANDARD};
 
-use super::table::{Arg, Call, Gives, Nulls, Out, Row, bytes, each_bytes, each_text, numbers, text};
+use super::table::{
+    Arg, ArrayResult, Call, FunctionDef, Nulls, ReturnType, bytes, define, each_bytes, each_text, numbers, text,
+};
 use crate::{Exception, SparkError};
 
 use Arg::{Any, Bytes, Int, Long, Text, TextOrBytes};
 use Nulls::{Always, Given};
 
-pub const TABLE: &[Row] = &[
-    Row::new("hex", &[Any], Gives::Text, Given, hex),
-    Row::new("unhex", &[Text], Gives::Bytes, Always, unhex),
-    Row::new("bin", &[Long], Gives::Text, Given, bin),
-    Row::new("conv", &[Text, Int, Int], Gives::Text, Always, conv),
-    Row::new("base64", &[Bytes], Gives::Text, Given, base64),
-    Row::new("unbase64", &[Text], Gives::Bytes, Given, unbase64),
-    Row::new("to_base32", &[Bytes], Gives::Text, Given, to_base32),
-    Row::new("from_base32", &[Text], Gives::Bytes, Given, from_base32),
-    Row::new("is_valid_utf8", &[TextOrBytes], Gives::Boolean, Always, utf8),
-    Row::new("make_valid_utf8", &[TextOrBytes], Gives::Text, Always, utf8),
-    Row::new("validate_utf8", &[TextOrBytes], Gives::Text, Always, utf8),
-    Row::new("try_validate_utf8", &[TextOrBytes], Gives::Text, Always, utf8),
-    Row::new("encode", &[Text, Text], Gives::Bytes, Nulls::Spark4, encode),
-    Row::new("decode", &[Bytes, Text], Gives::Text, Nulls::Spark4, decode),
-    Row::new("to_binary", &[Text, Text], Gives::Bytes, Always, to_binary).least(1),
-    Row::new("try_to_binary", &[Text, Text], Gives::Bytes, Always, to_binary).least(1),
+pub const TABLE: &[FunctionDef] = &[
+    define("hex", &[Any], ReturnType::Text, Given, hex),
+    define("unhex", &[Text], ReturnType::Bytes, Always, unhex),
+    define("bin", &[Long], ReturnType::Text, Given, bin),
+    define("conv", &[Text, Int, Int], ReturnType::Text, Always, conv),
+    define("base64", &[Bytes], ReturnType::Text, Given, base64),
+    define("unbase64", &[Text], ReturnType::Bytes, Given, unbase64),
+    define("to_base32", &[Bytes], ReturnType::Text, Given, to_base32),
+    define("from_base32", &[Text], ReturnType::Bytes, Given, from_base32),
+    define("is_valid_utf8", &[TextOrBytes], ReturnType::Boolean, Always, utf8),
+    define("make_valid_utf8", &[TextOrBytes], ReturnType::Text, Always, utf8),
+    define("validate_utf8", &[TextOrBytes], ReturnType::Text, Always, utf8),
+    define("try_validate_utf8", &[TextOrBytes], ReturnType::Text, Always, utf8),
+    define("encode", &[Text, Text], ReturnType::Bytes, Nulls::Spark4, encode),
+    define("decode", &[Bytes, Text], ReturnType::Text, Nulls::Spark4, decode),
+    define("to_binary", &[Text, Text], ReturnType::Bytes, Always, to_binary).least(1),
+    define("try_to_binary", &[Text, Text], ReturnType::Bytes, Always, to_binary).least(1),
 ];
 
 pub(super) fn write_hex(out: &mut String, bytes: &[u8]) {
@@ -38,7 +40,7 @@ pub(super) fn write_hex(out: &mut String, bytes: &[u8]) {
     }
 }
 
-fn hex(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn hex(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     if args[0].data_type().is_numeric() {
         let values = numbers::<Int64Type>(&args[0])?;
         return each_text(args, |row, out| {
@@ -60,12 +62,12 @@ fn from_hex(text: &str) -> Option<Vec<u8>> {
     Some(head.iter().copied().chain(pairs.chunks(2).map(|pair| pair[0] << 4 | pair[1])).collect())
 }
 
-fn unhex(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn unhex(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let values = text(&args[0])?;
     each_bytes(args, |row| Ok(from_hex(values.value(row))))
 }
 
-fn bin(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn bin(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let values = numbers::<Int64Type>(&args[0])?;
     each_text(args, |row, out| {
         out.push_str(&format!("{:b}", values.value(row)));
@@ -74,7 +76,7 @@ fn bin(_: &Call<'_>, args: &[ArrayRef]) -> Out {
 }
 
 /// From one base to another. Digits end at the first one that the base does not have; a negative target base keeps the sign.
-fn conv(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn conv(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (values, from, to) = (text(&args[0])?, numbers::<Int32Type>(&args[1])?, numbers::<Int32Type>(&args[2])?);
     each_text(args, |row, out| {
         let (from, to) = (from.value(row), to.value(row));
@@ -116,7 +118,7 @@ fn conv(call: &Call<'_>, args: &[ArrayRef]) -> Out {
     })
 }
 
-fn base64(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn base64(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let values = bytes(&args[0])?;
     each_text(args, |row, out| {
         write_base64(out, values.value(row));
@@ -132,7 +134,7 @@ fn from_base64(text: &str) -> Option<Vec<u8>> {
     LENIENT.decode(letters).ok()
 }
 
-fn unbase64(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn unbase64(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let values = text(&args[0])?;
     each_bytes(args, |row| {
         let value = values.value(row);
@@ -221,7 +223,7 @@ impl Charset {
     }
 }
 
-fn encode(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn encode(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (values, charset) = (text(&args[0])?, text(&args[1])?);
     each_bytes(args, |row| {
         let (set, value) = (Charset::of(call.name, charset.value(row))?, values.value(row));
@@ -237,7 +239,7 @@ fn encode(call: &Call<'_>, args: &[ArrayRef]) -> Out {
     })
 }
 
-fn decode(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn decode(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (values, charset) = (bytes(&args[0])?, text(&args[1])?);
     each_text(args, |row, out| {
         let (set, value) = (Charset::of(call.name, charset.value(row))?, values.value(row));
@@ -249,7 +251,7 @@ fn decode(call: &Call<'_>, args: &[ArrayRef]) -> Out {
     })
 }
 
-fn to_binary(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn to_binary(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let values = text(&args[0])?;
     let format = args.get(1).map(text).transpose()?;
     each_bytes(args, |row| {
@@ -278,7 +280,7 @@ fn to_binary(call: &Call<'_>, args: &[ArrayRef]) -> Out {
 }
 
 /// What `to_char` makes of bytes.
-pub fn bytes_to_char(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+pub fn bytes_to_char(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (values, format) = (bytes(&args[0])?, text(&args[1])?);
     each_text(args, |row, out| {
         let value = values.value(row);
@@ -318,7 +320,7 @@ fn write_base64(out: &mut String, bytes: &[u8]) {
 
 const BASE32: &[u8; 32] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567";
 
-fn to_base32(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn to_base32(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let values = bytes(&args[0])?;
     each_text(args, |row, out| {
         for group in values.value(row).chunks(5) {
@@ -331,7 +333,7 @@ fn to_base32(_: &Call<'_>, args: &[ArrayRef]) -> Out {
 }
 
 /// What is not in the alphabet is skipped.
-fn from_base32(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn from_base32(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let values = text(&args[0])?;
     each_bytes(args, |row| {
         let (mut out, mut bits, mut count) = (Vec::new(), 0usize, 0);
@@ -350,7 +352,7 @@ fn from_base32(_: &Call<'_>, args: &[ArrayRef]) -> Out {
 }
 
 /// The functions that check and repair UTF-8.
-fn utf8(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn utf8(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let values = bytes(&args[0])?;
     if call.name == "is_valid_utf8" {
         return super::table::each_boolean(args, |row| Ok(Some(str::from_utf8(values.value(row)).is_ok())));

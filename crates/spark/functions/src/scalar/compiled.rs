@@ -24,6 +24,7 @@ use datafusion::logical_expr::{
 };
 use datafusion::optimizer::simplify_expressions::ExprSimplifier;
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr, create_physical_expr};
+use serde::{Deserialize, Serialize};
 
 use super::conditional::{Conditional, Form};
 use super::effects::Effects;
@@ -31,7 +32,7 @@ use super::effects::Effects;
 type Part = Arc<dyn PhysicalExpr>;
 
 /// How the parts give the result.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Kind {
     /// The value of the only part.
     Single,
@@ -51,11 +52,11 @@ pub enum Kind {
 pub struct Compiled {
     /// The expression as `explain` shows it, with `$0`, `$1` and so on for the arguments.
     name: String,
-    kind: Kind,
+    pub(crate) kind: Kind,
     /// What `parts` were made from.
-    sources: Vec<Expr>,
+    pub(crate) sources: Vec<Expr>,
     parts: Vec<Part>,
-    inputs: Vec<FieldRef>,
+    pub(crate) inputs: Vec<FieldRef>,
     returns: FieldRef,
     effects: Effects,
     signature: Signature,
@@ -126,48 +127,20 @@ pub fn compile(kind: Kind, parts: Vec<Expr>, schema: &DFSchema) -> Result<Expr> 
         sources.push(over_arguments(part, &mut args, binds_variable)?);
     }
 
-    let field = |name: String, of: &Expr, schema: &DFSchema| -> Result<FieldRef> {
-        let (_, field) = of.to_field(schema)?;
-        Ok(Arc::new(Field::new(name, field.data_type().clone(), field.is_nullable())))
-    };
     let inputs = args.iter().enumerate().map(|(at, arg)| field(argument_name(at), arg, schema));
     let inputs = inputs.collect::<Result<Vec<_>>>()?;
-    let mut own = DFSchema::try_from(Schema::new(inputs.clone()))?;
-    if let (Kind::Let, [value, _]) = (kind, sources.as_slice()) {
-        let variable = field(VARIABLE.to_owned(), value, &own)?;
-        own = DFSchema::try_from(Schema::new(inputs.iter().cloned().chain([variable]).collect::<Vec<_>>()))?;
-    }
-
-    let results = sources.iter().map(|source| field(String::new(), source, &own)).collect::<Result<Vec<_>>>()?;
-    let Some(last) = results.last() else { return internal_err!("an expression without parts") };
-    let nullable = match kind {
-        Kind::Coalesce => results.iter().all(|result| result.is_nullable()),
-        Kind::And | Kind::Or => results.iter().any(|result| result.is_nullable()),
-        Kind::Single | Kind::Pinned | Kind::Lenient | Kind::Let => last.is_nullable(),
-    };
+    let function = Compiled::new(kind, sources, inputs, effects)?;
 
     if !effects.is_deterministic() {
         // DataFusion takes even a volatile call for constant if it has arguments and all of them are.
         args.push(compile(Kind::Single, vec![lit(true)], schema)?);
     }
-    let volatility =
-        if effects.is_pure() && kind != Kind::Pinned { Volatility::Immutable } else { Volatility::Volatile };
-    let texts = sources.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
-    let function = Compiled {
-        name: if matches!(kind, Kind::Single | Kind::Pinned) {
-            format!("[{texts}]")
-        } else {
-            format!("{kind:?}[{texts}]")
-        },
-        kind,
-        parts: sources.iter().map(|source| planned(source, &own)).collect::<Result<_>>()?,
-        sources,
-        inputs,
-        returns: Arc::new(Field::new("compiled", last.data_type().clone(), nullable)),
-        effects,
-        signature: if args.is_empty() { Signature::nullary(volatility) } else { Signature::variadic_any(volatility) },
-    };
     Ok(ScalarUDF::new_from_impl(function).call(args))
+}
+
+fn field(name: String, of: &Expr, schema: &DFSchema) -> Result<FieldRef> {
+    let (_, field) = of.to_field(schema)?;
+    Ok(Arc::new(Field::new(name, field.data_type().clone(), field.is_nullable())))
 }
 
 /// The column of the variable of [`Kind::Let`].
@@ -239,6 +212,42 @@ fn batch_of(columns: Vec<ArrayRef>, rows: usize) -> Result<RecordBatch> {
 }
 
 impl Compiled {
+    /// Plans expressions over the columns `inputs`.
+    pub(crate) fn new(kind: Kind, sources: Vec<Expr>, inputs: Vec<FieldRef>, effects: Effects) -> Result<Self> {
+        let mut schema = DFSchema::try_from(Schema::new(inputs.clone()))?;
+        if let (Kind::Let, [value, _]) = (kind, sources.as_slice()) {
+            let variable = field(VARIABLE.to_owned(), value, &schema)?;
+            schema = DFSchema::try_from(Schema::new(inputs.iter().cloned().chain([variable]).collect::<Vec<_>>()))?;
+        }
+
+        let results = sources.iter().map(|source| field(String::new(), source, &schema)).collect::<Result<Vec<_>>>()?;
+        let Some(last) = results.last() else { return internal_err!("an expression without parts") };
+        let nullable = match kind {
+            Kind::Coalesce => results.iter().all(|result| result.is_nullable()),
+            Kind::And | Kind::Or => results.iter().any(|result| result.is_nullable()),
+            Kind::Single | Kind::Pinned | Kind::Lenient | Kind::Let => last.is_nullable(),
+        };
+
+        let volatility =
+            if effects.is_pure() && kind != Kind::Pinned { Volatility::Immutable } else { Volatility::Volatile };
+        let is_nullary = inputs.is_empty() && effects.is_deterministic();
+        let texts = sources.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+        Ok(Self {
+            name: if matches!(kind, Kind::Single | Kind::Pinned) {
+                format!("[{texts}]")
+            } else {
+                format!("{kind:?}[{texts}]")
+            },
+            kind,
+            parts: sources.iter().map(|source| planned(source, &schema)).collect::<Result<_>>()?,
+            sources,
+            inputs,
+            returns: Arc::new(Field::new("compiled", last.data_type().clone(), nullable)),
+            effects,
+            signature: if is_nullary { Signature::nullary(volatility) } else { Signature::variadic_any(volatility) },
+        })
+    }
+
     pub fn of(function: &ScalarUDF) -> Option<&Self> {
         function.inner().downcast_ref()
     }

@@ -12,11 +12,12 @@ use datafusion::logical_expr::simplify::{ExprSimplifyResult, SimplifyContext};
 use datafusion::logical_expr::{
     ColumnarValue, Expr, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility, cast,
 };
+use serde::{Deserialize, Serialize};
 
 use super::compiled;
 
 /// The kind of a call, which says what its arguments are.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Form {
     /// Conditions and values in turns, then optionally the value of ELSE.
     Case,
@@ -34,8 +35,8 @@ pub enum Form {
 /// The function of such a call.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Conditional {
-    pub(super) form: Form,
-    pub returns: DataType,
+    pub(crate) form: Form,
+    pub(crate) returns: DataType,
     signature: Signature,
 }
 
@@ -45,12 +46,16 @@ pub fn coalesce(values: Vec<Expr>, returns: DataType) -> Expr {
 }
 
 impl Conditional {
-    pub fn call(form: Form, returns: DataType, args: Vec<Expr>) -> Expr {
+    pub(crate) fn new(form: Form, returns: DataType) -> Self {
         let signature = match form {
             Form::Variable { .. } => Signature::nullary(Volatility::Immutable),
             _ => Signature::variadic_any(Volatility::Immutable),
         };
-        ScalarUDF::new_from_impl(Self { form, returns, signature }).call(args)
+        Self { form, returns, signature }
+    }
+
+    pub fn call(form: Form, returns: DataType, args: Vec<Expr>) -> Expr {
+        ScalarUDF::new_from_impl(Self::new(form, returns)).call(args)
     }
 
     pub fn of(call: &ScalarFunction) -> Option<&Self> {

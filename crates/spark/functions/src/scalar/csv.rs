@@ -4,38 +4,42 @@ use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
-use andiron_plan::spec::StructType;
+use andiron_plan::spec::{DataType as SparkType, StructType};
 use arrow::array::{ArrayRef, AsArray, StructArray};
 use arrow::datatypes::DataType;
+use serde::{Deserialize, Serialize};
 
-use super::table::{Call, Out, each_text, text};
+use super::table::{ArrayResult, Call, each_text, text};
+use crate::SparkError;
 use crate::csv::options::CsvReadOptions;
 use crate::csv::{CsvWriteOptions, texts};
 
-/// What one call does.
+#[derive(Serialize, Deserialize)]
 pub struct CsvKernel {
     key: String,
     how: How,
 }
 
+#[derive(Serialize, Deserialize)]
 enum How {
-    Read(StructType, Box<CsvReadOptions>),
+    Read(#[serde(with = "crate::types::as_json")] SparkType, Box<CsvReadOptions>),
     Write(Box<CsvWriteOptions>),
 }
 
 impl CsvKernel {
     pub fn read(fields: StructType, options: CsvReadOptions) -> Arc<Self> {
         let key = format!("{fields:?} {options:?}");
-        Arc::new(Self { key, how: How::Read(fields, Box::new(options)) })
+        Arc::new(Self { key, how: How::Read(SparkType::Struct(fields), Box::new(options)) })
     }
 
     pub fn write(options: CsvWriteOptions) -> Arc<Self> {
         Arc::new(Self { key: format!("{options:?}"), how: How::Write(Box::new(options)) })
     }
 
-    pub fn run(&self, values: &ArrayRef) -> Out {
+    pub fn run(&self, values: &ArrayRef) -> ArrayResult {
         match &self.how {
-            How::Read(fields, options) => texts::read_texts(&text(values)?, fields, options),
+            How::Read(SparkType::Struct(fields), options) => texts::read_texts(&text(values)?, fields, options),
+            How::Read(..) => Err(SparkError::internal("the schema of from_csv is not a struct")),
             How::Write(options) => Ok(Arc::new(texts::write_texts(values, options)?)),
         }
     }
@@ -62,7 +66,7 @@ impl Hash for CsvKernel {
 }
 
 /// A struct with those fields printed that are text in the call's type.
-pub fn printed_fields(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+pub fn printed_fields(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (_, mut columns, nulls) = args[0].as_struct().clone().into_parts();
     let DataType::Struct(fields) = call.returns else { return Ok(Arc::clone(&args[0])) };
     for (column, _) in columns.iter_mut().zip(fields).filter(|(column, field)| column.data_type() != field.data_type())

@@ -9,15 +9,16 @@ use sha2::Digest;
 use super::codes::write_hex;
 use super::table::Arg::{Bytes, Int, Text};
 use super::table::{
-    Call, Gives, Nulls, Out, Row, bytes, each, each_bytes, each_text, invalid_parameter, numbers, text,
+    ArrayResult, Call, FunctionDef, Nulls, ReturnType, bytes, define, each, each_bytes, each_text, invalid_parameter,
+    numbers, text,
 };
 
-pub const TABLE: &[Row] = &[
-    Row::new("crc32", &[Bytes], Gives::Long, Nulls::Given, crc32),
-    Row::new("md5", &[Bytes], Gives::Text, Nulls::Given, hex_digest),
-    Row::new("sha1", &[Bytes], Gives::Text, Nulls::Given, hex_digest),
-    Row::new("sha2", &[Bytes, Int], Gives::Text, Nulls::Always, hex_digest),
-    Row::new("hmac", &[Bytes, Bytes, Text], Gives::Bytes, Nulls::Always, hmac),
+pub const TABLE: &[FunctionDef] = &[
+    define("crc32", &[Bytes], ReturnType::Long, Nulls::Given, crc32),
+    define("md5", &[Bytes], ReturnType::Text, Nulls::Given, hex_digest),
+    define("sha1", &[Bytes], ReturnType::Text, Nulls::Given, hex_digest),
+    define("sha2", &[Bytes, Int], ReturnType::Text, Nulls::Always, hex_digest),
+    define("hmac", &[Bytes, Bytes, Text], ReturnType::Bytes, Nulls::Always, hmac),
 ];
 
 /// A digest and the size of its blocks.
@@ -38,12 +39,12 @@ fn algorithm(name: &str) -> Option<Algorithm> {
     })
 }
 
-fn crc32(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn crc32(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let values = bytes(&args[0])?;
     Ok(Arc::new(each::<Int64Type>(args, |row| Ok(Some(crc32fast::hash(values.value(row)).into())))?))
 }
 
-fn hex_digest(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn hex_digest(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (values, bits) = (bytes(&args[0])?, args.get(1).map(numbers::<Int32Type>).transpose()?);
     each_text(args, |row, out| {
         let name = match bits.as_ref().map(|bits| bits.value(row)) {
@@ -61,7 +62,7 @@ fn hex_digest(call: &Call<'_>, args: &[ArrayRef]) -> Out {
 }
 
 /// RFC 2104.
-fn hmac(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn hmac(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (keys, messages, names) = (bytes(&args[0])?, bytes(&args[1])?, text(&args[2])?);
     each_bytes(args, |row| {
         let (key, name) = (keys.value(row), names.value(row));

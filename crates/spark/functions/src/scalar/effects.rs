@@ -8,6 +8,7 @@ use datafusion::common::ScalarValue;
 use datafusion::common::tree_node::{TreeNode as _, TreeNodeRecursion};
 use datafusion::logical_expr::Expr;
 use datafusion::logical_expr::expr::ScalarFunction;
+use serde::{Deserialize, Serialize};
 
 use super::arithmetic::{Mode, Operator};
 use super::compiled::Compiled;
@@ -40,7 +41,7 @@ const VALIDATING_IF_ANSI: &[&str] =
     &["array_item", "element_at", "elt", "make_date", "make_timestamp", "parse_time", "parse_url"];
 
 /// For which rows an expression can fail.
-#[derive(Debug, Default, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Failure {
     #[default]
     Never,
@@ -51,7 +52,7 @@ pub enum Failure {
 }
 
 /// What the value of an expression depends on besides its row.
-#[derive(Debug, Default, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(crate) enum Determinism {
     #[default]
     Deterministic,
@@ -62,7 +63,7 @@ pub(crate) enum Determinism {
 }
 
 /// The effects of an expression and all its parts.
-#[derive(Debug, Default, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Effects {
     pub failure: Failure,
     pub(crate) determinism: Determinism,
@@ -157,14 +158,14 @@ fn of_call(call: &ScalarFunction) -> Effects {
         Some(ScalarKernel::FromJson(reader, _)) if reader.is_permissive() => expensive(Failure::Never),
         Some(ScalarKernel::FromJson(..) | ScalarKernel::Csv(_)) => expensive(Failure::Common),
         Some(ScalarKernel::ToJson(_)) => failing(Failure::Rare),
-        Some(ScalarKernel::Job(job)) if job.0.is_deterministic() => expensive(Failure::Common),
-        Some(ScalarKernel::Job(_)) => Effects { determinism: Determinism::Stateful, ..expensive(Failure::Common) },
+        Some(ScalarKernel::Bound(call)) if call.kernel().is_deterministic() => expensive(Failure::Common),
+        Some(ScalarKernel::Bound(_)) => Effects { determinism: Determinism::Stateful, ..expensive(Failure::Common) },
         Some(ScalarKernel::Lambda(own)) => {
             let checks_results = matches!(own.kind, Kind::TransformKeys | Kind::ArraySort);
             let bodies = Effects::of_all(own.lambdas.iter().map(|lambda| &lambda.body));
             bodies.union(failing(if checks_results { Failure::Rare } else { Failure::Never }))
         }
-        Some(ScalarKernel::Run(kernel)) => {
+        Some(ScalarKernel::Table(kernel)) => {
             Effects { determinism: determinism(call), ..failing(of_function(call, kernel.rules.ansi)) }
         }
     }

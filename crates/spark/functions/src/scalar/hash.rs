@@ -6,12 +6,12 @@ use std::sync::Arc;
 use arrow::array::{Array, ArrayRef, AsArray, Int32Array, Int64Array};
 use arrow::datatypes::{DataType, Decimal128Type, Float32Type, Float64Type, Int32Type, Int64Type, IntervalUnit};
 
-use super::table::{Arg, Call, Gives, Nulls, Out, Row, bytes, numbers, range};
+use super::table::{Arg, ArrayResult, Call, FunctionDef, Nulls, ReturnType, bytes, define, numbers, range};
 use crate::SparkError;
 
-pub const TABLE: &[Row] = &[
-    Row::new("hash", &[], Gives::Int, Nulls::Never, hash).more(Arg::Any),
-    Row::new("xxhash64", &[], Gives::Long, Nulls::Never, xxhash64).more(Arg::Any),
+pub const TABLE: &[FunctionDef] = &[
+    define("hash", &[], ReturnType::Int, Nulls::Never, hash).more(Arg::Any),
+    define("xxhash64", &[], ReturnType::Long, Nulls::Never, xxhash64).more(Arg::Any),
 ];
 
 /// How a hash takes in the three forms that all values are brought to.
@@ -192,12 +192,12 @@ fn hashes<H: Hasher>(call: &Call<'_>, args: &[ArrayRef], seed: H) -> Result<Vec<
     Ok(hashes)
 }
 
-fn hash(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn hash(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let hashes = hashes(call, args, Murmur(42))?;
     Ok(Arc::new(hashes.into_iter().map(|(_, hash)| Some(hash.0.cast_signed())).collect::<Int32Array>()))
 }
 
-fn xxhash64(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn xxhash64(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let hashes = hashes(call, args, Xx(42))?;
     Ok(Arc::new(hashes.into_iter().map(|(_, hash)| Some(hash.0.cast_signed())).collect::<Int64Array>()))
 }

@@ -9,7 +9,7 @@ use arrow::datatypes::{DataType, Decimal128Type, UInt8Type};
 use super::arithmetic::Mode;
 use super::cast::{Cast, type_name};
 use super::intervals::{YEAR_MONTH, amounts, is_ansi_interval, is_interval, of_amounts, of_parts};
-use super::table::{Call, Out, each_text, text};
+use super::table::{ArrayResult, Call, each_text, text};
 use crate::datetime::SECOND_US;
 use crate::number::{Half, rescale};
 use crate::print::{interval_text, interval_units};
@@ -17,7 +17,7 @@ use crate::types::is_text;
 use crate::{Exception, SparkError};
 
 /// A cast whose second and third argument are the first and last field, which Arrow's types do not hold.
-pub fn with_fields(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+pub fn with_fields(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let field = |i: usize| args[i].as_primitive::<UInt8Type>().values().first().copied().unwrap_or(0);
     let (start, end) = (field(1), field(2));
     let declared = match [args[0].data_type(), call.returns].contains(&&YEAR_MONTH) {
@@ -27,7 +27,7 @@ pub fn with_fields(call: &Call<'_>, args: &[ArrayRef]) -> Out {
     run(&Cast { input: &args[0], to: call.returns, mode: call.mode(), zone: call.rules.zone }, Some(declared))
 }
 
-pub(super) fn run(cast: &Cast<'_>, declared: Option<SparkType>) -> Out {
+pub(super) fn run(cast: &Cast<'_>, declared: Option<SparkType>) -> ArrayResult {
     let (from, to) = (cast.input.data_type(), cast.to);
     let declared =
         declared.map_or_else(|| crate::types::from_arrow_type(if is_interval(to) { to } else { from }), Ok)?;
@@ -66,7 +66,7 @@ pub(super) fn run(cast: &Cast<'_>, declared: Option<SparkType>) -> Out {
     }
 }
 
-fn parse(cast: &Cast<'_>, declared: &SparkType) -> Out {
+fn parse(cast: &Cast<'_>, declared: &SparkType) -> ArrayResult {
     let (values, args) = (text(cast.input)?, std::slice::from_ref(cast.input));
     let parsed = |row: usize| andiron_plan::sql::interval_of_type(values.value(row), declared);
     if !is_ansi_interval(cast.to) {

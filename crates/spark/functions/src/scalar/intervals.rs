@@ -10,13 +10,19 @@ use arrow::datatypes::{
 
 use super::arithmetic::{Mode, overflow};
 use super::calendar::{plus_months, timestamps};
-use super::table::{Arg, Call, Gives, Nulls, Out, Row, each, micros, numbers, text};
+use super::table::{Arg, ArrayResult, Call, FunctionDef, Nulls, ReturnType, define, each, micros, numbers, text};
 use crate::datetime::{DAY_US, SECOND_US, Zone, civil};
 use crate::{Exception, SparkError};
 
-pub const TABLE: &[Row] = &[
-    Row::new("timestampadd", &[Arg::Text, Arg::Long, Arg::AnyTimestamp], Gives::Last, Nulls::Given, timestampadd),
-    Row::new("timestampdiff", &[Arg::Text, Arg::Timestamp, Arg::Timestamp], Gives::Long, Nulls::Given, timestampdiff),
+pub const TABLE: &[FunctionDef] = &[
+    define("timestampadd", &[Arg::Text, Arg::Long, Arg::AnyTimestamp], ReturnType::Last, Nulls::Given, timestampadd),
+    define(
+        "timestampdiff",
+        &[Arg::Text, Arg::Timestamp, Arg::Timestamp],
+        ReturnType::Long,
+        Nulls::Given,
+        timestampdiff,
+    ),
 ];
 
 pub const YEAR_MONTH: DataType = DataType::Interval(IntervalUnit::YearMonth);
@@ -28,7 +34,7 @@ pub const CALENDAR: DataType = DataType::Interval(IntervalUnit::MonthDayNano);
 pub type Parts = (i64, i64, i64);
 
 /// What lies between two dates or two timestamps, by the clocks of the zone.
-pub fn time_between(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+pub fn time_between(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     if call.returns == &DataType::Duration(TimeUnit::Second) {
         let (end, start) = (args[0].as_primitive::<Date32Type>(), args[1].as_primitive::<Date32Type>());
         return Ok(Arc::new(each::<arrow::datatypes::DurationSecondType>(args, |row| {
@@ -70,7 +76,7 @@ fn unit_parts(function: &str, unit: &str) -> Result<Parts, SparkError> {
     })
 }
 
-fn timestampdiff(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn timestampdiff(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (units, start, end) = (text(&args[0])?, micros(&args[1])?, micros(&args[2])?);
     let zone = call.rules.zone;
     Ok(Arc::new(each::<Int64Type>(args, |row| {
@@ -140,7 +146,7 @@ pub(crate) fn amounts(array: &ArrayRef) -> Result<Int64Array, SparkError> {
 }
 
 /// [`amounts`] as a function.
-pub fn amount(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+pub fn amount(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     Ok(Arc::new(amounts(&args[0])?))
 }
 
@@ -150,7 +156,7 @@ pub(super) fn of_amounts(
     returns: &DataType,
     mode: Mode,
     amount: impl Fn(usize) -> Result<Option<i128>, SparkError>,
-) -> Out {
+) -> ArrayResult {
     fn narrowed<N: TryFrom<i128>>(amount: Option<i128>, mode: Mode) -> Result<Option<N>, SparkError> {
         match amount.map(N::try_from) {
             Some(Err(_)) if mode != Mode::Try => Err(SparkError::new(
@@ -174,7 +180,7 @@ pub(super) fn of_parts(
     args: &[ArrayRef],
     mode: Mode,
     parts: impl Fn(usize) -> Result<Option<[i128; 3]>, SparkError>,
-) -> Out {
+) -> ArrayResult {
     Ok(Arc::new(each::<IntervalMonthDayNanoType>(args, |row| {
         let Some([months, days, us]) = parts(row)? else { return Ok(None) };
         match (months.try_into(), days.try_into(), us.saturating_mul(1000).try_into()) {
@@ -191,7 +197,7 @@ fn sign(call: &Call<'_>) -> i64 {
 }
 
 /// The sum or the difference of two intervals of one kind.
-pub fn interval_sum(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+pub fn interval_sum(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let sum = |a: i64, b: i64| i128::from(a) + i128::from(b) * i128::from(sign(call));
     if call.returns == &CALENDAR {
         let (a, b) = (intervals(&args[0])?, intervals(&args[1])?);
@@ -213,7 +219,7 @@ fn divided_by_zero<T>(is_null: bool) -> Result<Option<T>, SparkError> {
 }
 
 /// An interval multiplied or divided by a number.
-pub fn interval_scaled(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+pub fn interval_scaled(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (by, divides) = (numbers::<Float64Type>(&args[1])?, matches!(call.name, "/" | "try_divide"));
     let scaled = |value: i64, by: f64| if divides { value as f64 / by } else { value as f64 * by };
     if call.returns == &CALENDAR {
@@ -237,7 +243,7 @@ pub fn interval_scaled(call: &Call<'_>, args: &[ArrayRef]) -> Out {
 }
 
 /// A timestamp or date plus or minus an interval.
-pub fn plus_interval(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+pub fn plus_interval(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let by = intervals(&args[1])?;
     let moved = |us: i64, zone: Zone, row: usize| call.or_null(shifted(us, zone, by[row], sign(call)));
     if let Some(dates) = args[0].as_primitive_opt::<Date32Type>() {
@@ -261,7 +267,7 @@ pub fn plus_interval(call: &Call<'_>, args: &[ArrayRef]) -> Out {
 }
 
 /// `make_interval(years, months, weeks, days, hours, minutes, seconds)`, `make_ym_interval`, `make_dt_interval`.
-pub fn make_interval(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+pub fn make_interval(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let part = |i: usize, row: usize| i128::from(args[i].as_primitive::<Int32Type>().value(row));
     let months = |row: usize| part(0, row) * 12 + part(1, row);
     let time = |hours: usize, row: usize| {
@@ -278,7 +284,7 @@ pub fn make_interval(call: &Call<'_>, args: &[ArrayRef]) -> Out {
 }
 
 /// `extract` from an interval; the call has the name of the function for the same field of a timestamp.
-pub fn interval_field(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+pub fn interval_field(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let parts = intervals(&args[0])?;
     let values = each::<Int64Type>(args, |row| {
         let (months, days, time) = parts[row];
@@ -299,7 +305,7 @@ pub fn interval_field(call: &Call<'_>, args: &[ArrayRef]) -> Out {
     })
 }
 
-fn timestampadd(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn timestampadd(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (units, counts, times) = (text(&args[0])?, numbers::<Int64Type>(&args[1])?, micros(&args[2])?);
     let moved = each::<TimestampMicrosecondType>(args, |row| {
         let (unit, count) = (unit_parts(call.name, units.value(row))?, counts.value(row));
@@ -313,7 +319,7 @@ fn timestampadd(call: &Call<'_>, args: &[ArrayRef]) -> Out {
 }
 
 /// `time_bucket(size, timestamp, origin)`: the last origin plus a multiple of the size that is not after the timestamp.
-pub fn time_bucket(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+pub fn time_bucket(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     const AVERAGE_MONTH_US: i128 = 2_629_746_000_000;
     let (sizes, times, origins) = (intervals(&args[0])?, micros(&args[1])?, micros(&args[2])?);
     let starts = each::<TimestampMicrosecondType>(args, |row| {

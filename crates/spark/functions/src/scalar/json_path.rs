@@ -5,15 +5,15 @@ use std::sync::Arc;
 use arrow::array::ArrayRef;
 use arrow::datatypes::Int32Type;
 
-use super::table::{Arg, Call, Gives, Nulls, Out, Row, each, each_text, each_texts, text};
+use super::table::{Arg, ArrayResult, Call, FunctionDef, Nulls, ReturnType, define, each, each_text, each_texts, text};
 
 use crate::json::{Step, array_length, extract, object_keys};
 
-pub const TABLE: &[Row] = &[
-    Row::new("get_json_object", &[Arg::Text, Arg::Text], Gives::Text, Nulls::Always, get_json_object),
-    Row::new("json_field", &[Arg::Text, Arg::Text], Gives::Text, Nulls::Always, json_field),
-    Row::new("json_array_length", &[Arg::Text], Gives::Int, Nulls::Always, json_array_length),
-    Row::new("json_object_keys", &[Arg::Text], Gives::Texts, Nulls::Always, json_object_keys),
+pub const TABLE: &[FunctionDef] = &[
+    define("get_json_object", &[Arg::Text, Arg::Text], ReturnType::Text, Nulls::Always, get_json_object),
+    define("json_field", &[Arg::Text, Arg::Text], ReturnType::Text, Nulls::Always, json_field),
+    define("json_array_length", &[Arg::Text], ReturnType::Int, Nulls::Always, json_array_length),
+    define("json_object_keys", &[Arg::Text], ReturnType::Texts, Nulls::Always, json_object_keys),
 ];
 
 /// A path.
@@ -56,7 +56,7 @@ impl JsonPath {
     }
 }
 
-fn get_json_object(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn get_json_object(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (values, paths) = (text(&args[0])?, text(&args[1])?);
     // The path of the row before, which nearly always is that of this row too.
     let mut kept: Option<(String, Option<JsonPath>)> = None;
@@ -73,7 +73,7 @@ fn get_json_object(_: &Call<'_>, args: &[ArrayRef]) -> Out {
 }
 
 /// One column of `json_tuple`: the second argument is a key, not a path.
-fn json_field(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn json_field(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (values, keys) = (text(&args[0])?, text(&args[1])?);
     each_text(args, |row, out| {
         let found = extract(values.value(row), &[Step::Field(keys.value(row).to_owned())]);
@@ -82,14 +82,14 @@ fn json_field(_: &Call<'_>, args: &[ArrayRef]) -> Out {
     })
 }
 
-fn json_array_length(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn json_array_length(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let values = text(&args[0])?;
     Ok(Arc::new(each::<Int32Type>(args, |row| {
         Ok(array_length(values.value(row)).and_then(|length| i32::try_from(length).ok()))
     })?))
 }
 
-fn json_object_keys(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn json_object_keys(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let values = text(&args[0])?;
     each_texts(args, call.returns, |row, out| {
         let keys = object_keys(values.value(row));

@@ -11,13 +11,14 @@ use arrow::datatypes::{DataType, Field, Int32Type, Schema};
 use datafusion::common::DFSchema;
 use datafusion::logical_expr::Expr;
 use datafusion::physical_expr::PhysicalExpr;
+use serde::{Deserialize, Serialize};
 
 use super::compiled::physical_expr;
-use super::table::{Lists, Out, Settings, list, map, range};
+use super::table::{ArrayResult, Lists, Settings, list, map, range};
 use crate::SparkError;
 
 /// Which of the functions.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Kind {
     Transform,
     Filter,
@@ -66,7 +67,7 @@ struct Compiled {
 
 impl Compiled {
     /// The body over variables that stand side by side; `rows` says from which row of the columns each takes the rest.
-    fn run(&self, variables: Vec<ArrayRef>, captured: &[ArrayRef], rows: &UInt32Array) -> Out {
+    fn run(&self, variables: Vec<ArrayRef>, captured: &[ArrayRef], rows: &UInt32Array) -> ArrayResult {
         let mut columns = Vec::with_capacity(self.schema.fields().len());
         for (column, field) in variables.into_iter().zip(self.schema.fields()) {
             columns.push(if column.data_type() == field.data_type() {
@@ -90,7 +91,7 @@ impl Compiled {
 }
 
 /// One call: the functions' bodies and the arguments, of which the columns that the functions use come last, function by function.
-pub struct Run<'a> {
+pub struct Evaluation<'a> {
     pub kind: Kind,
     pub lambdas: &'a [Lambda],
     pub settings: Settings,
@@ -101,7 +102,7 @@ fn number(at: usize) -> u32 {
     u32::try_from(at).unwrap_or(u32::MAX)
 }
 
-fn conform(array: ArrayRef, to: &DataType) -> Out {
+fn conform(array: ArrayRef, to: &DataType) -> ArrayResult {
     if array.data_type() == to { Ok(array) } else { Ok(compute::cast(&array, to)?) }
 }
 
@@ -130,8 +131,8 @@ impl Elements {
     }
 }
 
-impl Run<'_> {
-    pub fn run(&self, args: &[ArrayRef]) -> Out {
+impl Evaluation<'_> {
+    pub fn run(&self, args: &[ArrayRef]) -> ArrayResult {
         let columns: usize = self.lambdas.iter().map(|lambda| lambda.captured.len()).sum();
         let (own, captured) = args.split_at(args.len() - columns);
         let [lambda, ..] = self.lambdas else { return Err(SparkError::internal("a function without a function")) };
@@ -148,7 +149,7 @@ impl Run<'_> {
         }
     }
 
-    fn over_list(&self, own: &[ArrayRef], captured: &[ArrayRef], lambda: &Lambda) -> Out {
+    fn over_list(&self, own: &[ArrayRef], captured: &[ArrayRef], lambda: &Lambda) -> ArrayResult {
         let lists = list(&own[0])?;
         let elements = Elements::new(lists.value_offsets(), |row| lists.is_valid(row));
         let values = compute::take(lists.values(), &elements.at, None)?;
@@ -201,7 +202,7 @@ impl Run<'_> {
     }
 
     /// `exists` or `forall` one position at a time: elements after the one that decides a row must not fail the call.
-    fn until_decided(&self, own: &[ArrayRef], captured: &[ArrayRef], lambda: &Lambda) -> Out {
+    fn until_decided(&self, own: &[ArrayRef], captured: &[ArrayRef], lambda: &Lambda) -> ArrayResult {
         let (lists, compiled, decides) = (list(&own[0])?, lambda.compile()?, self.kind == Kind::Exists);
         let elements = |row: usize| range(lists.value_offsets(), row);
         let mut found: Vec<Option<bool>> =
@@ -226,7 +227,7 @@ impl Run<'_> {
     }
 
     /// One element after the other of all rows at once, each with what its row has gathered so far.
-    fn aggregate(&self, own: &[ArrayRef], captured: &[ArrayRef]) -> Out {
+    fn aggregate(&self, own: &[ArrayRef], captured: &[ArrayRef]) -> ArrayResult {
         let [merge, rest @ ..] = self.lambdas else { return Err(SparkError::internal("aggregate without a function")) };
         let (of_merge, of_finish) = captured.split_at(merge.captured.len());
         let lists = list(&own[0])?;
@@ -260,7 +261,7 @@ impl Run<'_> {
         conform(compute::take(&result, &places, None)?, self.returns)
     }
 
-    fn zip_with(&self, own: &[ArrayRef], captured: &[ArrayRef], lambda: &Lambda) -> Out {
+    fn zip_with(&self, own: &[ArrayRef], captured: &[ArrayRef], lambda: &Lambda) -> ArrayResult {
         let (a, b) = (list(&own[0])?, list(&own[1])?);
         let (mut left, mut right, mut rows, mut out) = (Vec::new(), Vec::new(), Vec::new(), Lists::new());
         for row in 0..a.len() {
@@ -283,7 +284,7 @@ impl Run<'_> {
     }
 
     /// The comparisons that a merge sort asks for, all pairs of a row at once: rows are short where people sort by a function.
-    fn array_sort(&self, own: &[ArrayRef], captured: &[ArrayRef], lambda: &Lambda) -> Out {
+    fn array_sort(&self, own: &[ArrayRef], captured: &[ArrayRef], lambda: &Lambda) -> ArrayResult {
         const ELEMENTS_MAX: usize = 2_000;
         let lists = list(&own[0])?;
         let compiled = lambda.compile()?;
@@ -323,7 +324,7 @@ impl Run<'_> {
         out.finish(compute::take(lists.values(), &UInt32Array::from(places), None)?, self.returns)
     }
 
-    fn over_map(&self, own: &[ArrayRef], captured: &[ArrayRef], lambda: &Lambda) -> Out {
+    fn over_map(&self, own: &[ArrayRef], captured: &[ArrayRef], lambda: &Lambda) -> ArrayResult {
         let map = map(&own[0])?;
         let entries = Elements::new(map.value_offsets(), |row| map.is_valid(row));
         let keys = compute::take(map.keys(), &entries.at, None)?;
@@ -359,7 +360,7 @@ impl Run<'_> {
     }
 
     /// Every key of either map with both values, the missing one null.
-    fn map_zip_with(&self, own: &[ArrayRef], captured: &[ArrayRef], lambda: &Lambda) -> Out {
+    fn map_zip_with(&self, own: &[ArrayRef], captured: &[ArrayRef], lambda: &Lambda) -> ArrayResult {
         let (a, b) = (map(&own[0])?, map(&own[1])?);
         let keys = super::lists::Keys::new(a.keys().data_type(), compute::SortOptions::default())?;
         let b_keys = conform(Arc::clone(b.keys()), a.keys().data_type())?;

@@ -11,8 +11,8 @@ use arrow::datatypes::{DataType, Float32Type, Float64Type, Int32Type, Int64Type}
 use arrow::row::{RowConverter, Rows, SortField};
 
 use super::table::{
-    Arg, Call, Gives, Lists, Nulls, Out, Row, each, each_boolean, each_text, element_of, list, nulls_of, numbers,
-    range, text,
+    Arg, ArrayResult, Call, FunctionDef, Lists, Nulls, ReturnType, define, each, each_boolean, each_text, element_of,
+    list, nulls_of, numbers, range, text,
 };
 use super::text::invalid_index;
 use crate::{Exception, SparkError};
@@ -20,30 +20,30 @@ use crate::{Exception, SparkError};
 use Arg::{Boolean, Element, Int, List, Ordered, Same, Text};
 use Nulls::{Always, Given};
 
-pub const TABLE: &[Row] = &[
-    Row::new("array_size", &[List], Gives::Int, Given, array_size),
-    Row::new("array_contains", &[Ordered, Element], Gives::Boolean, Nulls::Elements, array_contains),
-    Row::new("array_position", &[Ordered, Element], Gives::Long, Given, array_position),
-    Row::new("array_distinct", &[Ordered], Gives::Same, Given, array_distinct),
-    Row::new("array_compact", &[List], Gives::Same, Given, array_compact),
-    Row::new("array_remove", &[Ordered, Element], Gives::Same, Given, array_remove),
-    Row::new("array_except", &[Ordered, Same], Gives::Same, Given, array_set),
-    Row::new("array_intersect", &[Ordered, Same], Gives::Same, Given, array_set),
-    Row::new("array_union", &[Ordered, Same], Gives::Same, Given, array_set),
-    Row::new("arrays_overlap", &[Ordered, Same], Gives::Boolean, Nulls::Elements, arrays_overlap),
-    Row::new("array_join", &[Arg::Texts, Text, Text], Gives::Text, Given, array_join).least(2),
-    Row::new("array_max", &[Ordered], Gives::Element, Always, array_max),
-    Row::new("array_min", &[Ordered], Gives::Element, Always, array_max),
-    Row::new("array_append", &[List, Element], Gives::Extended, Nulls::First, array_append),
-    Row::new("array_prepend", &[List, Element], Gives::Extended, Nulls::First, array_append),
-    Row::new("array_insert", &[List, Int, Element], Gives::Extended, Given, array_insert),
-    Row::new("sort_array", &[Ordered, Boolean], Gives::Same, Given, sort_array),
-    Row::new("array_sort", &[Ordered], Gives::Same, Given, array_sort),
-    Row::new("slice", &[List, Int, Int], Gives::Same, Given, slice),
-    Row::new("flatten", &[Arg::Lists], Gives::Element, Nulls::Elements, flatten),
-    Row::new("element_at", &[List, Int], Gives::Element, Always, get),
-    Row::new("try_element_at", &[List, Int], Gives::Element, Always, get),
-    Row::new("get", &[List, Int], Gives::Element, Always, get),
+pub const TABLE: &[FunctionDef] = &[
+    define("array_size", &[List], ReturnType::Int, Given, array_size),
+    define("array_contains", &[Ordered, Element], ReturnType::Boolean, Nulls::Elements, array_contains),
+    define("array_position", &[Ordered, Element], ReturnType::Long, Given, array_position),
+    define("array_distinct", &[Ordered], ReturnType::Same, Given, array_distinct),
+    define("array_compact", &[List], ReturnType::Same, Given, array_compact),
+    define("array_remove", &[Ordered, Element], ReturnType::Same, Given, array_remove),
+    define("array_except", &[Ordered, Same], ReturnType::Same, Given, array_set),
+    define("array_intersect", &[Ordered, Same], ReturnType::Same, Given, array_set),
+    define("array_union", &[Ordered, Same], ReturnType::Same, Given, array_set),
+    define("arrays_overlap", &[Ordered, Same], ReturnType::Boolean, Nulls::Elements, arrays_overlap),
+    define("array_join", &[Arg::Texts, Text, Text], ReturnType::Text, Given, array_join).least(2),
+    define("array_max", &[Ordered], ReturnType::Element, Always, array_max),
+    define("array_min", &[Ordered], ReturnType::Element, Always, array_max),
+    define("array_append", &[List, Element], ReturnType::Extended, Nulls::First, array_append),
+    define("array_prepend", &[List, Element], ReturnType::Extended, Nulls::First, array_append),
+    define("array_insert", &[List, Int, Element], ReturnType::Extended, Given, array_insert),
+    define("sort_array", &[Ordered, Boolean], ReturnType::Same, Given, sort_array),
+    define("array_sort", &[Ordered], ReturnType::Same, Given, array_sort),
+    define("slice", &[List, Int, Int], ReturnType::Same, Given, slice),
+    define("flatten", &[Arg::Lists], ReturnType::Element, Nulls::Elements, flatten),
+    define("element_at", &[List, Int], ReturnType::Element, Always, get),
+    define("try_element_at", &[List, Int], ReturnType::Element, Always, get),
+    define("get", &[List, Int], ReturnType::Element, Always, get),
 ];
 
 /// Floating-point zeros without their sign.
@@ -116,7 +116,7 @@ impl Picks {
         self.lists.end(self.picked.len(), valid)
     }
 
-    pub(crate) fn finish(self, returns: &DataType) -> Out {
+    pub(crate) fn finish(self, returns: &DataType) -> ArrayResult {
         let elements = if self.picked.is_empty() {
             new_empty_array(&element_of(returns))
         } else {
@@ -133,7 +133,7 @@ pub(super) fn chosen(
     args: &[ArrayRef],
     from: &ListArray,
     mut choose: impl FnMut(usize, std::ops::Range<usize>, &mut Vec<u32>) -> Result<bool, SparkError>,
-) -> Out {
+) -> ArrayResult {
     let nulls = nulls_of(args);
     let (mut places, mut lists) = (Vec::new(), Lists::new());
     for row in 0..from.len() {
@@ -149,13 +149,13 @@ pub(crate) fn place(at: usize) -> u32 {
     u32::try_from(at).unwrap_or(u32::MAX)
 }
 
-fn array_size(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn array_size(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let lists = list(&args[0])?;
     Ok(Arc::new(each::<Int32Type>(args, |row| Ok(Some(lists.value_length(row))))?))
 }
 
 /// `size` and `cardinality`: -1 for null outside ANSI mode.
-pub fn size(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+pub fn size(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let offsets = match args[0].data_type() {
         DataType::Map(..) => args[0].as_map().value_offsets().to_vec(),
         _ => list(&args[0])?.value_offsets().to_vec(),
@@ -168,7 +168,7 @@ pub fn size(call: &Call<'_>, args: &[ArrayRef]) -> Out {
     Ok(Arc::new(sizes.collect::<arrow::array::Int32Array>()))
 }
 
-fn array_contains(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn array_contains(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let lists = list(&args[0])?;
     let keys = keys_of(&[Arc::clone(lists.values()), Arc::clone(&args[1])])?;
     let element_nulls = lists.values().logical_nulls();
@@ -183,7 +183,7 @@ fn array_contains(_: &Call<'_>, args: &[ArrayRef]) -> Out {
     })
 }
 
-fn array_position(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn array_position(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let lists = list(&args[0])?;
     let keys = keys_of(&[Arc::clone(lists.values()), Arc::clone(&args[1])])?;
     Ok(Arc::new(each::<Int64Type>(args, |row| {
@@ -192,7 +192,7 @@ fn array_position(_: &Call<'_>, args: &[ArrayRef]) -> Out {
     })?))
 }
 
-fn array_distinct(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn array_distinct(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let lists = list(&args[0])?;
     let keys = keys_of(&[Arc::clone(lists.values())])?;
     chosen(call, args, &lists, |_, elements, places| {
@@ -202,7 +202,7 @@ fn array_distinct(call: &Call<'_>, args: &[ArrayRef]) -> Out {
     })
 }
 
-fn array_compact(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn array_compact(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let lists = list(&args[0])?;
     let nulls = lists.values().logical_nulls();
     chosen(call, args, &lists, |_, elements, places| {
@@ -211,7 +211,7 @@ fn array_compact(call: &Call<'_>, args: &[ArrayRef]) -> Out {
     })
 }
 
-fn array_remove(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn array_remove(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let lists = list(&args[0])?;
     let keys = keys_of(&[Arc::clone(lists.values()), Arc::clone(&args[1])])?;
     chosen(call, args, &lists, |row, elements, places| {
@@ -221,7 +221,7 @@ fn array_remove(call: &Call<'_>, args: &[ArrayRef]) -> Out {
 }
 
 /// Except, intersect and union: every element once, in the order of its first occurrence.
-fn array_set(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn array_set(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (a, b) = (list(&args[0])?, list(&args[1])?);
     let keys = keys_of(&[Arc::clone(a.values()), Arc::clone(b.values())])?;
     let nulls = nulls_of(args);
@@ -246,7 +246,7 @@ fn array_set(call: &Call<'_>, args: &[ArrayRef]) -> Out {
     picks.finish(call.returns)
 }
 
-fn arrays_overlap(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn arrays_overlap(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (a, b) = (list(&args[0])?, list(&args[1])?);
     let keys = keys_of(&[Arc::clone(a.values()), Arc::clone(b.values())])?;
     let (a_nulls, b_nulls) = (a.values().logical_nulls(), b.values().logical_nulls());
@@ -264,7 +264,7 @@ fn arrays_overlap(_: &Call<'_>, args: &[ArrayRef]) -> Out {
     })
 }
 
-fn array_join(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn array_join(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (lists, by) = (list(&args[0])?, text(&args[1])?);
     let values = text(lists.values())?;
     let for_null = args.get(2).map(text).transpose()?;
@@ -283,7 +283,7 @@ fn array_join(_: &Call<'_>, args: &[ArrayRef]) -> Out {
     })
 }
 
-fn array_max(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn array_max(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let lists = list(&args[0])?;
     let keys = keys_of(&[Arc::clone(lists.values())])?;
     let nulls = lists.values().logical_nulls();
@@ -307,7 +307,7 @@ fn array_max(call: &Call<'_>, args: &[ArrayRef]) -> Out {
 }
 
 /// An element behind or before the others; a null one too.
-fn array_append(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn array_append(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let lists = list(&args[0])?;
     let mut picks = Picks::new(&[lists.values(), &args[1]], &element_of(call.returns))?;
     for row in 0..lists.len() {
@@ -323,7 +323,7 @@ fn array_append(call: &Call<'_>, args: &[ArrayRef]) -> Out {
     picks.finish(call.returns)
 }
 
-fn array_insert(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn array_insert(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (lists, positions) = (list(&args[0])?, numbers::<Int32Type>(&args[1])?);
     let mut picks = Picks::new(&[lists.values(), &args[2]], &element_of(call.returns))?;
     for row in 0..lists.len() {
@@ -367,7 +367,7 @@ pub(super) fn invalid_zero() -> SparkError {
     )
 }
 
-fn sorted(call: &Call<'_>, args: &[ArrayRef], options: impl Fn(usize) -> SortOptions) -> Out {
+fn sorted(call: &Call<'_>, args: &[ArrayRef], options: impl Fn(usize) -> SortOptions) -> ArrayResult {
     let lists = list(&args[0])?;
     let element = lists.values().data_type().clone();
     let mut keys: Option<(SortOptions, Rows)> = None;
@@ -385,7 +385,7 @@ fn sorted(call: &Call<'_>, args: &[ArrayRef], options: impl Fn(usize) -> SortOpt
     })
 }
 
-fn sort_array(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn sort_array(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let ascending = args[1].as_boolean();
     sorted(call, args, |row| {
         let ascending = ascending.value(row);
@@ -393,11 +393,11 @@ fn sort_array(call: &Call<'_>, args: &[ArrayRef]) -> Out {
     })
 }
 
-fn array_sort(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn array_sort(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     sorted(call, args, |_| SortOptions::default())
 }
 
-fn slice(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn slice(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (lists, starts, lengths) = (list(&args[0])?, numbers::<Int32Type>(&args[1])?, numbers::<Int32Type>(&args[2])?);
     let wrong = |name: &str, why: String| {
         SparkError::new(
@@ -425,7 +425,7 @@ fn slice(call: &Call<'_>, args: &[ArrayRef]) -> Out {
 }
 
 /// A list of lists as one; null if one of them is.
-fn flatten(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn flatten(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let outer = list(&args[0])?;
     let inner = list(outer.values())?;
     let mut lists = Lists::new();
@@ -444,7 +444,7 @@ fn flatten(call: &Call<'_>, args: &[ArrayRef]) -> Out {
 
 /// `get` counts from 0, and so does `array[i]`, which in ANSI mode is an error outside the array; `element_at` counts from 1 or
 /// from the end.
-pub fn get(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+pub fn get(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (lists, index) = (list(&args[0])?, numbers::<Int32Type>(&args[1])?);
     let from_one = call.name.ends_with("element_at");
     let strict = call.rules.ansi && matches!(call.name, "element_at" | "array_item");
@@ -487,7 +487,7 @@ fn outside(index: i32, size: usize) -> SparkError {
 }
 
 /// `reverse` of an array.
-pub fn array_reverse(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+pub fn array_reverse(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let lists = list(&args[0])?;
     chosen(call, args, &lists, |_, elements, places| {
         places.extend(elements.rev().map(place));

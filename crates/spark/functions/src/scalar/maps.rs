@@ -9,7 +9,7 @@ use arrow::datatypes::DataType;
 
 use super::lists::{Keys, place};
 use super::regex::{Patterns, parts};
-use super::table::{Call, Lists, Out, Settings, each_boolean, list, map, nulls_of, pair_of, range, text};
+use super::table::{ArrayResult, Call, Lists, Settings, each_boolean, list, map, nulls_of, pair_of, range, text};
 use crate::{Exception, SparkError};
 
 fn duplicate(key: &ArrayRef, at: usize) -> SparkError {
@@ -32,7 +32,13 @@ fn null_key() -> SparkError {
 }
 
 /// Maps of keys and values that stand side by side, the rows' ends in `rows`. Keys are checked.
-pub(crate) fn made(settings: Settings, returns: &DataType, rows: Lists, keys: &ArrayRef, values: &ArrayRef) -> Out {
+pub(crate) fn made(
+    settings: Settings,
+    returns: &DataType,
+    rows: Lists,
+    keys: &ArrayRef,
+    values: &ArrayRef,
+) -> ArrayResult {
     let DataType::Map(field, sorted) = returns else { return Err(SparkError::internal("a map's type is none")) };
     let DataType::Struct(pair) = field.data_type() else { return Err(SparkError::internal("a map's entries")) };
     let (offsets, valid) = rows.into_parts();
@@ -57,7 +63,7 @@ pub(crate) fn made(settings: Settings, returns: &DataType, rows: Lists, keys: &A
         lengths.push(seen.len());
     }
     let (offsets, kept) = (arrow::buffer::OffsetBuffer::from_lengths(lengths), UInt32Array::from(kept));
-    let conform = |array: &ArrayRef, to: &DataType| -> Out {
+    let conform = |array: &ArrayRef, to: &DataType| -> ArrayResult {
         let array = if kept.len() == array.len() { Arc::clone(array) } else { compute::take(array, &kept, None)? };
         Ok(compute::cast(&array, to)?)
     };
@@ -67,7 +73,7 @@ pub(crate) fn made(settings: Settings, returns: &DataType, rows: Lists, keys: &A
 }
 
 /// `map(k1, v1, k2, v2, ..)`.
-pub fn map_new(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+pub fn map_new(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (key, value) = pair_of(call.returns);
     let sides = |first: usize, to: &DataType| -> Result<Vec<ArrayRef>, SparkError> {
         args.iter().skip(first).step_by(2).map(|a| Ok(compute::cast(a, to)?)).collect()
@@ -79,7 +85,7 @@ pub fn map_new(call: &Call<'_>, args: &[ArrayRef]) -> Out {
         picks.extend((0..keys.len()).map(|source| (source, row)));
         rows.end(picks.len(), true)?;
     }
-    let together = |sources: &[ArrayRef], data_type: &DataType| -> Out {
+    let together = |sources: &[ArrayRef], data_type: &DataType| -> ArrayResult {
         if sources.is_empty() {
             return Ok(arrow::array::new_empty_array(data_type));
         }
@@ -90,7 +96,7 @@ pub fn map_new(call: &Call<'_>, args: &[ArrayRef]) -> Out {
 }
 
 /// `map_keys` and `map_values`: the entries are there already.
-pub fn map_side(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+pub fn map_side(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let map = map(&args[0])?;
     let values = if call.name == "map_keys" { map.keys() } else { map.values() };
     let DataType::List(field) = call.returns else { return Err(SparkError::internal("a map's side is a list")) };
@@ -103,7 +109,7 @@ pub fn map_side(call: &Call<'_>, args: &[ArrayRef]) -> Out {
 }
 
 /// `map_entries`: structs of key and value.
-pub fn map_entries(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+pub fn map_entries(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let map = map(&args[0])?;
     let DataType::List(field) = call.returns else { return Err(SparkError::internal("entries are a list")) };
     let DataType::Struct(fields) = field.data_type() else { return Err(SparkError::internal("an entry is a struct")) };
@@ -117,7 +123,7 @@ pub fn map_entries(call: &Call<'_>, args: &[ArrayRef]) -> Out {
     )?))
 }
 
-pub fn map_concat(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+pub fn map_concat(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let maps = args.iter().map(map).collect::<Result<Vec<_>, _>>()?;
     let nulls = nulls_of(args);
     let (mut rows, mut picks) = (Lists::new(), Vec::new());
@@ -131,7 +137,7 @@ pub fn map_concat(call: &Call<'_>, args: &[ArrayRef]) -> Out {
         rows.end(picks.len(), valid)?;
     }
     let (key, value) = pair_of(call.returns);
-    let together = |side: fn(&MapArray) -> &ArrayRef, to: &DataType| -> Out {
+    let together = |side: fn(&MapArray) -> &ArrayRef, to: &DataType| -> ArrayResult {
         let sources =
             maps.iter().map(|map| Ok(compute::cast(side(map), to)?)).collect::<Result<Vec<_>, SparkError>>()?;
         let sources: Vec<&dyn Array> = sources.iter().map(AsRef::as_ref).collect();
@@ -140,7 +146,7 @@ pub fn map_concat(call: &Call<'_>, args: &[ArrayRef]) -> Out {
     made(call.settings, call.returns, rows, &together(MapArray::keys, &key)?, &together(MapArray::values, &value)?)
 }
 
-pub fn map_from_arrays(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+pub fn map_from_arrays(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (keys, values) = (list(&args[0])?, list(&args[1])?);
     let nulls = nulls_of(args);
     let (mut rows, mut key_places, mut value_places) = (Lists::new(), Vec::new(), Vec::new());
@@ -165,7 +171,7 @@ pub fn map_from_arrays(call: &Call<'_>, args: &[ArrayRef]) -> Out {
 }
 
 /// A null entry makes the map null.
-pub fn map_from_entries(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+pub fn map_from_entries(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let lists = list(&args[0])?;
     let entries = lists.values().as_struct();
     let (mut rows, mut places) = (Lists::new(), Vec::new());
@@ -203,21 +209,21 @@ fn found(map: &MapArray, wanted: &ArrayRef) -> Result<Vec<Option<u32>>, SparkErr
 }
 
 /// The value of a key, or null.
-pub fn map_value(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+pub fn map_value(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let map = map(&args[0])?;
     let places = found(&map, &args[1])?;
     Ok(compute::take(map.values(), &UInt32Array::from(places), None)?)
 }
 
 /// Whether a map has a key.
-pub fn map_contains_key(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+pub fn map_contains_key(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let map = map(&args[0])?;
     let places = found(&map, &args[1])?;
     each_boolean(args, |row| Ok(Some(places[row].is_some())))
 }
 
 /// `str_to_map`, both separators regular expressions.
-pub fn str_to_map(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+pub fn str_to_map(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (values, pairs_by, keys_by) = (text(&args[0])?, text(&args[1])?, text(&args[2])?);
     let nulls = nulls_of(args);
     let (mut outer, mut inner) = (Patterns::default(), Patterns::default());

@@ -7,7 +7,7 @@ use arrow::datatypes::{DataType, Decimal128Type, Float32Type, Float64Type, Int8T
 
 use super::arithmetic::overflow;
 use super::intervals::{amounts, of_amounts};
-use super::table::{Arg, Call, Gives, Nulls, Out, Row, each, numbers};
+use super::table::{Arg, ArrayResult, Call, FunctionDef, Nulls, ReturnType, define, each, numbers};
 use crate::SparkError;
 use crate::number::{Half, rescale, round_double};
 
@@ -17,7 +17,7 @@ use Nulls::{Always, Given};
 /// A function of one DOUBLE. Its result can be null as far as a schema knows.
 macro_rules! real {
     ($name:literal, $f:expr) => {
-        Row::new($name, &[Double], Gives::Double, Always, |_, args| {
+        define($name, &[Double], ReturnType::Double, Always, |_, args| {
             let f: fn(f64) -> f64 = $f;
             Ok(Arc::new(numbers::<Float64Type>(&args[0])?.unary::<_, Float64Type>(f)))
         })
@@ -27,7 +27,7 @@ macro_rules! real {
 /// A logarithm: null where there is none.
 macro_rules! logarithm {
     ($name:literal, $above:literal, $f:expr) => {
-        Row::new($name, &[Double], Gives::Double, Always, |_, args| {
+        define($name, &[Double], ReturnType::Double, Always, |_, args| {
             let f: fn(f64) -> f64 = $f;
             let values = numbers::<Float64Type>(&args[0])?;
             Ok(Arc::new(values.unary_opt::<_, Float64Type>(|x| (x.is_nan() || x > $above).then(|| f(x)))))
@@ -38,7 +38,7 @@ macro_rules! logarithm {
 /// A function of two DOUBLEs.
 macro_rules! real2 {
     ($name:literal, $f:expr) => {
-        Row::new($name, &[Double, Double], Gives::Double, Given, |_, args| {
+        define($name, &[Double, Double], ReturnType::Double, Given, |_, args| {
             let f: fn(f64, f64) -> f64 = $f;
             let (a, b) = (numbers::<Float64Type>(&args[0])?, numbers::<Float64Type>(&args[1])?);
             Ok(Arc::new(arrow::compute::binary::<_, _, _, Float64Type>(&a, &b, f)?))
@@ -46,11 +46,11 @@ macro_rules! real2 {
     };
 }
 
-pub const TABLE: &[Row] = &[
+pub const TABLE: &[FunctionDef] = &[
     real!("acos", libm::acos),
-    Row::new("acosh", &[Double], Gives::Double, Always, inverse_hyperbolic),
+    define("acosh", &[Double], ReturnType::Double, Always, inverse_hyperbolic),
     real!("asin", libm::asin),
-    Row::new("asinh", &[Double], Gives::Double, Always, inverse_hyperbolic),
+    define("asinh", &[Double], ReturnType::Double, Always, inverse_hyperbolic),
     real!("atan", libm::atan),
     real!("atanh", |x| 0.5 * (x.ln_1p() - (-x).ln_1p())),
     real!("cbrt", libm::cbrt),
@@ -77,19 +77,19 @@ pub const TABLE: &[Row] = &[
     real2!("atan2", |y, x| libm::atan2(y + 0.0, x + 0.0)),
     real2!("hypot", libm::hypot),
     real2!("power", |x, y| if x.abs() == 1.0 && !y.is_finite() { f64::NAN } else { libm::pow(x, y) }),
-    Row::new("log", &[Double, Double], Gives::Double, Always, log),
-    Row::new("isnan", &[Double], Gives::Boolean, Nulls::Never, isnan),
-    Row::new("bitmap_bit_position", &[Long], Gives::Long, Given, bitmap_place),
-    Row::new("bitmap_bucket_number", &[Long], Gives::Long, Given, bitmap_place),
-    Row::new("bitmap_count", &[Arg::Only(&Arg::Bytes)], Gives::Long, Given, bitmap_count),
-    Row::new("factorial", &[Int], Gives::Long, Always, factorial),
-    Row::new("bit_count", &[Arg::Only(&Integral)], Gives::Int, Given, bit_count),
-    Row::new("bitwise_not", &[Arg::Only(&Integral)], Gives::Same, Given, bitwise_not),
-    Row::new("width_bucket", &[Double, Double, Double, Long], Gives::Long, Always, width_bucket),
+    define("log", &[Double, Double], ReturnType::Double, Always, log),
+    define("isnan", &[Double], ReturnType::Boolean, Nulls::Never, isnan),
+    define("bitmap_bit_position", &[Long], ReturnType::Long, Given, bitmap_place),
+    define("bitmap_bucket_number", &[Long], ReturnType::Long, Given, bitmap_place),
+    define("bitmap_count", &[Arg::Only(&Arg::Bytes)], ReturnType::Long, Given, bitmap_count),
+    define("factorial", &[Int], ReturnType::Long, Always, factorial),
+    define("bit_count", &[Arg::Only(&Integral)], ReturnType::Int, Given, bit_count),
+    define("bitwise_not", &[Arg::Only(&Integral)], ReturnType::Same, Given, bitwise_not),
+    define("width_bucket", &[Double, Double, Double, Long], ReturnType::Long, Always, width_bucket),
 ];
 
 /// Java has neither function; Spark 3 uses the textbook formulas, which lose digits.
-fn inverse_hyperbolic(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn inverse_hyperbolic(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let function: fn(f64) -> f64 = match (call.name, call.settings.spark_4) {
         ("asinh", true) => libm::asinh,
         ("asinh", false) => |x| if x == f64::NEG_INFINITY { x } else { libm::log(x + (x * x + 1.0).sqrt()) },
@@ -101,7 +101,7 @@ fn inverse_hyperbolic(call: &Call<'_>, args: &[ArrayRef]) -> Out {
     Ok(Arc::new(numbers::<Float64Type>(&args[0])?.unary::<_, Float64Type>(function)))
 }
 
-fn log(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn log(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (base, x) = (numbers::<Float64Type>(&args[0])?, numbers::<Float64Type>(&args[1])?);
     Ok(Arc::new(each::<Float64Type>(args, |row| {
         let (base, x) = (base.value(row), x.value(row));
@@ -109,14 +109,14 @@ fn log(_: &Call<'_>, args: &[ArrayRef]) -> Out {
     })?))
 }
 
-pub fn nanvl(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+pub fn nanvl(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let first = numbers::<Float64Type>(&args[0])?;
     let is_nan: arrow::array::BooleanArray = first.iter().map(|x| Some(x.is_some_and(f64::is_nan))).collect();
     Ok(arrow::compute::kernels::zip::zip(&is_nan, &args[1], &args[0])?)
 }
 
 /// `abs` and `negative`: the smallest whole number has no counterpart.
-pub fn abs(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+pub fn abs(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let turn_all = call.name == "negative";
     macro_rules! turned {
         ($type:ty, $what:literal) => {{
@@ -166,7 +166,7 @@ fn half_of(name: &str) -> Half {
 }
 
 /// `round` and `bround`; decimals change their type, of which the resolver takes care.
-pub fn round(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+pub fn round(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let places = numbers::<Int32Type>(&args[1])?;
     let half = half_of(call.name);
     Ok(match args[0].data_type() {
@@ -203,7 +203,7 @@ pub fn round(call: &Call<'_>, args: &[ArrayRef]) -> Out {
 }
 
 /// `ceil` and `floor` to whole numbers or, of decimals, to a scale.
-pub fn ceil(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+pub fn ceil(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let up = call.name == "ceil";
     match (args[0].data_type(), call.returns) {
         (DataType::Decimal128(_, from), DataType::Decimal128(precision, to)) => {
@@ -234,7 +234,7 @@ pub fn ceil(call: &Call<'_>, args: &[ArrayRef]) -> Out {
     }
 }
 
-fn factorial(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn factorial(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let values = numbers::<Int32Type>(&args[0])?;
     Ok(Arc::new(each::<Int64Type>(args, |row| {
         let n = i64::from(values.value(row));
@@ -242,18 +242,18 @@ fn factorial(_: &Call<'_>, args: &[ArrayRef]) -> Out {
     })?))
 }
 
-fn bit_count(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn bit_count(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let values = numbers::<Int64Type>(&args[0])?;
     Ok(Arc::new(each::<Int32Type>(args, |row| Ok(i32::try_from(values.value(row).count_ones()).ok()))?))
 }
 
-fn bitwise_not(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn bitwise_not(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let values = numbers::<Int64Type>(&args[0])?.unary::<_, Int64Type>(|x| !x);
     Ok(arrow::compute::cast(&values, call.returns)?)
 }
 
 /// `shiftleft` and its kin, as Java: only the lowest bits of the distance count.
-pub fn shift(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+pub fn shift(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let by = numbers::<Int32Type>(&args[1])?;
     if args[0].data_type() == &DataType::Int64 {
         let values = numbers::<Int64Type>(&args[0])?;
@@ -279,7 +279,7 @@ pub fn shift(call: &Call<'_>, args: &[ArrayRef]) -> Out {
     Ok(Arc::new(shifted))
 }
 
-fn width_bucket(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn width_bucket(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let [value, low, high] = [0, 1, 2].map(|i| numbers::<Float64Type>(&args[i]));
     let (value, low, high, buckets) = (value?, low?, high?, numbers::<Int64Type>(&args[3])?);
     Ok(Arc::new(each::<Int64Type>(args, |row| {
@@ -306,12 +306,12 @@ fn width_bucket(_: &Call<'_>, args: &[ArrayRef]) -> Out {
 }
 
 /// Null is a number, as far as this goes.
-pub(crate) fn isnan(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+pub(crate) fn isnan(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let values = numbers::<Float64Type>(&args[0])?;
     Ok(Arc::new(values.iter().map(|x| Some(x.is_some_and(f64::is_nan))).collect::<arrow::array::BooleanArray>()))
 }
 
-pub fn bit_get(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+pub fn bit_get(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (values, places) = (numbers::<Int64Type>(&args[0])?, numbers::<Int32Type>(&args[1])?);
     let bits = 8 * args[0].data_type().primitive_width().unwrap_or(8) as i32;
     Ok(Arc::new(each::<Int8Type>(args, |row| match places.value(row) {
@@ -324,7 +324,7 @@ pub fn bit_get(call: &Call<'_>, args: &[ArrayRef]) -> Out {
 }
 
 /// Where a number is in bitmaps of 4 KiB: positive numbers count from 1, the others from 0 downwards.
-fn bitmap_place(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn bitmap_place(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     const BITS: i64 = 32_768;
     let is_bucket = call.name == "bitmap_bucket_number";
     Ok(Arc::new(numbers::<Int64Type>(&args[0])?.unary::<_, Int64Type>(|value| match (is_bucket, value > 0) {
@@ -335,7 +335,7 @@ fn bitmap_place(call: &Call<'_>, args: &[ArrayRef]) -> Out {
     })))
 }
 
-fn bitmap_count(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn bitmap_count(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let bitmaps = super::table::bytes(&args[0])?;
     Ok(Arc::new(each::<Int64Type>(args, |row| {
         Ok(Some(bitmaps.value(row).iter().map(|b| i64::from(b.count_ones())).sum()))
@@ -359,7 +359,7 @@ pub(super) fn with_one_nan(values: ArrayRef) -> ArrayRef {
 }
 
 /// DataFusion's optimiser takes `x ^ x` for 0 even where `x` is null.
-pub fn xor(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+pub fn xor(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let values = arrow::compute::kernels::bitwise::bitwise_xor(
         &numbers::<Int64Type>(&args[0])?,
         &numbers::<Int64Type>(&args[1])?,

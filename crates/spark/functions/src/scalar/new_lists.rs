@@ -9,11 +9,11 @@ use arrow::datatypes::{DataType, Int32Type, Int64Type};
 use super::cast::cast_array;
 use super::intervals::{intervals, shifted};
 use super::lists::{Keys, Picks, place};
-use super::table::{Call, Lists, Out, element_of, list, nulls_of, numbers, range};
+use super::table::{ArrayResult, Call, Lists, element_of, list, nulls_of, numbers, range};
 use crate::SparkError;
 
 /// `array_repeat`, whose type the first argument makes.
-pub fn array_repeat(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+pub fn array_repeat(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let times = numbers::<Int32Type>(&args[1])?;
     let (mut places, mut lists) = (Vec::new(), Lists::new());
     for row in 0..times.len() {
@@ -27,7 +27,7 @@ pub fn array_repeat(call: &Call<'_>, args: &[ArrayRef]) -> Out {
 }
 
 /// `array(..)`: one element from each argument.
-pub fn array(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+pub fn array(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let sources: Vec<&ArrayRef> = args.iter().collect();
     let mut picks = Picks::new(&sources, &element_of(call.returns))?;
     for row in 0..call.rows {
@@ -38,7 +38,7 @@ pub fn array(call: &Call<'_>, args: &[ArrayRef]) -> Out {
 }
 
 /// `concat` of arrays.
-pub fn array_concat(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+pub fn array_concat(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let lists = args.iter().map(list).collect::<Result<Vec<_>, _>>()?;
     let sources: Vec<&ArrayRef> = lists.iter().map(ListArray::values).collect();
     let nulls = nulls_of(args);
@@ -56,7 +56,7 @@ pub fn array_concat(call: &Call<'_>, args: &[ArrayRef]) -> Out {
 }
 
 /// `arrays_zip`: structs as many as the longest array has elements.
-pub fn arrays_zip(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+pub fn arrays_zip(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let lists = args.iter().map(list).collect::<Result<Vec<_>, _>>()?;
     let nulls = nulls_of(args);
     let mut places: Vec<Vec<Option<u32>>> = vec![Vec::new(); lists.len()];
@@ -85,7 +85,7 @@ pub fn arrays_zip(call: &Call<'_>, args: &[ArrayRef]) -> Out {
 }
 
 /// `sequence` of whole numbers; of days and timestamps the resolver makes numbers first.
-pub fn sequence(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+pub fn sequence(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (start, stop) = (numbers::<Int64Type>(&args[0])?, numbers::<Int64Type>(&args[1])?);
     let step = args.get(2).map(numbers::<Int64Type>).transpose()?;
     let nulls = nulls_of(args);
@@ -119,7 +119,7 @@ fn check_step(start: i64, stop: i64, step: i64) -> Result<(), SparkError> {
 }
 
 /// `sequence` of dates or timestamps by an interval.
-pub fn sequence_of_times(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+pub fn sequence_of_times(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let is_date = args[0].data_type() == &DataType::Date32;
     let time_type = if is_date { super::table::instant() } else { args[0].data_type().clone() };
     let micros = |array: &ArrayRef| numbers::<Int64Type>(&cast_array(array, &time_type, call.rules)?);
@@ -166,7 +166,7 @@ pub(super) fn check_size(elements: i128) -> Result<(), SparkError> {
 }
 
 /// `greatest` and `least` of the values beside one another, nulls left out.
-pub fn greatest(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+pub fn greatest(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let values = args
         .iter()
         .map(|a| if a.data_type() == call.returns { Ok(Arc::clone(a)) } else { Ok(compute::cast(a, call.returns)?) })
@@ -190,7 +190,7 @@ pub fn greatest(call: &Call<'_>, args: &[ArrayRef]) -> Out {
 }
 
 /// Every element with its place in front: structs of `pos` and the element, or of `pos` and the element's fields.
-pub fn with_positions(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+pub fn with_positions(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let lists = list(&args[0])?;
     let DataType::Struct(fields) = element_of(call.returns) else {
         return Err(SparkError::internal("places stand in structs"));
@@ -218,7 +218,7 @@ pub fn with_positions(call: &Call<'_>, args: &[ArrayRef]) -> Out {
 }
 
 /// The list itself, or one null where it has nothing: so a row without elements is kept.
-pub fn never_empty(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+pub fn never_empty(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let lists = list(&args[0])?;
     let mut picks = Picks::new(&[lists.values()], &element_of(call.returns))?;
     for row in 0..lists.len() {
@@ -234,7 +234,7 @@ pub fn never_empty(call: &Call<'_>, args: &[ArrayRef]) -> Out {
 }
 
 /// A field of every struct of an array; the second argument is its place.
-pub fn array_field(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+pub fn array_field(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let lists = list(&args[0])?;
     let structs = lists.values().as_struct();
     let place = numbers::<Int32Type>(&args[1])?;
@@ -250,7 +250,7 @@ pub fn array_field(call: &Call<'_>, args: &[ArrayRef]) -> Out {
 }
 
 /// `struct` and `named_struct`.
-pub fn structure(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+pub fn structure(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let DataType::Struct(fields) = call.returns else { return Err(SparkError::internal("a struct's type is none")) };
     let columns = args
         .iter()

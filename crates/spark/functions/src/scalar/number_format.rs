@@ -5,7 +5,7 @@ use std::sync::Arc;
 use arrow::array::{Array, ArrayRef, AsArray};
 use arrow::datatypes::{DataType, Decimal128Type, Float64Type, Int32Type};
 
-use super::table::{Call, Out, each, each_text, numbers, text};
+use super::table::{ArrayResult, Call, each, each_text, numbers, text};
 use super::text_format::decimal_parts;
 use crate::number::{Digits, Half};
 use crate::{Exception, SparkError};
@@ -191,7 +191,7 @@ fn known<'a>(kept: &'a mut Option<(String, NumberFormat)>, text: &str) -> Result
 }
 
 /// `to_char` of a decimal.
-pub fn to_char(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+pub fn to_char(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let DataType::Decimal128(_, scale) = args[0].data_type() else {
         return Err(SparkError::internal("to_char of what is no decimal"));
     };
@@ -204,7 +204,7 @@ pub fn to_char(_: &Call<'_>, args: &[ArrayRef]) -> Out {
 }
 
 /// `to_number`, whose type the format says.
-pub fn to_number(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+pub fn to_number(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (values, formats) = (text(&args[0])?, text(&args[1])?);
     let mut kept = None;
     let numbers = each::<Decimal128Type>(args, |row| {
@@ -295,7 +295,7 @@ impl<'a> DecimalFormat<'a> {
 }
 
 /// `format_number` with a number of places or a pattern.
-pub fn format_number(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+pub fn format_number(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     const PLACES_MAX: usize = 340;
     let (places, patterns) = (args[1].as_primitive_opt::<Int32Type>(), text(&args[1])?);
     let doubles = args[0].data_type().is_floating().then(|| numbers::<Float64Type>(&args[0])).transpose()?;

@@ -10,7 +10,6 @@ use datafusion::common::{Result, ScalarValue};
 use datafusion::logical_expr::{Expr, LogicalPlan, Projection};
 use datafusion::optimizer::{ApplyOrder, OptimizerConfig, OptimizerRule};
 
-use super::job::Keyed;
 use super::udf::{ScalarKernel, SparkFunction};
 use crate::SparkError;
 
@@ -114,7 +113,7 @@ impl OptimizerRule for PruneJsonFields {
 fn parsed_column(expr: &Expr) -> Option<(&str, &datafusion::logical_expr::expr::ScalarFunction)> {
     let Expr::Alias(alias) = expr else { return None };
     let Expr::ScalarFunction(function) = alias.expr.as_ref() else { return None };
-    matches!(SparkFunction::kernel_of(function), Some(ScalarKernel::FromJson(..) | ScalarKernel::Job(_)))
+    matches!(SparkFunction::kernel_of(function), Some(ScalarKernel::FromJson(..) | ScalarKernel::Bound(_)))
         .then_some((alias.name.as_str(), function))
 }
 
@@ -157,9 +156,9 @@ fn narrowed(expr: &Expr, used: &HashMap<String, Used>) -> std::result::Result<Op
     let Some(Used::Fields(fields)) = used.get(name) else { return Ok(None) };
     let reader = match SparkFunction::kernel_of(function) {
         Some(ScalarKernel::FromJson(reader, _)) => reader,
-        Some(ScalarKernel::Job(job)) => {
-            let narrow = job.0.with_fields(&|field| fields.contains(field));
-            return Ok(narrow.map(|(job, returns)| Keyed::call(job, returns, function.args.clone()).alias(name)));
+        Some(ScalarKernel::Bound(call)) => {
+            let narrow = call.with_fields(&|field| fields.contains(field));
+            return Ok(narrow.map(|narrow| narrow.into_expr(function.args.clone()).alias(name)));
         }
         _ => return Ok(None),
     };

@@ -8,18 +8,20 @@ use datafusion::logical_expr::Expr;
 use datafusion::logical_expr::expr::ScalarFunction;
 
 use super::lists::{chosen, place};
-use super::table::{Arg, Call, Gives, Nulls, Out, Row, each_text, invalid_parameter, list, numbers};
+use super::table::{
+    Arg, ArrayResult, Call, FunctionDef, Nulls, ReturnType, define, each_text, invalid_parameter, list, numbers,
+};
 use crate::{Exception, SparkError};
 
 /// The seed is the last argument; null stands for a random one.
-pub const TABLE: &[Row] = &[
-    Row::new("rand", &[Arg::Long], Gives::Double, Nulls::Never, rand),
-    Row::new("randn", &[Arg::Long], Gives::Double, Nulls::Never, rand),
-    Row::new("randstr", &[Arg::Int, Arg::Long], Gives::Text, Nulls::Never, randstr),
-    Row::new("uuid", &[Arg::Long], Gives::Text, Nulls::Never, uuid),
-    Row::new("shuffle", &[Arg::List, Arg::Long], Gives::Same, Nulls::First, shuffle),
-    Row::new("monotonically_increasing_id", &[], Gives::Long, Nulls::Never, increasing),
-    Row::new("spark_partition_id", &[], Gives::Int, Nulls::Never, partition_id),
+pub const TABLE: &[FunctionDef] = &[
+    define("rand", &[Arg::Long], ReturnType::Double, Nulls::Never, rand),
+    define("randn", &[Arg::Long], ReturnType::Double, Nulls::Never, rand),
+    define("randstr", &[Arg::Int, Arg::Long], ReturnType::Text, Nulls::Never, randstr),
+    define("uuid", &[Arg::Long], ReturnType::Text, Nulls::Never, uuid),
+    define("shuffle", &[Arg::List, Arg::Long], ReturnType::Same, Nulls::First, shuffle),
+    define("monotonically_increasing_id", &[], ReturnType::Long, Nulls::Never, increasing),
+    define("spark_partition_id", &[], ReturnType::Int, Nulls::Never, partition_id),
 ];
 
 /// What a call keeps from one batch of a partition to the next.
@@ -150,7 +152,7 @@ impl MersenneTwister {
     }
 }
 
-fn rand(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn rand(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     if call.rows == 0 {
         return Ok(arrow::array::new_empty_array(call.returns));
     }
@@ -177,7 +179,7 @@ fn rand(call: &Call<'_>, args: &[ArrayRef]) -> Out {
     Ok(Arc::new(values))
 }
 
-fn randstr(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn randstr(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     const LETTERS: &[u8; 62] = b"0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ";
     let (lengths, mut state) = (numbers::<Int32Type>(&args[0])?, call.state.lock());
     each_text(&all_rows(call), |row, out| {
@@ -192,7 +194,7 @@ fn randstr(call: &Call<'_>, args: &[ArrayRef]) -> Out {
     })
 }
 
-fn uuid(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn uuid(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let mut state = call.state.lock();
     each_text(&all_rows(call), |_, out| {
         let twister = state.twister(args);
@@ -202,7 +204,7 @@ fn uuid(call: &Call<'_>, args: &[ArrayRef]) -> Out {
     })
 }
 
-fn shuffle(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn shuffle(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let mut state = call.state.lock();
     chosen(call, &args[..1], &list(&args[0])?, |_, elements, places| {
         let (first, twister) = (places.len(), state.twister(args));
@@ -214,14 +216,14 @@ fn shuffle(call: &Call<'_>, args: &[ArrayRef]) -> Out {
     })
 }
 
-fn increasing(call: &Call<'_>, _: &[ArrayRef]) -> Out {
+fn increasing(call: &Call<'_>, _: &[ArrayRef]) -> ArrayResult {
     let mut state = call.state.lock();
     let first = (state.partition << 33) + state.rows;
     state.rows += call.rows as i64;
     Ok(Arc::new(Int64Array::from_iter_values(first..first + call.rows as i64)))
 }
 
-fn partition_id(call: &Call<'_>, _: &[ArrayRef]) -> Out {
+fn partition_id(call: &Call<'_>, _: &[ArrayRef]) -> ArrayResult {
     Ok(Arc::new(Int32Array::from_value(call.state.lock().partition as i32, call.rows)))
 }
 

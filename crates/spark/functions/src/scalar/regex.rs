@@ -13,24 +13,27 @@ use std::sync::Arc;
 use arrow::array::{ArrayRef, StringViewBuilder};
 use arrow::datatypes::Int32Type;
 
-use super::table::{Arg, Call, Gives, Nulls, Out, Row, each, each_boolean, each_text, each_texts, numbers, text};
+use super::table::{
+    Arg, ArrayResult, Call, FunctionDef, Nulls, ReturnType, define, each, each_boolean, each_text, each_texts, numbers,
+    text,
+};
 use crate::{Exception, SparkError};
 use matcher::{Match, Regex};
 
 use Arg::{Int, Text};
 use Nulls::{Always, Given};
 
-pub const TABLE: &[Row] = &[
-    Row::new("rlike", &[Text, Text], Gives::Boolean, Given, rlike),
-    Row::new("like", &[Text, Text, Text], Gives::Boolean, Given, like).least(2),
-    Row::new("ilike", &[Text, Text, Text], Gives::Boolean, Given, like).least(2),
-    Row::new("split", &[Text, Text, Int], Gives::Parts, Given, split).least(2),
-    Row::new("regexp_replace", &[Text, Text, Text, Int], Gives::Text, Given, regexp_replace).least(3),
-    Row::new("regexp_extract", &[Text, Text, Int], Gives::Text, Given, regexp_extract).least(2),
-    Row::new("regexp_extract_all", &[Text, Text, Int], Gives::Texts, Given, regexp_extract_all).least(2),
-    Row::new("regexp_count", &[Text, Text], Gives::Int, Given, regexp_count),
-    Row::new("regexp_instr", &[Text, Text, Int], Gives::Int, Given, regexp_instr).least(2),
-    Row::new("regexp_substr", &[Text, Text], Gives::Text, Always, regexp_substr),
+pub const TABLE: &[FunctionDef] = &[
+    define("rlike", &[Text, Text], ReturnType::Boolean, Given, rlike),
+    define("like", &[Text, Text, Text], ReturnType::Boolean, Given, like).least(2),
+    define("ilike", &[Text, Text, Text], ReturnType::Boolean, Given, like).least(2),
+    define("split", &[Text, Text, Int], ReturnType::Parts, Given, split).least(2),
+    define("regexp_replace", &[Text, Text, Text, Int], ReturnType::Text, Given, regexp_replace).least(3),
+    define("regexp_extract", &[Text, Text, Int], ReturnType::Text, Given, regexp_extract).least(2),
+    define("regexp_extract_all", &[Text, Text, Int], ReturnType::Texts, Given, regexp_extract_all).least(2),
+    define("regexp_count", &[Text, Text], ReturnType::Int, Given, regexp_count),
+    define("regexp_instr", &[Text, Text, Int], ReturnType::Int, Given, regexp_instr).least(2),
+    define("regexp_substr", &[Text, Text], ReturnType::Text, Always, regexp_substr),
 ];
 
 /// The pattern of the row before, which nearly always is that of this row too.
@@ -54,7 +57,7 @@ impl Patterns {
     }
 }
 
-fn rlike(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn rlike(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (s, pattern) = (text(&args[0])?, text(&args[1])?);
     let mut patterns = Patterns::default();
     each_boolean(args, |row| {
@@ -101,7 +104,7 @@ fn of_like(pattern: &str, escape: char, any_case: bool) -> Result<Regex, SparkEr
     Regex::new("like", &out)
 }
 
-fn like(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn like(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (s, pattern) = (text(&args[0])?, text(&args[1])?);
     let escape = args.get(2).map(text).transpose()?;
     let mut patterns = Patterns::default();
@@ -145,7 +148,7 @@ fn characters(text: &str, limit: i32, out: &mut StringViewBuilder) {
     }
 }
 
-fn split(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn split(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (s, pattern) = (text(&args[0])?, text(&args[1])?);
     let limit = args.get(2).map(numbers::<Int32Type>).transpose()?;
     let mut patterns = Patterns::default();
@@ -208,7 +211,7 @@ fn expand(replacement: &str, found: &Match<'_>, out: &mut String) -> Result<(), 
     Ok(())
 }
 
-fn regexp_replace(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn regexp_replace(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (s, pattern, with) = (text(&args[0])?, text(&args[1])?, text(&args[2])?);
     let from = args.get(3).map(numbers::<Int32Type>).transpose()?;
     let mut patterns = Patterns::default();
@@ -252,7 +255,7 @@ fn group(name: &str, index: i32, groups: usize) -> Result<usize, SparkError> {
     }
 }
 
-fn regexp_extract(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn regexp_extract(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (s, pattern) = (text(&args[0])?, text(&args[1])?);
     let index = args.get(2).map(numbers::<Int32Type>).transpose()?;
     let mut patterns = Patterns::default();
@@ -266,7 +269,7 @@ fn regexp_extract(call: &Call<'_>, args: &[ArrayRef]) -> Out {
     })
 }
 
-fn regexp_extract_all(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn regexp_extract_all(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (s, pattern) = (text(&args[0])?, text(&args[1])?);
     let index = args.get(2).map(numbers::<Int32Type>).transpose()?;
     let mut patterns = Patterns::default();
@@ -280,7 +283,7 @@ fn regexp_extract_all(call: &Call<'_>, args: &[ArrayRef]) -> Out {
     })
 }
 
-fn regexp_count(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn regexp_count(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (s, pattern) = (text(&args[0])?, text(&args[1])?);
     let mut patterns = Patterns::default();
     Ok(Arc::new(each::<Int32Type>(args, |row| {
@@ -293,7 +296,7 @@ fn regexp_count(call: &Call<'_>, args: &[ArrayRef]) -> Out {
     })?))
 }
 
-fn regexp_instr(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn regexp_instr(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (s, pattern) = (text(&args[0])?, text(&args[1])?);
     let mut patterns = Patterns::default();
     Ok(Arc::new(each::<Int32Type>(args, |row| {
@@ -306,7 +309,7 @@ fn regexp_instr(call: &Call<'_>, args: &[ArrayRef]) -> Out {
     })?))
 }
 
-fn regexp_substr(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn regexp_substr(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (s, pattern) = (text(&args[0])?, text(&args[1])?);
     let mut patterns = Patterns::default();
     each_text(args, |row, out| {

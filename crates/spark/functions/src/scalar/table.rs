@@ -1,5 +1,5 @@
-//! What the tables of functions are made of. A row says what a function is called, what it takes, what it gives and what computes
-//! it; the resolver brings the arguments to those types, so that what computes finds them as the row says.
+//! Function definitions and the helpers of their kernels. A definition has a name, argument types, a result type and a
+//! kernel. The resolver casts the arguments, so a kernel can rely on their types.
 
 use std::sync::Arc;
 
@@ -11,6 +11,7 @@ use arrow::buffer::NullBuffer;
 use arrow::compute;
 use arrow::datatypes::{DataType, Field, TimeUnit};
 use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
 
 use super::arithmetic::Mode;
 use super::cast::CastRules;
@@ -20,7 +21,7 @@ use crate::{SparkError, types};
 
 /// One call while it runs.
 pub struct Call<'a> {
-    pub name: &'static str,
+    pub name: &'a str,
     pub returns: &'a DataType,
     pub rules: CastRules,
     pub settings: Settings,
@@ -30,7 +31,7 @@ pub struct Call<'a> {
 }
 
 /// What a function depends on in the session, besides ANSI mode and the zone.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Settings {
     pub spark_4: bool,
     /// `spark.sql.mapKeyDedupPolicy`.
@@ -64,10 +65,10 @@ pub fn invalid_parameter(kind: &str, function: &str, parameter: &str, why: &str)
 }
 
 /// What a function yields: a value for each row.
-pub type Out = Result<ArrayRef, SparkError>;
+pub type ArrayResult = Result<ArrayRef, SparkError>;
 
 /// What computes a function. Every argument has as many values as there are rows.
-pub type Run = fn(&Call<'_>, &[ArrayRef]) -> Out;
+pub type KernelFn = fn(&Call<'_>, &[ArrayRef]) -> ArrayResult;
 
 /// What an argument must be. Spark casts what it can to that.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -115,7 +116,7 @@ pub enum Arg {
 
 /// The type of the result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Gives {
+pub enum ReturnType {
     Text,
     Bytes,
     Boolean,
@@ -143,7 +144,7 @@ pub enum Gives {
 }
 
 /// When the result can be null, which is part of a schema.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Nulls {
     Never,
     /// If one of the arguments can be.
@@ -162,23 +163,29 @@ pub enum Nulls {
 }
 
 /// A function.
-pub struct Row {
+pub struct FunctionDef {
     pub name: &'static str,
     pub args: &'static [Arg],
     /// How many of them must be there.
     pub least: usize,
     /// What may follow them in any number.
     pub more: Option<Arg>,
-    pub gives: Gives,
+    pub returns: ReturnType,
     pub nulls: Nulls,
-    pub run: Run,
+    pub run: KernelFn,
 }
 
-impl Row {
-    pub const fn new(name: &'static str, args: &'static [Arg], gives: Gives, nulls: Nulls, run: Run) -> Self {
-        Self { name, args, least: args.len(), more: None, gives, nulls, run }
-    }
+pub const fn define(
+    name: &'static str,
+    args: &'static [Arg],
+    returns: ReturnType,
+    nulls: Nulls,
+    run: KernelFn,
+) -> FunctionDef {
+    FunctionDef { name, args, least: args.len(), more: None, returns, nulls, run }
+}
 
+impl FunctionDef {
     pub const fn least(mut self, least: usize) -> Self {
         self.least = least;
         self
@@ -300,7 +307,7 @@ fn is_null(nulls: Option<&NullBuffer>, row: usize) -> bool {
 pub(crate) fn each_text(
     args: &[ArrayRef],
     mut write: impl FnMut(usize, &mut String) -> Result<bool, SparkError>,
-) -> Out {
+) -> ArrayResult {
     let nulls = nulls_of(args);
     let rows = args.first().map_or(0, |a| a.len());
     let mut out = StringViewBuilder::with_capacity(rows);
@@ -326,7 +333,10 @@ pub(crate) fn append(out: &mut String, part: &str) -> Result<(), SparkError> {
 }
 
 /// Bytes for each row in which no argument is null.
-pub(crate) fn each_bytes(args: &[ArrayRef], mut make: impl FnMut(usize) -> Result<Option<Vec<u8>>, SparkError>) -> Out {
+pub(crate) fn each_bytes(
+    args: &[ArrayRef],
+    mut make: impl FnMut(usize) -> Result<Option<Vec<u8>>, SparkError>,
+) -> ArrayResult {
     let nulls = nulls_of(args);
     let rows = args.first().map_or(0, |a| a.len());
     let (mut out, mut size) = (BinaryViewBuilder::with_capacity(rows), 0);
@@ -358,7 +368,10 @@ pub(crate) fn each<T: ArrowPrimitiveType>(
 }
 
 /// A truth value for each row in which no argument is null.
-pub(crate) fn each_boolean(args: &[ArrayRef], mut make: impl FnMut(usize) -> Result<Option<bool>, SparkError>) -> Out {
+pub(crate) fn each_boolean(
+    args: &[ArrayRef],
+    mut make: impl FnMut(usize) -> Result<Option<bool>, SparkError>,
+) -> ArrayResult {
     let nulls = nulls_of(args);
     let rows = args.first().map_or(0, |a| a.len());
     let mut out = BooleanArray::builder(rows);
@@ -387,7 +400,7 @@ impl Lists {
         Ok(())
     }
 
-    pub fn finish(self, elements: ArrayRef, data_type: &DataType) -> Out {
+    pub fn finish(self, elements: ArrayRef, data_type: &DataType) -> ArrayResult {
         let field = match data_type {
             DataType::List(field) => Arc::clone(field),
             _ => Arc::new(Field::new("element", elements.data_type().clone(), true)),
@@ -411,7 +424,7 @@ pub(crate) fn each_texts(
     args: &[ArrayRef],
     returns: &DataType,
     mut make: impl FnMut(usize, &mut StringViewBuilder) -> Result<bool, SparkError>,
-) -> Out {
+) -> ArrayResult {
     let nulls = nulls_of(args);
     let rows = args.first().map_or(0, |a| a.len());
     let mut elements = StringViewBuilder::new();

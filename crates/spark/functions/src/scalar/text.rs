@@ -8,50 +8,50 @@ use arrow::array::{Array, ArrayRef, AsArray, StringViewArray};
 use arrow::datatypes::{DataType, Int32Type, Int64Type};
 
 use super::table::{
-    Arg, Call, Gives, Nulls, Out, Row, append, bytes, each, each_boolean, each_bytes, each_text, list, numbers, range,
-    text,
+    Arg, ArrayResult, Call, FunctionDef, Nulls, ReturnType, append, bytes, define, each, each_boolean, each_bytes,
+    each_text, list, numbers, range, text,
 };
 use crate::result_limit::check_result_size;
 use crate::{Exception, SparkError};
 
-pub const TABLE: &[Row] = &[
-    Row::new("upper", &[Text], Gives::Text, Given, upper),
-    Row::new("lower", &[Text], Gives::Text, Given, lower),
-    Row::new("initcap", &[Text], Gives::Text, Given, initcap),
-    Row::new("trim", &[Text, Text], Gives::Text, Given, trim).least(1),
-    Row::new("ltrim", &[Text, Text], Gives::Text, Given, trim).least(1),
-    Row::new("rtrim", &[Text, Text], Gives::Text, Given, trim).least(1),
-    Row::new("btrim", &[Text, Text], Gives::Text, Given, btrim).least(1),
-    Row::new("lpad", &[TextOrBytes, Int, TextOrBytes], Gives::Same, Given, pad),
-    Row::new("rpad", &[TextOrBytes, Int, TextOrBytes], Gives::Same, Given, pad),
-    Row::new("left", &[TextOrBytes, Int], Gives::Same, Given, left),
-    Row::new("right", &[Text, Int], Gives::Text, Always, right),
-    Row::new("substring", &[TextOrBytes, Int, Int], Gives::Same, Given, substring).least(2),
-    Row::new("substring_index", &[Text, Text, Int], Gives::Text, Given, substring_index),
-    Row::new("length", &[TextOrBytes], Gives::Int, Given, length),
-    Row::new("octet_length", &[TextOrBytes], Gives::Int, Given, octet_length),
-    Row::new("bit_length", &[TextOrBytes], Gives::Int, Given, octet_length),
-    Row::new("instr", &[Text, Text, Int, Int], Gives::Int, Given, instr).least(2),
-    Row::new("locate", &[Text, Text, Int], Gives::Int, Given, locate).least(2),
-    Row::new("contains", &[TextOrBytes, TextOrBytes], Gives::Boolean, Given, contains),
-    Row::new("startswith", &[TextOrBytes, TextOrBytes], Gives::Boolean, Given, contains),
-    Row::new("endswith", &[TextOrBytes, TextOrBytes], Gives::Boolean, Given, contains),
-    Row::new("ascii", &[Text], Gives::Int, Given, ascii),
-    Row::new("chr", &[Long], Gives::Text, Given, chr),
-    Row::new("repeat", &[Text, Int], Gives::Text, Given, repeat),
-    Row::new("space", &[Int], Gives::Text, Given, space),
-    Row::new("replace", &[Text, Text, Text], Gives::Text, Given, replace).least(2),
-    Row::new("translate", &[Text, Text, Text], Gives::Text, Given, translate),
-    Row::new("overlay", &[TextOrBytes, TextOrBytes, Int, Int], Gives::Same, Given, overlay).least(3),
-    Row::new("split_part", &[Text, Text, Int], Gives::Text, Always, split_part),
-    Row::new("concat_ws", &[Text], Gives::Text, First, concat_ws).more(Arg::TextOrTexts),
-    Row::new("elt", &[Int, TextOrBytes], Gives::Last, Always, elt).more(TextOrBytes),
-    Row::new("reverse", &[Text], Gives::Text, Given, reverse),
-    Row::new("raise_error", &[Text], Gives::Null, Always, raise_error),
-    Row::new("assert_true", &[Boolean, Text], Gives::Null, Always, assert_true),
+pub const TABLE: &[FunctionDef] = &[
+    define("upper", &[Text], ReturnType::Text, Given, upper),
+    define("lower", &[Text], ReturnType::Text, Given, lower),
+    define("initcap", &[Text], ReturnType::Text, Given, initcap),
+    define("trim", &[Text, Text], ReturnType::Text, Given, trim).least(1),
+    define("ltrim", &[Text, Text], ReturnType::Text, Given, trim).least(1),
+    define("rtrim", &[Text, Text], ReturnType::Text, Given, trim).least(1),
+    define("btrim", &[Text, Text], ReturnType::Text, Given, btrim).least(1),
+    define("lpad", &[TextOrBytes, Int, TextOrBytes], ReturnType::Same, Given, pad),
+    define("rpad", &[TextOrBytes, Int, TextOrBytes], ReturnType::Same, Given, pad),
+    define("left", &[TextOrBytes, Int], ReturnType::Same, Given, left),
+    define("right", &[Text, Int], ReturnType::Text, Always, right),
+    define("substring", &[TextOrBytes, Int, Int], ReturnType::Same, Given, substring).least(2),
+    define("substring_index", &[Text, Text, Int], ReturnType::Text, Given, substring_index),
+    define("length", &[TextOrBytes], ReturnType::Int, Given, length),
+    define("octet_length", &[TextOrBytes], ReturnType::Int, Given, octet_length),
+    define("bit_length", &[TextOrBytes], ReturnType::Int, Given, octet_length),
+    define("instr", &[Text, Text, Int, Int], ReturnType::Int, Given, instr).least(2),
+    define("locate", &[Text, Text, Int], ReturnType::Int, Given, locate).least(2),
+    define("contains", &[TextOrBytes, TextOrBytes], ReturnType::Boolean, Given, contains),
+    define("startswith", &[TextOrBytes, TextOrBytes], ReturnType::Boolean, Given, contains),
+    define("endswith", &[TextOrBytes, TextOrBytes], ReturnType::Boolean, Given, contains),
+    define("ascii", &[Text], ReturnType::Int, Given, ascii),
+    define("chr", &[Long], ReturnType::Text, Given, chr),
+    define("repeat", &[Text, Int], ReturnType::Text, Given, repeat),
+    define("space", &[Int], ReturnType::Text, Given, space),
+    define("replace", &[Text, Text, Text], ReturnType::Text, Given, replace).least(2),
+    define("translate", &[Text, Text, Text], ReturnType::Text, Given, translate),
+    define("overlay", &[TextOrBytes, TextOrBytes, Int, Int], ReturnType::Same, Given, overlay).least(3),
+    define("split_part", &[Text, Text, Int], ReturnType::Text, Always, split_part),
+    define("concat_ws", &[Text], ReturnType::Text, First, concat_ws).more(Arg::TextOrTexts),
+    define("elt", &[Int, TextOrBytes], ReturnType::Last, Always, elt).more(TextOrBytes),
+    define("reverse", &[Text], ReturnType::Text, Given, reverse),
+    define("raise_error", &[Text], ReturnType::Null, Always, raise_error),
+    define("assert_true", &[Boolean, Text], ReturnType::Null, Always, assert_true),
 ];
 
-fn upper(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn upper(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let s = text(&args[0])?;
     each_text(args, |row, out| {
         out.push_str(&s.value(row).to_uppercase());
@@ -59,7 +59,7 @@ fn upper(_: &Call<'_>, args: &[ArrayRef]) -> Out {
     })
 }
 
-fn lower(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn lower(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let s = text(&args[0])?;
     each_text(args, |row, out| {
         out.push_str(&s.value(row).to_lowercase());
@@ -68,7 +68,7 @@ fn lower(_: &Call<'_>, args: &[ArrayRef]) -> Out {
 }
 
 /// Words are what blanks separate, nothing else.
-fn initcap(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn initcap(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let s = text(&args[0])?;
     each_text(args, |row, out| {
         let mut first = true;
@@ -95,7 +95,7 @@ fn strip<'a>(name: &str, value: &'a str, set: &str) -> &'a str {
 }
 
 /// With two arguments the characters come first: `trim('xy', text)`.
-fn trim(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn trim(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let first = text(&args[0])?;
     let second = args.get(1).map(text).transpose()?;
     each_text(args, |row, out| {
@@ -108,7 +108,7 @@ fn trim(call: &Call<'_>, args: &[ArrayRef]) -> Out {
 }
 
 /// Here the text comes first.
-fn btrim(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn btrim(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let s = text(&args[0])?;
     let set = args.get(1).map(text).transpose()?;
     each_text(args, |row, out| {
@@ -122,7 +122,7 @@ fn take(out: &mut String, from: &str, characters: i64) {
     out.extend(from.chars().take(usize::try_from(characters).unwrap_or(0)));
 }
 
-fn pad(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn pad(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let length = numbers::<Int32Type>(&args[1])?;
     grown(" ", arrow::compute::max(&length).unwrap_or(0))?;
     let at_left = call.name == "lpad";
@@ -161,7 +161,7 @@ fn pad(call: &Call<'_>, args: &[ArrayRef]) -> Out {
     })
 }
 
-fn left(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn left(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let count = numbers::<Int32Type>(&args[1])?;
     if matches!(call.returns, DataType::BinaryView) {
         let s = bytes(&args[0])?;
@@ -177,7 +177,7 @@ fn left(call: &Call<'_>, args: &[ArrayRef]) -> Out {
     })
 }
 
-fn right(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn right(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (s, count) = (text(&args[0])?, numbers::<Int32Type>(&args[1])?);
     each_text(args, |row, out| {
         let value = s.value(row);
@@ -204,7 +204,7 @@ pub(crate) fn bounds(characters: usize, position: i32, length: Option<i32>) -> (
     (within(start), within(end).max(within(start)))
 }
 
-fn substring(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn substring(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let position = numbers::<Int32Type>(&args[1])?;
     let length = args.get(2).map(numbers::<Int32Type>).transpose()?;
     let length = |row: usize| length.as_ref().map(|l| l.value(row));
@@ -230,7 +230,7 @@ fn substring(call: &Call<'_>, args: &[ArrayRef]) -> Out {
     })
 }
 
-fn substring_index(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn substring_index(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (s, by, count) = (text(&args[0])?, text(&args[1])?, numbers::<Int32Type>(&args[2])?);
     each_text(args, |row, out| {
         let (value, by, count) = (s.value(row), by.value(row), count.value(row));
@@ -251,7 +251,7 @@ pub(crate) fn whole(length: usize) -> i32 {
     i32::try_from(length).unwrap_or(i32::MAX)
 }
 
-fn length(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn length(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     if crate::types::is_bytes(args[0].data_type()) {
         let s = bytes(&args[0])?;
         return Ok(Arc::new(each::<Int32Type>(args, |row| Ok(Some(whole(s.value(row).len()))))?));
@@ -260,7 +260,7 @@ fn length(_: &Call<'_>, args: &[ArrayRef]) -> Out {
     Ok(Arc::new(each::<Int32Type>(args, |row| Ok(Some(whole(s.value(row).chars().count()))))?))
 }
 
-fn octet_length(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn octet_length(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let s = bytes(&args[0])?;
     let factor = if call.name == "bit_length" { 8 } else { 1 };
     Ok(Arc::new(each::<Int32Type>(args, |row| Ok(Some(whole(s.value(row).len() * factor))))?))
@@ -283,7 +283,7 @@ fn occurrences(within: &str, part: &str) -> impl DoubleEndedIterator<Item = usiz
 }
 
 /// `instr(text, part[, start[, occurrence]])`; a negative start searches backwards.
-fn instr(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn instr(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (s, part) = (text(&args[0])?, text(&args[1])?);
     let number = |i: usize, row: usize| args.get(i).map_or(1, |a| a.as_primitive::<Int32Type>().value(row));
     Ok(Arc::new(each::<Int32Type>(args, |row| {
@@ -307,7 +307,7 @@ fn instr(call: &Call<'_>, args: &[ArrayRef]) -> Out {
     })?))
 }
 
-fn locate(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn locate(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (part, s) = (text(&args[0])?, text(&args[1])?);
     let from = args.get(2).map(numbers::<Int32Type>).transpose()?;
     let found = s.iter().zip(&part).enumerate().map(|(row, (s, part))| match &from {
@@ -317,7 +317,7 @@ fn locate(_: &Call<'_>, args: &[ArrayRef]) -> Out {
     Ok(Arc::new(found.collect::<arrow::array::Int32Array>()))
 }
 
-fn contains(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn contains(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (s, part) = (bytes(&args[0])?, bytes(&args[1])?);
     each_boolean(args, |row| {
         let (s, part) = (s.value(row), part.value(row));
@@ -329,7 +329,7 @@ fn contains(call: &Call<'_>, args: &[ArrayRef]) -> Out {
     })
 }
 
-fn ascii(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn ascii(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let s = text(&args[0])?;
     Ok(Arc::new(each::<Int32Type>(args, |row| {
         Ok(Some(s.value(row).chars().next().map_or(0, |c| i32::try_from(u32::from(c)).unwrap_or(0))))
@@ -337,7 +337,7 @@ fn ascii(_: &Call<'_>, args: &[ArrayRef]) -> Out {
 }
 
 /// The character of the lowest byte, in Latin-1; nothing for a negative number.
-fn chr(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn chr(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let code = numbers::<Int64Type>(&args[0])?;
     each_text(args, |row, out| {
         if let Ok(code) = u64::try_from(code.value(row)) {
@@ -354,7 +354,7 @@ pub(super) fn grown(text: &str, times: i32) -> Result<usize, SparkError> {
     Ok(times)
 }
 
-fn repeat(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn repeat(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (s, times) = (text(&args[0])?, numbers::<Int32Type>(&args[1])?);
     each_text(args, |row, out| {
         for _ in 0..grown(s.value(row), times.value(row))? {
@@ -364,7 +364,7 @@ fn repeat(_: &Call<'_>, args: &[ArrayRef]) -> Out {
     })
 }
 
-fn space(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn space(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let times = numbers::<Int32Type>(&args[0])?;
     each_text(args, |row, out| {
         out.extend(std::iter::repeat_n(' ', grown(" ", times.value(row))?));
@@ -372,7 +372,7 @@ fn space(_: &Call<'_>, args: &[ArrayRef]) -> Out {
     })
 }
 
-fn replace(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn replace(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (s, old) = (text(&args[0])?, text(&args[1])?);
     let new = args.get(2).map(text).transpose()?;
     each_text(args, |row, out| {
@@ -390,7 +390,7 @@ fn replace(_: &Call<'_>, args: &[ArrayRef]) -> Out {
     })
 }
 
-fn translate(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn translate(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (s, from, to) = (text(&args[0])?, text(&args[1])?, text(&args[2])?);
     each_text(args, |row, out| {
         for c in s.value(row).chars() {
@@ -403,7 +403,7 @@ fn translate(_: &Call<'_>, args: &[ArrayRef]) -> Out {
     })
 }
 
-fn overlay(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn overlay(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let position = numbers::<Int32Type>(&args[2])?;
     let length = args.get(3).map(numbers::<Int32Type>).transpose()?;
     // What is replaced is as long as what comes in its place, unless a length says otherwise.
@@ -432,7 +432,7 @@ fn overlay(call: &Call<'_>, args: &[ArrayRef]) -> Out {
     })
 }
 
-fn split_part(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn split_part(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (s, by, part) = (text(&args[0])?, text(&args[1])?, numbers::<Int32Type>(&args[2])?);
     each_text(args, |row, out| {
         let (value, by, part) = (s.value(row), by.value(row), part.value(row));
@@ -448,7 +448,7 @@ fn split_part(_: &Call<'_>, args: &[ArrayRef]) -> Out {
 }
 
 /// Texts and the texts of lists, nulls left out.
-fn concat_ws(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn concat_ws(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     enum Part {
         One(StringViewArray),
         Many(arrow::array::ListArray, StringViewArray),
@@ -488,7 +488,7 @@ fn concat_ws(_: &Call<'_>, args: &[ArrayRef]) -> Out {
     })
 }
 
-fn elt(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn elt(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let at = numbers::<Int32Type>(&args[0])?;
     let values = args[1..].iter().map(bytes).collect::<Result<Vec<_>, _>>()?;
     let chosen = each_bytes(&args[..1], |row| {
@@ -516,7 +516,7 @@ pub(crate) fn invalid_index(index: i32, size: usize) -> SparkError {
     .with("ansiConfig", "\"spark.sql.ansi.enabled\"")
 }
 
-fn assert_true(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn assert_true(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (condition, message) = (args[0].as_boolean(), text(&args[1])?);
     if let Some(row) = (0..condition.len()).find(|row| condition.is_null(*row) || !condition.value(*row)) {
         let message = if message.is_valid(row) { message.value(row) } else { "null" };
@@ -526,7 +526,7 @@ fn assert_true(call: &Call<'_>, args: &[ArrayRef]) -> Out {
 }
 
 /// `concat` of texts or of bytes.
-pub fn concat(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+pub fn concat(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     if matches!(call.returns, DataType::BinaryView) {
         let parts = args.iter().map(bytes).collect::<Result<Vec<_>, _>>()?;
         return each_bytes(args, |row| {
@@ -543,7 +543,7 @@ pub fn concat(call: &Call<'_>, args: &[ArrayRef]) -> Out {
 }
 
 /// `reverse` of text.
-pub(crate) fn reverse(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+pub(crate) fn reverse(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let s = text(&args[0])?;
     each_text(args, |row, out| {
         out.extend(s.value(row).chars().rev());
@@ -552,7 +552,7 @@ pub(crate) fn reverse(_: &Call<'_>, args: &[ArrayRef]) -> Out {
 }
 
 /// An error with the text of the first row that there is.
-pub(crate) fn raise_error(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+pub(crate) fn raise_error(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let s = text(&args[0])?;
     match s.iter().next() {
         Some(message) => Err(SparkError::new(
@@ -565,7 +565,7 @@ pub(crate) fn raise_error(call: &Call<'_>, args: &[ArrayRef]) -> Out {
     }
 }
 
-pub fn reverse_bytes(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+pub fn reverse_bytes(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let values = bytes(&args[0])?;
     each_bytes(args, |row| Ok(Some(values.value(row).iter().rev().copied().collect())))
 }

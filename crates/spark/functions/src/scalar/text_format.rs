@@ -3,7 +3,7 @@
 use arrow::array::{Array, ArrayRef, AsArray, StringViewArray};
 use arrow::datatypes::{DataType, Decimal128Type};
 
-use super::table::{Arg, Call, Gives, Nulls, Out, Row, each_text, numbers, text};
+use super::table::{Arg, ArrayResult, Call, FunctionDef, Nulls, ReturnType, define, each_text, numbers, text};
 use crate::number::{Digits, Half, grouped, rescale, write_decimal, write_double};
 use crate::{Exception, SparkError};
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use std::sync::Arc;
 use Arg::{Any, Text};
 use Nulls::First;
 
-pub const TABLE: &[Row] = &[Row::new("format_string", &[Text], Gives::Text, First, format_string).more(Any)];
+pub const TABLE: &[FunctionDef] = &[define("format_string", &[Text], ReturnType::Text, First, format_string).more(Any)];
 
 /// The digits of a decimal before and behind the point, with the sign apart.
 pub(super) fn decimal_parts(unscaled: i128, scale: i8) -> (bool, String, String) {
@@ -257,7 +257,7 @@ fn shown(value: &Value) -> String {
     text
 }
 
-fn format_string(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn format_string(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let formats = text(&args[0])?;
     let columns = args[1..].iter().map(|a| Column::new(a, call)).collect::<Result<Vec<_>, _>>()?;
     each_text(&args[..1], |row, out| {

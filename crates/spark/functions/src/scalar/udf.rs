@@ -1,7 +1,7 @@
 //! Our own functions as DataFusion knows functions. The resolver makes one instance for each call, with the types of that call
 //! already in it, so that nothing has to be coerced or looked up afterwards.
 
-use std::fmt;
+use std::borrow::Cow;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
@@ -13,74 +13,55 @@ use datafusion::logical_expr::{
     ColumnarValue, Expr, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
 };
 use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
 
 use super::arithmetic::{Mode, Operator};
+use super::bound::BoundCall;
 use super::cast::{CastRules, cast_array};
 use super::cast_rules::forces_nullable;
+use super::kernels::KernelId;
 use super::lambda::LambdaCall;
 use super::random::PartitionState;
-use super::table::{Call, Nulls, Run, Settings};
+use super::table::{Call, KernelFn, Nulls, Settings};
 use crate::SparkError;
 use crate::json::{JsonReader, JsonWriter};
 
-/// What one of our functions computes.
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+/// What a call computes, with its parameters.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum ScalarKernel {
-    /// A cast.
     Cast(DataType, CastRules),
-    /// `from_json`.
     FromJson(JsonReader, DataType),
-    /// `to_json`.
     ToJson(JsonWriter),
-    /// An operator of arithmetic.
     Arithmetic(Operator, Mode),
-    /// A function of a table.
-    Run(TableKernel),
+    Table(TableKernel),
     /// `from_csv` and `to_csv`.
     Csv(Arc<super::csv::CsvKernel>),
-    /// A function with a schema or code of its own.
-    Job(super::job::Keyed),
-    /// A function that takes functions.
+    /// `call_codec` encodes this and the next one, which need more than serde to be decoded.
+    #[serde(skip)]
+    Bound(BoundCall),
+    #[serde(skip)]
     Lambda(LambdaCall),
 }
 
-/// What computes a function, and what it has to know.
-#[derive(Clone, Copy)]
+/// A kernel of [`super::kernels`], and the settings that it depends on.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct TableKernel {
-    pub run: Run,
+    pub id: KernelId,
     pub nulls: Nulls,
     pub rules: CastRules,
     pub settings: Settings,
 }
 
-impl fmt::Debug for TableKernel {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("TableKernel").field("nulls", &self.nulls).field("rules", &self.rules).finish_non_exhaustive()
-    }
-}
-
-// The function's name, which the call has, says what runs.
-impl PartialEq for TableKernel {
-    fn eq(&self, other: &Self) -> bool {
-        self.nulls == other.nulls && self.rules == other.rules && self.settings == other.settings
-    }
-}
-
-impl Eq for TableKernel {}
-
-impl Hash for TableKernel {
-    fn hash<H: Hasher>(&self, state: &mut H) {
-        (self.nulls, self.rules, self.settings).hash(state);
-    }
-}
-
 /// One call of one of our functions.
 #[derive(Debug)]
 pub struct SparkFunction {
-    name: &'static str,
-    kernel: ScalarKernel,
-    returns: DataType,
+    name: Cow<'static, str>,
+    pub(crate) kernel: ScalarKernel,
+    pub(crate) returns: DataType,
+    pub(crate) arity: usize,
     signature: Signature,
+    /// The function of a [`TableKernel`], looked up once.
+    function: Option<KernelFn>,
     /// See [`Call::state`].
     state: Mutex<PartitionState>,
 }
@@ -113,29 +94,32 @@ fn may_fail_alone(name: &str) -> bool {
 }
 
 impl SparkFunction {
-    /// The call as an expression.
-    pub fn call(name: &'static str, kernel: ScalarKernel, returns: DataType, args: Vec<Expr>) -> Expr {
+    pub(crate) fn new(name: Cow<'static, str>, kernel: ScalarKernel, returns: DataType, arity: usize) -> Self {
         let volatility = match &kernel {
             // Keeps constant folding from calling Python or a schema registry while a query is planned.
-            ScalarKernel::FromJson(..) | ScalarKernel::Job(_) => Volatility::Volatile,
-            ScalarKernel::Run(_) if is_random(name) => Volatility::Volatile,
+            ScalarKernel::FromJson(..) | ScalarKernel::Bound(_) => Volatility::Volatile,
+            ScalarKernel::Table(_) if is_random(&name) => Volatility::Volatile,
             ScalarKernel::Lambda(call) if call.lambdas.iter().any(|own| own.body.is_volatile()) => Volatility::Volatile,
-            ScalarKernel::Run(_) if may_fail_alone(name) => Volatility::Stable,
+            ScalarKernel::Table(_) if may_fail_alone(&name) => Volatility::Stable,
             _ => Volatility::Immutable,
         };
-        let signature =
-            if args.is_empty() { Signature::nullary(volatility) } else { Signature::any(args.len(), volatility) };
-        let udf = ScalarUDF::new_from_impl(Self { name, kernel, returns, signature, state: Mutex::default() });
-        Expr::ScalarFunction(ScalarFunction::new_udf(Arc::new(udf), args))
+        let signature = if arity == 0 { Signature::nullary(volatility) } else { Signature::any(arity, volatility) };
+        let function = if let ScalarKernel::Table(table) = &kernel { table.id.function(&name) } else { None };
+
+        Self { name, kernel, returns, arity, signature, function, state: Mutex::default() }
+    }
+
+    /// The call as an expression.
+    pub fn call(name: &'static str, kernel: ScalarKernel, returns: DataType, args: Vec<Expr>) -> Expr {
+        let function = Self::new(Cow::Borrowed(name), kernel, returns, args.len());
+        Expr::ScalarFunction(ScalarFunction::new_udf(Arc::new(function.into()), args))
     }
 
     /// The same function at the start of a partition.
     pub fn for_partition(function: &ScalarUDF, partition: usize) -> Option<ScalarUDF> {
-        let Self { name, kernel, returns, signature, .. } = function.inner().downcast_ref::<Self>()?;
+        let Self { name, kernel, returns, arity, .. } = function.inner().downcast_ref::<Self>()?;
         let state = Mutex::new(PartitionState::new(partition));
-        Some(
-            Self { name, kernel: kernel.clone(), returns: returns.clone(), signature: signature.clone(), state }.into(),
-        )
+        Some(Self { state, ..Self::new(name.clone(), kernel.clone(), returns.clone(), *arity) }.into())
     }
 
     /// What a function of ours computes, if this is one.
@@ -146,7 +130,7 @@ impl SparkFunction {
 
 impl ScalarUDFImpl for SparkFunction {
     fn name(&self) -> &str {
-        self.name
+        &self.name
     }
 
     fn signature(&self) -> &Signature {
@@ -170,7 +154,7 @@ impl ScalarUDFImpl for SparkFunction {
                 let exact = matches!(operator, Operator::Add | Operator::Subtract | Operator::Multiply);
                 given() || *mode == Mode::Try || !exact || (*mode == Mode::Legacy && !whole)
             }
-            ScalarKernel::Run(kernel) => match kernel.nulls {
+            ScalarKernel::Table(kernel) => match kernel.nulls {
                 Nulls::Never => false,
                 Nulls::Given => given(),
                 Nulls::First => args.arg_fields.first().is_none_or(|f| f.is_nullable()),
@@ -179,21 +163,21 @@ impl ScalarUDFImpl for SparkFunction {
                     given()
                         || args.arg_fields.iter().any(|f| matches!(f.data_type(), DataType::List(e) if e.is_nullable()))
                 }
-                Nulls::Failure => given() || Mode::of(self.name, kernel.rules.ansi) != Mode::Ansi,
+                Nulls::Failure => given() || Mode::of(&self.name, kernel.rules.ansi) != Mode::Ansi,
                 Nulls::Spark4 => given() || kernel.settings.spark_4,
                 Nulls::Always => true,
             },
             ScalarKernel::Lambda(call) => call.nullable,
             _ => true,
         };
-        Ok(Arc::new(Field::new(self.name, self.returns.clone(), nullable)))
+        Ok(Arc::new(Field::new(self.name(), self.returns.clone(), nullable)))
     }
 
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> DataFusionResult<ColumnarValue> {
-        let per_row = is_random(self.name)
-            || may_fail_alone(self.name)
+        let per_row = is_random(&self.name)
+            || may_fail_alone(&self.name)
             || (matches!(self.kernel, ScalarKernel::Lambda(_)) && self.signature.volatility == Volatility::Volatile)
-            || matches!(&self.kernel, ScalarKernel::Job(job) if job.0.is_per_row());
+            || matches!(&self.kernel, ScalarKernel::Bound(call) if call.kernel().is_per_row());
         let constant = !per_row && args.args.iter().all(|a| matches!(a, ColumnarValue::Scalar(_)));
         let rows = if constant { 1 } else { args.number_rows };
         let arrays = args.args.iter().map(|a| to_array(a, rows)).collect::<DataFusionResult<Vec<_>>>()?;
@@ -233,21 +217,23 @@ impl SparkFunction {
                 [left, right] => operator.run(*mode, left, right, &self.returns),
                 _ => Err(SparkError::internal("arithmetic takes two values")),
             },
-            ScalarKernel::Run(kernel) => {
+            ScalarKernel::Table(kernel) => {
                 let call = Call {
-                    name: self.name,
+                    name: &self.name,
                     returns: &self.returns,
                     rules: kernel.rules,
                     settings: kernel.settings,
                     rows,
                     state: &self.state,
                 };
-                (kernel.run)(&call, args)
+                let unknown = || SparkError::internal(format!("no kernel for the function {}", self.name));
+                self.function.ok_or_else(unknown)?(&call, args)
             }
             ScalarKernel::Csv(kernel) => kernel.run(first()?),
-            ScalarKernel::Job(job) => job.0.run(args, rows),
+            ScalarKernel::Bound(call) => call.kernel().run(args, rows),
             ScalarKernel::Lambda(LambdaCall { kind, lambdas, settings, .. }) => {
-                super::lambda::Run { kind: *kind, lambdas, settings: *settings, returns: &self.returns }.run(args)
+                super::lambda::Evaluation { kind: *kind, lambdas, settings: *settings, returns: &self.returns }
+                    .run(args)
             }
         }
     }

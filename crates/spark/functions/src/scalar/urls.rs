@@ -4,18 +4,18 @@ use arrow::array::ArrayRef;
 
 use super::arithmetic::Mode;
 use super::table::Arg::Text;
-use super::table::{Call, Gives, Nulls, Out, Row, each_text, text};
+use super::table::{ArrayResult, Call, FunctionDef, Nulls, ReturnType, define, each_text, text};
 use crate::{Exception, SparkError};
 
-pub const TABLE: &[Row] = &[
-    Row::new("url_encode", &[Text], Gives::Text, Nulls::Always, url_encode),
-    Row::new("url_decode", &[Text], Gives::Text, Nulls::Always, url_decode),
-    Row::new("try_url_decode", &[Text], Gives::Text, Nulls::Always, url_decode),
-    Row::new("parse_url", &[Text, Text, Text], Gives::Text, Nulls::Always, parse_url).least(2),
-    Row::new("try_parse_url", &[Text, Text, Text], Gives::Text, Nulls::Always, parse_url).least(2),
+pub const TABLE: &[FunctionDef] = &[
+    define("url_encode", &[Text], ReturnType::Text, Nulls::Always, url_encode),
+    define("url_decode", &[Text], ReturnType::Text, Nulls::Always, url_decode),
+    define("try_url_decode", &[Text], ReturnType::Text, Nulls::Always, url_decode),
+    define("parse_url", &[Text, Text, Text], ReturnType::Text, Nulls::Always, parse_url).least(2),
+    define("try_parse_url", &[Text, Text, Text], ReturnType::Text, Nulls::Always, parse_url).least(2),
 ];
 
-fn url_encode(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn url_encode(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let values = text(&args[0])?;
     each_text(args, |row, out| {
         out.extend(form_urlencoded::byte_serialize(values.value(row).as_bytes()));
@@ -23,7 +23,7 @@ fn url_encode(_: &Call<'_>, args: &[ArrayRef]) -> Out {
     })
 }
 
-fn url_decode(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn url_decode(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let values = text(&args[0])?;
     each_text(args, |row, out| {
         let value = values.value(row);
@@ -108,7 +108,7 @@ fn part_of<'a>(url: &'a str, part: &str) -> Option<Option<&'a str>> {
     })
 }
 
-fn parse_url(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn parse_url(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (urls, parts, keys) = (text(&args[0])?, text(&args[1])?, args.get(2).map(text).transpose()?);
     each_text(args, |row, out| {
         let (url, part) = (urls.value(row), parts.value(row));

@@ -6,15 +6,15 @@ use arrow::array::{Array, ArrayRef, AsArray, Float32Array, ListArray};
 use arrow::datatypes::{Float32Type, Float64Type};
 
 use super::table::Arg::{Double, Vector};
-use super::table::{Call, Gives, Lists, Nulls, Out, Row, each, list, range};
+use super::table::{ArrayResult, Call, FunctionDef, Lists, Nulls, ReturnType, define, each, list, range};
 use crate::{Exception, SparkError};
 
-pub const TABLE: &[Row] = &[
-    Row::new("vector_cosine_similarity", &[Vector, Vector], Gives::Float, Nulls::Always, of_two),
-    Row::new("vector_inner_product", &[Vector, Vector], Gives::Float, Nulls::Always, of_two),
-    Row::new("vector_l2_distance", &[Vector, Vector], Gives::Float, Nulls::Always, of_two),
-    Row::new("vector_norm", &[Vector, Double], Gives::Float, Nulls::Always, vector_norm),
-    Row::new("vector_normalize", &[Vector, Double], Gives::Extended, Nulls::Always, normalize),
+pub const TABLE: &[FunctionDef] = &[
+    define("vector_cosine_similarity", &[Vector, Vector], ReturnType::Float, Nulls::Always, of_two),
+    define("vector_inner_product", &[Vector, Vector], ReturnType::Float, Nulls::Always, of_two),
+    define("vector_l2_distance", &[Vector, Vector], ReturnType::Float, Nulls::Always, of_two),
+    define("vector_norm", &[Vector, Double], ReturnType::Float, Nulls::Always, vector_norm),
+    define("vector_normalize", &[Vector, Double], ReturnType::Extended, Nulls::Always, normalize),
 ];
 
 fn vector(lists: &ListArray, row: usize) -> Option<&[f32]> {
@@ -30,7 +30,7 @@ fn dot(a: &[f32], b: &[f32]) -> f64 {
     sum(a, b, |a, b| a * b)
 }
 
-fn of_two(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn of_two(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (left, right) = (list(&args[0])?, list(&args[1])?);
     Ok(Arc::new(each::<Float32Type>(args, |row| {
         let (m, n) = (left.value_length(row), right.value_length(row));
@@ -61,11 +61,11 @@ fn norms(call: &Call<'_>, args: &[ArrayRef]) -> Result<arrow::array::Float64Arra
     })
 }
 
-fn vector_norm(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn vector_norm(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     Ok(arrow::compute::cast(&norms(call, args)?, call.returns)?)
 }
 
-fn normalize(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn normalize(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (lists, mut values, mut out) = (list(&args[0])?, Vec::new(), Lists::new());
     for (row, norm) in norms(call, args)?.iter().enumerate() {
         let known = vector(&lists, row).zip(norm).filter(|(vector, norm)| vector.is_empty() || *norm != 0.0);

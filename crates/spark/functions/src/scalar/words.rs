@@ -5,25 +5,28 @@ use std::sync::Arc;
 use arrow::array::{Array, ArrayRef, StringViewArray};
 use arrow::datatypes::Int32Type;
 
-use super::table::{Arg, Call, Gives, Nulls, Out, Row, each, each_boolean, each_text, nulls_of, numbers, text};
+use super::table::{
+    Arg, ArrayResult, Call, FunctionDef, Nulls, ReturnType, define, each, each_boolean, each_text, nulls_of, numbers,
+    text,
+};
 use super::text::whole;
 
 use Arg::{Int, Text};
 use Nulls::{Always, Given};
 
-pub const TABLE: &[Row] = &[
-    Row::new("levenshtein", &[Text, Text, Int], Gives::Int, Given, levenshtein).least(2),
-    Row::new("jaro_winkler_similarity", &[Text, Text], Gives::Double, Always, jaro_winkler),
-    Row::new("soundex", &[Text], Gives::Text, Given, soundex),
-    Row::new("find_in_set", &[Text, Text], Gives::Int, Given, find_in_set),
-    Row::new("mask", &[Text, Text, Text, Text, Text], Gives::Text, Always, mask).least(1),
-    Row::new("luhn_check", &[Text], Gives::Boolean, Always, luhn_check),
-    Row::new("quote", &[Text], Gives::Text, Always, quote),
-    Row::new("collation", &[Text], Gives::Text, Nulls::Never, collation),
-    Row::new("sentences", &[Text, Text, Text], Gives::Sentences, Always, sentences).least(1),
+pub const TABLE: &[FunctionDef] = &[
+    define("levenshtein", &[Text, Text, Int], ReturnType::Int, Given, levenshtein).least(2),
+    define("jaro_winkler_similarity", &[Text, Text], ReturnType::Double, Always, jaro_winkler),
+    define("soundex", &[Text], ReturnType::Text, Given, soundex),
+    define("find_in_set", &[Text, Text], ReturnType::Int, Given, find_in_set),
+    define("mask", &[Text, Text, Text, Text, Text], ReturnType::Text, Always, mask).least(1),
+    define("luhn_check", &[Text], ReturnType::Boolean, Always, luhn_check),
+    define("quote", &[Text], ReturnType::Text, Always, quote),
+    define("collation", &[Text], ReturnType::Text, Nulls::Never, collation),
+    define("sentences", &[Text, Text, Text], ReturnType::Sentences, Always, sentences).least(1),
 ];
 
-fn levenshtein(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn levenshtein(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (a, b) = (text(&args[0])?, text(&args[1])?);
     let limit = args.get(2).map(numbers::<Int32Type>).transpose()?;
     Ok(Arc::new(each::<Int32Type>(args, |row| {
@@ -33,7 +36,7 @@ fn levenshtein(_: &Call<'_>, args: &[ArrayRef]) -> Out {
 }
 
 /// The code of American Soundex. A text that does not begin with a letter stays as it is.
-fn soundex(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn soundex(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     // For each letter its digit; 7 is skipped as if it were not there, 0 parts equal digits.
     const CODES: &[u8; 26] = b"01230127022455012623017202";
     let code = |c: u8| CODES[usize::from(c.to_ascii_uppercase() - b'A')];
@@ -71,7 +74,7 @@ fn soundex(_: &Call<'_>, args: &[ArrayRef]) -> Out {
 }
 
 /// Letters and digits replaced by one character each; null as a replacement keeps them.
-fn mask(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn mask(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let s = text(&args[0])?;
     let with = args[1..].iter().map(text).collect::<Result<Vec<_>, _>>()?;
     const USUAL: [Option<char>; 4] = [Some('X'), Some('x'), Some('n'), None];
@@ -93,7 +96,7 @@ fn mask(_: &Call<'_>, args: &[ArrayRef]) -> Out {
     })
 }
 
-fn luhn_check(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn luhn_check(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let s = text(&args[0])?;
     each_boolean(args, |row| {
         let value = s.value(row).as_bytes();
@@ -113,7 +116,7 @@ fn luhn_check(_: &Call<'_>, args: &[ArrayRef]) -> Out {
     })
 }
 
-fn quote(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn quote(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let s = text(&args[0])?;
     each_text(args, |row, out| {
         out.push('\'');
@@ -124,12 +127,12 @@ fn quote(_: &Call<'_>, args: &[ArrayRef]) -> Out {
 }
 
 /// Every string has Spark's default collation, a null one too.
-fn collation(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn collation(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     Ok(Arc::new(StringViewArray::from(vec!["SYSTEM.BUILTIN.UTF8_BINARY"; args[0].len()])))
 }
 
 /// Sentences end at `.`, `!` or `?` before a blank; punctuation inside a word or number belongs to it.
-fn sentences(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn sentences(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let s = text(&args[0])?;
     let nulls = nulls_of(&args[..1]);
     let words_type = super::table::element_of(call.returns);
@@ -171,7 +174,7 @@ fn sentences(call: &Call<'_>, args: &[ArrayRef]) -> Out {
     outer.finish(inner, call.returns)
 }
 
-fn find_in_set(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn find_in_set(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (s, set) = (text(&args[0])?, text(&args[1])?);
     Ok(Arc::new(each::<Int32Type>(args, |row| {
         let value = s.value(row);
@@ -196,7 +199,7 @@ pub(crate) fn distance(a: &str, b: &str) -> usize {
     row[b.len()]
 }
 
-fn jaro_winkler(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+fn jaro_winkler(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (a, b) = (text(&args[0])?, text(&args[1])?);
     Ok(Arc::new(each::<arrow::datatypes::Float64Type>(args, |row| {
         let [a, b] = [&a, &b].map(|values| values.value(row).chars().collect::<Vec<_>>());

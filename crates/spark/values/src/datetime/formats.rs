@@ -1,5 +1,7 @@
 //! Dates and timestamps in JSON and CSV: the options `timeZone`, `dateFormat`, `timestampFormat` and `timestampNTZFormat`.
 
+use serde::{Deserialize, Serialize};
+
 use super::{
     DAY_US, ParserPolicy, Pattern, Purpose, Temporal, Zone, parse_date, parse_timestamp, parse_timestamp_ntz,
     pattern::Parsed, write_date, write_json_timestamp,
@@ -7,7 +9,7 @@ use super::{
 use crate::{Exception, Options, SparkError};
 
 /// The settings of a session on which the text of dates and timestamps depends.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub struct TimeSettings {
     /// `spark.sql.session.timeZone`.
     pub zone: Zone,
@@ -22,7 +24,7 @@ impl From<Zone> for TimeSettings {
 }
 
 /// How dates and timestamps are read or written. Without a pattern, any text is read that Spark casts.
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct TimeFormats {
     /// The zone of timestamps that name none.
     pub zone: Zone,

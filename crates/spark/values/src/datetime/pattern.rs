@@ -8,6 +8,7 @@ mod parse;
 
 use compile::{Invalid, Part};
 use legacy::LegacyPattern;
+use serde::{Deserialize, Serialize};
 
 use super::{Reader, Zone};
 use crate::{Exception, SparkError};
@@ -33,7 +34,7 @@ const SHORT_ERAS: [&str; 2] = ["BC", "AD"];
 const HALF_DAYS: [&str; 2] = ["AM", "PM"];
 
 /// `spark.sql.legacy.timeParserPolicy`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum ParserPolicy {
     /// The patterns of Spark 3 and later.
     Corrected,
@@ -44,7 +45,7 @@ pub enum ParserPolicy {
 }
 
 /// What a pattern is used for.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Purpose {
     pub policy: ParserPolicy,
     pub is_parsing: bool,
@@ -80,10 +81,24 @@ impl Parsed {
 }
 
 /// A compiled pattern. As in Spark, an invalid one is an error only when it is applied to a value.
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(into = "(String, Purpose)", from = "(String, Purpose)")]
 pub struct Pattern {
     text: String,
+    purpose: Purpose,
     syntax: Syntax,
+}
+
+impl From<Pattern> for (String, Purpose) {
+    fn from(pattern: Pattern) -> Self {
+        (pattern.text, pattern.purpose)
+    }
+}
+
+impl From<(String, Purpose)> for Pattern {
+    fn from((text, purpose): (String, Purpose)) -> Self {
+        Self::new(&text, purpose)
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -107,7 +122,7 @@ impl Pattern {
                 Err(invalid) => Syntax::Invalid(invalid),
             }
         };
-        Self { text: text.to_owned(), syntax }
+        Self { text: text.to_owned(), purpose, syntax }
     }
 
     /// The pattern as written.

@@ -2,6 +2,7 @@
 
 use chrono::{DateTime, LocalResult, NaiveDateTime, Offset, TimeZone, Utc};
 use chrono_tz::{OffsetComponents, Tz};
+use serde::{Deserialize, Serialize};
 
 use super::{DAY_US, SECOND_US, civil, days_of};
 use crate::SparkError;
@@ -10,7 +11,8 @@ use crate::SparkError;
 pub(super) const OFFSET_SECONDS_MAX: i32 = 18 * 3600;
 
 /// A time zone: of a session, or behind a timestamp.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(into = "String", try_from = "String")]
 pub enum Zone {
     /// So many seconds east of UTC.
     Fixed(i32, Prefix),
@@ -78,6 +80,20 @@ fn short_zone(name: &str) -> Option<&'static str> {
         "VST" => "Asia/Ho_Chi_Minh",
         _ => return None,
     })
+}
+
+impl From<Zone> for String {
+    fn from(zone: Zone) -> Self {
+        zone.id()
+    }
+}
+
+impl TryFrom<String> for Zone {
+    type Error = SparkError;
+
+    fn try_from(id: String) -> Result<Self, SparkError> {
+        Self::of_session(&id)
+    }
 }
 
 impl Zone {

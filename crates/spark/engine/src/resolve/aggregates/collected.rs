@@ -1,4 +1,4 @@
-//! Aggregate functions that collect all values of a group in a list, from which `aggregates::finish` makes the result.
+//! Aggregate functions that collect all values of a group in a list, from which `scalar::finish` makes the result.
 
 use andiron_plan::spec::{self, Function, Literal};
 use arrow::array::AsArray;
@@ -8,8 +8,8 @@ use datafusion::logical_expr::{Expr, lit};
 
 use super::{Aggregation, Built, Input, literal};
 use crate::aggregates::collect::Collect;
-use crate::aggregates::finish;
-use crate::functions::table::{Nulls, Run, element_of, full_list_of, list_of};
+use crate::functions::kernels::KernelId;
+use crate::functions::table::{Nulls, element_of, full_list_of, list_of};
 use crate::resolve::names::pretty;
 use crate::resolve::operands::{check_arity, mismatch};
 use crate::resolve::scope::{Typed, is_bytes};
@@ -44,11 +44,11 @@ impl Aggregation<'_> {
         }
         args.insert(0, Self { distinct: false, ..self.clone() }.collect(self.tuple(fields)?)?);
         let returns = list_of(self.args[0].data_type.clone());
-        Ok(self.scope.run("in_order", finish::in_order, Nulls::Never, returns, args).expr)
+        Ok(self.scope.run("in_order", KernelId::InOrder, Nulls::Never, returns, args).expr)
     }
 
-    fn finish(&self, run: Run, returns: DataType, args: Vec<Expr>) -> Typed {
-        self.scope.run(self.name, run, Nulls::Always, returns, args)
+    fn finish(&self, kernel: KernelId, returns: DataType, args: Vec<Expr>) -> Typed {
+        self.scope.run(self.name, kernel, Nulls::Always, returns, args)
     }
 
     /// The second argument as a constant list of percentages.
@@ -114,10 +114,10 @@ impl Aggregation<'_> {
 }
 
 pub(super) fn list(a: Aggregation<'_>) -> Built {
-    let (name, run): (_, Run) =
-        if a.distinct { ("sorted_values", finish::sorted_values) } else { ("all_values", finish::all_values) };
+    let (name, kernel) =
+        if a.distinct { ("sorted_values", KernelId::SortedValues) } else { ("all_values", KernelId::AllValues) };
     let returns = full_list_of(a.args[0].data_type.clone());
-    Ok(a.scope.run(name, run, Nulls::Never, returns, vec![a.collect(a.args[0].clone())?]))
+    Ok(a.scope.run(name, kernel, Nulls::Never, returns, vec![a.collect(a.args[0].clone())?]))
 }
 
 pub(super) fn set(a: Aggregation<'_>) -> Built {
@@ -138,7 +138,7 @@ pub(super) fn union(a: Aggregation<'_>) -> Built {
     let all = steps.into_iter().try_fold(set(a.clone())?, |value, name| a.scope.call_named(name, vec![value]))?;
     Ok(a.scope.run(
         "sorted_values",
-        finish::sorted_values,
+        KernelId::SortedValues,
         Nulls::Never,
         full_list_of(element.data_type().clone()),
         vec![all.expr],
@@ -161,7 +161,7 @@ pub(super) fn listagg(mut a: Aggregation<'_>) -> Built {
     a.args[0] = a.scope.cast(a.args[0].clone(), &returns)?;
     a.skip_nulls(0);
     let order = a.order.iter().map(|(key, order)| (key.clone(), !order.ascending, order.nulls_first));
-    Ok(a.finish(finish::joined, returns, vec![a.collect_in_order(order.collect())?, delimiter.expr]))
+    Ok(a.finish(KernelId::Joined, returns, vec![a.collect_in_order(order.collect())?, delimiter.expr]))
 }
 
 /// `max_by` and `min_by` with a number of values.
@@ -169,7 +169,7 @@ pub(super) fn top(mut a: Aggregation<'_>) -> Built {
     let count = a.scope.bounded(&a.args[2], "k", 1..=TOP_MAX, &a.sql)?;
     a.skip_nulls(1);
     let sorted = a.collect_in_order(vec![(a.args[1].clone(), a.name == "max_by", a.name != "max_by")])?;
-    Ok(a.finish(finish::first_values, list_of(a.args[0].data_type.clone()), vec![sorted, lit(count)]))
+    Ok(a.finish(KernelId::FirstValues, list_of(a.args[0].data_type.clone()), vec![sorted, lit(count)]))
 }
 
 pub(super) fn mode(mut a: Aggregation<'_>) -> Built {
@@ -181,7 +181,7 @@ pub(super) fn mode(mut a: Aggregation<'_>) -> Built {
     a.skip_nulls(0);
     let value = a.args[0].clone();
     let values = if is_sorted { a.collect_in_order(vec![(value, a.descends(), true)])? } else { a.collect(value)? };
-    Ok(a.finish(finish::mode, a.args[0].data_type.clone(), vec![values]))
+    Ok(a.finish(KernelId::Mode, a.args[0].data_type.clone(), vec![values]))
 }
 
 pub(super) fn median(mut a: Aggregation<'_>) -> Built {
@@ -209,7 +209,7 @@ pub(super) fn percentile(mut a: Aggregation<'_>) -> Built {
         a.name = "percentile_by_difference";
     }
     let results = a.finish(
-        finish::percentiles,
+        KernelId::Percentiles,
         full_list_of(DataType::Float64),
         vec![pairs, a.percentages()?, lit(a.descends())],
     );
@@ -221,21 +221,21 @@ pub(super) fn percentile_approx(a: Aggregation<'_>) -> Built {
         a.scope.bounded(accuracy, "accuracy", 1..=i32::MAX, &a.sql)?;
     }
     let returns = full_list_of(a.args[0].data_type.clone());
-    a.as_asked(a.finish(finish::quantiles, returns, vec![a.collect(a.args[0].clone())?, a.percentages()?]))
+    a.as_asked(a.finish(KernelId::Quantiles, returns, vec![a.collect(a.args[0].clone())?, a.percentages()?]))
 }
 
 pub(super) fn histogram(a: Aggregation<'_>) -> Built {
     let bins = a.scope.bounded(&a.args[1], "nb", 2..=i32::MAX, &a.sql)?;
     let fields = vec![Field::new("x", a.args[0].data_type.clone(), true), Field::new("y", DataType::Float64, true)];
     let values = a.collect(a.scope.reinterpret(a.args[0].clone(), DataType::Float64))?;
-    Ok(a.finish(finish::histogram, list_of(DataType::Struct(fields.into())), vec![values, lit(bins)]))
+    Ok(a.finish(KernelId::Histogram, list_of(DataType::Struct(fields.into())), vec![values, lit(bins)]))
 }
 
 pub(super) fn vectors(a: Aggregation<'_>) -> Built {
     if element_of(&a.args[0].data_type) != DataType::Float32 {
         return Err(a.wrong_type(0, "ARRAY<FLOAT>"));
     }
-    Ok(a.finish(finish::vectors, full_list_of(DataType::Float32), vec![a.collect(a.args[0].clone())?]))
+    Ok(a.finish(KernelId::VectorAggregate, full_list_of(DataType::Float32), vec![a.collect(a.args[0].clone())?]))
 }
 
 /// The column name of an aggregate or window function that is not named as it was written.

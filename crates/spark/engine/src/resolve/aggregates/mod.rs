@@ -20,7 +20,6 @@ use super::operands::check_arity;
 use super::scope::{Scope, Typed, column, is_bytes};
 use super::walk::parts;
 use crate::SparkError;
-use crate::aggregates::numeric::{CoMoments, Moments, Reduction};
 use crate::aggregates::registers::RegisterKind;
 use crate::functions::effects::Effects;
 pub(super) use collected::call_name;
@@ -42,7 +41,7 @@ enum Input {
     Quantity,
 }
 
-struct Row {
+struct AggregateDef {
     names: &'static [&'static str],
     /// How many arguments are required.
     least: usize,
@@ -56,18 +55,13 @@ const fn row(
     least: usize,
     inputs: &'static [Input],
     build: fn(Aggregation<'_>) -> Built,
-) -> Row {
-    Row { names, least, inputs, build }
-}
-
-/// A quotient, or null for a division by zero.
-fn ratio(a: f64, b: f64) -> Option<f64> {
-    (b != 0.0).then(|| a / b)
+) -> AggregateDef {
+    AggregateDef { names, least, inputs, build }
 }
 
 const PAIR: &[Input] = &[Double, Double];
 
-const TABLE: &[Row] = &[
+const TABLE: &[AggregateDef] = &[
     row(&["count"], 1, &[], reduced::count),
     row(&["count_if"], 1, &[Boolean], reduced::count_if),
     row(&["approx_count_distinct"], 1, &[Any, Double], reduced::approx_count_distinct),
@@ -75,7 +69,7 @@ const TABLE: &[Row] = &[
     row(&["try_sum"], 1, &[Number], reduced::sum),
     row(&["avg", "mean"], 1, &[Number], reduced::average),
     row(&["try_avg"], 1, &[Number], reduced::average),
-    row(&["product"], 1, &[Double], |a| a.statistic(Reduction::Product, |[_, product]| Some(product))),
+    row(&["product"], 1, &[Double], reduced::statistic),
     row(&["min"], 1, &[Sortable], reduced::extreme),
     row(&["max"], 1, &[Sortable], reduced::extreme),
     row(&["min_by"], 2, &[Any, Sortable, Integral], reduced::extreme_by),
@@ -90,28 +84,22 @@ const TABLE: &[Row] = &[
     row(&["bitmap_construct_agg"], 1, &[Double], |a| reduced::bitmap(a, RegisterKind::Bitmap)),
     row(&["bitmap_or_agg"], 1, &[Binary], |a| reduced::bitmap(a, RegisterKind::BitmapOr)),
     row(&["bitmap_and_agg"], 1, &[Binary], |a| reduced::bitmap(a, RegisterKind::BitmapAnd)),
-    row(&["var_pop"], 1, &[Double], |a| a.statistic(Moments, |[n, _, m2, ..]| ratio(m2, n))),
-    row(&["var_samp", "variance"], 1, &[Double], |a| a.statistic(Moments, |[n, _, m2, ..]| ratio(m2, n - 1.0))),
-    row(&["stddev_pop"], 1, &[Double], |a| a.statistic(Moments, |[n, _, m2, ..]| Some((m2 / n).sqrt()))),
-    row(&["stddev", "stddev_samp", "std"], 1, &[Double], |a| {
-        a.statistic(Moments, |[n, _, m2, ..]| ratio(m2, n - 1.0).map(f64::sqrt))
-    }),
-    row(&["skewness"], 1, &[Double], |a| {
-        a.statistic(Moments, |[n, _, m2, m3, _]| ratio(n.sqrt() * m3, (m2 * m2 * m2).sqrt()))
-    }),
-    row(&["kurtosis"], 1, &[Double], |a| a.statistic(Moments, |[n, _, m2, _, m4]| Some(ratio(n * m4, m2 * m2)? - 3.0))),
-    row(&["covar_pop"], 2, PAIR, |a| a.statistic(CoMoments, |[n, _, _, xy, ..]| ratio(xy, n))),
-    row(&["covar_samp"], 2, PAIR, |a| a.statistic(CoMoments, |[n, _, _, xy, ..]| ratio(xy, n - 1.0))),
-    row(&["corr"], 2, PAIR, |a| {
-        a.statistic(CoMoments, |[n, .., xy, xx, yy]| (n > 1.0 && xx != 0.0 && yy != 0.0).then(|| xy / (xx * yy).sqrt()))
-    }),
+    row(&["var_pop"], 1, &[Double], reduced::statistic),
+    row(&["var_samp", "variance"], 1, &[Double], reduced::statistic),
+    row(&["stddev_pop"], 1, &[Double], reduced::statistic),
+    row(&["stddev", "stddev_samp", "std"], 1, &[Double], reduced::statistic),
+    row(&["skewness"], 1, &[Double], reduced::statistic),
+    row(&["kurtosis"], 1, &[Double], reduced::statistic),
+    row(&["covar_pop"], 2, PAIR, reduced::statistic),
+    row(&["covar_samp"], 2, PAIR, reduced::statistic),
+    row(&["corr"], 2, PAIR, reduced::statistic),
     row(&["regr_count"], 2, PAIR, reduced::count),
     row(&["regr_avgy"], 2, &[Number, Number], |a| reduced::average(a.of_pairs(0))),
     row(&["regr_avgx"], 2, &[Number, Number], |a| reduced::average(a.of_pairs(1))),
-    row(&["regr_syy"], 2, PAIR, |a| a.of_pairs(0).statistic(Moments, |[_, _, m2, ..]| Some(m2))),
-    row(&["regr_sxx"], 2, PAIR, |a| a.of_pairs(1).statistic(Moments, |[_, _, m2, ..]| Some(m2))),
-    row(&["regr_sxy"], 2, PAIR, |a| a.statistic(CoMoments, |[_, _, _, xy, ..]| Some(xy))),
-    row(&["regr_r2"], 2, PAIR, reduced::determination),
+    row(&["regr_syy"], 2, PAIR, |a| reduced::statistic(a.of_pairs(0))),
+    row(&["regr_sxx"], 2, PAIR, |a| reduced::statistic(a.of_pairs(1))),
+    row(&["regr_sxy"], 2, PAIR, reduced::statistic),
+    row(&["regr_r2"], 2, PAIR, reduced::statistic),
     row(&["regr_slope"], 2, PAIR, reduced::regression),
     row(&["regr_intercept"], 2, PAIR, reduced::regression),
     row(&["grouping"], 1, &[Any], reduced::grouping),
@@ -131,7 +119,7 @@ const TABLE: &[Row] = &[
     row(&["vector_avg"], 1, &[Any], collected::vectors),
 ];
 
-fn find(name: &str) -> Option<&'static Row> {
+fn find(name: &str) -> Option<&'static AggregateDef> {
     TABLE.iter().find(|row| row.names.iter().any(|own| own.eq_ignore_ascii_case(name)))
 }
 

@@ -11,13 +11,13 @@ use datafusion::functions_aggregate::sum::sum_udaf;
 use datafusion::functions_aggregate::{bit_and_or_xor, grouping::grouping_udaf};
 use datafusion::logical_expr::Expr;
 
-use super::{Aggregation, Built, literal, ratio};
+use super::{Aggregation, Built, literal};
 use crate::SparkError;
 use crate::aggregates::extreme::Extreme;
-use crate::aggregates::numeric::{CoMoments, Fold, Moments, Reduction, Statistic};
 use crate::aggregates::registers::RegisterKind;
 use crate::aggregates::sliding::Sliding;
-use crate::aggregates::{Aggregator, finish};
+use crate::aggregates::{Aggregator, statistics};
+use crate::functions::kernels::KernelId;
 use crate::functions::table::Nulls;
 use crate::resolve::scope::Typed;
 
@@ -25,18 +25,11 @@ use crate::resolve::scope::Typed;
 const REGISTER_BITS_MAX: f64 = 24.0;
 
 impl Aggregation<'_> {
-    pub(super) fn statistic<const N: usize>(&self, fold: impl Fold<N>, finish: fn([f64; N]) -> Option<f64>) -> Built {
-        self.named_statistic(self.name, fold, finish)
-    }
-
-    fn named_statistic<const N: usize>(
-        &self,
-        name: &'static str,
-        fold: impl Fold<N>,
-        finish: fn([f64; N]) -> Option<f64>,
-    ) -> Built {
+    /// One of [`statistics`] over the arguments as doubles.
+    fn statistic(&self, name: &str) -> Built {
+        let function = statistics::statistic(name).ok_or_else(|| SparkError::unresolved_routine(name))?;
         let args = self.args.iter().map(|a| self.scope.cast(a.clone(), &DataType::Float64));
-        self.accumulate(Statistic { name, fold, finish }.function(), args.collect::<Result<_, _>>()?)
+        self.accumulate(function, args.collect::<Result<_, _>>()?)
     }
 
     /// The sum as a decimal that cannot overflow.
@@ -91,7 +84,7 @@ pub(super) fn approx_count_distinct(mut a: Aggregation<'_>) -> Built {
 
 pub(super) fn sum(a: Aggregation<'_>) -> Built {
     let returns = match &a.args[0].data_type {
-        DataType::Float32 | DataType::Float64 => return a.statistic(Reduction::Sum, |[_, sum]| Some(sum)),
+        DataType::Float32 | DataType::Float64 => return statistic(a),
         DataType::Decimal128(29.., scale) => DataType::Decimal128(38, *scale),
         DataType::Decimal128(..) => return a.wide_sum(),
         DataType::Int64 if a.name == "try_sum" || a.scope.rules.ansi => DataType::Int64,
@@ -100,26 +93,26 @@ pub(super) fn sum(a: Aggregation<'_>) -> Built {
         }
         interval => interval.clone(),
     };
-    Ok(a.scope.run(a.name, finish::narrowed, Nulls::Always, returns, vec![a.wide_sum()?.expr]))
+    Ok(a.scope.run(a.name, KernelId::Narrowed, Nulls::Always, returns, vec![a.wide_sum()?.expr]))
 }
 
 pub(super) fn average(mut a: Aggregation<'_>) -> Built {
     a.in_microseconds()?;
     let returns = match &a.args[0].data_type {
         DataType::Decimal128(precision, scale) => DataType::Decimal128((precision + 4).min(38), (scale + 4).min(38)),
-        number if number.is_numeric() => return a.statistic(Reduction::Sum, |[n, sum]| ratio(sum, n)),
+        number if number.is_numeric() => return statistic(a),
         interval => interval.clone(),
     };
     let parts = vec![a.wide_sum()?.expr, count(a.clone())?.expr];
-    Ok(a.scope.run(a.name, finish::narrowed, Nulls::Always, returns, parts))
+    Ok(a.scope.run(a.name, KernelId::Narrowed, Nulls::Always, returns, parts))
 }
 
 pub(super) fn extreme(mut a: Aggregation<'_>) -> Built {
     let (is_max, value) = (a.name == "max", a.args[0].clone());
     a.distinct = false;
     if value.data_type.is_floating() {
-        let (name, fold) = if is_max { ("max_double", Reduction::Max) } else { ("min_double", Reduction::Min) };
-        return Ok(a.scope.reinterpret(a.named_statistic(name, fold, |[_, value]| Some(value))?, value.data_type));
+        let extreme = a.statistic(if is_max { "max_double" } else { "min_double" })?;
+        return Ok(a.scope.reinterpret(extreme, value.data_type));
     }
     if value.data_type.is_nested() {
         a.args.push(value);
@@ -132,8 +125,7 @@ pub(super) fn extreme_by(mut a: Aggregation<'_>) -> Built {
     if a.args.len() == 3 {
         return super::collected::top(a);
     }
-    let [value, key] = [0, 1].map(|at| ScalarValue::try_new_null(&a.args[at].data_type));
-    let function = Extreme { is_max: a.name.starts_with("max"), value: value?, key: key? }.function();
+    let function = Extreme::new(a.name.starts_with("max"), &a.args[0].data_type, &a.args[1].data_type)?.function();
     a.args[1] = a.scope.key(a.args[1].clone());
     a.idempotent(function)
 }
@@ -158,20 +150,18 @@ pub(super) fn bitmap(mut a: Aggregation<'_>, kind: RegisterKind) -> Built {
     a.idempotent(kind.function())
 }
 
-/// `regr_r2(y, x)`.
-pub(super) fn determination(a: Aggregation<'_>) -> Built {
-    a.statistic(CoMoments, |[.., xy, yy, xx]| (xx != 0.0).then(|| ratio(xy, (xx * yy).sqrt()).map_or(1.0, |r| r * r)))
+pub(super) fn statistic(a: Aggregation<'_>) -> Built {
+    a.statistic(a.name)
 }
 
 /// `regr_slope(y, x)` and `regr_intercept(y, x)`.
 pub(super) fn regression(mut a: Aggregation<'_>) -> Built {
     a.args.reverse();
-    let xx =
-        a.clone().of_pairs(0).named_statistic("regr_divisor", Moments, |[_, _, m2, ..]| (m2 != 0.0).then_some(m2))?;
-    let mut expr = a.named_statistic("regr_sxy", CoMoments, |[_, _, _, xy, ..]| Some(xy))?.expr / xx.expr;
+    let xx = a.clone().of_pairs(0).statistic("regr_divisor")?;
+    let mut expr = a.statistic("regr_sxy")?.expr / xx.expr;
     if a.name == "regr_intercept" {
-        let x = a.named_statistic("regr_mean_x", CoMoments, |[_, x, ..]| Some(x))?;
-        expr = a.named_statistic("regr_mean_y", CoMoments, |[_, _, y, ..]| Some(y))?.expr - expr * x.expr;
+        let x = a.statistic("regr_mean_x")?;
+        expr = a.statistic("regr_mean_y")?.expr - expr * x.expr;
     }
     Ok(Typed { expr, data_type: DataType::Float64 })
 }

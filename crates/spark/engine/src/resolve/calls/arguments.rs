@@ -9,9 +9,10 @@ use super::super::coerce::{check_ordered, sql_name};
 use super::super::names::pretty;
 use super::super::operands::{check_arity, mismatch};
 use super::super::scope::{Scope, Typed, is_bytes, is_text};
-use super::{MANY, ROWS, Resolution};
+use super::{MANY, Resolution};
 use crate::SparkError;
-use crate::functions::table::{Arg, Gives, element_of, full_list_of, instant, list_of};
+use crate::functions::kernels::{self, KernelId};
+use crate::functions::table::{Arg, ReturnType, element_of, full_list_of, instant, list_of};
 
 /// The arguments that have not been taken yet.
 pub(super) struct Args<'a> {
@@ -138,30 +139,30 @@ fn implicit_type(kind: Arg, from: &DataType, ansi: bool) -> Result<DataType, &'s
     if allowed { Ok(to) } else { Err(name) }
 }
 
-fn result_type(gives: Gives, values: &[Typed]) -> DataType {
+fn result_type(gives: ReturnType, values: &[Typed]) -> DataType {
     let own = |value: Option<&Typed>| match value.map_or(&DataType::Null, |value| &value.data_type) {
         own if is_text(own) => DataType::Utf8View,
         own if is_bytes(own) => DataType::BinaryView,
         own => own.clone(),
     };
     match gives {
-        Gives::Text => DataType::Utf8View,
-        Gives::Bytes => DataType::BinaryView,
-        Gives::Boolean => DataType::Boolean,
-        Gives::Int => DataType::Int32,
-        Gives::Long => DataType::Int64,
-        Gives::Float => DataType::Float32,
-        Gives::Double => DataType::Float64,
-        Gives::Date => DataType::Date32,
-        Gives::Timestamp => instant(),
-        Gives::Same => own(values.first()),
-        Gives::Last => own(values.last()),
-        Gives::Element => element_of(&own(values.first())),
-        Gives::Extended => list_of(element_of(&own(values.first()))),
-        Gives::Texts => list_of(DataType::Utf8View),
-        Gives::Parts => full_list_of(DataType::Utf8View),
-        Gives::Sentences => full_list_of(full_list_of(DataType::Utf8View)),
-        Gives::Null => DataType::Null,
+        ReturnType::Text => DataType::Utf8View,
+        ReturnType::Bytes => DataType::BinaryView,
+        ReturnType::Boolean => DataType::Boolean,
+        ReturnType::Int => DataType::Int32,
+        ReturnType::Long => DataType::Int64,
+        ReturnType::Float => DataType::Float32,
+        ReturnType::Double => DataType::Float64,
+        ReturnType::Date => DataType::Date32,
+        ReturnType::Timestamp => instant(),
+        ReturnType::Same => own(values.first()),
+        ReturnType::Last => own(values.last()),
+        ReturnType::Element => element_of(&own(values.first())),
+        ReturnType::Extended => list_of(element_of(&own(values.first()))),
+        ReturnType::Texts => list_of(DataType::Utf8View),
+        ReturnType::Parts => full_list_of(DataType::Utf8View),
+        ReturnType::Sentences => full_list_of(full_list_of(DataType::Utf8View)),
+        ReturnType::Null => DataType::Null,
     }
 }
 
@@ -189,7 +190,7 @@ impl Scope<'_> {
 
     /// A call of the row that has the function's name.
     pub(super) fn tabled(&self, args: &mut Args<'_>) -> Resolution {
-        let row = ROWS.get(args.name).ok_or_else(|| SparkError::unresolved_routine(args.name))?;
+        let row = kernels::definition(args.name).ok_or_else(|| SparkError::unresolved_routine(args.name))?;
         args.check_arity(&(row.least..=row.more.map_or(row.args.len(), |_| MANY)))?;
         let mut kinds: Vec<Arg> =
             row.args.iter().copied().chain(row.more.into_iter().cycle()).take(args.count).collect();
@@ -214,6 +215,6 @@ impl Scope<'_> {
             *list = self.cast(list.clone(), &common)?;
             *other = self.cast(other.clone(), &if *kind == Arg::Same { common } else { element_of(&common) })?;
         }
-        self.apply(row.name, row.run, row.nulls, result_type(row.gives, &values), values)
+        self.apply(row.name, KernelId::Defined, row.nulls, result_type(row.returns, &values), values)
     }
 }

@@ -8,7 +8,8 @@ use super::super::scope::{Scope, Typed, is_text};
 use super::times::WALL_CLOCK;
 use super::{Args, Resolution, Rule, rule};
 use crate::functions::arithmetic::{Mode, Operator as Arithmetic};
-use crate::functions::intervals::{self, DAY_TIME, WHOLE_DAYS, YEAR_MONTH, is_ansi_interval, is_interval};
+use crate::functions::intervals::{DAY_TIME, WHOLE_DAYS, YEAR_MONTH, is_ansi_interval, is_interval};
+use crate::functions::kernels::KernelId;
 use crate::functions::table::{Arg, Nulls, instant};
 use crate::functions::udf::{ScalarKernel, SparkFunction};
 
@@ -152,7 +153,7 @@ impl Operation<'_> {
         let (l, r) = (&left.data_type, &right.data_type);
         if let Some(common) = tightest(l, r).filter(is_interval) {
             let values = vec![scope.cast(left, &common)?, scope.cast(right, &common)?];
-            return scope.apply(self.args.name, intervals::interval_sum, self.nulls(), common, values);
+            return scope.apply(self.args.name, KernelId::IntervalSum, self.nulls(), common, values);
         }
         match (l, r) {
             _ if is_interval(l) && r == &YEAR_MONTH && !minus => self.moved(right, left),
@@ -176,7 +177,7 @@ impl Operation<'_> {
                     return Err(self.args.refuse_at(0, "TIMESTAMP", l));
                 }
                 let values = vec![scope.cast(left, &to)?, scope.cast(right, &to)?];
-                scope.apply("time_between", intervals::time_between, self.nulls(), returns, values)
+                scope.apply("time_between", KernelId::TimeBetween, self.nulls(), returns, values)
             }
             _ => self.refuse(&left, &right),
         }
@@ -193,7 +194,7 @@ impl Operation<'_> {
         let time = self.scope.take(&mut self.args.with(vec![time]), kind)?;
         let moved = self.scope.apply(
             self.args.name,
-            intervals::plus_interval,
+            KernelId::PlusInterval,
             self.nulls(),
             time.data_type.clone(),
             vec![time, by],
@@ -211,7 +212,7 @@ impl Operation<'_> {
                 let returns = if l == &WHOLE_DAYS { DAY_TIME } else { l.clone() };
                 let nulls = if is_ansi_interval(l) { self.nulls() } else { Nulls::Always };
                 let values = self.scope.take_all(&mut self.args.with(vec![left, right]), &[Arg::Any, Arg::Double])?;
-                self.scope.apply(self.args.name, intervals::interval_scaled, nulls, returns, values)
+                self.scope.apply(self.args.name, KernelId::IntervalScaled, nulls, returns, values)
             }
             Arithmetic::Multiply if is_interval(r) => self.interval_product(right, left),
             _ => self.refuse(&left, &right),
@@ -225,6 +226,6 @@ impl Scope<'_> {
         if !is_ansi_interval(&value.data_type) {
             return value;
         }
-        self.run("interval_amount", intervals::amount, Nulls::Given, DataType::Int64, vec![value.expr])
+        self.run("interval_amount", KernelId::IntervalAmount, Nulls::Given, DataType::Int64, vec![value.expr])
     }
 }

@@ -7,9 +7,10 @@ use super::super::coerce::{cannot_cast, sql_name};
 use super::super::names::pretty;
 use super::super::scope::{Scope, Typed, is_text};
 use super::Resolution;
+use crate::functions::cast;
 use crate::functions::cast_rules::{can_cast, forces_nullable, is_ansi_cast, is_up_cast};
+use crate::functions::kernels::KernelId;
 use crate::functions::table::{Nulls, pair_of};
-use crate::functions::{cast, interval_cast};
 use crate::{SparkError, types};
 
 /// Refuses a cast that Spark does not have in this mode.
@@ -69,14 +70,14 @@ impl Scope<'_> {
             let values = [value].into_iter().chain(fields.map(|field| Typed::literal(field.into()))).collect();
             return self.apply(
                 if is_try { "try_interval_cast" } else { "interval_cast" },
-                interval_cast::with_fields,
+                KernelId::IntervalCast,
                 nulls,
                 to,
                 values,
             );
         }
         if is_try && !is_up_cast(from, &to) {
-            return self.apply("try_cast", cast::try_cast, Nulls::Always, to, vec![value]);
+            return self.apply("try_cast", KernelId::TryCast, Nulls::Always, to, vec![value]);
         }
         if is_try && from == &DataType::Date32 {
             let nullable = self.may_be_null(&value);

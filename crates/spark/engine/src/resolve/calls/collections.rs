@@ -10,10 +10,10 @@ use super::arguments::type_of_first;
 use super::{Args, MANY, Resolution, Rule, rule};
 use crate::SparkError;
 use crate::functions::intervals::is_interval;
+use crate::functions::kernels::KernelId;
 use crate::functions::table::{
     Arg, Nulls, element_of, full_list_of, has_nullable_values, list_of, map_of, map_with, pair_of,
 };
-use crate::functions::{lists, maps, new_lists};
 
 pub(super) const RULES: &[Rule] = &[
     rule(&["named_struct"], 0..=MANY, named_struct),
@@ -61,13 +61,13 @@ fn list_type(scope: &Scope<'_>, elements: &[Typed]) -> DataType {
 
 fn array(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
     let values = scope.unify(args.rest(), &args.sql())?;
-    scope.apply("array", new_lists::array, Nulls::Never, list_type(scope, &values), values)
+    scope.apply("array", KernelId::Array, Nulls::Never, list_type(scope, &values), values)
 }
 
 fn array_repeat(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
     let values = scope.take_all(args, &[Arg::Any, Arg::Int])?;
     let nulls = if scope.may_be_null(&values[1]) { Nulls::Always } else { Nulls::Never };
-    scope.apply(args.name, new_lists::array_repeat, nulls, list_type(scope, &values[..1]), values)
+    scope.apply(args.name, KernelId::ArrayRepeat, nulls, list_type(scope, &values[..1]), values)
 }
 
 /// The fields are named after the columns that the arrays are, others after their place.
@@ -82,7 +82,7 @@ fn arrays_zip(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
         )
     });
     let returns = full_list_of(DataType::Struct(fields.collect()));
-    scope.apply(args.name, new_lists::arrays_zip, Nulls::Given, returns, values)
+    scope.apply(args.name, KernelId::ArraysZip, Nulls::Given, returns, values)
 }
 
 fn sequence(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
@@ -92,25 +92,23 @@ fn sequence(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
     let interval = values.pop_if(|step| args.count == 3 && is_interval(&step.data_type));
     let Ok(mut values) = scope.unify(values, "") else { return Err(wrong) };
     let common = type_of_first(&values);
-    let run = match common {
-        DataType::Date32 | DataType::Timestamp(..) if values.len() == 2 => new_lists::sequence_of_times,
-        _ if common.is_integer() && interval.is_none() => new_lists::sequence,
+    let kernel = match common {
+        DataType::Date32 | DataType::Timestamp(..) if values.len() == 2 => KernelId::SequenceOfTimes,
+        _ if common.is_integer() && interval.is_none() => KernelId::Sequence,
         _ => return Err(wrong),
     };
     values.extend(interval);
-    scope.apply(args.name, run, Nulls::Given, full_list_of(common), values)
+    scope.apply(args.name, kernel, Nulls::Given, full_list_of(common), values)
 }
 
 fn reverse(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
     match args.peek() {
-        own if super::super::scope::is_bytes(&own) && scope.settings().spark_4 => scope.apply(
-            "reverse_bytes",
-            crate::functions::text::reverse_bytes,
-            Nulls::Given,
-            DataType::BinaryView,
-            args.rest(),
-        ),
-        list @ DataType::List(_) => scope.apply("array_reverse", lists::array_reverse, Nulls::Given, list, args.rest()),
+        own if super::super::scope::is_bytes(&own) && scope.settings().spark_4 => {
+            scope.apply("reverse_bytes", KernelId::ReverseBytes, Nulls::Given, DataType::BinaryView, args.rest())
+        }
+        list @ DataType::List(_) => {
+            scope.apply("array_reverse", KernelId::ArrayReverse, Nulls::Given, list, args.rest())
+        }
         _ => scope.tabled(args),
     }
 }
@@ -122,7 +120,7 @@ fn size(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
         _ => scope.take(args, Arg::List)?,
     };
     let nulls = if scope.rules.ansi { Nulls::Given } else { Nulls::Never };
-    scope.apply(args.name, lists::size, nulls, DataType::Int32, vec![value])
+    scope.apply(args.name, KernelId::Size, nulls, DataType::Int32, vec![value])
 }
 
 fn element_at(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
@@ -145,7 +143,7 @@ fn map_lookup(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
     let (map, key) = (scope.cast(map, &map_of(common.clone(), value_type))?, scope.cast(key, &common)?);
     match args.name {
         "map_contains_key" => {
-            scope.apply(args.name, maps::map_contains_key, Nulls::Always, DataType::Boolean, vec![map, key])
+            scope.apply(args.name, KernelId::MapContainsKey, Nulls::Always, DataType::Boolean, vec![map, key])
         }
         _ => scope.map_value(map, key),
     }
@@ -162,7 +160,7 @@ fn map(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
         items.is_empty() || items.iter().any(|item| scope.is_nullable(item)),
     );
     let values = keys.into_iter().zip(items).flat_map(<[Typed; 2]>::from).collect();
-    scope.apply(args.name, maps::map_new, Nulls::Never, returns, values)
+    scope.apply(args.name, KernelId::MapNew, Nulls::Never, returns, values)
 }
 
 fn map_parts(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
@@ -173,11 +171,11 @@ fn map_parts(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
             vec![Field::new("key", key, false), Field::new("value", value, has_nullable_values(&values[0].data_type))]
                 .into(),
         );
-        return scope.apply(args.name, maps::map_entries, Nulls::Given, full_list_of(entry), values);
+        return scope.apply(args.name, KernelId::MapEntries, Nulls::Given, full_list_of(entry), values);
     }
     scope.apply(
         args.name,
-        maps::map_side,
+        KernelId::MapSide,
         Nulls::Given,
         list_of(if args.name == "map_keys" { key } else { value }),
         values,
@@ -191,13 +189,13 @@ fn map_concat(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
     let values = scope.unify(args.rest(), &args.sql())?;
     let returns =
         if values.is_empty() { map_of(DataType::Utf8View, DataType::Utf8View) } else { type_of_first(&values) };
-    scope.apply(args.name, maps::map_concat, Nulls::Given, returns, values)
+    scope.apply(args.name, KernelId::MapConcat, Nulls::Given, returns, values)
 }
 
 fn map_from_arrays(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
     let values = scope.take_all(args, &[Arg::List])?;
     let returns = map_of(element_of(&values[0].data_type), element_of(&values[1].data_type));
-    scope.apply(args.name, maps::map_from_arrays, Nulls::Given, returns, values)
+    scope.apply(args.name, KernelId::MapFromArrays, Nulls::Given, returns, values)
 }
 
 fn map_from_entries(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
@@ -205,12 +203,12 @@ fn map_from_entries(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
         DataType::Struct(pair) if pair.len() == 2 => map_of(pair[0].data_type().clone(), pair[1].data_type().clone()),
         _ => return Err(args.refuse("ARRAY<STRUCT<key, value>>", &args.peek())),
     };
-    scope.apply(args.name, maps::map_from_entries, Nulls::Elements, returns, args.rest())
+    scope.apply(args.name, KernelId::MapFromEntries, Nulls::Elements, returns, args.rest())
 }
 
 fn str_to_map(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
     let returns = map_of(DataType::Utf8View, DataType::Utf8View);
-    scope.apply(args.name, maps::str_to_map, Nulls::Given, returns, scope.take_all(args, &[Arg::Text])?)
+    scope.apply(args.name, KernelId::StrToMap, Nulls::Given, returns, scope.take_all(args, &[Arg::Text])?)
 }
 
 fn hash(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {

@@ -8,8 +8,9 @@ use super::super::scope::{Scope, Typed};
 use super::arguments::type_of_first;
 use super::operators::truth;
 use super::{Args, MANY, Resolution, Rule, rule};
+use crate::functions::conditional;
+use crate::functions::kernels::KernelId;
 use crate::functions::table::Nulls;
-use crate::functions::{conditional, new_lists};
 
 pub(super) const RULES: &[Rule] = &[
     rule(&["isnull", "isunknown"], 1..=1, |_, args| Ok(truth(args.next()?.expr.is_null()))),
@@ -64,5 +65,5 @@ fn decode(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
 fn greatest(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
     let values = scope.unify_by(args.rest(), false, &args.sql())?;
     check_ordered(&type_of_first(&values), &args.sql())?;
-    scope.apply(args.name, new_lists::greatest, Nulls::All, type_of_first(&values), values)
+    scope.apply(args.name, KernelId::Greatest, Nulls::All, type_of_first(&values), values)
 }

@@ -11,7 +11,8 @@ use super::super::operands::mismatch;
 use super::super::scope::{Scope, Typed, is_bytes};
 use crate::csv::options::CsvReadOptions;
 use crate::csv::{CsvWriteOptions, texts};
-use crate::functions::csv::{CsvKernel, printed_fields};
+use crate::functions::csv::CsvKernel;
+use crate::functions::kernels::KernelId;
 use crate::functions::table::Nulls;
 use crate::functions::udf::{ScalarKernel, SparkFunction};
 use crate::json::{InferRules, JsonReadOptions, JsonReader, JsonWriteOptions, JsonWriter, type_of};
@@ -90,7 +91,7 @@ impl Scope<'_> {
         let printed = |own: &DataType| if own.is_nested() || is_bytes(own) { DataType::Utf8View } else { own.clone() };
         let fields =
             fields.iter().map(|field| arrow::datatypes::Field::new(field.name(), printed(field.data_type()), true));
-        self.run("csv_fields", printed_fields, Nulls::Always, DataType::Struct(fields.collect()), vec![value.expr])
+        self.run("csv_fields", KernelId::CsvFields, Nulls::Always, DataType::Struct(fields.collect()), vec![value.expr])
     }
 
     fn csv_options(&self, options: &[spec::Expr]) -> Result<CsvReadOptions, SparkError> {

@@ -28,12 +28,9 @@ use super::aggregates::is_aggregate;
 use super::names::{column_name, defaults, pretty};
 use super::scope::{Scope, Typed, column, is_shown};
 use crate::SparkError;
-use crate::functions::table::{Nulls, Row, Run, Settings};
+use crate::functions::kernels::{self, KernelId};
+use crate::functions::table::{Nulls, Settings};
 use crate::functions::udf::{ScalarKernel, SparkFunction, TableKernel};
-use crate::functions::{
-    calendar, codes, digests, hash, intervals, json_path, lists, math, random, regex, text, text_format, urls, vectors,
-    words,
-};
 use arguments::Args;
 
 /// Whether a name that no table has is one of Spark's functions, which is then refused by name.
@@ -47,7 +44,7 @@ fn is_unsupported(name: &str) -> bool {
         || OTHERS.split(' ').any(|start| name.trim_start_matches("try_").starts_with(start))
 }
 
-/// A function whose types depend on more than a [`Row`] can say. It takes precedence over a row of the same name.
+/// A function whose types depend on more than a `FunctionDef` can say. It takes precedence over a row of the same name.
 struct Rule {
     names: &'static [&'static str],
     arity: RangeInclusive<usize>,
@@ -75,28 +72,6 @@ static RULES: LazyLock<HashMap<&'static str, &'static Rule>> = LazyLock::new(|| 
         times::RULES,
     ];
     tables.into_iter().flatten().flat_map(|rule| rule.names.iter().map(move |name| (*name, rule))).collect()
-});
-
-/// All tables by the functions' names.
-static ROWS: LazyLock<HashMap<&'static str, &'static Row>> = LazyLock::new(|| {
-    const TABLES: &[&[Row]] = &[
-        text::TABLE,
-        text_format::TABLE,
-        regex::TABLE,
-        codes::TABLE,
-        hash::TABLE,
-        math::TABLE,
-        calendar::TABLE,
-        lists::TABLE,
-        json_path::TABLE,
-        intervals::TABLE,
-        words::TABLE,
-        digests::TABLE,
-        random::TABLE,
-        urls::TABLE,
-        vectors::TABLE,
-    ];
-    TABLES.iter().flat_map(|table| table.iter()).map(|row| (row.name, row)).collect()
 });
 
 /// Spark's other names for functions.
@@ -296,8 +271,8 @@ impl Scope<'_> {
             args.check_arity(&rule.arity)?;
             return (rule.resolve)(self, &mut args);
         }
-        match ROWS.get(name) {
-            Some(row) => self.tabled(&mut Args::new(row.name, values, whole)),
+        match kernels::definition(name) {
+            Some(definition) => self.tabled(&mut Args::new(definition.name, values, whole)),
             None if matches!(name, "java_method" | "reflect" | "try_reflect") => {
                 Err(SparkError::unsupported(format!("the function {name}, which needs a JVM")))
             }
@@ -322,13 +297,20 @@ impl Scope<'_> {
     }
 
     /// [`Self::run`] over typed values.
-    fn apply(&self, name: &'static str, run: Run, nulls: Nulls, returns: DataType, args: Vec<Typed>) -> Resolution {
-        Ok(self.run(name, run, nulls, returns, args.into_iter().map(|value| value.expr).collect()))
+    fn apply(&self, name: &'static str, id: KernelId, nulls: Nulls, returns: DataType, args: Vec<Typed>) -> Resolution {
+        Ok(self.run(name, id, nulls, returns, args.into_iter().map(|value| value.expr).collect()))
     }
 
     /// A call of a function of ours.
-    pub(super) fn run(&self, name: &'static str, run: Run, nulls: Nulls, returns: DataType, args: Vec<Expr>) -> Typed {
-        let kernel = ScalarKernel::Run(TableKernel { run, nulls, rules: self.rules, settings: self.settings() });
+    pub(super) fn run(
+        &self,
+        name: &'static str,
+        id: KernelId,
+        nulls: Nulls,
+        returns: DataType,
+        args: Vec<Expr>,
+    ) -> Typed {
+        let kernel = ScalarKernel::Table(TableKernel { id, nulls, rules: self.rules, settings: self.settings() });
         Typed { expr: SparkFunction::call(name, kernel, returns.clone(), args), data_type: returns }
     }
 }

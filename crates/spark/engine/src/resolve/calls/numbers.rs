@@ -7,7 +7,7 @@ use super::super::scope::{Scope, Typed};
 use super::arguments::type_of_first;
 use super::{Args, Resolution, Rule, rule};
 use crate::functions::intervals::{is_ansi_interval, is_interval};
-use crate::functions::math;
+use crate::functions::kernels::KernelId;
 use crate::functions::table::{Arg, Nulls};
 
 pub(super) const RULES: &[Rule] = &[
@@ -52,7 +52,13 @@ fn round(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
         DataType::Decimal128(precision, scale) => rounded_type(precision, scale, places.as_integer().unwrap_or(0)),
         ref other => other.clone(),
     };
-    scope.apply(args.name, if is_round { math::round } else { math::ceil }, Nulls::Always, returns, vec![value, places])
+    scope.apply(
+        args.name,
+        if is_round { KernelId::Round } else { KernelId::Ceil },
+        Nulls::Always,
+        returns,
+        vec![value, places],
+    )
 }
 
 fn ceil(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
@@ -65,7 +71,7 @@ fn ceil(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
         DataType::Decimal128(precision, scale) => rounded_type(precision, scale, 0),
         _ => DataType::Int64,
     };
-    scope.apply(args.name, math::ceil, Nulls::Always, returns, vec![value])
+    scope.apply(args.name, KernelId::Ceil, Nulls::Always, returns, vec![value])
 }
 
 fn sign(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
@@ -74,7 +80,7 @@ fn sign(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
     if args.name == "positive" {
         return Ok(value);
     }
-    scope.apply(args.name, math::abs, Nulls::Given, value.data_type.clone(), vec![value])
+    scope.apply(args.name, KernelId::Abs, Nulls::Given, value.data_type.clone(), vec![value])
 }
 
 /// A function of numbers that also takes intervals.
@@ -86,7 +92,7 @@ fn of_amounts(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
 fn nanvl(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
     let kind = if args.all(|own| own == &DataType::Float32) { Arg::Any } else { Arg::Double };
     let values = scope.take_all(args, &[kind])?;
-    scope.apply(args.name, math::nanvl, Nulls::Given, type_of_first(&values), values)
+    scope.apply(args.name, KernelId::Nanvl, Nulls::Given, type_of_first(&values), values)
 }
 
 fn hex(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
@@ -101,7 +107,7 @@ fn bit_count(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
 fn bit_get(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
     scope.apply(
         args.name,
-        math::bit_get,
+        KernelId::BitGet,
         Nulls::Given,
         DataType::Int8,
         scope.take_all(args, &[Arg::Integral, Arg::Int])?,
@@ -111,7 +117,7 @@ fn bit_get(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
 fn shift(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
     let values =
         scope.take_all(args, &[if args.peek() == DataType::Int64 { Arg::Long } else { Arg::Int }, Arg::Int])?;
-    scope.apply(args.name, math::shift, Nulls::Given, type_of_first(&values), values)
+    scope.apply(args.name, KernelId::Shift, Nulls::Given, type_of_first(&values), values)
 }
 
 /// The last argument is a constant seed; without it the seed is random.

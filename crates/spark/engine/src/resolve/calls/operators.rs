@@ -9,6 +9,7 @@ use super::super::scope::{Scope, Typed};
 use super::{Args, MANY, Resolution, Rule, rule};
 use crate::SparkError;
 use crate::functions::effects::Effects;
+use crate::functions::kernels::KernelId;
 use crate::functions::table::{Arg, Nulls};
 
 pub(super) const RULES: &[Rule] = &[
@@ -122,13 +123,7 @@ fn bitwise(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
         "&" => Operator::BitwiseAnd,
         "|" => Operator::BitwiseOr,
         _ => {
-            return scope.apply(
-                "xor",
-                crate::functions::math::xor,
-                Nulls::Given,
-                left.data_type.clone(),
-                vec![left, right],
-            );
+            return scope.apply("xor", KernelId::Xor, Nulls::Given, left.data_type.clone(), vec![left, right]);
         }
     };
     Ok(Typed { expr: binary_expr(left.expr, operator, right.expr), data_type: left.data_type })

@@ -1,14 +1,11 @@
 //! Calls of Python functions.
 
-use std::sync::Arc;
-
 use andiron_plan::spec;
 
 use super::super::scope::{Scope, Typed};
 use crate::SparkError;
-use crate::functions::job::Keyed;
-use crate::job::Job as _;
-use crate::python::PythonFunction;
+use crate::functions::bound::KernelSpec;
+use crate::python::PythonSpec;
 
 impl Scope<'_> {
     /// A call of a `udf` or `pandas_udf`, made in place or registered before.
@@ -25,12 +22,11 @@ impl Scope<'_> {
         });
         let names: Vec<_> = names.collect();
         let mut args = arguments.iter().map(|argument| self.expr(argument)).collect::<Result<Vec<_>, _>>()?;
-        let function = match udf.is_table_function() {
+        let spec = match udf.is_table_function() {
             true => self.python_table_function(udf, names, &mut args)?,
-            false => PythonFunction::new(self.session.conf(), self.session.user_code(), udf, names)?,
+            false => PythonSpec::new(udf, names, self.session.conf().time_zone_name())?,
         };
-        let (returns, args) = (function.returns().clone(), args.into_iter().map(|arg| arg.expr).collect());
-        Ok(Typed { expr: Keyed::call(Arc::new(function), returns.clone(), args), data_type: returns })
+        self.bound_call(KernelSpec::Python(spec), args)
     }
 
     /// A `udtf` as a function that gives an array of rows. An added argument has a 1 for each constant argument and a 0 for the others.
@@ -39,16 +35,12 @@ impl Scope<'_> {
         udf: &spec::PythonUdf,
         names: Vec<Option<String>>,
         args: &mut Vec<Typed>,
-    ) -> Result<PythonFunction, SparkError> {
+    ) -> Result<PythonSpec, SparkError> {
         let constants = args.iter().map(|arg| Ok(if self.folded(arg)?.is_some() { '1' } else { '0' }));
         args.push(Typed::text(&constants.collect::<Result<String, SparkError>>()?));
         let returning = |of| {
-            PythonFunction::new(
-                self.session.conf(),
-                self.session.user_code(),
-                &spec::PythonUdf { output_type: Some(of), ..udf.clone() },
-                names.clone(),
-            )
+            let udf = spec::PythonUdf { output_type: Some(of), ..udf.clone() };
+            PythonSpec::new(&udf, names.clone(), self.session.conf().time_zone_name())
         };
         let row = match &udf.output_type {
             Some(declared) => declared.clone(),
@@ -60,8 +52,8 @@ impl Scope<'_> {
                         None => arrow::array::new_null_array(&arg.data_type, 1),
                     })
                 });
-                let schema =
-                    returning(spec::DataType::String)?.run(&values.collect::<Result<Vec<_>, SparkError>>()?, 1)?;
+                let analyze = self.bind(KernelSpec::Python(returning(spec::DataType::String)?))?;
+                let schema = analyze.kernel().run(&values.collect::<Result<Vec<_>, SparkError>>()?, 1)?;
                 andiron_plan::types::schema_from_text(crate::functions::table::text(&schema)?.value(0))?
             }
         };

@@ -8,9 +8,9 @@ use super::super::scope::{Scope, Typed, is_bytes, is_text};
 use super::arguments::type_of_first;
 use super::{Args, MANY, Resolution, Rule, rule};
 use crate::connector::FileProperty;
-use crate::functions::number_format::{self, NumberFormat};
+use crate::functions::kernels::KernelId;
+use crate::functions::number_format::NumberFormat;
 use crate::functions::table::{Arg, Nulls};
-use crate::functions::{codes, new_lists, text};
 use crate::types;
 
 pub(super) const RULES: &[Rule] = &[
@@ -64,11 +64,11 @@ fn concat(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
     }
     if !args.all(|own| !matches!(own, DataType::List(_))) {
         let values = scope.unify(args.rest(), &args.sql())?;
-        return scope.apply("array_concat", new_lists::array_concat, Nulls::Given, type_of_first(&values), values);
+        return scope.apply("array_concat", KernelId::ArrayConcat, Nulls::Given, type_of_first(&values), values);
     }
     let (kind, returns) =
         if args.all(is_bytes) { (Arg::Bytes, DataType::BinaryView) } else { (Arg::Text, DataType::Utf8View) };
-    scope.apply(args.name, text::concat, Nulls::Given, returns, scope.take_all(args, &[kind])?)
+    scope.apply(args.name, KernelId::Concat, Nulls::Given, returns, scope.take_all(args, &[kind])?)
 }
 
 fn mask(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
@@ -107,7 +107,7 @@ fn utf8(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
 fn format_number(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
     let value = scope.take(args, Arg::Number)?;
     let format = scope.take(args, if is_text(&args.peek()) { Arg::Text } else { Arg::Int })?;
-    scope.apply(args.name, number_format::format_number, Nulls::Always, DataType::Utf8View, vec![value, format])
+    scope.apply(args.name, KernelId::FormatNumber, Nulls::Always, DataType::Utf8View, vec![value, format])
 }
 
 fn to_char(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
@@ -118,7 +118,7 @@ fn to_char(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
             let decodes = values[1].as_text().is_some_and(|format| format.eq_ignore_ascii_case("utf-8"));
             scope.apply(
                 args.name,
-                codes::bytes_to_char,
+                KernelId::BytesToChar,
                 if decodes { Nulls::Always } else { Nulls::Given },
                 DataType::Utf8View,
                 values,
@@ -126,7 +126,7 @@ fn to_char(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
         }
         own => {
             let values = vec![scope.cast(args.next()?, &decimal_for(&own))?, scope.take(args, Arg::Text)?];
-            scope.apply(args.name, number_format::to_char, Nulls::Given, DataType::Utf8View, values)
+            scope.apply(args.name, KernelId::ToChar, Nulls::Given, DataType::Utf8View, values)
         }
     }
 }
@@ -136,5 +136,5 @@ fn to_number(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
     let (precision, scale) =
         format.as_text().map(NumberFormat::parse).transpose()?.map_or((10, 0), |format| format.decimal());
     let nulls = if args.name == "to_number" { Nulls::Given } else { Nulls::Always };
-    scope.apply(args.name, number_format::to_number, nulls, DataType::Decimal128(precision, scale), vec![value, format])
+    scope.apply(args.name, KernelId::ToNumber, nulls, DataType::Decimal128(precision, scale), vec![value, format])
 }

@@ -8,8 +8,8 @@ use super::super::names::pretty;
 use super::super::scope::{Scope, Typed};
 use super::{Args, Resolution, Rule, rule};
 use crate::SparkError;
-use crate::functions::calendar;
-use crate::functions::intervals::{self, CALENDAR, DAY_TIME, YEAR_MONTH, is_ansi_interval, is_interval};
+use crate::functions::intervals::{CALENDAR, DAY_TIME, YEAR_MONTH, is_ansi_interval, is_interval};
+use crate::functions::kernels::KernelId;
 use crate::functions::table::Arg::{self, Int, Seconds, Text};
 use crate::functions::table::{Nulls, instant};
 
@@ -56,7 +56,7 @@ fn unix_timestamp(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
         _ if args.count == 0 => scope.cast(now(), &DataType::Int64),
         DataType::Date32 | DataType::Timestamp(..) => {
             let value = scope.take(args, Arg::AnyTimestamp)?;
-            scope.apply("unix_timestamp", calendar::unix, Nulls::Failure, DataType::Int64, vec![value])
+            scope.apply("unix_timestamp", KernelId::UnixTimestamp, Nulls::Failure, DataType::Int64, vec![value])
         }
         _ => parsed(scope, args, DataType::Int64),
     }
@@ -82,7 +82,7 @@ fn to_timestamp(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
 fn parsed(scope: &Scope<'_>, args: &mut Args<'_>, returns: DataType) -> Resolution {
     let values = scope.take_all(args, &[Text])?;
     let name = if args.name.starts_with("try_") { "try_parse_time" } else { "parse_time" };
-    scope.apply(name, calendar::parse_time, Nulls::Failure, returns, values)
+    scope.apply(name, KernelId::ParseTime, Nulls::Failure, returns, values)
 }
 
 /// NaN and the infinities give null.
@@ -96,7 +96,7 @@ fn make_timestamp(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
     }
     args.check_arity(&(6..=7))?;
     let values = scope.take_all(args, &[Int, Int, Int, Int, Int, Seconds, Text])?;
-    scope.apply(args.name, calendar::make_timestamp, Nulls::Failure, result_type(args.name), values)
+    scope.apply(args.name, KernelId::MakeTimestamp, Nulls::Failure, result_type(args.name), values)
 }
 
 fn make_interval(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
@@ -105,14 +105,14 @@ fn make_interval(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
         "make_dt_interval" => (&[Int, Int, Int, Seconds], Nulls::Given, DAY_TIME),
         _ => (&[Int, Int, Int, Int, Int, Int, Seconds], Nulls::Failure, CALENDAR),
     };
-    scope.apply(args.name, intervals::make_interval, nulls, returns, scope.take_all(args, kinds)?)
+    scope.apply(args.name, KernelId::MakeInterval, nulls, returns, scope.take_all(args, kinds)?)
 }
 
 fn convert_timezone(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
     let from =
         if args.count == 3 { scope.take(args, Text)? } else { Typed::text(&scope.session.conf().time_zone_name()) };
     let values = vec![from, scope.take(args, Text)?, scope.cast(args.next()?, &WALL_CLOCK)?];
-    scope.apply(args.name, calendar::convert_timezone, Nulls::Given, WALL_CLOCK, values)
+    scope.apply(args.name, KernelId::ConvertTimezone, Nulls::Given, WALL_CLOCK, values)
 }
 
 fn time_bucket(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
@@ -127,7 +127,7 @@ fn time_bucket(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
     let origin =
         if args.count == 3 { args.next()? } else { Typed::literal(ScalarValue::TimestampMicrosecond(Some(0), None)) };
     let origin = scope.cast(origin, &time.data_type)?;
-    scope.apply(args.name, intervals::time_bucket, Nulls::Given, time.data_type.clone(), vec![size, time, origin])
+    scope.apply(args.name, KernelId::TimeBucket, Nulls::Given, time.data_type.clone(), vec![size, time, origin])
 }
 
 fn window_time(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
@@ -168,7 +168,7 @@ fn date_part(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
             let values = scope.take_all(args, &[Arg::AnyTimestamp])?;
             return scope.apply(
                 function,
-                calendar::seconds_with_fraction,
+                KernelId::SecondsWithFraction,
                 Nulls::Given,
                 DataType::Decimal128(8, 6),
                 values,
@@ -181,5 +181,5 @@ fn date_part(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
         "seconds_with_fraction" => DataType::Decimal128(8, 6),
         _ => return Err(invalid),
     };
-    scope.apply(function, intervals::interval_field, Nulls::Given, returns, args.rest())
+    scope.apply(function, KernelId::IntervalField, Nulls::Given, returns, args.rest())
 }

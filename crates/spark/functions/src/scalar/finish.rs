@@ -8,8 +8,8 @@ use arrow::datatypes::{DataType, Decimal128Type, Decimal256Type, Float32Type, Fl
 use arrow::row::{RowConverter, Rows, SortField};
 use indexmap::{IndexMap, IndexSet};
 
-use crate::functions::arithmetic::overflow;
-use crate::functions::table::{Call, Lists, Out, bytes, each, each_bytes, element_of, list, numbers, range};
+use super::arithmetic::overflow;
+use super::table::{ArrayResult, Call, Lists, bytes, each, each_bytes, element_of, list, numbers, range};
 use crate::keys::{normalized, reinterpreted};
 use crate::{Exception, SparkError};
 
@@ -34,7 +34,7 @@ fn chosen(
     lists: &ArrayRef,
     values: &ArrayRef,
     choose: impl Fn(usize, Vec<usize>) -> Option<Vec<usize>>,
-) -> Out {
+) -> ArrayResult {
     let (lists, mut out, mut places) = (list(lists)?, Lists::new(), Vec::new());
     for row in 0..lists.len() {
         let own = choose(row, range(lists.value_offsets(), row).collect());
@@ -45,12 +45,12 @@ fn chosen(
 }
 
 /// `collect_list` in Spark's type, which has no nulls.
-pub fn all_values(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+pub fn all_values(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     chosen(call, &args[0], list(&args[0])?.values(), |_, all| Some(all))
 }
 
 /// `collect_set`. Spark's order is unspecified; sorting makes ours the same in every run.
-pub fn sorted_values(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+pub fn sorted_values(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let lists = list(&args[0])?;
     let keys = ascending(lists.values())?;
     chosen(call, &args[0], lists.values(), |_, mut all| {
@@ -61,7 +61,7 @@ pub fn sorted_values(call: &Call<'_>, args: &[ArrayRef]) -> Out {
 
 /// The first fields of structs, sorted by the other fields. The further arguments are DISTINCT, and for each sort key whether it
 /// descends and whether nulls come first.
-pub fn in_order(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+pub fn in_order(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let lists = list(&args[0])?;
     let (values, order) = lists.values().as_struct().columns().split_at(1);
     let options = |i: usize| SortOptions::new(is_set(&args[2 + 2 * i]), is_set(&args[3 + 2 * i]));
@@ -80,7 +80,7 @@ pub fn in_order(call: &Call<'_>, args: &[ArrayRef]) -> Out {
 }
 
 /// The first so many values, or null if there is none.
-pub fn first_values(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+pub fn first_values(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let most = numbers::<Int64Type>(&args[1])?;
     chosen(call, &args[0], list(&args[0])?.values(), |row, mut all| {
         all.truncate(most.value(row) as usize);
@@ -89,7 +89,7 @@ pub fn first_values(call: &Call<'_>, args: &[ArrayRef]) -> Out {
 }
 
 /// `listagg` of strings or binary values, with a delimiter.
-pub fn joined(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+pub fn joined(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let lists = list(&args[0])?;
     let (values, delimiters) = (bytes(lists.values())?, bytes(&args[1])?);
     let joined = each_bytes(&args[..1], |row| {
@@ -102,7 +102,7 @@ pub fn joined(call: &Call<'_>, args: &[ArrayRef]) -> Out {
 
 /// Exact percentiles of structs of a value and its frequency. The further arguments are the list of percentages, and whether the
 /// order descends.
-pub fn percentiles(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+pub fn percentiles(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (lists, percentages, descends) = (list(&args[0])?, list(&args[1])?, is_set(&args[2]));
     let pairs = lists.values().as_struct();
     let (values, counts) = (numbers::<Float64Type>(pairs.column(0))?, numbers::<Int64Type>(pairs.column(1))?);
@@ -145,7 +145,7 @@ pub fn percentiles(call: &Call<'_>, args: &[ArrayRef]) -> Out {
 }
 
 /// `percentile_approx`, without an error: for each percentage the least value that so many values do not exceed.
-pub fn quantiles(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+pub fn quantiles(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (lists, percentages) = (list(&args[0])?, list(&args[1])?);
     let (keys, shares) = (ascending(lists.values())?, numbers::<Float64Type>(percentages.values())?);
     chosen(call, &args[0], lists.values(), |row, mut all| {
@@ -158,7 +158,7 @@ pub fn quantiles(call: &Call<'_>, args: &[ArrayRef]) -> Out {
 }
 
 /// The most frequent value, the first of them if there are several.
-pub fn mode(_: &Call<'_>, args: &[ArrayRef]) -> Out {
+pub fn mode(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let lists = list(&args[0])?;
     let keys = ascending(lists.values())?;
     let places = (0..lists.len()).map(|row| {
@@ -207,7 +207,7 @@ fn closest(bins: &[(f64, f64)], random: &mut JavaRandom) -> usize {
 }
 
 /// The streaming histogram of Ben-Haim and Tom-Tov: when there is one bin too many, the two closest are merged.
-pub fn histogram(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+pub fn histogram(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (lists, sizes) = (list(&args[0])?, numbers::<Int64Type>(&args[1])?);
     let DataType::Struct(fields) = element_of(call.returns) else {
         return Err(SparkError::internal("a histogram's type"));
@@ -236,7 +236,7 @@ pub fn histogram(call: &Call<'_>, args: &[ArrayRef]) -> Out {
 }
 
 /// `vector_sum` and `vector_avg`. Vectors with a null element are skipped.
-pub fn vectors(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+pub fn vectors(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (lists, mut out, mut all) = (list(&args[0])?, Lists::new(), Vec::<f32>::new());
     for row in 0..lists.len() {
         let (start, mut count) = (all.len(), 0usize);
@@ -260,7 +260,7 @@ pub fn vectors(call: &Call<'_>, args: &[ArrayRef]) -> Out {
 
 /// A decimal sum, divided by a count if one follows, in the type of the result: a decimal, a BIGINT or an interval. What does not
 /// fit is null for `try_sum` and `try_avg`, and for numbers outside ANSI mode.
-pub fn narrowed(call: &Call<'_>, args: &[ArrayRef]) -> Out {
+pub fn narrowed(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let scale_of = |data_type: &DataType| match data_type {
         DataType::Decimal128(_, scale) | DataType::Decimal256(_, scale) => *scale,
         _ => 0,

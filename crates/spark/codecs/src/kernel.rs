@@ -1,4 +1,4 @@
-//! A function call that carries its parameters, such as a schema.
+//! The interface of kernels that are bound to parameters, such as a schema.
 
 use std::sync::Arc;
 
@@ -7,23 +7,20 @@ use arrow::datatypes::DataType;
 
 use crate::SparkError;
 
-/// What one call does.
-pub trait Job: Send + Sync {
-    /// The function's name.
+pub trait BoundKernel: Send + Sync {
     fn name(&self) -> &'static str;
 
-    /// What tells it from other calls of the function.
+    /// Equal for calls of the function that compute the same.
     fn key(&self) -> &str;
 
-    /// The values for so many rows.
     fn run(&self, args: &[ArrayRef], rows: usize) -> Result<ArrayRef, SparkError>;
 
     /// The same for some fields of its struct only, and the type that this has.
-    fn with_fields(&self, _wanted: &dyn Fn(&str) -> bool) -> Option<(Arc<dyn Job>, DataType)> {
+    fn with_fields(&self, _wanted: &dyn Fn(&str) -> bool) -> Option<(Arc<dyn BoundKernel>, DataType)> {
         None
     }
 
-    /// Whether it is asked for every row, even where all arguments are constant.
+    /// Whether it runs for every row, even where all arguments are constant.
     fn is_per_row(&self) -> bool {
         false
     }

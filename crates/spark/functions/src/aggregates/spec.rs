@@ -1,0 +1,66 @@
+//! Aggregate functions as data.
+
+use std::sync::Arc;
+
+use arrow::datatypes::DataType;
+use datafusion::common::{Result, plan_datafusion_err};
+use datafusion::execution::FunctionRegistry;
+use datafusion::logical_expr::AggregateUDF;
+use serde::{Deserialize, Serialize};
+
+use super::collect::Collect;
+use super::extreme::Extreme;
+use super::numeric::{Reduction, Statistic};
+use super::registers::RegisterKind;
+use super::sliding::Sliding;
+use super::statistics::statistic;
+use super::{Aggregator as _, Function, uses_moments};
+
+#[derive(Serialize, Deserialize)]
+pub(crate) enum AggregateSpec {
+    /// One of DataFusion's functions.
+    Builtin(String),
+    Statistic(String),
+    Extreme {
+        is_max: bool,
+        value: DataType,
+        key: DataType,
+    },
+    Registers(RegisterKind),
+    Collect {
+        is_set: bool,
+    },
+    Sliding(Box<Self>),
+}
+
+impl AggregateSpec {
+    pub(crate) fn of(function: &AggregateUDF) -> Self {
+        let (inner, name) = (function.inner(), function.name().to_owned());
+        if let Some(Function(Extreme { is_max, value, key }, _)) = inner.downcast_ref() {
+            Self::Extreme { is_max: *is_max, value: value.data_type(), key: key.data_type() }
+        } else if let Some(Function(kind, _)) = inner.downcast_ref::<Function<RegisterKind>>() {
+            Self::Registers(*kind)
+        } else if let Some(Collect { is_set, .. }) = inner.downcast_ref() {
+            Self::Collect { is_set: *is_set }
+        } else if let Some(Sliding(function)) = inner.downcast_ref() {
+            Self::Sliding(Box::new(Self::of(function)))
+        } else if inner.is::<Function<Statistic<Reduction, 2>>>() || uses_moments(function) {
+            Self::Statistic(name)
+        } else {
+            Self::Builtin(name)
+        }
+    }
+
+    pub(crate) fn build(self, builtins: &dyn FunctionRegistry) -> Result<Arc<AggregateUDF>> {
+        Ok(match self {
+            Self::Builtin(name) => builtins.udaf(&name)?,
+            Self::Statistic(name) => {
+                statistic(&name).ok_or_else(|| plan_datafusion_err!("unknown statistic {name}"))?
+            }
+            Self::Extreme { is_max, value, key } => Extreme::new(is_max, &value, &key)?.function(),
+            Self::Registers(kind) => kind.function(),
+            Self::Collect { is_set } => Collect::function(is_set),
+            Self::Sliding(function) => Arc::new(Sliding(function.build(builtins)?).into()),
+        })
+    }
+}

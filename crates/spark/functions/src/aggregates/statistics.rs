@@ -1,0 +1,51 @@
+//! The aggregates of doubles by name: which state each keeps, and its result from that state.
+
+use std::sync::Arc;
+
+use datafusion::logical_expr::AggregateUDF;
+
+use super::Aggregator as _;
+use super::numeric::{CoMoments, Fold, Moments, Reduction, Statistic};
+
+/// A quotient, or null for a division by zero.
+fn ratio(a: f64, b: f64) -> Option<f64> {
+    (b != 0.0).then(|| a / b)
+}
+
+fn of<const N: usize>(name: &str, fold: impl Fold<N>, finish: fn([f64; N]) -> Option<f64>) -> Arc<AggregateUDF> {
+    Statistic { name: name.into(), fold, finish }.function()
+}
+
+/// The statistic of a name, which is its id in plans.
+pub fn statistic(name: &str) -> Option<Arc<AggregateUDF>> {
+    Some(match name {
+        "sum" | "try_sum" => of(name, Reduction::Sum, |[_, sum]| Some(sum)),
+        "avg" | "try_avg" | "regr_avgx" | "regr_avgy" => of(name, Reduction::Sum, |[n, sum]| ratio(sum, n)),
+        "product" => of(name, Reduction::Product, |[_, product]| Some(product)),
+        "min_double" => of(name, Reduction::Min, |[_, min]| Some(min)),
+        "max_double" => of(name, Reduction::Max, |[_, max]| Some(max)),
+
+        "var_pop" => of(name, Moments, |[n, _, m2, ..]| ratio(m2, n)),
+        "var_samp" => of(name, Moments, |[n, _, m2, ..]| ratio(m2, n - 1.0)),
+        "stddev_pop" => of(name, Moments, |[n, _, m2, ..]| Some((m2 / n).sqrt())),
+        "stddev" => of(name, Moments, |[n, _, m2, ..]| ratio(m2, n - 1.0).map(f64::sqrt)),
+        "skewness" => of(name, Moments, |[n, _, m2, m3, _]| ratio(n.sqrt() * m3, (m2 * m2 * m2).sqrt())),
+        "kurtosis" => of(name, Moments, |[n, _, m2, _, m4]| Some(ratio(n * m4, m2 * m2)? - 3.0)),
+        "regr_sxx" | "regr_syy" => of(name, Moments, |[_, _, m2, ..]| Some(m2)),
+        "regr_divisor" => of(name, Moments, |[_, _, m2, ..]| (m2 != 0.0).then_some(m2)),
+
+        "covar_pop" => of(name, CoMoments, |[n, _, _, xy, ..]| ratio(xy, n)),
+        "covar_samp" => of(name, CoMoments, |[n, _, _, xy, ..]| ratio(xy, n - 1.0)),
+        "corr" => of(name, CoMoments, |[n, .., xy, xx, yy]| {
+            (n > 1.0 && xx != 0.0 && yy != 0.0).then(|| xy / (xx * yy).sqrt())
+        }),
+        "regr_sxy" => of(name, CoMoments, |[_, _, _, xy, ..]| Some(xy)),
+        "regr_mean_x" => of(name, CoMoments, |[_, x, ..]| Some(x)),
+        "regr_mean_y" => of(name, CoMoments, |[_, _, y, ..]| Some(y)),
+        // Its first argument is y.
+        "regr_r2" => of(name, CoMoments, |[.., xy, yy, xx]| {
+            (xx != 0.0).then(|| ratio(xy, (xx * yy).sqrt()).map_or(1.0, |r| r * r))
+        }),
+        _ => return None,
+    })
+}

@@ -1,0 +1,148 @@
+//! Calls whose kernel is made from a schema or from a user's code.
+
+use std::fmt;
+use std::hash::{Hash, Hasher};
+use std::sync::Arc;
+
+use andiron_codecs::kernel::BoundKernel;
+use arrow::datatypes::DataType;
+use datafusion::logical_expr::Expr;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::records::Binder;
+use super::udf::{ScalarKernel, SparkFunction};
+use crate::datetime::TimeSettings;
+use crate::python::{PythonFunction, PythonSpec, UserCode};
+use crate::registry::RegistryClients;
+use crate::{Options, SparkError};
+
+/// The constant arguments of a call, from which its kernel is made. `values` is the type that is written. The options may
+/// hold the credentials of a registry.
+#[derive(Clone, Serialize, Deserialize)]
+pub enum KernelSpec {
+    FromAvro {
+        schema: String,
+        options: Options,
+    },
+    ToAvro {
+        schema: String,
+        options: Options,
+        values: DataType,
+        nullable: bool,
+    },
+    FromProtobuf {
+        message: String,
+        descriptor: Option<Vec<u8>>,
+        options: Options,
+    },
+    ToProtobuf {
+        message: String,
+        descriptor: Option<Vec<u8>>,
+        options: Options,
+        values: DataType,
+    },
+    /// `from_json` for records that begin with the id of a schema.
+    FromFramedJson {
+        schema: String,
+        options: Options,
+        times: TimeSettings,
+        corrupt_record_column: Option<String>,
+    },
+    /// Puts the id of a schema in front of the texts of `to_json`.
+    ToFramedJson {
+        options: Options,
+        values: DataType,
+    },
+    Python(PythonSpec),
+}
+
+/// All that is needed to make the same kernel again.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct Binding {
+    spec: KernelSpec,
+    /// The subject's latest version when the call was resolved, if it uses that.
+    latest_version: Option<Value>,
+}
+
+/// A kernel and what it was made from. Two calls are equal if the keys of their kernels are.
+#[derive(Clone)]
+pub struct BoundCall {
+    pub(crate) binding: Arc<Binding>,
+    kernel: Arc<dyn BoundKernel>,
+    returns: DataType,
+}
+
+impl BoundCall {
+    pub fn new(spec: KernelSpec, clients: &RegistryClients, user_code: &UserCode) -> Result<Self, SparkError> {
+        Self::bind(Binding { spec, latest_version: None }, clients, user_code)
+    }
+
+    pub(crate) fn bind(binding: Binding, clients: &RegistryClients, user_code: &UserCode) -> Result<Self, SparkError> {
+        let Binding { spec, latest_version } = binding;
+        let mut binder = Binder::new(clients, latest_version);
+        let (kernel, returns) = match &spec {
+            KernelSpec::FromAvro { schema, options } => binder.avro_reader(schema, options)?,
+            KernelSpec::ToAvro { schema, options, values, nullable } => {
+                binder.avro_writer(schema, options, values, *nullable)?
+            }
+            KernelSpec::FromProtobuf { message, descriptor, options } => {
+                binder.protobuf_reader(message, descriptor.as_deref(), options)?
+            }
+            KernelSpec::ToProtobuf { message, descriptor, options, values } => {
+                binder.protobuf_writer(message, descriptor.as_deref(), options, values)?
+            }
+            KernelSpec::FromFramedJson { schema, options, times, corrupt_record_column } => {
+                binder.json_reader(schema, options, *times, corrupt_record_column.as_deref())?
+            }
+            KernelSpec::ToFramedJson { options, values } => binder.json_framer(options, values)?,
+            KernelSpec::Python(spec) => {
+                let function = PythonFunction::new(spec.clone(), user_code)?;
+                let returns = function.returns().clone();
+                (Arc::new(function) as _, returns)
+            }
+        };
+
+        let binding = Arc::new(Binding { spec, latest_version: binder.latest_version() });
+        Ok(Self { binding, kernel, returns })
+    }
+
+    pub fn kernel(&self) -> &dyn BoundKernel {
+        &*self.kernel
+    }
+
+    pub fn returns(&self) -> &DataType {
+        &self.returns
+    }
+
+    /// The same call for some fields of its struct; none if it needs them all.
+    pub(crate) fn with_fields(&self, wanted: &dyn Fn(&str) -> bool) -> Option<Self> {
+        let (kernel, returns) = self.kernel.with_fields(wanted)?;
+        Some(Self { binding: Arc::clone(&self.binding), kernel, returns })
+    }
+
+    pub fn into_expr(self, args: Vec<Expr>) -> Expr {
+        let (name, returns) = (self.kernel.name(), self.returns.clone());
+        SparkFunction::call(name, ScalarKernel::Bound(self), returns, args)
+    }
+}
+
+impl fmt::Debug for BoundCall {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.kernel.name())
+    }
+}
+
+impl PartialEq for BoundCall {
+    fn eq(&self, other: &Self) -> bool {
+        self.kernel.name() == other.kernel.name() && self.kernel.key() == other.kernel.key()
+    }
+}
+
+impl Eq for BoundCall {}
+
+impl Hash for BoundCall {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.kernel.key().hash(state);
+    }
+}

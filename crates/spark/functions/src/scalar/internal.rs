@@ -1,0 +1,60 @@
+//! Kernels that the resolver adds to plans, and that no query calls by name.
+
+use std::sync::Arc;
+
+use arrow::array::{ArrayRef, AsArray as _, Int32Array};
+use arrow::datatypes::{Float64Type, Int64Type};
+
+use super::table::{ArrayResult, Call, numbers};
+use crate::{Exception, SparkError, keys};
+
+pub(super) fn identity(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
+    Ok(Arc::clone(&args[0]))
+}
+
+pub(super) fn normalize(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
+    keys::normalized(&args[0])
+}
+
+pub(super) fn sortable(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
+    keys::sortable(&args[0])
+}
+
+pub(super) fn reinterpret(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
+    keys::reinterpreted(&args[0], call.returns)
+}
+
+/// The first argument, unless the second, a number of rows, is more than one.
+pub(super) fn only_row(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
+    if numbers::<Int64Type>(&args[1])?.iter().flatten().any(|rows| rows > 1) {
+        let message = "More than one row returned by a subquery used as an expression.";
+        return Err(SparkError::new(Exception::Runtime, "SCALAR_SUBQUERY_TOO_MANY_ROWS", "21000", message));
+    }
+    Ok(Arc::clone(&args[0]))
+}
+
+/// The first argument, unless one of the two conditions behind it is true.
+pub(super) fn checked_counter(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
+    let errors = [
+        ("COUNTER_DIFF_NEGATIVE_COUNTER_VALUE", "A negative counter value was provided to `counter_diff`."),
+        ("COUNTER_DIFF_START_TIME_DECREASED", "The start time provided to `counter_diff` decreased."),
+    ];
+    match errors.into_iter().zip(&args[1..]).find(|(_, failed)| failed.as_boolean().true_count() > 0) {
+        Some(((class, message), _)) => Err(SparkError::new(Exception::Runtime, class, "22003", message)),
+        None => Ok(Arc::clone(&args[0])),
+    }
+}
+
+/// The quantile of a Poisson distribution, for a probability and a mean.
+pub(super) fn poisson(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
+    let (uniform, means) = (numbers::<Float64Type>(&args[0])?, numbers::<Float64Type>(&args[1])?);
+    let quantiles = uniform.values().iter().zip(means.values()).map(|(uniform, mean)| {
+        let (mut count, mut probability, mut rest) = (0, (-mean).exp(), *uniform);
+        while rest > probability && probability > 0.0 {
+            (count, rest) = (count + 1, rest - probability);
+            probability *= mean / f64::from(count);
+        }
+        count
+    });
+    Ok(Arc::new(Int32Array::from_iter_values(quantiles)))
+}

@@ -1,0 +1,133 @@
+//! Kernels by id. A plan holds the id, so that another process can find the same kernel.
+
+use std::collections::HashMap;
+use std::sync::LazyLock;
+
+use serde::{Deserialize, Serialize};
+
+use super::table::{FunctionDef, KernelFn};
+use super::{
+    calendar, cast, codes, csv, digests, finish, hash, internal, interval_cast, intervals, json_path, lists, maps,
+    math, new_lists, number_format, random, regex, text, text_format, urls, vectors, words,
+};
+
+static DEFINITIONS: LazyLock<HashMap<&str, &FunctionDef>> = LazyLock::new(|| {
+    let tables = [
+        text::TABLE,
+        text_format::TABLE,
+        regex::TABLE,
+        codes::TABLE,
+        hash::TABLE,
+        math::TABLE,
+        calendar::TABLE,
+        lists::TABLE,
+        json_path::TABLE,
+        intervals::TABLE,
+        words::TABLE,
+        digests::TABLE,
+        random::TABLE,
+        urls::TABLE,
+        vectors::TABLE,
+    ];
+    tables.into_iter().flatten().map(|definition| (definition.name, definition)).collect()
+});
+
+/// The function of a name in the tables of all families.
+pub fn definition(name: &str) -> Option<&'static FunctionDef> {
+    DEFINITIONS.get(name).copied()
+}
+
+macro_rules! kernels {
+    ($($id:ident => $function:path,)*) => {
+        #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+        pub enum KernelId {
+            /// The kernel of the [`definition`] that has the call's name.
+            Defined,
+            $($id,)*
+        }
+
+        impl KernelId {
+            pub(super) fn function(self, name: &str) -> Option<KernelFn> {
+                match self {
+                    Self::Defined => definition(name).map(|definition| definition.run),
+                    $(Self::$id => Some($function),)*
+                }
+            }
+        }
+    };
+}
+
+// The kernels that the resolver's rules choose.
+kernels! {
+    ConvertTimezone => calendar::convert_timezone,
+    MakeTimestamp => calendar::make_timestamp,
+    ParseTime => calendar::parse_time,
+    SecondsWithFraction => calendar::seconds_with_fraction,
+    UnixTimestamp => calendar::unix,
+    TimeWindows => calendar::windows,
+    TryCast => cast::try_cast,
+    BytesToChar => codes::bytes_to_char,
+    CsvFields => csv::printed_fields,
+    AllValues => finish::all_values,
+    FirstValues => finish::first_values,
+    Histogram => finish::histogram,
+    InOrder => finish::in_order,
+    Joined => finish::joined,
+    Mode => finish::mode,
+    Narrowed => finish::narrowed,
+    Percentiles => finish::percentiles,
+    Quantiles => finish::quantiles,
+    SortedValues => finish::sorted_values,
+    VectorAggregate => finish::vectors,
+    CheckedCounter => internal::checked_counter,
+    Identity => internal::identity,
+    Normalize => internal::normalize,
+    OnlyRow => internal::only_row,
+    Poisson => internal::poisson,
+    Reinterpret => internal::reinterpret,
+    Sortable => internal::sortable,
+    IntervalCast => interval_cast::with_fields,
+    IntervalAmount => intervals::amount,
+    IntervalField => intervals::interval_field,
+    IntervalScaled => intervals::interval_scaled,
+    IntervalSum => intervals::interval_sum,
+    MakeInterval => intervals::make_interval,
+    PlusInterval => intervals::plus_interval,
+    TimeBetween => intervals::time_between,
+    TimeBucket => intervals::time_bucket,
+    ArrayReverse => lists::array_reverse,
+    ArrayGet => lists::get,
+    Size => lists::size,
+    MapConcat => maps::map_concat,
+    MapContainsKey => maps::map_contains_key,
+    MapEntries => maps::map_entries,
+    MapFromArrays => maps::map_from_arrays,
+    MapFromEntries => maps::map_from_entries,
+    MapNew => maps::map_new,
+    MapSide => maps::map_side,
+    MapValue => maps::map_value,
+    StrToMap => maps::str_to_map,
+    Abs => math::abs,
+    BitGet => math::bit_get,
+    Ceil => math::ceil,
+    Nanvl => math::nanvl,
+    Round => math::round,
+    Shift => math::shift,
+    Xor => math::xor,
+    Array => new_lists::array,
+    ArrayConcat => new_lists::array_concat,
+    ArrayField => new_lists::array_field,
+    ArrayRepeat => new_lists::array_repeat,
+    ArraysZip => new_lists::arrays_zip,
+    Greatest => new_lists::greatest,
+    NeverEmpty => new_lists::never_empty,
+    Sequence => new_lists::sequence,
+    SequenceOfTimes => new_lists::sequence_of_times,
+    Struct => new_lists::structure,
+    WithPositions => new_lists::with_positions,
+    FormatNumber => number_format::format_number,
+    ToChar => number_format::to_char,
+    ToNumber => number_format::to_number,
+    Concat => text::concat,
+    ReverseBytes => text::reverse_bytes,
+}

@@ -1,0 +1,218 @@
+//! Binds the functions of binary records to their schemas, which a program or a registry gives.
+
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::Arc;
+
+use andiron_codecs::kernel::BoundKernel;
+use andiron_schemas::json_schema::DataSchema;
+use arrow::datatypes::DataType;
+use serde_json::Value;
+
+use crate::avro::{self, Nulls, Origin, Reader, Shape, ToAvro};
+use crate::datetime::TimeSettings;
+use crate::json::{JsonReadOptions, JsonReader};
+use crate::protobuf::{self, Choices, ToProtobuf};
+use crate::records::Mode;
+use crate::registry::{RegistryClients, SchemaRegistry, Subject, option};
+use crate::{Options, SparkError, json_schema, types};
+
+/// A kernel and the type of its result.
+pub(super) type Bound = (Arc<dyn BoundKernel>, DataType);
+
+/// Binds one call.
+pub(super) struct Binder<'a> {
+    clients: &'a RegistryClients,
+    /// The version that counts as the subject's latest, if the call was bound before.
+    pinned: Option<Value>,
+    registry: Option<Arc<SchemaRegistry>>,
+}
+
+impl<'a> Binder<'a> {
+    pub(super) fn new(clients: &'a RegistryClients, pinned: Option<Value>) -> Self {
+        Self { clients, pinned, registry: None }
+    }
+
+    /// The subject's latest version, if the call uses it.
+    pub(super) fn latest_version(&self) -> Option<Value> {
+        self.registry.as_ref()?.pinned().cloned()
+    }
+
+    fn registry(&mut self, options: &Options) -> Result<Option<Arc<SchemaRegistry>>, SparkError> {
+        self.registry = SchemaRegistry::of(self.clients, options)?;
+        if let (Some(registry), Some(version)) = (&self.registry, self.pinned.take()) {
+            registry.pin(version);
+        }
+        Ok(self.registry.clone())
+    }
+
+    fn subject(&mut self, options: &Options, function: &str) -> Result<Option<Subject>, SparkError> {
+        self.registry(options)?.map(|registry| Subject::of(registry, options, function)).transpose()
+    }
+
+    pub(super) fn avro_reader(&mut self, text: &str, options: &Options) -> Result<Bound, SparkError> {
+        let (mode, shape) = (Mode::parse(options, "from_avro")?, Shape::parse(options)?);
+        if options.get("datetimeRebaseMode").is_some_and(|mode| mode.eq_ignore_ascii_case("LEGACY")) {
+            return Err(SparkError::unsupported("the option `datetimeRebaseMode` with the value LEGACY for from_avro"));
+        }
+        let wanted = match (options.get("avroSchema"), options.get("avroSchemaUrl")) {
+            (Some(schema), _) => Some(avro::parse(schema)?),
+            (None, Some(_)) => return Err(SparkError::unsupported("the option `avroSchemaUrl` for from_avro")),
+            (None, None) => None,
+        };
+
+        let (from, schema) = match self.registry(options)? {
+            Some(registry) => {
+                let schema = match (wanted, option(options, "subject")) {
+                    (Some(wanted), _) => wanted,
+                    (None, _) if !text.is_empty() => avro::parse(text)?,
+                    (None, Some(subject)) => registry.latest(subject)?.1,
+                    (None, None) => {
+                        return Err(SparkError::illegal_argument(
+                            "from_avro with `schema.registry.url` needs the type of its result: the option `schema.registry.subject`, whose latest schema it then has, or `avroSchema`",
+                        ));
+                    }
+                };
+                (Origin::Registry(registry), schema)
+            }
+            None => {
+                let writer = avro::parse(text)?;
+                (Origin::One(Arc::clone(&writer)), wanted.unwrap_or(writer))
+            }
+        };
+
+        let reader = Reader::new(from, schema, mode, shape)?;
+        let returns = reader.returns().clone();
+        Ok((Arc::new(reader), returns))
+    }
+
+    pub(super) fn avro_writer(
+        &mut self,
+        text: &str,
+        options: &Options,
+        values: &DataType,
+        nullable: bool,
+    ) -> Result<Bound, SparkError> {
+        let mut subject = self.subject(options, "to_avro")?;
+        let derived =
+            |nullable, nulls| avro::parse(&avro::avro_type(&types::from_arrow_type(values)?, nullable, nulls)?);
+        let (schema, fallback) = match &mut subject {
+            Some(subject) if subject.uses_latest => (subject.pin_latest()?, None),
+            _ if !text.is_empty() => (avro::parse(text)?, None),
+            // A record of a topic is a record by itself, not the branch of a union with null.
+            Some(_) => {
+                // A job that may not register a schema also finds the one that Spark derives.
+                let only_looks_up =
+                    option(options, "auto.register.schemas").is_some_and(|set| set.eq_ignore_ascii_case("false"));
+                (derived(false, Nulls::Default)?, only_looks_up.then(|| derived(false, Nulls::Last)).transpose()?)
+            }
+            None => (derived(nullable, Nulls::Last)?, None),
+        };
+
+        Ok((Arc::new(ToAvro::new(schema, fallback, values, subject)?), DataType::BinaryView))
+    }
+
+    pub(super) fn protobuf_reader(
+        &mut self,
+        name: &str,
+        descriptor: Option<&[u8]>,
+        options: &Options,
+    ) -> Result<Bound, SparkError> {
+        let (mode, choices) = (Mode::parse(options, "from_protobuf")?, Choices::parse(options)?);
+        let registry = self.registry(options)?;
+        let (schema, source) = match (descriptor, &registry, option(options, "subject")) {
+            (Some(bytes), ..) => {
+                (Arc::new(protobuf::Schema::of_set(bytes).map_err(protobuf::schema_error)?), hash(bytes))
+            }
+            (None, Some(registry), Some(subject)) => {
+                let (id, schema) = registry.latest(subject)?;
+                (schema, u64::from(id.cast_unsigned()))
+            }
+            _ => return Err(no_class(name)),
+        };
+
+        let message = protobuf::find_message(&schema, name)?;
+        let framed = registry.as_ref().map(|registry| registry.key());
+        let key = format!("{name} {source:x} {choices:?} {mode:?} {framed:?}");
+        let reader = protobuf::Reader::new(schema, message, choices, mode, registry, key)?;
+        let returns = reader.returns().clone();
+        Ok((Arc::new(reader), returns))
+    }
+
+    pub(super) fn protobuf_writer(
+        &mut self,
+        name: &str,
+        descriptor: Option<&[u8]>,
+        options: &Options,
+        values: &DataType,
+    ) -> Result<Bound, SparkError> {
+        let mut subject = self.subject(options, "to_protobuf")?;
+        let descriptor = descriptor.filter(|_| subject.as_ref().is_none_or(|subject| !subject.uses_latest));
+        let schema = match (descriptor, &mut subject) {
+            (Some(bytes), _) => Arc::new(protobuf::Schema::of_set(bytes).map_err(protobuf::schema_error)?),
+            (None, Some(subject)) => subject.pin_latest()?,
+            (None, None) => return Err(no_class(name)),
+        };
+
+        let message = protobuf::find_message(&schema, name)?;
+        let key = format!("{name} {:?} {:?} {}", descriptor.map(hash), subject.as_ref().map(Subject::key), values);
+        let writer = ToProtobuf::new(schema, message, values, subject, descriptor, key)?;
+        Ok((Arc::new(writer), DataType::BinaryView))
+    }
+
+    pub(super) fn json_reader(
+        &mut self,
+        text: &str,
+        options: &Options,
+        times: TimeSettings,
+        corrupt_record_column: Option<&str>,
+    ) -> Result<Bound, SparkError> {
+        let registry = self
+            .registry(options)?
+            .ok_or_else(|| SparkError::illegal_argument("the option `schema.registry.url` is empty"))?;
+        let schema = match option(options, "subject") {
+            _ if !text.is_empty() => andiron_plan::types::schema_from_text(text)?,
+            Some(subject) => {
+                let (_, latest) = registry.latest::<DataSchema>(subject)?;
+                json_schema::spark_type(&latest.shape().map_err(SparkError::illegal_argument)?)
+            }
+            None => {
+                return Err(SparkError::illegal_argument(
+                    "from_json with `schema.registry.url` needs a schema or the option `schema.registry.subject`",
+                ));
+            }
+        };
+
+        let mut read = JsonReadOptions::parse(options, times)?;
+        if let Some(name) = corrupt_record_column.filter(|_| options.get("columnNameOfCorruptRecord").is_none()) {
+            name.clone_into(&mut read.corrupt_record_column);
+        }
+        let (mode, json) = (read.mode, JsonReader::new(&schema, read)?);
+        let (returns, key) = (json.arrow_type()?, format!("{} {json:?}", registry.key()));
+        Ok((Arc::new(json_schema::Reader { json, mode, registry, key }), returns))
+    }
+
+    pub(super) fn json_framer(&mut self, options: &Options, values: &DataType) -> Result<Bound, SparkError> {
+        let subject =
+            self.subject(options, "to_json")?.ok_or_else(|| SparkError::internal("to_json without a registry"))?;
+        let framer = json_schema::Framer::new(subject, &types::from_arrow_type(values)?, options)?;
+        Ok((Arc::new(framer), DataType::BinaryView))
+    }
+}
+
+fn hash(bytes: &[u8]) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    bytes.hash(&mut hasher);
+    hasher.finish()
+}
+
+/// Without a descriptor Spark looks for a Java class of the name.
+fn no_class(name: &str) -> SparkError {
+    SparkError::analysis(
+        "CANNOT_LOAD_PROTOBUF_CLASS",
+        "42K03",
+        format!(
+            "Could not load Protobuf class with name {name}. There are no Java classes here: give a descriptor file, or the options `schema.registry.url` and `schema.registry.subject`."
+        ),
+    )
+    .with("protobufClassName", name)
+}
