@@ -30,7 +30,8 @@ pub struct QueryMemory {
 }
 
 impl QueryMemory {
-    /// Limits queries to `bytes`, by default half the process's memory limit. Beyond that, operators spill to `folders`.
+    /// Limits queries to `bytes`, by default half the process's memory limit. Beyond that, operators spill to
+    /// `folders`.
     pub fn new(bytes: Option<usize>, folders: &[PathBuf]) -> Self {
         let bytes = bytes.unwrap_or_else(|| usize::try_from(process_memory_bytes() / 2).unwrap_or(usize::MAX));
         Self { bytes, pool: Arc::new(SharedPool::new(bytes)), spills: Arc::new(SpillFolders::new(folders)) }
@@ -41,11 +42,12 @@ impl QueryMemory {
         self.bytes
     }
 
-    /// Creates a session's `RuntimeEnv`, which shares the memory pool and spill directories but has its own object stores.
+    /// Creates a session's `RuntimeEnv`, which shares the memory pool and spill directories but has its own object
+    /// stores.
     pub fn runtime(&self) -> DataFusionResult<Arc<RuntimeEnv>> {
         let bytes = self.bytes();
-        // A merge buffers four batches per spill file. Limit the fan-in, or it would take the whole pool and starve other
-        // operators.
+        // A merge buffers four batches per spill file. Limit the fan-in, or it would take the whole pool and starve
+        // other operators.
         let files = (bytes / 4 / (4 * sort_batch_bytes(bytes))).clamp(SORT_MERGE_FILES.0, SORT_MERGE_FILES.1);
         let disk = DiskManagerBuilder::default()
             .with_temp_file_factory(Arc::clone(&self.spills) as _)

@@ -1,8 +1,8 @@
 //! DataFusion's optimizer, restricted so that it keeps the meaning of a query and the size of its plan.
 //!
-//! DataFusion assumes that any expression may be evaluated for any row, and any number of times. Here that holds only for
-//! pure expressions (see [`Effects`]). The others see no row that an earlier filter or condition has removed, and are not
-//! copied unless they are deterministic and small.
+//! DataFusion assumes that any expression may be evaluated for any row, and any number of times. Here that holds only
+//! for pure expressions (see [`Effects`]). The others see no row that an earlier filter or condition has removed, and
+//! are not copied unless they are deterministic and small.
 
 mod filters;
 mod lowering;

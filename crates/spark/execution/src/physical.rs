@@ -1,5 +1,5 @@
-//! What Spark promises of a running query and DataFusion does not: the order of rows, and an end within the memory there is. Operators
-//! of our own take the place of DataFusion's after it has planned.
+//! What Spark promises of a running query and DataFusion does not: the order of rows, and an end within the memory
+//! there is. Operators of our own take the place of DataFusion's after it has planned.
 
 mod batch_size;
 mod coalesce;

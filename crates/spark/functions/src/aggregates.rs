@@ -1,5 +1,5 @@
-//! Accumulators for the aggregate functions that DataFusion lacks or computes differently from Spark. The table of all aggregate
-//! functions is in `resolve::aggregates`.
+//! Accumulators for the aggregate functions that DataFusion lacks or computes differently from Spark. The table of all
+//! aggregate functions is in `resolve::aggregates`.
 
 pub mod collect;
 mod distinct;

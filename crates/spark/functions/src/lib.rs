@@ -1,4 +1,5 @@
-//! Spark's scalar, aggregate and Python functions over Arrow arrays. The resolver chooses them and checks their arguments.
+//! Spark's scalar, aggregate and Python functions over Arrow arrays. The resolver chooses them and checks their
+//! arguments.
 
 pub mod aggregates;
 pub mod call_codec;

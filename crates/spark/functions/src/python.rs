@@ -1,6 +1,6 @@
-//! The user's Python. A foreachBatch query has a worker process of its own, spoken to over a socket as PySpark's own workers
-//! are; functions of columns share some. They are pickled by the client's Python, so the workers should be the same minor
-//! version: `PYSPARK_PYTHON`, else `python3`.
+//! The user's Python. A foreachBatch query has a worker process of its own, spoken to over a socket as PySpark's own
+//! workers are; functions of columns share some. They are pickled by the client's Python, so the workers should be the
+//! same minor version: `PYSPARK_PYTHON`, else `python3`.
 
 mod scalar;
 mod user_code;

@@ -1,5 +1,6 @@
-//! Limits the size of one function's result for one batch. A failed allocation would end the process, so functions whose result
-//! can be much larger than their arguments check its size first. DataFusion gives functions no context, so the limit is the thread's.
+//! Limits the size of one function's result for one batch. A failed allocation would end the process, so functions
+//! whose result can be much larger than their arguments check its size first. DataFusion gives functions no context, so
+//! the limit is the thread's.
 
 use std::cell::Cell;
 

@@ -47,8 +47,8 @@ impl ColumnIds {
     /// Makes a relation that was resolved by itself, such as the view of a DataFrame, a part of this plan.
     ///
     /// Its columns keep their ids, and later columns get higher ones. Earlier columns may have the same ids, as in a
-    /// self-join: joins, set operations and subqueries rename columns before they meet. Its scans get new names, because
-    /// DataFusion compares scans by name and evaluates equal subqueries once.
+    /// self-join: joins, set operations and subqueries rename columns before they meet. Its scans get new names,
+    /// because DataFusion compares scans by name and evaluates equal subqueries once.
     pub(crate) fn import(&self, rows: Resolved) -> Result<Resolved, SparkError> {
         let mut tables = HashMap::new();
         let plan = rows.plan.transform_up_with_subqueries(|node| {

@@ -9,9 +9,9 @@ use parking_lot::Mutex;
 
 use crate::workarounds::names;
 
-/// Operators that can spill take what they like while there is plenty. When less than half is left, one that holds more than an equal
-/// share is refused, and spills; the last three eighths are left to what cannot spill, above all to the merges that spilling needs: they
-/// hold the sort keys of all batches once more.
+/// Operators that can spill take what they like while there is plenty. When less than half is left, one that holds more
+/// than an equal share is refused, and spills; the last three eighths are left to what cannot spill, above all to the
+/// merges that spilling needs: they hold the sort keys of all batches once more.
 #[derive(Debug)]
 pub(super) struct SharedPool {
     bytes: usize,
@@ -21,13 +21,15 @@ pub(super) struct SharedPool {
 #[derive(Debug, Default)]
 struct State {
     used: usize,
-    /// The part of `used` that the merges of sorts hold. It counts half: they reserve each batch for its rows and again for its cursor.
+    /// The part of `used` that the merges of sorts hold. It counts half: they reserve each batch for its rows and again
+    /// for its cursor.
     merging: usize,
     /// What each operator that can spill holds, if it holds anything.
     spillable: HashMap<usize, usize>,
 }
 
-/// Whether this is one of the two consumers of DataFusion's sort: its buffer, which can spill, or its merge, which cannot.
+/// Whether this is one of the two consumers of DataFusion's sort: its buffer, which can spill, or its merge, which
+/// cannot.
 fn is_sort(consumer: &MemoryConsumer) -> bool {
     consumer.name().starts_with(names::SORT_CONSUMER_PREFIX)
 }
@@ -66,8 +68,9 @@ impl SharedPool {
     fn available(&self, state: &State, consumer: &MemoryConsumer, additional: usize) -> usize {
         let free = self.bytes.saturating_sub(state.used.saturating_sub(state.merging / 2));
         let held = state.spillable.get(&consumer.id()).copied().unwrap_or(0);
-        // One that holds nothing has nothing to spill: it would fail. A sort that asks for much at once is spilling a merged batch,
-        // whose string views count the buffers of all its inputs; if it is refused, it writes the batch at once.
+        // One that holds nothing has nothing to spill: it would fail. A sort that asks for much at once is spilling a
+        // merged batch, whose string views count the buffers of all its inputs; if it is refused, it writes the batch
+        // at once.
         let is_merged_batch = is_sort(consumer) && additional > self.bytes / 16;
         if !consumer.can_spill() || (held == 0 && !is_merged_batch) {
             return free;

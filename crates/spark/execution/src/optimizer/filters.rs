@@ -197,7 +197,8 @@ impl PushDownFilters {
             }
         }
 
-        // DataFusion places the pure conditions again, and infers more for the other side. The copies are dropped below.
+        // DataFusion places the pure conditions again, and infers more for the other side. The copies are dropped
+        // below.
         [join.left, join.right] = sides.inputs;
         join.filter = conjunction(pure_own);
         let (mut kept, plan) = conditions_of(self.0.rewrite(under(LogicalPlan::Join(join), pure_above), config)?.data);

@@ -38,7 +38,8 @@ pub fn lowered(plan: LogicalPlan) -> Result<LogicalPlan> {
     plan.transform_up_with_subqueries(lower).data()
 }
 
-/// A column of a projection or the key of a join. The physical rules substitute these into filters unless they are compiled.
+/// A column of a projection or the key of a join. The physical rules substitute these into filters unless they are
+/// compiled.
 fn output(expr: Expr, schema: &DFSchema) -> Result<Expr> {
     if let Expr::Alias(_) = expr {
         return expr.map_children(|inner| output(inner, schema).map(Transformed::yes)).data();

@@ -13,9 +13,9 @@ use super::filters::filtered;
 use super::{Rule, projection_effects};
 use crate::limits::MERGED_EXPRESSION_DEPTH_MAX;
 
-/// DataFusion's rule, which prunes columns and merges projections. While it runs, `WHERE true` separates those that must
-/// not be merged: a random function could end up in a branch of CASE or keep filters from the other columns, and the
-/// time to plan an expression grows with the cube of its depth.
+/// DataFusion's rule, which prunes columns and merges projections. While it runs, `WHERE true` separates those that
+/// must not be merged: a random function could end up in a branch of CASE or keep filters from the other columns, and
+/// the time to plan an expression grows with the cube of its depth.
 #[derive(Debug)]
 pub(super) struct OptimizeProjections(pub(super) Rule);
 

@@ -1,4 +1,5 @@
-//! Bounds batches by bytes. DataFusion's operators know only a number of rows, which is too large for records of a megabyte.
+//! Bounds batches by bytes. DataFusion's operators know only a number of rows, which is too large for records of a
+//! megabyte.
 //!
 //! | operator | how it is bounded |
 //! | --- | --- |

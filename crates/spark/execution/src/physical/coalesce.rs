@@ -1,5 +1,5 @@
-//! Merges small batches up to a number of rows or bytes, and counts them in the memory pool. DataFusion's operators gather 8,192
-//! rows of any size outside the pool.
+//! Merges small batches up to a number of rows or bytes, and counts them in the memory pool. DataFusion's operators
+//! gather 8,192 rows of any size outside the pool.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! Concatenates partitions in order, for client results, limits, `first` and Spark's `coalesce`. DataFusion's own operator
-//! interleaves batches in arrival order.
+//! Concatenates partitions in order, for client results, limits, `first` and Spark's `coalesce`. DataFusion's own
+//! operator interleaves batches in arrival order.
 
 use std::fmt;
 use std::sync::Arc;
@@ -20,8 +20,8 @@ use tokio::sync::Semaphore;
 
 use crate::limits::{CONCATENATE_AHEAD_BATCHES, CONCATENATE_AHEAD_BYTES};
 
-/// Concatenates adjacent partitions down to a target count. All inputs run concurrently, each prefetching up to its share of
-/// [`CONCATENATE_AHEAD_BYTES`].
+/// Concatenates adjacent partitions down to a target count. All inputs run concurrently, each prefetching up to its
+/// share of [`CONCATENATE_AHEAD_BYTES`].
 #[derive(Debug)]
 pub struct ConcatenateExec {
     input: Arc<dyn ExecutionPlan>,

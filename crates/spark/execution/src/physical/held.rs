@@ -1,4 +1,5 @@
-//! Memory accounting for operators that buffer their entire input. DataFusion's `WindowAggExec` reserves no memory for it.
+//! Memory accounting for operators that buffer their entire input. DataFusion's `WindowAggExec` reserves no memory for
+//! it.
 
 use std::fmt;
 use std::sync::Arc;

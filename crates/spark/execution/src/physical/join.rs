@@ -1,5 +1,5 @@
-//! A grace hash join. DataFusion's hash join always keeps the whole build side in memory. If it does not fit, this operator
-//! hash-partitions both sides into spill files and joins one pair of partitions at a time.
+//! A grace hash join. DataFusion's hash join always keeps the whole build side in memory. If it does not fit, this
+//! operator hash-partitions both sides into spill files and joins one pair of partitions at a time.
 
 use std::fmt;
 use std::sync::Arc;
@@ -95,7 +95,8 @@ impl ExecutionPlan for SpillingJoinExec {
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> DataFusionResult<SendableRecordBatchStream> {
         let left = self.join.left.execute(partition, Arc::clone(&context))?;
         let right = self.join.right.execute(partition, Arc::clone(&context))?;
-        // This operator reserves memory for the wrapped join, which gets an unbounded pool so that it cannot fail midway.
+        // This operator reserves memory for the wrapped join, which gets an unbounded pool so that it cannot fail
+        // midway.
         let unbounded = TaskContext::default().with_session_config(context.session_config().clone());
         let work = Arc::new(Work {
             join: self.join.builder().reset_state().build()?,
@@ -263,8 +264,8 @@ impl Work {
         finished.collect()
     }
 
-    /// Fallback for a skewed key whose rows exceed memory: joins each chunk of the build side with the whole probe side. Valid
-    /// only for join types that do not track whether a probe row was matched.
+    /// Fallback for a skewed key whose rows exceed memory: joins each chunk of the build side with the whole probe
+    /// side. Valid only for join types that do not track whether a probe row was matched.
     fn in_pieces(self: Arc<Self>, first: Build, right: Side) -> DataFusionResult<Rows> {
         use JoinType::{Inner, Left, LeftAnti, LeftMark, LeftSemi};
         let Side::File(right) = right else {

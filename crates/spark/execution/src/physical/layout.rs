@@ -1,4 +1,5 @@
-//! Plan nodes for explicit partition operations that DataFusion lacks: `coalesce`, `repartition(1)` and `sortWithinPartitions`.
+//! Plan nodes for explicit partition operations that DataFusion lacks: `coalesce`, `repartition(1)` and
+//! `sortWithinPartitions`.
 
 use std::cmp::Ordering;
 use std::collections::HashSet;

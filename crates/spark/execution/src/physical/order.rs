@@ -1,6 +1,7 @@
-//! The order of rows. Spark reads one task per partition of a topic, keeps a partition's order through every narrow operation and
-//! takes partitions one after another; `union`, `coalesce`, `limit`, `first` and a write after `orderBy` depend on it. DataFusion
-//! treats rows as a set unless the plan sorts them, so two rules around its own put the order back.
+//! The order of rows. Spark reads one task per partition of a topic, keeps a partition's order through every narrow
+//! operation and takes partitions one after another; `union`, `coalesce`, `limit`, `first` and a write after `orderBy`
+//! depend on it. DataFusion treats rows as a set unless the plan sorts them, so two rules around its own put the order
+//! back.
 
 use std::sync::Arc;
 
@@ -64,8 +65,8 @@ pub(super) fn with_children(plan: Plan, change: impl Fn(Plan) -> DataFusionResul
     if children.is_empty() { Ok(plan) } else { replace_children_if_necessary(plan, children) }
 }
 
-/// Keeps DataFusion from dropping an `orderBy` whose order some operator above it needs without saying so. It drops the others, as
-/// Spark's `EliminateSorts` does.
+/// Keeps DataFusion from dropping an `orderBy` whose order some operator above it needs without saying so. It drops the
+/// others, as Spark's `EliminateSorts` does.
 #[derive(Debug)]
 pub(super) struct KeepSorts;
 
@@ -111,8 +112,8 @@ impl PhysicalOptimizerRule for KeepSorts {
     }
 }
 
-/// Takes out what mixes the rows of a partition, and joins partitions in their order, wherever the result shows it. Work on few
-/// partitions is spread over the cores by batches instead.
+/// Takes out what mixes the rows of a partition, and joins partitions in their order, wherever the result shows it.
+/// Work on few partitions is spread over the cores by batches instead.
 #[derive(Debug)]
 pub(super) struct KeepOrder;
 
@@ -163,8 +164,8 @@ impl KeepOrder {
     }
 }
 
-/// Files that are read at the same time and joined, read by one task instead. A Delta table with deletion vectors takes its files
-/// in no other form.
+/// Files that are read at the same time and joined, read by one task instead. A Delta table with deletion vectors takes
+/// its files in no other form.
 fn one_after_another(plan: &Plan) -> Option<Plan> {
     let joined = plan.downcast_ref::<CoalescePartitionsExec>().filter(|joined| joined.fetch().is_none())?;
     let source = joined.input().downcast_ref::<DataSourceExec>()?;

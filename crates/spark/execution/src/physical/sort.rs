@@ -1,4 +1,5 @@
-//! Sorts of many rows. DataFusion sorts the batches as they come and merges them; merging costs less when they are larger and fewer.
+//! Sorts of many rows. DataFusion sorts the batches as they come and merges them; merging costs less when they are
+//! larger and fewer.
 
 use std::fmt;
 use std::sync::Arc;
@@ -111,7 +112,8 @@ pub(super) fn sorted(
         Ok::<SendableRecordBatchStream, DataFusionError>(sorted)
     };
     let sorted = futures::stream::once(result).try_flatten();
-    // The texts of a merged batch lie in the buffers of all batches that were merged: keeping it would keep them all in memory.
+    // The texts of a merged batch lie in the buffers of all batches that were merged: keeping it would keep them all in
+    // memory.
     let compacted = sorted.and_then(|batch| std::future::ready(compact(&batch).map_err(DataFusionError::from)));
     let usual = compacted.map_ok(|batch| {
         let starts = (0..batch.num_rows()).step_by(BATCH_ROWS);

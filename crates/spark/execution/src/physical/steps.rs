@@ -1,5 +1,6 @@
-//! Runs a chain of projections and filters: in smaller slices where a function's result would be too large, and on several cores
-//! where there are few partitions. Rows keep their order; DataFusion's round-robin repartitioning would reorder a topic's records.
+//! Runs a chain of projections and filters: in smaller slices where a function's result would be too large, and on
+//! several cores where there are few partitions. Rows keep their order; DataFusion's round-robin repartitioning would
+//! reorder a topic's records.
 
 use std::fmt;
 use std::sync::Arc;
@@ -122,7 +123,8 @@ impl Iterator for Evaluation {
     }
 }
 
-/// Runs one projection or filter whose functions have state, which evaluating a batch again in slices would advance twice.
+/// Runs one projection or filter whose functions have state, which evaluating a batch again in slices would advance
+/// twice.
 pub(crate) fn execute_unsliced(
     plan: &dyn ExecutionPlan,
     partition: usize,

@@ -1,5 +1,5 @@
-//! DataFusion takes a column that is constant below an outer join for constant above it, although the join adds nulls. It would
-//! then drop the column from the keys of sorts and windows.
+//! DataFusion takes a column that is constant below an outer join for constant above it, although the join adds nulls.
+//! It would then drop the column from the keys of sorts and windows.
 
 use std::fmt;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! Aggregates of doubles with a state of fixed size. Values are added one by one with the online formulas of Welford and Pébay, as
-//! in Spark, so that the results agree to the last digit.
+//! Aggregates of doubles with a state of fixed size. Values are added one by one with the online formulas of Welford
+//! and Pébay, as in Spark, so that the results agree to the last digit.
 
 use std::fmt::Debug;
 use std::hash::{Hash, Hasher};

@@ -1,5 +1,5 @@
-//! Aggregates over sliding frames, computed again for each frame as in Spark. Subtracting from a sum of doubles would leave
-//! rounding errors behind, and most functions cannot remove a value.
+//! Aggregates over sliding frames, computed again for each frame as in Spark. Subtracting from a sum of doubles would
+//! leave rounding errors behind, and most functions cannot remove a value.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! Functions of `udf` and `pandas_udf` over columns: a worker process takes Arrow and gives Arrow. Workers are kept for a while
-//! and used again, each by one partition at a time.
+//! Functions of `udf` and `pandas_udf` over columns: a worker process takes Arrow and gives Arrow. Workers are kept for
+//! a while and used again, each by one partition at a time.
 
 use std::collections::HashSet;
 use std::ffi::OsString;
@@ -396,7 +396,8 @@ mod tests {
 
     use super::*;
 
-    /// Speaks as our worker does, in a Python that needs no packages: the "function" says what becomes of the arguments.
+    /// Speaks as our worker does, in a Python that needs no packages: the "function" says what becomes of the
+    /// arguments.
     const STAND_IN: &str = r#"
 import json, struct, sys
 requests, answers = sys.stdin.buffer, sys.stdout.buffer

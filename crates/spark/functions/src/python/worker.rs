@@ -16,8 +16,8 @@ use super::wire::{Answer, answer, put_bytes, put_text, text};
 use crate::limits::{WORKER_START_SECONDS_MAX, WORKER_STDERR_BYTES_MAX};
 use crate::{Exception, SparkError};
 
-/// Runs PySpark's worker without the lines that it prints for itself; what the user's function prints is kept. An exception
-/// that ends it is told after a NUL: it becomes the query's error and is reported as such.
+/// Runs PySpark's worker without the lines that it prints for itself; what the user's function prints is kept. An
+/// exception that ends it is told after a NUL: it becomes the query's error and is reported as such.
 const LAUNCH: &str = "import runpy, sys, traceback
 sys.excepthook = lambda *error: sys.stderr.write('\\0' + ''.join(traceback.format_exception(*error)))
 module = 'pyspark.sql.connect.streaming.worker.foreach_batch_worker'

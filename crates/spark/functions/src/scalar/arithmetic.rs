@@ -1,5 +1,5 @@
-//! Arithmetic with Spark's results: a zero divisor gives null, decimals are rounded to the type that the operands' types make, and
-//! what does not fit is an error, null or wrapped around, as the session's mode has it.
+//! Arithmetic with Spark's results: a zero divisor gives null, decimals are rounded to the type that the operands'
+//! types make, and what does not fit is an error, null or wrapped around, as the session's mode has it.
 
 use std::sync::Arc;
 

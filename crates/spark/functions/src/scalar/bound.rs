@@ -17,8 +17,8 @@ use crate::python::{PythonFunction, PythonSpec, UserCode};
 use crate::registry::RegistryClients;
 use crate::{Options, SparkError};
 
-/// The constant arguments of a call, from which its kernel is made. `values` is the type that is written. The options may
-/// hold the credentials of a registry.
+/// The constant arguments of a call, from which its kernel is made. `values` is the type that is written. The options
+/// may hold the credentials of a registry.
 #[derive(Clone, Serialize, Deserialize)]
 pub enum KernelSpec {
     FromAvro {

@@ -1,4 +1,5 @@
-//! Functions of dates and timestamps. Timestamps are instants; what is asked of them is what the clocks of the session's zone show.
+//! Functions of dates and timestamps. Timestamps are instants; what is asked of them is what the clocks of the
+//! session's zone show.
 
 use std::sync::Arc;
 

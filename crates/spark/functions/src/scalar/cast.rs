@@ -1,4 +1,5 @@
-//! Spark's casts. Outside ANSI mode a value that cannot be cast is null and numbers wrap around; in ANSI mode both are errors.
+//! Spark's casts. Outside ANSI mode a value that cannot be cast is null and numbers wrap around; in ANSI mode both are
+//! errors.
 
 use std::sync::Arc;
 

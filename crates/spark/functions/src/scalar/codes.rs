@@ -75,7 +75,8 @@ fn bin(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     })
 }
 
-/// From one base to another. Digits end at the first one that the base does not have; a negative target base keeps the sign.
+/// From one base to another. Digits end at the first one that the base does not have; a negative target base keeps the
+/// sign.
 fn conv(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (values, from, to) = (text(&args[0])?, numbers::<Int32Type>(&args[1])?, numbers::<Int32Type>(&args[2])?);
     each_text(args, |row, out| {

@@ -1,9 +1,9 @@
 //! Expressions that evaluate their parts only for the rows that need them, as Spark does: AND, OR, CASE, `coalesce`.
 //!
-//! DataFusion evaluates all arguments of a function for all rows, and mostly both sides of AND and OR. After the logical
-//! optimizer, such an expression therefore becomes one function whose arguments are the columns that it reads and which
-//! holds its parts as physical expressions. DataFusion's physical rules cannot take it apart. It is declared volatile
-//! unless it is pure, which keeps these rules from moving or copying it.
+//! DataFusion evaluates all arguments of a function for all rows, and mostly both sides of AND and OR. After the
+//! logical optimizer, such an expression therefore becomes one function whose arguments are the columns that it reads
+//! and which holds its parts as physical expressions. DataFusion's physical rules cannot take it apart. It is declared
+//! volatile unless it is pure, which keeps these rules from moving or copying it.
 
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;

@@ -59,8 +59,8 @@ pub fn sorted_values(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     })
 }
 
-/// The first fields of structs, sorted by the other fields. The further arguments are DISTINCT, and for each sort key whether it
-/// descends and whether nulls come first.
+/// The first fields of structs, sorted by the other fields. The further arguments are DISTINCT, and for each sort key
+/// whether it descends and whether nulls come first.
 pub fn in_order(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let lists = list(&args[0])?;
     let (values, order) = lists.values().as_struct().columns().split_at(1);
@@ -100,8 +100,8 @@ pub fn joined(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     Ok(compute::cast(&joined, call.returns)?)
 }
 
-/// Exact percentiles of structs of a value and its frequency. The further arguments are the list of percentages, and whether the
-/// order descends.
+/// Exact percentiles of structs of a value and its frequency. The further arguments are the list of percentages, and
+/// whether the order descends.
 pub fn percentiles(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (lists, percentages, descends) = (list(&args[0])?, list(&args[1])?, is_set(&args[2]));
     let pairs = lists.values().as_struct();
@@ -258,8 +258,8 @@ pub fn vectors(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     out.finish(Arc::new(Float32Array::from(all)), call.returns)
 }
 
-/// A decimal sum, divided by a count if one follows, in the type of the result: a decimal, a BIGINT or an interval. What does not
-/// fit is null for `try_sum` and `try_avg`, and for numbers outside ANSI mode.
+/// A decimal sum, divided by a count if one follows, in the type of the result: a decimal, a BIGINT or an interval.
+/// What does not fit is null for `try_sum` and `try_avg`, and for numbers outside ANSI mode.
 pub fn narrowed(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let scale_of = |data_type: &DataType| match data_type {
         DataType::Decimal128(_, scale) | DataType::Decimal256(_, scale) => *scale,

@@ -1,5 +1,5 @@
-//! Spark's hashes of values, `hash` and `xxhash64`: Murmur3 and xxHash with 42 to begin with, where each value's hash is the seed
-//! of the next. Nulls leave the seed as it is.
+//! Spark's hashes of values, `hash` and `xxhash64`: Murmur3 and xxHash with 42 to begin with, where each value's hash
+//! is the seed of the next. Nulls leave the seed as it is.
 
 use std::sync::Arc;
 

@@ -1,5 +1,6 @@
-//! Functions that take a function: `transform`, `filter`, `aggregate` and the like. The function's body is an expression over the
-//! columns it names and its own variables; it is evaluated over all elements of a batch at once, each beside its row's columns.
+//! Functions that take a function: `transform`, `filter`, `aggregate` and the like. The function's body is an
+//! expression over the columns it names and its own variables; it is evaluated over all elements of a batch at once,
+//! each beside its row's columns.
 
 use std::sync::Arc;
 
@@ -90,7 +91,8 @@ impl Compiled {
     }
 }
 
-/// One call: the functions' bodies and the arguments, of which the columns that the functions use come last, function by function.
+/// One call: the functions' bodies and the arguments, of which the columns that the functions use come last, function
+/// by function.
 pub struct Evaluation<'a> {
     pub kind: Kind,
     pub lambdas: &'a [Lambda],
@@ -283,7 +285,8 @@ impl Evaluation<'_> {
         out.finish(lambda.compile()?.run(variables, captured, &rows.into())?, self.returns)
     }
 
-    /// The comparisons that a merge sort asks for, all pairs of a row at once: rows are short where people sort by a function.
+    /// The comparisons that a merge sort asks for, all pairs of a row at once: rows are short where people sort by a
+    /// function.
     fn array_sort(&self, own: &[ArrayRef], captured: &[ArrayRef], lambda: &Lambda) -> ArrayResult {
         const ELEMENTS_MAX: usize = 2_000;
         let lists = list(&own[0])?;

@@ -1,4 +1,5 @@
-//! Functions of arrays. Elements are compared as Spark orders them: nulls are one value, so are both zeros, NaN is the greatest.
+//! Functions of arrays. Elements are compared as Spark orders them: nulls are one value, so are both zeros, NaN is the
+//! greatest.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -442,8 +443,8 @@ fn flatten(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     lists.finish(elements, call.returns)
 }
 
-/// `get` counts from 0, and so does `array[i]`, which in ANSI mode is an error outside the array; `element_at` counts from 1 or
-/// from the end.
+/// `get` counts from 0, and so does `array[i]`, which in ANSI mode is an error outside the array; `element_at` counts
+/// from 1 or from the end.
 pub fn get(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (lists, index) = (list(&args[0])?, numbers::<Int32Type>(&args[1])?);
     let from_one = call.name.ends_with("element_at");

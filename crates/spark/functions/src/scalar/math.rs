@@ -1,4 +1,5 @@
-//! Functions of numbers. Where Spark uses Java's StrictMath, the last digit is that of the same algorithms, which `libm` has.
+//! Functions of numbers. Where Spark uses Java's StrictMath, the last digit is that of the same algorithms, which
+//! `libm` has.
 
 use std::sync::Arc;
 

@@ -1,5 +1,6 @@
-//! `from_json`, `from_avro` and `from_protobuf` read only the fields that the query uses. Column pruning stops at the struct that it yields; this rule goes into
-//! it. All expressions of the plan that name a column count as its uses; where two columns have one name, more fields are read.
+//! `from_json`, `from_avro` and `from_protobuf` read only the fields that the query uses. Column pruning stops at the
+//! struct that it yields; this rule goes into it. All expressions of the plan that name a column count as its uses;
+//! where two columns have one name, more fields are read.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -54,8 +55,8 @@ impl OptimizerRule for PruneJsonFields {
             }
         }
         plan.apply_with_subqueries(|node| {
-            // Nodes that pass all their input on by position would see the narrower struct too, which is no harm; but those that
-            // compare or store whole rows must have the columns as they are.
+            // Nodes that pass all their input on by position would see the narrower struct too, which is no harm; but
+            // those that compare or store whole rows must have the columns as they are.
             if matches!(
                 node,
                 LogicalPlan::Union(_)

@@ -1,5 +1,5 @@
-//! The functions of regular expressions, and SQL's LIKE. Patterns are those of `java.util.regex`: `syntax` parses them, and
-//! `matcher` runs them as an automaton where that gives Java's matches, and otherwise by backtracking.
+//! The functions of regular expressions, and SQL's LIKE. Patterns are those of `java.util.regex`: `syntax` parses them,
+//! and `matcher` runs them as an automaton where that gives Java's matches, and otherwise by backtracking.
 
 mod automaton;
 mod backtrack;
@@ -172,7 +172,8 @@ fn split(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     })
 }
 
-/// Appends what a replacement says for a match: `$1` and `${name}` are groups, a backslash takes the next character as it is.
+/// Appends what a replacement says for a match: `$1` and `${name}` are groups, a backslash takes the next character as
+/// it is.
 fn expand(replacement: &str, found: &Match<'_>, out: &mut String) -> Result<(), SparkError> {
     let no_group = |group: &str| SparkError::plain(Exception::Runtime, format!("No group {group}"));
     let mut chars = replacement.chars().peekable();

@@ -190,8 +190,8 @@ fn right(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     })
 }
 
-/// First and last place, counted from 0, of SQL's position and length within so many characters: a position counts from 1, a
-/// negative one from the end, and what lies before the beginning takes its part of the length.
+/// First and last place, counted from 0, of SQL's position and length within so many characters: a position counts from
+/// 1, a negative one from the end, and what lies before the beginning takes its part of the length.
 pub(crate) fn bounds(characters: usize, position: i32, length: Option<i32>) -> (usize, usize) {
     let characters = i64::try_from(characters).unwrap_or(i64::MAX);
     let start = match position {

@@ -1,5 +1,5 @@
-//! Our own functions as DataFusion knows functions. The resolver makes one instance for each call, with the types of that call
-//! already in it, so that nothing has to be coerced or looked up afterwards.
+//! Our scalar functions as DataFusion UDFs. The resolver makes one for each call, with the types of that call, so
+//! nothing is coerced or looked up afterwards.
 
 use std::borrow::Cow;
 use std::hash::{Hash, Hasher};
@@ -74,7 +74,8 @@ impl PartialEq for SparkFunction {
 
 impl Eq for SparkFunction {}
 
-// DataFusion takes two calls for a common subexpression if their names and hashes are equal, so the hash must cover all that `eq` does.
+// DataFusion takes two calls for a common subexpression if their names and hashes are equal, so the hash must cover all
+// that `eq` does.
 impl Hash for SparkFunction {
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.name.hash(state);

@@ -218,7 +218,8 @@ impl<'a> Search<'a> {
         Some(end)
     }
 
-    /// Undoes everything up to the last choice above `base`, and returns the instruction and position of its alternative.
+    /// Undoes everything up to the last choice above `base`, and returns the instruction and position of its
+    /// alternative.
     fn backtrack(&mut self, base: usize) -> Option<(usize, usize)> {
         while self.scratch.stack.len() > base {
             match self.scratch.stack.pop()? {

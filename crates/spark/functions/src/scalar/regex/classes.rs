@@ -1,4 +1,5 @@
-//! The named classes of characters of `java.util.regex`. The tables define them in the syntax of the crate `regex-syntax`.
+//! The named classes of characters of `java.util.regex`. The tables define them in the syntax of the crate
+//! `regex-syntax`.
 
 use regex_syntax::hir::{Class, ClassUnicode, ClassUnicodeRange, HirKind};
 

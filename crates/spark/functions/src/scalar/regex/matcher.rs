@@ -75,8 +75,9 @@ impl Regex {
         }
     }
 
-    /// Visits the matches as Java's `Matcher.find` meets them: an empty one may follow a match at once, and the next search
-    /// then begins a character later. `visit` returns whether to go on. Groups are left empty unless they are asked for.
+    /// Visits the matches as Java's `Matcher.find` meets them: an empty one may follow a match at once, and the next
+    /// search then begins a character later. `visit` returns whether to go on. Groups are left empty unless they are
+    /// asked for.
     pub(super) fn each_match(
         &mut self,
         text: &str,
