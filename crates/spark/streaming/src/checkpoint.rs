@@ -5,7 +5,9 @@ use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
 
 use crate::limits::LOG_VERSION;
-use crate::machine::OffsetText;
+
+/// A source's offset as serialized in the checkpoint; `None` if it has no offset yet.
+pub type OffsetText = Option<String>;
 
 /// The offset log's placeholder for a source without an offset.
 const VOID_OFFSET: &str = "-";

@@ -4,11 +4,11 @@
 //!
 //! Actions are numbered consecutively from 1, so that tests can inject a crash after any of them.
 
+pub use crate::checkpoint::OffsetText;
 use crate::recovery::Start;
 use crate::trigger::Trigger;
 
-/// A source's offset as serialized in the checkpoint; `None` if it has no offset yet.
-pub type OffsetText = Option<String>;
+
 
 /// The query settings that the state machine uses.
 #[derive(Clone, Debug)]

@@ -1,7 +1,6 @@
 //! Decides from a checkpoint's contents at which batch a query resumes.
 
-use crate::checkpoint::{CommitMetadata, OffsetSeq};
-use crate::machine::OffsetText;
+use crate::checkpoint::{CommitMetadata, OffsetSeq, OffsetText};
 
 /// The latest entries of a checkpoint's offset and commit logs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -8,7 +8,7 @@ use crate::proto::expression::{
 use super::{Lower, required, types::data_type_from_proto};
 use crate::{
     PlanError, proto,
-    spec::{DataType, Literal},
+    spec::{DataType, Literal, parse_decimal},
 };
 
 impl Lower<'_> {
@@ -135,51 +135,3 @@ fn first_type(elements: &[Literal]) -> DataType {
     elements.first().map_or(DataType::Null, Literal::data_type)
 }
 
-/// `-12.50` as a decimal of its own precision and scale, or of the given ones.
-pub(crate) fn parse_decimal(text: &str, precision_and_scale: Option<(i32, i32)>) -> Option<Literal> {
-    let (mantissa, exponent) = match text.split_once(['e', 'E']) {
-        Some((mantissa, exponent)) => (mantissa, exponent.parse::<i32>().ok()?),
-        None => (text, 0),
-    };
-    let (negative, digits) = match mantissa.as_bytes().first()? {
-        b'-' => (true, &mantissa[1..]),
-        b'+' => (false, &mantissa[1..]),
-        _ => (false, mantissa),
-    };
-    let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
-    if whole.is_empty() && fraction.is_empty() || !(whole.bytes().chain(fraction.bytes())).all(|b| b.is_ascii_digit()) {
-        return None;
-    }
-    let mut unscaled: i128 = 0;
-    for digit in whole.bytes().chain(fraction.bytes()) {
-        unscaled = unscaled.checked_mul(10)?.checked_add(i128::from(digit - b'0'))?;
-    }
-    let mut scale = i32::try_from(fraction.len()).ok()?.checked_sub(exponent)?;
-    while scale < 0 {
-        unscaled = unscaled.checked_mul(10)?;
-        scale += 1;
-    }
-    let precision = match precision_and_scale {
-        None => i32::try_from(unscaled.to_string().len()).ok()?.max(scale),
-        Some((precision, wanted)) => {
-            while scale < wanted {
-                unscaled = unscaled.checked_mul(10)?;
-                scale += 1;
-            }
-            while scale > wanted && unscaled % 10 == 0 {
-                unscaled /= 10;
-                scale -= 1;
-            }
-            if scale > wanted {
-                return None;
-            }
-            precision
-        }
-    };
-    let precision = u8::try_from(precision).ok().filter(|p| (1..=38).contains(p))?;
-    let scale = i8::try_from(scale).ok().filter(|s| *s <= 38)?;
-    if unscaled.to_string().len() > 38 {
-        return None;
-    }
-    Some(Literal::Decimal { unscaled: if negative { -unscaled } else { unscaled }, precision, scale })
-}

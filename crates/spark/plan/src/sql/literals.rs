@@ -2,8 +2,7 @@
 
 use crate::{
     PlanError,
-    connect::parse_decimal,
-    spec::{Expr, Literal},
+    spec::{Expr, Literal, parse_decimal},
 };
 
 pub(super) fn number(text: &str, is_long: bool) -> Result<Expr, PlanError> {

@@ -22,7 +22,6 @@ use crate::{
     spec::{Command, Expr, Options, Relation},
 };
 
-pub(crate) use literal::parse_decimal;
 pub use types::{data_type_from_proto, data_type_to_proto, schema_to_proto};
 
 pub use wire::decode;

@@ -13,6 +13,7 @@ pub use catalog::CatalogOperation;
 pub use command::*;
 pub use expression::*;
 pub use literal::Literal;
+pub(crate) use literal::parse_decimal;
 pub use relation::*;
 pub use statement::*;
 
