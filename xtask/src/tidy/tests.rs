@@ -2,6 +2,7 @@
 
 use super::dependencies::{self, Member};
 use super::files::{self, Source};
+use super::layers;
 use super::licences::{self, Package};
 
 fn uses(name: &str, used: &[&str]) -> Vec<String> {
@@ -83,5 +84,53 @@ fn a_licence_that_is_not_permissive_is_refused() {
         "(MIT OR Apache-2.0) AND Unicode-3.0",
     ] {
         assert!(licence(Some(fine)).is_empty(), "{fine}");
+    }
+}
+
+fn in_crate(files: &[(&str, &str)]) -> Vec<String> {
+    let source = |(file, text): &(&str, &str)| Source { path: format!("crates/spark/x/{file}"), text: (*text).into() };
+    layers::check(&files.iter().map(source).collect::<Vec<_>>())
+}
+
+#[test]
+fn a_spark_crate_over_the_limit_is_refused() {
+    let text = "\n".repeat(layers::CRATE_LINES_MAX);
+    assert!(in_crate(&[("src/a.rs", &text), ("src/a.py", "\n")]).is_empty());
+    assert_eq!(
+        in_crate(&[("src/a.rs", &text), ("tests/it/main.rs", "\n")]),
+        ["crate x has 13001 lines; 13000 is the limit, split it"]
+    );
+}
+
+/// Checks a crate in which `a` imports `b`, `b` imports `c`, and `file` has this text.
+fn below_two_modules(file: &str, text: &str) -> Vec<String> {
+    let root = "pub use a::{A, B as Renamed};";
+    in_crate(&[("src/lib.rs", root), ("src/a.rs", "use crate::b;"), ("src/b/mod.rs", "use super::c::C;"), (file, text)])
+}
+
+#[test]
+fn a_cycle_between_top_level_modules_is_refused() {
+    for (file, text) in [
+        ("src/c.rs", "use crate::a::A;"),
+        ("src/c.rs", "use crate::{\n    c::{self, C},\n    a::*,\n};"),
+        ("src/c.rs", "use crate::A;"),
+        ("src/c.rs", "use crate::{Renamed as Other};"),
+        ("src/c.rs", r#"fn f<'a>(x: &'a str) { g('"', '\'', "\\", "//", 'ä'); crate::a::f() }"#),
+        ("src/c/inner.rs", "use super::super::a::A;"),
+    ] {
+        assert_eq!(below_two_modules(file, text), ["crate x has a cycle between its modules: a -> b -> c -> a"], "{text}");
+    }
+}
+
+#[test]
+fn tests_comments_and_literals_make_no_cycle() {
+    for (file, text) in [
+        ("src/c.rs", "/// See [`crate::a`].\n/* crate::a */"),
+        ("src/c.rs", r##"const X: [&str; 2] = ["\" crate::a", r#"" crate::a"#];"##),
+        ("src/c.rs", "#[cfg(test)]\nmod tests {\n    use crate::a;\n}"),
+        ("src/c/tests.rs", "use crate::a;"),
+        ("src/c/inner.rs", "use super::a;"),
+    ] {
+        assert!(below_two_modules(file, text).is_empty(), "{text}");
     }
 }
