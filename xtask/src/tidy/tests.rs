@@ -118,7 +118,11 @@ fn a_cycle_between_top_level_modules_is_refused() {
         ("src/c.rs", r#"fn f<'a>(x: &'a str) { g('"', '\'', "\\", "//", 'ä'); crate::a::f() }"#),
         ("src/c/inner.rs", "use super::super::a::A;"),
     ] {
-        assert_eq!(below_two_modules(file, text), ["crate x has a cycle between its modules: a -> b -> c -> a"], "{text}");
+        assert_eq!(
+            below_two_modules(file, text),
+            ["crate x has a cycle between its modules: a -> b -> c -> a"],
+            "{text}"
+        );
     }
 }
 

@@ -1,21 +1,43 @@
 //! Commands that change something: views, writes, SQL statements. Streaming queries are the query driver's matter.
 
+pub(crate) mod catalog_command;
+pub(crate) mod table_command;
+
 use andiron_plan::spec::{
     Command, DropKind, Expr, Literal, MergeIntoTable, Relation, RelationNode, SaveMode, Statement, Write, WriteTarget,
     WriteV2, WriteV2Mode,
 };
 
+use self::table_command::Place;
 use crate::connector::{Capability, Replaced, SinkWrite, TableWrite};
-use crate::table_command::{self, Place};
-use crate::{CommandOutcome, Options, Resolved, Session, SparkError, catalog_command, databases, views};
+use crate::metastore::{databases, views};
+use crate::resolved::refuse_streaming;
+use crate::show::ExplainMode;
+use crate::{Options, ResolverSession, SparkError};
+
+/// What became of a command.
+#[derive(Debug)]
+pub enum CommandOutcome {
+    /// It is done and there is nothing to tell.
+    Done,
+    /// A SQL query: the relation is to be run when its rows are asked for.
+    Query(Box<Relation>),
+    /// A statement that yields rows, which are here.
+    Rows(Box<Relation>),
+    /// `checkpoint`: the rows are kept under this id.
+    Remembered {
+        /// For [`andiron_plan::spec::RelationNode::CachedRemoteRelation`].
+        relation_id: String,
+    },
+}
 
 /// Runs a command.
-pub(crate) async fn run(session: &Session, command: &Command) -> Result<CommandOutcome, SparkError> {
+pub(crate) async fn run(session: &ResolverSession, command: &Command) -> Result<CommandOutcome, SparkError> {
     match command {
         Command::Write(write) => save(session, write).await,
         Command::WriteV2(write) => save_v2(session, write).await,
         Command::CreateView { input, name, is_global, replace } => {
-            views::create_from_dataframe(session, input, name, *is_global, *replace).await.map(done)
+            crate::create_view::from_dataframe(session, input, name, *is_global, *replace).await.map(done)
         }
         Command::Sql(statement) => run_statement(session, statement).await,
         Command::RemoveCachedRemoteRelation { relation_id } => {
@@ -47,19 +69,7 @@ pub(crate) async fn run(session: &Session, command: &Command) -> Result<CommandO
     }
 }
 
-pub(crate) fn refuse_streaming(rows: &Resolved) -> Result<(), SparkError> {
-    if rows.is_streaming() {
-        return Err(SparkError::analysis(
-            "CALL_ON_STREAMING_DATASET_UNSUPPORTED",
-            "42KDE",
-            "The method `write` can not be called on streaming Dataset/DataFrame.",
-        )
-        .with("methodName", "`write`"));
-    }
-    Ok(())
-}
-
-async fn save(session: &Session, write: &Write) -> Result<CommandOutcome, SparkError> {
+async fn save(session: &ResolverSession, write: &Write) -> Result<CommandOutcome, SparkError> {
     if write.bucket_by.is_some() || !write.sort_columns.is_empty() {
         return Err(SparkError::unsupported("bucketBy and sortBy"));
     }
@@ -87,7 +97,7 @@ async fn save(session: &Session, write: &Write) -> Result<CommandOutcome, SparkE
     Ok(CommandOutcome::Done)
 }
 
-async fn save_v2(session: &Session, write: &WriteV2) -> Result<CommandOutcome, SparkError> {
+async fn save_v2(session: &ResolverSession, write: &WriteV2) -> Result<CommandOutcome, SparkError> {
     let (mode, mut options) = (&write.mode, write.options.clone());
     let known = match mode {
         WriteV2Mode::Create | WriteV2Mode::CreateOrReplace => None,
@@ -139,7 +149,7 @@ async fn save_v2(session: &Session, write: &WriteV2) -> Result<CommandOutcome, S
     }
 }
 
-async fn merge_into(session: &Session, merge: &MergeIntoTable) -> Result<CommandOutcome, SparkError> {
+async fn merge_into(session: &ResolverSession, merge: &MergeIntoTable) -> Result<CommandOutcome, SparkError> {
     let (format, changed) =
         table_command::changed(session, &merge.target, merge.target_alias.as_deref(), "MERGE").await?;
     let counts = format.merge(session, &changed, merge).await?;
@@ -155,7 +165,7 @@ fn counted(schema: &str, counts: Option<Vec<u64>>) -> Result<CommandOutcome, Spa
 
 /// Runs a statement for the catalog, which statements call in turn.
 pub(crate) fn boxed_statement<'a>(
-    session: &'a Session,
+    session: &'a ResolverSession,
     statement: &'a Statement,
 ) -> futures::future::BoxFuture<'a, Result<CommandOutcome, SparkError>> {
     Box::pin(run_statement(session, statement))
@@ -169,10 +179,10 @@ fn rows(relation: Relation) -> CommandOutcome {
     if relation.node == RelationNode::OneRow { CommandOutcome::Done } else { CommandOutcome::Rows(Box::new(relation)) }
 }
 
-async fn run_statement(session: &Session, statement: &Statement) -> Result<CommandOutcome, SparkError> {
+async fn run_statement(session: &ResolverSession, statement: &Statement) -> Result<CommandOutcome, SparkError> {
     match statement {
         Statement::Query(relation) => Ok(CommandOutcome::Query(relation.clone())),
-        Statement::CreateView { .. } => views::create(session, statement).await.map(done),
+        Statement::CreateView { .. } => crate::create_view::from_statement(session, statement).await.map(done),
         Statement::CreateTable(create) => table_command::create_table(session, create).await,
         Statement::Drop { kind: DropKind::View, name, if_exists, .. } => {
             views::drop(session, name, *if_exists).map(done)
@@ -199,8 +209,8 @@ async fn run_statement(session: &Session, statement: &Statement) -> Result<Comma
         }
         Statement::Use { name } => databases::set_current(session, name).map(done),
         Statement::Explain { query, extended } => {
-            let mode = if *extended { crate::ExplainMode::Extended } else { crate::ExplainMode::Simple };
-            let text = session.explain(query, mode).await?;
+            let mode = if *extended { ExplainMode::Extended } else { ExplainMode::Simple };
+            let text = crate::show::explain(session, query, mode).await?;
             catalog_command::rows("plan string", [vec![table_command::text(text)]]).map(rows)
         }
         Statement::Truncate { table } => table_command::truncate(session, table).await.map(done),

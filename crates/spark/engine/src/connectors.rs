@@ -1,9 +1,13 @@
 //! The list of connectors. Everything else finds them by name and calls them through [`crate::connector::Connector`].
 
+mod console;
+pub(crate) mod memory;
+
+use andiron_delta as delta;
+
 use crate::connector::Connectors;
 use crate::formats::files::{self, Files};
-use crate::formats::{delta, kafka, noop, rate};
-use crate::sink::{console, memory};
+use crate::formats::{kafka, noop, rate};
 
 pub(crate) const ALL: Connectors = Connectors::new(&[
     &console::Console,

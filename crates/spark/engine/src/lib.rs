@@ -1,43 +1,35 @@
-//! The engine: Spark's unresolved plans become DataFusion plans here and are run. It does not know how a plan reached it
-//! (protobuf or SQL text is `andiron-plan`'s matter) nor how records reach it (Kafka is asked through a small trait).
+//! The top layer of the engine: sessions, commands and streaming queries. It puts the resolver and the connectors
+//! together, and is the only layer that the server sees.
 
-mod bindings;
-pub mod catalog;
-mod catalog_command;
-mod checkpoint;
 mod command;
-pub mod connector;
 mod connectors;
-mod databases;
-pub mod engine;
-pub mod formats;
 #[cfg(test)]
 mod golden;
 pub mod ipc;
 pub mod query;
-pub mod resolve;
-pub mod resolved;
-pub mod session;
-pub mod show;
-mod sink;
-mod store;
-mod table_command;
-pub mod tables;
+mod query_manager;
+mod session;
 #[cfg(test)]
 mod tests;
-pub mod views;
 
+pub use andiron_execution::resolved::{BatchStream, OutputColumn, Resolved, StreamingSource};
+pub use andiron_resolver::show::ExplainMode;
 pub use andiron_values::{Exception, Options, SparkError, conf};
-pub use engine::{Engine, EngineOptions};
-pub use resolved::{BatchStream, OutputColumn, Resolved, StreamingSource};
-pub use session::{CommandOutcome, Execution, ExplainMode, Session};
+pub use command::CommandOutcome;
+pub use session::{Engine, EngineOptions, Execution, Session};
 
 // Transitional: keeps `crate::` paths to lower layers working.
 #[allow(unused_imports)]
-use andiron_codecs::{avro, columns, csv, input, json, json_schema, parse_mode, protobuf, records, registry, search};
+use andiron_codecs::{
+    avro, columns, csv, input, json, json_schema, kernel, parse_mode, protobuf, records, registry, search,
+};
 #[allow(unused_imports)]
-use andiron_execution::{context, memory, optimizer, physical, table_scan};
+use andiron_connectors::{checkpoint, connector, formats, kafka_access};
 #[allow(unused_imports)]
-use andiron_functions::{aggregates, python, result_limit, scalar as functions, scalar};
+use andiron_execution::{column_ids, context, memory, optimizer, physical, resolved, table_scan, workarounds};
+#[allow(unused_imports)]
+use andiron_functions::{aggregates, call_codec, python, result_limit, scalar as functions, scalar};
+#[allow(unused_imports)]
+use andiron_resolver::{PlanRunner, ResolverSession, bindings, catalog, create_view, metastore, resolve, show};
 #[allow(unused_imports)]
 use andiron_values::{datetime, error, keys, limits, number, options, print, seeded, types};

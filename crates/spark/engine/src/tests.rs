@@ -1,4 +1,9 @@
-//! Tests of the lower layers that need a session.
+//! Tests of the lower layers that need a session, and what the tests of streaming queries share with them.
 
+mod delta;
+pub(crate) mod fake_kafka;
+mod files;
 mod optimizer;
 mod physical;
+pub(crate) mod power_loss;
+mod resolver;

@@ -11,7 +11,9 @@ pub mod scalar;
 #[allow(unused_imports)]
 use self::scalar as functions;
 #[allow(unused_imports)]
-use andiron_codecs::{avro, columns, csv, input, json, json_schema, parse_mode, protobuf, records, registry, search};
+use andiron_codecs::{
+    avro, columns, csv, input, json, json_schema, kernel, parse_mode, protobuf, records, registry, search,
+};
 #[allow(unused_imports)]
 use andiron_values::{
     Exception, Options, SparkError, conf, datetime, error, keys, limits, number, options, print, seeded, types,

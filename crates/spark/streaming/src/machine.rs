@@ -8,8 +8,6 @@ pub use crate::checkpoint::OffsetText;
 use crate::recovery::Start;
 use crate::trigger::Trigger;
 
-
-
 /// The query settings that the state machine uses.
 #[derive(Clone, Debug)]
 pub struct Settings {

@@ -252,3 +252,9 @@ pub fn write_json_timestamp(out: &mut String, utc_us: i64, zone: Option<Zone>) {
         }
     }
 }
+
+/// Milliseconds since the epoch by the machine's clock.
+pub fn now_ms() -> i64 {
+    let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
+    since.map_or(0, |d| i64::try_from(d.as_millis()).unwrap_or(i64::MAX))
+}

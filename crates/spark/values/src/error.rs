@@ -501,3 +501,10 @@ impl From<andiron_plan::PlanError> for SparkError {
         }
     }
 }
+
+/// An error of the class DATATYPE_MISMATCH.
+pub fn mismatch(subclass: &str, sql: &str, reason: impl std::fmt::Display) -> SparkError {
+    let message = format!("Cannot resolve \"{sql}\" due to data type mismatch: {reason}.");
+    SparkError::analysis(&format!("DATATYPE_MISMATCH.{subclass}"), "42K09", message)
+        .with("sqlExpr", format!("\"{sql}\""))
+}

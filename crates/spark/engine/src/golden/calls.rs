@@ -19,7 +19,7 @@ thread_local! {
 }
 
 pub(super) fn check_round_trips(session: &Session, plan: &LogicalPlan) {
-    let codec = CallCodec::new(session.context().task_ctx(), UserCode::default());
+    let codec = CallCodec::new(session.runner().context().task_ctx(), UserCode::default());
     let mut is_lazy = false;
     for_each_expr(plan, |expr| {
         is_lazy |= has_conditional(expr);
@@ -27,7 +27,7 @@ pub(super) fn check_round_trips(session: &Session, plan: &LogicalPlan) {
     });
 
     // Conditionals are compiled after the optimizer, which takes too long to run twice for every case.
-    if is_lazy && let Ok(plan) = session.context().state().optimize(plan).and_then(lowered) {
+    if is_lazy && let Ok(plan) = session.runner().context().state().optimize(plan).and_then(lowered) {
         for_each_expr(&plan, |expr| check_calls(&codec, expr));
     }
 }

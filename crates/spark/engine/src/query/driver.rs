@@ -15,12 +15,12 @@ use andiron_streaming::{Action, MicroBatch, Outcome, events};
 use datafusion::catalog::TableProvider;
 use datafusion::datasource::empty::EmptyTable;
 
-use super::handle::StreamingQuery;
-use super::now_ms;
 use super::progress::{BatchStats, ProgressReporter};
 use crate::checkpoint::CheckpointStore;
 use crate::connector::{Batch, BoundedRows, MicroBatchSink, MicroBatchSource};
-use crate::{Resolved, Session, SparkError, StreamingSource, bindings};
+use crate::datetime::now_ms;
+use crate::query_manager::StreamingQuery;
+use crate::{Resolved, ResolverSession, Session, SparkError, StreamingSource, bindings};
 
 /// A source of the plan and the one that reads for it.
 pub(super) struct PlannedSource {
@@ -33,7 +33,7 @@ pub(super) struct Driver {
     pub query: Arc<StreamingQuery>,
     pub session: Weak<Session>,
     /// The session with the settings that it had when the query started, under which the batches run.
-    pub at_start: Arc<Session>,
+    pub at_start: ResolverSession,
     pub rows: Resolved,
     pub sources: Vec<PlannedSource>,
     pub sink: Box<dyn MicroBatchSink>,
@@ -169,7 +169,7 @@ impl Driver {
                 Outcome::OffsetsWritten
             }
             Action::RunBatch { batch, start, end, again } => {
-                crate::formats::delta::track_reads(self.run_batch(batch, start, end, again)).await?;
+                andiron_delta::track_reads(self.run_batch(batch, start, end, again)).await?;
                 Outcome::BatchDone
             }
             Action::WriteCommit { batch } => {

@@ -10,10 +10,9 @@ use andiron_streaming::machine::OffsetText;
 use andiron_streaming::progress::{Progress, SinkProgress, SourceProgress, rows_per_second};
 use indexmap::IndexMap;
 
-use super::handle::StreamingQuery;
-use super::listeners::ListenerBus;
-use super::now_ms;
 use crate::connector::MicroBatchSource;
+use crate::datetime::now_ms;
+use crate::query_manager::{ListenerBus, StreamingQuery};
 
 /// The offsets and row counts of a batch; the vectors have one entry per source.
 #[derive(Default)]

@@ -4,19 +4,20 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use andiron_plan::spec::{self, WriteStreamStart};
+use andiron_store::Location;
 use andiron_streaming::events;
 use andiron_streaming::trigger::Trigger;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::logical_expr::{JoinType, LogicalPlan};
 
 use super::driver::{Driver, PlannedSource};
-use super::handle::StreamingQuery;
-use super::now_ms;
 use super::progress::ProgressReporter;
 use crate::checkpoint::CheckpointStore;
 use crate::connector::{Capability, Connector};
-use crate::store::Location;
-use crate::{Exception, Resolved, Session, SparkError, sink};
+use crate::datetime::now_ms;
+use crate::query::sink;
+use crate::query_manager::StreamingQuery;
+use crate::{Exception, Resolved, Session, SparkError};
 
 /// A query that runs.
 pub struct Started {
@@ -94,7 +95,7 @@ pub(super) async fn prepare(
     let mut sources = Vec::new();
     for leaf in rows.streaming_sources() {
         let reader = session.connectors().get(&leaf.read.format, Capability::Read)?;
-        let source = reader.micro_batch_source(session, &leaf.read).await?;
+        let source = reader.micro_batch_source(session.for_connectors(), &leaf.read).await?;
         sources.push(PlannedSource { leaf, source });
     }
     let metadata = store.metadata().await?;

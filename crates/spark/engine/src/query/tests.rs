@@ -19,8 +19,8 @@ use futures::StreamExt;
 use super::start::{prepare, start_resolved};
 use crate::connector::SourceRead;
 use crate::formats::kafka::decode;
-use crate::formats::kafka::fake::FakeKafka;
 use crate::resolved::{OutputColumn, StreamingTable};
+use crate::tests::fake_kafka::FakeKafka;
 use crate::{Engine, EngineOptions, Options, Resolved, Session, SparkError, StreamingSource};
 
 mod order;
@@ -107,7 +107,7 @@ fn write(format: &str, path: &str, checkpoint: &str, trigger: Trigger) -> WriteS
 
 async fn rows_of(session: &Session, name: &str) -> BTreeSet<(i32, i64)> {
     let view = session.catalog().view(name).unwrap();
-    let mut batches = session.run(&view).await.unwrap();
+    let mut batches = session.runner().run(&view).await.unwrap();
     let mut seen = BTreeSet::new();
     while let Some(batch) = batches.next().await {
         let batch = batch.unwrap();

@@ -49,7 +49,7 @@ fn view(session: &Session, name: &str, partitions: i64, rows: i64, keys: i64) {
 /// The first column.
 async fn numbers(session: &Session, relation: &Relation) -> Vec<i64> {
     let rows = session.resolve(relation).await.unwrap();
-    let batches: Vec<RecordBatch> = session.run(&rows).await.unwrap().try_collect().await.unwrap();
+    let batches: Vec<RecordBatch> = session.runner().run(&rows).await.unwrap().try_collect().await.unwrap();
     batches.iter().flat_map(|batch| batch.column(0).as_primitive::<Int64Type>().values().to_vec()).collect()
 }
 
@@ -95,7 +95,7 @@ async fn coalesce_joins_neighbours_and_sort_within_partitions_leaves_them() {
         let relation = coalesced(query("SELECT n, upper(v) FROM t"), wanted);
         assert!(numbers(&session, &relation).await.into_iter().eq(0..60_000));
         let rows = session.resolve(&relation).await.unwrap();
-        assert_eq!(session.run_partitioned(&rows).await.unwrap().len(), partitions);
+        assert_eq!(session.runner().run_partitioned(&rows).await.unwrap().len(), partitions);
     }
     let order = match &query("SELECT * FROM t SORT BY n DESC").node {
         RelationNode::Sort { order, is_global: false, .. } => order.clone(),
@@ -131,7 +131,7 @@ async fn a_key_with_more_rows_than_memory_is_joined_piece_by_piece() {
     assert_eq!(numbers(&session, &query(text)).await, [400_000]);
     let outer = query("SELECT l.n FROM l FULL JOIN r ON l.k = r.k");
     let rows = session.resolve(&outer).await.unwrap();
-    let error = session.run(&rows).await.unwrap().try_collect::<Vec<_>>().await.unwrap_err();
+    let error = session.runner().run(&rows).await.unwrap().try_collect::<Vec<_>>().await.unwrap_err();
     assert_eq!(error.class(), Some("UNABLE_TO_ACQUIRE_MEMORY"), "{error}");
 }
 
@@ -154,13 +154,13 @@ async fn a_window_over_more_rows_than_memory_fails_by_name() {
     view(&session, "t", 2, 600_000, 300_000);
     // Every row needs the sum of all, so that all are held.
     let rows = session.resolve(&query("SELECT sum(n) OVER (), v FROM t")).await.unwrap();
-    let held = session.run(&rows).await.unwrap().try_collect::<Vec<_>>().await;
+    let held = session.runner().run(&rows).await.unwrap().try_collect::<Vec<_>>().await;
     assert_eq!(held.unwrap_err().class(), Some("UNABLE_TO_ACQUIRE_MEMORY"));
 }
 
 /// The rows of a query, and the size of its largest batch.
 async fn rows_and_largest_batch(session: &Session, text: &str) -> Result<(usize, usize), crate::SparkError> {
-    let batches = session.run(&session.resolve(&query(text)).await?).await?;
+    let batches = session.runner().run(&session.resolve(&query(text)).await?).await?;
     let add = |(rows, largest): (usize, usize), batch: RecordBatch| {
         std::future::ready(Ok((rows + batch.num_rows(), largest.max(crate::physical::used_bytes(&batch)))))
     };
@@ -173,7 +173,8 @@ async fn batches_of_long_values_are_bounded_by_bytes() {
     let long = "(SELECT id, repeat(string(id) || repeat('x', 1000), 200) v FROM range(0, 500, 1, 1))";
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("long.parquet");
-    let rows = session.run(&session.resolve(&query(&format!("SELECT * FROM {long}"))).await.unwrap()).await.unwrap();
+    let rows =
+        session.runner().run(&session.resolve(&query(&format!("SELECT * FROM {long}"))).await.unwrap()).await.unwrap();
     let batches: Vec<RecordBatch> = rows.try_collect().await.unwrap();
     let file = std::fs::File::create(&path).unwrap();
     let mut writer = parquet::arrow::ArrowWriter::try_new(file, batches[0].schema(), None).unwrap();

@@ -12,8 +12,8 @@ use super::Aggregator;
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Extreme {
     pub(super) is_max: bool,
-    pub(super) value: ScalarValue,
-    pub(super) key: ScalarValue,
+    pub value: ScalarValue,
+    pub key: ScalarValue,
 }
 
 impl Extreme {

@@ -59,7 +59,7 @@ pub enum KernelSpec {
 
 /// All that is needed to make the same kernel again.
 #[derive(Clone, Serialize, Deserialize)]
-pub(crate) struct Binding {
+pub struct Binding {
     spec: KernelSpec,
     /// The subject's latest version when the call was resolved, if it uses that.
     latest_version: Option<Value>,
@@ -68,7 +68,7 @@ pub(crate) struct Binding {
 /// A kernel and what it was made from. Two calls are equal if the keys of their kernels are.
 #[derive(Clone)]
 pub struct BoundCall {
-    pub(crate) binding: Arc<Binding>,
+    pub binding: Arc<Binding>,
     kernel: Arc<dyn BoundKernel>,
     returns: DataType,
 }
@@ -78,7 +78,7 @@ impl BoundCall {
         Self::bind(Binding { spec, latest_version: None }, clients, user_code)
     }
 
-    pub(crate) fn bind(binding: Binding, clients: &RegistryClients, user_code: &UserCode) -> Result<Self, SparkError> {
+    pub fn bind(binding: Binding, clients: &RegistryClients, user_code: &UserCode) -> Result<Self, SparkError> {
         let Binding { spec, latest_version } = binding;
         let mut binder = Binder::new(clients, latest_version);
         let (kernel, returns) = match &spec {
@@ -116,7 +116,7 @@ impl BoundCall {
     }
 
     /// The same call for some fields of its struct; none if it needs them all.
-    pub(crate) fn with_fields(&self, wanted: &dyn Fn(&str) -> bool) -> Option<Self> {
+    pub fn with_fields(&self, wanted: &dyn Fn(&str) -> bool) -> Option<Self> {
         let (kernel, returns) = self.kernel.with_fields(wanted)?;
         Some(Self { binding: Arc::clone(&self.binding), kernel, returns })
     }

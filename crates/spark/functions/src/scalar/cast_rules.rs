@@ -2,7 +2,10 @@
 
 use arrow::datatypes::DataType;
 
+use super::cast::type_name;
 use super::intervals::is_ansi_interval;
+use crate::SparkError;
+use crate::error::mismatch;
 use crate::types::{is_bytes, is_text};
 
 /// Whether DataFusion's own cast does what Spark does, so that its optimiser may see through it.
@@ -102,4 +105,25 @@ pub fn is_up_cast(from: &DataType, to: &DataType) -> bool {
         (Boolean, _) | (Float64, Float32) | (DataType::Decimal128(..), Float64) => from == to,
         _ => is_plain(from, to) || (is_text(from) && is_bytes(to)),
     }
+}
+
+/// Refuses a cast that Spark does not have in this mode.
+pub fn check_cast(from: &DataType, to: &DataType, ansi: bool, is_try: bool) -> Result<(), SparkError> {
+    if can_cast(from, to) && (!ansi || is_ansi_cast(from, to)) {
+        return Ok(());
+    }
+    let kind = match (from, to) {
+        (DataType::Date32, other) | (other, DataType::Date32) if other.is_numeric() && ansi => {
+            "CAST_WITH_FUNC_SUGGESTION"
+        }
+        _ if can_cast(from, to) && !is_try => "CAST_WITH_CONF_SUGGESTION",
+        _ => "CAST_WITHOUT_SUGGESTION",
+    };
+    Err(cannot_cast(kind, from, to))
+}
+
+pub fn cannot_cast(kind: &str, from: &DataType, to: &DataType) -> SparkError {
+    let [from, to] = [from, to].map(|own| format!("\"{}\"", type_name(own)));
+    let mode = if kind == "CAST_WITH_CONF_SUGGESTION" { " with ANSI mode on" } else { "" };
+    mismatch(kind, "CAST", format!("cannot cast {from} to {to}{mode}")).with("srcType", from).with("targetType", to)
 }

@@ -52,11 +52,11 @@ pub enum Kind {
 pub struct Compiled {
     /// The expression as `explain` shows it, with `$0`, `$1` and so on for the arguments.
     name: String,
-    pub(crate) kind: Kind,
+    pub kind: Kind,
     /// What `parts` were made from.
-    pub(crate) sources: Vec<Expr>,
+    pub sources: Vec<Expr>,
     parts: Vec<Part>,
-    pub(crate) inputs: Vec<FieldRef>,
+    pub inputs: Vec<FieldRef>,
     returns: FieldRef,
     effects: Effects,
     signature: Signature,
@@ -213,7 +213,7 @@ fn batch_of(columns: Vec<ArrayRef>, rows: usize) -> Result<RecordBatch> {
 
 impl Compiled {
     /// Plans expressions over the columns `inputs`.
-    pub(crate) fn new(kind: Kind, sources: Vec<Expr>, inputs: Vec<FieldRef>, effects: Effects) -> Result<Self> {
+    pub fn new(kind: Kind, sources: Vec<Expr>, inputs: Vec<FieldRef>, effects: Effects) -> Result<Self> {
         let mut schema = DFSchema::try_from(Schema::new(inputs.clone()))?;
         if let (Kind::Let, [value, _]) = (kind, sources.as_slice()) {
             let variable = field(VARIABLE.to_owned(), value, &schema)?;

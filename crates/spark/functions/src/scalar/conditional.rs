@@ -36,7 +36,7 @@ pub enum Form {
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Conditional {
     pub(crate) form: Form,
-    pub(crate) returns: DataType,
+    pub returns: DataType,
     signature: Signature,
 }
 
@@ -46,7 +46,7 @@ pub fn coalesce(values: Vec<Expr>, returns: DataType) -> Expr {
 }
 
 impl Conditional {
-    pub(crate) fn new(form: Form, returns: DataType) -> Self {
+    pub fn new(form: Form, returns: DataType) -> Self {
         let signature = match form {
             Form::Variable { .. } => Signature::nullary(Volatility::Immutable),
             _ => Signature::variadic_any(Volatility::Immutable),

@@ -56,9 +56,9 @@ pub struct TableKernel {
 #[derive(Debug)]
 pub struct SparkFunction {
     name: Cow<'static, str>,
-    pub(crate) kernel: ScalarKernel,
-    pub(crate) returns: DataType,
-    pub(crate) arity: usize,
+    pub kernel: ScalarKernel,
+    pub returns: DataType,
+    pub arity: usize,
     signature: Signature,
     /// The function of a [`TableKernel`], looked up once.
     function: Option<KernelFn>,
@@ -95,7 +95,7 @@ fn may_fail_alone(name: &str) -> bool {
 }
 
 impl SparkFunction {
-    pub(crate) fn new(name: Cow<'static, str>, kernel: ScalarKernel, returns: DataType, arity: usize) -> Self {
+    pub fn new(name: Cow<'static, str>, kernel: ScalarKernel, returns: DataType, arity: usize) -> Self {
         let volatility = match &kernel {
             // Keeps constant folding from calling Python or a schema registry while a query is planned.
             ScalarKernel::FromJson(..) | ScalarKernel::Bound(_) => Volatility::Volatile,

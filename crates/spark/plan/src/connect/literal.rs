@@ -134,4 +134,3 @@ impl Lower<'_> {
 fn first_type(elements: &[Literal]) -> DataType {
     elements.first().map_or(DataType::Null, Literal::data_type)
 }
-

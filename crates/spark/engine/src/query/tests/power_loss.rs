@@ -7,7 +7,7 @@ use futures::{TryFutureExt, TryStreamExt};
 
 use super::*;
 use crate::seeded::{Random, seeds};
-use crate::store::durable::power_loss::{CrashPoint, Disk, Fault, Image, restore};
+use crate::tests::power_loss::{CrashPoint, Disk, Fault, Image, restore};
 
 const RECORDS: [usize; 3] = [3, 2, 1];
 

@@ -80,7 +80,7 @@ impl Number {
 pub struct OffsetStyle {
     /// What stands for an offset of zero.
     pub(super) zero: &'static str,
-    pub(super) separator: &'static str,
+    pub separator: &'static str,
     pub(super) requires_minutes: bool,
     pub(super) allows_seconds: bool,
 }

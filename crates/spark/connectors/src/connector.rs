@@ -1,0 +1,146 @@
+//! The interface of a data source, for batch and streaming reads and writes: what `format(name)` finds.
+
+mod origin;
+mod session;
+mod sink;
+mod source;
+mod table_format;
+
+use std::fmt::Debug;
+use std::sync::Arc;
+
+use arrow::datatypes::SchemaRef;
+use datafusion::catalog::TableProvider;
+use futures::FutureExt as _;
+use futures::future::{BoxFuture, ready};
+
+pub use self::origin::FileProperty;
+pub use self::session::{ConnectorSession, count_rows};
+pub use self::sink::{Batch, MicroBatchSink, Replaced, SinkWrite, StreamWrite, TableWrite, path_missing};
+pub use self::source::{BoundedRows, MicroBatchSource};
+pub use self::table_format::{RowCounts, TableDetails, TableFormat, TargetTable};
+pub use crate::resolved::SourceRead;
+use crate::{Resolved, Session, SparkError};
+
+/// The result of an asynchronous method of a connector. `table_scan.rs` says why these traits avoid `async_trait`.
+pub type Pending<'a, T> = BoxFuture<'a, Result<T, SparkError>>;
+
+/// What callers need to know about a connector before they call it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Capability {
+    /// `read` and `readStream` find it.
+    Read,
+    /// `write` and CREATE TABLE find it.
+    Write,
+    /// `writeStream` finds it.
+    StreamWrite,
+    /// A streaming write goes to a directory: that of `start(path)`, or that of the table of `toTable(name)`.
+    Directory,
+    /// A streaming write without a checkpoint location gets a temporary one.
+    TemporaryCheckpoint,
+    /// A streaming write keeps nothing over a restart, so it cannot continue from a checkpoint.
+    Volatile,
+    /// A read lists files and infers their schema. Views and streaming queries do that only once.
+    ListsFiles,
+    /// A read takes `versionAsOf` and `timestampAsOf`.
+    TimeTravel,
+}
+
+/// A data source. It implements the methods that its capabilities announce; the others refuse.
+pub trait Connector: Debug + Send + Sync {
+    /// The name in `format(name)` and `USING name`, in lower case.
+    fn name(&self) -> &'static str;
+
+    /// What the connector supports.
+    fn capabilities(&self) -> &'static [Capability];
+
+    /// Whether [`Connector::capabilities`] lists this one.
+    fn has(&self, capability: Capability) -> bool {
+        self.capabilities().contains(&capability)
+    }
+
+    /// Opens a batch read. The table reads its rows when it is scanned.
+    fn table<'a>(&'a self, _session: &'a Session, read: &'a SourceRead) -> Pending<'a, Arc<dyn TableProvider>> {
+        refused("reads of", &read.format)
+    }
+
+    /// Checks the options of a streaming read, as Spark does at `load()`, and returns its columns.
+    fn stream_schema<'a>(&'a self, _session: &'a Session, read: &'a SourceRead) -> Pending<'a, SchemaRef> {
+        refused("streaming reads of", &read.format)
+    }
+
+    /// Creates the source of one streaming query.
+    fn micro_batch_source<'a>(
+        &'a self,
+        _session: &'a Session,
+        read: &'a SourceRead,
+    ) -> Pending<'a, Box<dyn MicroBatchSource>> {
+        refused("streaming reads of", &read.format)
+    }
+
+    /// Runs the relation and writes its rows.
+    fn write<'a>(&'a self, _session: &'a Session, _rows: &'a Resolved, _request: &'a SinkWrite) -> Pending<'a, ()> {
+        refused("writes to", self.name())
+    }
+
+    /// Checks the options of a streaming write and creates the sink of one query.
+    fn micro_batch_sink<'a>(
+        &'a self,
+        _session: &'a Session,
+        _request: StreamWrite<'a>,
+    ) -> Pending<'a, Box<dyn MicroBatchSink>> {
+        refused("streaming writes to", self.name())
+    }
+
+    /// Appends a property of each row's file as the column `name`. Returns none for a table that this connector did not
+    /// open, or that has no files.
+    fn with_file_property<'a>(
+        &'a self,
+        _table: &'a dyn TableProvider,
+        _property: FileProperty,
+        _name: &'a str,
+    ) -> Pending<'a, Option<Arc<dyn TableProvider>>> {
+        ready(Ok(None)).boxed()
+    }
+
+    /// The further operations of a connector whose tables have a transaction log.
+    fn table_format(&self) -> Option<&dyn TableFormat> {
+        None
+    }
+}
+
+fn refused<'a, T: Send + 'a>(operation: &str, format: &str) -> Pending<'a, T> {
+    ready(Err(SparkError::unsupported(format!("{operation} the data source {format}")))).boxed()
+}
+
+/// The connectors of an engine.
+#[derive(Debug, Clone, Copy)]
+pub struct Connectors(&'static [&'static dyn Connector]);
+
+impl Connectors {
+    /// The names must be distinct.
+    pub const fn new(connectors: &'static [&'static dyn Connector]) -> Self {
+        Self(connectors)
+    }
+
+    /// Iterates in the order of the list.
+    pub fn iter(self) -> impl Iterator<Item = &'static dyn Connector> {
+        self.0.iter().copied()
+    }
+
+    /// Finds a connector by its name, in any case. One that lacks the capability is reported as unknown.
+    pub fn get(self, name: &str, capability: Capability) -> Result<&'static dyn Connector, SparkError> {
+        let found = self.named(name).filter(|connector| connector.has(capability));
+        found.ok_or_else(|| SparkError::data_source_not_found(name))
+    }
+
+    /// The table format of a provider; none for plain files and unknown names.
+    pub fn table_format(self, provider: &str) -> Option<&'static dyn TableFormat> {
+        self.named(provider)?.table_format()
+    }
+
+    fn named(self, name: &str) -> Option<&'static dyn Connector> {
+        let name = name.to_lowercase();
+        self.iter().find(|connector| connector.name() == name)
+    }
+}

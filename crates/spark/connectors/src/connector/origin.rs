@@ -1,0 +1,40 @@
+//! The file that a row comes from, as an additional column of a table.
+
+use std::sync::Arc;
+
+use arrow::datatypes::{Field, Schema, SchemaRef};
+use datafusion::common::ScalarValue;
+
+/// What a function says about a row's file. A file is one block.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum FileProperty {
+    /// The URI of the file.
+    Name,
+    /// Always 0.
+    BlockStart,
+    /// The size of the file.
+    BlockLength,
+}
+
+impl FileProperty {
+    pub const ALL: [Self; 3] = [Self::Name, Self::BlockStart, Self::BlockLength];
+
+    pub const fn function(self) -> &'static str {
+        match self {
+            Self::Name => "input_file_name",
+            Self::BlockStart => "input_file_block_start",
+            Self::BlockLength => "input_file_block_length",
+        }
+    }
+
+    /// The value for a row that comes from no file.
+    pub fn absent(self) -> ScalarValue {
+        if self == Self::Name { ScalarValue::Utf8View(Some(String::new())) } else { (-1i64).into() }
+    }
+
+    /// The schema with the property as its last column.
+    pub(crate) fn appended_to_schema(self, schema: &Schema, name: &str) -> SchemaRef {
+        let field = Arc::new(Field::new(name, self.absent().data_type(), false));
+        Arc::new(Schema::new(schema.fields().iter().cloned().chain([field]).collect::<Vec<_>>()))
+    }
+}

@@ -1,0 +1,98 @@
+//! Writes. A streaming sink gets each batch with its id. After a crash it may get the last one again, and skips it if it
+//! can tell that the batch was written.
+
+use andiron_plan::spec::{Expr, SaveMode, StructType, WriteStreamStart};
+use futures::future::BoxFuture;
+
+use super::Pending;
+use crate::{Options, Resolved, Session, SparkError};
+
+/// A batch write.
+#[derive(Debug, Clone)]
+pub struct SinkWrite {
+    /// The writer's options; `path` is among them when there is one.
+    pub options: Options,
+    /// What is done with data that is there already.
+    pub mode: SaveMode,
+    /// `partitionBy`.
+    pub partition_by: Vec<String>,
+    /// The clauses of a write to a named table.
+    pub table: TableWrite,
+}
+
+/// The clauses of a write to a named table; all unset for `save(path)`.
+#[derive(Debug, Clone, Default)]
+pub struct TableWrite {
+    /// INSERT, `insertInto`, `saveAsTable` and `writeTo`: values are cast as Spark's store assignment does.
+    pub by_name: bool,
+    /// The table as a whole is replaced, whatever the session says of partitions.
+    pub replaces: bool,
+    /// With overwrite: the rows that are replaced, where they are not all.
+    pub replaced: Option<Replaced>,
+    /// Columns as CREATE TABLE declares them; there are no rows then.
+    pub declared: Option<StructType>,
+    /// COMMENT.
+    pub comment: Option<String>,
+    /// TBLPROPERTIES.
+    pub properties: Vec<(String, String)>,
+    /// What the table's history calls the operation.
+    pub operation: Option<&'static str>,
+}
+
+/// The rows that an overwrite replaces.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Replaced {
+    /// The condition as the user wrote it.
+    pub sql: String,
+    /// It is true for them, and must be true for the new rows.
+    pub condition: Expr,
+}
+
+/// A streaming write.
+pub struct StreamWrite<'a> {
+    /// The client's request.
+    pub start: &'a WriteStreamStart,
+    /// The query's relation, with its sources still unbounded.
+    pub rows: &'a Resolved,
+    /// The id in the query's checkpoint.
+    pub query_id: &'a str,
+    /// The options of the table, if there is one, and those of the writer.
+    pub options: Options,
+    /// The output directory, for a connector with [`super::Capability::Directory`].
+    pub path: Option<String>,
+    /// The partition columns of the table, if the catalog has them, else those of `partitionBy`.
+    pub partition_by: Vec<String>,
+}
+
+/// Spark's error for a read or write that needs a path and has none.
+pub fn path_missing() -> SparkError {
+    SparkError::illegal_argument("'path' is not specified")
+}
+
+/// One batch for a sink.
+pub struct Batch<'a> {
+    /// The batch id.
+    pub id: i64,
+    /// An earlier run may have written it.
+    pub again: bool,
+    /// Its rows, as a plan over fixed offsets: running it again gives the same rows.
+    pub rows: &'a Resolved,
+    /// The query's session.
+    pub session: &'a Session,
+    /// The query's id.
+    pub query_id: &'a str,
+}
+
+/// A streaming sink of one query.
+pub trait MicroBatchSink: Send {
+    /// Its name in progress reports.
+    fn description(&self) -> String;
+
+    /// Writes a batch; the number of rows, where the sink counts them.
+    fn add_batch<'a>(&'a mut self, batch: &'a Batch<'a>) -> Pending<'a, Option<i64>>;
+
+    /// The query is over.
+    fn close<'a>(&'a mut self) -> BoxFuture<'a, ()> {
+        Box::pin(async {})
+    }
+}

@@ -1,0 +1,6 @@
+//! The connectors to files and Kafka, and the connectors `rate` and `noop`.
+
+pub mod files;
+pub mod kafka;
+pub mod noop;
+pub mod rate;

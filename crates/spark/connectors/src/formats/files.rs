@@ -1,0 +1,93 @@
+//! Directories of files, read and written as Spark does. Listing, partitioning and committing are the same for all
+//! formats; a [`FileFormat`] has the rest.
+
+mod avro;
+pub mod charset;
+mod csv;
+mod format;
+pub mod input;
+mod json;
+mod legacy_calendar;
+mod listing;
+pub mod options;
+mod output;
+pub mod parquet;
+pub mod partitions;
+pub mod paths;
+pub mod scan;
+mod sink;
+mod text;
+pub mod write;
+
+use std::any::Any;
+use std::sync::Arc;
+
+use datafusion::catalog::TableProvider;
+
+pub use self::avro::Avro;
+pub use self::csv::Csv;
+pub use self::format::FileFormat;
+pub use self::json::Json;
+use self::listing::Listing;
+pub use self::parquet::Parquet;
+use self::scan::FileTable;
+pub use self::sink::committed_files;
+pub use self::text::Text;
+use crate::connector::{
+    Capability, Connector, FileProperty, MicroBatchSink, Pending, SinkWrite, SourceRead, StreamWrite,
+};
+use crate::{Resolved, Session, SparkError};
+
+/// The connector of one file format.
+#[derive(Debug)]
+pub struct Files(pub &'static dyn FileFormat);
+
+impl Connector for Files {
+    fn name(&self) -> &'static str {
+        self.0.name()
+    }
+
+    fn capabilities(&self) -> &'static [Capability] {
+        use Capability::{Directory, ListsFiles, Read, StreamWrite, Write};
+        &[Read, Write, StreamWrite, Directory, ListsFiles]
+    }
+
+    fn write<'a>(&'a self, session: &'a Session, rows: &'a Resolved, request: &'a SinkWrite) -> Pending<'a, ()> {
+        Box::pin(write::write(self.0, session, rows, request))
+    }
+
+    fn micro_batch_sink<'a>(
+        &'a self,
+        session: &'a Session,
+        request: StreamWrite<'a>,
+    ) -> Pending<'a, Box<dyn MicroBatchSink>> {
+        Box::pin(async move { Ok(Box::new(sink::FileSink::new(self.0, session, &request)?) as _) })
+    }
+
+    fn with_file_property<'a>(
+        &'a self,
+        table: &'a dyn TableProvider,
+        property: FileProperty,
+        name: &'a str,
+    ) -> Pending<'a, Option<Arc<dyn TableProvider>>> {
+        Box::pin(async move {
+            let table: &dyn Any = table;
+            if let Some(files) = table.downcast_ref::<FileTable>() {
+                return Ok(Some(Arc::new(files.with_property(property, name)) as _));
+            }
+            let files = table.downcast_ref::<parquet::ParquetTable>();
+            Ok(files.map(|files| Arc::new(files.with_property(property, name)) as _))
+        })
+    }
+
+    fn table<'a>(&'a self, session: &'a Session, read: &'a SourceRead) -> Pending<'a, Arc<dyn TableProvider>> {
+        Box::pin(async move {
+            let listing = Listing::new(session, read)?;
+            if listing.files.is_empty() && listing.schema.is_none() && !self.0.has_fixed_schema() {
+                let message = format!("Unable to infer schema for {}. It must be specified manually.", self.0.title());
+                return Err(SparkError::analysis("UNABLE_TO_INFER_SCHEMA", "42KD9", message));
+            }
+            self.0.table(session, &read.options, listing).await
+        })
+    }
+}

@@ -1,0 +1,218 @@
+//! Avro files.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use andiron_plan::spec::{DataType as SparkType, StructType};
+use andiron_schemas::avro::DataSchema;
+use andiron_store::blocking;
+use arrow::array::{ArrayRef, AsArray, RecordBatch, RecordBatchOptions, StructArray};
+use arrow::buffer::Buffer;
+use arrow::datatypes::{DataType, SchemaRef};
+use datafusion::catalog::TableProvider;
+
+use super::format::{Encoder, FileFormat, FileWriter};
+use super::legacy_calendar;
+use super::listing::Listing;
+use super::options::{AVRO_READ, AVRO_WRITE, CHOOSING, check};
+use super::paths::FoundFile;
+use super::scan::{Piece, RowReader};
+use crate::avro::{
+    Codec, Container, ContainerWriter, Matching, RecordNames, Schemas, Shape, Step, avro_type_as, check_target, parse,
+    spark_type,
+};
+use crate::columns::Column;
+use crate::conf::Conf;
+use crate::connector::Pending;
+use crate::input::Input;
+use crate::limits::BATCH_ROWS;
+use crate::{Exception, Options, Session, SparkError, types};
+
+/// Avro's object container files.
+#[derive(Debug)]
+pub struct Avro;
+
+impl FileFormat for Avro {
+    fn name(&self) -> &'static str {
+        "avro"
+    }
+
+    fn title(&self) -> &'static str {
+        "Avro"
+    }
+
+    fn table<'a>(
+        &'a self,
+        _session: &'a Session,
+        options: &'a Options,
+        mut listing: Listing,
+    ) -> Pending<'a, Arc<dyn TableProvider>> {
+        Box::pin(async move {
+            check(options, "reading avro", [AVRO_READ, CHOOSING])?;
+            let (options, files) = (options.clone(), listing.files.clone());
+            let (columns, case_sensitive) = (listing.schema.take(), listing.case_sensitive);
+            let reader = blocking(move || AvroFileReader::new(&options, &files, columns, case_sensitive)).await?;
+            listing.into_table(&reader.schema(), Arc::new(reader))
+        })
+    }
+
+    fn encoder(&self, conf: &Conf, options: &Options, columns: &StructType) -> Result<Arc<dyn Encoder>, SparkError> {
+        options.check("writing avro", AVRO_WRITE)?;
+        let setting = conf.get("spark.sql.avro.compression.codec");
+        let codec = Codec::of_option(options.get("compression").or(setting.as_deref()))?;
+
+        let name = options.get("recordName").unwrap_or("topLevelRecord");
+        let namespace = options.get("recordNamespace").unwrap_or("");
+        let schema = match options.get("avroSchema") {
+            Some(text) => parse(text)?,
+            None => parse(&avro_type_as(&SparkType::Struct(columns.clone()), false, name, namespace)?)?,
+        };
+        Ok(Arc::new(AvroEncoder { schema, codec }))
+    }
+}
+
+struct AvroEncoder {
+    schema: Arc<DataSchema>,
+    codec: Codec,
+}
+
+impl Encoder for AvroEncoder {
+    fn extension(&self) -> String {
+        ".avro".to_owned()
+    }
+
+    fn create(&self, path: &Path, _schema: &SchemaRef) -> Result<Box<dyn FileWriter>, SparkError> {
+        Ok(Box::new(AvroWriter(ContainerWriter::create(path, Arc::clone(&self.schema), self.codec)?)))
+    }
+}
+
+struct AvroWriter(ContainerWriter);
+
+impl FileWriter for AvroWriter {
+    fn write(&mut self, batch: &RecordBatch) -> Result<(), SparkError> {
+        let rows: ArrayRef = Arc::new(StructArray::from(batch.clone()));
+        self.0.write(&rows)
+    }
+
+    fn finish(self: Box<Self>) -> Result<(), SparkError> {
+        self.0.finish()
+    }
+}
+
+/// Reads Avro files.
+#[derive(Debug)]
+struct AvroFileReader {
+    /// The option `avroSchema`.
+    wanted: Option<Arc<DataSchema>>,
+    matching: Matching,
+    schema: SchemaRef,
+}
+
+fn columns_of(schema: &DataSchema, shape: Shape) -> Result<StructType, SparkError> {
+    match spark_type(schema, shape)?.0 {
+        SparkType::Struct(fields) => Ok(fields),
+        _ => Err(SparkError::plain(
+            Exception::Analysis,
+            format!("Avro schema cannot be converted to a Spark SQL StructType: {}", schema.text),
+        )),
+    }
+}
+
+impl AvroFileReader {
+    /// A reader of these columns, or of those that the first file has.
+    fn new(
+        options: &Options,
+        files: &[FoundFile],
+        own: Option<StructType>,
+        case_sensitive: bool,
+    ) -> Result<Self, SparkError> {
+        let shape = Shape::parse(options)?;
+        let wanted = options.get("avroSchema").map(parse).transpose()?;
+        let own = match (own, &wanted, files.first()) {
+            (Some(own), ..) => own,
+            (None, Some(wanted), _) => columns_of(wanted, shape)?,
+            (None, None, Some(file)) => columns_of(&Container::open(&file.path)?.schema, shape)?,
+            (None, None, None) => return Err(SparkError::internal("no file and no schema")),
+        };
+        let matching = Matching { shape, record_names: RecordNames::Ignored, case_sensitive };
+        Ok(Self { wanted, matching, schema: types::arrow_schema(&types::nullable_schema(&own))? })
+    }
+
+    /// The columns, all of which may be null.
+    fn schema(&self) -> SchemaRef {
+        Arc::clone(&self.schema)
+    }
+}
+
+impl RowReader for AvroFileReader {
+    fn read(
+        &self,
+        piece: &Piece,
+        columns: &[usize],
+        give: &mut dyn FnMut(RecordBatch) -> bool,
+    ) -> Result<(), SparkError> {
+        let mut file = Container::open(&piece.file.file.path)?;
+        let writer = Arc::clone(&file.schema);
+        let reader = self.wanted.as_ref().unwrap_or(&writer);
+        let schema: SchemaRef = Arc::new(self.schema.project(columns)?);
+        let returns = DataType::Struct(schema.fields().clone());
+        let target = types::from_arrow_type(&returns)?;
+        let schemas = Schemas { writer: &writer, reader };
+        let end = match piece.range {
+            Some((start, end)) => {
+                file.seek(start)?;
+                end
+            }
+            None => u64::MAX,
+        };
+        let mut free = Input::free_elements();
+        let malformed = |why: &dyn std::fmt::Display| {
+            SparkError::new(
+                Exception::Spark,
+                "FAILED_READ_FILE.NO_HINT",
+                "KD001",
+                format!(
+                    "Encountered error while reading file file://{}. Details: {why}",
+                    piece.file.file.path.display()
+                ),
+            )
+        };
+        check_target(reader, &target, self.matching)
+            .map_err(|error| if error.class().is_some() { error } else { malformed(&error) })?;
+        let step = Step::new(&writer, reader, self.matching, &target)?;
+
+        while let Some((count, bytes)) = file.block(end)? {
+            let buffer = Buffer::from_vec(bytes);
+            let mut input = Input::of_buffer(&buffer, free);
+            let mut left = count;
+            while left > 0 {
+                let rows = left.min(BATCH_ROWS);
+                let mut column = Column::new(&returns)?;
+                for _ in 0..rows {
+                    let before = input.left();
+                    step.read(schemas, &mut input, &mut column).map_err(|bad| malformed(&bad))?;
+                    if input.left() == before {
+                        input.free_element().map_err(|bad| malformed(&bad))?;
+                    }
+                }
+                left -= rows;
+
+                let columns = column.finish(std::slice::from_ref(&buffer))?.values.as_struct().columns().to_vec();
+                let options = RecordBatchOptions::new().with_row_count(Some(rows));
+                let batch = RecordBatch::try_new_with_options(Arc::clone(&schema), columns, &options)?;
+                if file.has_legacy_calendar {
+                    legacy_calendar::check_batch(&piece.file.file.path, &batch)?;
+                }
+                if !give(batch) {
+                    return Ok(());
+                }
+            }
+            free = input.free;
+        }
+        Ok(())
+    }
+
+    fn is_splittable(&self, _file: &FoundFile) -> bool {
+        true
+    }
+}

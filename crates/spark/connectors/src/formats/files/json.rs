@@ -1,0 +1,230 @@
+//! JSON files: a record on each line, or one document for each file.
+
+use std::sync::Arc;
+
+use andiron_plan::spec::{DataType as SparkType, StructType};
+use andiron_store::blocking;
+use arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions, StructArray};
+use arrow::datatypes::{Schema, SchemaRef};
+use datafusion::catalog::TableProvider;
+
+use super::format::{Encoder, FileFormat};
+use super::input::{Blocks, TextFormat, lines, read_whole};
+use super::listing::Listing;
+use super::options::{CHOOSING, JSON_READ, JSON_WRITE, check, corrupt_column, only_corrupt_records};
+use super::output::{RowFormatter, line_separator, text_encoder};
+use super::paths::FoundFile;
+use super::scan::{Piece, RowReader};
+use crate::conf::Conf;
+use crate::connector::Pending;
+use crate::json::{InferRules, Inference, JsonReadOptions, JsonReader, JsonWriteOptions, JsonWriter};
+use crate::limits::BATCH_ROWS;
+use crate::parse_mode::{ParseMode, sampled, sampling_ratio};
+use crate::{Options, Session, SparkError, types};
+
+/// JSON lines, or one document in each file.
+#[derive(Debug)]
+pub struct Json;
+
+impl FileFormat for Json {
+    fn name(&self) -> &'static str {
+        "json"
+    }
+
+    fn title(&self) -> &'static str {
+        "JSON"
+    }
+
+    fn table<'a>(
+        &'a self,
+        session: &'a Session,
+        options: &'a Options,
+        mut listing: Listing,
+    ) -> Pending<'a, Arc<dyn TableProvider>> {
+        Box::pin(async move {
+            check(options, "reading json", [JSON_READ, CHOOSING])?;
+            let values = value_options(options, &corrupt_column(session.conf()), session.conf().time_settings()?)?;
+            let text = TextFormat::parse(options)?;
+
+            let columns = match listing.schema.take() {
+                Some(columns) => columns,
+                None => {
+                    let rules = InferRules::parse(options, values.clone())?;
+                    let multi_line = options.bool("multiLine")?.unwrap_or(false);
+                    let ratio = sampling_ratio(options)?;
+                    let (files, text) = (listing.files.clone(), text.clone());
+                    blocking(move || infer_schema(&files, &rules, &text, multi_line, ratio)).await?
+                }
+            };
+
+            let reader = JsonFileReader::new(options, values, text, columns)?;
+            listing.into_table(&reader.schema(), Arc::new(reader))
+        })
+    }
+
+    fn encoder(&self, conf: &Conf, options: &Options, _columns: &StructType) -> Result<Arc<dyn Encoder>, SparkError> {
+        options.check("writing json", JSON_WRITE)?;
+        let mut values = JsonWriteOptions::parse(options, conf.time_settings()?)?;
+        if options.get("ignoreNullFields").is_none() {
+            values.ignore_null_fields = conf.bool("spark.sql.jsonGenerator.ignoreNullFields", true);
+        }
+
+        let lines = JsonLines { writer: JsonWriter::new(values), separator: line_separator(options) };
+        text_encoder(Arc::new(lines), "json", options)
+    }
+}
+
+struct JsonLines {
+    writer: JsonWriter,
+    separator: String,
+}
+
+impl RowFormatter for JsonLines {
+    fn format_rows(&self, batch: &RecordBatch, text: &mut String) -> Result<(), SparkError> {
+        let rows: ArrayRef = Arc::new(StructArray::from(batch.clone()));
+        for line in self.writer.write(&rows)?.iter().flatten() {
+            text.push_str(line);
+            text.push_str(&self.separator);
+        }
+        Ok(())
+    }
+}
+
+/// Reads JSON files.
+#[derive(Debug)]
+struct JsonFileReader {
+    options: JsonReadOptions,
+    mode: ParseMode,
+    multi_line: bool,
+    text: TextFormat,
+    fields: StructType,
+    schema: SchemaRef,
+}
+
+/// The options of the values, without the mode: files can leave out records, `from_json` cannot.
+fn value_options(
+    options: &Options,
+    corrupt_column: &str,
+    settings: crate::datetime::TimeSettings,
+) -> Result<JsonReadOptions, SparkError> {
+    let others = options.iter().filter(|(key, _)| !key.eq_ignore_ascii_case("mode"));
+    let mut read = JsonReadOptions::parse(&Options::new(others), settings)?;
+    if options.get("columnNameOfCorruptRecord").is_none() {
+        corrupt_column.clone_into(&mut read.corrupt_record_column);
+    }
+    Ok(read)
+}
+
+/// The columns of files without a given schema.
+fn infer_schema(
+    files: &[FoundFile],
+    rules: &InferRules,
+    text: &TextFormat,
+    multi_line: bool,
+    ratio: f64,
+) -> Result<StructType, SparkError> {
+    let mut schema = Inference::new(rules);
+    let mut row = 0;
+    for file in files {
+        if multi_line {
+            schema.see(&read_whole(&file.path, text.charset)?)?;
+            continue;
+        }
+        let mut blocks = Blocks::open(&file.path, None, text)?;
+        while let Some(block) = blocks.read_block()? {
+            for line in lines(block, &text.line_end) {
+                if sampled(row, ratio) {
+                    schema.see(line)?;
+                }
+                row += 1;
+            }
+        }
+    }
+    Ok(schema.finish())
+}
+
+impl JsonFileReader {
+    /// A reader for a schema.
+    fn new(
+        options: &Options,
+        values: JsonReadOptions,
+        text: TextFormat,
+        fields: StructType,
+    ) -> Result<Self, SparkError> {
+        let reader = JsonReader::new(&SparkType::Struct(fields.clone()), values.clone())?;
+        let SparkType::Struct(nullable) = reader.data_type() else {
+            return Err(SparkError::internal("records that are no structs"));
+        };
+        let schema = types::arrow_schema(nullable)?;
+        let multi_line = options.bool("multiLine")?.unwrap_or(false);
+        Ok(Self { options: values, mode: ParseMode::parse(options), multi_line, text, fields, schema })
+    }
+
+    /// The columns, all of which may be null.
+    fn schema(&self) -> SchemaRef {
+        Arc::clone(&self.schema)
+    }
+
+    fn give(
+        &self,
+        batch: &RecordBatch,
+        columns: &[usize],
+        give: &mut dyn FnMut(RecordBatch) -> bool,
+    ) -> Result<bool, SparkError> {
+        let schema: Arc<Schema> = Arc::new(self.schema.project(columns)?);
+        let options = RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));
+        let batch = RecordBatch::try_new_with_options(schema, batch.columns().to_vec(), &options)?;
+        let mut from = 0;
+        while from < batch.num_rows() {
+            let rows = BATCH_ROWS.min(batch.num_rows() - from);
+            if !give(batch.slice(from, rows)) {
+                return Ok(false);
+            }
+            from += rows;
+        }
+        Ok(true)
+    }
+}
+
+impl RowReader for JsonFileReader {
+    fn read(
+        &self,
+        piece: &Piece,
+        columns: &[usize],
+        give: &mut dyn FnMut(RecordBatch) -> bool,
+    ) -> Result<(), SparkError> {
+        let path = &piece.file.file.path;
+        let fields = columns.iter().map(|column| self.fields.fields[*column].clone()).collect();
+        let reader = JsonReader::new(&SparkType::Struct(StructType { fields }), self.options.clone())?;
+        if self.multi_line {
+            let document = read_whole(path, self.text.charset)?;
+            let batch = reader.read_records(std::iter::once(&document[..]), self.mode)?;
+            self.give(&batch, columns, give)?;
+            return Ok(());
+        }
+        let mut blocks = Blocks::open(path, piece.range, &self.text)?;
+        while let Some(block) = blocks.read_block()? {
+            let mut records = lines(block, &self.text.line_end).peekable();
+            while records.peek().is_some() {
+                let batch = reader.read_records(records.by_ref().take(BATCH_ROWS), self.mode)?;
+                if !self.give(&batch, columns, give)? {
+                    return Ok(());
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn is_splittable(&self, file: &FoundFile) -> bool {
+        !self.multi_line && self.text.is_splittable(&file.path)
+    }
+
+    fn check_columns(&self, columns: &[usize]) -> Result<(), SparkError> {
+        match columns {
+            [only] if self.fields.fields[*only].name == self.options.corrupt_record_column => {
+                Err(only_corrupt_records("json"))
+            }
+            _ => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,92 @@
+//! The files and partition columns of a read, from which a format builds its table.
+
+use std::sync::Arc;
+
+use andiron_plan::spec::StructType;
+use arrow::datatypes::{Schema, SchemaRef};
+use datafusion::catalog::TableProvider;
+
+use super::partitions;
+use super::paths::{self, FoundFile};
+use super::scan::{FileTable, RowReader, TableFile};
+use crate::connector::SourceRead;
+use crate::datetime::Zone;
+use crate::{Session, SparkError, types};
+
+/// The result of listing the paths of a read.
+pub struct Listing {
+    pub files: Vec<FoundFile>,
+    /// The user's schema without the partition columns.
+    pub schema: Option<StructType>,
+    pub partitions: StructType,
+    pub case_sensitive: bool,
+    zone: Zone,
+}
+
+impl Listing {
+    pub fn new(session: &Session, read: &SourceRead) -> Result<Self, SparkError> {
+        let zone = Zone::of_session(&session.conf().time_zone_name())?;
+        let case_sensitive = session.conf().case_sensitive();
+        let files = paths::files_of(&read.all_paths(), &read.options, zone)?;
+
+        // The user's type of a partition column overrides the inferred one.
+        let mut partitions = partitions::columns(&files, session)?;
+        for partition in &mut partitions.fields {
+            let mut given = read.schema.iter().flat_map(|schema| &schema.fields);
+            if let Some(given) = given.find(|field| field.name.eq_ignore_ascii_case(&partition.name)) {
+                *partition = given.clone();
+                partition.nullable = true;
+            }
+        }
+
+        let schema = read.schema.as_ref().map(|schema| without(schema, &partitions, case_sensitive));
+        Ok(Self { files, schema, partitions, case_sensitive, zone })
+    }
+
+    /// Checks the names of all columns. Returns the partition columns, and the files with their values in them.
+    pub(super) fn into_files(self, columns: &Schema) -> Result<(SchemaRef, Vec<TableFile>), SparkError> {
+        let Self { files, partitions, case_sensitive, zone, .. } = self;
+        let names = columns.fields().iter().map(|field| field.name().as_str());
+        check_names(names.chain(partitions.fields.iter().map(|field| field.name.as_str())), case_sensitive)?;
+
+        let with_values = |file| Ok(TableFile { values: partitions::values(&file, &partitions, zone)?, file });
+        let files = files.into_iter().map(with_values).collect::<Result<_, SparkError>>()?;
+        Ok((types::arrow_schema(&partitions)?, files))
+    }
+
+    /// The table of a format that is read by a [`RowReader`].
+    pub(super) fn into_table(
+        self,
+        columns: &Schema,
+        reader: Arc<dyn RowReader>,
+    ) -> Result<Arc<dyn TableProvider>, SparkError> {
+        let (partitions, files) = self.into_files(columns)?;
+        Ok(Arc::new(FileTable::new(columns, partitions, files, reader)))
+    }
+}
+
+fn without(schema: &StructType, partitions: &StructType, case_sensitive: bool) -> StructType {
+    let same = |a: &str, b: &str| if case_sensitive { a == b } else { a.eq_ignore_ascii_case(b) };
+    let is_own = |name: &str| !partitions.fields.iter().any(|partition| same(&partition.name, name));
+    StructType { fields: schema.fields.iter().filter(|field| is_own(&field.name)).cloned().collect() }
+}
+
+/// Two columns must not have one name.
+pub(super) fn check_names<'a>(names: impl Iterator<Item = &'a str>, case_sensitive: bool) -> Result<(), SparkError> {
+    let mut known = std::collections::HashSet::new();
+    for name in names {
+        let name = if case_sensitive { name.to_owned() } else { name.to_lowercase() };
+        if !known.insert(name.clone()) {
+            let quoted = crate::error::quote_name(&name);
+            return Err(SparkError::analysis(
+                "COLUMN_ALREADY_EXISTS",
+                "42711",
+                format!(
+                    "The column {quoted} already exists. Consider to choose another name or rename the existing column."
+                ),
+            )
+            .with("columnName", quoted));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,246 @@
+//! Parquet files as a table: DataFusion reads them, with the columns of their folders.
+
+pub mod adapter;
+mod binary_text;
+pub mod conversion;
+mod merge;
+pub mod write;
+
+use std::sync::Arc;
+
+use andiron_plan::spec::StructType;
+use arrow::datatypes::{Schema, SchemaRef};
+use datafusion::catalog::{Session as PlanSession, TableProvider};
+use datafusion::common::Result as DataFusionResult;
+use datafusion::datasource::TableType;
+use datafusion::datasource::file_format::FileFormat as _;
+use datafusion::datasource::file_format::parquet::ParquetFormat;
+use datafusion::datasource::listing::PartitionedFile;
+use datafusion::datasource::physical_plan::parquet::CachedParquetFileReaderFactory;
+use datafusion::datasource::physical_plan::{FileGroup, FileScanConfigBuilder, ParquetSource};
+use datafusion::datasource::source::DataSourceExec;
+use datafusion::datasource::table_schema::TableSchema;
+use datafusion::execution::object_store::ObjectStoreUrl;
+use datafusion::logical_expr::{Expr, TableProviderFilterPushDown};
+use datafusion::physical_plan::ExecutionPlan;
+use datafusion::physical_plan::empty::EmptyExec;
+use futures::StreamExt;
+use object_store::{ObjectMeta, path::Path as ObjectPath};
+
+use self::adapter::ByName;
+use self::binary_text::{BinaryText, Inspecting};
+use super::format::{Encoder, FileFormat};
+use super::listing::Listing;
+use super::options::{CHOOSING, PARQUET_READ, check};
+use super::paths::FoundFile;
+use super::scan::{TableFile, may_pass};
+use crate::conf::Conf;
+use crate::connector::FileProperty;
+use crate::connector::Pending;
+use crate::table_scan::{Planned, table_scan};
+use crate::{Options, Session, SparkError, types};
+
+/// Footers that are read at the same time to merge schemas.
+const FOOTERS_AT_ONCE: usize = 32;
+
+/// Apache Parquet.
+#[derive(Debug)]
+pub struct Parquet;
+
+impl FileFormat for Parquet {
+    fn name(&self) -> &'static str {
+        "parquet"
+    }
+
+    fn title(&self) -> &'static str {
+        "Parquet"
+    }
+
+    fn table<'a>(
+        &'a self,
+        session: &'a Session,
+        options: &'a Options,
+        mut listing: Listing,
+    ) -> Pending<'a, Arc<dyn TableProvider>> {
+        Box::pin(async move {
+            check(options, "reading parquet", [PARQUET_READ, CHOOSING])?;
+            let merge = options.bool("mergeSchema")?;
+            let merge = merge.unwrap_or_else(|| session.conf().bool("spark.sql.parquet.mergeSchema", false));
+            let columns = match listing.schema.take() {
+                Some(columns) => columns,
+                None => infer_schema(session, &listing.files, merge).await?,
+            };
+
+            // A partition column hides a column of its name in the files.
+            let columns = types::arrow_schema(&types::nullable_schema(&columns))?;
+            let is_partition =
+                |name: &str| listing.partitions.fields.iter().any(|field| field.name.eq_ignore_ascii_case(name));
+            let columns: Vec<_> =
+                columns.fields().iter().filter(|field| !is_partition(field.name())).cloned().collect();
+
+            let (columns, case_sensitive) = (Schema::new(columns), listing.case_sensitive);
+            let (partitions, files) = listing.into_files(&columns)?;
+            Ok(Arc::new(ParquetTable::new(&columns, partitions, files, case_sensitive)) as _)
+        })
+    }
+
+    fn encoder(&self, conf: &Conf, options: &Options, columns: &StructType) -> Result<Arc<dyn Encoder>, SparkError> {
+        Ok(Arc::new(write::ParquetEncoder::new(conf, options, columns)?))
+    }
+}
+
+/// Parquet files, whose fields are matched with those of the table by name.
+#[derive(Debug)]
+pub struct ParquetTable {
+    table: TableSchema,
+    case_sensitive: bool,
+    partitions: SchemaRef,
+    files: Vec<TableFile>,
+}
+
+fn object(file: &FoundFile) -> DataFusionResult<ObjectMeta> {
+    Ok(ObjectMeta {
+        location: ObjectPath::from_absolute_path(std::path::absolute(&file.path)?)?,
+        last_modified: file.modified.into(),
+        size: file.size,
+        e_tag: None,
+        version: None,
+    })
+}
+
+/// The columns of parquet files: of the first one, or of all if they are to be merged.
+pub async fn infer_schema(session: &Session, files: &[FoundFile], merge: bool) -> Result<StructType, SparkError> {
+    let state = session.context().state();
+    let store = state.runtime_env().object_store(ObjectStoreUrl::local_filesystem())?;
+    let files = if merge { files } else { &files[..files.len().min(1)] };
+    let objects = files.iter().map(object).collect::<DataFusionResult<Vec<_>>>()?;
+
+    let format = ParquetFormat::default().with_options(state.default_table_options().parquet);
+    let reads: Vec<_> = objects.chunks(1).map(|object| format.infer_schema(&state, &store, object)).collect();
+    let mut schemas = futures::stream::iter(reads).buffered(FOOTERS_AT_ONCE).boxed();
+    let (mut merged, case_sensitive) = (StructType { fields: Vec::new() }, session.conf().case_sensitive());
+    while let Some(schema) = schemas.next().await {
+        let schema = types::nullable_schema(&types::struct_from_arrow(schema?.fields())?);
+        merged = merge::merge_schemas(&merged, &schema, case_sensitive)?;
+    }
+    Ok(merged)
+}
+
+impl ParquetTable {
+    /// The table whose columns are these, which must be nullable at every depth, and behind them those of the partitions.
+    fn new(columns: &Schema, partitions: SchemaRef, files: Vec<TableFile>, case_sensitive: bool) -> Self {
+        let table = TableSchema::builder(Arc::new(columns.clone()))
+            .with_table_partition_cols(partitions.fields().clone())
+            .build();
+        Self { table, case_sensitive, partitions, files }
+    }
+
+    pub(crate) fn with_property(&self, property: FileProperty, name: &str) -> Self {
+        let partitions = property.appended_to_schema(&self.partitions, name);
+        let table = TableSchema::builder(Arc::clone(self.table.file_schema()))
+            .with_table_partition_cols(partitions.fields().clone())
+            .build();
+        let files = self.files.iter().map(|file| file.with_property(property)).collect();
+        Self { table, case_sensitive: self.case_sensitive, partitions, files }
+    }
+}
+
+impl TableProvider for ParquetTable {
+    fn schema(&self) -> SchemaRef {
+        Arc::clone(self.table.table_schema())
+    }
+
+    fn table_type(&self) -> TableType {
+        TableType::Base
+    }
+
+    fn supports_filters_pushdown(&self, filters: &[&Expr]) -> DataFusionResult<Vec<TableProviderFilterPushDown>> {
+        Ok(vec![TableProviderFilterPushDown::Inexact; filters.len()])
+    }
+
+    table_scan!(planned);
+}
+
+/// The files of each task: neighbours, about as many bytes in each, so that partitions one after another are the files in their order.
+fn in_order(files: Vec<PartitionedFile>, tasks: usize) -> Vec<Vec<PartitionedFile>> {
+    let total: u64 = files.iter().map(|file| file.object_meta.size).sum();
+    let share = total.div_ceil(tasks.max(1) as u64).max(1);
+    let (mut groups, mut before) = (Vec::<Vec<PartitionedFile>>::new(), 0);
+    let mut last = None;
+    for file in files {
+        let group = before / share;
+        before += file.object_meta.size;
+        match groups.last_mut() {
+            Some(files) if last == Some(group) => files.push(file),
+            _ => groups.push(vec![file]),
+        }
+        last = Some(group);
+    }
+    groups
+}
+
+impl ParquetTable {
+    fn source(&self, state: &dyn PlanSession, binary_text: &Arc<BinaryText>) -> DataFusionResult<ParquetSource> {
+        let runtime = state.runtime_env();
+        let store = runtime.object_store(ObjectStoreUrl::local_filesystem())?;
+        let inner = CachedParquetFileReaderFactory::new(store, runtime.cache_manager.get_file_metadata_cache());
+
+        let options = state.default_table_options().parquet;
+        let footer_bytes = options.global.metadata_size_hint;
+        let source = ParquetSource::new(self.table.clone())
+            .with_table_parquet_options(options)
+            .with_parquet_file_reader_factory(Arc::new(Inspecting { inner, binary_text: Arc::clone(binary_text) }));
+        Ok(match footer_bytes {
+            Some(bytes) => source.with_metadata_size_hint(bytes),
+            None => source,
+        })
+    }
+
+    fn planned<'a>(
+        &'a self,
+        state: &'a dyn PlanSession,
+        projection: Option<&'a Vec<usize>>,
+        filters: &'a [Expr],
+        limit: Option<usize>,
+    ) -> Planned<'a> {
+        Box::pin(async move {
+            let schema =
+                projection.map_or(Ok(self.schema()), |columns| self.schema().project(columns).map(Arc::new))?;
+            let (mut files, mut paths) = (Vec::with_capacity(self.files.len()), Vec::new());
+            for file in &self.files {
+                if !may_pass(state, filters, &self.partitions, &file.values)? {
+                    continue;
+                }
+                let mut part = PartitionedFile::new_from_meta(object(&file.file)?);
+                part.partition_values.clone_from(&file.values);
+                files.push(part);
+                paths.push(file.file.path.clone());
+            }
+            if schema.flattened_fields().iter().any(|field| field.data_type().is_temporal()) {
+                let columns: Vec<String> = schema.fields().iter().map(|field| field.name().clone()).collect();
+                andiron_store::blocking(move || {
+                    paths.iter().try_for_each(|path| super::legacy_calendar::check(path, &columns))
+                })
+                .await
+                .map_err(SparkError::into_datafusion)?;
+            }
+            let groups = in_order(files, state.config().target_partitions());
+            if groups.is_empty() {
+                return Ok(Arc::new(EmptyExec::new(schema)) as Arc<dyn ExecutionPlan>);
+            }
+
+            let binary_text = Arc::new(BinaryText::new(Arc::clone(self.table.file_schema())));
+            let source = Arc::new(self.source(state, &binary_text)?);
+            let scan = FileScanConfigBuilder::new(ObjectStoreUrl::local_filesystem(), source)
+                .with_file_groups(groups.into_iter().map(FileGroup::new).collect())
+                .with_projection_indices(projection.cloned())?
+                .with_limit(limit.filter(|_| filters.is_empty()))
+                .with_expr_adapter(Some(Arc::new(ByName {
+                    case_sensitive: self.case_sensitive,
+                    binary_text: Some(binary_text),
+                })))
+                .build();
+            Ok(DataSourceExec::from_data_source(scan) as Arc<dyn ExecutionPlan>)
+        })
+    }
+}

@@ -1,0 +1,217 @@
+//! Rewrites the projection and the filters of a scan for the schema of one file.
+//!
+//! DataFusion's own adapter matches names by case, matches the fields of a map's values by position, and casts any type to any
+//! other. Like that one, this keeps `get_field(column, names...)` in the result: the scan reads only those fields, and drops a
+//! pushed-down filter that has a whole struct in it.
+
+use std::fmt;
+use std::hash::{Hash, Hasher};
+use std::sync::Arc;
+
+use arrow::array::{ArrayRef, AsArray, RecordBatch};
+use arrow::datatypes::{DataType, Schema, SchemaRef};
+use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
+use datafusion::common::{Result as DataFusionResult, ScalarValue};
+use datafusion::functions::core::get_field;
+use datafusion::functions::core::getfield::GetFieldFunc;
+use datafusion::logical_expr::ColumnarValue;
+use datafusion::physical_expr::expressions::{CastExpr, Column, Literal, lit};
+use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
+use datafusion::physical_expr_adapter::{PhysicalExprAdapter, PhysicalExprAdapterFactory};
+
+use super::binary_text::BinaryText;
+use super::conversion::{Conversion, field_of, mismatch, position};
+use crate::SparkError;
+use crate::datetime::SECOND_US;
+
+/// Makes the adapter of each file.
+#[derive(Debug)]
+pub struct ByName {
+    pub case_sensitive: bool,
+    pub(super) binary_text: Option<Arc<BinaryText>>,
+}
+
+impl ByName {
+    /// For the files of a Delta table, whose columns keep their types.
+    pub fn ignoring_case() -> Self {
+        Self { case_sensitive: false, binary_text: None }
+    }
+}
+
+impl PhysicalExprAdapterFactory for ByName {
+    fn create(&self, table: SchemaRef, file: SchemaRef) -> DataFusionResult<Arc<dyn PhysicalExprAdapter>> {
+        let validates_text = self.binary_text.as_deref().is_some_and(BinaryText::is_found);
+        Ok(Arc::new(FileAdapter { table, file, case_sensitive: self.case_sensitive, validates_text }))
+    }
+}
+
+#[derive(Debug)]
+struct FileAdapter {
+    table: SchemaRef,
+    file: SchemaRef,
+    case_sensitive: bool,
+    validates_text: bool,
+}
+
+/// The column and the names of the fields within it, if the expression is a column or a field of one.
+fn field_path(expr: &dyn PhysicalExpr) -> Option<(&Column, Vec<&str>)> {
+    if let Some(column) = expr.downcast_ref::<Column>() {
+        return Some((column, Vec::new()));
+    }
+
+    let (parent, names) = ScalarFunctionExpr::try_downcast_func::<GetFieldFunc>(expr)?.args().split_first()?;
+    let (column, mut path) = field_path(parent.as_ref())?;
+    for name in names {
+        path.push(name.downcast_ref::<Literal>()?.value().try_as_str().flatten()?);
+    }
+    Some((column, path))
+}
+
+impl PhysicalExprAdapter for FileAdapter {
+    fn rewrite(&self, expr: Arc<dyn PhysicalExpr>) -> DataFusionResult<Arc<dyn PhysicalExpr>> {
+        let has_fraction = expr.exists(|expr| {
+            let value = expr.downcast_ref::<Literal>().map(Literal::value);
+            Ok(matches!(value, Some(ScalarValue::TimestampMicrosecond(Some(time), _)) if time % SECOND_US != 0))
+        })?;
+
+        let rewritten = expr.transform_down(|expr| {
+            let found = field_path(expr.as_ref()).and_then(|(column, fields)| {
+                let path = [&[column.name()], fields.as_slice()].concat();
+                Some(self.read(&path, self.table_type(&path)?, has_fraction))
+            });
+            match found {
+                Some(read) => {
+                    Ok(Transformed::new(read.map_err(SparkError::into_datafusion)?, true, TreeNodeRecursion::Jump))
+                }
+                None => Ok(Transformed::no(expr)),
+            }
+        });
+        rewritten.data()
+    }
+}
+
+impl FileAdapter {
+    /// None unless the path leads through structs.
+    fn table_type(&self, path: &[&str]) -> Option<&DataType> {
+        let (column, fields) = path.split_first()?;
+        fields.iter().try_fold(self.table.field_with_name(column).ok()?.data_type(), |parent, name| match parent {
+            DataType::Struct(fields) => Some(fields.find(name)?.1.data_type()),
+            _ => None,
+        })
+    }
+
+    /// The expression over the file's columns for a column or field of the table. `has_fraction` says whether it may be
+    /// compared with a timestamp between two seconds.
+    fn read(&self, path: &[&str], wanted: &DataType, has_fraction: bool) -> Result<Arc<dyn PhysicalExpr>, SparkError> {
+        let null = || Ok(lit(ScalarValue::try_new_null(wanted)?));
+        let Some(index) = position(self.file.fields(), path[0], self.case_sensitive)? else { return null() };
+        let mut stored = self.file.field(index);
+        let column: Arc<dyn PhysicalExpr> = Arc::new(Column::new(stored.name(), index));
+
+        let mut arguments = vec![Arc::clone(&column)];
+        for (depth, name) in path.iter().enumerate().skip(1) {
+            let fields = match stored.data_type() {
+                DataType::Struct(fields) => fields,
+                DataType::Null => return null(),
+                other => {
+                    let parent = &path[..depth];
+                    return Err(mismatch(other, self.table_type(parent).unwrap_or(wanted), &parent.join(", ")));
+                }
+            };
+            let Some(index) = position(fields, name, self.case_sensitive)? else { return null() };
+            stored = &fields[index];
+            arguments.push(lit(stored.name().as_str()));
+        }
+
+        let conversion = match Conversion::new(stored.data_type(), wanted, &path.join(", "), self.case_sensitive)? {
+            Conversion::Unchanged if self.validates_text && *wanted == DataType::Utf8View => Conversion::Text,
+            conversion => conversion,
+        };
+        let source = match conversion {
+            _ if path.len() > 1 => {
+                Arc::new(ScalarFunctionExpr::try_new(get_field(), arguments, &self.file, Arc::default())?)
+            }
+            // DataFusion would move the cast to the literal, and cut that off at the file's unit.
+            Conversion::Cast(DataType::Timestamp(..)) if has_fraction => column,
+            // With these two, row groups can still be skipped by their statistics.
+            Conversion::Unchanged => return Ok(column),
+            Conversion::Cast(to) => return Ok(Arc::new(CastExpr::new(column, to, None))),
+            _ => column,
+        };
+        Ok(Arc::new(Converted { source, conversion: Arc::new(conversion), data_type: wanted.clone() }))
+    }
+}
+
+/// A column of a file, or a field of one, in the type of the table.
+#[derive(Debug, Clone, Eq)]
+struct Converted {
+    source: Arc<dyn PhysicalExpr>,
+    conversion: Arc<Conversion>,
+    data_type: DataType,
+}
+
+impl Converted {
+    /// Evaluates the source, with the nulls of the structs around a field, which `get_field` ignores.
+    fn stored(&self, batch: &RecordBatch) -> Result<ArrayRef, SparkError> {
+        let Some((column, path)) = field_path(self.source.as_ref()) else {
+            return Ok(self.source.evaluate(batch)?.into_array(batch.num_rows())?);
+        };
+
+        path.into_iter().try_fold(column.evaluate(batch)?.into_array(batch.num_rows())?, |parent, name| {
+            let found = parent.as_struct_opt().and_then(|parent| Some((parent, parent.fields().find(name)?.0)));
+            let (parent, index) =
+                found.ok_or_else(|| SparkError::internal(format!("the field {name} was not read")))?;
+            field_of(parent, index)
+        })
+    }
+}
+
+impl PartialEq for Converted {
+    fn eq(&self, other: &Self) -> bool {
+        self.source.eq(&other.source) && self.conversion == other.conversion
+    }
+}
+
+impl Hash for Converted {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.source.hash(state);
+        self.conversion.hash(state);
+    }
+}
+
+impl fmt::Display for Converted {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "converted({})", self.source)
+    }
+}
+
+impl PhysicalExpr for Converted {
+    fn data_type(&self, _input: &Schema) -> DataFusionResult<DataType> {
+        Ok(self.data_type.clone())
+    }
+
+    fn nullable(&self, _input: &Schema) -> DataFusionResult<bool> {
+        Ok(true)
+    }
+
+    fn evaluate(&self, batch: &RecordBatch) -> DataFusionResult<ColumnarValue> {
+        let values = self.stored(batch).and_then(|stored| self.conversion.apply(&stored));
+        values.map(ColumnarValue::Array).map_err(SparkError::into_datafusion)
+    }
+
+    fn children(&self) -> Vec<&Arc<dyn PhysicalExpr>> {
+        vec![&self.source]
+    }
+
+    fn with_new_children(
+        self: Arc<Self>,
+        mut children: Vec<Arc<dyn PhysicalExpr>>,
+    ) -> DataFusionResult<Arc<dyn PhysicalExpr>> {
+        let source = children.pop().unwrap_or_else(|| Arc::clone(&self.source));
+        Ok(Arc::new(Self { source, ..Self::clone(&self) }))
+    }
+
+    fn fmt_sql(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.source.fmt_sql(f)
+    }
+}

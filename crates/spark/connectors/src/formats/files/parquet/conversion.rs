@@ -1,0 +1,182 @@
+//! How the values of a parquet file become those of a table with another schema. Fields of structs match by name at every depth.
+
+use std::sync::Arc;
+
+use andiron_plan::spec::DataType as SparkType;
+use andiron_plan::types::sql_string;
+use arrow::array::{Array, ArrayRef, AsArray, ListArray, MapArray, StructArray, make_array, new_null_array};
+use arrow::buffer::NullBuffer;
+use arrow::compute::{CastOptions, cast, cast_with_options};
+use arrow::datatypes::{DataType, FieldRef, Fields, TimeUnit};
+
+use crate::datetime::Zone;
+use crate::print::to_text;
+use crate::types::{is_bytes, is_text};
+use crate::{Exception, SparkError, types};
+
+/// The conversion from a type of a file to a type of a table.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub(super) enum Conversion {
+    Unchanged,
+    /// Arrow's cast; an overflow is an error.
+    Cast(DataType),
+    /// Bytes as text, with U+FFFD for what is not UTF-8.
+    Text,
+    Null(DataType),
+    /// For each of the table's fields, the index and conversion of the file's, if it has one.
+    Struct(Fields, Vec<Option<(usize, Conversion)>>),
+    List(FieldRef, Box<Conversion>),
+    /// The field of the entries, and the conversions of keys and values.
+    Map(FieldRef, Box<[Conversion; 2]>),
+}
+
+impl Conversion {
+    /// Refuses the types that Spark refuses. `path` names the column in the error.
+    pub(super) fn new(from: &DataType, to: &DataType, path: &str, case_sensitive: bool) -> Result<Self, SparkError> {
+        let inner = |from: &FieldRef, to: &FieldRef| {
+            Self::new(from.data_type(), to.data_type(), &format!("{path}, {}", to.name()), case_sensitive)
+        };
+
+        Ok(match (from, to) {
+            _ if from == to => Self::Unchanged,
+            (DataType::Null, _) => Self::Null(to.clone()),
+            (DataType::Struct(stored), DataType::Struct(wanted)) => {
+                let fields = wanted.iter().map(|field| {
+                    let found = position(stored, field.name(), case_sensitive)?;
+                    found.map(|index| Ok((index, inner(&stored[index], field)?))).transpose()
+                });
+                Self::Struct(wanted.clone(), fields.collect::<Result<_, SparkError>>()?)
+            }
+            (
+                DataType::List(stored)
+                | DataType::LargeList(stored)
+                | DataType::FixedSizeList(stored, _)
+                | DataType::ListView(stored)
+                | DataType::LargeListView(stored),
+                DataType::List(wanted),
+            ) => Self::List(Arc::clone(wanted), Box::new(inner(stored, wanted)?)),
+            (DataType::Map(stored, _), DataType::Map(entries, _)) => match (stored.data_type(), entries.data_type()) {
+                (DataType::Struct(stored), DataType::Struct(wanted)) if stored.len() == 2 && wanted.len() == 2 => {
+                    let both = [inner(&stored[0], &wanted[0])?, inner(&stored[1], &wanted[1])?];
+                    Self::Map(Arc::clone(entries), Box::new(both))
+                }
+                _ => return Err(mismatch(from, to, path)),
+            },
+            _ if !is_readable(from, &types::from_arrow_type(from)?, &types::from_arrow_type(to)?) => {
+                return Err(mismatch(from, to, path));
+            }
+            _ if is_bytes(from) && is_text(to) => Self::Text,
+            _ => Self::Cast(to.clone()),
+        })
+    }
+
+    pub(super) fn apply(&self, values: &ArrayRef) -> Result<ArrayRef, SparkError> {
+        Ok(match self {
+            Self::Unchanged => Arc::clone(values),
+            Self::Cast(to) => cast_with_options(values, to, &CastOptions { safe: false, ..CastOptions::default() })?,
+            Self::Text => Arc::new(to_text(&cast(values, &DataType::BinaryView)?, Zone::UTC)?),
+            Self::Null(to) => new_null_array(to, values.len()),
+            Self::Struct(fields, sources) => {
+                let stored = values.as_struct();
+                let columns = fields.iter().zip(sources).map(|(field, source)| match source {
+                    Some((index, conversion)) => conversion.apply(&field_of(stored, *index)?),
+                    None => Ok(new_null_array(field.data_type(), stored.len())),
+                });
+                let columns = columns.collect::<Result<_, _>>()?;
+                Arc::new(StructArray::try_new_with_length(
+                    fields.clone(),
+                    columns,
+                    stored.nulls().cloned(),
+                    stored.len(),
+                )?)
+            }
+            Self::List(field, elements) => {
+                let stored = as_list(values)?;
+                let elements = elements.apply(stored.values())?;
+                Arc::new(ListArray::try_new(
+                    Arc::clone(field),
+                    stored.offsets().clone(),
+                    elements,
+                    stored.nulls().cloned(),
+                )?)
+            }
+            Self::Map(field, both) => {
+                let (stored, DataType::Struct(pair)) = (values.as_map(), field.data_type()) else {
+                    return Err(SparkError::internal("a map without entries"));
+                };
+                let columns = vec![both[0].apply(stored.keys())?, both[1].apply(stored.values())?];
+                let entries = StructArray::try_new(pair.clone(), columns, None)?;
+                let (offsets, nulls) = (stored.offsets().clone(), stored.nulls().cloned());
+                Arc::new(MapArray::try_new(Arc::clone(field), offsets, entries, nulls, false)?)
+            }
+        })
+    }
+}
+
+pub(super) fn position(fields: &Fields, name: &str, case_sensitive: bool) -> Result<Option<usize>, SparkError> {
+    types::position_by_name(fields.iter().map(|field| field.name().as_str()), name, case_sensitive)
+}
+
+/// A field that is null wherever its struct is. There, the parquet reader leaves arbitrary values in a required field.
+pub fn field_of(parent: &StructArray, index: usize) -> Result<ArrayRef, SparkError> {
+    let column = parent.column(index);
+    let nulls = NullBuffer::union(parent.nulls(), column.nulls());
+    if column.data_type().is_null() || nulls.as_ref().map_or(0, NullBuffer::null_count) == column.null_count() {
+        return Ok(Arc::clone(column));
+    }
+    Ok(make_array(column.to_data().into_builder().nulls(nulls).build()?))
+}
+
+/// Any of Arrow's lists, which a file can ask for in its metadata, as the engine's.
+fn as_list(values: &ArrayRef) -> Result<ListArray, SparkError> {
+    let values = match values.data_type() {
+        DataType::LargeList(element)
+        | DataType::FixedSizeList(element, _)
+        | DataType::ListView(element)
+        | DataType::LargeListView(element) => &cast(values, &DataType::List(Arc::clone(element)))?,
+        _ => values,
+    };
+    values.as_list_opt::<i32>().cloned().ok_or_else(|| SparkError::internal("a list of a parquet file that is none"))
+}
+
+/// For types without types within them: what Spark 4's vectorized reader converts, unless it would get another number.
+fn is_readable(stored: &DataType, from: &SparkType, to: &SparkType) -> bool {
+    use SparkType::{
+        Binary, Byte, Date, Decimal, Double, Float, Integer, Long, Short, String, Timestamp, TimestampNtz,
+    };
+    let integer_digits = |precision: &u8, scale: &i8| i16::from(*precision) - i16::from(*scale);
+    match (from, to) {
+        _ if from == to => true,
+        (Byte | Short | Integer, Byte | Short | Integer | Long | Double)
+        | (Integer, Date | SparkType::YearMonthInterval { .. })
+        | (Date, Integer | Long | TimestampNtz)
+        | (Float, Double)
+        | (String, Binary)
+        | (Timestamp | TimestampNtz, Timestamp | TimestampNtz | Long)
+        | (Long | SparkType::DayTimeInterval { .. }, SparkType::DayTimeInterval { .. }) => true,
+        (SparkType::DayTimeInterval { .. }, Long) => *stored == DataType::Duration(TimeUnit::Microsecond),
+        (Binary, String) => !matches!(stored, DataType::FixedSizeBinary(_)),
+        (Byte | Short | Integer, Decimal { precision, scale }) => integer_digits(precision, scale) >= 10,
+        (Long, Decimal { precision, scale }) => integer_digits(precision, scale) >= 20,
+        (Decimal { precision, scale }, Decimal { precision: wanted, scale: wanted_scale }) => {
+            wanted_scale >= scale && integer_digits(wanted, wanted_scale) >= integer_digits(precision, scale)
+        }
+        _ => false,
+    }
+}
+
+pub(super) fn mismatch(from: &DataType, to: &DataType, path: &str) -> SparkError {
+    let shown = |of: &DataType| types::from_arrow_type(of).map_or_else(|_| of.to_string(), |spark| sql_string(&spark));
+    let (column, actual, expected) = (format!("[{path}]"), shown(from), shown(to));
+    SparkError::new(
+        Exception::Spark,
+        "FAILED_READ_FILE.PARQUET_COLUMN_DATA_TYPE_MISMATCH",
+        "KD001",
+        format!(
+            "Encountered error while reading a file. Data type mismatches when reading Parquet column {column}. Expected Spark type {expected}, actual Parquet type {actual}."
+        ),
+    )
+    .with("column", column)
+    .with("expectedType", expected)
+    .with("actualType", actual)
+}

@@ -1,0 +1,329 @@
+//! Files of text as a table: it reads them when it is scanned, large ones in parts side by side, and passes over files whose
+//! folders say that no row of theirs is wanted.
+
+use std::fmt;
+use std::sync::Arc;
+
+use andiron_store::Location;
+use arrow::array::{Array, ArrayRef, BooleanArray, RecordBatch, RecordBatchOptions};
+use arrow::datatypes::{Field, Schema, SchemaRef};
+use datafusion::catalog::{Session, TableProvider};
+use datafusion::common::tree_node::TreeNodeRecursion;
+use datafusion::common::{DFSchema, DataFusionError, Result as DataFusionResult, ScalarValue};
+use datafusion::datasource::TableType;
+use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::logical_expr::{Expr, TableProviderFilterPushDown};
+use datafusion::physical_expr::{EquivalenceProperties, PhysicalExpr};
+use datafusion::physical_plan::empty::EmptyExec;
+use datafusion::physical_plan::execution_plan::{Boundedness, EmissionType};
+use datafusion::physical_plan::stream::RecordBatchReceiverStreamBuilder;
+use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, Partitioning, PlanProperties};
+
+use super::paths::FoundFile;
+use crate::SparkError;
+use crate::connector::FileProperty;
+use crate::table_scan::{Planned, table_scan};
+
+/// Below this size two tasks are slower than one.
+const PART_BYTES_MIN: u64 = 4 << 20;
+
+/// A file of a table with what its folders say.
+#[derive(Debug, Clone)]
+pub struct TableFile {
+    /// The file.
+    pub file: FoundFile,
+    /// Its values in the columns of the partitions.
+    pub values: Vec<ScalarValue>,
+}
+
+impl TableFile {
+    /// The file with the property after the values of its partition.
+    pub(super) fn with_property(&self, property: FileProperty) -> Self {
+        let mut file = self.clone();
+        file.values.push(match property {
+            FileProperty::Name => ScalarValue::Utf8View(Some(Location::from(self.file.path.clone()).uri())),
+            FileProperty::BlockStart => 0i64.into(),
+            FileProperty::BlockLength => i64::try_from(self.file.size).unwrap_or(i64::MAX).into(),
+        });
+        file
+    }
+}
+
+/// A file or a range of its bytes: the lines that begin there.
+#[derive(Debug, Clone)]
+pub struct Piece {
+    /// The file.
+    pub file: Arc<TableFile>,
+    /// The bytes; none for all.
+    pub range: Option<(u64, u64)>,
+}
+
+impl Piece {
+    /// Whether the file begins here.
+    pub fn is_first(&self) -> bool {
+        self.range.is_none_or(|(start, _)| start == 0)
+    }
+}
+
+/// Reads rows of a format.
+pub trait RowReader: Send + Sync + fmt::Debug {
+    /// Reads a piece into batches of some of the file's columns, until `give` reports that the receiver is gone.
+    fn read(
+        &self,
+        piece: &Piece,
+        columns: &[usize],
+        give: &mut dyn FnMut(RecordBatch) -> bool,
+    ) -> Result<(), SparkError>;
+
+    /// Whether parts of this file can be read by themselves.
+    fn is_splittable(&self, file: &FoundFile) -> bool;
+
+    /// Refuses what Spark refuses to read by itself.
+    fn check_columns(&self, _columns: &[usize]) -> Result<(), SparkError> {
+        Ok(())
+    }
+}
+
+/// Files of a format that is read by a [`RowReader`].
+#[derive(Debug)]
+pub struct FileTable {
+    schema: SchemaRef,
+    partitions: SchemaRef,
+    files: Vec<Arc<TableFile>>,
+    reader: Arc<dyn RowReader>,
+}
+
+impl FileTable {
+    /// The table whose columns are those of the files and, behind them, those of the partitions.
+    pub fn new(columns: &Schema, partitions: SchemaRef, files: Vec<TableFile>, reader: Arc<dyn RowReader>) -> Self {
+        let fields: Vec<_> = columns.fields().iter().chain(partitions.fields()).cloned().collect();
+        let files = files.into_iter().map(Arc::new).collect();
+        Self { schema: Arc::new(Schema::new(fields)), partitions, files, reader }
+    }
+
+    pub(crate) fn with_property(&self, property: FileProperty, name: &str) -> Self {
+        Self {
+            schema: property.appended_to_schema(&self.schema, name),
+            partitions: property.appended_to_schema(&self.partitions, name),
+            files: self.files.iter().map(|file| Arc::new(file.with_property(property))).collect(),
+            reader: Arc::clone(&self.reader),
+        }
+    }
+}
+
+/// The filters that folders can answer.
+pub fn is_of_partitions(filter: &Expr, partitions: &Schema) -> bool {
+    let columns = filter.column_refs();
+    !columns.is_empty() && columns.iter().all(|column| partitions.index_of(&column.name).is_ok())
+}
+
+/// Whether a file can have rows that pass the filters, by its folders.
+pub fn may_pass(
+    state: &dyn Session,
+    filters: &[Expr],
+    partitions: &SchemaRef,
+    values: &[ScalarValue],
+) -> DataFusionResult<bool> {
+    let schema = DFSchema::try_from(Arc::clone(partitions))?;
+    for filter in filters.iter().filter(|filter| is_of_partitions(filter, partitions)) {
+        let row = values.iter().map(|value| value.to_array_of_size(1)).collect::<Result<Vec<ArrayRef>, _>>()?;
+        let row = RecordBatch::try_new(Arc::clone(partitions), row)?;
+        let answer = state.create_physical_expr(filter.clone(), &schema)?.evaluate(&row)?.into_array(1)?;
+        if let Some(answer) = answer.as_any().downcast_ref::<BooleanArray>()
+            && !(answer.is_valid(0) && answer.value(0))
+        {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+impl TableProvider for FileTable {
+    fn schema(&self) -> SchemaRef {
+        Arc::clone(&self.schema)
+    }
+
+    fn table_type(&self) -> TableType {
+        TableType::Base
+    }
+
+    fn supports_filters_pushdown(&self, filters: &[&Expr]) -> DataFusionResult<Vec<TableProviderFilterPushDown>> {
+        let of = |filter: &&Expr| match is_of_partitions(filter, &self.partitions) {
+            true => TableProviderFilterPushDown::Inexact,
+            false => TableProviderFilterPushDown::Unsupported,
+        };
+        Ok(filters.iter().map(of).collect())
+    }
+
+    table_scan!(planned);
+}
+
+impl FileTable {
+    fn planned<'a>(
+        &'a self,
+        state: &'a dyn Session,
+        projection: Option<&'a Vec<usize>>,
+        filters: &'a [Expr],
+        limit: Option<usize>,
+    ) -> Planned<'a> {
+        Box::pin(async move {
+            let all: Vec<usize> = (0..self.schema.fields().len()).collect();
+            let columns = projection.unwrap_or(&all).clone();
+            let schema = Arc::new(self.schema.project(&columns)?);
+            let own = self.schema.fields().len() - self.partitions.fields().len();
+            let of_file: Vec<usize> = columns.iter().copied().filter(|column| *column < own).collect();
+            self.reader.check_columns(&of_file).map_err(SparkError::into_datafusion)?;
+            let mut files = Vec::with_capacity(self.files.len());
+            for file in &self.files {
+                if may_pass(state, filters, &self.partitions, &file.values)? {
+                    files.push(Arc::clone(file));
+                }
+            }
+            // The first rows are those of the first file, and one task finds them soonest.
+            let tasks = if limit.is_some() { 1 } else { state.config().target_partitions() };
+            let groups = self.groups(&files, tasks);
+            if groups.is_empty() {
+                return Ok(Arc::new(EmptyExec::new(schema)) as Arc<dyn ExecutionPlan>);
+            }
+            let properties = PlanProperties::new(
+                EquivalenceProperties::new(Arc::clone(&schema)),
+                Partitioning::UnknownPartitioning(groups.len()),
+                EmissionType::Incremental,
+                Boundedness::Bounded,
+            );
+            let reader = Arc::clone(&self.reader);
+            Ok(Arc::new(FileScan { reader, groups, columns, own, properties: Arc::new(properties) }))
+        })
+    }
+}
+
+impl FileTable {
+    /// The pieces of each task, in the order of the files and about as many bytes in each.
+    fn groups(&self, files: &[Arc<TableFile>], tasks: usize) -> Vec<Arc<[Piece]>> {
+        let total: u64 = files.iter().map(|file| file.file.size).sum();
+        let tasks = (total / PART_BYTES_MIN).clamp(1, tasks.max(1) as u64);
+        let share = total.div_ceil(tasks).max(1);
+        let (mut groups, mut group, mut room) = (Vec::new(), Vec::new(), share);
+        for file in files {
+            let size = file.file.size;
+            let mut start = 0;
+            if self.reader.is_splittable(&file.file) {
+                while size - start > room {
+                    group.push(Piece { file: Arc::clone(file), range: Some((start, start + room)) });
+                    start += room;
+                    groups.push(std::mem::take(&mut group));
+                    room = share;
+                }
+            }
+            let range = (start > 0).then_some((start, size));
+            group.push(Piece { file: Arc::clone(file), range });
+            room = room.saturating_sub(size - start);
+            if room == 0 {
+                groups.push(std::mem::take(&mut group));
+                room = share;
+            }
+        }
+        if !group.is_empty() {
+            groups.push(group);
+        }
+        groups.into_iter().map(Into::into).collect()
+    }
+}
+
+/// Reads groups of files side by side, one to a partition.
+struct FileScan {
+    reader: Arc<dyn RowReader>,
+    groups: Vec<Arc<[Piece]>>,
+    columns: Vec<usize>,
+    /// How many columns are the files' own.
+    own: usize,
+    properties: Arc<PlanProperties>,
+}
+
+impl fmt::Debug for FileScan {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("FileScan").field("groups", &self.groups).finish_non_exhaustive()
+    }
+}
+
+impl DisplayAs for FileScan {
+    fn fmt_as(&self, _t: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let names: Vec<&str> =
+            self.properties.eq_properties.schema().fields().iter().map(|f: &Arc<Field>| f.name().as_str()).collect();
+        let pieces: usize = self.groups.iter().map(|group| group.len()).sum();
+        write!(f, "FileScan: columns=[{}], pieces={pieces}", names.join(", "))
+    }
+}
+
+impl ExecutionPlan for FileScan {
+    fn name(&self) -> &str {
+        "FileScan"
+    }
+
+    fn properties(&self) -> &Arc<PlanProperties> {
+        &self.properties
+    }
+
+    fn children(&self) -> Vec<&Arc<dyn ExecutionPlan>> {
+        Vec::new()
+    }
+
+    fn apply_expressions(
+        &self,
+        _f: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> DataFusionResult<TreeNodeRecursion>,
+    ) -> DataFusionResult<TreeNodeRecursion> {
+        Ok(TreeNodeRecursion::Continue)
+    }
+
+    fn with_new_children(
+        self: Arc<Self>,
+        _children: Vec<Arc<dyn ExecutionPlan>>,
+    ) -> DataFusionResult<Arc<dyn ExecutionPlan>> {
+        Ok(self)
+    }
+
+    fn execute(&self, partition: usize, _context: Arc<TaskContext>) -> DataFusionResult<SendableRecordBatchStream> {
+        let group = self.groups.get(partition).map(Arc::clone);
+        let group = group.ok_or_else(|| DataFusionError::Internal(format!("a scan has no partition {partition}")))?;
+        let schema = Arc::clone(self.properties.eq_properties.schema());
+        let mut builder = RecordBatchReceiverStreamBuilder::new(Arc::clone(&schema), 2);
+        let (reader, columns, own, out) = (Arc::clone(&self.reader), self.columns.clone(), self.own, builder.tx());
+        builder.spawn_blocking(move || {
+            let of_file: Vec<usize> = columns.iter().copied().filter(|column| *column < own).collect();
+            for piece in group.iter() {
+                let mut wanted = true;
+                let read = reader.read(piece, &of_file, &mut |batch| {
+                    let batch = with_partitions(&batch, piece, &columns, own, &schema);
+                    wanted = out.blocking_send(batch).is_ok();
+                    wanted
+                });
+                read.map_err(SparkError::into_datafusion)?;
+                if !wanted {
+                    break;
+                }
+            }
+            Ok(())
+        });
+        Ok(builder.build())
+    }
+}
+
+/// The wanted columns in their order, those of the folders among them.
+fn with_partitions(
+    batch: &RecordBatch,
+    piece: &Piece,
+    columns: &[usize],
+    own: usize,
+    schema: &SchemaRef,
+) -> DataFusionResult<RecordBatch> {
+    let rows = batch.num_rows();
+    let mut read = batch.columns().iter();
+    let arrays = columns.iter().map(|column| match column.checked_sub(own).map(|i| piece.file.values.get(i)) {
+        None => read.next().cloned().ok_or_else(|| DataFusionError::Internal("a column was not read".to_owned())),
+        Some(Some(value)) => value.to_array_of_size(rows),
+        Some(None) => Err(DataFusionError::Internal("a partition has no value".to_owned())),
+    });
+    let arrays = arrays.collect::<DataFusionResult<Vec<_>>>()?;
+    let options = RecordBatchOptions::new().with_row_count(Some(rows));
+    Ok(RecordBatch::try_new_with_options(Arc::clone(schema), arrays, &options)?)
+}

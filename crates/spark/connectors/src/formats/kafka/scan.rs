@@ -1,0 +1,358 @@
+//! A repeatable scan of fixed offset ranges. Each range is one plan partition, described only by (topic, partition, start,
+//! end), so that the plan can be sent to another node.
+
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
+use std::time::Duration;
+
+use andiron_client::{FetchError, Isolation, ReadRange, TopicPartition};
+use andiron_streaming::kafka::{DataLoss, OffsetRange};
+use arrow::datatypes::SchemaRef;
+use async_trait::async_trait;
+use datafusion::catalog::{Session, TableProvider};
+use datafusion::common::tree_node::TreeNodeRecursion;
+use datafusion::common::{DataFusionError, Result as DataFusionResult};
+use datafusion::datasource::TableType;
+use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::logical_expr::Expr;
+use datafusion::physical_expr::{EquivalenceProperties, PhysicalExpr};
+use datafusion::physical_plan::empty::EmptyExec;
+use datafusion::physical_plan::execution_plan::{Boundedness, EmissionType};
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, Partitioning, PlanProperties};
+use futures::{StreamExt, TryStreamExt};
+use parking_lot::Mutex;
+
+use super::decode::{Column, Decoder, schema};
+use crate::kafka_access::{KafkaAccess, RunStream};
+use crate::{Exception, SparkError};
+
+/// Read settings shared by all ranges of a source.
+#[derive(Clone, Debug)]
+pub struct Reading {
+    /// The cluster.
+    pub access: Arc<dyn KafkaAccess>,
+    /// `kafka.isolation.level`.
+    pub isolation: Isolation,
+    /// `kafkaConsumer.pollTimeoutMs`: how long a range may wait for its records.
+    pub poll_timeout: Duration,
+    /// `failOnDataLoss`.
+    pub fail_on_data_loss: bool,
+    /// `includeHeaders`.
+    pub include_headers: bool,
+    /// The group id shown in error messages.
+    pub group: String,
+}
+
+impl Reading {
+    fn read(&self, ranges: Vec<ReadRange>) -> Vec<RunStream> {
+        self.access.read(ranges, self.isolation, self.poll_timeout)
+    }
+}
+
+/// Fixed ranges as a table.
+#[derive(Debug)]
+pub struct KafkaTable {
+    reading: Reading,
+    ranges: Arc<[OffsetRange]>,
+    counts: Arc<[AtomicI64]>,
+}
+
+impl KafkaTable {
+    /// The table of these ranges.
+    pub fn new(reading: Reading, ranges: Vec<OffsetRange>) -> Self {
+        let counts = ranges.iter().map(|_| AtomicI64::new(0)).collect();
+        Self { reading, ranges: ranges.into(), counts }
+    }
+
+    /// Returns a counter of the records read so far. Rescanning a range does not count them twice.
+    pub fn counter(&self) -> Arc<dyn Fn() -> i64 + Send + Sync> {
+        let counts = Arc::clone(&self.counts);
+        Arc::new(move || counts.iter().map(|c| c.load(Ordering::Relaxed)).sum())
+    }
+}
+
+#[async_trait]
+impl TableProvider for KafkaTable {
+    fn schema(&self) -> SchemaRef {
+        schema(self.reading.include_headers)
+    }
+
+    fn table_type(&self) -> TableType {
+        TableType::Base
+    }
+
+    async fn scan(
+        &self,
+        _state: &dyn Session,
+        projection: Option<&Vec<usize>>,
+        _filters: &[Expr],
+        _limit: Option<usize>,
+    ) -> DataFusionResult<Arc<dyn ExecutionPlan>> {
+        let full = self.schema();
+        let (columns, schema) = match projection {
+            Some(wanted) => {
+                let columns = wanted.iter().filter_map(|i| Column::ALL.get(*i).copied()).collect();
+                (columns, Arc::new(full.project(wanted)?))
+            }
+            None => (Column::ALL[..full.fields().len()].to_vec(), full),
+        };
+        if self.ranges.is_empty() {
+            // Operators expect at least one partition.
+            return Ok(Arc::new(EmptyExec::new(schema)));
+        }
+        Ok(Arc::new(KafkaScan::new(
+            self.reading.clone(),
+            Arc::clone(&self.ranges),
+            Arc::clone(&self.counts),
+            columns,
+            schema,
+        )))
+    }
+}
+
+/// Reads ranges in parallel, one per output partition.
+pub struct KafkaScan {
+    reading: Reading,
+    ranges: Arc<[OffsetRange]>,
+    counts: Arc<[AtomicI64]>,
+    columns: Vec<Column>,
+    properties: Arc<PlanProperties>,
+    /// One call opens all ranges, since they share their fetches; each partition then takes its own stream.
+    opened: Mutex<Option<Vec<Option<RunStream>>>>,
+}
+
+impl KafkaScan {
+    fn new(
+        reading: Reading,
+        ranges: Arc<[OffsetRange]>,
+        counts: Arc<[AtomicI64]>,
+        columns: Vec<Column>,
+        schema: SchemaRef,
+    ) -> Self {
+        let properties = PlanProperties::new(
+            EquivalenceProperties::new(schema),
+            Partitioning::UnknownPartitioning(ranges.len()),
+            EmissionType::Incremental,
+            Boundedness::Bounded,
+        );
+        Self { reading, ranges, counts, columns, properties: Arc::new(properties), opened: Mutex::new(None) }
+    }
+
+    fn stream(&self, partition: usize) -> DataFusionResult<RunStream> {
+        let mut opened = self.opened.lock();
+        let streams = opened.get_or_insert_with(|| {
+            let ranges = self.ranges.iter().map(read_range).collect();
+            self.reading.read(ranges).into_iter().map(Some).collect()
+        });
+        if let Some(stream) = streams.get_mut(partition).and_then(Option::take) {
+            return Ok(stream);
+        }
+        let range = self.ranges.get(partition).ok_or_else(|| no_partition(partition))?;
+        self.reading.read(vec![read_range(range)]).pop().ok_or_else(|| no_partition(partition))
+    }
+}
+
+fn no_partition(partition: usize) -> DataFusionError {
+    DataFusionError::Internal(format!("a Kafka scan has no partition {partition}"))
+}
+
+fn read_range(range: &OffsetRange) -> ReadRange {
+    ReadRange {
+        partition: TopicPartition::new(Arc::clone(&range.at.topic), range.at.partition),
+        start: range.start,
+        end: range.end,
+    }
+}
+
+impl fmt::Debug for KafkaScan {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("KafkaScan")
+            .field("ranges", &self.ranges)
+            .field("columns", &self.columns)
+            .finish_non_exhaustive()
+    }
+}
+
+impl DisplayAs for KafkaScan {
+    fn fmt_as(&self, _t: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let ranges: Vec<String> = self.ranges.iter().map(|r| format!("{} [{}, {})", r.at, r.start, r.end)).collect();
+        write!(f, "KafkaScan: columns={:?}, ranges=[{}]", self.columns, ranges.join(", "))
+    }
+}
+
+impl ExecutionPlan for KafkaScan {
+    fn name(&self) -> &str {
+        "KafkaScan"
+    }
+
+    fn properties(&self) -> &Arc<PlanProperties> {
+        &self.properties
+    }
+
+    fn children(&self) -> Vec<&Arc<dyn ExecutionPlan>> {
+        Vec::new()
+    }
+
+    fn apply_expressions(
+        &self,
+        _f: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> DataFusionResult<TreeNodeRecursion>,
+    ) -> DataFusionResult<TreeNodeRecursion> {
+        Ok(TreeNodeRecursion::Continue)
+    }
+
+    fn with_new_children(
+        self: Arc<Self>,
+        _children: Vec<Arc<dyn ExecutionPlan>>,
+    ) -> DataFusionResult<Arc<dyn ExecutionPlan>> {
+        Ok(self)
+    }
+
+    fn execute(&self, partition: usize, _context: Arc<TaskContext>) -> DataFusionResult<SendableRecordBatchStream> {
+        let stream = self.stream(partition)?;
+        let range = self.ranges.get(partition).cloned().ok_or_else(|| no_partition(partition))?;
+        let schema = self.properties.eq_properties.schema();
+        let decoder =
+            Decoder::new(Arc::clone(&range.at.topic), range.at.partition, self.columns.clone(), Arc::clone(schema));
+        let reader = RangeReader {
+            reading: self.reading.clone(),
+            position: range.start,
+            range,
+            stream,
+            read: 0,
+            index: partition,
+            counts: Arc::clone(&self.counts),
+            finished: false,
+        };
+        let batches =
+            futures::stream::try_unfold((reader, decoder, None), |(mut reader, decoder, mut current)| async move {
+                loop {
+                    if let Some((run, at)) = &mut current
+                        && let Some(batches) = decoder.next(run, at)?
+                    {
+                        reader.count(batches.iter().map(|b| b.num_rows() as i64).sum());
+                        break Ok::<_, SparkError>(Some((batches, (reader, decoder, current))));
+                    }
+                    match reader.next().await? {
+                        Some(run) => current = Some((run, 0)),
+                        None => break Ok(None),
+                    }
+                }
+            })
+            .map_ok(|batches| futures::stream::iter(batches.into_iter().map(Ok)))
+            .try_flatten()
+            .map_err(SparkError::into_datafusion)
+            .boxed();
+        Ok(Box::pin(RecordBatchStreamAdapter::new(Arc::clone(schema), batches)))
+    }
+}
+
+/// Reads one range, handling out-of-range offsets according to `failOnDataLoss`.
+struct RangeReader {
+    reading: Reading,
+    range: OffsetRange,
+    position: i64,
+    stream: RunStream,
+    read: i64,
+    index: usize,
+    counts: Arc<[AtomicI64]>,
+    finished: bool,
+}
+
+impl RangeReader {
+    fn count(&mut self, rows: i64) {
+        self.read += rows;
+        if let Some(count) = self.counts.get(self.index) {
+            count.fetch_max(self.read, Ordering::Relaxed);
+        }
+    }
+
+    async fn next(&mut self) -> Result<Option<andiron_client::BatchRun>, SparkError> {
+        while !self.finished {
+            match self.stream.next().await {
+                Some(Ok(run)) => {
+                    self.position = run.until;
+                    return Ok(Some(run));
+                }
+                Some(Err(FetchError::OffsetOutOfRange { log_start_offset, .. })) => {
+                    self.gone(log_start_offset).await?;
+                }
+                Some(Err(error)) => return Err(fetch_failed(&error)),
+                None => self.finished = true,
+            }
+        }
+        Ok(None)
+    }
+
+    /// Handles data loss at the current position. `start` is the log start offset, or negative if the broker did not report it.
+    async fn gone(&mut self, start: i64) -> Result<(), SparkError> {
+        let loss = DataLoss::CouldNotReadOffsetRange {
+            at: self.range.at.clone(),
+            start: self.position,
+            end: self.range.end,
+            group: self.reading.group.clone(),
+        };
+        if self.reading.fail_on_data_loss {
+            return Err(data_loss(&loss));
+        }
+        tracing::warn!("{}", loss.warning());
+        let at = TopicPartition::new(Arc::clone(&self.range.at.topic), self.range.at.partition);
+        let start = if start >= 0 {
+            start
+        } else {
+            let asked = [(at.clone(), andiron_client::OffsetSpec::Earliest)];
+            let listed = self.reading.access.list_offsets(&asked, self.reading.isolation).await;
+            listed.map_err(|e| offsets_failed(&e))?.first().and_then(|l| l.offset).unwrap_or(i64::MAX)
+        };
+        if start <= self.position || start >= self.range.end {
+            // The rest of the range was deleted or truncated, so skip it.
+            self.finished = true;
+            return Ok(());
+        }
+        self.position = start;
+        let rest = ReadRange { partition: at, start, end: self.range.end };
+        match self.reading.read(vec![rest]).pop() {
+            Some(stream) => self.stream = stream,
+            None => self.finished = true,
+        }
+        Ok(())
+    }
+}
+
+/// Converts data loss to a query error.
+pub(crate) fn data_loss(loss: &DataLoss) -> SparkError {
+    SparkError::new(Exception::Spark, loss.class(), andiron_streaming::kafka::loss::DATA_LOSS_SQL_STATE, loss.failure())
+}
+
+fn fetch_failed(error: &FetchError) -> SparkError {
+    let class = match error {
+        FetchError::TimedOut { .. } => "org.apache.kafka.common.errors.TimeoutException",
+        _ => "org.apache.kafka.common.KafkaException",
+    };
+    SparkError::plain(Exception::Spark, format!("{class}: {error}"))
+}
+
+/// Converts an offset lookup error to a query error.
+pub(crate) fn offsets_failed(error: &andiron_client::ListOffsetsError) -> SparkError {
+    SparkError::plain(Exception::Spark, format!("org.apache.kafka.common.KafkaException: {error}"))
+}
+
+/// The query error for an unknown topic.
+pub(crate) fn unknown_topic(text: &str) -> SparkError {
+    let class = "org.apache.kafka.common.errors.UnknownTopicOrPartitionException";
+    SparkError::plain(Exception::Spark, format!("{class}: {text}"))
+}
+
+/// Converts a metadata error to a query error.
+pub(crate) fn topics_failed(error: &andiron_client::MetadataError) -> SparkError {
+    let class = match error {
+        andiron_client::MetadataError::UnknownTopic { .. } => {
+            "org.apache.kafka.common.errors.UnknownTopicOrPartitionException"
+        }
+        andiron_client::MetadataError::TimedOut { .. } => "org.apache.kafka.common.errors.TimeoutException",
+        andiron_client::MetadataError::Authentication(error) => error.class(),
+        _ => "org.apache.kafka.common.KafkaException",
+    };
+    SparkError::plain(Exception::Spark, format!("{class}: {error}"))
+}

@@ -1,0 +1,422 @@
+//! The Kafka source for `read` (fixed offsets) and `readStream` (micro-batches). `andiron_streaming::kafka` plans the offset
+//! ranges; this module makes the requests to Kafka.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use andiron_client::{
+    Isolation, ListOffsetsError, MetadataError, OffsetSpec, TopicInfo, TopicPartition as ClientPartition, Topics,
+};
+use andiron_streaming::checkpoint::{decode_initial_offset, encode_initial_offset};
+use andiron_streaming::kafka::planning::{self, Admission};
+use andiron_streaming::kafka::starting::{self, OffsetLookup};
+use andiron_streaming::kafka::{
+    DataLoss, KafkaSourceOptions, Mode, OffsetRule, Offsets, OnNoMatch, Subscription, TopicPartition,
+    offsets_from_json, offsets_to_json,
+};
+use andiron_streaming::machine::OffsetText;
+use arrow::datatypes::SchemaRef;
+use async_trait::async_trait;
+use datafusion::catalog::TableProvider;
+use datafusion::common::utils::datafusion_strsim::levenshtein;
+use indexmap::IndexMap;
+
+use super::decode;
+use super::scan::{KafkaTable, Reading, data_loss, offsets_failed, topics_failed, unknown_topic};
+use crate::checkpoint::CheckpointStore;
+use crate::connector::{BoundedRows, MicroBatchSource, SourceRead};
+use crate::kafka_access::KafkaAccess;
+use crate::{Exception, Session, SparkError};
+
+/// A batch query fails if no broker is reachable within this time.
+const NO_BROKER_AFTER: Duration = Duration::from_secs(10);
+/// The timeout for listing topics to suggest a name in an error message.
+const SUGGESTION_TIMEOUT: Duration = Duration::from_secs(5);
+
+fn cluster(session: &Session, read: &SourceRead, mode: Mode) -> Result<Cluster, SparkError> {
+    let options = checked(read, mode)?;
+    let access = session.kafka().access(&options.client)?;
+    Cluster::new(access, options)
+}
+
+fn checked(read: &SourceRead, mode: Mode) -> Result<KafkaSourceOptions, SparkError> {
+    if read.schema.is_some() {
+        return Err(SparkError::illegal_argument(
+            "Kafka source has a fixed schema and cannot be set with a custom one",
+        ));
+    }
+    KafkaSourceOptions::read(read.options.iter(), mode).map_err(|e| SparkError::illegal_argument(e.to_string()))
+}
+
+pub(super) fn stream_schema(read: &SourceRead) -> Result<SchemaRef, SparkError> {
+    Ok(decode::schema(checked(read, Mode::Stream)?.include_headers))
+}
+
+pub(super) fn stream(session: &Session, read: &SourceRead) -> Result<Box<dyn MicroBatchSource>, SparkError> {
+    Ok(Box::new(KafkaSource::new(cluster(session, read, Mode::Stream)?)))
+}
+
+/// Fixes the offset ranges of a batch read.
+pub(super) async fn table(session: &Session, read: &SourceRead) -> Result<Arc<dyn TableProvider>, SparkError> {
+    let cluster = cluster(session, read, Mode::Batch)?;
+    let options = &cluster.options;
+    // Fail fast on a wrong address, because the user is waiting for this query.
+    cluster.reading.access.reach(NO_BROKER_AFTER).await.map_err(|e| topics_failed(&e))?;
+
+    let assigned = cluster.assigned().await?;
+    let from = cluster.resolve(&options.starting, options.on_no_match, &assigned).await?;
+    let until = cluster.resolve(&options.ending, OnNoMatch::Latest, &assigned).await?;
+    let until = cluster.within_log(until).await?;
+
+    let plan = planning::ranges(&from, &until, &Offsets::new());
+    cluster.report(&plan.losses)?;
+    let ranges = planning::divide(plan.ranges, options.min_partitions, options.max_records_per_partition);
+    Ok(Arc::new(KafkaTable::new(cluster.reading.clone(), ranges)))
+}
+
+/// A cluster with the options of one source.
+struct Cluster {
+    options: KafkaSourceOptions,
+    reading: Reading,
+}
+
+/// The closest name to a misspelled one, by edit distance.
+fn nearest<'a>(wrong: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
+    let most = wrong.chars().count().div_ceil(3).min(3);
+    let lower = wrong.to_lowercase();
+    let near = names.map(|name| (levenshtein(&lower, &name.to_lowercase()), name)).min()?;
+    (near.0 <= most).then_some(near.1)
+}
+
+fn client_partition(at: &TopicPartition) -> ClientPartition {
+    ClientPartition::new(Arc::clone(&at.topic), at.partition)
+}
+
+impl Cluster {
+    fn new(access: Arc<dyn KafkaAccess>, options: KafkaSourceOptions) -> Result<Self, SparkError> {
+        let isolation = match options.client.get("isolation.level").map(|l| l.to_ascii_lowercase()).as_deref() {
+            None | Some("read_uncommitted") => Isolation::ReadUncommitted,
+            Some("read_committed") => Isolation::ReadCommitted,
+            Some(other) => {
+                return Err(SparkError::illegal_argument(format!(
+                    "Invalid value {other} for configuration isolation.level: String must be one of: read_committed, read_uncommitted"
+                )));
+            }
+        };
+        let group = options
+            .client
+            .get("group.id")
+            .cloned()
+            .unwrap_or_else(|| format!("{}-{}", options.group_id_prefix, uuid::Uuid::new_v4()));
+        let reading = Reading {
+            access,
+            isolation,
+            poll_timeout: Duration::from_millis(options.poll_timeout_ms.max(0) as u64),
+            fail_on_data_loss: options.fail_on_data_loss,
+            include_headers: options.include_headers,
+            group,
+        };
+        Ok(Self { options, reading })
+    }
+
+    /// The partitions that currently match the subscription.
+    async fn assigned(&self) -> Result<BTreeSet<TopicPartition>, SparkError> {
+        let which = match &self.options.subscription {
+            Subscription::Topics(names) => Topics::Names(names.clone()),
+            Subscription::Pattern(_) => Topics::All,
+            Subscription::Assign(partitions) => return Ok(partitions.clone()),
+        };
+        let mut left = self.options.fetch_offset_retries;
+        let topics = loop {
+            match self.reading.access.topics(&which).await {
+                Ok(topics) => break topics,
+                // A topic can be briefly unknown during a rolling restart.
+                Err(MetadataError::UnknownTopic { .. }) if left > 1 => {
+                    left -= 1;
+                    tokio::time::sleep(self.pause()).await;
+                }
+                Err(error) => return Err(self.topics_failed(&error).await),
+            }
+        };
+        let wanted = self.pattern()?;
+        let topics = topics.iter().filter(|topic| wanted.as_ref().is_none_or(|wanted| wanted(topic)));
+        let partitions = topics.flat_map(|topic| {
+            topic.partitions.iter().map(|p| TopicPartition::new(Arc::clone(&topic.name), p.partition))
+        });
+        Ok(partitions.collect())
+    }
+
+    /// The topic filter for `subscribePattern`. As in Spark, and unlike Kafka's consumer, the regex matches substrings:
+    /// `orders` also matches `orders-eu`.
+    fn pattern(&self) -> Result<Option<impl Fn(&TopicInfo) -> bool>, SparkError> {
+        let Subscription::Pattern(pattern) = &self.options.subscription else { return Ok(None) };
+        let regex = fancy_regex::Regex::new(pattern).map_err(|e| {
+            topics_failed(&MetadataError::InvalidPattern { pattern: pattern.clone(), reason: e.to_string() })
+        })?;
+        let internal =
+            self.options.client.get("exclude.internal.topics").is_some_and(|given| given.eq_ignore_ascii_case("false"));
+        Ok(Some(move |topic: &TopicInfo| (internal || !topic.internal) && regex.is_match(&topic.name).unwrap_or(false)))
+    }
+
+    /// `fetchOffset.retryIntervalMs`.
+    fn pause(&self) -> Duration {
+        Duration::from_millis(self.options.fetch_offset_retry_interval_ms.max(0) as u64)
+    }
+
+    /// Converts a metadata error, suggesting a similar name for an unknown topic.
+    async fn topics_failed(&self, error: &MetadataError) -> SparkError {
+        let MetadataError::UnknownTopic { topic } = error else { return topics_failed(error) };
+        let listed = tokio::time::timeout(SUGGESTION_TIMEOUT, self.reading.access.topics(&Topics::All)).await;
+        let known = listed.ok().and_then(Result::ok).unwrap_or_default();
+        let names = known.iter().filter(|known| !known.internal).map(|known| &*known.name);
+        match nearest(topic, names) {
+            Some(near) => unknown_topic(&format!("{error}; did you mean {near}?")),
+            None => topics_failed(error),
+        }
+    }
+
+    /// Checks explicit ending offsets against the latest offsets, so that the query does not wait for records that do not
+    /// exist. An offset beyond the end is an error, or is clamped if `failOnDataLoss` is false.
+    async fn within_log(&self, mut until: Offsets) -> Result<Offsets, SparkError> {
+        if !matches!(self.options.ending, OffsetRule::Specific(_)) {
+            return Ok(until);
+        }
+        // Use read_uncommitted: records in an open transaction will become readable.
+        let asks = until.keys().map(|at| (at.clone(), OffsetSpec::Latest));
+        let ends = self.list_under(asks, Isolation::ReadUncommitted).await?;
+        for (at, wanted) in &mut until {
+            let Some(end) = ends.get(at).copied().flatten().filter(|end| *end < *wanted) else { continue };
+            let beyond = format!("endingOffsets has offset {wanted} for partition {at}, which ends at offset {end}");
+            if self.options.fail_on_data_loss {
+                return Err(SparkError::illegal_argument(format!(
+                    "{beyond}. Set -1 for the latest offset, or failOnDataLoss to false to read up to the end."
+                )));
+            }
+            tracing::warn!("{beyond}: the batch reads up to there");
+            *wanted = end;
+        }
+        Ok(until)
+    }
+
+    /// Lists offsets, with up to `fetchOffset.numRetries` attempts.
+    async fn list(
+        &self,
+        asks: impl IntoIterator<Item = (TopicPartition, OffsetSpec)>,
+    ) -> Result<BTreeMap<TopicPartition, Option<i64>>, SparkError> {
+        self.list_under(asks, self.reading.isolation).await
+    }
+
+    async fn list_under(
+        &self,
+        asks: impl IntoIterator<Item = (TopicPartition, OffsetSpec)>,
+        isolation: Isolation,
+    ) -> Result<BTreeMap<TopicPartition, Option<i64>>, SparkError> {
+        let asked: Vec<(TopicPartition, OffsetSpec)> = asks.into_iter().collect();
+        if asked.is_empty() {
+            return Ok(BTreeMap::new());
+        }
+        let wire: Vec<_> = asked.iter().map(|(at, spec)| (client_partition(at), *spec)).collect();
+        let mut left = self.options.fetch_offset_retries;
+        loop {
+            match self.reading.access.list_offsets(&wire, isolation).await {
+                Ok(listed) => {
+                    return Ok(asked.into_iter().map(|(at, _)| at).zip(listed.into_iter().map(|l| l.offset)).collect());
+                }
+                Err(ListOffsetsError::Metadata(MetadataError::UnknownTopic { .. })) if left > 1 => {
+                    left -= 1;
+                    tokio::time::sleep(self.pause()).await;
+                }
+                Err(error @ ListOffsetsError::Metadata(_)) => return Err(offsets_failed(&error)),
+                Err(error) => {
+                    left -= 1;
+                    if left <= 0 {
+                        return Err(offsets_failed(&error));
+                    }
+                    tokio::time::sleep(self.pause()).await;
+                }
+            }
+        }
+    }
+
+    async fn all(&self, partitions: &BTreeSet<TopicPartition>, spec: OffsetSpec) -> Result<Offsets, SparkError> {
+        let listed = self.list(partitions.iter().map(|at| (at.clone(), spec))).await?;
+        Ok(listed.into_iter().filter_map(|(at, offset)| Some((at, offset?))).collect())
+    }
+
+    /// The earliest offsets of those of the partitions that still exist.
+    async fn earliest(&self, partitions: &BTreeSet<TopicPartition>) -> Result<Offsets, SparkError> {
+        if partitions.is_empty() {
+            return Ok(Offsets::new());
+        }
+        let there = self.assigned().await?;
+        self.all(&partitions.intersection(&there).cloned().collect(), OffsetSpec::Earliest).await
+    }
+
+    /// The latest offsets of all partitions. Retries if one is below `known`: a newly elected leader may report a stale offset,
+    /// which would cause duplicate reads or a false data loss error.
+    async fn latest(&self, known: &Offsets) -> Result<Offsets, SparkError> {
+        let assigned = self.assigned().await?;
+        let mut left = self.options.fetch_offset_retries;
+        loop {
+            let latest = self.all(&assigned, OffsetSpec::Latest).await?;
+            let behind = latest.iter().find(|(at, end)| known.get(*at).is_some_and(|known| known > *end));
+            left -= 1;
+            match behind {
+                Some((at, end)) if left > 0 => {
+                    tracing::warn!("the latest offset of {at} is {end}, below the query's offset; fetching it again");
+                    tokio::time::sleep(self.pause()).await;
+                }
+                _ => return Ok(latest),
+            }
+        }
+    }
+
+    async fn resolve(
+        &self,
+        rule: &OffsetRule,
+        on_no_match: OnNoMatch,
+        assigned: &BTreeSet<TopicPartition>,
+    ) -> Result<Offsets, SparkError> {
+        let refused = |error: starting::StartError| {
+            let text = error.to_string();
+            match error {
+                starting::StartError::DoesNotMatchAssigned { .. } => {
+                    SparkError::new(Exception::Spark, "KAFKA_START_OFFSET_DOES_NOT_MATCH_ASSIGNED", "22000", text)
+                }
+                starting::StartError::TimesDoNotMatchAssigned { .. } | starting::StartError::NoMatch { .. } => {
+                    SparkError::plain(Exception::Spark, text)
+                }
+            }
+        };
+        let asks = starting::asks(rule, assigned).map_err(refused)?;
+        let wire = asks.iter().filter_map(|(at, ask)| {
+            let spec = match ask {
+                OffsetLookup::Earliest => OffsetSpec::Earliest,
+                OffsetLookup::Latest => OffsetSpec::Latest,
+                OffsetLookup::At(time) => OffsetSpec::Timestamp(*time),
+                OffsetLookup::Known(_) => return None,
+            };
+            Some((at.clone(), spec))
+        });
+        let answers = self.list(wire).await?;
+        let unmatched: BTreeSet<TopicPartition> =
+            answers.iter().filter(|(_, offset)| offset.is_none()).map(|(at, _)| at.clone()).collect();
+        let ends = if on_no_match == OnNoMatch::Latest && !unmatched.is_empty() {
+            self.all(&unmatched, OffsetSpec::Latest).await?
+        } else {
+            Offsets::new()
+        };
+        starting::settle(&asks, &answers, on_no_match, &ends).map_err(refused)
+    }
+
+    /// Fails on the first data loss or logs them all, depending on `failOnDataLoss`.
+    fn report(&self, losses: &[DataLoss]) -> Result<(), SparkError> {
+        for loss in losses {
+            if self.options.fail_on_data_loss {
+                return Err(data_loss(loss));
+            }
+            tracing::warn!("{}", loss.warning());
+        }
+        Ok(())
+    }
+}
+
+/// A streaming source of one query.
+pub struct KafkaSource {
+    cluster: Cluster,
+    admission: Admission,
+    initial: Offsets,
+    latest: Offsets,
+}
+
+impl KafkaSource {
+    fn new(cluster: Cluster) -> Self {
+        let o = &cluster.options;
+        let admission = Admission::new(o.max_offsets_per_trigger, o.min_offsets_per_trigger, o.max_trigger_delay_ms);
+        Self { cluster, admission, initial: Offsets::new(), latest: Offsets::new() }
+    }
+
+    fn position(&self, text: Option<&str>) -> Result<Offsets, SparkError> {
+        text.map_or_else(|| Ok(self.initial.clone()), offsets)
+    }
+}
+
+fn offsets(text: &str) -> Result<Offsets, SparkError> {
+    offsets_from_json(text).map_err(|e| SparkError::illegal_argument(e.to_string()))
+}
+
+#[async_trait]
+impl MicroBatchSource for KafkaSource {
+    fn description(&self) -> String {
+        self.cluster.options.subscription.description()
+    }
+
+    async fn initialize(&mut self, store: &CheckpointStore, place: &Path) -> Result<(), SparkError> {
+        if let Some(bytes) = store.read_optional(&place.join("0")).await? {
+            let text = decode_initial_offset(&bytes).map_err(|e| crate::checkpoint::checkpoint_unreadable(&e))?;
+            self.initial = offsets(&text)?;
+            return Ok(());
+        }
+        let options = &self.cluster.options;
+        let assigned = self.cluster.assigned().await?;
+        self.initial = self.cluster.resolve(&options.starting, options.on_no_match, &assigned).await?;
+        store.write(&place.join("0"), &encode_initial_offset(&offsets_to_json(&self.initial))).await
+    }
+
+    async fn prepare_available_now(&mut self) -> Result<(), SparkError> {
+        let latest = self.cluster.latest(&self.initial).await?;
+        self.admission.prepare_available_now(latest);
+        Ok(())
+    }
+
+    fn ignore_limits(&mut self) {
+        self.admission.ignore_limits();
+    }
+
+    async fn latest(&mut self, from: Option<&str>, now: i64) -> Result<OffsetText, SparkError> {
+        let from = self.position(from)?;
+        self.latest = self.cluster.latest(&from).await?;
+        // The `availableNow` bound was fetched before the start offsets were known, and a newly elected leader may have
+        // reported stale offsets. If so, refresh it.
+        let is_behind = |ends: &Offsets| ends.iter().any(|(at, end)| from.get(at).is_some_and(|from| from > end));
+        if self.admission.available_now().is_some_and(is_behind) {
+            self.admission.prepare_available_now(self.latest.clone());
+        }
+        let fresh = planning::new_partitions(&from, &self.latest);
+        let earliest = self.cluster.all(&fresh, OffsetSpec::Earliest).await?;
+        let end = self.admission.end_of_batch(&from, &self.latest, &earliest, now);
+        if let (Some(end), Some(_)) = (&end, self.admission.available_now()) {
+            planning::verify_available_now(end, &self.latest)
+                .map_err(|e| SparkError::new(Exception::Spark, e.class(), "22000", e.to_string()))?;
+        }
+        Ok(end.map(|end| offsets_to_json(&end)))
+    }
+
+    fn reported_latest(&self) -> Option<String> {
+        (!self.latest.is_empty()).then(|| offsets_to_json(&self.latest))
+    }
+
+    async fn rows(&mut self, start: Option<&str>, end: &str) -> Result<BoundedRows, SparkError> {
+        let (from, until) = (self.position(start)?, offsets(end)?);
+        let fresh = planning::new_partitions(&from, &until);
+        let earliest = self.cluster.earliest(&fresh).await?;
+        let plan = planning::ranges(&from, &until, &earliest);
+        self.cluster.report(&plan.losses)?;
+        let options = &self.cluster.options;
+        let ranges = planning::divide(plan.ranges, options.min_partitions, options.max_records_per_partition);
+        let table = KafkaTable::new(self.cluster.reading.clone(), ranges);
+        let counted = table.counter();
+        Ok(BoundedRows { table: Arc::new(table), counted })
+    }
+
+    fn normalize(&self, offset: &str) -> Result<String, SparkError> {
+        Ok(offsets_to_json(&offsets(offset)?))
+    }
+
+    fn metrics(&self, consumed: Option<&str>) -> IndexMap<String, String> {
+        let consumed = consumed.and_then(|text| offsets_from_json(text).ok());
+        planning::lag(consumed.as_ref(), &self.latest)
+    }
+}

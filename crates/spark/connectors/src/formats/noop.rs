@@ -1,0 +1,40 @@
+//! The connector `noop`: all rows are computed and discarded. Benchmarks use it.
+
+use crate::connector::{Batch, Capability, Connector, MicroBatchSink, Pending, SinkWrite, StreamWrite, count_rows};
+use crate::{Resolved, Session};
+
+/// The connector, which is also its own streaming sink.
+#[derive(Debug)]
+pub struct Noop;
+
+impl Connector for Noop {
+    fn name(&self) -> &'static str {
+        "noop"
+    }
+
+    fn capabilities(&self) -> &'static [Capability] {
+        &[Capability::Write, Capability::StreamWrite, Capability::TemporaryCheckpoint]
+    }
+
+    fn write<'a>(&'a self, session: &'a Session, rows: &'a Resolved, _request: &'a SinkWrite) -> Pending<'a, ()> {
+        Box::pin(async move { count_rows(session, rows).await.map(drop) })
+    }
+
+    fn micro_batch_sink<'a>(
+        &'a self,
+        _session: &'a Session,
+        _request: StreamWrite<'a>,
+    ) -> Pending<'a, Box<dyn MicroBatchSink>> {
+        Box::pin(async { Ok(Box::new(Self) as _) })
+    }
+}
+
+impl MicroBatchSink for Noop {
+    fn description(&self) -> String {
+        "org.apache.spark.sql.execution.datasources.noop.NoopTable$".to_owned()
+    }
+
+    fn add_batch<'a>(&'a mut self, batch: &'a Batch<'a>) -> Pending<'a, Option<i64>> {
+        Box::pin(async move { count_rows(batch.session, batch.rows).await.map(Some) })
+    }
+}

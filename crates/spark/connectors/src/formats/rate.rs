@@ -1,0 +1,300 @@
+//! The `rate` source: generates increasing values at a given number of rows per second. The checkpoint format is Spark's: the
+//! time of the query's first start, with elapsed seconds as offsets.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use andiron_streaming::machine::OffsetText;
+use andiron_streaming::time::duration_ms;
+use arrow::array::{ArrayRef, Int64Array, RecordBatch, TimestampMicrosecondArray};
+use arrow::datatypes::{DataType, Field, Schema, SchemaRef, TimeUnit};
+use async_trait::async_trait;
+use datafusion::catalog::TableProvider;
+use datafusion::catalog::streaming::StreamingTable;
+use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use datafusion::physical_plan::streaming::PartitionStream;
+
+use crate::checkpoint::CheckpointStore;
+use crate::connector::{BoundedRows, Capability, Connector, MicroBatchSource, Pending, SourceRead};
+use crate::datetime::now_ms;
+use crate::limits::LOCAL_BATCH_ROWS;
+use crate::{Exception, Session, SparkError, types};
+
+/// The connector `rate`, for streaming reads only.
+#[derive(Debug)]
+pub struct Rate;
+
+impl Connector for Rate {
+    fn name(&self) -> &'static str {
+        "rate"
+    }
+
+    fn capabilities(&self) -> &'static [Capability] {
+        &[Capability::Read]
+    }
+
+    fn stream_schema<'a>(&'a self, session: &'a Session, read: &'a SourceRead) -> Pending<'a, SchemaRef> {
+        Box::pin(async move { RateOptions::of(session, read).map(|_| schema()) })
+    }
+
+    fn micro_batch_source<'a>(
+        &'a self,
+        session: &'a Session,
+        read: &'a SourceRead,
+    ) -> Pending<'a, Box<dyn MicroBatchSource>> {
+        Box::pin(async move {
+            let rate = RateOptions::of(session, read)?;
+            let partitions = read.options.get("numPartitions").unwrap_or("default").to_owned();
+            Ok(Box::new(RateSource { rate, partitions, created_ms: 0, latest: None, available: None }) as _)
+        })
+    }
+
+    fn table<'a>(&'a self, _session: &'a Session, _read: &'a SourceRead) -> Pending<'a, Arc<dyn TableProvider>> {
+        Box::pin(async { Err(SparkError::plain(Exception::Analysis, "rate is not a valid Spark SQL Data Source.")) })
+    }
+}
+
+fn schema() -> SchemaRef {
+    let timestamp = DataType::Timestamp(TimeUnit::Microsecond, Some(types::UTC.into()));
+    Arc::new(Schema::new(vec![Field::new("timestamp", timestamp, true), Field::new("value", DataType::Int64, true)]))
+}
+
+/// The rate source's options.
+#[derive(Debug, Clone, Copy)]
+struct RateOptions {
+    rows_per_second: i64,
+    ramp_up_seconds: i64,
+    partitions: i64,
+}
+
+impl RateOptions {
+    fn of(session: &Session, read: &SourceRead) -> Result<Self, SparkError> {
+        let invalid = |value: &str, option: &str, rule: &str| {
+            SparkError::illegal_argument(format!("Invalid value '{value}'. The option '{option}' must {rule}"))
+        };
+        if read.schema.is_some() {
+            return Err(SparkError::plain(
+                Exception::Analysis,
+                "The user-specified schema doesn't match the actual schema: rate source has a fixed schema",
+            ));
+        }
+        let positive = |option: &str, default: i64| match read.options.integer(option)? {
+            Some(value) if value <= 0 => Err(invalid(&value.to_string(), option, "be positive")),
+            value => Ok(value.unwrap_or(default)),
+        };
+        let ramp_up_seconds = match read.options.get("rampUpTime") {
+            None => 0,
+            // The default unit is seconds.
+            Some(text) => match text.trim().parse().ok().or_else(|| duration_ms(text).map(|ms| ms / 1000)) {
+                Some(seconds) if seconds >= 0 => seconds,
+                Some(seconds) => return Err(invalid(&seconds.to_string(), "rampUpTime", "not be negative")),
+                None => {
+                    return Err(SparkError::illegal_argument(format!(
+                        "Time must be specified as seconds (s), milliseconds (ms), microseconds (us), minutes (m or min), hour (h), or day (d). E.g. 50s, 100ms, or 250us.\nFailed to parse time string: {text}"
+                    )));
+                }
+            },
+        };
+        let partitions = i64::try_from(session.partitions()).unwrap_or(1);
+        let rate = Self {
+            rows_per_second: positive("rowsPerSecond", 1)?,
+            ramp_up_seconds,
+            partitions: positive("numPartitions", partitions)?.min(i64::from(i32::MAX)),
+        };
+        if ramp_up_seconds > rate.seconds_max() {
+            return Err(SparkError::plain(
+                Exception::Spark,
+                format!(
+                    "Max offset with {} rowsPerSecond is {}, but 'rampUpTimeSeconds' is {ramp_up_seconds}.",
+                    rate.rows_per_second,
+                    rate.seconds_max()
+                ),
+            ));
+        }
+        Ok(rate)
+    }
+
+    /// The maximum offset, in seconds, before values overflow a long.
+    fn seconds_max(self) -> i64 {
+        i64::MAX / self.rows_per_second
+    }
+
+    /// The exclusive end value after `second` seconds. The rate grows linearly during ramp-up.
+    fn value_at(self, second: i64) -> i64 {
+        let ramp = second.min(self.ramp_up_seconds);
+        let step = self.rows_per_second / (self.ramp_up_seconds + 1);
+        // Compute n * (n + 1) / 2 by halving the even factor first, to avoid overflow.
+        let on_ramp = if ramp % 2 == 0 { ramp / 2 * (ramp + 1) } else { (ramp + 1) / 2 * ramp } * step;
+        on_ramp + (second - ramp) * self.rows_per_second
+    }
+}
+
+struct RateSource {
+    rate: RateOptions,
+    /// `numPartitions` as it was given, for the description.
+    partitions: String,
+    created_ms: i64,
+    latest: Option<i64>,
+    /// The end of an `availableNow` query.
+    available: Option<i64>,
+}
+
+fn seconds(text: &str) -> Result<i64, SparkError> {
+    text.trim().parse().map_err(|_| SparkError::illegal_argument(format!("For input string: \"{text}\"")))
+}
+
+impl RateSource {
+    fn seconds_at(&self, now_ms: i64) -> i64 {
+        (now_ms - self.created_ms).max(0) / 1000
+    }
+}
+
+#[async_trait]
+impl MicroBatchSource for RateSource {
+    fn description(&self) -> String {
+        // Spark omits the closing bracket too.
+        format!(
+            "RateStreamV2[rowsPerSecond={}, rampUpTimeSeconds={}, numPartitions={}",
+            self.rate.rows_per_second, self.rate.ramp_up_seconds, self.partitions
+        )
+    }
+
+    async fn initialize(&mut self, store: &CheckpointStore, place: &Path) -> Result<(), SparkError> {
+        let file = place.join("0");
+        if let Some(bytes) = store.read_optional(&file).await? {
+            let text = andiron_streaming::checkpoint::decode_initial_offset(&bytes)
+                .map_err(|error| crate::checkpoint::checkpoint_unreadable(&error))?;
+            self.created_ms = seconds(&text)?;
+            return Ok(());
+        }
+        self.created_ms = now_ms();
+        store.write(&file, format!("v1\n{}", self.created_ms).as_bytes()).await
+    }
+
+    async fn prepare_available_now(&mut self) -> Result<(), SparkError> {
+        self.available = Some(self.seconds_at(now_ms()));
+        Ok(())
+    }
+
+    fn ignore_limits(&mut self) {}
+
+    async fn latest(&mut self, from: Option<&str>, now: i64) -> Result<OffsetText, SparkError> {
+        let from = from.map(seconds).transpose()?.unwrap_or(0);
+        // Offsets must not decrease if the clock moves backwards.
+        let latest = self.seconds_at(now).max(from).max(self.latest.unwrap_or(0));
+        self.latest = Some(latest);
+        let end = self.available.map_or(latest, |available| available.max(from));
+        Ok(Some(end.to_string()))
+    }
+
+    fn reported_latest(&self) -> Option<String> {
+        self.latest.map(|latest| latest.to_string())
+    }
+
+    async fn rows(&mut self, start: Option<&str>, end: &str) -> Result<BoundedRows, SparkError> {
+        let (start, end) = (start.map(seconds).transpose()?.unwrap_or(0), seconds(end)?);
+        if end > self.rate.seconds_max() {
+            return Err(SparkError::plain(
+                Exception::Spark,
+                format!(
+                    "Max offset with {} rowsPerSecond is {}, but it's {end} now.",
+                    self.rate.rows_per_second,
+                    self.rate.seconds_max()
+                ),
+            ));
+        }
+        let (first, until) = (self.rate.value_at(start), self.rate.value_at(end));
+        let rows = until - first;
+        let range = Range {
+            first,
+            until,
+            start_ms: self.created_ms + start * 1000,
+            ms_per_value: if rows == 0 { 0.0 } else { ((end - start) * 1000) as f64 / rows as f64 },
+            partitions: self.rate.partitions,
+        };
+        let schema = schema();
+        let partitions = if rows == 0 { 0..1 } else { 0..self.rate.partitions.min(rows) };
+        let partition =
+            |number| Arc::new(Partition { range, number, schema: Arc::clone(&schema) }) as Arc<dyn PartitionStream>;
+        let table = StreamingTable::try_new(Arc::clone(&schema), partitions.map(partition).collect())?;
+        Ok(BoundedRows { table: Arc::new(table), counted: Arc::new(move || rows) })
+    }
+}
+
+/// The values of one batch.
+#[derive(Debug, Clone, Copy)]
+struct Range {
+    first: i64,
+    until: i64,
+    start_ms: i64,
+    ms_per_value: f64,
+    partitions: i64,
+}
+
+/// One partition of a batch: every nth value, for n partitions.
+#[derive(Debug)]
+struct Partition {
+    range: Range,
+    number: i64,
+    schema: SchemaRef,
+}
+
+impl Partition {
+    /// Generates one record batch, starting at value `from`.
+    fn batch(&self, from: i64) -> Result<RecordBatch, arrow::error::ArrowError> {
+        let Range { first, until, start_ms, ms_per_value, partitions } = self.range;
+        let values = (0..LOCAL_BATCH_ROWS as i64).map_while(|row| {
+            let value = row.checked_mul(partitions)?.checked_add(from)?;
+            (value < until).then_some(value)
+        });
+        let values: Vec<i64> = values.collect();
+        let time = |value: &i64| (start_ms + ((value - first) as f64 * ms_per_value).round() as i64) * 1000;
+        let times = TimestampMicrosecondArray::from_iter_values(values.iter().map(time)).with_timezone(types::UTC);
+        let columns: Vec<ArrayRef> = vec![Arc::new(times), Arc::new(Int64Array::from(values))];
+        RecordBatch::try_new(Arc::clone(&self.schema), columns)
+    }
+}
+
+impl PartitionStream for Partition {
+    fn schema(&self) -> &SchemaRef {
+        &self.schema
+    }
+
+    fn execute(&self, _context: Arc<TaskContext>) -> SendableRecordBatchStream {
+        let own = Self { range: self.range, number: self.number, schema: Arc::clone(&self.schema) };
+        let step = own.range.partitions.saturating_mul(LOCAL_BATCH_ROWS as i64);
+        let starts = std::iter::successors(own.range.first.checked_add(own.number), move |from| from.checked_add(step));
+        let until = own.range.until;
+        let batches = starts.take_while(move |from| *from < until).map(move |from| Ok(own.batch(from)?));
+        Box::pin(RecordBatchStreamAdapter::new(Arc::clone(&self.schema), futures::stream::iter(batches)))
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_rate_grows_until_the_ramp_ends() {
+        let rate = RateOptions { rows_per_second: 10, ramp_up_seconds: 4, partitions: 1 };
+        let ends: Vec<i64> = (0..=6).map(|second| rate.value_at(second)).collect();
+        assert_eq!(ends, [0, 2, 6, 12, 20, 30, 40]);
+        let steady = RateOptions { rows_per_second: 3, ramp_up_seconds: 0, partitions: 1 };
+        assert_eq!((steady.value_at(0), steady.value_at(7)), (0, 21));
+    }
+
+    #[test]
+    fn partitions_share_the_values_of_a_batch_and_spread_them_over_its_time() {
+        let range = Range { first: 10, until: 15, start_ms: 1_000, ms_per_value: 200.0, partitions: 2 };
+        let rows = |number| {
+            let batch = Partition { range, number, schema: schema() }.batch(range.first + number).unwrap();
+            let times = batch.column(0).as_any().downcast_ref::<TimestampMicrosecondArray>().unwrap().values().to_vec();
+            let values = batch.column(1).as_any().downcast_ref::<Int64Array>().unwrap().values().to_vec();
+            (times, values)
+        };
+        assert_eq!(rows(0), (vec![1_000_000, 1_400_000, 1_800_000], vec![10, 12, 14]));
+        assert_eq!(rows(1), (vec![1_200_000, 1_600_000], vec![11, 13]));
+    }
+}

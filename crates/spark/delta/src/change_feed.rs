@@ -1,0 +1,164 @@
+//! The change feed of a table: which rows came and went with which version.
+
+use std::sync::Arc;
+
+use andiron_plan::spec::StructType;
+use arrow::datatypes::{DataType, Field, Schema};
+use datafusion::catalog::TableProvider;
+use datafusion::common::{Column, ScalarValue};
+use datafusion::datasource::{ViewTable, provider_as_source};
+use datafusion::logical_expr::{Case, Expr, LogicalPlanBuilder, cast, lit};
+use deltalake::DeltaTable;
+use deltalake::delta_datafusion::DeltaCdfTableProvider;
+
+use super::commit::TableState;
+use super::files::Target;
+use super::history::{Commit, History, parse_timestamp_ms};
+use super::rules::Rules;
+use super::{failed, features, log, mapping, options};
+use crate::{Options, Session, SparkError, types};
+
+/// What happened to a row: `insert`, `delete`, `update_preimage`, `update_postimage`.
+pub(super) const CHANGE_TYPE: &str = "_change_type";
+const COMMIT_VERSION: &str = "_commit_version";
+const COMMIT_TIMESTAMP: &str = "_commit_timestamp";
+
+/// Refuses a table with a change feed that has a column of the feed's own.
+pub(super) fn check_columns(
+    schema: &StructType,
+    before: Option<&TableState>,
+    after: &TableState,
+) -> Result<(), SparkError> {
+    let has_feed = |state: &TableState| features::is_on(&state.configuration(), "delta.enableChangeDataFeed");
+    let is_used = |name: &&str| schema.fields.iter().any(|field| field.name == *name);
+    let used =
+        [CHANGE_TYPE, COMMIT_VERSION, COMMIT_TIMESTAMP].into_iter().filter(is_used).collect::<Vec<_>>().join(",");
+    if used.is_empty() || !has_feed(after) {
+        return Ok(());
+    }
+    let (class, state, message) = if before.is_some_and(has_feed) {
+        let message = format!(
+            "The write contains reserved columns [{used}] that are used internally as metadata for Change Data Feed. To \
+             write to the table either rename/drop these columns or disable Change Data Feed on the table by setting \
+             delta.enableChangeDataFeed to false."
+        );
+        ("RESERVED_CDC_COLUMNS_ON_WRITE", "42939", message)
+    } else {
+        let message = format!(
+            "Unable to enable Change Data Capture on the table. The table already contains reserved columns [{used}] that \
+             will be used internally as metadata for the table's Change Data Feed. To enable Change Data Feed on the \
+             table rename/drop these columns."
+        );
+        ("DELTA_TABLE_ALREADY_CONTAINS_CDC_COLUMNS", "42711", message)
+    };
+    Err(SparkError::new(crate::Exception::Spark, class, state, message))
+}
+
+/// Where files of changes go, for rows with their kind of change in the last column.
+pub(super) fn target(of: &Target) -> Result<Target, SparkError> {
+    let with_change = |schema: &Schema| {
+        let own = schema.fields().iter().cloned();
+        let change = Arc::new(Field::new(CHANGE_TYPE, DataType::Utf8View, true));
+        Arc::new(Schema::new(own.chain([change]).collect::<Vec<_>>()))
+    };
+    let schema = with_change(&of.schema);
+    Ok(Target {
+        rules: Rules::none(&schema),
+        schema,
+        stored: with_change(&of.stored),
+        partition_by: of.partition_by.clone(),
+        compression: of.compression,
+        folder: "_change_data/",
+        files: Arc::clone(&of.files),
+    })
+}
+
+/// One end of the range of versions that the options ask for, the later version for an instant between two if it begins there.
+fn version(session: &Session, history: &History, options: &Options, end: &str) -> Result<Option<u64>, SparkError> {
+    let (by_version, by_time) = (format!("{end}Version"), format!("{end}Timestamp"));
+    match (options.get(&by_version), options.get(&by_time)) {
+        (Some(_), Some(_)) => Err(SparkError::analysis(
+            "DELTA_MULTIPLE_CDC_BOUNDARY",
+            "42614",
+            format!(
+                "Multiple {end} arguments provided for CDC read. Please provide one of either {end}Timestamp or {end}Version."
+            ),
+        )),
+        (Some(text), None) => {
+            let number = text.trim().parse::<u64>();
+            Ok(Some(number.map_err(|_| options::illegal(&by_version, text, "must be greater than or equal to zero"))?))
+        }
+        (None, Some(text)) => {
+            let time_ms = parse_timestamp_ms(session, text)?;
+            if end == "starting" { history.version_from(time_ms) } else { history.version_at(time_ms) }.map(Some)
+        }
+        (None, None) => Ok(None),
+    }
+}
+
+/// The changes of a range of versions as a table.
+pub(super) async fn table(
+    session: &Session,
+    table: DeltaTable,
+    read: &Options,
+) -> Result<Arc<dyn TableProvider>, SparkError> {
+    let history = History::read(session, &table, true).await?;
+    let Some(start) = version(session, &history, read, "starting")? else {
+        return Err(SparkError::analysis(
+            "DELTA_NO_START_FOR_CDC_READ",
+            "42601",
+            "No startingVersion or startingTimestamp provided for CDC read.",
+        ));
+    };
+    let latest = table.version().unwrap_or(0);
+    let end = version(session, &history, read, "ending")?.unwrap_or(latest).min(latest);
+    if start > latest {
+        return Err(SparkError::illegal_argument(format!(
+            "Provided Start version({start}) for reading change data is invalid. Start version cannot be greater than the \
+             latest version of the table({latest})."
+        )));
+    }
+    if end < start {
+        let message = format!("CDC range from start {start} to end {end} was invalid. End cannot be before start.");
+        return Err(SparkError::new(crate::Exception::IllegalArgument, "DELTA_INVALID_CDC_RANGE", "22003", message));
+    }
+
+    history.check_version(i64::try_from(start).unwrap_or(i64::MAX))?;
+    for version in [start, end] {
+        let state = TableState::of(&log::at_version(&table, version).await?)?;
+        if !features::is_on(&state.configuration(), "delta.enableChangeDataFeed") {
+            let message = format!(
+                "Error getting change data for range [{start} , {end}] as change data was not recorded for version [{version}]."
+            );
+            return Err(SparkError::analysis("DELTA_MISSING_CHANGE_DATA", "KD002", message));
+        }
+    }
+    let state = TableState::of(&table)?;
+    if mapping::is_mapped(&state.configuration())? {
+        return Err(SparkError::unsupported("readChangeFeed of a table with delta.columnMapping.mode"));
+    }
+    table.update_datafusion_session(&session.context().state()).map_err(failed)?;
+    let feed = log::store::for_change_feed(&table)?.scan_cdf().with_starting_version(start).with_ending_version(end);
+    let feed: Arc<dyn TableProvider> = Arc::new(DeltaCdfTableProvider::try_new(feed).map_err(failed)?);
+
+    // The library puts partition columns last; Delta leaves them where the table has them.
+    let own = |name: &str| Expr::Column(Column::new(Some("t"), name));
+    let names = state.schema()?.fields.into_iter().map(|field| field.name).chain([CHANGE_TYPE.to_owned()]);
+    let mut columns: Vec<Expr> = names.map(|name| own(&name).alias(name)).collect();
+    let commit_version = cast(own(COMMIT_VERSION), DataType::Int64);
+    let commits = history.commits.iter().filter(|commit| (start..=end).contains(&commit.version));
+    let commit_timestamp = timestamp_of(commit_version.clone(), commits);
+    columns.extend([commit_version.alias(COMMIT_VERSION), commit_timestamp.alias(COMMIT_TIMESTAMP)]);
+    let scan = LogicalPlanBuilder::scan("t", provider_as_source(feed), None)?;
+    Ok(Arc::new(ViewTable::new(scan.project(columns)?.build()?, None)))
+}
+
+/// The time by which time travel finds a version. The library has the time at which the writer began to commit.
+fn timestamp_of<'a>(version: Expr, commits: impl Iterator<Item = &'a Commit>) -> Expr {
+    let instant = |us: Option<i64>| Box::new(lit(ScalarValue::TimestampMicrosecond(us, Some(types::UTC.into()))));
+    let branch = |commit: &Commit| {
+        let version = i64::try_from(commit.version).unwrap_or(i64::MAX);
+        (Box::new(lit(version)), instant(commit.timestamp_ms.checked_mul(1000)))
+    };
+    Expr::Case(Case::new(Some(Box::new(version)), commits.map(branch).collect(), Some(instant(None))))
+}

@@ -1,0 +1,87 @@
+//! Checkpoints of a table, the removal of expired log files, and the expiry of transaction ids.
+
+use std::sync::Arc;
+
+use andiron_store::blocking;
+use delta_kernel::table_configuration::TableConfiguration;
+use delta_kernel::{Engine, Snapshot};
+use deltalake::kernel::MetadataExt;
+use deltalake::{DeltaResult, DeltaTable, checkpoints};
+
+use super::commit::TableState;
+use super::failed;
+use super::properties::{DELETED_FILE_RETENTION, Properties, TRANSACTION_RETENTION};
+use crate::SparkError;
+
+const DAY_MS: i64 = 86_400_000;
+
+/// Writes a checkpoint of a version that was just committed and removes expired log files, if that is due. A failure is
+/// only logged: the commit has succeeded.
+pub(super) async fn after_commit(table: &DeltaTable, state: &TableState, version: u64) {
+    let properties = Properties::of(state);
+    if version == 0 || !version.is_multiple_of(properties.checkpoint_interval()) {
+        return;
+    }
+    let written = with_snapshot(table, &properties, version, |snapshot, engine| {
+        Ok(snapshot.checkpoint(engine, None).map(drop)?)
+    });
+    if let Err(error) = written.await {
+        tracing::warn!(%error, version, table = %table.table_url(), "checkpoint not written");
+    } else if let Err(error) = remove_expired(table, &properties, version).await {
+        tracing::warn!(%error, version, table = %table.table_url(), "expired log files not removed");
+    }
+}
+
+async fn remove_expired(table: &DeltaTable, properties: &Properties, version: u64) -> Result<(), SparkError> {
+    let Some(retention_ms) = properties.log_retention_ms()? else { return Ok(()) };
+    // Delta's `MetadataCleanup` rounds down to midnight in UTC.
+    let cutoff_ms = chrono::Utc::now().timestamp_millis().saturating_sub(retention_ms).max(0) / DAY_MS * DAY_MS;
+    let store = table.log_store();
+    checkpoints::cleanup_expired_logs_for(version, store.as_ref(), cutoff_ms, None).await.map(drop).map_err(failed)
+}
+
+/// The last version that an application has committed, unless it has expired.
+pub(super) async fn transaction_version(table: &DeltaTable, app_id: &str) -> Result<Option<i64>, SparkError> {
+    let Some(version) = table.version() else { return Ok(None) };
+    let properties = Properties::of(&TableState::of(table)?);
+    if properties.get(TRANSACTION_RETENTION).is_none() {
+        let state = table.snapshot().map_err(failed)?;
+        return state.transaction_version(table.log_store().as_ref(), app_id).await.map_err(failed);
+    }
+    let app_id = app_id.to_owned();
+    with_snapshot(
+        table,
+        &properties,
+        version,
+        move |snapshot, engine| Ok(snapshot.get_app_id_version(&app_id, engine)?),
+    )
+    .await
+}
+
+/// Runs blocking work on the kernel's snapshot of a version. The kernel understands only intervals of the form
+/// `interval N unit` and takes its default for others, so it is given the retention periods in that form. A checkpoint
+/// still gets the properties as they are in the log.
+async fn with_snapshot<T: Send + 'static>(
+    table: &DeltaTable,
+    properties: &Properties,
+    version: u64,
+    work: impl FnOnce(&Arc<Snapshot>, &dyn Engine) -> DeltaResult<T> + Send + 'static,
+) -> Result<T, SparkError> {
+    let now_ms = chrono::Utc::now().timestamp_millis();
+    // Nothing expires under an invalid period.
+    let period = |key: &'static str| Some((key, properties.interval_ms(key).unwrap_or(Some(now_ms))?.min(now_ms)));
+    let periods: Vec<_> = [DELETED_FILE_RETENTION, TRANSACTION_RETENTION].into_iter().filter_map(period).collect();
+    let (url, engine) = (table.table_url().clone(), table.log_store().engine(None));
+
+    let run = move || {
+        let stored = Snapshot::builder_for(url.clone()).at_version(version).build(engine.as_ref())?;
+        let mut metadata = stored.table_configuration().metadata().clone();
+        for (key, period_ms) in periods {
+            metadata = metadata.add_config_key(key.to_owned(), format!("interval {period_ms} milliseconds"))?;
+        }
+        let protocol = stored.table_configuration().protocol().clone();
+        let configuration = TableConfiguration::try_new(metadata, protocol, url, version)?;
+        work(&Arc::new(Snapshot::new(stored.log_segment().clone(), configuration)), engine.as_ref())
+    };
+    blocking(move || run().map_err(failed)).await
+}

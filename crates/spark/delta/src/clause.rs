@@ -1,0 +1,314 @@
+//! The SET and VALUES lists of UPDATE and MERGE, and the rows that they produce.
+//!
+//! A query computes for each row the number of its clause and the values of all clauses, which are null in the rows of other
+//! clauses. The values are cast and put in their columns and fields here.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use andiron_plan::spec::{DataType as SparkType, Expr, Literal, Relation, RelationNode, StructType};
+use arrow::array::{ArrayRef, AsArray, RecordBatch, StructArray, UInt32Array, new_null_array};
+use arrow::datatypes::{DataType, Fields, Int32Type, SchemaRef};
+use futures::StreamExt;
+
+use super::assign::assigned;
+use super::conversion::Conversion;
+use super::plan::WritePlan;
+use super::rules::{self, Rules};
+use super::schema::{self, same_name};
+use crate::formats::files::parquet::conversion::field_of;
+use crate::resolved::BatchStream;
+use crate::{Exception, Resolved, Session, SparkError};
+
+/// In place of the number of a clause, which counts from 1: the row is copied, or it is not written.
+pub(super) const COPY: i32 = 0;
+pub(super) const SKIP: i32 = -1;
+
+pub(super) fn number(value: i32) -> Expr {
+    Expr::Literal(Literal::Integer(value))
+}
+
+pub(super) fn projected(input: Relation, expressions: Vec<Expr>) -> Relation {
+    Relation::new(RelationNode::Project { input: Box::new(input), expressions })
+}
+
+/// The relation with further columns.
+pub(super) fn extended(input: Relation, columns: impl IntoIterator<Item = Expr>) -> Relation {
+    let all = Expr::Star { target: Vec::new(), plan_id: None, except: Vec::new() };
+    projected(input, [all].into_iter().chain(columns).collect())
+}
+
+/// A value that is computed only where the condition is true.
+pub(super) fn only_if(condition: Expr, value: Expr) -> Expr {
+    Expr::Case { operand: None, branches: vec![(condition, value)], otherwise: None }
+}
+
+/// One entry of a SET or VALUES list.
+#[derive(Debug, Clone)]
+pub(super) struct SetItem {
+    /// A column and fields within it.
+    pub(super) path: Vec<String>,
+    pub(super) value: Expr,
+    pub(super) data_type: DataType,
+}
+
+/// The items for paths with values, whose names are those of `scope`.
+pub(super) async fn set_items(
+    session: &Session,
+    scope: &Resolved,
+    assignments: Vec<(Vec<String>, Expr)>,
+) -> Result<Vec<SetItem>, SparkError> {
+    let values = assignments.iter().map(|(_, value)| value.clone()).collect();
+    let values = session.resolved_over(scope.clone(), |rows| projected(rows, values)).await?;
+    if values.columns.len() != assignments.len() {
+        return Err(SparkError::unsupported("assigning several columns to one"));
+    }
+
+    let typed = assignments.into_iter().zip(values.plan.schema().fields());
+    Ok(typed.map(|((path, value), field)| SetItem { path, value, data_type: field.data_type().clone() }).collect())
+}
+
+/// The column of `rows` and the fields in it that the left side of an assignment names.
+pub(super) async fn assigned_path(
+    session: &Session,
+    rows: &Resolved,
+    target: &Expr,
+) -> Result<Vec<String>, SparkError> {
+    let unsupported = || SparkError::unsupported(format!("an assignment to {}", session.expression_text(target)));
+    let Expr::Attribute { name, .. } = target else { return Err(unsupported()) };
+    // The resolver reports unknown and ambiguous names.
+    session.resolved_over(rows.clone(), |rows| projected(rows, vec![target.clone()])).await?;
+
+    let starts_path = |&at: &usize| {
+        let qualifies = |qualifiers: &[String]| at == 0 || qualifiers.iter().any(|own| same_name(own, &name[at - 1]));
+        rows.columns.iter().any(|column| same_name(&column.name, &name[at]) && qualifies(&column.qualifiers))
+    };
+    let path = &name[(0..name.len()).rev().find(starts_path).ok_or_else(unsupported)?..];
+
+    let columns = rows.schema()?;
+    let mut parent: &StructType = &columns;
+    for part in &path[..path.len() - 1] {
+        match schema::field(parent, part).map(|field| &field.data_type) {
+            Some(SparkType::Struct(fields)) => parent = fields,
+            _ => return Err(not_a_struct(part)),
+        }
+    }
+    Ok(path.to_vec())
+}
+
+fn not_a_struct(name: &str) -> SparkError {
+    let message = format!(
+        "Updating nested fields is only supported for StructType, but you are trying to update a field of `{name}`."
+    );
+    SparkError::analysis("DELTA_UNSUPPORTED_FIELD_UPDATE_NON_STRUCT", "0AKDC", message)
+}
+
+/// Where a column or field of a new row comes from.
+enum Origin {
+    /// The old row; null in an inserted row.
+    Unchanged,
+    /// The item with this index.
+    Item(usize, Conversion),
+    /// A struct of which some fields are assigned.
+    Fields(Vec<Origin>),
+}
+
+impl Origin {
+    /// Makes structs of nulls of the structs that are not assigned: Delta's UPDATE sets each field of a new column to null.
+    fn set_each_field(&mut self, data_type: &DataType) {
+        let DataType::Struct(fields) = data_type else { return };
+        if matches!(self, Self::Unchanged) {
+            *self = Self::Fields(fields.iter().map(|_| Self::Unchanged).collect());
+        }
+        if let Self::Fields(origins) = self {
+            origins.iter_mut().zip(fields).for_each(|(origin, field)| origin.set_each_field(field.data_type()));
+        }
+    }
+}
+
+/// The origins of the fields at `depth`, given the items with their indexes whose paths lead there.
+fn origins(
+    fields: &Fields,
+    items: &[(usize, &SetItem)],
+    depth: usize,
+    evolves: bool,
+) -> Result<Vec<Origin>, SparkError> {
+    let origin = |field: &arrow::datatypes::FieldRef| {
+        let own: Vec<_> =
+            items.iter().copied().filter(|(_, item)| same_name(&item.path[depth], field.name())).collect();
+        let is_whole = own.iter().any(|(_, item)| item.path.len() == depth + 1);
+        match (own.as_slice(), field.data_type()) {
+            ([], _) => Ok(Origin::Unchanged),
+            ([(index, item)], to) if is_whole => {
+                Ok(Origin::Item(*index, Conversion::by_name(&item.data_type, to, evolves)?))
+            }
+            _ if is_whole => {
+                let paths: Vec<_> = own.iter().map(|(_, item)| format!("`{}`", item.path.join("."))).collect();
+                let message = format!("There is a conflict from these SET columns: [{}].", paths.join(", "));
+                Err(SparkError::analysis("DELTA_CONFLICT_SET_COLUMN", "42701", message))
+            }
+            (_, DataType::Struct(inner)) => origins(inner, &own, depth + 1, evolves).map(Origin::Fields),
+            _ => Err(not_a_struct(field.name())),
+        }
+    };
+    fields.iter().map(origin).collect()
+}
+
+/// What a clause does to its rows.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Action {
+    Update,
+    Insert,
+    Delete,
+}
+
+/// A clause of a MERGE, or an UPDATE, for one version of the table.
+pub(super) struct Clause {
+    pub(super) action: Action,
+    /// One for each column of the table.
+    origins: Vec<Origin>,
+    /// How many values the query computes for it.
+    values: usize,
+    rules: Rules,
+    rows: AtomicU64,
+}
+
+impl Clause {
+    pub(super) async fn new(
+        session: &Session,
+        plan: &WritePlan,
+        action: Action,
+        items: &[SetItem],
+        evolves: bool,
+    ) -> Result<Self, SparkError> {
+        let arrow = plan.arrow_schema()?;
+        let mut origins = origins(arrow.fields(), &items.iter().enumerate().collect::<Vec<_>>(), 0, evolves)?;
+        if let Some(before) = plan.before.as_ref().filter(|_| evolves && action == Action::Update) {
+            let before = before.schema()?;
+            let new = origins.iter_mut().zip(arrow.fields()).filter(|(_, field)| before.field(field.name()).is_none());
+            new.for_each(|(origin, field)| origin.set_each_field(field.data_type()));
+        }
+
+        // Generated columns that are not assigned are computed, and so are defaults in new rows.
+        let given = plan.schema.fields.iter().zip(&origins).filter(|(field, origin)| {
+            !matches!(origin, Origin::Unchanged) || (action != Action::Insert && rules::generated(field).is_none())
+        });
+        let given: Vec<String> = given.map(|(field, _)| field.name.clone()).collect();
+        let rules = Rules::new(session, &plan.schema, &arrow, &plan.after.configuration(), &given, Vec::new()).await?;
+        Ok(Self { action, origins, values: items.len(), rules, rows: AtomicU64::new(0) })
+    }
+
+    fn columns(
+        &self,
+        fields: &Fields,
+        origins: &[Origin],
+        old: &[ArrayRef],
+        values: &[ArrayRef],
+    ) -> Result<Vec<ArrayRef>, SparkError> {
+        let columns = fields.iter().zip(origins).zip(old).map(|((field, origin), old)| match origin {
+            Origin::Unchanged => Ok(Arc::clone(old)),
+            Origin::Item(index, conversion) => {
+                conversion.apply(&values[*index], self.rules.casts()).map_err(|error| overflow(error, field.name()))
+            }
+            Origin::Fields(origins) => {
+                let old = old.as_struct();
+                let parts = (0..origins.len()).map(|at| field_of(old, at)).collect::<Result<Vec<_>, _>>()?;
+                let parts = self.columns(old.fields(), origins, &parts, values)?;
+                Ok(Arc::new(StructArray::try_new(old.fields().clone(), parts, None)?) as ArrayRef)
+            }
+        });
+        columns.collect()
+    }
+}
+
+fn overflow(error: SparkError, column: &str) -> SparkError {
+    if error.exception() != Exception::Arithmetic {
+        return error;
+    }
+    let message = format!("Failed to write a value into the column `{column}` due to an overflow. {}", error.message());
+    SparkError::new(Exception::Arithmetic, "DELTA_CAST_OVERFLOW_IN_TABLE_WRITE", "22003", message)
+        .with("columnName", format!("`{column}`"))
+}
+
+/// All clauses of a statement.
+pub(super) struct Clauses {
+    schema: SchemaRef,
+    clauses: Vec<Clause>,
+}
+
+impl Clauses {
+    pub(super) fn new(plan: &WritePlan, clauses: Vec<Clause>) -> Result<Arc<Self>, SparkError> {
+        Ok(Arc::new(Self { schema: plan.arrow_schema()?, clauses }))
+    }
+
+    /// How many rows the clauses with this action have had.
+    pub(super) fn count(&self, action: Action) -> u64 {
+        self.clauses.iter().filter(|own| own.action == action).map(|own| own.rows.load(Ordering::Relaxed)).sum()
+    }
+
+    /// The rows to write. The input has the number of each row's clause, then the values of all clauses, then the columns of
+    /// the old row, if any.
+    pub(super) fn apply(self: &Arc<Self>, inputs: Vec<BatchStream>) -> Vec<BatchStream> {
+        let applied = |input: BatchStream| {
+            let clauses = Arc::clone(self);
+            input.map(move |batch| clauses.batch(&batch?)).boxed()
+        };
+        inputs.into_iter().map(applied).collect()
+    }
+
+    fn batch(&self, batch: &RecordBatch) -> Result<RecordBatch, SparkError> {
+        let first_old = 1 + self.clauses.iter().map(|clause| clause.values).sum::<usize>();
+        let old = batch.project(&(first_old..batch.num_columns()).collect::<Vec<_>>())?;
+        let casts = self.clauses.first().ok_or_else(|| SparkError::internal("no clause"))?.rules.casts();
+        let old = assigned(&old, &self.schema, casts)?;
+
+        // The rows of each clause, and for each row of the result its part and its place there. Part 0 has the old rows.
+        let mut rows_of = vec![Vec::new(); self.clauses.len()];
+        let mut order = Vec::with_capacity(batch.num_rows());
+        for (row, number) in batch.column(0).as_primitive::<Int32Type>().iter().enumerate() {
+            match number.and_then(|number| usize::try_from(number).ok()) {
+                None => {}
+                Some(0) => order.push((0, row)),
+                Some(part) => {
+                    if self.clauses[part - 1].action != Action::Delete {
+                        order.push((part, rows_of[part - 1].len()));
+                    }
+                    rows_of[part - 1].push(u32::try_from(row).unwrap_or(u32::MAX));
+                }
+            }
+        }
+
+        let (mut parts, mut values) = (vec![old.clone()], &batch.columns()[1..]);
+        for (clause, rows) in self.clauses.iter().zip(rows_of) {
+            let own;
+            (own, values) = values.split_at(clause.values);
+            clause.rows.fetch_add(rows.len() as u64, Ordering::Relaxed);
+            parts.push(self.new_rows(clause, &old, own, &UInt32Array::from(rows))?);
+        }
+
+        if order.is_empty() {
+            return Ok(RecordBatch::new_empty(Arc::clone(&self.schema)));
+        }
+        Ok(arrow::compute::interleave_record_batch(&parts.iter().collect::<Vec<_>>(), &order)?)
+    }
+
+    fn new_rows(
+        &self,
+        clause: &Clause,
+        old: &RecordBatch,
+        values: &[ArrayRef],
+        rows: &UInt32Array,
+    ) -> Result<RecordBatch, SparkError> {
+        let old = match clause.action {
+            Action::Update if !rows.is_empty() => arrow::compute::take_arrays(old.columns(), rows, None)?,
+            Action::Insert if !rows.is_empty() => {
+                self.schema.fields().iter().map(|field| new_null_array(field.data_type(), rows.len())).collect()
+            }
+            _ => return Ok(RecordBatch::new_empty(Arc::clone(&self.schema))),
+        };
+
+        let values = arrow::compute::take_arrays(values, rows, None)?;
+        let columns = clause.columns(self.schema.fields(), &clause.origins, &old, &values)?;
+        clause.rules.applied(RecordBatch::try_new(Arc::clone(&self.schema), columns)?)
+    }
+}

@@ -1,0 +1,181 @@
+//! DELETE, UPDATE and MERGE: files with rows that change leave the table, and their rows are rewritten with the changes.
+
+use std::sync::Arc;
+
+use andiron_plan::spec::{Expr, Literal, MergeIntoTable, Relation, RelationNode};
+use deltalake::DeltaTable;
+use deltalake::kernel::LogicalFileView;
+use serde_json::json;
+
+use super::commit::{Operation, TableState};
+use super::files::{Target, Written, write_files};
+use super::plan::WritePlan;
+use super::properties::Properties;
+use super::reads::{Predicate, ReadFiles};
+use super::rules::Rules;
+use super::transaction::{FileChanges, Transaction};
+use super::{features, log, not_a_table, options, replace};
+use crate::connector::{RowCounts, TargetTable};
+use crate::{Options, Session, SparkError};
+
+/// A version of the table with what is needed to rewrite its rows.
+pub(super) struct Version<'a> {
+    pub(super) session: &'a Session,
+    pub(super) table: DeltaTable,
+    pub(super) alias: String,
+    pub(super) plan: WritePlan,
+    transaction: Transaction<'a>,
+}
+
+/// What a change does to the files of a version.
+#[derive(Default)]
+pub(super) struct Rewritten {
+    pub(super) removed: Vec<LogicalFileView>,
+    pub(super) written: Written,
+    /// Files of changes, where the table has a change feed.
+    pub(super) changes: Written,
+    pub(super) counts: RowCounts,
+}
+
+/// Opens the newest version, with a plan that leaves its metadata as it is.
+pub(super) async fn open(target: &TargetTable) -> Result<(DeltaTable, WritePlan), SparkError> {
+    super::test_hook::pause().await;
+    let table = log::open(&target.path).await?.ok_or_else(|| not_a_table(&target.path))?;
+    let state = TableState::of(&table)?;
+    let (schema, partition_by) = (state.schema()?, state.partition_by());
+    features::check_writable(&target.path, &state.protocol, &schema)?;
+    Ok((table, WritePlan { before: Some(state.clone()), after: state, schema, partition_by }))
+}
+
+impl<'a> Version<'a> {
+    /// Begins a transaction; none if the session's `txnAppId` and `txnVersion` are committed already.
+    pub(super) async fn begin(
+        session: &'a Session,
+        changed: &TargetTable,
+        table: DeltaTable,
+        plan: WritePlan,
+    ) -> Result<Option<Self>, SparkError> {
+        let txn = options::txn(session, &Options::default())?;
+        let Some(transaction) = Transaction::begin(session, &table, txn).await? else {
+            options::reset_txn_version(session, &Options::default());
+            return Ok(None);
+        };
+        Ok(Some(Self { session, table, alias: changed.alias.clone(), plan, transaction }))
+    }
+
+    /// Whether changes are recorded row by row.
+    pub(super) fn has_feed(&self) -> bool {
+        features::is_on(&self.plan.after.configuration(), "delta.enableChangeDataFeed")
+    }
+
+    /// Where rows go that need no more checks.
+    pub(super) fn as_they_are(&self) -> Result<Arc<Target>, SparkError> {
+        let rules = Rules::none(&self.plan.arrow_schema()?);
+        Ok(Arc::new(self.plan.target(self.transaction.files(), rules, &Options::default())?))
+    }
+
+    /// The deleted rows for the change feed.
+    async fn deletions(&self, files: &[LogicalFileView], condition: &Expr) -> Result<Written, SparkError> {
+        let change = Expr::Literal(Literal::String("delete".to_owned())).alias(super::change_feed::CHANGE_TYPE);
+        let make = |all: Relation| {
+            let deleted = RelationNode::Filter { input: Box::new(all), condition: replace::holds(condition) };
+            let all = Expr::Star { target: Vec::new(), plan_id: None, except: Vec::new() };
+            let expressions = vec![all, change];
+            Relation::new(RelationNode::Project { input: Box::new(Relation::new(deleted)), expressions })
+        };
+        let rows = replace::some_rows(self.session, &self.table, Some(&self.alias), files, make).await?;
+        let target = super::change_feed::target(&*self.as_they_are()?)?;
+        write_files(rows, Arc::new(target)).await
+    }
+
+    /// Records that the statement has read the rows for which a condition is true, or all.
+    pub(super) fn record_read(&mut self, condition: Option<&Expr>, files: ReadFiles) {
+        let of =
+            |condition: &Expr| Predicate::Condition { alias: Some(self.alias.clone()), condition: condition.clone() };
+        self.transaction.record_read(condition.map_or(Predicate::All, of), files);
+    }
+
+    /// Commits a MERGE, also one that changes nothing: its `txnVersion` is recorded.
+    pub(super) async fn commit_merge(mut self, merge: &MergeIntoTable, changed: Rewritten) -> Result<(), SparkError> {
+        self.record_read(
+            Some(&merge.condition).filter(|_| merge.not_matched_by_source.is_empty()),
+            ReadFiles::Selected,
+        );
+        self.commit("MERGE", Some(&merge.condition), changed).await
+    }
+
+    pub(super) async fn commit(
+        self,
+        name: &'static str,
+        condition: Option<&Expr>,
+        changed: Rewritten,
+    ) -> Result<(), SparkError> {
+        let predicate =
+            json!(condition.map(|condition| self.session.expression_text(condition)).into_iter().collect::<Vec<_>>());
+        let RowCounts { updated, deleted, inserted } = changed.counts;
+        let counts = match name {
+            "MERGE" => vec![
+                ("numTargetRowsUpdated", updated),
+                ("numTargetRowsDeleted", deleted),
+                ("numTargetRowsInserted", inserted),
+            ],
+            "UPDATE" => vec![("numUpdatedRows", updated)],
+            _ => Vec::new(),
+        };
+        let mut operation = Operation {
+            name,
+            parameters: vec![("predicate", predicate.to_string())],
+            metrics: vec![
+                ("numRemovedFiles", changed.removed.len().to_string()),
+                ("numAddedFiles", changed.written.adds.len().to_string()),
+                ("numOutputRows", changed.written.rows.to_string()),
+            ],
+            is_definition: false,
+            must_create: false,
+            user_metadata: options::user_metadata(self.session, &Options::default()),
+        };
+        operation.metrics.extend(counts.into_iter().map(|(name, count)| (name, count.to_string())));
+        let changes = FileChanges {
+            removed: changed.removed.iter().map(|file| file.remove_action(true)).collect(),
+            added: changed.written.adds,
+            change_data: changed.changes.adds,
+        };
+        self.transaction.commit(&self.plan, &operation, &changes).await?;
+        options::reset_txn_version(self.session, &Options::default());
+        Ok(())
+    }
+}
+
+/// Deletes the rows for which a condition is true, or all.
+pub async fn delete(session: &Session, changed: &TargetTable, condition: Option<&Expr>) -> Result<(), SparkError> {
+    let (table, plan) = open(changed).await?;
+    if let Some(condition) = condition {
+        // Delta reports a mistake in the condition before anything about the table.
+        let columns = replace::no_rows(session, &table, &changed.alias).await?;
+        session.resolved_over(columns, |rows| replace::filtered(rows, condition.clone())).await?;
+    }
+
+    let Some(mut version) = Version::begin(session, changed, table, plan).await? else { return Ok(()) };
+    Properties::of(&version.plan.after).check_removable()?;
+    version.record_read(condition, ReadFiles::Removed);
+
+    let alias = Some(changed.alias.as_str());
+    let removed = match condition {
+        None => replace::all_files(&version.table)?,
+        Some(condition) => replace::files_with(session, &version.table, alias, condition).await?,
+    };
+    // Unlike UPDATE and MERGE, Delta's DELETE records no `txnVersion` if it changes nothing.
+    if removed.is_empty() {
+        return Ok(());
+    }
+
+    let mut rewritten = Rewritten { removed, ..Rewritten::default() };
+    if let Some(condition) = condition {
+        let rest = replace::rest(session, &version.table, alias, &rewritten.removed, condition).await?;
+        rewritten.written = write_files(rest, version.as_they_are()?).await?;
+        if !rewritten.written.adds.is_empty() && version.has_feed() {
+            rewritten.changes = version.deletions(&rewritten.removed, condition).await?;
+        }
+    }
+    version.commit("DELETE", condition, rewritten).await
+}

@@ -1,0 +1,242 @@
+//! A table's files: each partition of the plan is encoded by a task of its own, so that both cores are at work.
+
+use std::collections::{BTreeSet, HashMap};
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use andiron_store::blocking;
+use andiron_store::durable::{self, io_error};
+use arrow::array::{RecordBatch, UInt32Array};
+use arrow::datatypes::SchemaRef;
+use deltalake::kernel::Add;
+use futures::StreamExt;
+use parking_lot::Mutex;
+use parquet::arrow::ArrowWriter;
+use parquet::arrow::arrow_writer::ArrowWriterOptions;
+use parquet::basic::Compression;
+
+use super::assign::assigned;
+use super::partition_values::{PartitionText, partition_texts};
+use super::rules::Rules;
+use super::stats::{self, FloatStats};
+use crate::formats::files::parquet::write::parquet_properties;
+use crate::formats::files::partitions::{NULL_PARTITION, escaped};
+use crate::limits::{DELTA_FILE_BYTES_TARGET, DELTA_PARTITIONS_OPEN_MAX};
+use crate::resolved::BatchStream;
+use crate::{Exception, SparkError};
+
+/// Where files go and what they hold.
+pub(super) struct Target {
+    /// All columns of the table, partition columns among them, as users know them.
+    pub(super) schema: SchemaRef,
+    /// The same columns as files, statistics and the log know them.
+    pub(super) stored: SchemaRef,
+    /// Places of the partition columns.
+    pub(super) partition_by: Vec<usize>,
+    pub(super) rules: Rules,
+    pub(super) compression: (Compression, &'static str),
+    /// A folder below the table's, with a slash; empty for the table's own files.
+    pub(super) folder: &'static str,
+    pub(super) files: Arc<NewFiles>,
+}
+
+/// The data files of a transaction that has not committed yet.
+pub(super) struct NewFiles {
+    root: PathBuf,
+    /// None once the transaction has ended.
+    paths: Mutex<Option<Vec<PathBuf>>>,
+}
+
+impl NewFiles {
+    pub(super) fn new(root: PathBuf) -> Self {
+        Self { root, paths: Mutex::new(Some(Vec::new())) }
+    }
+
+    /// Writes a file below the table's directory. Blocks.
+    fn write(&self, name: &str, content: &[u8]) -> Result<(), SparkError> {
+        let path = self.root.join(name);
+        let directory = path.parent().unwrap_or(&self.root);
+        let written = std::fs::create_dir_all(directory).and_then(|()| std::fs::write(&path, content));
+        let written = written.map_err(|error| io_error("write", &path, &error));
+        match &mut *self.paths.lock() {
+            Some(paths) => paths.push(path),
+            // The transaction failed or was cancelled while the file was written.
+            None => drop(std::fs::remove_file(path)),
+        }
+        written
+    }
+
+    /// The files and directories to sync before a commit may name the files.
+    pub(super) fn unsynced(&self) -> BTreeSet<PathBuf> {
+        durable::with_directories(self.paths.lock().as_deref().unwrap_or_default(), &self.root)
+    }
+
+    /// Leaves the files in place: the log may name them.
+    pub(super) fn keep(&self) {
+        *self.paths.lock() = None;
+    }
+
+    /// Removes the files unless they were kept.
+    pub(super) fn discard(&self) {
+        let paths = self.paths.lock().take();
+        for path in paths.into_iter().flatten() {
+            // A file that stays is in no version of the table.
+            let _ = std::fs::remove_file(path);
+        }
+    }
+}
+
+/// Files that were written.
+#[derive(Debug, Default)]
+pub(super) struct Written {
+    pub(super) adds: Vec<Add>,
+    pub(super) rows: u64,
+}
+
+impl Written {
+    pub(super) fn bytes(&self) -> i64 {
+        self.adds.iter().map(|add| add.size).sum()
+    }
+}
+
+/// Stops the tasks that it holds when it is dropped: a write that failed must not go on.
+struct Tasks(Vec<tokio::task::JoinHandle<Result<Written, SparkError>>>);
+
+impl Drop for Tasks {
+    fn drop(&mut self) {
+        for task in &self.0 {
+            task.abort();
+        }
+    }
+}
+
+/// Writes all rows. The files are synced by the commit.
+pub(super) async fn write_files(rows: Vec<BatchStream>, target: Arc<Target>) -> Result<Written, SparkError> {
+    let mut tasks = Tasks(Vec::with_capacity(rows.len()));
+    for stream in rows {
+        let target = Arc::clone(&target);
+        tasks.0.push(tokio::spawn(write_partition(stream, target)));
+    }
+    let mut all = Written::default();
+    for task in &mut tasks.0 {
+        let written = task.await.map_err(|e| SparkError::internal(format!("a writing task ended: {e}")))??;
+        all.rows += written.rows;
+        all.adds.extend(written.adds);
+    }
+    Ok(all)
+}
+
+/// An open file.
+struct OpenFile {
+    writer: ArrowWriter<Vec<u8>>,
+    /// Values of the partition columns as the log keeps them.
+    values: HashMap<String, Option<String>>,
+    folder: String,
+    /// What the file's own statistics do not say.
+    floats: Vec<FloatStats>,
+}
+
+async fn write_partition(mut rows: BatchStream, target: Arc<Target>) -> Result<Written, SparkError> {
+    let mut written = Written::default();
+    let mut open: HashMap<PartitionText, OpenFile> = HashMap::new();
+    let kept: Vec<usize> = (0..target.schema.fields().len()).filter(|i| !target.partition_by.contains(i)).collect();
+    let file_schema: SchemaRef = Arc::new(target.stored.project(&kept)?);
+    while let Some(batch) = rows.next().await {
+        let batch = target.rules.applied(assigned(&batch?, &target.schema, target.rules.casts())?)?;
+        if batch.num_rows() == 0 {
+            continue;
+        }
+        written.rows += batch.num_rows() as u64;
+        for (key, part) in split(&batch, &target.partition_by)? {
+            if !open.contains_key(&key) && open.len() >= DELTA_PARTITIONS_OPEN_MAX {
+                for (_, file) in open.drain() {
+                    written.adds.push(finish(file, &file_schema, &target).await?);
+                }
+            }
+            let file = match open.entry(key.clone()) {
+                std::collections::hash_map::Entry::Occupied(entry) => entry.into_mut(),
+                std::collections::hash_map::Entry::Vacant(entry) => entry.insert(start(&key, &file_schema, &target)?),
+            };
+            let part = part.project(&kept)?;
+            for (stats, column) in file.floats.iter_mut().zip(part.columns()) {
+                stats.add(column);
+            }
+            file.writer.write(&stored(&part, &file_schema)?).map_err(encoding)?;
+            if file.writer.bytes_written() + file.writer.in_progress_size() >= DELTA_FILE_BYTES_TARGET
+                && let Some(file) = open.remove(&key)
+            {
+                written.adds.push(finish(file, &file_schema, &target).await?);
+            }
+        }
+    }
+    for (_, file) in open {
+        written.adds.push(finish(file, &file_schema, &target).await?);
+    }
+    Ok(written)
+}
+
+/// The batch under the names of the file. Fields within columns keep theirs: the writer goes by their places.
+fn stored(batch: &RecordBatch, schema: &SchemaRef) -> Result<RecordBatch, SparkError> {
+    crate::types::under_names(batch, schema)
+}
+
+type Parts = Vec<(PartitionText, RecordBatch)>;
+
+/// The batch by values of the partition columns.
+fn split(batch: &RecordBatch, columns: &[usize]) -> Result<Parts, SparkError> {
+    if columns.is_empty() {
+        return Ok(vec![(Vec::new(), batch.clone())]);
+    }
+    let mut rows: HashMap<PartitionText, Vec<u32>> = HashMap::new();
+    for (row, key) in partition_texts(batch, columns)?.into_iter().enumerate() {
+        rows.entry(key).or_default().push(u32::try_from(row).unwrap_or(u32::MAX));
+    }
+    let take = |(key, rows): (PartitionText, Vec<u32>)| {
+        Ok((key, arrow::compute::take_record_batch(batch, &UInt32Array::from(rows))?))
+    };
+    rows.into_iter().map(take).collect()
+}
+
+fn start(key: &PartitionText, schema: &SchemaRef, target: &Target) -> Result<OpenFile, SparkError> {
+    let properties = parquet_properties(schema)?
+        .set_compression(target.compression.0)
+        .set_created_by(concat!("Andiron version ", env!("CARGO_PKG_VERSION")).to_owned())
+        .build();
+    // Arrow's own schema in the file would tell readers of our view types, which are internal.
+    let options = ArrowWriterOptions::new().with_properties(properties).with_skip_arrow_metadata(true);
+    let writer = ArrowWriter::try_new_with_options(Vec::new(), Arc::clone(schema), options).map_err(encoding)?;
+    let mut folder = target.folder.to_owned();
+    let mut values = HashMap::new();
+    for (&column, value) in target.partition_by.iter().zip(key) {
+        let name = target.stored.field(column).name();
+        let shown = value.as_deref().unwrap_or(NULL_PARTITION);
+        folder.push_str(&format!("{}={}/", escaped(name), escaped(shown)));
+        values.insert(name.clone(), value.clone());
+    }
+    Ok(OpenFile { writer, values, folder, floats: vec![FloatStats::default(); schema.fields().len()] })
+}
+
+async fn finish(mut file: OpenFile, schema: &SchemaRef, target: &Target) -> Result<Add, SparkError> {
+    let metadata = file.writer.finish().map_err(encoding)?;
+    let stats = stats::of(&metadata, schema, &file.floats)?;
+    let bytes = std::mem::take(file.writer.inner_mut());
+    let size = i64::try_from(bytes.len()).unwrap_or(i64::MAX);
+    let kind = if target.folder.is_empty() { "part" } else { "cdc" };
+    let (id, ending) = (uuid::Uuid::new_v4(), target.compression.1);
+    let name = format!("{}{kind}-00000-{id}-c000{ending}.parquet", file.folder);
+    let (files, path) = (Arc::clone(&target.files), name.clone());
+    blocking(move || files.write(&path, &bytes)).await?;
+    Ok(Add {
+        path: name,
+        partition_values: file.values,
+        size,
+        modification_time: chrono::Utc::now().timestamp_millis(),
+        data_change: true,
+        stats: Some(stats),
+        ..Add::default()
+    })
+}
+
+fn encoding(error: parquet::errors::ParquetError) -> SparkError {
+    SparkError::plain(Exception::Spark, error.to_string())
+}

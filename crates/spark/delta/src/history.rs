@@ -1,0 +1,229 @@
+//! Time travel: which versions of a table can be read, and when each was committed; Delta's `DeltaHistoryManager`.
+
+use std::io::{BufRead, BufReader};
+use std::path::Path;
+
+use andiron_store::durable::io_error;
+use andiron_store::{Location, blocking};
+use deltalake::DeltaTable;
+use serde_json::Value;
+
+use super::commit::TableState;
+use super::properties::{IN_COMMIT_TIMESTAMPS, IN_COMMIT_TIMESTAMPS_VERSION, Properties};
+use super::{features, log};
+use crate::datetime::{Zone, parse_timestamp, write_local_timestamp};
+use crate::{Exception, Options, Session, SparkError};
+
+/// The version that a read asks for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum TimeTravel {
+    Version(i64),
+    TimestampMs(i64),
+}
+
+impl TimeTravel {
+    /// Takes it from the options or from the end of the path, and returns the path of the table with it.
+    pub(super) fn of<'p>(
+        session: &Session,
+        path: &'p str,
+        options: &Options,
+    ) -> Result<(&'p str, Option<Self>), SparkError> {
+        let illegal = |class, state, message: &str| SparkError::new(Exception::IllegalArgument, class, state, message);
+        let of_options = match (options.get("versionAsOf"), options.get("timestampAsOf")) {
+            (Some(_), Some(_)) => {
+                let message = "Please either provide 'timestampAsOf' or 'versionAsOf' for time travel.";
+                return Err(illegal("DELTA_ONEOF_IN_TIMETRAVEL", "42601", message));
+            }
+            (Some(text), None) => Some(Self::Version(text.trim().parse().map_err(|_| {
+                illegal(
+                    "DELTA_TIME_TRAVEL_INVALID_BEGIN_VALUE",
+                    "42604",
+                    "versionAsOf needs to be a valid begin value.",
+                )
+            })?)),
+            (None, Some(text)) => Some(Self::TimestampMs(parse_timestamp_ms(session, text)?)),
+            (None, None) => None,
+        };
+        match (Self::of_path(session, path)?, of_options) {
+            (Some(_), Some(_)) => Err(SparkError::analysis(
+                "DELTA_UNSUPPORTED_TIME_TRAVEL_MULTIPLE_FORMATS",
+                "42613",
+                "Cannot specify time travel in multiple formats.",
+            )),
+            (Some((table, travel)), None) => Ok((table, Some(travel))),
+            (None, travel) => Ok((path, travel)),
+        }
+    }
+
+    /// `path@v3` or `path@yyyyMMddHHmmssSSS`, unless a directory has that name.
+    fn of_path<'p>(session: &Session, path: &'p str) -> Result<Option<(&'p str, Self)>, SparkError> {
+        let Some((table, suffix)) = path.rsplit_once('@') else { return Ok(None) };
+        let is_enabled = session.conf().bool("spark.databricks.delta.timeTravel.resolveOnIdentifier.enabled", true);
+        if !is_enabled || Location::parse(path)?.path().exists() {
+            return Ok(None);
+        }
+        let is_number = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
+        if let Some(version) = suffix.strip_prefix(['v', 'V']).filter(|version| is_number(version)) {
+            return Ok(version.parse().ok().map(|version| (table, Self::Version(version))));
+        }
+        if suffix.len() != 17 || !is_number(suffix) {
+            return Ok(None);
+        }
+        let local = chrono::NaiveDateTime::parse_from_str(suffix, "%Y%m%d%H%M%S%3f").map_err(|_| {
+            let message =
+                format!("The provided timestamp {suffix} does not match the expected syntax yyyyMMddHHmmssSSS.");
+            SparkError::analysis("DELTA_INVALID_TIMESTAMP_FORMAT", "22007", message)
+        })?;
+        let utc_us = zone(session)?.to_utc(local.and_utc().timestamp_micros());
+        Ok(Some((table, Self::TimestampMs(utc_us.div_euclid(1000)))))
+    }
+
+    /// Loads that version of a table.
+    pub(super) async fn load(self, session: &Session, newest: &DeltaTable) -> Result<DeltaTable, SparkError> {
+        let version = match self {
+            Self::Version(version) => History::read(session, newest, false).await?.check_version(version)?,
+            Self::TimestampMs(time_ms) => History::read(session, newest, true).await?.version_at(time_ms)?,
+        };
+        log::at_version(newest, version).await
+    }
+}
+
+fn zone(session: &Session) -> Result<Zone, SparkError> {
+    Zone::of_session(&session.conf().time_zone_name())
+}
+
+pub(super) fn parse_timestamp_ms(session: &Session, text: &str) -> Result<i64, SparkError> {
+    parse_timestamp(text, zone(session)?).map(|us| us.div_euclid(1000)).ok_or_else(|| {
+        let message = format!("The provided timestamp ('{text}') cannot be converted to a valid timestamp.");
+        SparkError::analysis("DELTA_TIMESTAMP_INVALID", "42816", message)
+    })
+}
+
+/// A version and the time of its commit.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Commit {
+    pub(super) version: u64,
+    pub(super) timestamp_ms: i64,
+}
+
+/// The commits that a table's log still has.
+pub(super) struct History {
+    pub(super) commits: Vec<Commit>,
+    /// The oldest version that can be loaded.
+    earliest: u64,
+    latest: u64,
+    zone: Zone,
+}
+
+impl History {
+    /// The history up to the table's version. `with_timestamps` also reads in-commit timestamps, one file for each.
+    pub(super) async fn read(session: &Session, table: &DeltaTable, with_timestamps: bool) -> Result<Self, SparkError> {
+        let (state, zone) = (TableState::of(table)?, zone(session)?);
+        let (directory, latest) = (log::directory(table), table.version().unwrap_or(0));
+        let in_commit_from = match with_timestamps && features::is_on(&state.configuration(), IN_COMMIT_TIMESTAMPS) {
+            true => Properties::of(&state).get(IN_COMMIT_TIMESTAMPS_VERSION).and_then(|v| v.parse().ok()).unwrap_or(0),
+            false => u64::MAX,
+        };
+
+        blocking(move || {
+            let files = log::list(&directory, "")?;
+            let mut commits: Vec<Commit> = Vec::new();
+            for file in files.iter().filter(|file| file.is_commit() && file.version <= latest) {
+                let timestamp_ms = if file.version >= in_commit_from {
+                    in_commit_timestamp(&directory.join(&file.name), file.version)?
+                } else {
+                    // File times need not rise with the versions.
+                    commits.last().map_or(file.modified_ms, |last| file.modified_ms.max(last.timestamp_ms + 1))
+                };
+                commits.push(Commit { version: file.version, timestamp_ms });
+            }
+
+            let first = commits.first().map_or(latest, |commit| commit.version);
+            let checkpoint = log::checkpoints(&files).into_iter().find(|version| version + 1 >= first);
+            let earliest = if first == 0 { 0 } else { checkpoint.unwrap_or(latest) };
+            Ok(Self { commits, earliest, latest, zone })
+        })
+        .await
+    }
+
+    pub(super) fn check_version(&self, version: i64) -> Result<u64, SparkError> {
+        let Self { earliest, latest, .. } = self;
+        u64::try_from(version).ok().filter(|version| (earliest..=latest).contains(&version)).ok_or_else(|| {
+            let message = format!(
+                "Cannot time travel Delta table to version {version}. Available versions: [{earliest}, {latest}]."
+            );
+            SparkError::plain(Exception::Analysis, message)
+        })
+    }
+
+    /// The last commit at or before a time among those from version `from` on, or else the first of them.
+    fn commit_at(&self, time_ms: i64, from: u64) -> Result<Commit, SparkError> {
+        let commits = &self.commits[self.commits.partition_point(|commit| commit.version < from)..];
+        let found = commits.iter().rfind(|commit| commit.timestamp_ms <= time_ms).or(commits.first());
+        found.copied().ok_or_else(|| SparkError::analysis("DELTA_NO_COMMITS_FOUND", "KD006", "No commits found"))
+    }
+
+    /// The version that was the newest at a time, which must lie between the first and the last commit.
+    pub(super) fn version_at(&self, time_ms: i64) -> Result<u64, SparkError> {
+        let Commit { version, timestamp_ms } = self.commit_at(time_ms, self.earliest)?;
+        let (given, found, text) = (self.java_text(time_ms), self.java_text(timestamp_ms), self.text(timestamp_ms));
+        let message = if timestamp_ms > time_ms {
+            format!(
+                "The provided timestamp ({given}) is before the earliest version available to this\ntable ({found}). \
+                 Please use a timestamp after {text}."
+            )
+        } else if version == self.latest && timestamp_ms < time_ms {
+            format!(
+                "The provided timestamp: {given} is after the latest commit timestamp of\n{found}. If you wish to query \
+                 this version of the table, please either provide\nthe version with \"VERSION AS OF {version}\" or use \
+                 the exact timestamp\nof the last commit: \"TIMESTAMP AS OF '{text}'\"."
+            )
+        } else {
+            return Ok(version);
+        };
+        Err(SparkError::plain(Exception::Analysis, message))
+    }
+
+    /// The first version that was committed at or after a time.
+    pub(super) fn version_from(&self, time_ms: i64) -> Result<u64, SparkError> {
+        let Commit { version, timestamp_ms } = self.commit_at(time_ms, 0)?;
+        if timestamp_ms >= time_ms {
+            return Ok(version);
+        }
+        if version < self.latest {
+            return Ok(version + 1);
+        }
+        let (given, found, text) = (self.java_text(time_ms), self.java_text(timestamp_ms), self.text(timestamp_ms));
+        let message = format!(
+            "The provided timestamp ({given}) is after the latest version available to this\ntable ({found}). Please use \
+             a timestamp before or at {text}."
+        );
+        Err(SparkError::analysis("DELTA_TIMESTAMP_GREATER_THAN_COMMIT", "42816", message))
+    }
+
+    fn text(&self, time_ms: i64) -> String {
+        let mut text = String::new();
+        write_local_timestamp(&mut text, self.zone.to_local(time_ms.saturating_mul(1000)));
+        text
+    }
+
+    /// As `java.sql.Timestamp` prints it.
+    fn java_text(&self, time_ms: i64) -> String {
+        self.text(time_ms) + if time_ms % 1000 == 0 { ".0" } else { "" }
+    }
+}
+
+fn in_commit_timestamp(path: &Path, version: u64) -> Result<i64, SparkError> {
+    let mut line = String::new();
+    std::fs::File::open(path)
+        .and_then(|file| BufReader::new(file).read_line(&mut line))
+        .map_err(|error| io_error("read", path, &error))?;
+    let action: Value = serde_json::from_str(&line).unwrap_or_default();
+    action["commitInfo"]["inCommitTimestamp"].as_i64().ok_or_else(|| {
+        let message = format!(
+            "This table has the feature inCommitTimestamp enabled which requires the presence of inCommitTimestamp in the \
+             CommitInfo action. However, this field has not been set in commit version {version}."
+        );
+        SparkError::new(Exception::Spark, "DELTA_MISSING_COMMIT_TIMESTAMP", "KD004", message)
+    })
+}

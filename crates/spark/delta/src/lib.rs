@@ -1,0 +1,237 @@
+//! Delta tables: reading them, and the one way in which batch writes and streaming queries change them.
+//!
+//! Files are written here, straight from the plan's partitions, and so are the entries of the log: what the protocol asks of
+//! writers is checked or done before either. Reading is deltalake's matter.
+
+mod assign;
+mod change_feed;
+mod checkpoint;
+mod clause;
+mod commit;
+mod conflicts;
+mod conversion;
+mod dml;
+mod features;
+mod files;
+mod history;
+mod insert;
+mod log;
+mod mapping;
+mod merge;
+mod options;
+mod partition_values;
+mod plan;
+mod properties;
+mod reads;
+mod replace;
+mod rules;
+mod scan;
+mod schema;
+mod sink;
+mod stats;
+mod table_format;
+pub mod test_hook;
+mod transaction;
+mod update;
+mod write;
+
+use std::sync::Arc;
+
+use andiron_plan::spec::{SaveMode, StructType};
+use datafusion::catalog::TableProvider;
+use deltalake::DeltaTableError;
+
+pub use self::assign::Assignment;
+use self::history::TimeTravel;
+use self::log::open;
+pub use self::reads::track_reads;
+pub use self::write::{Prepared, prepare};
+use andiron_store::Location;
+
+use crate::connector::{
+    Capability, Connector, FileProperty, MicroBatchSink, Pending, Replaced, SinkWrite, SourceRead, StreamWrite,
+    TableFormat, TableWrite, path_missing,
+};
+use crate::resolved::BatchStream;
+
+/// The connector's name.
+pub const NAME: &str = "delta";
+
+/// Reads and writes Delta tables.
+#[derive(Debug)]
+pub struct Delta;
+
+/// A transaction identifier, kept in the table's log. A write whose version is committed already is skipped.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Txn {
+    /// A streaming query's id, or the option `txnAppId`.
+    pub app_id: String,
+    /// A batch id, or the option `txnVersion`.
+    pub version: i64,
+}
+
+/// A write to a Delta table.
+#[derive(Debug, Clone)]
+pub struct DeltaWrite {
+    /// The table's path or URL.
+    pub path: String,
+    /// What is done with rows that are there already.
+    pub mode: SaveMode,
+    /// Makes the write idempotent.
+    pub txn: Option<Txn>,
+    /// `partitionBy`; must be the table's if it exists.
+    pub partition_by: Vec<String>,
+    /// Columns the table lacks are added to it.
+    pub merge_schema: bool,
+    /// With overwrite: the table takes the schema of the rows.
+    pub overwrite_schema: bool,
+    /// With overwrite: only partitions that get rows are overwritten.
+    pub dynamic_partitions: bool,
+    /// With overwrite: only rows for which this is true are overwritten, and every new row must be one.
+    pub replaced: Option<Replaced>,
+    /// Which values of other types columns take.
+    pub assignment: Assignment,
+    /// `Some((query id, batch id))` for a streaming write, which Spark records as `STREAMING UPDATE`.
+    pub streaming: Option<(String, i64)>,
+    /// A text that the commit keeps.
+    pub user_metadata: Option<String>,
+    /// What belongs to the table besides rows.
+    pub table: TableWrite,
+    /// The writer's options.
+    pub options: Options,
+}
+
+/// What became of a write.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum DeltaOutcome {
+    /// The table has a new version.
+    Committed {
+        /// Its number.
+        version: i64,
+        /// Rows written.
+        rows: u64,
+    },
+    /// The table's log already had the transaction version, the mode was `ignore`, or there was nothing to write.
+    Skipped,
+}
+
+/// Whether the table's log has this transaction version or a later one, so that the rows need not be computed.
+pub async fn has_txn(path: &str, txn: &Txn) -> Result<bool, SparkError> {
+    match open(path).await? {
+        Some(table) => transaction::is_committed(&table, txn).await,
+        None => Ok(false),
+    }
+}
+
+/// Writes rows to a table, each stream by a task of its own into one file, and commits them together. `rows` is asked for only
+/// when the table takes them.
+pub async fn write(
+    session: &Session,
+    rows: Vec<BatchStream>,
+    schema: &StructType,
+    write: &DeltaWrite,
+) -> Result<DeltaOutcome, SparkError> {
+    match write::prepare(session, schema, write).await? {
+        Some(prepared) => prepared.run(rows).await,
+        None => Ok(DeltaOutcome::Skipped),
+    }
+}
+
+/// An error of deltalake in Spark's terms.
+fn failed(error: DeltaTableError) -> SparkError {
+    match error {
+        DeltaTableError::NotATable(path) => not_a_table(&path),
+        other => SparkError::plain(Exception::Spark, other.to_string()),
+    }
+}
+
+fn not_a_table(path: &str) -> SparkError {
+    SparkError::analysis("DELTA_MISSING_DELTA_TABLE", "42P01", format!("`{path}` is not a Delta table."))
+        .with("tableName", format!("`{path}`"))
+}
+
+impl Connector for Delta {
+    fn name(&self) -> &'static str {
+        NAME
+    }
+
+    fn capabilities(&self) -> &'static [Capability] {
+        use Capability::{Directory, Read, StreamWrite, TimeTravel, Write};
+        &[Read, Write, StreamWrite, Directory, TimeTravel]
+    }
+
+    fn table<'a>(&'a self, session: &'a Session, read: &'a SourceRead) -> Pending<'a, Arc<dyn TableProvider>> {
+        Box::pin(async move {
+            read.options.check("reading delta", options::READ)?;
+            let paths = read.all_paths();
+            let [path] = paths.as_slice() else { return Err(path_missing()) };
+
+            let (path, travel) = TimeTravel::of(session, path, &read.options)?;
+            let exists = Location::parse(path)?.path().exists();
+            let missing = || if exists { not_a_table(path) } else { SparkError::path_not_found(path) };
+            let table = open(path).await?.ok_or_else(missing)?;
+            if read.options.bool("readChangeFeed")?.or(read.options.bool("readChangeData")?) == Some(true) {
+                return change_feed::table(session, table, &read.options).await;
+            }
+            match travel {
+                Some(travel) => scan::table(session, &travel.load(session, &table).await?, scan::Scan::default()).await,
+                None => scan::newest(session, &table).await,
+            }
+        })
+    }
+
+    fn write<'a>(&'a self, session: &'a Session, rows: &'a Resolved, request: &'a SinkWrite) -> Pending<'a, ()> {
+        Box::pin(async move {
+            let path = request.options.get("path").ok_or_else(path_missing)?;
+            let write = options::write(session, path, request)?;
+            if let Some(prepared) = write::prepare(session, &rows.schema()?, &write).await? {
+                let streams = session.run_partitioned(rows).await?;
+                prepared.run(streams).await?;
+            }
+            if write.txn.is_some() {
+                options::reset_txn_version(session, &request.options);
+            }
+            Ok(())
+        })
+    }
+
+    fn micro_batch_sink<'a>(
+        &'a self,
+        session: &'a Session,
+        request: StreamWrite<'a>,
+    ) -> Pending<'a, Box<dyn MicroBatchSink>> {
+        Box::pin(async move { Ok(Box::new(sink::DeltaSink::new(session, request)?) as _) })
+    }
+
+    fn with_file_property<'a>(
+        &'a self,
+        table: &'a dyn TableProvider,
+        property: FileProperty,
+        _name: &'a str,
+    ) -> Pending<'a, Option<Arc<dyn TableProvider>>> {
+        Box::pin(scan::with_file_property(table, property))
+    }
+
+    fn table_format(&self) -> Option<&dyn TableFormat> {
+        Some(self)
+    }
+}
+
+// Transitional: keeps `crate::` paths to lower layers working.
+#[allow(unused_imports)]
+use andiron_codecs::{
+    avro, columns, csv, input, json, json_schema, kernel, parse_mode, protobuf, records, registry, search,
+};
+#[allow(unused_imports)]
+use andiron_connectors::{connector, formats, kafka_access};
+#[allow(unused_imports)]
+use andiron_execution::{
+    Resolved, StreamingSource, column_ids, context, memory, optimizer, physical, resolved, table_scan, workarounds,
+};
+#[allow(unused_imports)]
+use andiron_functions::{aggregates, call_codec, python, result_limit, scalar as functions, scalar};
+#[allow(unused_imports)]
+use andiron_values::{
+    Exception, Options, SparkError, conf, datetime, error, keys, limits, number, print, seeded, types,
+};
+type Session = dyn connector::ConnectorSession;

@@ -1,0 +1,210 @@
+//! The stores that deltalake and the Delta kernel are given: the local file system, with durable writes and for any
+//! name of a directory.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::ops::Range;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use andiron_store::{blocking, durable};
+use async_trait::async_trait;
+use bytes::Bytes;
+use datafusion::execution::object_store::ObjectStoreUrl;
+use deltalake::kernel::transaction::TransactionError;
+use deltalake::logstore::{CommitOrBytes, LogStore, LogStoreConfig, LogStoreRef};
+use deltalake::{DeltaResult, DeltaTable};
+use futures::stream::BoxStream;
+use futures::{FutureExt, StreamExt, TryStreamExt};
+use object_store::local::LocalFileSystem;
+use object_store::path::Path;
+use object_store::{
+    CopyOptions, Error, GetOptions, GetResult, ListResult, MultipartUpload, ObjectMeta, ObjectStore, PutMode,
+    PutMultipartOptions, PutOptions, PutPayload, PutResult, Result, UploadPart,
+};
+use uuid::Uuid;
+
+use crate::SparkError;
+use crate::log::{self, LogFile};
+
+#[derive(Debug)]
+pub(super) struct LogFileStore {
+    local: LocalFileSystem,
+    /// Hides `_last_checkpoint` and the checkpoints from this version on.
+    checkpoints_below: Option<u64>,
+    /// The locations to read are percent-encoded.
+    is_encoded: bool,
+}
+
+impl LogFileStore {
+    pub(super) fn new(checkpoints_below: Option<u64>) -> Self {
+        Self { local: LocalFileSystem::new(), checkpoints_below, is_encoded: false }
+    }
+
+    fn decoded(&self, location: &Path) -> Result<Path> {
+        Ok(if self.is_encoded { Path::from_url_path(location)? } else { location.clone() })
+    }
+}
+
+impl fmt::Display for LogFileStore {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.local.fmt(formatter)
+    }
+}
+
+fn store_error(error: SparkError) -> Error {
+    Error::Generic { store: "LocalFileSystem", source: Box::new(error) }
+}
+
+async fn put(path: PathBuf, content: Vec<u8>, mode: PutMode) -> Result<PutResult> {
+    if mode == PutMode::Overwrite {
+        blocking(move || durable::replace(&path, &content)).await.map_err(store_error)?;
+    } else if !durable::create(&path, content, BTreeSet::new()).await.map_err(store_error)? {
+        return Err(Error::AlreadyExists { path: path.display().to_string(), source: "the file exists".into() });
+    }
+    Ok(PutResult { e_tag: None, version: None })
+}
+
+/// The kernel makes a URL of a listed location without escaping it.
+fn listed(log: &Path, file: &LogFile) -> Result<ObjectMeta> {
+    let location = Path::parse(format!("{log}/{}", file.name).replace('%', "%25").replace('\\', "%5C"))?;
+    let last_modified = chrono::DateTime::from_timestamp_millis(file.modified_ms).unwrap_or_default();
+    Ok(ObjectMeta { location, last_modified, size: file.size, e_tag: None, version: None })
+}
+
+#[async_trait]
+impl ObjectStore for LogFileStore {
+    async fn put_opts(&self, location: &Path, payload: PutPayload, options: PutOptions) -> Result<PutResult> {
+        put(self.local.path_to_filesystem(location)?, Bytes::from(payload).into(), options.mode).await
+    }
+
+    async fn put_multipart_opts(&self, location: &Path, _: PutMultipartOptions) -> Result<Box<dyn MultipartUpload>> {
+        Ok(Box::new(Upload { path: self.local.path_to_filesystem(location)?, content: Vec::new() }))
+    }
+
+    async fn get_opts(&self, location: &Path, options: GetOptions) -> Result<GetResult> {
+        if self.checkpoints_below.is_some() && location.filename() == Some("_last_checkpoint") {
+            return Err(Error::NotFound { path: location.to_string(), source: "the file is ignored".into() });
+        }
+        self.local.get_opts(&self.decoded(location)?, options).await
+    }
+
+    async fn get_ranges(&self, location: &Path, ranges: &[Range<u64>]) -> Result<Vec<Bytes>> {
+        self.local.get_ranges(&self.decoded(location)?, ranges).await
+    }
+
+    fn delete_stream(&self, locations: BoxStream<'static, Result<Path>>) -> BoxStream<'static, Result<Path>> {
+        self.local.delete_stream(locations)
+    }
+
+    fn list(&self, prefix: Option<&Path>) -> BoxStream<'static, Result<ObjectMeta>> {
+        self.local.list(prefix)
+    }
+
+    fn list_with_offset(&self, prefix: Option<&Path>, offset: &Path) -> BoxStream<'static, Result<ObjectMeta>> {
+        let Some(prefix) = prefix.filter(|prefix| prefix.filename() == Some("_delta_log")).cloned() else {
+            return self.local.list_with_offset(prefix, offset);
+        };
+        let directory = self.local.path_to_filesystem(&prefix);
+        let after = offset.filename().filter(|_| *offset != prefix).unwrap_or_default().to_owned();
+        let below = self.checkpoints_below.unwrap_or(u64::MAX);
+        let files = async move {
+            let directory = directory?;
+            let mut files = blocking(move || log::list(&directory, &after)).await.map_err(store_error)?;
+            files.retain(|file| !file.is_checkpoint() || file.version < below);
+            Ok::<_, Error>(futures::stream::iter(files).map(move |file| listed(&prefix, &file)))
+        };
+        futures::stream::once(files).try_flatten().boxed()
+    }
+
+    async fn list_with_delimiter(&self, prefix: Option<&Path>) -> Result<ListResult> {
+        self.local.list_with_delimiter(prefix).await
+    }
+
+    async fn copy_opts(&self, from: &Path, to: &Path, options: CopyOptions) -> Result<()> {
+        self.local.copy_opts(from, to, options).await
+    }
+}
+
+/// A large checkpoint, collected in memory. It is smaller than the list of files that a loaded table holds.
+#[derive(Debug)]
+struct Upload {
+    path: PathBuf,
+    content: Vec<u8>,
+}
+
+#[async_trait]
+impl MultipartUpload for Upload {
+    fn put_part(&mut self, data: PutPayload) -> UploadPart {
+        data.iter().for_each(|bytes| self.content.extend_from_slice(bytes));
+        futures::future::ok(()).boxed()
+    }
+
+    async fn complete(&mut self) -> Result<PutResult> {
+        put(self.path.clone(), std::mem::take(&mut self.content), PutMode::Overwrite).await
+    }
+
+    async fn abort(&mut self) -> Result<()> {
+        Ok(())
+    }
+}
+
+/// The table as deltalake's reader of the change feed needs it. That reader encodes the paths of files once too often,
+/// and names the table's store by a URL that is invalid for some directories and equal for others.
+pub(crate) fn for_change_feed(table: &DeltaTable) -> Result<DeltaTable, SparkError> {
+    let local = LocalFileSystem::new_with_prefix(log::root(table)).map_err(|error| crate::failed(error.into()))?;
+    let files = Arc::new(LogFileStore { local, checkpoints_below: None, is_encoded: true });
+    let mut hasher = DefaultHasher::new();
+    table.table_url().hash(&mut hasher);
+    let url = ObjectStoreUrl::parse(format!("delta-feed://{:x}", hasher.finish()))?;
+
+    let mut feed = DeltaTable::new(Arc::new(ChangeFeedLog { log: table.log_store(), files, url }));
+    feed.state.clone_from(&table.state);
+    Ok(feed)
+}
+
+struct ChangeFeedLog {
+    log: LogStoreRef,
+    files: Arc<LogFileStore>,
+    url: ObjectStoreUrl,
+}
+
+#[async_trait]
+impl LogStore for ChangeFeedLog {
+    fn name(&self) -> String {
+        self.log.name()
+    }
+
+    async fn read_commit_entry(&self, version: u64) -> DeltaResult<Option<Bytes>> {
+        self.log.read_commit_entry(version).await
+    }
+
+    async fn write_commit_entry(&self, version: u64, commit: CommitOrBytes, id: Uuid) -> Result<(), TransactionError> {
+        self.log.write_commit_entry(version, commit, id).await
+    }
+
+    async fn abort_commit_entry(&self, version: u64, commit: CommitOrBytes, id: Uuid) -> Result<(), TransactionError> {
+        self.log.abort_commit_entry(version, commit, id).await
+    }
+
+    async fn get_latest_version(&self, start: u64) -> DeltaResult<u64> {
+        self.log.get_latest_version(start).await
+    }
+
+    fn object_store(&self, _: Option<Uuid>) -> Arc<dyn ObjectStore> {
+        self.files.clone()
+    }
+
+    fn root_object_store(&self, id: Option<Uuid>) -> Arc<dyn ObjectStore> {
+        self.log.root_object_store(id)
+    }
+
+    fn config(&self) -> &LogStoreConfig {
+        self.log.config()
+    }
+
+    fn object_store_url(&self) -> ObjectStoreUrl {
+        self.url.clone()
+    }
+}

@@ -1,0 +1,112 @@
+//! MERGE INTO: rows of a source are matched with those of a table, which are updated, deleted or joined by new ones.
+
+mod analysis;
+mod queries;
+mod source;
+
+use andiron_plan::spec::{Expr, Literal, MergeIntoTable};
+
+use self::analysis::{Analyzer, When, WhenClause, check_clauses};
+use self::queries::Queries;
+use super::clause::{Action, Clause, Clauses, projected};
+use super::dml::{Rewritten, Version};
+use super::files::write_files;
+use super::schema::same_name;
+use super::{options, replace, schema};
+use crate::connector::{RowCounts, TargetTable};
+use crate::{Options, Resolved, Session, SparkError};
+
+/// Merges a source into a table. None if the session's `txnVersion` is committed already.
+pub async fn merge(
+    session: &Session,
+    changed: &TargetTable,
+    merge: &MergeIntoTable,
+) -> Result<Option<RowCounts>, SparkError> {
+    check_clauses(merge)?;
+    let now_ms = chrono::Utc::now().timestamp_millis();
+    let source = session.resolve(&merge.source).await?.at_time(now_ms)?;
+    crate::resolved::refuse_streaming(&source)?;
+    let (table, mut plan) = super::dml::open(changed).await?;
+
+    let evolves = options::merge_schema(session, &Options::default())? || merge.with_schema_evolution;
+    let target = replace::no_rows(session, &table, &changed.alias).await?;
+    let columns = source::without_rows(session, &source)?;
+    let analyzer = Analyzer { session, table: &plan.schema, target: &target, source: &columns, evolves };
+    let mut clauses = analyzer.clauses(merge).await?;
+    if evolves {
+        let evolved = analyzer.evolved_schema(&clauses)?;
+        if evolved != plan.schema {
+            schema::check_types(&evolved)?;
+            plan.set_schema(evolved)?;
+        }
+    }
+    let mut writers = Vec::with_capacity(clauses.len());
+    for clause in &clauses {
+        writers.push(Clause::new(session, &plan, clause.action, &clause.items, evolves).await?);
+    }
+
+    let Some(version) = Version::begin(session, changed, table, plan).await? else { return Ok(None) };
+    let condition = join_condition(&version, &target, &merge.condition, &clauses).await;
+    let source = source::store(session, &source).await?;
+    let queries =
+        Queries { session, table: &version.table, alias: &version.alias, source: &source.rows, condition, now_ms };
+    let touched = queries.touched(&clauses).await?;
+    let rows = if touched.files.is_empty() {
+        let is_insert_only = clauses.iter().all(|clause| clause.when == When::NotMatched);
+        clauses.retain(|clause| clause.action == Action::Insert);
+        writers.retain(|clause| clause.action == Action::Insert);
+        match clauses.is_empty() {
+            true => Vec::new(),
+            false => session.run_partitioned(&queries.inserted(&clauses, is_insert_only).await?).await?,
+        }
+    } else {
+        if version.has_feed() {
+            return Err(SparkError::unsupported("MERGE that changes rows of a table with delta.enableChangeDataFeed"));
+        }
+        session.run_partitioned(&queries.merged(&clauses, &touched.files).await?).await?
+    };
+
+    let writers = Clauses::new(&version.plan, writers)?;
+    let written = write_files(writers.apply(rows), version.as_they_are()?).await?;
+    let counts = RowCounts {
+        updated: writers.count(Action::Update),
+        deleted: writers.count(Action::Delete).saturating_sub(touched.repeated_matches),
+        inserted: writers.count(Action::Insert),
+    };
+    version.commit_merge(merge, Rewritten { removed: touched.files, written, counts, ..Rewritten::default() }).await?;
+    Ok(Some(counts))
+}
+
+/// The ON condition. A MERGE with MATCHED clauses alone skips the partitions that their conditions exclude, so several
+/// matches there are no error.
+async fn join_condition(version: &Version<'_>, target: &Resolved, on: &Expr, clauses: &[WhenClause]) -> Expr {
+    let partition_by = &version.plan.partition_by;
+    if partition_by.is_empty() || clauses.iter().any(|clause| clause.when != When::Matched) {
+        return on.clone();
+    }
+    let mut partition = target.clone();
+    for column in partition.columns.iter_mut().filter(|c| !partition_by.iter().any(|name| same_name(name, &c.name))) {
+        column.name.clear();
+    }
+
+    let mut selected = Expr::Literal(Literal::Boolean(false));
+    for clause in clauses {
+        let (mut pending, mut all) = (Vec::from_iter(&clause.condition), None);
+        while let Some(conjunct) = pending.pop() {
+            if let Expr::Function(call) = conjunct
+                && call.name == "and"
+            {
+                pending.extend(call.arguments.iter().rev());
+                continue;
+            }
+            let alone = |rows| projected(rows, vec![conjunct.clone()]);
+            if version.session.resolved_over(partition.clone(), alone).await.is_ok() {
+                let and = |all| Expr::function("and", vec![all, conjunct.clone()]);
+                all = Some(all.map_or_else(|| conjunct.clone(), and));
+            }
+        }
+        let Some(all) = all else { return on.clone() };
+        selected = Expr::function("or", vec![selected, all]);
+    }
+    Expr::function("and", vec![on.clone(), selected])
+}

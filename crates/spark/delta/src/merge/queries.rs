@@ -1,0 +1,254 @@
+//! The joins of a MERGE: one finds the files with matched rows, one counts those rows, one computes the rows to write.
+
+use std::collections::HashSet;
+
+use andiron_plan::spec::{Aggregate, Expr, GroupKind, Join, JoinCriteria, JoinKind, Literal, Relation, RelationNode};
+use arrow::array::AsArray;
+use arrow::datatypes::{DataType, Int64Type};
+use deltalake::DeltaTable;
+use deltalake::kernel::LogicalFileView;
+use futures::TryStreamExt;
+
+use super::super::clause::{Action, COPY, SKIP, extended, number, only_if, projected};
+use super::super::replace;
+use super::super::scan::{FILE_COLUMN, Scan, selected};
+use super::analysis::{When, WhenClause};
+use crate::connector::count_rows;
+use crate::formats::files::partitions::unescaped;
+use crate::{Exception, Resolved, Session, SparkError};
+
+/// Qualifiers of the two sides, whatever users call them.
+pub(super) const SOURCE: &str = "__andiron_source";
+const TARGET: &str = "__andiron_target";
+/// Columns that are null in rows that the outer join found only on the other side.
+const IN_TARGET: &str = "__andiron_in_target";
+const IN_SOURCE: &str = "__andiron_in_source";
+
+pub(super) fn joined([left, right]: [Relation; 2], kind: JoinKind, criteria: JoinCriteria) -> Relation {
+    let (left, right) = (Box::new(left), Box::new(right));
+    Relation::new(RelationNode::Join(Join { left, right, kind, criteria, is_lateral: false }))
+}
+
+fn always() -> Expr {
+    Expr::Literal(Literal::Boolean(true))
+}
+
+fn is_present(mark: &str) -> Expr {
+    Expr::function("isnotnull", vec![Expr::attribute([mark])])
+}
+
+fn qualified(mut rows: Resolved, qualifier: &str) -> Resolved {
+    rows.columns.iter_mut().for_each(|column| column.qualifiers.push(qualifier.to_owned()));
+    rows
+}
+
+/// The number of the first of these clauses whose condition is true, or null.
+fn first_clause<'a>(clauses: impl Iterator<Item = (i32, &'a WhenClause)>) -> Expr {
+    let branches = clauses.map(|(own, clause)| (clause.condition.clone().unwrap_or_else(always), number(own)));
+    Expr::Case { operand: None, branches: branches.collect(), otherwise: None }
+}
+
+/// The files that a MERGE rewrites.
+#[derive(Default)]
+pub(super) struct Touched {
+    pub(super) files: Vec<LogicalFileView>,
+    /// Pairs of matching rows beyond one for each row of the table.
+    pub(super) repeated_matches: u64,
+}
+
+/// A MERGE into one version of a table.
+pub(super) struct Queries<'a> {
+    pub(super) session: &'a Session,
+    pub(super) table: &'a DeltaTable,
+    pub(super) alias: &'a str,
+    pub(super) source: &'a Resolved,
+    pub(super) condition: Expr,
+    /// The value of `current_timestamp()` in all queries.
+    pub(super) now_ms: i64,
+}
+
+impl Queries<'_> {
+    async fn target(&self, files: Option<&[LogicalFileView]>, with_file: bool) -> Result<Resolved, SparkError> {
+        let only = files.map(|files| files.iter().map(selected).collect());
+        let rows = replace::rows(self.session, self.table, Some(self.alias), Scan { only, with_file }).await?;
+        Ok(qualified(rows, TARGET))
+    }
+
+    fn source(&self) -> Resolved {
+        qualified(self.source.clone(), SOURCE)
+    }
+
+    fn join(&self, sides: [Relation; 2], kind: JoinKind) -> Relation {
+        joined(sides, kind, JoinCriteria::On(self.condition.clone()))
+    }
+
+    /// The files whose rows may change. As in Delta, several source rows may match one row of the table only if the MERGE
+    /// just inserts, or deletes all matched rows; the conditions of the clauses do not matter for that.
+    pub(super) async fn touched(&self, clauses: &[WhenClause]) -> Result<Touched, SparkError> {
+        let has = |when: When| clauses.iter().any(|clause| clause.when == when);
+        if !has(When::Matched) && !has(When::NotMatchedBySource) {
+            return Ok(Touched::default());
+        }
+
+        // Without INSERT a file whose matched rows meet no condition can stay.
+        let is_matched_only = !has(When::NotMatched) && !has(When::NotMatchedBySource);
+        let changes = if is_matched_only { first_clause((1..).zip(clauses)) } else { number(1) };
+        let (matched, changed, pairs) = self.matches(changes).await?;
+
+        let mut repeated_matches = 0;
+        if pairs > 1 {
+            let sides = [self.target(Some(&matched), false).await?, self.source()];
+            let rows = self
+                .session
+                .resolved_over_all(sides, |sides| projected(self.join(sides, JoinKind::LeftSemi), vec![number(1)]));
+            let rows = count_rows(self.session, &rows.await?.at_time(self.now_ms)?).await?;
+            repeated_matches = u64::try_from(pairs - rows).unwrap_or(0);
+        }
+        let deletes_all = clauses.first().is_some_and(|first| {
+            first.when == When::Matched && first.action == Action::Delete && first.condition.is_none()
+        });
+        if repeated_matches > 0 && !deletes_all {
+            return Err(multiple_matches());
+        }
+
+        let files = if has(When::NotMatchedBySource) { replace::all_files(self.table)? } else { changed };
+        Ok(Touched { files, repeated_matches })
+    }
+
+    /// The files with a matched row, those in which `changes` is not null for one, and the number of matching pairs.
+    async fn matches(&self, changes: Expr) -> Result<(Vec<LogicalFileView>, Vec<LogicalFileView>, i64), SparkError> {
+        let sides = [self.target(None, true).await?, self.source()];
+        let by_file = self.session.resolved_over_all(sides, |sides| {
+            Relation::new(RelationNode::Aggregate(Box::new(Aggregate {
+                input: Box::new(self.join(sides, JoinKind::Inner)),
+                kind: GroupKind::GroupBy,
+                grouping: vec![Expr::attribute([FILE_COLUMN])],
+                aggregates: [number(1), changes].map(|counted| Expr::function("count", vec![counted])).into(),
+                is_select_list: false,
+                having: None,
+            })))
+        });
+        let batches: Vec<_> = self.session.run(&by_file.await?.at_time(self.now_ms)?).await?.try_collect().await?;
+
+        let (mut matched, mut changed, mut pairs) = (HashSet::new(), HashSet::new(), 0);
+        for batch in &batches {
+            let urls = arrow::compute::cast(batch.column(0), &DataType::Utf8View)?;
+            let [all, changing] = [1, 2].map(|at| batch.column(at).as_primitive::<Int64Type>());
+            for (row, url) in urls.as_string_view().iter().enumerate() {
+                let url = unescaped(url.unwrap_or_default());
+                pairs += all.value(row);
+                if changing.value(row) > 0 {
+                    changed.insert(url.clone());
+                }
+                matched.insert(url);
+            }
+        }
+        Ok((replace::files_at(self.table, &matched)?, replace::files_at(self.table, &changed)?, pairs))
+    }
+
+    /// The input of [`super::super::clause::Clauses::apply`] for INSERT clauses alone. `may_match` is false if it is known
+    /// that no source row has a match.
+    pub(super) async fn inserted(&self, clauses: &[WhenClause], may_match: bool) -> Result<Resolved, SparkError> {
+        let mut rows = self.source();
+        if may_match {
+            let sides = [rows, self.target(None, false).await?];
+            rows = self.session.resolved_over_all(sides, |sides| self.join(sides, JoinKind::LeftAnti)).await?;
+        }
+        self.with_clauses(rows, clauses, |_| always(), number(SKIP)).await
+    }
+
+    /// The same for all clauses and the rows of some files.
+    pub(super) async fn merged(
+        &self,
+        clauses: &[WhenClause],
+        files: &[LogicalFileView],
+    ) -> Result<Resolved, SparkError> {
+        let inserts = clauses.iter().any(|clause| clause.when == When::NotMatched);
+        let kind = if inserts { JoinKind::FullOuter } else { JoinKind::LeftOuter };
+        let sides = [self.target(Some(files), false).await?, self.source()];
+        let rows = self.session.resolved_over_all(sides, |[target, source]| {
+            self.join(
+                [extended(target, [always().alias(IN_TARGET)]), extended(source, [always().alias(IN_SOURCE)])],
+                kind,
+            )
+        });
+
+        let is_for = |when: When| match when {
+            When::Matched => Expr::function("and", vec![is_present(IN_TARGET), is_present(IN_SOURCE)]),
+            When::NotMatched => Expr::function("not", vec![is_present(IN_TARGET)]),
+            When::NotMatchedBySource => Expr::function("not", vec![is_present(IN_SOURCE)]),
+        };
+        let otherwise = Expr::function("if", vec![is_present(IN_TARGET), number(COPY), number(SKIP)]);
+        self.with_clauses(rows.await?, clauses, is_for, otherwise).await
+    }
+
+    /// The number of each row's clause, the values of all clauses, and the table's columns. A condition is computed only for
+    /// the rows that no earlier clause took, and a value only for the rows of its clause.
+    async fn with_clauses(
+        &self,
+        mut rows: Resolved,
+        clauses: &[WhenClause],
+        is_for: impl Fn(When) -> Expr,
+        otherwise: Expr,
+    ) -> Result<Resolved, SparkError> {
+        let old = rows.columns.iter().filter(|column| column.qualifiers.iter().any(|own| own == TARGET));
+        let old: Vec<Expr> = old.map(|column| Expr::attribute([TARGET, &column.name])).collect();
+
+        let (mut numbers, mut values) = (Vec::new(), Vec::new());
+        for when in When::ALL {
+            let own = || (1..).zip(clauses).filter(|(_, clause)| clause.when == when);
+            if own().next().is_none() {
+                continue;
+            }
+            let chosen = format!("__andiron_clause_{}", numbers.len());
+            rows = self.extend(rows, when, vec![only_if(is_for(when), first_clause(own())).alias(&chosen)]).await?;
+
+            let mut columns = Vec::new();
+            for (own, clause) in own() {
+                let is_own = Expr::function("==", vec![Expr::attribute([&chosen]), number(own)]);
+                for item in &clause.items {
+                    let name = format!("__andiron_value_{}", values.len());
+                    columns.push(only_if(is_own.clone(), item.value.clone()).alias(&name));
+                    values.push(Expr::attribute([name]));
+                }
+            }
+            rows = self.extend(rows, when, columns).await?;
+            numbers.push(Expr::attribute([chosen]));
+        }
+
+        numbers.push(otherwise);
+        let columns = [Expr::function("coalesce", numbers)].into_iter().chain(values).chain(old).collect();
+        self.session.resolved_over(rows, |rows| projected(rows, columns)).await?.at_time(self.now_ms)
+    }
+
+    /// The rows with further columns, whose expressions do not see the side that this kind of clause lacks.
+    async fn extend(&self, mut rows: Resolved, when: When, columns: Vec<Expr>) -> Result<Resolved, SparkError> {
+        let hidden = match when {
+            When::Matched => None,
+            When::NotMatched => Some(TARGET),
+            When::NotMatchedBySource => Some(SOURCE),
+        };
+        let before = rows.columns.clone();
+        for (at, column) in rows.columns.iter_mut().enumerate() {
+            if column.qualifiers.iter().any(|own| Some(own.as_str()) == hidden) {
+                (column.name, column.qualifiers) = (format!("__andiron_hidden_{at}"), Vec::new());
+            }
+        }
+
+        let mut rows = self.session.resolved_over(rows, |rows| extended(rows, columns)).await?;
+        for (column, before) in rows.columns.iter_mut().zip(before) {
+            (column.name, column.qualifiers) = (before.name, before.qualifiers);
+        }
+        Ok(rows)
+    }
+}
+
+fn multiple_matches() -> SparkError {
+    SparkError::new(
+        Exception::Unsupported,
+        "DELTA_MULTIPLE_SOURCE_ROW_MATCHING_TARGET_ROW_IN_MERGE",
+        "21506",
+        "Cannot perform Merge as multiple source rows matched and attempted to modify the same target row in the Delta \
+         table in possibly conflicting ways. Remove the duplicates from the source first.",
+    )
+}

@@ -1,0 +1,221 @@
+//! Delta's options and session settings, each with what is done with it.
+
+use andiron_plan::spec::SaveMode;
+
+use super::assign::Assignment;
+use super::{DeltaWrite, Txn, properties};
+use crate::connector::{Replaced, SinkWrite};
+use crate::limits::DELTA_COMMIT_RETRIES_DEFAULT;
+use crate::{Options, Session, SparkError};
+use andiron_values::options::OptionTable;
+use andiron_values::options::OptionUse::{Harmless, Honoured, Only, Refused};
+
+/// Options of reading a table.
+pub const READ: &OptionTable = &[
+    ("path", Honoured),
+    ("versionAsOf", Honoured),
+    ("timestampAsOf", Honoured),
+    ("readChangeFeed", Honoured),
+    ("readChangeData", Honoured),
+    ("startingVersion", Honoured),
+    ("startingTimestamp", Honoured),
+    ("endingVersion", Honoured),
+    ("endingTimestamp", Honoured),
+    // A table's own schema is the newest of all its files.
+    ("mergeSchema", Harmless),
+    // These belong to streaming reads, which are refused as such.
+    ("maxFilesPerTrigger", Harmless),
+    ("maxBytesPerTrigger", Harmless),
+    ("ignoreDeletes", Harmless),
+    ("ignoreChanges", Harmless),
+    ("ignoreFileDeletion", Harmless),
+    ("skipChangeCommits", Harmless),
+    ("failOnDataLoss", Harmless),
+    ("excludeRegex", Harmless),
+    ("schemaTrackingLocation", Harmless),
+];
+
+/// Options of writing a table.
+pub const WRITE: &OptionTable = &[
+    ("path", Honoured),
+    ("mergeSchema", Honoured),
+    ("overwriteSchema", Honoured),
+    ("replaceWhere", Honoured),
+    ("partitionOverwriteMode", Honoured),
+    ("txnAppId", Honoured),
+    ("txnVersion", Honoured),
+    ("userMetadata", Honoured),
+    ("compression", Honoured),
+    ("maxRecordsPerFile", Harmless),
+    ("optimizeWrite", Harmless),
+    ("parquet.writer.version", Harmless),
+    ("dataChange", Only("true")),
+    ("replaceOn", Refused),
+    ("replaceUsing", Refused),
+    ("targetAlias", Refused),
+    ("useNullIntolerantEqualityWithDPO", Refused),
+    ("writePartitionColumns", Only("false")),
+    ("clusterByAuto", Only("false")),
+    // Those of the stream that writes.
+    ("checkpointLocation", Harmless),
+    ("queryName", Harmless),
+];
+
+/// Session settings that change what is written to a table, beside those that begin with
+/// `spark.databricks.delta.properties.defaults.`, which new tables take as their properties.
+pub const SETTINGS: &OptionTable = &[
+    ("spark.sql.sources.partitionOverwriteMode", Honoured),
+    ("spark.databricks.delta.schema.autoMerge.enabled", Honoured),
+    ("spark.databricks.delta.write.txnAppId", Honoured),
+    ("spark.databricks.delta.write.txnVersion", Honoured),
+    ("spark.databricks.delta.write.txnVersion.autoReset.enabled", Honoured),
+    ("spark.databricks.delta.commitInfo.userMetadata", Honoured),
+    (COMMIT_ATTEMPTS, Honoured),
+    (SKIP_EMPTY_COMMITS, Honoured),
+    ("spark.databricks.delta.replaceWhere.dataColumns.enabled", Only("true")),
+    ("spark.databricks.delta.replaceWhere.constraintCheck.enabled", Only("true")),
+    ("spark.databricks.delta.dynamicPartitionOverwrite.enabled", Only("true")),
+    ("spark.databricks.delta.constraints.allowUnenforcedNotNull.enabled", Only("false")),
+    ("spark.databricks.delta.checkConstraints.validation.enabled", Only("true")),
+    ("spark.databricks.delta.generatedColumn.allowNullableIngest.enabled", Harmless),
+    ("spark.databricks.delta.convertEmptyToNullForStringPartitionCol", Only("true")),
+    ("spark.sql.storeAssignmentPolicy", Only("ANSI")),
+];
+
+const COMMIT_ATTEMPTS: &str = "spark.databricks.delta.maxCommitAttempts";
+const SKIP_EMPTY_COMMITS: &str = "spark.databricks.delta.skipRecordingEmptyCommits";
+const TXN_APP: &str = "spark.databricks.delta.write.txnAppId";
+const TXN_VERSION: &str = "spark.databricks.delta.write.txnVersion";
+
+/// A wrong value of an option, in Delta's words.
+pub(super) fn illegal(name: &str, value: &str, explain: &str) -> SparkError {
+    SparkError::new(
+        crate::Exception::IllegalArgument,
+        "DELTA_ILLEGAL_OPTION",
+        "42616",
+        format!("Invalid value '{value}' for option '{name}', {explain}"),
+    )
+    .with("name", name)
+    .with("input", value)
+}
+
+fn number(name: &str, text: &str) -> Result<i64, SparkError> {
+    let number = text.trim().parse::<i64>().ok().filter(|&number| number >= 0);
+    number.ok_or_else(|| illegal(name, text, "must be a non-negative integer"))
+}
+
+/// The application's number of a write: by the writer's options, else by the session's settings.
+pub(super) fn txn(session: &Session, options: &Options) -> Result<Option<Txn>, SparkError> {
+    let refused = |class: &str, names: &str| {
+        let message = format!("Invalid options for idempotent DataFrame writes: Both {names} must be specified.");
+        SparkError::new(
+            crate::Exception::IllegalArgument,
+            &format!("DELTA_INVALID_IDEMPOTENT_WRITES_OPTIONS.{class}"),
+            "42616",
+            message,
+        )
+    };
+    match (options.get("txnAppId"), options.get("txnVersion")) {
+        (Some(app_id), Some(version)) => {
+            return Ok(Some(Txn { app_id: app_id.to_owned(), version: number("txnVersion", version)? }));
+        }
+        (None, None) => {}
+        _ => return Err(refused("MISSING_DATAFRAME_WRITE_OPTIONS", "txnVersion and txnAppId")),
+    }
+    match (session.conf().get(TXN_APP), session.conf().get(TXN_VERSION)) {
+        (Some(app_id), Some(version)) => Ok(Some(Txn { app_id, version: number(TXN_VERSION, &version)? })),
+        (None, None) => Ok(None),
+        _ => Err(refused("MISSING_SESSION_CONFS", &format!("{TXN_APP} and {TXN_VERSION}"))),
+    }
+}
+
+/// Unsets the session's transaction version after a write, if the session says so.
+pub(super) fn reset_txn_version(session: &Session, options: &Options) {
+    if options.get("txnVersion").is_none() && session.conf().bool(&format!("{TXN_VERSION}.autoReset.enabled"), false) {
+        session.conf().unset(TXN_VERSION);
+    }
+}
+
+/// How often a commit is tried again.
+pub(super) fn commit_retries_max(session: &Session) -> Result<u32, SparkError> {
+    let Some(text) = session.conf().get(COMMIT_ATTEMPTS) else { return Ok(DELTA_COMMIT_RETRIES_DEFAULT) };
+    let retries = text.trim().parse::<i32>().ok().and_then(|retries| u32::try_from(retries).ok());
+    retries.ok_or_else(|| illegal(COMMIT_ATTEMPTS, &text, "must be a non-negative integer"))
+}
+
+/// Whether a write that changes nothing makes no new version.
+pub(super) fn skips_empty_commits(session: &Session) -> bool {
+    session.conf().bool(SKIP_EMPTY_COMMITS, true)
+}
+
+/// The properties of a table that the write creates: its options `delta.*`, then TBLPROPERTIES.
+pub(super) fn table_properties(write: &DeltaWrite) -> Vec<(String, String)> {
+    let options = write.options.iter().filter(|(key, _)| key.to_ascii_lowercase().starts_with("delta."));
+    let options = options.filter(|_| write.streaming.is_none()).map(|(key, value)| (key.to_owned(), value.to_owned()));
+    options.chain(write.table.properties.iter().cloned()).collect()
+}
+
+/// Whether only partitions that get rows are overwritten.
+fn dynamic_partitions(session: &Session, options: &Options) -> Result<bool, SparkError> {
+    let name = "partitionOverwriteMode";
+    let set = session.conf().get("spark.sql.sources.partitionOverwriteMode");
+    let Some(mode) = options.get(name).map(str::to_owned).or(set) else { return Ok(false) };
+    match mode.to_ascii_lowercase().as_str() {
+        "dynamic" => Ok(true),
+        "static" => Ok(false),
+        _ => Err(illegal(name, &mode, "must be 'STATIC' or 'DYNAMIC'")),
+    }
+}
+
+/// Whether columns that the table lacks are added to it, with the options and settings of the write checked.
+pub fn merge_schema(session: &Session, options: &Options) -> Result<bool, SparkError> {
+    options.check("writing delta", WRITE)?;
+    session.conf().check("writing delta", SETTINGS)?;
+    let of_session = session.conf().bool("spark.databricks.delta.schema.autoMerge.enabled", false);
+    Ok(options.bool("mergeSchema")?.unwrap_or(of_session))
+}
+
+/// The user's text for the commit: the option, else the session's setting.
+pub fn user_metadata(session: &Session, options: &Options) -> Option<String> {
+    let of_session = || session.conf().get("spark.databricks.delta.commitInfo.userMetadata");
+    options.get("userMetadata").map(str::to_owned).or_else(of_session)
+}
+
+/// The write that the options and the session ask for.
+pub(super) fn write(session: &Session, path: &str, request: &SinkWrite) -> Result<DeltaWrite, SparkError> {
+    let options = &request.options;
+    let merge_schema = merge_schema(session, options)?;
+    let overwrite = request.mode == SaveMode::Overwrite;
+    let overwrite_schema = options.bool("overwriteSchema")?.unwrap_or(false);
+    let replaced = match options.get("replaceWhere").filter(|_| overwrite) {
+        Some(sql) => Some(Replaced { sql: sql.to_owned(), condition: andiron_plan::sql::expression(sql)? }),
+        None => request.table.replaced.clone(),
+    };
+    let dynamic = overwrite && dynamic_partitions(session, options)?;
+    if replaced.is_some() && dynamic && options.get("partitionOverwriteMode").is_some() {
+        return Err(SparkError::illegal_argument(
+            "[DELTA_REPLACE_WHERE_WITH_DYNAMIC_PARTITION_OVERWRITE] A 'replaceWhere' expression and \
+             'partitionOverwriteMode'='dynamic' cannot both be set in the DataFrameWriter options.",
+        ));
+    }
+    let write = DeltaWrite {
+        path: path.to_owned(),
+        mode: request.mode,
+        // CREATE TABLE without rows is not numbered.
+        txn: if request.table.declared.is_some() { None } else { txn(session, options)? },
+        partition_by: request.partition_by.clone(),
+        merge_schema,
+        overwrite_schema,
+        dynamic_partitions: dynamic && replaced.is_none() && !request.table.replaces,
+        replaced,
+        assignment: if request.table.by_name { Assignment::Ansi } else { Assignment::Lossless },
+        streaming: None,
+        user_metadata: user_metadata(session, options),
+        table: request.table.clone(),
+        options: options.clone(),
+    };
+    for (key, value) in table_properties(&write) {
+        properties::validate(session, &key, &value)?;
+    }
+    Ok(write)
+}

@@ -1,0 +1,271 @@
+//! What a write finds of a table and what it leaves: decided before the first row is written, refused if anything in it is not
+//! done here.
+
+use std::sync::Arc;
+
+use andiron_plan::spec::{DataType as SparkType, SaveMode, StructField, StructType};
+use arrow::datatypes::SchemaRef;
+use deltalake::DeltaTable;
+use serde_json::{Map, Value, json};
+
+use super::commit::TableState;
+use super::files::{NewFiles, Target};
+use super::properties::{self, IN_COMMIT_TIMESTAMPS, IN_COMMIT_TIMESTAMPS_TIMESTAMP, IN_COMMIT_TIMESTAMPS_VERSION};
+use super::rules::{self, Rules};
+use super::{DeltaWrite, change_feed, features, mapping, options, schema};
+use crate::formats::files::parquet::write::parquet_compression;
+use crate::{Options, Session, SparkError, types};
+
+/// A table before and after a write.
+#[derive(Clone)]
+pub(super) struct WritePlan {
+    /// None if the write makes the table.
+    pub(super) before: Option<TableState>,
+    pub(super) after: TableState,
+    pub(super) schema: StructType,
+    pub(super) partition_by: Vec<String>,
+}
+
+impl WritePlan {
+    /// The plan of a write of rows with these columns.
+    pub(super) fn new(
+        session: &Session,
+        table: Option<&DeltaTable>,
+        incoming: &StructType,
+        write: &DeltaWrite,
+    ) -> Result<Self, SparkError> {
+        let incoming = write.table.declared.as_ref().unwrap_or(incoming);
+        schema::check_names(incoming)?;
+        let mut incoming = schema::stored(incoming);
+        mapping::forget(&mut incoming, write.table.declared.is_some());
+        let plan = match table {
+            None => made(session, &incoming, write)?,
+            Some(table) => changed(session, TableState::of(table)?, &incoming, write)?,
+        };
+        schema::check_types(&plan.schema)?;
+        if table.is_none() || write.table.replaces {
+            properties::Properties::of(&plan.after).check_stats_columns(&plan.schema, &plan.partition_by)?;
+        }
+        features::check_writable(&write.path, &plan.after.protocol, &plan.schema)?;
+        Ok(plan)
+    }
+
+    /// Changes the schema of the table, and with it the protocol and the column mapping as needed.
+    pub(super) fn set_schema(&mut self, mut schema: StructType) -> Result<(), SparkError> {
+        let mut configuration = self.after.configuration();
+        if mapping::is_mapped(&configuration)? {
+            mapping::assign(&mut schema, &mut configuration);
+        }
+        self.after.protocol = features::needed(&self.after.protocol, &schema, &configuration);
+        configuration.retain(|key, _| !properties::is_of_protocol(key));
+        self.after.metadata["schemaString"] = schema_text(&schema);
+        self.after.metadata["configuration"] = configuration.into();
+        self.schema = schema;
+        change_feed::check_columns(&self.schema, self.before.as_ref(), &self.after)
+    }
+
+    /// Takes over the metadata that another writer has committed; the plan then changes none.
+    pub(super) fn follow(&mut self, state: TableState) {
+        self.before = Some(state.clone());
+        self.after = state;
+    }
+
+    /// The actions that change the table's metadata, if any.
+    pub(super) fn actions(&self) -> Vec<Value> {
+        let mut actions = Vec::new();
+        let before = self.before.as_ref();
+        if before.is_none_or(|before| before.protocol != self.after.protocol) {
+            actions.push(json!({"protocol": self.after.protocol}));
+        }
+        if before.is_none_or(|before| before.metadata != self.after.metadata) {
+            actions.push(json!({"metaData": self.after.metadata}));
+        }
+        actions
+    }
+
+    /// The table's columns for batches: any may be null, since the rules say which may not.
+    pub(super) fn arrow_schema(&self) -> Result<SchemaRef, SparkError> {
+        types::arrow_schema(&types::nullable_schema(&self.schema))
+    }
+
+    /// Where rows of the table are written, under the rules given.
+    pub(super) fn target(&self, files: &Arc<NewFiles>, rules: Rules, options: &Options) -> Result<Target, SparkError> {
+        let partition_by = self
+            .partition_by
+            .iter()
+            .filter_map(|name| self.schema.fields.iter().position(|field| schema::same_name(&field.name, name)));
+        let configuration = self.after.configuration();
+        let own = configuration.get("delta.parquet.compression.codec").and_then(Value::as_str);
+        Ok(Target {
+            schema: self.arrow_schema()?,
+            stored: mapping::file_schema(&self.schema)?,
+            partition_by: partition_by.collect(),
+            rules,
+            compression: parquet_compression(options.get("compression").or(own))?,
+            folder: "",
+            files: Arc::clone(files),
+        })
+    }
+
+    /// Whether files that were written for this plan are right for what another writer has made of the table since: it may
+    /// have added columns, which these rows have not.
+    pub(super) fn holds_for(&self, now: &TableState) -> bool {
+        let Some(before) = &self.before else { return false };
+        if before == now {
+            return true;
+        }
+        let (Ok(own), Ok(new)) = (before.schema(), now.schema()) else { return false };
+        let same = |field: &StructField| new.fields.iter().any(|other| other == field);
+        let is_added = |field: &StructField| !own.fields.iter().any(|other| other.name == field.name);
+        let is_free = |field: &StructField| {
+            field.nullable && features::check_writable("", &now.protocol, &new).is_ok() && !rules::is_computed(field)
+        };
+        let configuration = |state: &TableState| {
+            let mut configuration = state.configuration();
+            configuration.remove("delta.columnMapping.maxColumnId");
+            configuration
+        };
+        self.after == *before
+            && before.protocol == now.protocol
+            && before.partition_by() == now.partition_by()
+            && configuration(before) == configuration(now)
+            && own.fields.iter().all(same)
+            && new.fields.iter().filter(|field| is_added(field)).all(is_free)
+    }
+
+    /// Whether a table that another writer made meanwhile is the one that this write would have made.
+    pub(super) fn same_table(&self, now: &TableState) -> bool {
+        let has_same_columns = |other: StructType| {
+            other.fields.len() == self.schema.fields.len()
+                && other.fields.iter().all(|field| self.schema.fields.contains(field))
+        };
+        self.before.is_none()
+            && self.after.protocol == now.protocol
+            && self.after.partition_by() == now.partition_by()
+            && self.after.configuration() == now.configuration()
+            && !mapping::is_mapped(&now.configuration()).unwrap_or(true)
+            && now.schema().is_ok_and(has_same_columns)
+    }
+}
+
+fn schema_text(schema: &StructType) -> Value {
+    andiron_plan::types::to_json(&SparkType::Struct(schema.clone())).into()
+}
+
+/// A table that does not exist yet.
+fn made(session: &Session, incoming: &StructType, write: &DeltaWrite) -> Result<WritePlan, SparkError> {
+    let schema = if write.table.declared.is_some() { incoming.clone() } else { types::nullable_schema(incoming) };
+    if schema.fields.is_empty() {
+        return Err(SparkError::analysis(
+            "DELTA_EMPTY_DATA",
+            "428GU",
+            "Data used in creating the Delta table doesn't have any columns.",
+        ));
+    }
+    let partition_by = schema::partition_columns(&schema, &write.partition_by)?;
+    let metadata = json!({
+        "id": uuid::Uuid::new_v4().to_string(),
+        "name": null,
+        "description": write.table.comment,
+        "format": {"provider": "parquet", "options": {}},
+        "schemaString": null,
+        "partitionColumns": partition_by,
+        "createdTime": chrono::Utc::now().timestamp_millis(),
+        "configuration": properties::of_new_table(session, &options::table_properties(write))?,
+    });
+    let after = TableState { metadata, protocol: json!({}) };
+    let mut plan = WritePlan { before: None, after, schema: StructType::new([]), partition_by };
+    plan.set_schema(schema)?;
+    Ok(plan)
+}
+
+/// A table that exists, with the columns that this write adds or puts in the place of its own.
+fn changed(
+    session: &Session,
+    before: TableState,
+    incoming: &StructType,
+    write: &DeltaWrite,
+) -> Result<WritePlan, SparkError> {
+    let own = before.schema()?;
+    features::check_writable(&write.path, &before.protocol, &own)?;
+    let mut partition_by = before.partition_by();
+    let overwrite = write.mode == SaveMode::Overwrite;
+    let schema = if overwrite && write.overwrite_schema && write.replaced.is_none() {
+        if write.dynamic_partitions && !partition_by.is_empty() {
+            return Err(SparkError::illegal_argument(
+                "[DELTA_OVERWRITE_SCHEMA_WITH_DYNAMIC_PARTITION_OVERWRITE] 'overwriteSchema' cannot be used in dynamic \
+                 partition overwrite mode.",
+            ));
+        }
+        partition_by = schema::partition_columns(incoming, &write.partition_by)?;
+        let mut new = if write.table.declared.is_some() { incoming.clone() } else { types::nullable_schema(incoming) };
+        if !write.table.replaces {
+            mapping::reuse(&mut new, &own);
+        }
+        new
+    } else {
+        let merged = schema::merged(&own, incoming, write.assignment)?;
+        let is_missing = |name: &&String| {
+            schema::field(incoming, name).is_none() && !schema::field(&own, name).is_some_and(rules::is_computed)
+        };
+        if let Some(name) = write.partition_by.iter().find(is_missing) {
+            return Err(schema::partition_column_not_found(incoming, name));
+        }
+        if merged != own && !write.merge_schema {
+            return Err(schema::mismatch(&own, incoming, overwrite));
+        }
+        let wanted = schema::partition_columns(&merged, &write.partition_by)?;
+        if !wanted.is_empty() && wanted != partition_by {
+            return Err(partitions_differ(&wanted, &partition_by));
+        }
+        // INSERT fills in null for a column that is not listed; `save` needs the partition columns.
+        if let Some(name) = partition_by.iter().find(is_missing).filter(|_| !write.table.by_name) {
+            return Err(schema::partition_column_not_found(incoming, name));
+        }
+        merged
+    };
+
+    let is_unchanged = schema == own && partition_by == before.partition_by() && !write.table.replaces;
+    let mut plan = WritePlan { after: before.clone(), before: Some(before), schema: own, partition_by };
+    if is_unchanged {
+        return Ok(plan);
+    }
+    plan.after.metadata["partitionColumns"] = plan.partition_by.clone().into();
+    if write.table.replaces {
+        let configuration = replaced_configuration(session, &plan.after.configuration(), write)?;
+        plan.after.metadata["configuration"] = configuration.into();
+        plan.after.metadata["description"] = write.table.comment.clone().into();
+    }
+    plan.set_schema(schema)?;
+    Ok(plan)
+}
+
+/// The properties after REPLACE TABLE: those of a new table, and what writers keep about the table's history.
+fn replaced_configuration(
+    session: &Session,
+    old: &Map<String, Value>,
+    write: &DeltaWrite,
+) -> Result<Map<String, Value>, SparkError> {
+    let mut new = properties::of_new_table(session, &options::table_properties(write))?;
+    let mut kept = Vec::new();
+    if mapping::is_mapped(&new)? {
+        kept.push(mapping::MAX_ID);
+    }
+    if features::is_on(&new, IN_COMMIT_TIMESTAMPS) {
+        kept.extend([IN_COMMIT_TIMESTAMPS_VERSION, IN_COMMIT_TIMESTAMPS_TIMESTAMP]);
+    }
+    new.extend(kept.into_iter().filter_map(|key| Some((key.to_owned(), old.get(key)?.clone()))));
+    Ok(new)
+}
+
+fn partitions_differ(given: &[String], own: &[String]) -> SparkError {
+    SparkError::analysis(
+        "DELTA_METADATA_MISMATCH.PARTITIONING_MISMATCH",
+        "42KDG",
+        format!(
+            "Partition columns do not match the partition columns of the table.\nGiven: [{}]\nTable: [{}]",
+            given.join(", "),
+            own.join(", ")
+        ),
+    )
+}

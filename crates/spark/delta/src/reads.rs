@@ -1,0 +1,244 @@
+//! What a transaction has read of its table, and whether a file of another writer belongs to it.
+
+use std::cell::RefCell;
+use std::collections::{HashMap, HashSet};
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use andiron_plan::spec::{self, Relation, RelationNode};
+use arrow::array::{ArrayRef, AsArray, RecordBatch, StringViewArray};
+use arrow::datatypes::{DataType, Schema, SchemaRef};
+use datafusion::common::DFSchema;
+use datafusion::datasource::MemTable;
+use datafusion::logical_expr::expr_rewriter::unnormalize_col;
+use datafusion::logical_expr::{Expr, LogicalPlan};
+use deltalake::DeltaTable;
+
+use super::log;
+use super::mapping::physical_name;
+use super::partition_values::{PartitionText, partition_key};
+use super::plan::WritePlan;
+use super::schema::{self, same_name};
+use crate::datetime::Zone;
+use crate::functions::cast::{CastRules, cast_array};
+use crate::{Session, SparkError};
+
+/// The rows that a read was about.
+#[derive(Debug, Clone)]
+pub(super) enum Predicate {
+    All,
+    /// A statement's condition, which may call the table by an alias and may also refer to other tables.
+    Condition {
+        alias: Option<String>,
+        condition: spec::Expr,
+    },
+    /// The filters of a scan, over its columns.
+    Filters {
+        schema: SchemaRef,
+        filters: Vec<Expr>,
+    },
+    Partitions(HashSet<PartitionText>),
+}
+
+/// The files whose removal by another writer invalidates a read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum ReadFiles {
+    /// All in the partitions that the predicate selects.
+    Selected,
+    /// Those that the transaction removes: it removes every file with a row that the predicate selects.
+    Removed,
+    /// No file was opened.
+    None,
+}
+
+/// One read of a table.
+#[derive(Debug, Clone)]
+pub(super) struct Read {
+    pub(super) predicate: Predicate,
+    pub(super) files: ReadFiles,
+    /// The version that was read, if it may be older than the transaction's.
+    pub(super) version: Option<u64>,
+}
+
+/// The tables that the queries of a statement have read, each by its directory.
+#[derive(Default)]
+struct StatementReads {
+    resolved: Vec<(PathBuf, Option<u64>)>,
+    scans: Vec<(PathBuf, Read)>,
+}
+
+tokio::task_local! {
+    static STATEMENT: RefCell<StatementReads>;
+}
+
+/// Runs a command or a micro-batch. The scans of Delta tables that it plans count as reads of its transactions,
+/// wherever they are: in the written DataFrame, in a view, in a subquery or in the source of a MERGE.
+pub fn track_reads<F: Future>(statement: F) -> impl Future<Output = F::Output> {
+    STATEMENT.scope(RefCell::default(), statement)
+}
+
+/// Notes that the running statement took this version for the table's newest.
+pub(super) fn record_resolved(table: &DeltaTable) {
+    // Outside a statement nothing is written.
+    let _ = STATEMENT.try_with(|reads| reads.borrow_mut().resolved.push((log::root(table), table.version())));
+}
+
+pub(super) fn record_scan(table: &DeltaTable, predicate: Predicate) {
+    let _ = STATEMENT.try_with(|reads| {
+        let mut reads = reads.borrow_mut();
+        let scanned = (log::root(table), table.version());
+        // An older version that an earlier statement resolved, as in `localCheckpoint`, is read on purpose.
+        let version = table.version().filter(|_| reads.resolved.contains(&scanned));
+        reads.scans.push((scanned.0, Read { predicate, files: ReadFiles::Selected, version }));
+    });
+}
+
+/// The scans of a table by the running statement.
+pub(super) fn scans_of(table: &DeltaTable) -> Vec<Read> {
+    let root = log::root(table);
+    let of_table = |reads: &RefCell<StatementReads>| {
+        reads.borrow().scans.iter().filter(|(scanned, _)| *scanned == root).map(|(_, read)| read.clone()).collect()
+    };
+    STATEMENT.try_with(of_table).unwrap_or_default()
+}
+
+/// A file that another writer has added or removed.
+#[derive(Debug)]
+pub(super) struct LoggedFile {
+    pub(super) path: String,
+    /// Old writers leave them out of `remove`.
+    pub(super) partition_values: Option<HashMap<String, Option<String>>>,
+}
+
+/// A deterministic condition over the partition columns, which the schema has in the table's order.
+struct PartitionFilter {
+    schema: DFSchema,
+    /// The condition at different values of `now()`; it holds if one of them does.
+    variants: Vec<Expr>,
+}
+
+/// Decides which files a read covers. Like Delta it goes by partition values only; in doubt a file is covered.
+pub(super) struct PartitionMatcher<'a> {
+    session: &'a Session,
+    plan: &'a WritePlan,
+    zone: Zone,
+    /// The partition columns.
+    schema: SchemaRef,
+    /// When the transaction began.
+    start_ms: i64,
+}
+
+impl<'a> PartitionMatcher<'a> {
+    pub(super) fn new(session: &'a Session, plan: &'a WritePlan, start_ms: i64) -> Result<Self, SparkError> {
+        let zone = Zone::of_session(&session.conf().time_zone_name())?;
+        let schema = Arc::new(partition_columns(&*plan.arrow_schema()?, &plan.partition_by));
+        Ok(Self { session, plan, zone, schema, start_ms })
+    }
+
+    /// The first file that may have rows for which the predicate is true.
+    pub(super) async fn first<'f>(&self, predicate: &Predicate, files: &'f [LoggedFile]) -> Option<&'f LoggedFile> {
+        if files.is_empty() || self.plan.partition_by.is_empty() {
+            return files.first();
+        }
+        let key = |file: &LoggedFile| {
+            // The file may be of a version with other partition columns.
+            let values = file.partition_values.as_ref().filter(|values| self.has_all_columns(values))?;
+            Some(partition_key(&file.path, values, &self.plan.schema, &self.plan.partition_by, self.zone))
+        };
+        let Some(keys) = files.iter().map(key).collect::<Option<Vec<_>>>() else { return files.first() };
+
+        let filters = match predicate {
+            Predicate::All => Vec::new(),
+            Predicate::Partitions(read) => return keys.iter().position(|key| read.contains(key)).map(|at| &files[at]),
+            Predicate::Filters { schema, filters } => self.of_scan(schema, filters),
+            Predicate::Condition { alias, condition } => self.of_condition(alias.as_deref(), condition).await,
+        };
+        // A filter that cannot be evaluated, because it needs other columns or fails, excludes nothing.
+        let results: Vec<Vec<bool>> = filters.iter().filter_map(|filter| self.evaluate(filter, &keys).ok()).collect();
+        (0..files.len()).find(|&at| results.iter().all(|holds| holds[at])).map(|at| &files[at])
+    }
+
+    fn has_all_columns(&self, values: &HashMap<String, Option<String>>) -> bool {
+        let fields = self.plan.partition_by.iter().filter_map(|name| schema::field(&self.plan.schema, name));
+        fields.map(physical_name).all(|name| values.contains_key(name))
+    }
+
+    fn of_scan(&self, schema: &Schema, filters: &[Expr]) -> Vec<PartitionFilter> {
+        let Ok(schema) = DFSchema::try_from(partition_columns(schema, &self.plan.partition_by)) else {
+            return Vec::new();
+        };
+        let filter =
+            |filter: &Expr| PartitionFilter { schema: schema.clone(), variants: vec![unnormalize_col(filter.clone())] };
+        filters.iter().map(filter).collect()
+    }
+
+    async fn of_condition(&self, alias: Option<&str>, condition: &spec::Expr) -> Vec<PartitionFilter> {
+        let (mut pending, mut filters) = (vec![condition], Vec::new());
+        while let Some(next) = pending.pop() {
+            match next {
+                spec::Expr::Function(call) if call.name == "and" => pending.extend(&call.arguments),
+                conjunct => filters.extend(self.resolve(alias, conjunct).await),
+            }
+        }
+        filters
+    }
+
+    /// None if the conjunct needs more than the partition columns.
+    async fn resolve(&self, alias: Option<&str>, conjunct: &spec::Expr) -> Option<PartitionFilter> {
+        let empty = Arc::new(MemTable::try_new(Arc::clone(&self.schema), vec![Vec::new()]).ok()?);
+        let mut input = self.session.table(empty, &[]).ok()?;
+        input.columns.iter_mut().for_each(|column| column.qualifiers = alias.map(str::to_owned).into_iter().collect());
+        let expressions = vec![conjunct.clone()];
+        let project = |input| Relation::new(RelationNode::Project { input: Box::new(input), expressions });
+        let resolved = self.session.resolved_over(input, project).await.ok()?;
+
+        let mut filter = PartitionFilter { schema: DFSchema::empty(), variants: Vec::new() };
+        // The statement has evaluated `current_date()` at some time between these two.
+        for now_ms in [self.start_ms, chrono::Utc::now().timestamp_millis()] {
+            let no_stream = |_: &crate::StreamingSource| Err(SparkError::internal("a stream in a condition"));
+            let LogicalPlan::Projection(projection) = resolved.with_bounded_sources(now_ms, no_stream).ok()?.plan
+            else {
+                return None;
+            };
+            filter.schema = projection.input.schema().as_ref().clone();
+            filter.variants.push(projection.expr.first()?.clone().unalias());
+        }
+        Some(filter)
+    }
+
+    /// Whether the filter is true for each partition.
+    fn evaluate(&self, filter: &PartitionFilter, keys: &[PartitionText]) -> Result<Vec<bool>, SparkError> {
+        let fields = filter.schema.fields();
+        if fields.len() != self.plan.partition_by.len() || filter.variants.iter().any(Expr::is_volatile) {
+            return Err(SparkError::internal("not a partition filter"));
+        }
+        let columns = fields.iter().enumerate().map(|(at, field)| self.values(keys, at, field.data_type()));
+        let columns: Vec<ArrayRef> = columns.collect::<Result<_, _>>()?;
+        let batch = RecordBatch::try_new(Arc::new(filter.schema.as_arrow().clone()), columns)?;
+
+        let mut holds = vec![false; keys.len()];
+        for variant in &filter.variants {
+            let physical = crate::functions::compiled::physical_expr(variant.clone(), &filter.schema)?;
+            let result = physical.evaluate(&batch)?.into_array(keys.len())?;
+            let result = result.as_boolean_opt().ok_or_else(|| SparkError::internal("not a condition"))?;
+            holds.iter_mut().zip(result).for_each(|(holds, value)| *holds |= value == Some(true));
+        }
+        Ok(holds)
+    }
+
+    /// The values of one partition column.
+    fn values(&self, keys: &[PartitionText], column: usize, to: &DataType) -> Result<ArrayRef, SparkError> {
+        let texts: ArrayRef = Arc::new(keys.iter().map(|key| key[column].as_deref()).collect::<StringViewArray>());
+        let own = self.schema.field(column).data_type();
+        // A key has times as microseconds.
+        let parsed = if matches!(own, DataType::Timestamp(..)) { &DataType::Int64 } else { own };
+        let values = cast_array(&texts, parsed, CastRules { ansi: true, zone: self.zone })?;
+        let strict = arrow::compute::CastOptions { safe: false, ..Default::default() };
+        Ok(arrow::compute::cast_with_options(&arrow::compute::cast(&values, own)?, to, &strict)?)
+    }
+}
+
+fn partition_columns(schema: &Schema, partition_by: &[String]) -> Schema {
+    let field = |name: &String| schema.fields().iter().find(|field| same_name(field.name(), name)).cloned();
+    Schema::new(partition_by.iter().filter_map(field).collect::<Vec<_>>())
+}

@@ -1,0 +1,136 @@
+//! Rows that leave a table: whole files are taken out of the log, and of files that only some rows leave the others are
+//! rewritten.
+
+use std::collections::{HashMap, HashSet};
+
+use andiron_plan::spec::{Expr, Literal, Relation, RelationNode};
+use arrow::array::AsArray;
+use arrow::datatypes::DataType;
+use deltalake::DeltaTable;
+use deltalake::kernel::LogicalFileView;
+use futures::TryStreamExt;
+
+use super::failed;
+use super::scan::{self, FILE_COLUMN, Scan, selected};
+use crate::formats::files::partitions::unescaped;
+use crate::resolved::BatchStream;
+use crate::{Resolved, Session, SparkError};
+
+/// The condition as one that is never null.
+pub(super) fn holds(condition: &Expr) -> Expr {
+    Expr::function("coalesce", vec![condition.clone(), Expr::Literal(Literal::Boolean(false))])
+}
+
+/// The rows for which the condition is false or null.
+pub(super) fn fails(condition: &Expr) -> Expr {
+    Expr::function("not", vec![holds(condition)])
+}
+
+pub(super) fn filtered(input: Relation, condition: Expr) -> Relation {
+    Relation::new(RelationNode::Filter { input: Box::new(input), condition })
+}
+
+/// The columns of a table's rows, under the name that conditions may call the table by.
+pub(super) async fn rows(
+    session: &Session,
+    table: &DeltaTable,
+    alias: Option<&str>,
+    scan: Scan,
+) -> Result<Resolved, SparkError> {
+    let mut rows = session.table(scan::table(session, table, scan).await?, &[])?;
+    for column in &mut rows.columns {
+        column.qualifiers = alias.iter().map(|alias| (*alias).to_owned()).collect();
+    }
+    Ok(rows)
+}
+
+/// The columns of a table without its rows, for resolving the expressions of a statement.
+pub(super) async fn no_rows(session: &Session, table: &DeltaTable, alias: &str) -> Result<Resolved, SparkError> {
+    rows(session, table, Some(alias), Scan { only: Some(Vec::new()), with_file: false }).await
+}
+
+/// The files of a version that have a row for which the condition is true.
+pub(super) async fn files_with(
+    session: &Session,
+    table: &DeltaTable,
+    alias: Option<&str>,
+    condition: &Expr,
+) -> Result<Vec<LogicalFileView>, SparkError> {
+    let all = rows(session, table, alias, Scan { only: None, with_file: true }).await?;
+    let found = session.resolved_over(all, |all| {
+        let input = Box::new(filtered(all, condition.clone()));
+        let project = RelationNode::Project { input, expressions: vec![Expr::attribute([FILE_COLUMN])] };
+        Relation::new(RelationNode::Deduplicate {
+            input: Box::new(Relation::new(project)),
+            columns: Vec::new(),
+            all_columns: true,
+            within_watermark: false,
+        })
+    });
+    let batches: Vec<_> = session.run(&found.await?).await?.try_collect().await?;
+    let mut urls = HashSet::new();
+    for batch in &batches {
+        let column = arrow::compute::cast(batch.column(0), &DataType::Utf8View)?;
+        urls.extend(column.as_string_view().iter().flatten().map(unescaped));
+    }
+    files_at(table, &urls)
+}
+
+/// The files with these unescaped values of the file column.
+pub(super) fn files_at(table: &DeltaTable, urls: &HashSet<String>) -> Result<Vec<LogicalFileView>, SparkError> {
+    let root = unescaped(table.table_url().as_str());
+    let root = root.trim_end_matches('/');
+    let state = table.snapshot().map_err(failed)?;
+    let found: Vec<_> =
+        state.log_data().iter().filter(|file| urls.contains(&format!("{root}/{}", file.path()))).collect();
+    if found.len() != urls.len() {
+        return Err(SparkError::unsupported("changing rows of a table with files outside its folder"));
+    }
+    Ok(found)
+}
+
+/// The rows of some files that stay when those leave for which the condition is true.
+pub(super) async fn rest(
+    session: &Session,
+    table: &DeltaTable,
+    alias: Option<&str>,
+    files: &[LogicalFileView],
+    condition: &Expr,
+) -> Result<Vec<BatchStream>, SparkError> {
+    some_rows(session, table, alias, files, |all| filtered(all, fails(condition))).await
+}
+
+/// What is made of the rows of some files.
+pub(super) async fn some_rows(
+    session: &Session,
+    table: &DeltaTable,
+    alias: Option<&str>,
+    files: &[LogicalFileView],
+    make: impl FnOnce(Relation) -> Relation,
+) -> Result<Vec<BatchStream>, SparkError> {
+    let only = Some(files.iter().map(selected).collect());
+    let all = rows(session, table, alias, Scan { only, with_file: false }).await?;
+    let made = session.resolved_over(all, make).await?;
+    session.run_partitioned(&made).await
+}
+
+/// Paths that the log spells in another way than we would, by what they mean: a file leaves the table only by its own spelling.
+pub(super) fn raw_paths(table: &DeltaTable) -> Result<HashMap<String, String>, SparkError> {
+    let state = table.snapshot().map_err(failed)?;
+    let is_plain = |path: &str| path.bytes().all(|b| b.is_ascii_alphanumeric() || b"/_-.=".contains(&b));
+    let mut raw = HashMap::new();
+    if state.log_data().iter().all(|file| is_plain(&file.path())) {
+        return Ok(raw);
+    }
+    for batch in state.add_actions_batches(false).map_err(failed)? {
+        let Some(paths) = batch.column_by_name("path") else { continue };
+        let paths = arrow::compute::cast(paths, &DataType::Utf8View)?;
+        raw.extend(paths.as_string_view().iter().flatten().map(|path| (unescaped(path), path.to_owned())));
+    }
+    Ok(raw)
+}
+
+/// Every file of a version.
+pub(super) fn all_files(table: &DeltaTable) -> Result<Vec<LogicalFileView>, SparkError> {
+    Ok(table.snapshot().map_err(failed)?.log_data().iter().collect())
+}

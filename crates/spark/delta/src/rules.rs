@@ -1,0 +1,396 @@
+//! What a table asks of its rows: NOT NULL, lengths of text, CHECK constraints, generated columns, defaults. The log only
+//! keeps these rules; the writer enforces them.
+
+use std::sync::Arc;
+
+use andiron_plan::spec::{DataType as SparkType, Expr, Relation, RelationNode, StructField, StructType};
+use arrow::array::{Array, ArrayRef, AsArray, RecordBatch, RecordBatchOptions, StringViewBuilder};
+use arrow::buffer::{BooleanBuffer, NullBuffer};
+use arrow::datatypes::{DataType, SchemaRef};
+use datafusion::datasource::MemTable;
+use datafusion::logical_expr::LogicalPlan;
+use datafusion::physical_expr::PhysicalExpr;
+use serde_json::Value;
+
+use super::schema::{declared, same_name};
+use crate::datetime::Zone;
+use crate::functions::cast::CastRules;
+use crate::print::Printer;
+use crate::{Exception, Session, SparkError};
+
+const GENERATED: &str = "delta.generationExpression";
+const INVARIANT: &str = "delta.invariants";
+const DEFAULT: &str = "CURRENT_DEFAULT";
+const CONSTRAINTS: &str = "delta.constraints.";
+
+/// A condition that must be true for every row.
+struct Check {
+    name: String,
+    sql: String,
+    condition: Arc<dyn PhysicalExpr>,
+}
+
+/// The rules of one table for rows of one shape.
+pub(super) struct Rules {
+    /// The table's columns.
+    columns: Vec<StructField>,
+    /// Columns that the rows do not bring, with what they are then.
+    computed: Vec<(usize, Arc<dyn PhysicalExpr>)>,
+    /// Text of limited length.
+    lengths: Vec<(usize, SparkType)>,
+    /// Columns that forbid null, themselves or within.
+    not_null: Vec<usize>,
+    checks: Vec<Check>,
+    /// The schema under which the conditions see a batch.
+    scope: SchemaRef,
+    zone: Zone,
+}
+
+/// An expression of a table's metadata, with the words for messages.
+struct Stated {
+    name: String,
+    sql: String,
+}
+
+/// What the metadata of the table says about its rows.
+fn stated(schema: &StructType, configuration: &serde_json::Map<String, Value>) -> Vec<Stated> {
+    let mut all = Vec::new();
+    for (key, value) in configuration {
+        if let (Some(name), Some(sql)) = (key.strip_prefix(CONSTRAINTS), value.as_str()) {
+            all.push(Stated { name: name.to_owned(), sql: sql.to_owned() });
+        }
+    }
+    all.sort_by(|a, b| a.name.cmp(&b.name));
+    for field in &schema.fields {
+        let invariant = field.metadata.get(INVARIANT).and_then(Value::as_str);
+        let invariant = invariant.and_then(|text| serde_json::from_str::<Value>(text).ok());
+        if let Some(sql) = invariant.as_ref().and_then(|v| v["expression"]["expression"].as_str()) {
+            all.push(Stated { name: "EXPRESSION".to_owned(), sql: sql.to_owned() });
+        }
+    }
+    all
+}
+
+/// The text by which a column is generated.
+pub(super) fn generated(field: &StructField) -> Option<&str> {
+    field.metadata.get(GENERATED).and_then(Value::as_str)
+}
+
+fn default(field: &StructField) -> Option<&str> {
+    field.metadata.get(DEFAULT).and_then(Value::as_str)
+}
+
+/// Whether writers compute the column where rows do not bring it.
+pub(super) fn is_computed(field: &StructField) -> bool {
+    generated(field).is_some() || default(field).is_some()
+}
+
+fn forbids_null(field: &StructField) -> bool {
+    fn within(data_type: &SparkType) -> bool {
+        match data_type {
+            SparkType::Struct(fields) => fields.fields.iter().any(forbids_null),
+            SparkType::Array { element, contains_null } => !contains_null || within(element),
+            SparkType::Map { value, value_contains_null, .. } => !value_contains_null || within(value),
+            _ => false,
+        }
+    }
+    !field.nullable || within(&field.data_type)
+}
+
+impl Rules {
+    /// The rules of a table with this schema and configuration, for rows that bring the named columns. `more` are conditions
+    /// of this write alone.
+    pub(super) async fn new(
+        session: &Session,
+        schema: &StructType,
+        arrow: &SchemaRef,
+        configuration: &serde_json::Map<String, Value>,
+        given: &[String],
+        more: Vec<(String, Expr)>,
+    ) -> Result<Self, SparkError> {
+        let (mut targets, mut names, mut expressions) = (Vec::new(), Vec::new(), Vec::new());
+        for (i, field) in schema.fields.iter().enumerate() {
+            let is_given = given.iter().any(|name| same_name(name, &field.name));
+            let own = || Expr::attribute([field.name.clone()]);
+            let cast = |sql: &str| -> Result<Expr, SparkError> {
+                let expr = Box::new(andiron_plan::sql::expression(sql)?);
+                let mode = andiron_plan::spec::CastMode::Ansi;
+                Ok(Expr::Cast { expr, data_type: field.data_type.clone(), mode })
+            };
+            match (generated(field), default(field)) {
+                (Some(sql), _) if is_given => {
+                    let same = Expr::function("<=>", vec![own(), cast(sql)?]);
+                    names.push((String::from("Generated Column"), format!("({} <=> {sql})", field.name)));
+                    expressions.push(same);
+                }
+                (Some(sql), _) | (None, Some(sql)) if !is_given => {
+                    targets.push(i);
+                    expressions.insert(targets.len() - 1, cast(sql)?);
+                }
+                _ => {}
+            }
+        }
+        for Stated { name, sql } in stated(schema, configuration) {
+            expressions.push(andiron_plan::sql::expression(&sql)?);
+            names.push((name, format!("({sql})")));
+        }
+        for (sql, expression) in more {
+            expressions.push(expression);
+            names.push((String::new(), sql));
+        }
+        let (compiled, scope) = compiled(session, arrow, expressions).await?;
+        let mut compiled = compiled.into_iter();
+        let computed = targets.into_iter().zip(&mut compiled).collect();
+        let checks = names.into_iter().zip(compiled);
+        let lengths = schema.fields.iter().enumerate().filter_map(|(i, field)| Some((i, declared(field)?)));
+        Ok(Self {
+            columns: schema.fields.clone(),
+            computed,
+            lengths: lengths.collect(),
+            not_null: (0..schema.fields.len()).filter(|&i| forbids_null(&schema.fields[i])).collect(),
+            checks: checks.map(|((name, sql), condition)| Check { name, sql, condition }).collect(),
+            scope,
+            zone: Zone::of_session(&session.conf().time_zone_name())?,
+        })
+    }
+
+    /// No rules: for rows that are in the table already.
+    pub(super) fn none(scope: &SchemaRef) -> Self {
+        Self {
+            columns: Vec::new(),
+            computed: Vec::new(),
+            lengths: Vec::new(),
+            not_null: Vec::new(),
+            checks: Vec::new(),
+            scope: Arc::clone(scope),
+            zone: Zone::UTC,
+        }
+    }
+
+    /// The casts of values into the table's types: a value that does not fit is an error in every mode.
+    pub(super) fn casts(&self) -> CastRules {
+        CastRules { ansi: true, zone: self.zone }
+    }
+
+    /// The batch, which has the table's columns, with what is computed for it; an error if a row breaks a rule.
+    pub(super) fn applied(&self, batch: RecordBatch) -> Result<RecordBatch, SparkError> {
+        if batch.num_rows() == 0 {
+            return Ok(batch);
+        }
+        let mut batch = batch;
+        if !self.computed.is_empty() || !self.lengths.is_empty() {
+            let mut columns = batch.columns().to_vec();
+            if !self.computed.is_empty() {
+                let scope = self.scoped(&batch)?;
+                for (i, value) in &self.computed {
+                    let value = value.evaluate(&scope)?.into_array(batch.num_rows())?;
+                    columns[*i] = arrow::compute::cast(&value, batch.column(*i).data_type())?;
+                }
+            }
+            for (i, declared) in &self.lengths {
+                columns[*i] = sized(&columns[*i], declared)?;
+            }
+            batch = RecordBatch::try_new(batch.schema(), columns)?;
+        }
+        for &i in &self.not_null {
+            let field = &self.columns[i];
+            if let Some(path) = forbidden_null(batch.column(i), &field.data_type, field.nullable, None) {
+                return Err(null_refused(&format!("{}{path}", field.name)));
+            }
+        }
+        if !self.checks.is_empty() {
+            let scope = self.scoped(&batch)?;
+            self.checks.iter().try_for_each(|check| self.check(check, &scope))?;
+        }
+        Ok(batch)
+    }
+
+    fn scoped(&self, batch: &RecordBatch) -> Result<RecordBatch, SparkError> {
+        let options = RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));
+        Ok(RecordBatch::try_new_with_options(Arc::clone(&self.scope), batch.columns().to_vec(), &options)?)
+    }
+
+    fn check(&self, check: &Check, scope: &RecordBatch) -> Result<(), SparkError> {
+        let kept = check.condition.evaluate(scope)?.into_array(scope.num_rows())?;
+        let kept = arrow::compute::cast(&kept, &DataType::Boolean)?;
+        let kept = kept.as_boolean();
+        let Some(row) = (0..kept.len()).find(|&row| kept.is_null(row) || !kept.value(row)) else { return Ok(()) };
+        if check.name.is_empty() {
+            return Err(SparkError::analysis(
+                "DELTA_REPLACE_WHERE_MISMATCH",
+                "44000",
+                format!(
+                    "Written data does not conform to partial table overwrite condition or constraint '{}'.",
+                    check.sql
+                ),
+            )
+            .with("replaceWhere", &check.sql));
+        }
+        let mut values = Vec::new();
+        for (field, column) in self.columns.iter().zip(scope.columns()) {
+            if check.sql.to_lowercase().contains(&field.name.to_lowercase()) {
+                let mut text = format!(" - {} : ", field.name);
+                Printer::new(column, self.zone, false)?.write_or_null(row, &mut text);
+                values.push(text);
+            }
+        }
+        values.sort();
+        Err(SparkError::new(
+            Exception::Spark,
+            "DELTA_VIOLATE_CONSTRAINT_WITH_VALUES",
+            "23001",
+            format!(
+                "CHECK constraint {} {} violated by row with values:\n{}",
+                check.name,
+                check.sql,
+                values.join("\n")
+            ),
+        )
+        .with("constraintName", &check.name)
+        .with("expression", &check.sql))
+    }
+}
+
+/// Expressions over the columns of a schema, ready to be computed, and the schema under which they see them.
+async fn compiled(
+    session: &Session,
+    schema: &SchemaRef,
+    expressions: Vec<Expr>,
+) -> Result<(Vec<Arc<dyn PhysicalExpr>>, SchemaRef), SparkError> {
+    if expressions.is_empty() {
+        return Ok((Vec::new(), Arc::clone(schema)));
+    }
+    let empty = Arc::new(MemTable::try_new(Arc::clone(schema), vec![Vec::new()])?);
+    let input = session.table(empty, &[])?;
+    let rows = session
+        .resolved_over(input, |input| Relation::new(RelationNode::Project { input: Box::new(input), expressions }));
+    let rows = rows.await?;
+    let LogicalPlan::Projection(projection) = &rows.plan else {
+        return Err(SparkError::unsupported("a constraint or generated column over more than one row"));
+    };
+    let input = projection.input.schema();
+    let expressions =
+        projection.expr.iter().map(|expr| crate::functions::compiled::physical_expr(expr.clone().unalias(), input));
+    Ok((expressions.collect::<Result<_, _>>()?, Arc::new(input.as_arrow().clone())))
+}
+
+fn null_refused(column: &str) -> SparkError {
+    SparkError::new(
+        Exception::Spark,
+        "DELTA_NOT_NULL_CONSTRAINT_VIOLATED",
+        "23502",
+        format!("NOT NULL constraint violated for column: {column}."),
+    )
+    .with("columnName", column)
+}
+
+/// The path within a column at which a null stands that the type forbids. `present` are the rows whose parent is there.
+fn forbidden_null(
+    array: &ArrayRef,
+    data_type: &SparkType,
+    nullable: bool,
+    present: Option<&NullBuffer>,
+) -> Option<String> {
+    let is_present = |row: usize| present.is_none_or(|present| present.is_valid(row));
+    if !nullable && array.null_count() > 0 && (0..array.len()).any(|row| array.is_null(row) && is_present(row)) {
+        return Some(String::new());
+    }
+    let own = NullBuffer::union(present, array.nulls());
+    // The values that lists refer to: those between them belong to no row.
+    let referred = |offsets: &[i32], length: usize| {
+        let mut used = vec![false; length];
+        for (row, range) in offsets.windows(2).enumerate() {
+            if own.as_ref().is_none_or(|own| own.is_valid(row)) {
+                let at = |i: i32| usize::try_from(i).unwrap_or(0);
+                used[at(range[0])..at(range[1])].fill(true);
+            }
+        }
+        NullBuffer::new(BooleanBuffer::from(used))
+    };
+    match data_type {
+        SparkType::Struct(fields) => {
+            fields.fields.iter().zip(array.as_struct_opt()?.columns()).find_map(|(f, column)| {
+                let path = forbidden_null(column, &f.data_type, f.nullable, own.as_ref())?;
+                Some(format!(".{}{path}", f.name))
+            })
+        }
+        SparkType::Array { element, contains_null } => {
+            let list = array.as_list_opt::<i32>()?;
+            let used = referred(list.value_offsets(), list.values().len());
+            let path = forbidden_null(list.values(), element, *contains_null, Some(&used))?;
+            Some(format!(".element{path}"))
+        }
+        SparkType::Map { value, value_contains_null, .. } => {
+            let map = array.as_map_opt()?;
+            let used = referred(map.value_offsets(), map.values().len());
+            let path = forbidden_null(map.values(), value, *value_contains_null, Some(&used))?;
+            Some(format!(".value{path}"))
+        }
+        _ => None,
+    }
+}
+
+/// Text within its declared length: blanks beyond it are cut off, CHAR is filled up with them, and anything else is an error.
+fn sized(array: &ArrayRef, declared: &SparkType) -> Result<ArrayRef, SparkError> {
+    match declared {
+        SparkType::Char(length) => sized_text(array, usize::try_from(*length).unwrap_or(0), true),
+        SparkType::VarChar(length) => sized_text(array, usize::try_from(*length).unwrap_or(0), false),
+        SparkType::Struct(fields) => {
+            let array = array.as_struct();
+            let columns = array.columns().iter().zip(&fields.fields).map(|(c, f)| sized(c, &f.data_type));
+            let columns = columns.collect::<Result<Vec<_>, _>>()?;
+            let nulls = array.nulls().cloned();
+            let rebuilt =
+                arrow::array::StructArray::try_new_with_length(array.fields().clone(), columns, nulls, array.len())?;
+            Ok(Arc::new(rebuilt))
+        }
+        SparkType::Array { element, .. } => {
+            let DataType::List(field) = array.data_type() else { return Ok(Arc::clone(array)) };
+            let list = array.as_list::<i32>();
+            let (values, offsets) = (sized(list.values(), element)?, list.offsets().clone());
+            let rebuilt = arrow::array::ListArray::try_new(Arc::clone(field), offsets, values, list.nulls().cloned())?;
+            Ok(Arc::new(rebuilt))
+        }
+        SparkType::Map { key, value, .. } => {
+            let map = array.as_map();
+            // Checked only: keys and values of CHAR stay as they are.
+            sized(map.keys(), key)?;
+            sized(map.values(), value)?;
+            Ok(Arc::clone(array))
+        }
+        _ => Ok(Arc::clone(array)),
+    }
+}
+
+fn sized_text(array: &ArrayRef, length: usize, fill: bool) -> Result<ArrayRef, SparkError> {
+    let text = arrow::compute::cast(array, &DataType::Utf8View)?;
+    let text = text.as_string_view();
+    let mut out = StringViewBuilder::with_capacity(text.len());
+    for value in text {
+        let Some(value) = value else {
+            out.append_null();
+            continue;
+        };
+        // A text has at least as many bytes as characters.
+        let characters = if value.len() <= length && !fill { 0 } else { value.chars().count() };
+        if characters > length {
+            let end = value.char_indices().nth(length).map_or(value.len(), |(i, _)| i);
+            if !value[end..].bytes().all(|b| b == b' ') {
+                return Err(SparkError::new(
+                    Exception::Spark,
+                    "DELTA_EXCEED_CHAR_VARCHAR_LIMIT",
+                    "22001",
+                    format!("Value \"{value}\" exceeds char/varchar type length limitation. Failed check: {length}."),
+                )
+                .with("value", value));
+            }
+            out.append_value(&value[..end]);
+        } else if fill && characters < length {
+            out.append_value(format!("{value}{}", " ".repeat(length - characters)));
+        } else {
+            out.append_value(value);
+        }
+    }
+    let sized: ArrayRef = Arc::new(out.finish());
+    Ok(arrow::compute::cast(&sized, array.data_type())?)
+}

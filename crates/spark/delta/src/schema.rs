@@ -1,0 +1,207 @@
+//! The schema of a table: the form in which the log keeps it, and how the columns of written rows become part of it.
+
+use std::collections::HashSet;
+
+use andiron_plan::spec::{DataType as SparkType, StructField, StructType};
+use andiron_plan::types::{catalog_string, from_ddl, simple_string};
+use serde_json::Value;
+
+use super::assign::Assignment;
+pub(super) use super::assign::same_name;
+use crate::SparkError;
+
+/// Where Spark keeps the length of CHAR and VARCHAR columns, whose type in the log is `string`.
+const LENGTH_KEY: &str = "__CHAR_VARCHAR_TYPE_STRING";
+
+/// A field by its name in any case.
+pub(super) fn field<'a>(schema: &'a StructType, name: &str) -> Option<&'a StructField> {
+    schema.field(name).or_else(|| schema.fields.iter().find(|field| same_name(&field.name, name)))
+}
+
+/// The type with its parts replaced by what `change` gives for them, the innermost first.
+fn rebuilt(data_type: &SparkType, change: &dyn Fn(SparkType) -> SparkType) -> SparkType {
+    change(match data_type {
+        SparkType::Struct(fields) => SparkType::structure(
+            fields.fields.iter().map(|f| StructField { data_type: rebuilt(&f.data_type, change), ..f.clone() }),
+        ),
+        SparkType::Array { element, contains_null } => SparkType::array(rebuilt(element, change), *contains_null),
+        SparkType::Map { key, value, value_contains_null } => {
+            SparkType::map(rebuilt(key, change), rebuilt(value, change), *value_contains_null)
+        }
+        other => other.clone(),
+    })
+}
+
+/// The type without lengths of text.
+fn plain(data_type: &SparkType) -> SparkType {
+    rebuilt(data_type, &|part| match part {
+        SparkType::Char(_) | SparkType::VarChar(_) => SparkType::String,
+        other => other,
+    })
+}
+
+/// The schema as the log keeps it: text has the type `string`, and its length stands in the metadata of the column.
+pub(super) fn stored(schema: &StructType) -> StructType {
+    StructType::new(schema.fields.iter().map(|field| {
+        let data_type = plain(&field.data_type);
+        if data_type == field.data_type {
+            return field.clone();
+        }
+        let mut stored = StructField { data_type, ..field.clone() };
+        stored.metadata.insert(LENGTH_KEY.to_owned(), Value::String(catalog_string(&field.data_type)));
+        stored
+    }))
+}
+
+/// The type that a column was declared with, if it has text of limited length.
+pub(super) fn declared(field: &StructField) -> Option<SparkType> {
+    from_ddl(field.metadata.get(LENGTH_KEY)?.as_str()?).ok()
+}
+
+/// Refuses two columns of one name, which no Delta table can have.
+pub(super) fn check_names(schema: &StructType) -> Result<(), SparkError> {
+    let mut seen = HashSet::new();
+    for field in &schema.fields {
+        if !seen.insert(field.name.to_lowercase()) {
+            return Err(SparkError::analysis(
+                "DELTA_DUPLICATE_COLUMNS_FOUND",
+                "42711",
+                format!("Found duplicate column(s): {}.", field.name),
+            )
+            .with("duplicateCols", &field.name));
+        }
+        if let SparkType::Struct(inner) = &field.data_type {
+            check_names(inner)?;
+        }
+    }
+    Ok(())
+}
+
+/// Refuses types that Delta has no form for.
+pub(super) fn check_types(schema: &StructType) -> Result<(), SparkError> {
+    fn check(name: &str, data_type: &SparkType) -> Result<(), SparkError> {
+        match data_type {
+            SparkType::Struct(fields) => {
+                fields.fields.iter().try_for_each(|f| check(&format!("{name}.{}", f.name), &f.data_type))
+            }
+            SparkType::Array { element, .. } => check(name, element),
+            SparkType::Map { key, value, .. } => check(name, key).and_then(|()| check(name, value)),
+            SparkType::Null
+            | SparkType::CalendarInterval
+            | SparkType::YearMonthInterval { .. }
+            | SparkType::DayTimeInterval { .. }
+            | SparkType::Time { .. }
+            | SparkType::Variant
+            | SparkType::Udt(_) => {
+                let shown = simple_string(data_type);
+                Err(SparkError::unsupported(format!("the column {name} of the type {shown} in a Delta table")))
+            }
+            _ => Ok(()),
+        }
+    }
+    schema.fields.iter().try_for_each(|field| check(&field.name, &field.data_type))
+}
+
+/// The table's schema with the columns and fields in it that only the rows have, at every depth; those that both have keep
+/// the table's type, into which the rows' must fit.
+pub(super) fn merged(
+    own: &StructType,
+    incoming: &StructType,
+    assignment: Assignment,
+) -> Result<StructType, SparkError> {
+    let mut out = own.clone();
+    for new in &incoming.fields {
+        let Some(known) = out.fields.iter_mut().find(|known| same_name(&known.name, &new.name)) else {
+            out.fields.push(StructField {
+                nullable: true,
+                data_type: crate::types::nullable(&new.data_type),
+                ..new.clone()
+            });
+            continue;
+        };
+        known.data_type = merged_type(&known.data_type, &new.data_type, assignment)
+            .map_err(|types| types.unwrap_or_else(|| does_not_fit(&known.name, &known.data_type, &new.data_type)))?;
+    }
+    Ok(out)
+}
+
+/// An error without text is one about these very types.
+fn merged_type(own: &SparkType, incoming: &SparkType, assignment: Assignment) -> Result<SparkType, Option<SparkError>> {
+    match (own, incoming) {
+        (SparkType::Struct(a), SparkType::Struct(b)) => merged(a, b, assignment).map(SparkType::Struct).map_err(Some),
+        (SparkType::Array { element: a, contains_null }, SparkType::Array { element: b, .. }) => {
+            Ok(SparkType::array(merged_type(a, b, assignment)?, *contains_null))
+        }
+        (SparkType::Map { key: a, value: c, value_contains_null }, SparkType::Map { key: b, value: d, .. }) => {
+            Ok(SparkType::map(merged_type(a, b, assignment)?, merged_type(c, d, assignment)?, *value_contains_null))
+        }
+        (own, incoming) if assignment.allows(&plain(incoming), &plain(own)) => Ok(own.clone()),
+        _ => Err(None),
+    }
+}
+
+fn does_not_fit(name: &str, own: &SparkType, incoming: &SparkType) -> SparkError {
+    SparkError::analysis(
+        "DELTA_FAILED_TO_MERGE_FIELDS",
+        "22005",
+        format!(
+            "Failed to merge fields '{name}' and '{name}'. Failed to merge incompatible data types {} and {}",
+            simple_string(own),
+            simple_string(incoming)
+        ),
+    )
+    .with("currentField", name)
+    .with("updateField", name)
+}
+
+/// What Delta answers to rows with columns that the table has not.
+pub(super) fn mismatch(own: &StructType, incoming: &StructType, overwrite: bool) -> SparkError {
+    let tree = |schema: &StructType| andiron_plan::types::tree_string(schema, None);
+    let more = if overwrite {
+        "\nTo overwrite your schema or change partitioning, please set:\n'.option(\"overwriteSchema\", \"true\")'.\n"
+    } else {
+        ""
+    };
+    SparkError::analysis(
+        "DELTA_METADATA_MISMATCH",
+        "42KDG",
+        format!(
+            "A schema mismatch detected when writing to the Delta table.\n\
+             To enable schema migration using DataFrameWriter or DataStreamWriter, please set:\n\
+             '.option(\"mergeSchema\", \"true\")'.\n\nTable schema:\n{}\n\nData schema:\n{}\n{more}",
+            tree(own),
+            tree(incoming)
+        ),
+    )
+}
+
+pub(super) fn partition_column_not_found(schema: &StructType, name: &str) -> SparkError {
+    let names: Vec<_> = schema.fields.iter().map(|f| f.name.as_str()).collect();
+    let message = format!("Partition column `{name}` not found in schema [{}]", names.join(", "));
+    SparkError::analysis("DELTA_PARTITION_COLUMN_NOT_FOUND", "42703", message).with("columnName", name)
+}
+
+/// Names of `partitionBy` as the schema has them.
+pub(super) fn partition_columns(schema: &StructType, wanted: &[String]) -> Result<Vec<String>, SparkError> {
+    let columns = wanted.iter().map(|name| {
+        let found = field(schema, name).ok_or_else(|| partition_column_not_found(schema, name))?;
+        if matches!(found.data_type, SparkType::Struct(_) | SparkType::Array { .. } | SparkType::Map { .. }) {
+            let shown = simple_string(&found.data_type);
+            return Err(SparkError::analysis(
+                "DELTA_INVALID_PARTITION_COLUMN_TYPE",
+                "42996",
+                format!("Using column {name} of type {shown} as a partition column is not supported."),
+            ));
+        }
+        Ok(found.name.clone())
+    });
+    let columns = columns.collect::<Result<Vec<_>, SparkError>>()?;
+    if !columns.is_empty() && columns.len() == schema.fields.len() {
+        return Err(SparkError::analysis(
+            "DELTA_CANNOT_USE_ALL_COLUMNS_FOR_PARTITION",
+            "428FT",
+            "Cannot use all columns for partition columns",
+        ));
+    }
+    Ok(columns)
+}

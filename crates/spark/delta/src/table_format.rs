@@ -1,0 +1,211 @@
+//! Delta tables in the catalog and in statements.
+
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::path::Path;
+
+use andiron_plan::spec::{
+    CreateTable, DataType, Expr, LocalRelation, MergeIntoTable, RelationNode, SaveMode, StructField, StructType,
+};
+use andiron_plan::types::{simple_string, tree_string};
+use andiron_store::Location;
+use datafusion::catalog::TableProvider;
+
+use super::commit::TableState;
+use super::log::open;
+use super::{Delta, dml, insert, merge, not_a_table, properties, scan, schema, update};
+use crate::connector::{
+    Connector, Pending, RowCounts, SinkWrite, SourceRead, TableDetails, TableFormat, TargetTable, path_missing,
+};
+use crate::{Resolved, Session, SparkError};
+
+impl TableFormat for Delta {
+    fn is_table(&self, directory: &Path) -> bool {
+        directory.join("_delta_log").is_dir()
+    }
+
+    fn schema<'a>(&'a self, path: &'a str) -> Pending<'a, Option<StructType>> {
+        Box::pin(schema_at(path))
+    }
+
+    fn details<'a>(&'a self, path: &'a str) -> Pending<'a, TableDetails> {
+        Box::pin(details_at(path))
+    }
+
+    fn create<'a>(
+        &'a self,
+        session: &'a Session,
+        create: &'a CreateTable,
+        request: SinkWrite,
+        is_named: bool,
+    ) -> Pending<'a, ()> {
+        Box::pin(create_table(session, create, request, is_named))
+    }
+
+    fn inserted_rows(
+        &self,
+        session: &Session,
+        rows: Resolved,
+        table: &StructType,
+        names: &[String],
+    ) -> Result<Resolved, SparkError> {
+        insert::inserted_rows(session, rows, table, names)
+    }
+
+    fn delete<'a>(
+        &'a self,
+        session: &'a Session,
+        table: &'a TargetTable,
+        condition: Option<&'a Expr>,
+    ) -> Pending<'a, ()> {
+        Box::pin(dml::delete(session, table, condition))
+    }
+
+    fn update<'a>(
+        &'a self,
+        session: &'a Session,
+        table: &'a TargetTable,
+        assignments: &'a [(Expr, Expr)],
+        condition: Option<&'a Expr>,
+    ) -> Pending<'a, Option<RowCounts>> {
+        Box::pin(update::update(session, table, assignments, condition))
+    }
+
+    fn merge<'a>(
+        &'a self,
+        session: &'a Session,
+        table: &'a TargetTable,
+        merge: &'a MergeIntoTable,
+    ) -> Pending<'a, Option<RowCounts>> {
+        Box::pin(merge::merge(session, table, merge))
+    }
+
+    fn reads_latest(&self, read: &SourceRead) -> bool {
+        let is_set = |option: &&str| read.options.get(option).is_some_and(|value| !value.eq_ignore_ascii_case("false"));
+        !["versionAsOf", "timestampAsOf", "readChangeFeed", "readChangeData"].iter().any(is_set)
+    }
+
+    fn fingerprint(&self, path: &str) -> Option<u64> {
+        let log = Location::parse(path).ok()?.path().join("_delta_log");
+        let files = std::fs::read_dir(&log).ok()?.flatten().map(|file| file.file_name());
+        let newest = files.filter(|name| name.to_str().is_some_and(is_commit)).max()?;
+        let file = log.join(&newest).metadata().ok()?;
+
+        let mut hasher = DefaultHasher::new();
+        (newest, file.len(), file.modified().ok()?).hash(&mut hasher);
+        Some(hasher.finish())
+    }
+
+    fn reuse(&self, table: &dyn TableProvider) -> bool {
+        scan::reuse(table)
+    }
+
+    fn is_missing(&self, error: &SparkError) -> bool {
+        matches!(error.class(), Some("PATH_NOT_FOUND" | "DELTA_MISSING_DELTA_TABLE" | "DELTA_PATH_DOES_NOT_EXIST"))
+    }
+}
+
+fn is_commit(file_name: &str) -> bool {
+    file_name.strip_suffix(".json").is_some_and(|version| version.bytes().all(|byte| byte.is_ascii_digit()))
+}
+
+async fn create_table(
+    session: &Session,
+    create: &CreateTable,
+    mut request: SinkWrite,
+    is_named: bool,
+) -> Result<(), SparkError> {
+    let replaces = create.mode == SaveMode::Overwrite;
+    if replaces {
+        request.options.set("overwriteSchema", "true");
+    }
+    if let Some(query) = &create.query {
+        request.table.operation =
+            Some(if replaces { "CREATE OR REPLACE TABLE AS SELECT" } else { "CREATE TABLE AS SELECT" });
+        return Delta.write(session, &session.resolve(query).await?, &request).await;
+    }
+
+    // An existing table only gets a name, so the statement must describe it correctly.
+    let path = request.options.get("path").ok_or_else(path_missing)?;
+    if !replaces && let Some(existing) = schema_at(path).await? {
+        return match &create.schema {
+            Some(declared) if !same_columns(declared, &existing) => Err(schema_mismatch(path, declared, &existing)),
+            _ if create.mode == SaveMode::Ignore && !is_named => Ok(()),
+            _ => check_definition(session, path, create).await,
+        };
+    }
+
+    let Some(schema) = &create.schema else {
+        return Err(SparkError::analysis(
+            "DELTA_SCHEMA_NOT_PROVIDED",
+            "42908",
+            "Table schema is not provided. Please provide the schema (column definition) of the table.",
+        ));
+    };
+    request.table.operation = Some(if replaces { "CREATE OR REPLACE TABLE" } else { "CREATE TABLE" });
+    request.table.declared = Some(schema.clone());
+    let no_rows = RelationNode::LocalRelation(LocalRelation { data: None, schema: Some(schema.clone()) }).into();
+    Delta.write(session, &session.resolve(&no_rows).await?, &request).await
+}
+
+fn schema_mismatch(path: &str, declared: &StructType, existing: &StructType) -> SparkError {
+    let (declared, existing) = (tree_string(declared, None), tree_string(existing, None));
+    let message = format!(
+        "The specified schema does not match the existing schema at {path}.\n\n== Specified ==\n{declared}\n\n\
+         == Existing ==\n{existing}"
+    );
+    SparkError::analysis("DELTA_CREATE_TABLE_SCHEME_MISMATCH", "42KD7", message)
+}
+
+fn same_columns(a: &StructType, b: &StructType) -> bool {
+    let text = |data_type: &DataType| simple_string(data_type).replace("varchar", "char");
+    a.fields.len() == b.fields.len()
+        && a.fields.iter().zip(&b.fields).all(|(a, b)| {
+            a.name.eq_ignore_ascii_case(&b.name)
+                && (text(&a.data_type) == text(&b.data_type)
+                    || matches!(
+                        (&a.data_type, &b.data_type),
+                        (DataType::VarChar(_) | DataType::Char(_), DataType::String)
+                    ))
+        })
+}
+
+async fn schema_at(path: &str) -> Result<Option<StructType>, SparkError> {
+    let Some(table) = open(path).await? else { return Ok(None) };
+    let schema = TableState::of(&table)?.schema()?;
+    let declared = |field: &StructField| StructField {
+        data_type: schema::declared(field).unwrap_or_else(|| field.data_type.clone()),
+        ..field.clone()
+    };
+    Ok(Some(StructType::new(schema.fields.iter().map(declared))))
+}
+
+/// Fails if CREATE TABLE over the table at a path states other partition columns or properties than it has.
+async fn check_definition(session: &Session, path: &str, create: &CreateTable) -> Result<(), SparkError> {
+    let state = TableState::of(&open(path).await?.ok_or_else(|| not_a_table(path))?)?;
+    let (stated, existing) = (create.partitioning.join(", "), state.partition_by().join(", "));
+    if !stated.is_empty() && !schema::same_name(&stated, &existing) {
+        let message = format!(
+            "The specified partitioning does not match the existing partitioning at {path}.\n\n== Specified ==\n{stated}\n\n\
+             == Existing ==\n{existing}"
+        );
+        return Err(SparkError::analysis("DELTA_CREATE_TABLE_WITH_DIFFERENT_PARTITIONING", "42KD7", message));
+    }
+    properties::check_stated(session, path, &create.properties, &state)
+}
+
+async fn details_at(path: &str) -> Result<TableDetails, SparkError> {
+    let table = open(path).await?.ok_or_else(|| not_a_table(path))?;
+    let state = TableState::of(&table)?;
+
+    let text = |value: &serde_json::Value| value.as_str().map(str::to_owned);
+    let mut properties: Vec<_> =
+        state.configuration().iter().filter_map(|(key, value)| Some((key.clone(), text(value)?))).collect();
+    for (key, property) in
+        [("minReaderVersion", "delta.minReaderVersion"), ("minWriterVersion", "delta.minWriterVersion")]
+    {
+        properties.push((property.to_owned(), state.protocol[key].to_string()));
+    }
+    properties.sort();
+
+    Ok(TableDetails { partition_by: state.partition_by(), comment: text(&state.metadata["description"]), properties })
+}

@@ -1,0 +1,201 @@
+//! Appends, overwrites and the creation of tables: the rows are written, and one transaction commits their files.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use andiron_plan::spec::{Expr, SaveMode, StructType};
+use deltalake::DeltaTable;
+use deltalake::kernel::{Add, LogicalFileView};
+use serde_json::json;
+
+use super::commit::{Operation, TableState};
+use super::conflicts::PROTOCOL_CHANGED;
+use super::files::{Target, Written, write_files};
+use super::partition_values::partition_key;
+use super::plan::WritePlan;
+use super::properties::Properties;
+use super::reads::{Predicate, ReadFiles};
+use super::rules::Rules;
+use super::transaction::{FileChanges, Transaction};
+use super::{DeltaOutcome, DeltaWrite, features, log, replace};
+use crate::datetime::Zone;
+use crate::resolved::BatchStream;
+use crate::{Session, SparkError};
+
+/// A write that has been checked: from here on, rows are computed.
+pub struct Prepared<'a> {
+    session: &'a Session,
+    write: &'a DeltaWrite,
+    table: DeltaTable,
+    transaction: Transaction<'a>,
+    plan: WritePlan,
+    target: Arc<Target>,
+}
+
+/// Opens the table and decides what the write does to it; none if it does nothing.
+pub async fn prepare<'a>(
+    session: &'a Session,
+    incoming: &StructType,
+    write: &'a DeltaWrite,
+) -> Result<Option<Prepared<'a>>, SparkError> {
+    super::test_hook::pause().await;
+    // A new table is checked before its directory is created.
+    let (table, new_table) = match log::open(&write.path).await? {
+        Some(table) => (table, None),
+        None => {
+            let plan = WritePlan::new(session, None, incoming, write)?;
+            (log::unloaded(&write.path)?, Some(plan))
+        }
+    };
+    let Some(transaction) = Transaction::begin(session, &table, write.txn.clone()).await? else { return Ok(None) };
+    let plan = match (new_table, write.mode) {
+        (Some(plan), _) => plan,
+        (None, SaveMode::Ignore) => return Ok(None),
+        (None, SaveMode::ErrorIfExists) => return Err(path_exists(&write.path)),
+        (None, SaveMode::Append) => WritePlan::new(session, Some(&table), incoming, write)?,
+        (None, SaveMode::Overwrite) => {
+            Properties::of(&TableState::of(&table)?).check_removable()?;
+            WritePlan::new(session, Some(&table), incoming, write)?
+        }
+    };
+
+    let conditions = write.replaced.iter().map(|replaced| (replaced.sql.clone(), replaced.condition.clone()));
+    let given: Vec<String> = incoming.fields.iter().map(|field| field.name.clone()).collect();
+    let arrow = plan.arrow_schema()?;
+    let configuration = plan.after.configuration();
+    let rules = Rules::new(session, &plan.schema, &arrow, &configuration, &given, conditions.collect()).await?;
+    let target = Arc::new(plan.target(transaction.files(), rules, &write.options)?);
+    Ok(Some(Prepared { session, write, table, transaction, plan, target }))
+}
+
+fn path_exists(path: &str) -> SparkError {
+    let message = format!("Cannot write to already existent path {path} without setting OVERWRITE = 'true'.");
+    SparkError::analysis("DELTA_PATH_EXISTS", "42K04", message)
+}
+
+fn removals(files: &[LogicalFileView]) -> FileChanges {
+    FileChanges { removed: files.iter().map(|file| file.remove_action(true)).collect(), ..FileChanges::default() }
+}
+
+impl Prepared<'_> {
+    /// Writes the rows and commits them.
+    pub async fn run(mut self, rows: Vec<BatchStream>) -> Result<DeltaOutcome, SparkError> {
+        let written = write_files(rows, Arc::clone(&self.target)).await?;
+        let operation = self.operation(&written);
+        let mut changes = self.replaced_rows(&written).await?;
+        changes.added.extend(written.adds);
+
+        match self.transaction.commit(&self.plan, &operation, &changes).await {
+            Ok(Some(version)) => {
+                Ok(DeltaOutcome::Committed { version: i64::try_from(version).unwrap_or(i64::MAX), rows: written.rows })
+            }
+            Ok(None) => Ok(DeltaOutcome::Skipped),
+            // Another writer has created the table.
+            Err(error) if self.write.mode == SaveMode::Ignore && error.class() == Some(PROTOCOL_CHANGED) => {
+                Ok(DeltaOutcome::Skipped)
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    /// The changes by which old rows leave the table.
+    async fn replaced_rows(&mut self, written: &Written) -> Result<FileChanges, SparkError> {
+        let write = self.write;
+        let is_overwrite = write.mode == SaveMode::Overwrite;
+        if self.plan.before.is_none() {
+            if is_overwrite {
+                self.transaction.record_read(Predicate::All, ReadFiles::None);
+            }
+            return Ok(FileChanges::default());
+        }
+
+        match &write.replaced {
+            _ if !is_overwrite => Ok(FileChanges::default()),
+            Some(replaced) => self.rows_where(&replaced.condition).await,
+            None if write.dynamic_partitions && !self.plan.partition_by.is_empty() => self.same_partitions(written),
+            None => Ok(removals(&self.all_files()?)),
+        }
+    }
+
+    fn all_files(&mut self) -> Result<Vec<LogicalFileView>, SparkError> {
+        self.transaction.record_read(Predicate::All, ReadFiles::Removed);
+        replace::all_files(&self.table)
+    }
+
+    /// Writes rows that are in the table already.
+    async fn copy(&self, rows: Vec<BatchStream>) -> Result<Vec<Add>, SparkError> {
+        let rules = Rules::none(&self.target.schema);
+        let target = self.plan.target(self.transaction.files(), rules, &self.write.options)?;
+        Ok(write_files(rows, Arc::new(target)).await?.adds)
+    }
+
+    /// Removes the rows for which a condition is true.
+    async fn rows_where(&mut self, condition: &Expr) -> Result<FileChanges, SparkError> {
+        let predicate = Predicate::Condition { alias: None, condition: condition.clone() };
+        self.transaction.record_read(predicate, ReadFiles::Removed);
+        let files = replace::files_with(self.session, &self.table, None, condition).await?;
+        if files.is_empty() {
+            return Ok(FileChanges::default());
+        }
+
+        let added = self.copy(replace::rest(self.session, &self.table, None, &files, condition).await?).await?;
+        if !added.is_empty() && features::is_on(&self.plan.after.configuration(), "delta.enableChangeDataFeed") {
+            return Err(SparkError::unsupported(
+                "replaceWhere on a part of a file of a table with delta.enableChangeDataFeed",
+            ));
+        }
+        Ok(FileChanges { added, ..removals(&files) })
+    }
+
+    /// Removes the table's files in partitions that were written.
+    fn same_partitions(&mut self, written: &Written) -> Result<FileChanges, SparkError> {
+        let zone = Zone::of_session(&self.session.conf().time_zone_name())?;
+        let key =
+            |path: &str, values: &_| partition_key(path, values, &self.plan.schema, &self.plan.partition_by, zone);
+        let partitions: HashSet<_> = written.adds.iter().map(|add| key(&add.path, &add.partition_values)).collect();
+        let mut files = replace::all_files(&self.table)?;
+        files.retain(|file| partitions.contains(&key(&file.path(), &file.partition_values_map())));
+        self.transaction.record_read(Predicate::Partitions(partitions), ReadFiles::None);
+        Ok(removals(&files))
+    }
+
+    fn operation(&self, written: &Written) -> Operation {
+        let write = self.write;
+        // Spark writes its metrics as text.
+        let metrics = vec![
+            ("numFiles", written.adds.len().to_string()),
+            ("numOutputRows", written.rows.to_string()),
+            ("numOutputBytes", written.bytes().to_string()),
+        ];
+        let (name, parameters) = match &write.streaming {
+            Some((query_id, epoch_id)) => (
+                "STREAMING UPDATE",
+                vec![
+                    ("outputMode", "Append".to_owned()),
+                    ("queryId", query_id.clone()),
+                    ("epochId", epoch_id.to_string()),
+                ],
+            ),
+            None => {
+                let mode = match write.mode {
+                    SaveMode::Append => "Append",
+                    SaveMode::Overwrite => "Overwrite",
+                    SaveMode::ErrorIfExists => "ErrorIfExists",
+                    SaveMode::Ignore => "Ignore",
+                };
+                let mut parameters =
+                    vec![("mode", mode.to_owned()), ("partitionBy", json!(write.partition_by).to_string())];
+                parameters.extend(write.replaced.iter().map(|replaced| ("predicate", replaced.sql.clone())));
+                (write.table.operation.unwrap_or("WRITE"), parameters)
+            }
+        };
+        Operation {
+            name,
+            parameters,
+            metrics,
+            is_definition: write.table.operation.is_some() || write.table.replaces,
+            must_create: matches!(write.mode, SaveMode::ErrorIfExists | SaveMode::Ignore),
+            user_metadata: write.user_metadata.clone(),
+        }
+    }
+}

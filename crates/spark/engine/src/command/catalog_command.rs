@@ -1,0 +1,299 @@
+//! `spark.catalog`, and the statements that list what the catalog has.
+
+use andiron_plan::spec::{
+    CatalogOperation as Op, CreateTable, DataType, Expr, Literal, LocalRelation, NameParts, Relation, RelationNode,
+    SaveMode, StructField, StructType,
+};
+use andiron_plan::sql::name_parts;
+use andiron_plan::types::{schema_from_text, simple_string};
+use andiron_store::Location;
+
+use crate::catalog::{DEFAULT_DATABASE, GLOBAL_DATABASE};
+use crate::command::table_command::{self, matches, read, text};
+use crate::metastore::tables::{self, CATALOG};
+use crate::metastore::{databases, views};
+use crate::{ResolverSession, SparkError, bindings};
+
+type Rows = Result<Relation, SparkError>;
+
+const TABLE: &str =
+    "name string, catalog string, namespace array<string>, description string, tableType string, isTemporary boolean";
+const DATABASE: &str = "name string, catalog string, description string, locationUri string";
+const COLUMN: &str = "name string, description string, dataType string, nullable boolean, isPartition boolean, isBucket boolean, isCluster boolean";
+
+/// Rows of constants, with their schema in DDL.
+pub(crate) fn rows(schema: &str, rows: impl IntoIterator<Item = Vec<Expr>>) -> Rows {
+    let DataType::Struct(schema) = schema_from_text(schema)? else {
+        return Err(SparkError::internal("a result's schema"));
+    };
+    let rows: Vec<_> = rows.into_iter().collect();
+    if rows.is_empty() {
+        return Ok(RelationNode::LocalRelation(LocalRelation { data: None, schema: Some(schema) }).into());
+    }
+    let columns = schema.fields.into_iter().map(|field| field.name).collect();
+    Ok(RelationNode::ToDf { input: Box::new(RelationNode::Values { rows }.into()), columns }.into())
+}
+
+fn boolean(value: bool) -> Expr {
+    Expr::Literal(Literal::Boolean(value))
+}
+
+fn optional(value: Option<&str>) -> Expr {
+    value.map_or(Expr::Literal(Literal::Null(DataType::String)), text)
+}
+
+fn comment(field: &StructField) -> Expr {
+    optional(field.metadata.get("comment").and_then(|comment| comment.as_str()))
+}
+
+fn flag(value: bool) -> Rows {
+    rows("value boolean", [vec![boolean(value)]])
+}
+
+fn matching(mut names: Vec<String>, pattern: Option<&str>) -> Vec<String> {
+    names.retain(|name| pattern.is_none_or(|pattern| matches(pattern, name)));
+    names.sort();
+    names
+}
+
+/// An operation's result.
+pub(crate) async fn run(session: &ResolverSession, operation: &Op) -> Rows {
+    let catalog = session.catalog();
+    let within =
+        |database: &Option<String>, name: &NameParts| database.iter().chain(name).cloned().collect::<NameParts>();
+    match operation {
+        Op::CurrentDatabase => rows("current_database string", [vec![text(catalog.database())]]),
+        Op::CurrentCatalog => rows("current_catalog string", [vec![text(CATALOG)]]),
+        Op::ListCatalogs { pattern } => {
+            let names = matching(vec![CATALOG.to_owned()], pattern.as_deref());
+            rows("name string, description string", names.iter().map(|name| vec![text(name), optional(None)]))
+        }
+        Op::ListDatabases { pattern } => rows(
+            DATABASE,
+            matching(databases::names(session), pattern.as_deref()).iter().map(|name| database_row(session, name)),
+        ),
+        Op::GetDatabase { database } => {
+            rows(DATABASE, [database_row(session, &databases::get(session, &name_parts(database)?)?)])
+        }
+        Op::DatabaseExists { database } => flag(databases::get(session, &name_parts(database)?).is_ok()),
+        Op::ListTables { database, pattern } | Op::ListViews { database, pattern } => {
+            let (database, mut found) = (database.as_deref().map(name_parts).transpose()?, Vec::new());
+            for name in
+                listed(session, database.as_ref(), pattern.as_deref(), matches!(operation, Op::ListViews { .. }))?
+            {
+                found.push(table_row(session, &name).await?);
+            }
+            rows(TABLE, found)
+        }
+        Op::GetTable { table, database } => rows(TABLE, [table_row(session, &within(database, table)).await?]),
+        Op::TableExists { table, .. } if table_command::as_path(session, table).is_some() => {
+            flag(session.resolve(&read(table)).await.is_ok())
+        }
+        Op::TableExists { table, database } => flag(entry(session, &within(database, table)).is_ok()),
+        Op::ListColumns { table, database } => columns(session, &within(database, table)).await,
+        Op::TableProperties { table } => {
+            let properties = described(session, table).await?.into_iter().flat_map(|entry| entry.properties);
+            rows("key string, value string", properties.map(|(key, value)| vec![text(key), text(value)]))
+        }
+        Op::FunctionExists { function, database } => {
+            flag(crate::resolve::function_exists(session, &within(database, function).join("."))?)
+        }
+        Op::DropTempView { view } => flag(catalog.drop_view(view)),
+        Op::DropGlobalTempView { view } => {
+            flag(views::drop_temporary(session, &[GLOBAL_DATABASE.to_owned(), view.clone()]))
+        }
+        Op::IsCached { table } => {
+            entry(session, table)?;
+            flag(catalog.cached.read().contains(&tables::parts(session, table)?))
+        }
+        Op::CreateTable { table, path, source, description, schema, options } => {
+            let provider = source.clone().unwrap_or_else(|| session.conf().default_format());
+            let has_log = session.connectors().table_format(&provider).is_some();
+            let create = CreateTable {
+                name: table.clone(),
+                schema: schema.clone().map(|own| {
+                    StructType::new(
+                        own.fields
+                            .into_iter()
+                            .map(|field| StructField { nullable: field.nullable || !has_log, ..field }),
+                    )
+                }),
+                provider: Some(provider),
+                location: path.clone(),
+                options: options.clone(),
+                properties: Vec::new(),
+                partitioning: Vec::new(),
+                comment: description.clone(),
+                query: None,
+                // The client sends the operation again whenever its DataFrame is used.
+                mode: SaveMode::Ignore,
+            };
+            table_command::create_table(session, &create).await?;
+            Ok(read(table))
+        }
+        other => change(session, other).await.map(|()| RelationNode::OneRow.into()),
+    }
+}
+
+/// The operations without a result.
+async fn change(session: &ResolverSession, operation: &Op) -> Result<(), SparkError> {
+    let cached = &session.catalog().cached;
+    match operation {
+        Op::SetCurrentDatabase { database } => databases::set_current(session, &name_parts(database)?)?,
+        Op::CacheTable { table } | Op::UncacheTable { table } => {
+            entry(session, table)?;
+            let name = tables::parts(session, table)?;
+            if let Op::CacheTable { .. } = operation {
+                cached.write().insert(name)
+            } else {
+                cached.write().remove(&name)
+            };
+        }
+        Op::ClearCache => cached.write().clear(),
+        // Only the view of a DataFrame keeps a list of files.
+        Op::RefreshTable { table } | Op::RecoverPartitions { table } => match views::temporary(session, table) {
+            Some(view) => bindings::refresh(&view.rows)?,
+            None => drop(entry(session, table)?),
+        },
+        Op::RefreshByPath { .. } | Op::SetCurrentCatalog { .. } => {}
+        Op::Statement(statement) => drop(crate::command::boxed_statement(session, statement).await?),
+        other => return Err(SparkError::unsupported(format!("the catalog operation {other:?}"))),
+    }
+    Ok(())
+}
+
+fn is_temporary(session: &ResolverSession, name: &[String]) -> bool {
+    views::temporary(session, name).is_some()
+}
+
+/// The table of a name, or nothing for a view.
+pub(crate) fn entry(session: &ResolverSession, name: &[String]) -> Result<Option<tables::TableEntry>, SparkError> {
+    if is_temporary(session, name) || views::is_stored(session, name) {
+        return Ok(None);
+    }
+    table_command::get(session, name).map(Some)
+}
+
+/// As [`entry`], with the metadata in the table's transaction log.
+async fn described(session: &ResolverSession, name: &[String]) -> Result<Option<tables::TableEntry>, SparkError> {
+    let mut found = entry(session, name)?;
+    if let Some(table) = &mut found {
+        let details = table_command::details(session, table).await?;
+        (table.partition_by, table.comment, table.properties) =
+            (details.partition_by, details.comment, details.properties);
+    }
+    Ok(found)
+}
+
+/// The tables and views of a database, and then the temporary views.
+fn listed(
+    session: &ResolverSession,
+    database: Option<&NameParts>,
+    pattern: Option<&str>,
+    only_views: bool,
+) -> Result<Vec<NameParts>, SparkError> {
+    let database = match database {
+        Some(name) if name.join(".").eq_ignore_ascii_case(GLOBAL_DATABASE) => GLOBAL_DATABASE.to_owned(),
+        Some(name) => databases::get(session, name)?,
+        None => session.catalog().database(),
+    };
+    let mut names = views::stored_names(session, &database);
+    if database == GLOBAL_DATABASE {
+        names.extend(session.shared().global_views.read().keys().cloned());
+    } else if !only_views {
+        names.extend(tables::names(session, &database));
+    }
+    let temporary = matching(session.catalog().view_names(), pattern).into_iter().map(|name| vec![name]);
+    Ok(matching(names, pattern).into_iter().map(|name| vec![database.clone(), name]).chain(temporary).collect())
+}
+
+fn database_row(session: &ResolverSession, name: &str) -> Vec<Expr> {
+    let location = Location::from(databases::folder(session, name)).absolute().to_string();
+    vec![
+        text(name),
+        text(CATALOG),
+        text(if name == DEFAULT_DATABASE { "default database" } else { "" }),
+        text(location.trim_end_matches('/')),
+    ]
+}
+
+async fn table_row(session: &ResolverSession, name: &[String]) -> Result<Vec<Expr>, SparkError> {
+    // A table whose log cannot be read is still listed.
+    let table = described(session, name).await.or_else(|_| entry(session, name))?;
+    let (is_temporary, (database, own)) = (is_temporary(session, name), tables::parts(session, name)?);
+    let kind = match &table {
+        Some(table) if table.external => "EXTERNAL",
+        Some(_) => "MANAGED",
+        None if is_temporary => "TEMPORARY",
+        None => "VIEW",
+    };
+    let elements = if is_temporary && name.len() == 1 { Vec::new() } else { vec![Literal::String(database)] };
+    let namespace = Expr::Literal(Literal::Array { element_type: DataType::String, elements });
+    let description = optional(table.and_then(|table| table.comment).as_deref());
+    Ok(vec![
+        text(own),
+        optional((!is_temporary).then_some(CATALOG)),
+        namespace,
+        description,
+        text(kind),
+        boolean(is_temporary),
+    ])
+}
+
+async fn columns(session: &ResolverSession, name: &NameParts) -> Rows {
+    let (schema, partitions) = match described(session, name).await? {
+        Some(table) => (table_command::columns(session, &table).await?, table.partition_by),
+        None => (session.analyze_schema(&read(name)).await?, Vec::new()),
+    };
+    let row = |field: &StructField| {
+        let flags = [field.nullable, partitions.iter().any(|own| own.eq_ignore_ascii_case(&field.name)), false, false];
+        [text(&field.name), comment(field), text(simple_string(&field.data_type))]
+            .into_iter()
+            .chain(flags.map(boolean))
+            .collect()
+    };
+    rows(COLUMN, schema.fields.iter().map(row))
+}
+
+/// SHOW TABLES and SHOW VIEWS.
+pub(crate) fn show_tables(
+    session: &ResolverSession,
+    database: Option<&NameParts>,
+    pattern: Option<&str>,
+    only_views: bool,
+) -> Rows {
+    let row = |name: NameParts| {
+        let (namespace, own) = name.split_at(name.len() - 1);
+        vec![text(namespace.concat()), text(own.concat()), boolean(is_temporary(session, &name))]
+    };
+    let schema =
+        format!("namespace string, {}Name string, isTemporary boolean", if only_views { "view" } else { "table" });
+    rows(&schema, listed(session, database, pattern, only_views)?.into_iter().map(row))
+}
+
+pub(crate) fn show_databases(session: &ResolverSession, pattern: Option<&str>) -> Rows {
+    rows("namespace string", matching(databases::names(session), pattern).into_iter().map(|name| vec![text(name)]))
+}
+
+pub(crate) async fn show_columns(session: &ResolverSession, table: &NameParts) -> Rows {
+    let schema = session.analyze_schema(&read(table)).await?;
+    rows("col_name string", schema.fields.into_iter().map(|field| vec![text(field.name)]))
+}
+
+pub(crate) async fn describe_query(session: &ResolverSession, query: &Relation) -> Rows {
+    let schema = session.analyze_schema(query).await?;
+    let row = |field: &StructField| vec![text(&field.name), text(simple_string(&field.data_type)), comment(field)];
+    rows("col_name string, data_type string, comment string", schema.fields.iter().map(row))
+}
+
+/// What SET shows: one setting, or all that were set.
+pub(crate) fn settings(session: &ResolverSession, key: Option<&str>) -> Rows {
+    let conf = session.conf();
+    let value = |key: &str| match key {
+        "spark.sql.ansi.enabled" => conf.ansi().to_string(),
+        "spark.sql.session.timeZone" => conf.time_zone_name(),
+        _ => conf.get(key).unwrap_or_else(|| "<undefined>".to_owned()),
+    };
+    let keys = key.map_or_else(|| conf.all().into_keys().collect(), |key| vec![key.to_owned()]);
+    rows("key string, value string", keys.iter().map(|key| vec![text(key), text(value(key))]))
+}

@@ -1,0 +1,574 @@
+//! Statements about tables: CREATE, INSERT, DROP, DESCRIBE and SHOW, and writes that name a table.
+
+use andiron_plan::spec::{
+    CastMode, CreateTable, DataType, Expr, Literal, LocalRelation, NameParts, Relation, RelationNode, SaveMode,
+    StructField, StructType, Write,
+};
+use andiron_plan::types::{schema_from_json, simple_string, to_json};
+use andiron_store::{Location, durable};
+
+use crate::connector::{
+    Capability, Connector, Replaced, SinkWrite, TableDetails, TableFormat, TableWrite, TargetTable,
+};
+use crate::metastore::tables::{self, TableEntry};
+use crate::metastore::views;
+use crate::{CommandOutcome, Options, ResolverSession, SparkError, bindings};
+
+/// A format and a path where a table's name is expected: ``delta.`/path` ``.
+pub(crate) fn as_path(session: &ResolverSession, name: &[String]) -> Option<(String, String)> {
+    match name {
+        [format, path] if path.contains('/') && session.connectors().get(format, Capability::Write).is_ok() => {
+            Some((format.clone(), path.clone()))
+        }
+        _ => None,
+    }
+}
+
+/// The table of a name or path.
+pub(crate) fn find(session: &ResolverSession, name: &[String]) -> Result<Option<TableEntry>, SparkError> {
+    match as_path(session, name) {
+        Some((provider, location)) => Ok(Some(TableEntry::new(provider, location, true))),
+        None => tables::find(session, name),
+    }
+}
+
+pub(crate) fn get(session: &ResolverSession, name: &[String]) -> Result<TableEntry, SparkError> {
+    find(session, name)?.ok_or_else(|| tables::not_found(session, name))
+}
+
+/// The table that an operation writes to. A temporary view hides a table of its name, and stands for a table only if it
+/// is that table as a whole.
+pub(crate) async fn target(
+    session: &ResolverSession,
+    name: &NameParts,
+    operation: &str,
+) -> Result<TableEntry, SparkError> {
+    let table = match views::temporary(session, name) {
+        Some(view) if operation == "INSERT" && view.definition.is_some() => None,
+        Some(_) => bindings::sole_table(&crate::resolve::stored(session, &read(name)).await?),
+        None if views::is_stored(session, name) => None,
+        None => Some(get(session, name)?),
+    };
+    table.ok_or_else(|| views::not_a_table(name, operation))
+}
+
+/// The table of a DELETE, UPDATE or MERGE, with its format. Tables of plain files are refused.
+pub(crate) async fn changed(
+    session: &ResolverSession,
+    name: &NameParts,
+    alias: Option<&str>,
+    operation: &str,
+) -> Result<(&'static dyn TableFormat, TargetTable), SparkError> {
+    let entry = target(session, name, operation).await?;
+    let Some(format) = entry.format(session) else {
+        return Err(SparkError::unsupported(format!("changing rows of a {} table", entry.provider)));
+    };
+    let alias = alias.or(name.last().map(String::as_str)).unwrap_or_default().to_owned();
+    Ok((format, TargetTable { path: entry.location, alias }))
+}
+
+pub(crate) fn read(name: &NameParts) -> Relation {
+    Relation::new(RelationNode::ReadTable { name: name.clone(), options: Vec::new(), is_streaming: false })
+}
+
+/// The schema with its partition columns last, where tables of files have them.
+fn partitions_last(schema: &StructType, partition_by: &[String]) -> StructType {
+    let is_partition = |field: &&StructField| partition_by.iter().any(|name| name.eq_ignore_ascii_case(&field.name));
+    let own = schema.fields.iter().filter(|field| !is_partition(field));
+    StructType::new(own.chain(schema.fields.iter().filter(is_partition)).cloned())
+}
+
+pub(crate) async fn create_table(
+    session: &ResolverSession,
+    create: &CreateTable,
+) -> Result<CommandOutcome, SparkError> {
+    if views::is_stored(session, &create.name) {
+        return if create.mode == SaveMode::Ignore {
+            Ok(CommandOutcome::Done)
+        } else {
+            Err(tables::exists(&create.name))
+        };
+    }
+    let path = as_path(session, &create.name);
+    let provider = create.provider.clone().or_else(|| path.as_ref().map(|(format, _)| format.clone()));
+    let provider = provider.unwrap_or_else(|| session.shared().default_provider.to_owned()).to_lowercase();
+    let sink = session.connectors().get(&provider, Capability::Write)?;
+    let known = if path.is_some() { None } else { tables::find(session, &create.name)? };
+    if path.is_none() && known.is_none() {
+        tables::check_database(session, &create.name)?;
+    }
+    match (&known, create.mode) {
+        (Some(_), SaveMode::Ignore) => return Ok(CommandOutcome::Done),
+        (Some(_), SaveMode::ErrorIfExists) => return Err(tables::exists(&create.name)),
+        (_, SaveMode::Overwrite) if sink.table_format().is_none() => {
+            return Err(SparkError::unsupported(format!("CREATE OR REPLACE TABLE USING {provider}")));
+        }
+        _ => {}
+    }
+    let location = create.location.clone().or_else(|| path.as_ref().map(|(_, path)| path.clone()));
+    let mut entry = TableEntry {
+        provider: provider.clone(),
+        external: location.is_some(),
+        location: match location {
+            Some(location) => location,
+            None => known
+                .as_ref()
+                .map_or_else(|| tables::managed_path(session, &create.name), |t| Ok(t.location.clone()))?,
+        },
+        options: create.options.clone(),
+        partition_by: create.partitioning.clone(),
+        comment: create.comment.clone(),
+        properties: create.properties.clone(),
+        schema: None,
+    };
+    let mut options = Options::new(create.options.iter().cloned());
+    options.set("path", &entry.location);
+    let request = SinkWrite {
+        options,
+        mode: create.mode,
+        partition_by: create.partitioning.clone(),
+        table: TableWrite {
+            replaces: create.mode == SaveMode::Overwrite,
+            comment: create.comment.clone(),
+            properties: create.properties.clone(),
+            ..TableWrite::default()
+        },
+    };
+    if let Some(format) = sink.table_format() {
+        format.create(session, create, request, path.is_none()).await?;
+        entry = TableEntry::new(provider, entry.location, entry.external);
+    } else {
+        entry.schema = Some(create_files(session, create, &entry, &request, sink).await?);
+    }
+    if path.is_none() {
+        tables::remember(session, &create.name, &entry)?;
+    }
+    Ok(CommandOutcome::Done)
+}
+
+fn empty(schema: &StructType) -> Relation {
+    RelationNode::LocalRelation(LocalRelation { data: None, schema: Some(schema.clone()) }).into()
+}
+
+/// Makes a table of files; its columns as JSON.
+async fn create_files(
+    session: &ResolverSession,
+    create: &CreateTable,
+    entry: &TableEntry,
+    request: &SinkWrite,
+    sink: &dyn Connector,
+) -> Result<String, SparkError> {
+    let text = |schema: &StructType| to_json(&DataType::Struct(partitions_last(schema, &create.partitioning)));
+    if let Some(query) = &create.query {
+        let rows = session.resolve(query).await?;
+        sink.write(session, &rows, request).await?;
+        return Ok(text(&rows.schema()?));
+    }
+    let schema = match &create.schema {
+        Some(schema) => schema.clone(),
+        None => {
+            let read = andiron_plan::spec::ReadSource {
+                format: Some(entry.provider.clone()),
+                schema: None,
+                options: entry.options.clone(),
+                paths: vec![entry.location.clone()],
+                predicates: Vec::new(),
+                source_name: None,
+                is_streaming: false,
+            };
+            session.analyze_schema(&RelationNode::ReadSource(read).into()).await?
+        }
+    };
+    for name in &create.partitioning {
+        if !schema.fields.iter().any(|field| field.name.eq_ignore_ascii_case(name)) {
+            return Err(SparkError::unresolved_column(
+                name,
+                &schema.fields.iter().map(|field| field.name.clone()).collect::<Vec<_>>(),
+            ));
+        }
+    }
+    if schema.fields.iter().any(|field| !field.nullable) {
+        return Err(SparkError::unsupported(format!("NOT NULL in a table of the format {}", entry.provider)));
+    }
+    durable::create_directory(Location::parse_catalog(&entry.location).path())?;
+    Ok(text(&schema))
+}
+
+/// `saveAsTable`.
+pub(crate) async fn save_as_table(
+    session: &ResolverSession,
+    write: &Write,
+    name: &NameParts,
+    properties: &[(String, String)],
+    replaces: bool,
+) -> Result<CommandOutcome, SparkError> {
+    if views::is_stored(session, name) {
+        return Err(tables::exists(name));
+    }
+    let known = find(session, name)?;
+    if known.is_none() {
+        tables::check_database(session, name)?;
+    }
+    let asked = write.source.clone().filter(|format| !format.is_empty()).map(|format| format.to_lowercase());
+    if let Some(known) = known.as_ref().filter(|_| as_path(session, name).is_none()) {
+        match write.mode {
+            SaveMode::Ignore => return Ok(CommandOutcome::Done),
+            SaveMode::ErrorIfExists => return Err(tables::exists(name)),
+            SaveMode::Append if asked.as_ref().is_some_and(|asked| !asked.eq_ignore_ascii_case(&known.provider)) => {
+                return Err(SparkError::plain(
+                    crate::Exception::Analysis,
+                    format!(
+                        "The format of the existing table {} is `{}`. It doesn't match the specified format `{}`.",
+                        name.join("."),
+                        known.provider,
+                        asked.unwrap_or_default()
+                    ),
+                ));
+            }
+            SaveMode::Append => return insert(session, write, known, Place::ByName).await,
+            SaveMode::Overwrite => {}
+        }
+    }
+    let default = || {
+        session.conf().get("spark.sql.sources.default").unwrap_or_else(|| session.shared().default_provider.to_owned())
+    };
+    let provider = asked.or_else(|| known.as_ref().map(|known| known.provider.clone())).unwrap_or_else(default);
+    let mut options = Options::new(write.options.iter().cloned());
+    let external = options.get("path").map(str::to_owned);
+    let location = match (&external, &known) {
+        (Some(path), _) => path.clone(),
+        (None, Some(known)) => known.location.clone(),
+        (None, None) => tables::managed_path(session, name)?,
+    };
+    options.set("path", &location);
+    let rows = session.resolve(&write.input).await?;
+    crate::resolved::refuse_streaming(&rows)?;
+    let request = SinkWrite {
+        options,
+        mode: write.mode,
+        partition_by: write.partitioning_columns.clone(),
+        table: TableWrite { by_name: true, replaces, properties: properties.to_vec(), ..TableWrite::default() },
+    };
+    session.connectors().get(&provider, Capability::Write)?.write(session, &rows, &request).await?;
+    if as_path(session, name).is_some() {
+        return Ok(CommandOutcome::Done);
+    }
+    let is_external = external.is_some() || known.as_ref().is_some_and(|known| known.external);
+    let mut entry = TableEntry::new(provider, location, is_external);
+    if entry.format(session).is_none() {
+        let schema = partitions_last(&rows.schema()?, &write.partitioning_columns);
+        entry.schema = Some(to_json(&DataType::Struct(schema)));
+        entry.partition_by = write.partitioning_columns.clone();
+        entry.options = write.options.iter().filter(|(key, _)| !key.eq_ignore_ascii_case("path")).cloned().collect();
+    }
+    tables::remember(session, name, &entry)?;
+    Ok(CommandOutcome::Done)
+}
+
+/// Which value of a row belongs to which column of the table.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Place {
+    /// The one of the same name.
+    ByName,
+    /// The one at the same place.
+    ByPosition,
+}
+
+/// Adds rows to a table, or puts them in the place of others.
+pub(crate) async fn insert(
+    session: &ResolverSession,
+    write: &Write,
+    entry: &TableEntry,
+    place: Place,
+) -> Result<CommandOutcome, SparkError> {
+    insert_where(session, write, entry, place, None).await
+}
+
+pub(crate) async fn insert_where(
+    session: &ResolverSession,
+    write: &Write,
+    entry: &TableEntry,
+    place: Place,
+    replaced: Option<Replaced>,
+) -> Result<CommandOutcome, SparkError> {
+    let mut rows = session.resolve(&write.input).await?;
+    if place == Place::ByPosition {
+        let own = columns(session, entry).await?;
+        let names: Vec<String> = own.fields.iter().map(|field| field.name.clone()).collect();
+        rows = match entry.format(session) {
+            Some(format) => format.inserted_rows(session, rows, &own, &names)?,
+            None => renamed(rows, &names, &entry.location)?,
+        };
+    }
+    write_rows(session, write, entry, rows, replaced).await
+}
+
+/// The rows with one of the names for each column.
+fn renamed(mut rows: crate::Resolved, names: &[String], table: &str) -> Result<crate::Resolved, SparkError> {
+    if names.len() != rows.columns.len() {
+        return Err(arity(table, names.len(), rows.columns.len()));
+    }
+    for (column, name) in rows.columns.iter_mut().zip(names) {
+        column.name.clone_from(name);
+        column.qualifiers.clear();
+    }
+    Ok(rows)
+}
+
+/// Writes rows whose columns have the table's names.
+async fn write_rows(
+    session: &ResolverSession,
+    write: &Write,
+    entry: &TableEntry,
+    mut rows: crate::Resolved,
+    replaced: Option<Replaced>,
+) -> Result<CommandOutcome, SparkError> {
+    let mut options = Options::new(entry.options.iter().chain(&write.options).cloned());
+    options.set("path", &entry.location);
+    crate::resolved::refuse_streaming(&rows)?;
+    let has_log = entry.format(session).is_some();
+    if !has_log {
+        if replaced.is_some() {
+            return Err(SparkError::unsupported(format!("INSERT OVERWRITE PARTITION of a {} table", entry.provider)));
+        }
+        rows = as_stored(session, rows, &columns(session, entry).await?).await?;
+    }
+    let mode = if write.mode == SaveMode::Overwrite { SaveMode::Overwrite } else { SaveMode::Append };
+    let partition_by = if has_log { write.partitioning_columns.clone() } else { entry.partition_by.clone() };
+    let table = TableWrite { by_name: true, replaced, ..TableWrite::default() };
+    let request = SinkWrite { options, mode, partition_by, table };
+    session.connectors().get(&entry.provider, Capability::Write)?.write(session, &rows, &request).await?;
+    Ok(CommandOutcome::Done)
+}
+
+fn arity(table: &str, own: usize, given: usize) -> SparkError {
+    let which = if given > own { "TOO_MANY_DATA_COLUMNS" } else { "NOT_ENOUGH_DATA_COLUMNS" };
+    SparkError::analysis(
+        &format!("INSERT_COLUMN_ARITY_MISMATCH.{which}"),
+        "21S01",
+        format!("Cannot write to {table}: the table has {own} columns and the data {given}."),
+    )
+}
+
+/// The rows in the columns and types that a table of files has.
+async fn as_stored(
+    session: &ResolverSession,
+    rows: crate::Resolved,
+    schema: &StructType,
+) -> Result<crate::Resolved, SparkError> {
+    let given: Vec<String> = rows.columns.iter().map(|column| column.name.to_lowercase()).collect();
+    if let Some(extra) = given.iter().find(|name| !schema.fields.iter().any(|f| f.name.eq_ignore_ascii_case(name))) {
+        let names: Vec<_> = schema.fields.iter().map(|field| field.name.clone()).collect();
+        return Err(SparkError::unresolved_column(extra, &names));
+    }
+    let expressions = schema.fields.iter().map(|field| {
+        let value = match given.contains(&field.name.to_lowercase()) {
+            true => Expr::attribute([field.name.clone()]),
+            false => Expr::Literal(Literal::Null(DataType::Null)),
+        };
+        let cast = Expr::Cast { expr: Box::new(value), data_type: field.data_type.clone(), mode: CastMode::Ansi };
+        cast.alias(&field.name)
+    });
+    let expressions = expressions.collect();
+    let make = |input| Relation::new(RelationNode::Project { input: Box::new(input), expressions });
+    session.resolved_over(rows, make).await
+}
+
+/// The columns of a table.
+pub(crate) async fn columns(session: &ResolverSession, entry: &TableEntry) -> Result<StructType, SparkError> {
+    if let Some(schema) = &entry.schema {
+        return Ok(schema_from_json(schema)?);
+    }
+    if let Some(format) = entry.format(session) {
+        let schema = format.schema(&entry.location).await?;
+        return schema.ok_or_else(|| SparkError::table_not_found(&entry.location));
+    }
+    let read = read(&vec![entry.provider.clone(), entry.location.clone()]);
+    session.analyze_schema(&read).await
+}
+
+/// The metadata of a table, from its transaction log or else from the catalog.
+pub(crate) async fn details(session: &ResolverSession, entry: &TableEntry) -> Result<TableDetails, SparkError> {
+    if let Some(format) = entry.format(session) {
+        return format.details(&entry.location).await;
+    }
+    let TableEntry { partition_by, comment, properties, .. } = entry.clone();
+    Ok(TableDetails { partition_by, comment, properties })
+}
+
+/// INSERT INTO and INSERT OVERWRITE.
+pub(crate) async fn insert_statement(
+    session: &ResolverSession,
+    table: &NameParts,
+    names: &[String],
+    partition: &[(String, Option<Expr>)],
+    query: &Relation,
+    overwrite: bool,
+) -> Result<CommandOutcome, SparkError> {
+    let entry = target(session, table, "INSERT").await?;
+    let own = columns(session, &entry).await?;
+    let typed = |name: &str, value: Expr| match own.fields.iter().find(|field| field.name.eq_ignore_ascii_case(name)) {
+        Some(field) => Expr::Cast { expr: Box::new(value), data_type: field.data_type.clone(), mode: CastMode::Ansi },
+        None => value,
+    };
+    let fixed: Vec<(&str, Expr)> =
+        partition.iter().filter_map(|(name, value)| Some((name.as_str(), typed(name, value.clone()?)))).collect();
+    let is_listed = !names.is_empty();
+    let is_fixed = |name: &str| fixed.iter().any(|(fixed, _)| fixed.eq_ignore_ascii_case(name));
+    let names: Vec<String> = match names {
+        [] => own.fields.iter().map(|field| field.name.clone()).filter(|name| !is_fixed(name)).collect(),
+        names => names.to_vec(),
+    };
+
+    let mut rows = session.resolve(query).await?;
+    let format = entry.format(session);
+    if is_listed || format.is_none() {
+        rows = renamed(rows, &names, &table.join("."))?;
+    }
+    if let Some(format) = format {
+        rows = format.inserted_rows(session, rows, &own, &names)?;
+    }
+    if !fixed.is_empty() {
+        let mut expressions = vec![Expr::Star { target: Vec::new(), plan_id: None, except: Vec::new() }];
+        expressions.extend(fixed.iter().map(|(name, value)| value.clone().alias(*name)));
+        let make = |input| Relation::new(RelationNode::Project { input: Box::new(input), expressions });
+        rows = session.resolved_over(rows, make).await?;
+    }
+
+    // In dynamic mode only the partitions that get rows are replaced, whatever PARTITION says.
+    let mode = session.conf().get("spark.sql.sources.partitionOverwriteMode");
+    let is_dynamic = format.is_some() && mode.is_some_and(|mode| mode.eq_ignore_ascii_case("dynamic"));
+    let replaced = (overwrite && !fixed.is_empty() && !is_dynamic).then(|| {
+        let equal = |(name, value): &(&str, Expr)| Expr::function("<=>", vec![Expr::attribute([*name]), value.clone()]);
+        let condition = fixed.iter().map(equal).reduce(|a, b| Expr::function("and", vec![a, b]));
+        let sql: Vec<&str> = fixed.iter().map(|(name, _)| *name).collect();
+        Replaced {
+            sql: format!("PARTITION ({})", sql.join(", ")),
+            condition: condition.unwrap_or_else(|| Expr::Literal(Literal::Boolean(true))),
+        }
+    });
+    let write = Write {
+        input: query.clone(),
+        source: None,
+        target: andiron_plan::spec::WriteTarget::InsertInto(table.clone()),
+        mode: if overwrite { SaveMode::Overwrite } else { SaveMode::Append },
+        sort_columns: Vec::new(),
+        partitioning_columns: Vec::new(),
+        bucket_by: None,
+        options: Vec::new(),
+        clustering_columns: Vec::new(),
+    };
+    write_rows(session, &write, &entry, rows, replaced).await
+}
+
+/// TRUNCATE TABLE.
+pub(crate) async fn truncate(session: &ResolverSession, name: &NameParts) -> Result<(), SparkError> {
+    let Some(entry) = crate::command::catalog_command::entry(session, name)? else {
+        return Err(views::not_a_table(name, "TRUNCATE TABLE"));
+    };
+    if entry.format(session).is_some() || entry.external {
+        let (format, table) = changed(session, name, None, "TRUNCATE TABLE").await?;
+        return format.delete(session, &table, None).await;
+    }
+    tokio::fs::remove_dir_all(&entry.location).await?;
+    durable::create_directory(entry.location.as_ref())
+}
+
+/// DROP TABLE.
+pub(crate) async fn drop_table(
+    session: &ResolverSession,
+    name: &NameParts,
+    if_exists: bool,
+) -> Result<CommandOutcome, SparkError> {
+    session.catalog().cached.write().remove(&tables::parts(session, name)?);
+    if views::drop_temporary(session, name) {
+        return Ok(CommandOutcome::Done);
+    }
+    if views::is_stored(session, name) {
+        return Err(views::wrong_command(name, ("DROP TABLE", "EXTERNAL or MANAGED"), ("DROP VIEW", "VIEW")));
+    }
+    match tables::find(session, name)? {
+        Some(entry) => {
+            if !entry.external && std::path::Path::new(&entry.location).is_dir() {
+                tokio::fs::remove_dir_all(&entry.location).await?;
+                durable::sync_name(entry.location.as_ref()).await?;
+            }
+            tables::forget(session, name)?;
+        }
+        None if if_exists => {}
+        None => return Err(tables::not_found(session, name)),
+    }
+    Ok(CommandOutcome::Done)
+}
+
+/// Rows of text as the result of a statement.
+pub(crate) fn text_rows(names: &[&str], rows: Vec<Vec<Expr>>) -> CommandOutcome {
+    let columns: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
+    if rows.is_empty() {
+        let fields = names.iter().map(|name| StructField::new(*name, DataType::String, true));
+        return CommandOutcome::Rows(Box::new(empty(&StructType::new(fields))));
+    }
+    let values = Relation::new(RelationNode::Values { rows });
+    CommandOutcome::Rows(Box::new(Relation::new(RelationNode::ToDf { input: Box::new(values), columns })))
+}
+
+pub(crate) fn text(value: impl Into<String>) -> Expr {
+    Expr::Literal(Literal::String(value.into()))
+}
+
+/// `*` for any characters and `|` for either, as Spark's SHOW has it.
+pub(crate) fn matches(pattern: &str, name: &str) -> bool {
+    pattern.split('|').any(|pattern| {
+        let pattern = regex::escape(pattern.trim()).replace("\\*", ".*");
+        regex::Regex::new(&format!("(?i)^(?:{pattern})$")).is_ok_and(|pattern| pattern.is_match(name))
+    })
+}
+
+/// DESCRIBE TABLE.
+pub(crate) async fn describe(
+    session: &ResolverSession,
+    name: &NameParts,
+    extended: bool,
+) -> Result<CommandOutcome, SparkError> {
+    let row = |a: &str, b: &str, c: Option<&str>| {
+        let comment = c.map_or(Expr::Literal(Literal::Null(DataType::Null)), text);
+        let comment = Expr::Cast { expr: Box::new(comment), data_type: DataType::String, mode: CastMode::Session };
+        vec![text(a), text(b), comment]
+    };
+    let of_field = |field: &StructField| {
+        let comment = field.metadata.get("comment").and_then(|comment| comment.as_str());
+        row(&field.name, &simple_string(&field.data_type), comment)
+    };
+    let entry = crate::command::catalog_command::entry(session, name)?;
+    let schema = match &entry {
+        Some(entry) => columns(session, entry).await?,
+        None => session.analyze_schema(&read(name)).await?,
+    };
+    let mut rows: Vec<_> = schema.fields.iter().map(of_field).collect();
+    let Some(entry) = entry else { return Ok(text_rows(&["col_name", "data_type", "comment"], rows)) };
+    let TableDetails { partition_by, comment, properties } = details(session, &entry).await?;
+    if !partition_by.is_empty() {
+        rows.push(row("# Partition Information", "", Some("")));
+        rows.push(row("# col_name", "data_type", Some("comment")));
+        let is_partition =
+            |field: &&StructField| partition_by.iter().any(|name| name.eq_ignore_ascii_case(&field.name));
+        rows.extend(schema.fields.iter().filter(is_partition).map(of_field));
+    }
+    if extended {
+        rows.push(row("", "", Some("")));
+        rows.push(row("# Detailed Table Information", "", Some("")));
+        let (database, table) = tables::parts(session, name)?;
+        rows.push(row("Name", &format!("{database}.{table}"), Some("")));
+        rows.push(row("Type", if entry.external { "EXTERNAL" } else { "MANAGED" }, Some("")));
+        if let Some(comment) = comment {
+            rows.push(row("Comment", &comment, Some("")));
+        }
+        rows.push(row("Location", &Location::parse_catalog(&entry.location).to_string(), Some("")));
+        rows.push(row("Provider", &entry.provider, Some("")));
+        if !properties.is_empty() {
+            let shown: Vec<String> = properties.iter().map(|(key, value)| format!("{key}={value}")).collect();
+            rows.push(row("Table Properties", &format!("[{}]", shown.join(",")), Some("")));
+        }
+    }
+    Ok(text_rows(&["col_name", "data_type", "comment"], rows))
+}

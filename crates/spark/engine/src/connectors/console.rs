@@ -1,0 +1,76 @@
+//! The connector `console`: each batch as a table on the server's standard output.
+
+use arrow::array::RecordBatch;
+use futures::StreamExt;
+
+use crate::connector::{Batch, Capability, Connector, ConnectorSession, MicroBatchSink, Pending, StreamWrite};
+use crate::limits::CONSOLE_BYTES_MAX;
+use crate::{Options, SparkError};
+
+#[derive(Debug)]
+pub(crate) struct Console;
+
+impl Connector for Console {
+    fn name(&self) -> &'static str {
+        "console"
+    }
+
+    fn capabilities(&self) -> &'static [Capability] {
+        &[Capability::StreamWrite, Capability::TemporaryCheckpoint]
+    }
+
+    fn micro_batch_sink<'a>(
+        &'a self,
+        _session: &'a dyn ConnectorSession,
+        request: StreamWrite<'a>,
+    ) -> Pending<'a, Box<dyn MicroBatchSink>> {
+        Box::pin(async move { Ok(Box::new(ConsoleSink::new(&request.options)?) as _) })
+    }
+}
+
+struct ConsoleSink {
+    rows: usize,
+    truncate: usize,
+}
+
+impl ConsoleSink {
+    fn new(options: &Options) -> Result<Self, SparkError> {
+        let rows = options.integer("numRows")?.unwrap_or(20).max(0) as usize;
+        // 20 characters a cell, unless the cells are to be whole.
+        let truncate = if options.bool("truncate")?.unwrap_or(true) { 20 } else { 0 };
+        Ok(Self { rows, truncate })
+    }
+}
+
+impl MicroBatchSink for ConsoleSink {
+    fn description(&self) -> String {
+        format!(
+            "org.apache.spark.sql.execution.streaming.ConsoleTable$@console[numRows={}, truncate={}]",
+            self.rows,
+            self.truncate > 0
+        )
+    }
+
+    fn add_batch<'a>(&'a mut self, batch: &'a Batch<'a>) -> Pending<'a, Option<i64>> {
+        Box::pin(async move {
+            let mut stream = batch.session.run(batch.rows).await?;
+            let (mut shown, mut total, mut bytes) = (Vec::<RecordBatch>::new(), 0usize, 0usize);
+            // One row more than is shown tells that there are more; the rest is counted and let go.
+            while let Some(batch) = stream.next().await {
+                let batch = batch?;
+                let had = total;
+                total += batch.num_rows();
+                if had <= self.rows && bytes < CONSOLE_BYTES_MAX {
+                    let part = batch.slice(0, batch.num_rows().min(self.rows + 1 - had));
+                    bytes += part.get_array_memory_size();
+                    shown.push(part);
+                }
+            }
+            let zone = batch.session.conf().time_zone_name();
+            let table = crate::show::show_batches(&shown, &batch.rows.columns, self.rows, self.truncate, &zone)?;
+            let line = "-------------------------------------------";
+            println!("{line}\nBatch: {}\n{line}\n{table}", batch.id);
+            Ok(Some(total as i64))
+        })
+    }
+}

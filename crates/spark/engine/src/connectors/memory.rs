@@ -1,0 +1,155 @@
+//! The connector `memory`: batches are kept and shown as a temporary view under the query's name.
+
+use std::sync::Arc;
+
+use andiron_plan::spec::WriteStreamStart;
+use arrow::array::{RecordBatch, RecordBatchOptions};
+use arrow::datatypes::{Schema, SchemaRef};
+use datafusion::catalog::{Session as DataFusionSession, TableProvider};
+use datafusion::datasource::TableType;
+use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
+use datafusion::logical_expr::Expr;
+use futures::StreamExt;
+use parking_lot::RwLock;
+
+use crate::connector::{Batch, Capability, Connector, ConnectorSession, MicroBatchSink, Pending, StreamWrite};
+use crate::limits::MEMORY_SINK_BYTES_MAX;
+use crate::physical::{MemoryTable, compact};
+use crate::table_scan::{Planned, table_scan};
+use crate::{Exception, Resolved, SparkError};
+
+#[derive(Debug)]
+pub(crate) struct Memory;
+
+impl Connector for Memory {
+    fn name(&self) -> &'static str {
+        "memory"
+    }
+
+    fn capabilities(&self) -> &'static [Capability] {
+        &[Capability::StreamWrite, Capability::TemporaryCheckpoint, Capability::Volatile]
+    }
+
+    fn micro_batch_sink<'a>(
+        &'a self,
+        session: &'a dyn ConnectorSession,
+        request: StreamWrite<'a>,
+    ) -> Pending<'a, Box<dyn MicroBatchSink>> {
+        Box::pin(async move { Ok(Box::new(MemorySink::new(session, request.start, request.rows)?) as _) })
+    }
+}
+
+/// The rows of a memory sink. A scan sees the batches that were complete when it began.
+#[derive(Debug)]
+struct SinkTable {
+    schema: SchemaRef,
+    batches: RwLock<Vec<(i64, Vec<RecordBatch>)>>,
+    /// The rows count towards what queries may hold, as long as the view is there.
+    reservation: MemoryReservation,
+}
+
+impl TableProvider for SinkTable {
+    fn schema(&self) -> SchemaRef {
+        Arc::clone(&self.schema)
+    }
+
+    fn table_type(&self) -> TableType {
+        TableType::Temporary
+    }
+
+    table_scan!(planned);
+}
+
+impl SinkTable {
+    fn planned<'a>(
+        &'a self,
+        _state: &'a dyn DataFusionSession,
+        projection: Option<&'a Vec<usize>>,
+        _filters: &'a [Expr],
+        _limit: Option<usize>,
+    ) -> Planned<'a> {
+        Box::pin(async move {
+            let batches: Vec<RecordBatch> = self.batches.read().iter().flat_map(|(_, b)| b.iter().cloned()).collect();
+            MemoryTable::new(Arc::clone(&self.schema), vec![batches]).plan(projection)
+        })
+    }
+}
+
+struct MemorySink {
+    kept: Arc<SinkTable>,
+    bytes: usize,
+}
+
+impl MemorySink {
+    fn new(session: &dyn ConnectorSession, start: &WriteStreamStart, rows: &Resolved) -> Result<Self, SparkError> {
+        if start.query_name.is_empty() {
+            return Err(SparkError::analysis(
+                "_LEGACY_ERROR_TEMP_1288",
+                "42601",
+                "queryName must be specified for memory sink",
+            ));
+        }
+        let names: Vec<String> = rows.columns.iter().map(|c| c.name.clone()).collect();
+        // Two columns may have one name, which a table must not: they are numbered until the view names them.
+        let fields = rows
+            .arrow_schema()
+            .fields()
+            .iter()
+            .enumerate()
+            .map(|(i, f)| f.as_ref().clone().with_name(format!("c{i}")))
+            .collect::<Vec<_>>();
+        let runtime = session.context().runtime_env();
+        let consumer = MemoryConsumer::new(format!("the memory sink {}", start.query_name));
+        let reservation = consumer.register(&runtime.memory_pool);
+        let kept =
+            Arc::new(SinkTable { schema: Arc::new(Schema::new(fields)), batches: RwLock::default(), reservation });
+        let view = session.table(Arc::clone(&kept) as Arc<dyn TableProvider>, &names)?;
+        session.replace_view(&start.query_name, view)?;
+        Ok(Self { kept, bytes: 0 })
+    }
+}
+
+impl MicroBatchSink for MemorySink {
+    fn description(&self) -> String {
+        "MemorySink".to_owned()
+    }
+
+    fn add_batch<'a>(&'a mut self, batch: &'a Batch<'a>) -> Pending<'a, Option<i64>> {
+        Box::pin(async move {
+            let mut stream = batch.session.run(batch.rows).await?;
+            let mut kept = Vec::new();
+            let mut rows = 0;
+            while let Some(batch) = stream.next().await {
+                let batch = batch?;
+                rows += batch.num_rows() as i64;
+                // Views would hold whole fetches for the few rows that a filter left.
+                let batch = conformed(&compact(&batch)?, &self.kept.schema)?;
+                let bytes = batch.get_array_memory_size();
+                self.bytes += bytes;
+                if self.bytes > MEMORY_SINK_BYTES_MAX {
+                    return Err(SparkError::plain(
+                        Exception::Spark,
+                        format!("the memory sink holds at most {MEMORY_SINK_BYTES_MAX} bytes; use it for tests only"),
+                    ));
+                }
+                if batch.num_rows() > 0 {
+                    self.kept.reservation.try_grow(bytes)?;
+                    kept.push(batch);
+                }
+            }
+            let mut batches = self.kept.batches.write();
+            if batches.last().is_none_or(|(id, _)| *id < batch.id) {
+                batches.push((batch.id, kept));
+            }
+            Ok(Some(rows))
+        })
+    }
+}
+
+/// A batch in exactly these types: a plan may promise `Utf8View` and yield `Utf8`.
+pub(crate) fn conformed(batch: &RecordBatch, schema: &SchemaRef) -> Result<RecordBatch, SparkError> {
+    let columns =
+        batch.columns().iter().zip(schema.fields()).map(|(column, field)| crate::types::conform(column, field));
+    let options = RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));
+    Ok(RecordBatch::try_new_with_options(Arc::clone(schema), columns.collect::<Result<_, _>>()?, &options)?)
+}

@@ -1,0 +1,47 @@
+//! Chooses and creates the sink of a streaming query.
+
+mod foreach_batch;
+mod kept;
+mod target;
+
+use std::sync::Arc;
+
+use andiron_plan::spec::WriteStreamStart;
+
+use crate::connector::{Capability, Connector, MicroBatchSink, StreamWrite};
+use crate::{Options, Resolved, Session, SparkError};
+
+/// Finds the connector that `writeStream` names.
+pub(crate) fn connector(session: &Session, start: &WriteStreamStart) -> Result<&'static dyn Connector, SparkError> {
+    if start.foreach_batch.is_some() {
+        return Ok(&foreach_batch::ForeachBatch);
+    }
+    if start.foreach_writer.is_some() {
+        return Err(SparkError::unsupported("writeStream.foreach"));
+    }
+
+    // A connector for batch writes only is found too, and refuses when its sink is created.
+    let (format, connectors) = (target::format(session, start)?, session.connectors());
+    connectors.get(&format, Capability::StreamWrite).or_else(|_| connectors.get(&format, Capability::Write))
+}
+
+/// Creates the sink of a query, and the table of `toTable` if it is missing.
+pub(crate) async fn create(
+    session: &Arc<Session>,
+    start: &WriteStreamStart,
+    connector: &dyn Connector,
+    rows: &Resolved,
+    query_id: &str,
+) -> Result<Box<dyn MicroBatchSink>, SparkError> {
+    if start.foreach_batch.is_some() {
+        return Ok(Box::new(foreach_batch::ForeachBatchSink::start(session, start, query_id).await?));
+    }
+
+    let options = Options::new(start.options.iter().cloned());
+    let partition_by = start.partitioning_columns.clone();
+    let mut request = StreamWrite { start, rows, query_id, options, path: None, partition_by };
+    if connector.has(Capability::Directory) {
+        target::resolve(session, &mut request).await?;
+    }
+    connector.micro_batch_sink(session.for_connectors(), request).await
+}

@@ -1,0 +1,71 @@
+//! The folder that a sink writes to: that of `start(path)`, or that of the table of `toTable(name)`.
+
+use andiron_plan::spec::{CreateTable, SaveMode, StreamTarget, WriteStreamStart};
+
+use crate::command::table_command;
+use crate::connector::StreamWrite;
+use crate::{Exception, Options, ResolverSession, SparkError};
+
+/// The sink's format in lower case. An existing table is written in its own format: its readers would not see other files.
+pub(super) fn format(session: &ResolverSession, start: &WriteStreamStart) -> Result<String, SparkError> {
+    let format = start.format.to_ascii_lowercase();
+    if let StreamTarget::Table(name) = &start.target
+        && let Some(table) = table_command::find(session, name)?
+    {
+        let provider = table.provider.to_ascii_lowercase();
+        if !format.is_empty() && format != provider {
+            let name = name.join(".");
+            let message = format!(
+                "The input source({format}) is different from the table {name}'s data source provider({provider})."
+            );
+            return Err(SparkError::plain(Exception::Analysis, message));
+        }
+        return Ok(provider);
+    }
+    Ok(if format.is_empty() { session.conf().default_format().to_ascii_lowercase() } else { format })
+}
+
+/// Sets the path of a write, and the options and partition columns of its table. Creates the table if it does not exist,
+/// so that it can be read as soon as the query has started.
+pub(super) async fn resolve(session: &ResolverSession, request: &mut StreamWrite<'_>) -> Result<(), SparkError> {
+    let location = request.options.get("path").map(str::to_owned);
+    let name = match &request.start.target {
+        StreamTarget::Table(name) => name,
+        StreamTarget::Path(path) if !path.is_empty() => {
+            request.path = Some(path.clone());
+            return Ok(());
+        }
+        StreamTarget::Path(_) | StreamTarget::None => {
+            request.path = location;
+            return Ok(());
+        }
+    };
+    if crate::metastore::views::is_stored(session, name) {
+        return Err(crate::metastore::views::not_a_table(name, "toTable"));
+    }
+
+    if table_command::find(session, name)?.is_none() {
+        let create = CreateTable {
+            name: name.clone(),
+            mode: SaveMode::Ignore,
+            provider: Some(format(session, request.start)?),
+            schema: Some(crate::types::nullable_schema(&request.rows.schema()?)),
+            partitioning: request.partition_by.clone(),
+            location,
+            options: Vec::new(),
+            properties: Vec::new(),
+            comment: None,
+            query: None,
+        };
+        table_command::create_table(session, &create).await?;
+    }
+
+    let table = table_command::get(session, name)?;
+    let stored = table.options.iter().map(|(key, value)| (key.as_str(), value.as_str()));
+    request.options = Options::new(stored.chain(request.options.iter()));
+    if table.format(session).is_none() {
+        request.partition_by = table.partition_by;
+    }
+    request.path = Some(table.location);
+    Ok(())
+}

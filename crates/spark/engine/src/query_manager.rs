@@ -1,0 +1,9 @@
+//! The streaming queries of a session as its client sees them: handles, status and listeners.
+
+mod handle;
+mod listeners;
+mod manager;
+
+pub use handle::{QueryFailure, StreamingQuery};
+pub use listeners::{EventStream, ListenerBus};
+pub use manager::QueryManager;

@@ -1,0 +1,103 @@
+//! Runs the plans of one session in this process.
+
+use std::sync::{Arc, OnceLock};
+
+use andiron_plan::spec::{CatalogOperation, Relation};
+use andiron_resolver::{PlanRunner, ResolverSession};
+use arrow::datatypes::SchemaRef;
+use datafusion::execution::context::SessionContext;
+use datafusion::physical_plan::{ExecutionPlan, execute_stream, execute_stream_partitioned};
+use futures::StreamExt;
+
+use super::Engine;
+use crate::command::catalog_command;
+use crate::connector::Pending;
+use crate::limits::WRITE_AHEAD_BYTES;
+use crate::physical::{ConcatenateExec, ahead};
+use crate::resolved::{BatchStream, Resolved, streaming_must_be_started};
+use crate::result_limit::with_result_limit;
+use crate::types;
+
+pub(super) struct LocalRunner {
+    engine: Arc<Engine>,
+    /// Created at its first use.
+    context: OnceLock<SessionContext>,
+}
+
+impl LocalRunner {
+    pub(super) fn new(engine: &Arc<Engine>) -> Arc<Self> {
+        Arc::new(Self { engine: Arc::clone(engine), context: OnceLock::new() })
+    }
+}
+
+impl PlanRunner for LocalRunner {
+    fn context(&self) -> &SessionContext {
+        self.context.get_or_init(|| crate::context::context(self.partitions(), self.engine.memory()))
+    }
+
+    fn partitions(&self) -> usize {
+        self.engine.options().partitions
+    }
+
+    fn physical_plan<'a>(&'a self, rows: &'a Resolved) -> Pending<'a, Arc<dyn ExecutionPlan>> {
+        Box::pin(async move {
+            if let Some(source) = rows.streaming_sources().first() {
+                return Err(streaming_must_be_started(&source.read.format));
+            }
+            let state = self.context().state();
+            let mut planning = std::pin::pin!(state.create_physical_plan(&rows.plan));
+            // The optimizer evaluates constant expressions.
+            let limit = self.engine.memory().bytes();
+            Ok(std::future::poll_fn(|cx| with_result_limit(limit, || planning.as_mut().poll(cx)).0).await?)
+        })
+    }
+
+    fn run<'a>(&'a self, rows: &'a Resolved) -> Pending<'a, BatchStream> {
+        Box::pin(async move {
+            let plan = self.physical_plan(rows).await?;
+            let plan: Arc<dyn ExecutionPlan> = if plan.properties().output_partitioning().partition_count() > 1 {
+                Arc::new(ConcatenateExec::new(plan, 1))
+            } else {
+                plan
+            };
+            let stream = execute_stream(plan, self.context().task_ctx())?;
+            Ok(renamed(stream, rows.arrow_schema()))
+        })
+    }
+
+    fn run_partitioned<'a>(&'a self, rows: &'a Resolved) -> Pending<'a, Vec<BatchStream>> {
+        Box::pin(async move {
+            let plan = self.physical_plan(rows).await?;
+            let schema = rows.arrow_schema();
+            let streams = execute_stream_partitioned(plan, self.context().task_ctx())?;
+            // On few partitions the next rows are computed while the last ones are written.
+            let is_alone = streams.len() < self.partitions();
+            let streams = streams.into_iter().map(|stream| {
+                let stream = match is_alone {
+                    true => ahead(stream.schema(), WRITE_AHEAD_BYTES, move || Ok(stream)),
+                    false => stream,
+                };
+                renamed(stream, Arc::clone(&schema))
+            });
+            Ok(streams.collect())
+        })
+    }
+
+    fn run_catalog_operation<'a>(
+        &'a self,
+        session: &'a ResolverSession,
+        operation: &'a CatalogOperation,
+    ) -> Pending<'a, Relation> {
+        Box::pin(catalog_command::run(session, operation))
+    }
+}
+
+/// Gives batches the names the user sees; the types are those of the batches.
+fn renamed(stream: datafusion::execution::SendableRecordBatchStream, schema: SchemaRef) -> BatchStream {
+    stream
+        .map(move |batch| {
+            let batch = batch?;
+            types::under_names(&batch, &schema)
+        })
+        .boxed()
+}

@@ -1,0 +1,106 @@
+//! Several writers on one table, and what other writers did to it.
+
+use std::sync::Arc;
+
+use andiron_plan::spec::SaveMode::{Append, Overwrite};
+use futures::StreamExt;
+
+use super::{Program, batch, request};
+use crate::resolved::BatchStream;
+
+/// Adds an entry to the log of a table, as another writer does.
+fn commit(program: &Program, path: &str, version: u64, actions: &[serde_json::Value]) {
+    let lines: Vec<String> = actions.iter().map(ToString::to_string).collect();
+    let file = program.folder.path().join(path).join(format!("_delta_log/{version:020}.json"));
+    std::fs::write(file, lines.join("\n")).unwrap();
+}
+
+#[tokio::test]
+async fn a_column_of_another_writer_stays() {
+    let program = Program::new();
+    program.save("SELECT 1 n", "t", Append, &[]).await.unwrap();
+    let table = program.path("t");
+    let append = super::DeltaWrite { path: table, ..request(std::path::Path::new("-"), Append, None) };
+    let schema = crate::types::struct_from_arrow(batch(&[]).project(&[0]).unwrap().schema().fields()).unwrap();
+    let prepared = andiron_delta::prepare(program.session.for_connectors(), &schema, &append).await.unwrap().unwrap();
+    // The files are written for the old schema; then another writer adds a column.
+    let mut metadata = program.action("t", "metaData");
+    let columns = metadata["schemaString"]
+        .as_str()
+        .unwrap()
+        .replace("]}", r#",{"name":"note","type":"string","nullable":true,"metadata":{}}]}"#);
+    metadata["schemaString"] = columns.into();
+    commit(&program, "t", 1, &[serde_json::json!({"metaData": metadata})]);
+    let rows = vec![futures::stream::iter(vec![Ok(batch(&[2]).project(&[0]).unwrap())]).boxed() as BatchStream];
+    prepared.run(rows).await.unwrap();
+    assert_eq!(program.at("t").await, ["1 NULL", "2 NULL"]);
+    // One that the rows would have to fill makes the write fail.
+    let prepared = andiron_delta::prepare(program.session.for_connectors(), &schema, &append).await.unwrap().unwrap();
+    let mut metadata = program.action("t", "metaData");
+    metadata["configuration"]["delta.constraints.c"] = "n > 5".into();
+    commit(&program, "t", 3, &[serde_json::json!({"metaData": metadata})]);
+    let rows = vec![futures::stream::iter(vec![Ok(batch(&[3]).project(&[0]).unwrap())]).boxed() as BatchStream];
+    assert_eq!(prepared.run(rows).await.unwrap_err().class(), Some("DELTA_METADATA_CHANGED"));
+}
+
+#[tokio::test]
+async fn features_that_are_not_done_are_refused_before_anything_is_written() {
+    let program = Program::new();
+    program.save("SELECT 1 n", "t", Append, &[]).await.unwrap();
+    let features = ["appendOnly", "invariants", "rowTracking", "domainMetadata"];
+    let protocol = serde_json::json!({"minReaderVersion": 1, "minWriterVersion": 7, "writerFeatures": features});
+    commit(&program, "t", 1, &[serde_json::json!({"protocol": protocol})]);
+    let files = || std::fs::read_dir(program.folder.path().join("t")).unwrap().count();
+    let before = files();
+    for mode in [Append, Overwrite] {
+        let refused = program.save("SELECT 2 n", "t", mode, &[]).await.unwrap_err();
+        assert_eq!(refused.class(), Some("DELTA_UNSUPPORTED_FEATURES_FOR_WRITE"));
+        assert!(refused.to_string().contains("rowTracking"), "{refused}");
+    }
+    assert_eq!((program.at("t").await, files()), (vec!["1".to_owned()], before));
+}
+
+#[tokio::test]
+async fn a_new_schema_brings_its_feature_and_its_partitions() {
+    let program = Program::new();
+    program.save("SELECT 1 a, 2 p", "t", Append, &[("partitionBy", "p")]).await.unwrap();
+    program
+        .save("SELECT 3 b, timestamp_ntz'2024-01-01 00:00:00' t", "t", Overwrite, &[("overwriteSchema", "true")])
+        .await
+        .unwrap();
+    assert_eq!(program.action("t", "metaData")["partitionColumns"], serde_json::json!([]));
+    assert_eq!(program.action("t", "protocol")["readerFeatures"], serde_json::json!(["timestampNtz"]));
+    assert_eq!(program.at("t").await, ["3 2024-01-01 00:00:00"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn writers_and_deletions_at_once_lose_nothing() {
+    let program = Arc::new(Program::new());
+    program.save("SELECT -1 id, 'start' who", "t", Append, &[]).await.unwrap();
+    let mut tasks = tokio::task::JoinSet::new();
+    for who in 0..2 {
+        let program = Arc::clone(&program);
+        tasks.spawn(async move {
+            for id in 0..8 {
+                program.save(&format!("SELECT {id} id, 'w{who}' who"), "t", Append, &[]).await.unwrap();
+            }
+        });
+    }
+    let deleting = Arc::clone(&program);
+    tasks.spawn(async move {
+        for id in 0..4 {
+            let table = deleting.path("t");
+            let update = format!("UPDATE delta.`{table}` SET who = 'gone' WHERE id = {}", -1 - id);
+            while let Err(error) = deleting.sql(&update).await {
+                assert_eq!(error.class(), Some("DELTA_CONCURRENT_APPEND"), "{error}");
+            }
+        }
+    });
+    while let Some(done) = tasks.join_next().await {
+        done.unwrap();
+    }
+    let mut rows: Vec<String> = (0..8).flat_map(|id| [format!("{id} w0"), format!("{id} w1")]).collect();
+    rows.push("-1 gone".to_owned());
+    rows.sort();
+    assert_eq!(program.at("t").await, rows);
+}

@@ -1,0 +1,170 @@
+//! What a session knows by name: temporary views, tables, and the relations a client may refer to by id.
+
+use std::collections::{BTreeSet, HashMap, HashSet};
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use andiron_plan::spec::{Relation, StructType};
+use parking_lot::RwLock;
+
+use crate::conf::Settings;
+use crate::connector::Connectors;
+use crate::kafka_access::KafkaConnector;
+use crate::limits::SESSION_RELATIONS_MAX;
+use crate::{Resolved, SparkError};
+
+/// The database of the temporary views that all sessions see.
+pub const GLOBAL_DATABASE: &str = "global_temp";
+
+/// The database of names without one.
+pub const DEFAULT_DATABASE: &str = "default";
+
+/// A view of a session, or of all sessions.
+#[derive(Debug, Clone)]
+pub struct TemporaryView {
+    /// The plan at the view's creation.
+    pub rows: Resolved,
+    /// None for the view of a DataFrame.
+    pub definition: Option<Arc<Definition>>,
+}
+
+/// A view in SQL, with the context of its creation.
+#[derive(Debug)]
+pub struct Definition {
+    /// The view's full name in lower case.
+    pub name: String,
+    pub query: Relation,
+    /// The names that CREATE VIEW gives the columns, if it does.
+    pub(crate) aliases: Vec<String>,
+    /// The columns of the query; unknown for a new view and for one that an older version stored.
+    pub columns: Option<StructType>,
+    /// The database of unqualified names.
+    pub database: String,
+    pub settings: Option<Settings>,
+    /// The temporary views of the session that the query can refer to; none for a permanent view.
+    pub(crate) temporary_views: Option<BTreeSet<String>>,
+}
+
+/// What the sessions of one engine share.
+pub struct SharedState {
+    /// Where tables without a path live, unless a session sets `spark.sql.warehouse.dir`.
+    pub warehouse_dir: PathBuf,
+    pub connectors: Connectors,
+    /// The provider of a table that is created without one.
+    pub default_provider: &'static str,
+    pub kafka: RwLock<Arc<dyn KafkaConnector>>,
+    /// The views of [`GLOBAL_DATABASE`].
+    pub global_views: RwLock<HashMap<String, TemporaryView>>,
+}
+
+/// Views and remembered relations of one session.
+#[derive(Debug, Default)]
+pub struct Catalog {
+    views: RwLock<HashMap<String, TemporaryView>>,
+    remembered: RwLock<HashMap<String, Resolved>>,
+    database: RwLock<Option<String>>,
+    /// Databases and names for which `isCached` is true. No rows are kept for them.
+    pub cached: RwLock<HashSet<(String, String)>>,
+}
+
+impl Clone for Catalog {
+    fn clone(&self) -> Self {
+        Self {
+            views: RwLock::new(self.views.read().clone()),
+            remembered: RwLock::new(self.remembered.read().clone()),
+            database: RwLock::new(self.database.read().clone()),
+            cached: RwLock::new(self.cached.read().clone()),
+        }
+    }
+}
+
+impl Catalog {
+    /// The database of unqualified names.
+    pub fn database(&self) -> String {
+        self.database.read().clone().unwrap_or_else(|| DEFAULT_DATABASE.to_owned())
+    }
+
+    /// Whether names resolve as in a new session.
+    pub(crate) fn is_initial(&self) -> bool {
+        self.views.read().is_empty() && self.remembered.read().is_empty() && self.database() == DEFAULT_DATABASE
+    }
+
+    pub(crate) fn set_database(&self, name: String) {
+        *self.database.write() = Some(name);
+    }
+
+    /// Makes a temporary view; an old one of the name goes only with `replace`.
+    pub fn create_view(&self, name: &str, rows: Resolved, replace: bool) -> Result<(), SparkError> {
+        self.add_view(name, TemporaryView { rows, definition: None }, replace)
+    }
+
+    pub(crate) fn add_view(&self, name: &str, view: TemporaryView, replace: bool) -> Result<(), SparkError> {
+        let mut views = self.views.write();
+        if !replace && views.contains_key(&name.to_lowercase()) {
+            return Err(view_exists(name));
+        }
+        bounded(&views, name)?;
+        views.insert(name.to_lowercase(), view);
+        Ok(())
+    }
+
+    /// Drops a temporary view; false if there was none.
+    pub fn drop_view(&self, name: &str) -> bool {
+        self.views.write().remove(&name.to_lowercase()).is_some()
+    }
+
+    /// The plan that the view of a name, in any case, was created with.
+    pub fn view(&self, name: &str) -> Option<Resolved> {
+        self.temporary_view(name).map(|view| view.rows)
+    }
+
+    pub(crate) fn temporary_view(&self, name: &str) -> Option<TemporaryView> {
+        self.views.read().get(&name.to_lowercase()).cloned()
+    }
+
+    /// The names of all views, sorted.
+    pub fn view_names(&self) -> Vec<String> {
+        let mut names: Vec<_> = self.views.read().keys().cloned().collect();
+        names.sort();
+        names
+    }
+
+    /// Remembers a relation under an id: a micro-batch over fixed offsets, which each action may run again.
+    pub fn remember(&self, relation_id: &str, rows: Resolved) -> Result<(), SparkError> {
+        let mut remembered = self.remembered.write();
+        bounded(&remembered, relation_id)?;
+        remembered.insert(relation_id.to_owned(), rows);
+        Ok(())
+    }
+
+    /// Forgets a relation; false if there was none.
+    pub fn forget(&self, relation_id: &str) -> bool {
+        self.remembered.write().remove(relation_id).is_some()
+    }
+
+    /// The relation of an id.
+    pub fn remembered(&self, relation_id: &str) -> Option<Resolved> {
+        self.remembered.read().get(relation_id).cloned()
+    }
+}
+
+fn bounded<T>(map: &HashMap<String, T>, name: &str) -> Result<(), SparkError> {
+    if map.len() >= SESSION_RELATIONS_MAX && !map.contains_key(name) {
+        return Err(SparkError::internal(format!(
+            "A session holds at most {SESSION_RELATIONS_MAX} views or cached relations."
+        )));
+    }
+    Ok(())
+}
+
+pub(crate) fn view_exists(name: &str) -> SparkError {
+    SparkError::analysis(
+        "TEMP_TABLE_OR_VIEW_ALREADY_EXISTS",
+        "42P07",
+        format!(
+            "Cannot create the temporary view `{name}` because it already exists.\n\
+             Choose a different name, drop or replace the existing view,  or add the IF NOT EXISTS clause to tolerate pre-existing views."
+        ),
+    )
+    .with("relationName", format!("`{name}`"))
+}

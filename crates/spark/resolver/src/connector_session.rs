@@ -1,0 +1,93 @@
+//! Resolves relations for the engine and for connectors.
+
+use std::sync::Arc;
+
+use andiron_plan::spec::{Expr, Relation, StructType};
+use datafusion::catalog::TableProvider;
+use datafusion::execution::context::SessionContext;
+use datafusion::physical_plan::ExecutionPlan;
+
+use crate::conf::Conf;
+use crate::connector::{ConnectorSession, Pending};
+use crate::kafka_access::KafkaConnector;
+use crate::resolved::{BatchStream, Resolved};
+use crate::session::ResolverSession;
+use crate::{SparkError, resolve};
+
+impl ResolverSession {
+    /// Resolves names, types and functions, and opens the sources.
+    pub async fn resolve(&self, relation: &Relation) -> Result<Resolved, SparkError> {
+        resolve::relation(self, relation).await
+    }
+
+    /// Resolves the relation that `make` builds over rows that are resolved already.
+    pub async fn resolved_over(
+        &self,
+        rows: Resolved,
+        make: impl FnOnce(Relation) -> Relation,
+    ) -> Result<Resolved, SparkError> {
+        <dyn ConnectorSession>::resolved_over(self, rows, make).await
+    }
+
+    pub async fn analyze_schema(&self, relation: &Relation) -> Result<StructType, SparkError> {
+        self.resolve(relation).await?.schema()
+    }
+}
+
+impl ConnectorSession for ResolverSession {
+    fn conf(&self) -> &Conf {
+        self.conf()
+    }
+
+    fn context(&self) -> &SessionContext {
+        self.runner().context()
+    }
+
+    fn partitions(&self) -> usize {
+        self.runner().partitions()
+    }
+
+    fn kafka(&self) -> Arc<dyn KafkaConnector> {
+        Arc::clone(&self.shared().kafka.read())
+    }
+
+    fn resolve_with<'a>(&'a self, inputs: Vec<(String, Resolved)>, relation: &'a Relation) -> Pending<'a, Resolved> {
+        Box::pin(async move {
+            let mut ids = Vec::with_capacity(inputs.len());
+            for (id, rows) in inputs {
+                self.catalog().remember(&id, rows)?;
+                ids.push(id);
+            }
+
+            let resolved = self.resolve(relation).await;
+            for id in &ids {
+                self.catalog().forget(id);
+            }
+            resolved
+        })
+    }
+
+    fn table(&self, table: Arc<dyn TableProvider>, names: &[String]) -> Result<Resolved, SparkError> {
+        resolve::table(self, table, names)
+    }
+
+    fn expression_text(&self, expr: &Expr) -> String {
+        resolve::pretty(expr)
+    }
+
+    fn replace_view(&self, name: &str, rows: Resolved) -> Result<(), SparkError> {
+        self.catalog().create_view(name, rows, true)
+    }
+
+    fn physical_plan<'a>(&'a self, rows: &'a Resolved) -> Pending<'a, Arc<dyn ExecutionPlan>> {
+        self.runner().physical_plan(rows)
+    }
+
+    fn run<'a>(&'a self, rows: &'a Resolved) -> Pending<'a, BatchStream> {
+        self.runner().run(rows)
+    }
+
+    fn run_partitioned<'a>(&'a self, rows: &'a Resolved) -> Pending<'a, Vec<BatchStream>> {
+        self.runner().run_partitioned(rows)
+    }
+}

@@ -1,0 +1,78 @@
+//! Creates temporary and permanent views.
+
+use std::sync::Arc;
+
+use andiron_plan::spec::{Relation, RelationNode, Statement, ViewScope};
+
+use crate::catalog::{Definition, GLOBAL_DATABASE, TemporaryView};
+use crate::error::quote_name;
+use crate::metastore::{databases, tables, views};
+use crate::{Exception, Session, SparkError, resolve};
+
+/// `createTempView` and its likes.
+pub async fn from_dataframe(
+    session: &Session,
+    input: &Relation,
+    name: &str,
+    is_global: bool,
+    replace: bool,
+) -> Result<(), SparkError> {
+    let view = TemporaryView { rows: resolve::stored(session, input).await?, definition: None };
+    views::add_temporary(session, name, view, is_global, replace)
+}
+
+/// CREATE VIEW.
+pub async fn from_statement(session: &Session, statement: &Statement) -> Result<(), SparkError> {
+    let Statement::CreateView { name, columns, query, replace, if_not_exists, temporary: scope, text } = statement
+    else {
+        return Err(views::not_a_definition());
+    };
+    let full_name = match (scope, name.as_slice()) {
+        (ViewScope::Permanent, _) => views::full_name(session, name)?,
+        (ViewScope::Session, [own]) => vec![own.clone()],
+        (ViewScope::Global, [own]) => vec![GLOBAL_DATABASE.to_owned(), own.clone()],
+        _ => {
+            let shown = quote_name(&name.join("."));
+            let message = format!(
+                "CREATE TEMPORARY VIEW or the corresponding Dataset APIs only accept single-part view names, but got: {shown}."
+            );
+            return Err(SparkError::new(Exception::Parse, "TEMP_VIEW_NAME_TOO_MANY_NAME_PARTS", "428EK", message));
+        }
+    };
+
+    let is_permanent = *scope == ViewScope::Permanent;
+    if is_permanent {
+        databases::get(session, &[tables::parts(session, name)?.0])?;
+        if tables::find(session, name)?.is_some() || views::is_stored(session, name) && !replace {
+            return if *if_not_exists { Ok(()) } else { Err(tables::exists(name)) };
+        }
+    } else if *if_not_exists && views::temporary(session, &full_name).is_some() {
+        return Ok(());
+    }
+
+    let mut definition = Definition {
+        name: full_name.join(".").to_lowercase(),
+        // A permanent view is read from its text, which has no parameters.
+        query: if is_permanent { views::parse(text)?.0 } else { (**query).clone() },
+        aliases: columns.clone(),
+        columns: None,
+        database: session.catalog().database(),
+        settings: Some(session.conf().settings()),
+        temporary_views: (!is_permanent).then(|| session.catalog().view_names().into_iter().collect()),
+    };
+    let rows = resolve::new_view(session, &definition).await?;
+    definition.columns = Some(rows.schema()?);
+    let rows = match columns.is_empty() {
+        true => rows,
+        false => {
+            let renamed = |input| RelationNode::ToDf { input: Box::new(input), columns: columns.clone() }.into();
+            session.resolved_over(rows, renamed).await?
+        }
+    };
+
+    if is_permanent {
+        return views::store(session, name, definition, text);
+    }
+    let view = TemporaryView { rows, definition: Some(Arc::new(definition)) };
+    views::add_temporary(session, &name.concat(), view, *scope == ViewScope::Global, *replace)
+}

@@ -1,0 +1,5 @@
+//! Databases, tables and views by name. The permanent ones are files in the warehouse directory.
+
+pub mod databases;
+pub mod tables;
+pub mod views;

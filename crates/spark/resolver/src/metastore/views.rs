@@ -1,0 +1,164 @@
+//! Views. One made from a DataFrame keeps its resolved plan. One made by SQL keeps its query, whose names are bound
+//! whenever the view is read.
+
+use std::path::PathBuf;
+
+use andiron_plan::spec::{DataType, Relation, Statement};
+use andiron_plan::types::{schema_from_json, to_json};
+use andiron_store::durable;
+use serde::{Deserialize, Serialize};
+
+use crate::catalog::{Definition, GLOBAL_DATABASE, TemporaryView, view_exists};
+use crate::conf::Settings;
+use crate::error::quote_name;
+use crate::metastore::tables::{self, CATALOG};
+use crate::{Session, SparkError};
+
+/// A permanent view in the warehouse.
+#[derive(Serialize, Deserialize)]
+struct StoredView {
+    /// The current database when it was created.
+    database: String,
+    statement: String,
+    /// The columns of its query as Spark's JSON.
+    #[serde(default)]
+    columns: Option<String>,
+    #[serde(default)]
+    settings: Option<Settings>,
+}
+
+/// The temporary view of a name.
+pub fn temporary(session: &Session, name: &[String]) -> Option<TemporaryView> {
+    match name {
+        [view] => session.catalog().temporary_view(view),
+        [database, view] if database.eq_ignore_ascii_case(GLOBAL_DATABASE) => {
+            session.shared().global_views.read().get(&view.to_lowercase()).cloned()
+        }
+        _ => None,
+    }
+}
+
+pub(crate) fn add_temporary(
+    session: &Session,
+    name: &str,
+    view: TemporaryView,
+    is_global: bool,
+    replace: bool,
+) -> Result<(), SparkError> {
+    if !is_global {
+        return session.catalog().add_view(name, view, replace);
+    }
+    let mut views = session.shared().global_views.write();
+    if !replace && views.contains_key(&name.to_lowercase()) {
+        return Err(view_exists(name));
+    }
+    views.insert(name.to_lowercase(), view);
+    Ok(())
+}
+
+pub(crate) fn not_a_definition() -> SparkError {
+    SparkError::internal("the definition of a view is not a CREATE VIEW statement")
+}
+
+/// The query and the column names of CREATE VIEW.
+pub(crate) fn parse(statement: &str) -> Result<(Relation, Vec<String>), SparkError> {
+    match andiron_plan::sql::statement(statement, &Default::default())? {
+        Statement::CreateView { query, columns, .. } => Ok((*query, columns)),
+        _ => Err(not_a_definition()),
+    }
+}
+
+pub(crate) fn full_name(session: &Session, name: &[String]) -> Result<Vec<String>, SparkError> {
+    let (database, own) = tables::parts(session, name)?;
+    Ok(vec![CATALOG.to_owned(), database, own])
+}
+
+fn file(session: &Session, name: &[String]) -> Result<PathBuf, SparkError> {
+    Ok(tables::known_file(session, name)?.with_extension("view"))
+}
+
+/// The permanent views of a database.
+pub fn stored_names(session: &Session, database: &str) -> Vec<String> {
+    tables::known_names(session, database, ".view")
+}
+
+/// Whether a name is that of a permanent view.
+pub fn is_stored(session: &Session, name: &[String]) -> bool {
+    file(session, name).is_ok_and(|file| file.is_file())
+}
+
+/// The permanent view of a name.
+pub fn stored(session: &Session, name: &[String]) -> Result<Option<Definition>, SparkError> {
+    if !is_stored(session, name) {
+        return Ok(None);
+    }
+    let stored: StoredView = serde_json::from_slice(&std::fs::read(file(session, name)?)?)
+        .map_err(|error| SparkError::internal(format!("the stored view {} is damaged: {error}", name.join("."))))?;
+    let (query, aliases) = parse(&stored.statement)?;
+    Ok(Some(Definition {
+        name: full_name(session, name)?.join("."),
+        query,
+        aliases,
+        columns: stored.columns.as_deref().map(schema_from_json).transpose()?,
+        database: stored.database,
+        settings: stored.settings,
+        temporary_views: None,
+    }))
+}
+
+/// Drops a temporary view; false if there is none.
+pub fn drop_temporary(session: &Session, name: &[String]) -> bool {
+    match name {
+        [view] => session.catalog().drop_view(view),
+        [database, view] if database.eq_ignore_ascii_case(GLOBAL_DATABASE) => {
+            session.shared().global_views.write().remove(&view.to_lowercase()).is_some()
+        }
+        _ => false,
+    }
+}
+
+/// Drops a permanent view; false if there is none.
+pub(crate) fn drop_stored(session: &Session, name: &[String]) -> Result<bool, SparkError> {
+    if !is_stored(session, name) {
+        return Ok(false);
+    }
+    durable::remove_file(&file(session, name)?).map(|()| true)
+}
+
+/// DROP VIEW.
+pub fn drop(session: &Session, name: &[String], if_exists: bool) -> Result<(), SparkError> {
+    if drop_temporary(session, name) || drop_stored(session, name)? {
+        return Ok(());
+    }
+    match tables::find(session, name)? {
+        Some(table) => {
+            let found = if table.external { "EXTERNAL" } else { "MANAGED" };
+            Err(wrong_command(name, ("DROP VIEW", "VIEW"), ("DROP TABLE", found)))
+        }
+        None if if_exists => Ok(()),
+        None => Err(SparkError::table_not_found(&name.join("."))),
+    }
+}
+
+/// The error of a command for another type of object. Each pair is a command and the type that it is for.
+pub fn wrong_command(name: &[String], (used, required): (&str, &str), (right, found): (&str, &str)) -> SparkError {
+    let name = name.join(".");
+    let message = format!("The operation {used} requires a {required}. But {name} is a {found}. Use {right} instead.");
+    SparkError::analysis("WRONG_COMMAND_FOR_OBJECT_TYPE", "42809", message)
+}
+
+/// The error of an operation that writes to a view.
+pub fn not_a_table(name: &[String], operation: &str) -> SparkError {
+    let shown = quote_name(&name.join("."));
+    let message = format!("'{operation}' expects a table but {shown} is a view.");
+    SparkError::analysis("EXPECT_TABLE_NOT_VIEW.NO_ALTERNATIVE", "42809", message)
+        .with("viewName", shown)
+        .with("operation", operation)
+}
+
+/// Writes a permanent view to the warehouse.
+pub(crate) fn store(session: &Session, name: &[String], definition: Definition, text: &str) -> Result<(), SparkError> {
+    let Definition { database, settings, columns, .. } = definition;
+    let columns = columns.map(|columns| to_json(&DataType::Struct(columns)));
+    tables::store(&file(session, name)?, &StoredView { database, statement: text.to_owned(), columns, settings })
+}

@@ -1,0 +1,427 @@
+//! From Spark's unresolved plan to DataFusion's logical plan. Every column gets a name of our own, so that the user's names may
+//! be any, twice or in any case.
+
+mod aggregates;
+mod calls;
+mod coerce;
+mod decorrelate;
+mod expression;
+mod filters;
+mod generators;
+mod grouping;
+mod hidden;
+mod input_files;
+mod interval_fields;
+mod joins;
+mod missing_values;
+mod named;
+mod names;
+mod operands;
+mod pivot;
+mod project;
+mod recursion;
+mod scans;
+mod scope;
+mod set_operations;
+mod size;
+mod sorting;
+mod statistics;
+mod subqueries;
+mod time_windows;
+mod typed_names;
+mod walk;
+mod windows;
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use andiron_plan::spec::{GroupKind, Relation, RelationNode as Node};
+use datafusion::common::DFSchema;
+use datafusion::execution::context::SessionState;
+use datafusion::logical_expr::{LogicalPlan, LogicalPlanBuilder, Partitioning, Repartition};
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use parking_lot::Mutex;
+
+use crate::column_ids::ColumnIds;
+use crate::datetime::Zone;
+use crate::functions::cast::CastRules;
+use crate::limits::PLAN_DEPTH_MAX;
+use crate::physical::layout;
+use crate::resolved::OutputColumn;
+use crate::{Resolved, Session, SparkError};
+use hidden::Hidden;
+pub(crate) use names::pretty;
+use scope::Scope;
+use subqueries::{Known, Outer};
+
+/// Resolves a relation within a session.
+pub async fn relation(session: &Session, relation: &Relation) -> Result<Resolved, SparkError> {
+    let resolver = Resolver::new(session)?;
+    resolver.relation(relation, &Names::default(), 0).await
+}
+
+/// Resolves a relation whose plan is kept, and brought up to date by [`crate::bindings::current`] whenever it runs.
+pub async fn stored(session: &Session, relation: &Relation) -> Result<Resolved, SparkError> {
+    Resolver::new(session)?.relation(relation, &Names { is_stored: true, ..Names::default() }, 0).await
+}
+
+/// Resolves the query of CREATE VIEW.
+pub(crate) async fn new_view(session: &Session, view: &crate::catalog::Definition) -> Result<Resolved, SparkError> {
+    Resolver::new(session)?.view_query(view, true, &Names { is_stored: true, ..Names::default() }, 0).await
+}
+
+/// A table as a relation, for views that come from no plan of the user's; `names` are the columns' names, which may be
+/// any; those left out keep the table's.
+pub fn table(
+    session: &Session,
+    table: Arc<dyn datafusion::catalog::TableProvider>,
+    names: &[String],
+) -> Result<Resolved, SparkError> {
+    let mut rows = Resolver::new(session)?.table_rows(table)?;
+    for (column, name) in rows.columns.iter_mut().zip(names) {
+        column.name.clone_from(name);
+    }
+    Ok(rows)
+}
+
+/// Whether a function of this name is offered or registered.
+pub fn function_exists(session: &Session, name: &str) -> Result<bool, SparkError> {
+    let resolver = Resolver::new(session)?;
+    let is_known = |count: usize| {
+        let argument = andiron_plan::spec::Expr::Literal(andiron_plan::spec::Literal::Integer(1));
+        match resolver
+            .scope_of(&[], &DFSchema::empty())
+            .expr(&andiron_plan::spec::Expr::function(name, vec![argument; count]))
+        {
+            Ok(_) => true,
+            Err(error) => {
+                error.class() != Some("UNRESOLVED_ROUTINE") && error.exception() != crate::Exception::Unsupported
+            }
+        }
+    };
+    Ok((0..4).any(is_known))
+}
+
+/// Named relations in reach: `WITH name AS (..)`.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Names {
+    definitions: HashMap<String, Resolved>,
+    /// What subqueries refer to by number.
+    references: Vec<Relation>,
+    view: Option<named::ViewContext>,
+    /// Whether the plan outlives the statement.
+    is_stored: bool,
+}
+
+/// What resolving one plan needs.
+pub(crate) struct Resolver<'a> {
+    session: &'a Session,
+    state: SessionState,
+    rules: CastRules,
+    case_sensitive: bool,
+    ids: ColumnIds,
+    outer: Outer,
+    known: Mutex<Vec<Known>>,
+    size: size::PlanSize,
+}
+
+impl<'a> Resolver<'a> {
+    fn new(session: &'a Session) -> Result<Self, SparkError> {
+        let zone = Zone::of_session(&session.conf().time_zone_name())?;
+        Ok(Self {
+            session,
+            state: session.runner().context().state(),
+            rules: CastRules { ansi: session.conf().ansi(), zone },
+            case_sensitive: session.conf().case_sensitive(),
+            ids: ColumnIds::default(),
+            outer: Outer::default(),
+            known: Mutex::default(),
+            size: size::PlanSize::default(),
+        })
+    }
+
+    /// Where expressions over a relation are resolved.
+    fn scope<'b>(&'b self, of: &'b Resolved) -> Scope<'b> {
+        self.scope_of(&of.columns, of.plan.schema())
+    }
+
+    fn scope_of<'b>(&'b self, columns: &'b [OutputColumn], schema: &'b DFSchema) -> Scope<'b> {
+        Scope {
+            session: self.session,
+            ids: &self.ids,
+            columns,
+            schema,
+            rules: self.rules,
+            case_sensitive: self.case_sensitive,
+            aggregates: None,
+            variables: &[],
+            outer: &self.outer,
+            known: &self.known,
+        }
+    }
+
+    async fn relation(&self, relation: &Relation, names: &Names, depth: usize) -> Result<Resolved, SparkError> {
+        Ok(self.with_hidden(relation, names, depth).await?.0)
+    }
+
+    /// Resolves a relation; its columns can afterwards be asked for by its number.
+    fn with_hidden<'b>(
+        &'b self,
+        relation: &'b Relation,
+        names: &'b Names,
+        depth: usize,
+    ) -> BoxFuture<'b, Result<(Resolved, Hidden), SparkError>> {
+        async move {
+            if depth > PLAN_DEPTH_MAX {
+                return Err(SparkError::unsupported(format!("a plan of more than {PLAN_DEPTH_MAX} levels")));
+            }
+            let (node, depth) = (&relation.node, depth + 1);
+            let size_before = self.size.get();
+            let (mut resolved, hidden) = match (node, node.input()) {
+                (Node::Join(join), _) => self.join(join, names, depth).boxed().await?,
+                (_, Some(below)) => {
+                    let (input, hidden) = self.with_hidden(below, names, depth).await?;
+                    self.over_input(node, input, hidden, names, depth).await?
+                }
+                _ => (self.source(node, names, depth).boxed().await?, Hidden::default()),
+            };
+
+            // Counting all operators again for each node would take quadratic time.
+            let only_adds = match node {
+                Node::Join(join) => !join.is_lateral,
+                other => other.input().is_some() || matches!(other, Node::SetOperation { .. }),
+            };
+            if only_adds && !node.expressions().into_iter().any(subqueries::occurs_in) {
+                self.size.set(self.size.get() + 1)?;
+            } else {
+                self.size.recount(size_before, &resolved.plan)?;
+            }
+            add_plan_id(&mut resolved, relation.plan_id);
+            Ok((resolved, hidden))
+        }
+        .boxed()
+    }
+
+    /// A node with a single input, which is resolved already.
+    fn over_input<'b>(
+        &'b self,
+        node: &'b Node,
+        input: Resolved,
+        mut hidden: Hidden,
+        names: &'b Names,
+        depth: usize,
+    ) -> BoxFuture<'b, Result<(Resolved, Hidden), SparkError>> {
+        async move {
+            let below = hidden.aggregated.take();
+            let aggregated = sorting::is_aggregation(node).then(|| Box::new((input.clone(), hidden.clone())));
+            let (before, expressions) = (input.columns.clone(), node.expressions());
+
+            let input = self.revealed(input, &hidden, node, &expressions)?;
+            let input = self.with_file_properties(input, &expressions).boxed().await?;
+            self.subqueries(&input, &expressions, names, depth).boxed().await?;
+            let output = hidden::trimmed(self.unary(node, input, below, names, depth).boxed().await?)?;
+            let hidden = Hidden { aggregated, ..hidden.above(node, before, &output.columns) };
+            Ok((output, hidden))
+        }
+        .boxed()
+    }
+
+    /// A node that is not made from a single input.
+    async fn source(&self, node: &Node, names: &Names, depth: usize) -> Result<Resolved, SparkError> {
+        match node {
+            Node::ReadTable { name, options, is_streaming } => {
+                self.read_table(name, options, *is_streaming, names, depth).boxed().await
+            }
+            Node::ReadSource(read) => self.read_source(read, names).await,
+            Node::OneRow => self.one_row(),
+            Node::SetOperation { left, right, kind, all, by_name, allow_missing_columns } => {
+                let left = self.relation(left, names, depth).await?;
+                let right = self.relation(right, names, depth).await?;
+                self.set_operation(left, right, *kind, *all, *by_name, *allow_missing_columns)
+            }
+            Node::With { definitions, input } => {
+                let mut inner = names.clone();
+                for (name, definition) in definitions {
+                    let size = self.size.get();
+                    let resolved = self.relation(definition, &inner, depth).await?;
+                    self.size.set(size)?;
+                    inner.definitions.insert(name.to_lowercase(), resolved);
+                }
+                self.relation(input, &inner, depth).await
+            }
+            Node::Recursive { name, anchor, step } => self.recursive(name, anchor, step, names, depth).await,
+            Node::WithRelations { root, references } => {
+                let mut inner = names.clone();
+                inner.references.extend(references.iter().cloned());
+                // The DataFrames of `spark.sql("SELECT * FROM {df}", df=df)`.
+                for reference in references {
+                    if let Node::SubqueryAlias { alias, .. } = &reference.node
+                        && alias.starts_with("_pyspark")
+                    {
+                        inner.definitions.insert(alias.to_lowercase(), self.relation(reference, names, depth).await?);
+                    }
+                }
+                self.relation(root, &inner, depth).await
+            }
+            Node::LocalRelation(local) => self.local(local),
+            Node::CachedRemoteRelation { relation_id } => {
+                let rows = self.session.catalog().remembered(relation_id).ok_or_else(|| {
+                    let message =
+                        format!("No DataFrame with id {relation_id} is found in the session {}", self.session.id());
+                    SparkError::plain(crate::Exception::InvalidPlan, message)
+                })?;
+                self.distinct_from_outer(self.ids.import(rows)?)
+            }
+            Node::Values { rows } => self.values(rows),
+            Node::Range { start, end, step, num_partitions: Some(parts @ 2..=64) } if *step != 0 => {
+                self.partitioned_range(*start, *end, *step, *parts)
+            }
+            Node::Range { start, end, step, .. } => self.range(*start, *end, *step),
+            Node::TableFunction { name, arguments } => self.table_function(name, arguments),
+            Node::Catalog(operation) => {
+                let rows = self.session.runner().run_catalog_operation(self.session, operation).await?;
+                self.relation(&rows, names, depth).await
+            }
+            other => Err(SparkError::unsupported(format!("the relation {}", other.name()))),
+        }
+    }
+
+    /// A node over its resolved input. Those that may have to run the input or resolve it again are here.
+    async fn unary(
+        &self,
+        node: &Node,
+        input: Resolved,
+        aggregated: Option<Box<(Resolved, Hidden)>>,
+        names: &Names,
+        depth: usize,
+    ) -> Result<Resolved, SparkError> {
+        match node {
+            Node::Filter { input: below, condition } => {
+                let (input, conditions) =
+                    self.over_aggregate(input, (below, aggregated), vec![condition.clone()], names, depth).await?;
+                self.filter(input, &conditions[0])
+            }
+            Node::Sort { input: below, order, is_global } => {
+                let keys = order.iter().map(|order| order.child.clone()).collect();
+                let (input, keys) = self.over_aggregate(input, (below, aggregated), keys, names, depth).await?;
+                self.sort(input, &keys, order, *is_global)
+            }
+            Node::Tail { limit, .. } => self.tail(input, usize::try_from(*limit).unwrap_or(0)).await,
+            Node::Aggregate(aggregate) => match &aggregate.kind {
+                GroupKind::Pivot { column, values } => self.pivot(input, aggregate, column, values).await,
+                _ => self.aggregate(input, aggregate),
+            },
+            Node::ShowString { num_rows, truncate, vertical, .. } => {
+                let text = crate::show::show_string(self.session, &input, *num_rows, *truncate, *vertical).await?;
+                self.text_row("show_string", &text)
+            }
+            Node::HtmlString { num_rows, truncate, .. } => {
+                let text = crate::show::html_string(self.session, &input, *num_rows, *truncate).await?;
+                self.text_row("html_string", &text)
+            }
+            Node::Statistic { kind, .. } => self.statistic(input, kind).await,
+            Node::Transpose { index_columns, .. } => self.transpose(input, index_columns).await,
+            other => self.transformed(other, input),
+        }
+    }
+
+    fn transformed(&self, node: &Node, mut input: Resolved) -> Result<Resolved, SparkError> {
+        match node {
+            Node::Project { expressions, .. } => self.project(input, expressions),
+            Node::Limit { limit, .. } => {
+                Ok(Resolved { plan: limited(input.plan, 0, Some(self.row_count(limit)?))?, ..input })
+            }
+            Node::Offset { offset, .. } => {
+                Ok(Resolved { plan: limited(input.plan, self.row_count(offset)?, None)?, ..input })
+            }
+            Node::SubqueryAlias { alias, columns, .. } => self.alias(input, alias, columns),
+            Node::Deduplicate { within_watermark: true, .. } => {
+                Err(SparkError::unsupported("dropDuplicatesWithinWatermark"))
+            }
+            Node::Deduplicate { columns, all_columns, .. } => {
+                self.deduplicate(input, if *all_columns { &[] } else { columns })
+            }
+            Node::WithColumns { columns, .. } => self.with_columns(input, columns),
+            Node::WithColumnsRenamed { renames, .. } => {
+                for (from, to) in renames {
+                    for column in input.columns.iter_mut().filter(|column| self.same_name(&column.name, from)) {
+                        column.name.clone_from(to);
+                    }
+                }
+                Ok(input)
+            }
+            Node::Drop { columns, column_names, .. } => self.drop_columns(input, columns, column_names),
+            Node::ToDf { columns, .. } => project::renamed(input, columns),
+            Node::ToSchema { schema, .. } => self.to_schema(input, schema),
+            Node::Repartition { num_partitions, shuffle, .. } => {
+                let partitions = usize::try_from(*num_partitions).unwrap_or(1).max(1);
+                input.plan = if !*shuffle || partitions == 1 {
+                    layout::coalesced(input.plan, partitions)
+                } else {
+                    let partitioning_scheme = Partitioning::RoundRobinBatch(partitions);
+                    LogicalPlan::Repartition(Repartition { input: Arc::new(input.plan), partitioning_scheme })
+                };
+                Ok(input)
+            }
+            // How rows are spread is a matter of speed only.
+            Node::RepartitionByExpression { .. } | Node::Hint { .. } => Ok(input),
+            Node::WithWatermark { event_time, .. } if !input.is_streaming() => {
+                self.scope(&input).attribute(&andiron_plan::sql::name_parts(event_time)?, None)?;
+                Ok(input)
+            }
+            Node::FillNa { columns, values, .. } => self.fill_na(input, columns, values),
+            Node::ReplaceNa { columns, replacements, .. } => self.replace_na(input, columns, replacements),
+            Node::DropNa { columns, min_non_nulls, .. } => self.drop_na(input, columns, *min_non_nulls),
+            Node::Sample { lower_bound, upper_bound, with_replacement: true, seed, .. } => {
+                self.sample_with_replacement(input, upper_bound - lower_bound, *seed)
+            }
+            Node::Sample { lower_bound, upper_bound, seed, deterministic_order, .. } => {
+                let input = if *deterministic_order { self.in_fixed_order(input) } else { input };
+                self.sample(input, *lower_bound, *upper_bound, *seed)
+            }
+            Node::Unpivot { ids, values, variable_column, value_column, .. } => {
+                self.unpivot(input, ids, values.as_deref(), variable_column, value_column)
+            }
+            Node::LateralView { generator, outer, alias, columns, .. } => {
+                self.lateral_view(input, generator, *outer, alias.as_deref(), columns)
+            }
+            other => Err(SparkError::unsupported(format!("the relation {}", other.name()))),
+        }
+    }
+
+    fn same_name(&self, a: &str, b: &str) -> bool {
+        if self.case_sensitive { a == b } else { a.to_lowercase() == b.to_lowercase() }
+    }
+
+    /// A number of rows that must be constant.
+    fn row_count(&self, expr: &andiron_plan::spec::Expr) -> Result<usize, SparkError> {
+        let schema = DFSchema::empty();
+        let scope = self.scope_of(&[], &schema);
+        let value = scope.expr(expr)?;
+        let (subclass, rule) =
+            match scope.evaluated(&value.expr)?.map(|value| scope::Typed::literal(value).as_integer()) {
+                None => ("IS_UNFOLDABLE", "evaluate to a constant value"),
+                _ if !value.data_type.is_integer() => ("DATA_TYPE", "be integer type"),
+                Some(None) => ("IS_NULL", "not be null"),
+                Some(Some(..0)) => ("IS_NEGATIVE", "be equal to or greater than 0"),
+                Some(Some(rows)) => return Ok(usize::try_from(rows).unwrap_or(usize::MAX)),
+            };
+        let message =
+            format!("The limit like expression \"{}\" is invalid. The limit expression must {rule}.", pretty(expr));
+        Err(SparkError::analysis(&format!("INVALID_LIMIT_LIKE_EXPRESSION.{subclass}"), "42K0E", message))
+    }
+}
+
+/// Lets the columns be asked for by the client's number of their relation.
+fn add_plan_id(rows: &mut Resolved, id: Option<i64>) {
+    let Some(id) = id else { return };
+    for column in rows.columns.iter_mut().filter(|column| !column.plan_ids.contains(&id)) {
+        column.plan_ids.push(id);
+    }
+}
+
+/// All but the first `skip` rows, `fetch` of them at most.
+fn limited(plan: LogicalPlan, skip: usize, fetch: Option<usize>) -> Result<LogicalPlan, SparkError> {
+    Ok(LogicalPlanBuilder::from(plan).limit(skip, fetch)?.build()?)
+}

@@ -1,0 +1,87 @@
+//! Casts that a query spells out, and typed literals such as `DATE '2024-01-02'`.
+
+use andiron_plan::spec::{self, CastMode, DataType as SparkType};
+use arrow::datatypes::DataType;
+
+use super::super::coerce::sql_name;
+use super::super::names::pretty;
+use super::super::scope::{Scope, Typed, is_text};
+use super::Resolution;
+use crate::functions::cast;
+use crate::functions::cast_rules::{cannot_cast, check_cast, forces_nullable, is_up_cast};
+use crate::functions::kernels::KernelId;
+use crate::functions::table::{Nulls, pair_of};
+use crate::{SparkError, types};
+
+impl Scope<'_> {
+    pub(in crate::resolve) fn written_cast(&self, expr: &spec::Expr, target: &SparkType, mode: CastMode) -> Resolution {
+        let (value, to) = (self.expr(expr)?, types::to_arrow(target)?);
+        // Text keeps its Arrow type.
+        if is_text(&to) && value.is_text() {
+            return Ok(value);
+        }
+        if let (Some(word), DataType::Date32 | DataType::Timestamp(..)) = (value.as_text(), &to)
+            && let Some(special) = self.special_time(word, &to)?
+        {
+            return Ok(self.declared(self.cast(special, &to)?, mode != CastMode::Ansi));
+        }
+        if mode == CastMode::Ansi
+            && let datafusion::logical_expr::Expr::Literal(literal, _) = &value.expr
+        {
+            let invalid = |_| andiron_plan::PlanError::TypedLiteral {
+                type_name: format!("\"{}\"", sql_name(&to)),
+                value: format!("'{}'", pretty(expr)),
+            };
+            let cast = cast::cast_array(&literal.to_array()?, &to, cast::CastRules { ansi: true, ..self.rules })
+                .map_err(invalid)?;
+            return Ok(Typed::literal(datafusion::common::ScalarValue::try_from_array(&cast, 0)?));
+        }
+        let ansi = if mode == CastMode::Session { self.rules.ansi } else { mode != CastMode::Legacy };
+        let (from, is_try) = (&value.data_type, mode == CastMode::Try);
+        if (is_try || !ansi)
+            && matches!((from, &to), (DataType::Map(..), DataType::Map(..)))
+            && forces_nullable(&pair_of(from).0, &pair_of(&to).0)
+        {
+            return Err(cannot_cast("CAST_WITHOUT_SUGGESTION", from, &to));
+        }
+        check_cast(from, &to, ansi, is_try)?;
+        let source_fields = self.interval_fields([expr], from);
+        if let Some(fields) = types::interval_fields(target).or(source_fields).filter(|_| from != &DataType::Null) {
+            let nulls = if (is_try && !is_up_cast(from, &to)) || forces_nullable(from, &to) {
+                Nulls::Always
+            } else {
+                Nulls::Given
+            };
+            let values = [value].into_iter().chain(fields.map(|field| Typed::literal(field.into()))).collect();
+            return self.apply(
+                if is_try { "try_interval_cast" } else { "interval_cast" },
+                KernelId::IntervalCast,
+                nulls,
+                to,
+                values,
+            );
+        }
+        if is_try && !is_up_cast(from, &to) {
+            return self.apply("try_cast", KernelId::TryCast, Nulls::Always, to, vec![value]);
+        }
+        if is_try && from == &DataType::Date32 {
+            let nullable = self.may_be_null(&value);
+            return Ok(self.declared(self.cast_by(value, &to, ansi)?, nullable));
+        }
+        self.cast_by(value, &to, ansi)
+    }
+
+    /// `epoch`, `now`, `today`, `yesterday` and `tomorrow`.
+    fn special_time(&self, word: &str, to: &DataType) -> Result<Option<Typed>, SparkError> {
+        let days: i32 = match word.trim().to_lowercase().as_str() {
+            "epoch" => return Ok(Some(Typed::literal(datafusion::common::ScalarValue::new_zero(to)?))),
+            "now" => return self.call_named("current_timestamp", Vec::new()).map(Some),
+            "yesterday" => -1,
+            "today" => 0,
+            "tomorrow" => 1,
+            _ => return Ok(None),
+        };
+        self.call_named("date_add", vec![self.call_named("current_date", Vec::new())?, Typed::literal(days.into())])
+            .map(Some)
+    }
+}

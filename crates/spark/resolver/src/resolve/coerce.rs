@@ -1,0 +1,296 @@
+//! Types brought together as Spark brings them together, before DataFusion sees the expression.
+
+use std::sync::Arc;
+
+use arrow::datatypes::{DataType, Field, Fields, TimeUnit};
+use datafusion::common::ScalarValue;
+use datafusion::logical_expr::{Expr, Operator, binary_expr};
+
+use super::operands::mismatch;
+use super::scope::{Scope, Typed, is_bytes, is_text};
+use crate::functions::cast::{can_cast, is_plain};
+use crate::functions::cast_rules::cannot_cast;
+use crate::functions::intervals::{CALENDAR, is_interval};
+use crate::functions::table::{map_of, pair_of};
+use crate::functions::udf::{ScalarKernel, SparkFunction};
+use crate::{SparkError, types};
+
+/// Spark's name of a type in messages.
+pub(crate) fn sql_name(data_type: &DataType) -> String {
+    types::from_arrow_type(data_type)
+        .map_or_else(|_| data_type.to_string(), |spark| andiron_plan::types::sql_string(&spark))
+}
+
+/// Where a numeric type stands among those that widen.
+fn rank(data_type: &DataType) -> Option<u8> {
+    Some(match data_type {
+        DataType::Int8 => 1,
+        DataType::Int16 => 2,
+        DataType::Int32 => 3,
+        DataType::Int64 => 4,
+        DataType::Float32 => 6,
+        DataType::Float64 => 7,
+        _ => return None,
+    })
+}
+
+/// A whole number's type as a decimal.
+pub(crate) fn as_decimal(data_type: &DataType) -> Option<(u8, i8)> {
+    Some(match data_type {
+        DataType::Int8 => (3, 0),
+        DataType::Int16 => (5, 0),
+        DataType::Int32 => (10, 0),
+        DataType::Int64 => (20, 0),
+        DataType::Decimal128(p, s) => (*p, *s),
+        _ => return None,
+    })
+}
+
+/// The type that holds values of both types without looking at text: Spark's tightest common type.
+pub(crate) fn tightest(a: &DataType, b: &DataType) -> Option<DataType> {
+    merged(a, b, &tightest_leaf)
+}
+
+/// Whether two types have a common one for which no decimal changes its type.
+pub(super) fn has_exact_common_type(a: &DataType, b: &DataType) -> bool {
+    let leaf = |a: &DataType, b: &DataType| {
+        tightest_leaf(a, b)
+            .filter(|common| [a, b].into_iter().all(|own| own == common || !matches!(own, DataType::Decimal128(..))))
+    };
+    merged(a, b, &leaf).is_some()
+}
+
+/// The common type of nested types, by that of their leaves.
+fn merged(a: &DataType, b: &DataType, leaf: &dyn Fn(&DataType, &DataType) -> Option<DataType>) -> Option<DataType> {
+    let inner = |a: &DataType, b: &DataType| merged(a, b, leaf);
+    match (a, b) {
+        _ if a == b => Some(a.clone()),
+        (DataType::List(x), DataType::List(y)) => Some(DataType::List(Arc::new(Field::new(
+            "element",
+            inner(x.data_type(), y.data_type())?,
+            x.is_nullable() || y.is_nullable(),
+        )))),
+        (DataType::Map(..), DataType::Map(..)) => {
+            let ((k1, v1), (k2, v2)) = (pair_of(a), pair_of(b));
+            Some(map_of(inner(&k1, &k2)?, inner(&v1, &v2)?))
+        }
+        (DataType::Struct(x), DataType::Struct(y)) if x.len() == y.len() => {
+            let fields = x.iter().zip(y).map(|(x, y)| {
+                Some(Field::new(x.name(), inner(x.data_type(), y.data_type())?, x.is_nullable() || y.is_nullable()))
+            });
+            Some(DataType::Struct(fields.collect::<Option<Fields>>()?))
+        }
+        _ => leaf(a, b),
+    }
+}
+
+fn tightest_leaf(a: &DataType, b: &DataType) -> Option<DataType> {
+    match (a, b) {
+        (DataType::Null, other) | (other, DataType::Null) => return Some(other.clone()),
+        (a, b) if is_text(a) && is_text(b) => return Some(DataType::Utf8View),
+        (a, b) if is_bytes(a) && is_bytes(b) => return Some(DataType::BinaryView),
+        _ => {}
+    }
+    if let (Some(ra), Some(rb)) = (rank(a), rank(b)) {
+        return Some(if ra >= rb { a.clone() } else { b.clone() });
+    }
+    match (a, b) {
+        (DataType::Decimal128(..), other) | (other, DataType::Decimal128(..)) if other.is_floating() => {
+            Some(DataType::Float64)
+        }
+        (DataType::Decimal128(..), _) | (_, DataType::Decimal128(..)) => {
+            let ((p1, s1), (p2, s2)) = (as_decimal(a)?, as_decimal(b)?);
+            let scale = s1.max(s2);
+            let whole = (i16::from(p1) - i16::from(s1)).max(i16::from(p2) - i16::from(s2));
+            let precision = u8::try_from((whole + i16::from(scale)).min(38)).ok()?;
+            Some(DataType::Decimal128(precision, scale))
+        }
+        (DataType::Duration(_), DataType::Duration(_)) => Some(DataType::Duration(TimeUnit::Microsecond)),
+        (DataType::Date32, DataType::Timestamp(..)) => Some(b.clone()),
+        (DataType::Timestamp(..), DataType::Date32) => Some(a.clone()),
+        (DataType::Timestamp(..), DataType::Timestamp(..)) => {
+            Some(DataType::Timestamp(TimeUnit::Microsecond, Some(types::UTC.into())))
+        }
+        _ => None,
+    }
+}
+
+/// The decimal to which Spark casts a value where it needs any decimal.
+pub(super) fn decimal_for(data_type: &DataType) -> DataType {
+    let (precision, scale) = as_decimal(data_type).unwrap_or(match data_type {
+        DataType::Float32 => (14, 7),
+        DataType::Float64 => (30, 15),
+        _ => (38, 18),
+    });
+    DataType::Decimal128(precision, scale)
+}
+
+pub(super) fn operand_mismatch(sql: &str, left: &DataType, right: &DataType) -> SparkError {
+    let [left, right] = [left, right].map(|own| format!("\"{}\"", sql_name(own)));
+    if left == right {
+        return mismatch("BINARY_OP_WRONG_TYPE", sql, format!("the binary operator does not take the type {left}"));
+    }
+    let why =
+        format!("the left and right operands of the binary operator have incompatible types ({left} and {right})");
+    mismatch("BINARY_OP_DIFF_TYPES", sql, why).with("left", left).with("right", right)
+}
+
+/// Refuses a type whose values cannot be compared.
+pub(super) fn check_ordered(data_type: &DataType, sql: &str) -> Result<(), SparkError> {
+    match crate::keys::has_map(data_type) || data_type == &CALENDAR {
+        true => {
+            Err(mismatch("INVALID_ORDERING_TYPE", sql, format!("the type \"{}\" has no ordering", sql_name(data_type))))
+        }
+        false => Ok(()),
+    }
+}
+
+impl Scope<'_> {
+    /// The value in another type.
+    pub(crate) fn cast(&self, value: Typed, to: &DataType) -> Result<Typed, SparkError> {
+        self.cast_by(value, to, self.rules.ansi)
+    }
+
+    /// The value in another type, by ANSI's rules or not.
+    pub(crate) fn cast_by(&self, value: Typed, to: &DataType, ansi: bool) -> Result<Typed, SparkError> {
+        let from = &value.data_type;
+        if from == to {
+            return Ok(value);
+        }
+        if !can_cast(from, to) {
+            return Err(cannot_cast("CAST_WITHOUT_SUGGESTION", from, to));
+        }
+        if let (DataType::Null, Expr::Literal(..)) = (from, &value.expr) {
+            return Ok(Typed::literal(ScalarValue::try_new_null(to)?));
+        }
+        if is_plain(from, to) {
+            let expr = Expr::Cast(datafusion::logical_expr::Cast::new(Box::new(value.expr), to.clone()));
+            return Ok(Typed { expr, data_type: to.clone() });
+        }
+        let rules = crate::functions::cast::CastRules { ansi, zone: self.rules.zone };
+        let name = if value.is_text() && !is_bytes(to) { "cast_string" } else { "cast" };
+        let expr = SparkFunction::call(name, ScalarKernel::Cast(to.clone(), rules), to.clone(), vec![value.expr]);
+        Ok(Typed { expr, data_type: to.clone() })
+    }
+
+    /// The value as text.
+    pub(crate) fn to_text(&self, value: Typed) -> Result<Typed, SparkError> {
+        if value.is_text() { Ok(value) } else { self.cast(value, &DataType::Utf8View) }
+    }
+
+    /// A condition: only BOOLEAN is one.
+    pub(crate) fn boolean(&self, value: Typed, sql: &str) -> Result<Expr, SparkError> {
+        match &value.data_type {
+            DataType::Boolean => Ok(value.expr),
+            DataType::Null => Ok(Expr::Literal(ScalarValue::Boolean(None), None)),
+            other => Err(SparkError::unexpected_input_type(sql, "first", "\"BOOLEAN\"", sql, &sql_name(other))),
+        }
+    }
+
+    /// Brings values to one type.
+    pub(crate) fn unify(&self, values: Vec<Typed>, sql: &str) -> Result<Vec<Typed>, SparkError> {
+        self.unify_by(values, true, sql)
+    }
+
+    pub(super) fn unify_by(&self, values: Vec<Typed>, with_text: bool, sql: &str) -> Result<Vec<Typed>, SparkError> {
+        // Types that have no common one may each have one with text.
+        let text = values.iter().find(|value| value.is_text() && !self.rules.ansi);
+        let mut target = DataType::Null;
+        for value in text.into_iter().chain(&values) {
+            target = self.wider_type(&target, &value.data_type, with_text).ok_or_else(|| {
+                let (a, b) = (sql_name(&target), sql_name(&value.data_type));
+                mismatch(
+                    "DATA_DIFF_TYPES",
+                    sql,
+                    format!("Input to `{sql}` should all be the same type, but it's (\"{a}\" or \"{b}\")"),
+                )
+            })?;
+        }
+        values.into_iter().map(|value| self.cast(value, &target)).collect()
+    }
+
+    /// The common type in the session's mode. `with_text`: text and another type have one too.
+    pub(crate) fn wider_type(&self, a: &DataType, b: &DataType, with_text: bool) -> Option<DataType> {
+        merged(a, b, &|a, b| {
+            let other = if is_text(a) { b } else { a };
+            match tightest(a, b) {
+                Some(DataType::Float32) if self.rules.ansi && (a.is_integer() || b.is_integer()) => {
+                    Some(DataType::Float64)
+                }
+                // Spark 4 gives up fractional digits rather than integral ones.
+                Some(DataType::Decimal128(38, scale)) if self.settings().spark_4 => {
+                    let room = [a, b].into_iter().filter_map(as_decimal).map(|(p, s)| 38 - p as i8 + s);
+                    Some(DataType::Decimal128(38, room.fold(scale, i8::min)))
+                }
+                Some(common) => Some(common),
+                None if !with_text || !(is_text(a) || is_text(b)) || other.is_nested() => None,
+                None if !self.rules.ansi => {
+                    (other != &DataType::Boolean && !is_bytes(other)).then_some(DataType::Utf8View)
+                }
+                None if other.is_integer() => Some(DataType::Int64),
+                None if other.is_numeric() => Some(DataType::Float64),
+                None => (!is_interval(other)).then(|| other.clone()),
+            }
+        })
+    }
+
+    /// The error for the operands of arithmetic. It names their types after the casts that Spark tries first.
+    pub(super) fn operand_error(&self, sql: &str, left: &DataType, right: &DataType) -> SparkError {
+        let [left, right] =
+            [left, right].map(|own| if is_text(own) && !self.rules.ansi { &DataType::Float64 } else { own });
+        let has = |test: fn(&DataType) -> bool| test(left) || test(right);
+        let is_promoted = has(is_text)
+            || (has(|own| own == &DataType::Float64) && has(|own| matches!(own, DataType::Decimal128(..))));
+        match self.wider_type(left, right, true).filter(|_| is_promoted) {
+            Some(common) => operand_mismatch(sql, &common, &common),
+            None => operand_mismatch(sql, left, right),
+        }
+    }
+
+    /// The value as a literal, if it is constant.
+    pub(crate) fn folded(&self, value: &Typed) -> Result<Option<Typed>, SparkError> {
+        Ok(self.evaluated(&value.expr)?.map(Typed::literal))
+    }
+
+    /// Whether a part of a nested value must be nullable. One with a column is: a rollup makes its keys null afterwards.
+    pub(super) fn is_nullable(&self, value: &Typed) -> bool {
+        let is_variable = |name: &str| self.variables.iter().any(|variable| variable.internal == name);
+        self.may_be_null(value) || value.expr.column_refs().iter().any(|column| !is_variable(&column.name))
+    }
+
+    pub(crate) fn compare(&self, left: Typed, op: Operator, right: Typed, sql: &str) -> Result<Typed, SparkError> {
+        let (l, r) = (&left.data_type, &right.data_type);
+        let is_equality = matches!(op, Operator::Eq | Operator::NotEq | Operator::IsNotDistinctFrom);
+        let target = self
+            .comparison_type(l, r)
+            .filter(|to| is_equality || !to.is_numeric() || ![l, r].contains(&&DataType::Boolean));
+        let target = target.ok_or_else(|| operand_mismatch(sql, l, r))?;
+        check_ordered(&target, sql)?;
+        let (left, right) = (self.cast(left, &target)?, self.cast(right, &target)?);
+        Ok(Typed { expr: binary_expr(self.key(left).expr, op, self.key(right).expr), data_type: DataType::Boolean })
+    }
+
+    pub(crate) fn comparison_type(&self, a: &DataType, b: &DataType) -> Option<DataType> {
+        if let Some(common) = self.wider_type(a, b, false) {
+            return Some(common);
+        }
+        let (text, other) = if is_text(a) { (a, b) } else { (b, a) };
+        if !is_text(text) {
+            return match (a, b) {
+                // Spark compares a truth value with a number as a number.
+                (DataType::Boolean, n) | (n, DataType::Boolean) if n.is_numeric() && !self.rules.ansi => {
+                    Some(n.clone())
+                }
+                _ => None,
+            };
+        }
+        match other {
+            o if o.is_integer() && self.rules.ansi => Some(DataType::Int64),
+            o if o.is_integer() || o.is_floating() => Some(if self.rules.ansi { DataType::Float64 } else { o.clone() }),
+            DataType::Decimal128(..) => Some(DataType::Float64),
+            DataType::Date32 | DataType::Timestamp(..) | DataType::Boolean => Some(other.clone()),
+            o if is_bytes(o) => Some(o.clone()),
+            _ => None,
+        }
+    }
+}

@@ -1,0 +1,303 @@
+//! Functions that make rows: `explode` and its kin, in a select list, in LATERAL VIEW and in FROM.
+
+use andiron_plan::spec::{self, Function};
+use arrow::datatypes::{DataType, Field};
+use datafusion::common::{Column, ScalarValue, UnnestOptions};
+use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder};
+
+use super::coerce::{sql_name, tightest};
+use super::hidden::projected;
+use super::names::pretty;
+use super::operands::{check_arity, mismatch};
+use super::project::Item;
+use super::scope::{Scope, Typed, column};
+use super::{Resolver, subqueries, windows};
+use crate::column_ids::ColumnIds;
+use crate::functions::kernels::KernelId;
+use crate::functions::table::{Nulls, element_of, has_nullable_values, list_of};
+use crate::{Resolved, SparkError};
+
+/// The most rows of one call of `stack`.
+const STACK_ROWS_MAX: i32 = 100_000;
+
+/// Builds a generator's rows from its arguments and its SQL text.
+type Build = fn(&Scope<'_>, Vec<Typed>, &str) -> Result<Generated, SparkError>;
+
+/// Names, and the least and most arguments. With the suffix `_outer`, no rows become one row of nulls.
+const TABLE: &[(&[&str], usize, usize, Build)] = &[
+    (&["explode", "explode_outer"], 1, 1, explode),
+    (&["posexplode", "posexplode_outer"], 1, 1, posexplode),
+    (&["inline", "inline_outer"], 1, 1, inline),
+    (&["stack"], 2, usize::MAX, stack),
+    (&["json_tuple"], 2, usize::MAX, json_tuple),
+];
+
+pub(super) fn is_generator(name: &str) -> bool {
+    TABLE.iter().flat_map(|row| row.0).any(|own| own.eq_ignore_ascii_case(name))
+}
+
+/// The generator that an element of a select list is, with the names that it is given.
+pub(super) fn generator(expr: &spec::Expr) -> Option<(&Function, &[String])> {
+    match expr {
+        spec::Expr::Function(f) if is_generator(&f.name) => Some((f, &[])),
+        spec::Expr::Alias { expr, names, .. } => generator(expr).map(|(f, _)| (f, names.as_slice())),
+        _ => None,
+    }
+}
+
+pub(super) fn nested(sql: &str) -> SparkError {
+    let message = format!("The generator is not supported: nested in expressions \"{sql}\".");
+    SparkError::analysis("UNSUPPORTED_GENERATOR.NESTED_IN_EXPRESSIONS", "42K0E", message)
+}
+
+/// What a generator yields for a row.
+pub(super) struct Generated {
+    /// An element for each new row.
+    list: Typed,
+    /// The name of each column, and whether it is nullable.
+    columns: Vec<(String, bool)>,
+    /// The columns are the fields of the elements; otherwise the element is the only column.
+    are_fields: bool,
+}
+
+fn has_nulls(scope: &Scope<'_>, list: &Typed, element: &Field) -> bool {
+    scope.nullable_elements(list).map_or(element.is_nullable(), |nullable| nullable.contains(&true))
+}
+
+fn explode(scope: &Scope<'_>, mut args: Vec<Typed>, sql: &str) -> Result<Generated, SparkError> {
+    match args[0].data_type.clone() {
+        DataType::List(element) => Ok(Generated {
+            columns: vec![("col".to_owned(), has_nulls(scope, &args[0], &element))],
+            list: args.remove(0),
+            are_fields: false,
+        }),
+        map @ DataType::Map(..) => {
+            let columns = vec![("key".to_owned(), false), ("value".to_owned(), has_nullable_values(&map))];
+            Ok(Generated { list: scope.call_named("map_entries", args)?, columns, are_fields: true })
+        }
+        other => Err(SparkError::unexpected_input_type(sql, "first", "(\"ARRAY\" or \"MAP\")", sql, &sql_name(&other))),
+    }
+}
+
+fn posexplode(scope: &Scope<'_>, args: Vec<Typed>, sql: &str) -> Result<Generated, SparkError> {
+    let Generated { list, mut columns, are_fields } = explode(scope, args, sql)?;
+    let mut fields = vec![Field::new("pos", DataType::Int32, true)];
+    match element_of(&list.data_type) {
+        DataType::Struct(pair) if are_fields => {
+            fields.extend(pair.iter().map(|f| f.as_ref().clone().with_nullable(true)))
+        }
+        element => fields.push(Field::new("col", element, true)),
+    }
+    columns.insert(0, ("pos".to_owned(), false));
+    let returns = list_of(DataType::Struct(fields.into()));
+    let list = scope.run("with_positions", KernelId::WithPositions, Nulls::Given, returns, vec![list.expr]);
+    Ok(Generated { list, columns, are_fields: true })
+}
+
+fn inline(scope: &Scope<'_>, mut args: Vec<Typed>, sql: &str) -> Result<Generated, SparkError> {
+    if let DataType::List(element) = &args[0].data_type
+        && let DataType::Struct(fields) = element.data_type()
+    {
+        let columns =
+            fields.iter().map(|f| (f.name().clone(), f.is_nullable() || has_nulls(scope, &args[0], element))).collect();
+        return Ok(Generated { list: args.remove(0), columns, are_fields: true });
+    }
+    Err(SparkError::unexpected_input_type(sql, "first", "\"ARRAY<STRUCT>\"", sql, &sql_name(&args[0].data_type)))
+}
+
+/// So many rows of the values in turn; what is missing at the end is null.
+fn stack(scope: &Scope<'_>, mut args: Vec<Typed>, sql: &str) -> Result<Generated, SparkError> {
+    let count = scope.bounded(&args.remove(0), "n", 1..=STACK_ROWS_MAX, sql)? as usize;
+    let width = args.len().div_ceil(count);
+    args.resize(count * width, Typed::literal(ScalarValue::Null));
+    for at in 0..width {
+        let common = args[at..]
+            .iter()
+            .step_by(width)
+            .try_fold(DataType::Null, |common, value| tightest(&common, &value.data_type));
+        let common = common.ok_or_else(|| {
+            mismatch("STACK_COLUMN_DIFF_TYPES", sql, format!("The values of the column {at} do not have the same type"))
+        })?;
+        for value in args[at..].iter_mut().step_by(width) {
+            *value = scope.cast(value.clone(), &common)?;
+        }
+    }
+    scope.generated_rows(
+        args.chunks(width).map(<[Typed]>::to_vec).collect(),
+        (0..width).map(|at| (format!("col{at}"), true)).collect(),
+    )
+}
+
+fn json_tuple(scope: &Scope<'_>, args: Vec<Typed>, sql: &str) -> Result<Generated, SparkError> {
+    if !args.iter().all(Typed::is_text) {
+        return Err(mismatch("NON_STRING_TYPE", sql, "all arguments of the function `json_tuple` must be strings"));
+    }
+    let values = args[1..].iter().map(|key| scope.call_named("json_field", vec![args[0].clone(), key.clone()]));
+    scope.generated_rows(
+        vec![values.collect::<Result<_, _>>()?],
+        (0..args.len() - 1).map(|at| (format!("c{at}"), true)).collect(),
+    )
+}
+
+impl Scope<'_> {
+    fn generated(&self, call: &Function) -> Result<Generated, SparkError> {
+        let name = call.name.to_lowercase();
+        let row = TABLE.iter().find(|row| row.0.contains(&name.as_str()));
+        let (_, least, most, build) = row.ok_or_else(|| SparkError::unresolved_routine(&name))?;
+        check_arity(&name, *least, *most, call.arguments.len())?;
+        let args = call.arguments.iter().map(|a| self.expr(a)).collect::<Result<_, _>>()?;
+        build(self, args, &pretty(&spec::Expr::Function(call.clone())))
+    }
+
+    /// A fixed number of rows.
+    pub(super) fn generated_rows(
+        &self,
+        rows: Vec<Vec<Typed>>,
+        columns: Vec<(String, bool)>,
+    ) -> Result<Generated, SparkError> {
+        let member = |(at, value)| (format!("c{at}"), self.declared(value, true));
+        let rows = rows.into_iter().map(|row| self.named_struct(row.into_iter().enumerate().map(member).collect()));
+        Ok(Generated { list: self.call_named("array", rows.collect::<Result<_, _>>()?)?, columns, are_fields: true })
+    }
+}
+
+/// Each row once for every element of a list, with the element as the column `name`.
+pub(super) fn unnested(
+    ids: &ColumnIds,
+    plan: LogicalPlan,
+    mut list: Expr,
+    name: &str,
+) -> Result<LogicalPlan, SparkError> {
+    let own = plan.schema().columns().into_iter().map(Expr::Column);
+    let plan = subqueries::computed(ids, plan, std::iter::once(&mut list))?;
+    let plan = windows::computed(ids, plan, std::iter::once(&mut list))?;
+    let plan = LogicalPlanBuilder::from(projected(plan, own.chain([list.alias(name)]))?);
+    Ok(plan
+        .unnest_column_with_options(Column::new_unqualified(name), UnnestOptions::new().with_preserve_nulls(false))?
+        .build()?)
+}
+
+fn is_outer(call: &Function) -> bool {
+    call.name.to_lowercase().ends_with("_outer")
+}
+
+impl Resolver<'_> {
+    /// A function in FROM as the call of a generator, if it is one or is a registered `udtf`.
+    pub(super) fn generator_call(&self, name: &str, arguments: &[spec::Expr]) -> Option<spec::Expr> {
+        let arguments = arguments.to_vec();
+        match self.session.user_code().table_function(name) {
+            Some(udtf) => Some(spec::Expr::function(
+                "inline",
+                vec![spec::Expr::PythonUdf(Box::new(spec::PythonUdf { arguments, ..udtf }))],
+            )),
+            None => is_generator(name).then(|| spec::Expr::function(name, arguments)),
+        }
+    }
+
+    /// The plan with a generator's rows, and the generator's columns.
+    pub(super) fn unnest(
+        &self,
+        plan: LogicalPlan,
+        rows: Generated,
+        outer: bool,
+        aliases: &[String],
+    ) -> Result<(LogicalPlan, Vec<Item>), SparkError> {
+        let Generated { mut list, columns, are_fields } = rows;
+        if !aliases.is_empty() && aliases.len() != columns.len() {
+            let (expected, given) = (columns.len(), aliases.join(","));
+            let message = format!(
+                "The number of aliases supplied in the AS clause does not match the number of columns output by the UDTF. Expected {expected} aliases, but got {given}."
+            );
+            return Err(SparkError::analysis("UDTF_ALIAS_NUMBER_MISMATCH", "42802", message));
+        }
+        let (name, data_type) = (self.ids.column(), element_of(&list.data_type));
+        if outer {
+            list = self.scope_of(&[], plan.schema()).run(
+                "never_empty",
+                KernelId::NeverEmpty,
+                Nulls::Never,
+                list_of(data_type.clone()),
+                vec![list.expr],
+            );
+        }
+        let plan = unnested(&self.ids, plan, list.expr, &name)?;
+        let (scope, element) = (self.scope_of(&[], plan.schema()), Typed { expr: column(&name), data_type });
+        let mut items = Vec::with_capacity(columns.len());
+        for (at, (name, nullable)) in columns.iter().enumerate() {
+            let value = match &element.data_type {
+                DataType::Struct(fields) if are_fields => scope.field(element.clone(), fields[at].name())?,
+                _ => element.clone(),
+            };
+            items.push(Item::new(aliases.get(at).unwrap_or(name), scope.declared(value, *nullable || outer)));
+        }
+        Ok((plan, items))
+    }
+
+    /// A select list, which may have generators. The other elements do not see what they make.
+    pub(super) fn generate(&self, input: Resolved, list: &[spec::Expr]) -> Result<Resolved, SparkError> {
+        let (scope, mut plan, mut items) = (self.scope(&input), input.plan.clone(), Vec::new());
+        for element in list {
+            let Some((call, aliases)) = generator(element) else {
+                items.extend(self.items(&scope, element)?);
+                continue;
+            };
+            let generated;
+            (plan, generated) = self.unnest(plan, scope.generated(call)?, is_outer(call), aliases)?;
+            items.extend(generated);
+        }
+        self.projection(plan, items)
+    }
+
+    /// A select list over groups: `select` computes the argument of its generator, which runs afterwards.
+    pub(super) fn with_generators(
+        &self,
+        input: Resolved,
+        list: &[spec::Expr],
+        select: impl Fn(Resolved, &[spec::Expr]) -> Result<Resolved, SparkError>,
+    ) -> Result<Resolved, SparkError> {
+        let Some((at, (call, aliases))) = list.iter().enumerate().find_map(|(at, e)| Some((at, generator(e)?))) else {
+            return select(input, list);
+        };
+        let (name, mut list, mut call) = (self.ids.alias(), list.to_vec(), call.clone());
+        let mut members = Vec::new();
+        for argument in call.arguments.iter_mut().filter(|a| !matches!(a, spec::Expr::Literal(_))) {
+            let field = self.ids.alias();
+            members.push(std::mem::replace(argument, spec::Expr::attribute([&name, &field])).alias(field));
+        }
+        list[at] = spec::Expr::function("struct", members).alias(&name);
+        let groups = select(input, &list)?;
+        let scope = self.scope(&groups);
+        let (plan, mut generated) =
+            self.unnest(groups.plan.clone(), scope.generated(&call)?, is_outer(&call), aliases)?;
+        let items = scope
+            .kept_items()?
+            .into_iter()
+            .flat_map(|item| if item.name == name { std::mem::take(&mut generated) } else { vec![item] });
+        self.projection(plan, items.collect())
+    }
+
+    /// LATERAL VIEW: the generator's columns behind the relation's own.
+    pub(super) fn lateral_view(
+        &self,
+        input: Resolved,
+        call: &spec::Expr,
+        outer: bool,
+        alias: Option<&str>,
+        columns: &[String],
+    ) -> Result<Resolved, SparkError> {
+        let Some((call, _)) = generator(call) else {
+            let message = format!("The generator is not supported: {} is expected to be a generator.", pretty(call));
+            return Err(SparkError::analysis("UNSUPPORTED_GENERATOR.NOT_GENERATOR", "42K0E", message));
+        };
+        let scope = self.scope(&input);
+        let (plan, generated) =
+            self.unnest(input.plan.clone(), scope.generated(call)?, outer || is_outer(call), columns)?;
+        let mut items = scope.kept_items()?;
+        items.extend(
+            generated
+                .into_iter()
+                .map(|item| Item { qualifiers: alias.into_iter().map(str::to_owned).collect(), ..item }),
+        );
+        self.projection(plan, items)
+    }
+}

@@ -1,0 +1,128 @@
+//! `input_file_name` and the functions of a file's block. The scan produces their value, which reaches the call as a hidden column.
+
+use andiron_plan::spec;
+use datafusion::datasource::{provider_as_source, source_as_provider};
+use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, Union, cast, lit};
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+
+use super::Resolver;
+use super::hidden::{passing_on, projected};
+use super::project::Item;
+use super::scope::{HIDDEN, Scope, Typed, column};
+use super::walk::parts;
+use crate::column_ids::ColumnIds;
+use crate::connector::{Connectors, FileProperty};
+use crate::functions::conditional::coalesce;
+use crate::{Resolved, SparkError, bindings};
+
+fn calls(expr: &spec::Expr, function: &str) -> bool {
+    matches!(expr, spec::Expr::Function(call) if call.name.eq_ignore_ascii_case(function))
+        || parts(expr).into_iter().any(|part| calls(part, function))
+}
+
+fn column_name(property: FileProperty) -> String {
+    format!("{HIDDEN}{}", property.function())
+}
+
+impl Resolver<'_> {
+    /// The input with a hidden column for each of these functions that the expressions call.
+    pub(super) async fn with_file_properties(
+        &self,
+        mut input: Resolved,
+        expressions: &[&spec::Expr],
+    ) -> Result<Resolved, SparkError> {
+        for property in FileProperty::ALL {
+            if !expressions.iter().any(|expr| calls(expr, property.function())) {
+                continue;
+            }
+            let (name, connectors) = (self.ids.column(), self.session.connectors());
+            let Some(plan) = with_property(&self.ids, connectors, &input.plan, property, &name).await? else {
+                continue;
+            };
+            let value = Typed {
+                expr: coalesce(vec![column(&name), lit(property.absent())], property.absent().data_type()),
+                data_type: property.absent().data_type(),
+            };
+            let mut items = self.scope(&input).kept_items()?;
+            items.push(Item { qualifiers: vec![HIDDEN.to_owned()], ..Item::new(column_name(property), value) });
+            input = self.projection(plan, items)?;
+        }
+        Ok(input)
+    }
+}
+
+impl Scope<'_> {
+    pub(super) fn file_property(&self, property: FileProperty) -> Typed {
+        self.attribute(&[column_name(property)], None)
+            .map_or_else(|_| Typed::literal(property.absent()), |(value, _)| value)
+    }
+}
+
+/// The columns of `original` and one more, from a plan that has them.
+fn extended(original: &LogicalPlan, plan: LogicalPlan, added: Expr) -> Result<LogicalPlan, SparkError> {
+    projected(plan, original.schema().columns().into_iter().map(Expr::Column).chain([added]))
+}
+
+/// The plan with the property as the column `name`; none if its rows are not those of files.
+fn with_property<'a>(
+    ids: &'a ColumnIds,
+    connectors: Connectors,
+    plan: &'a LogicalPlan,
+    property: FileProperty,
+    name: &'a str,
+) -> BoxFuture<'a, Result<Option<LogicalPlan>, SparkError>> {
+    async move {
+        match plan {
+            LogicalPlan::Aggregate(_) | LogicalPlan::Distinct(_) => Ok(None),
+            LogicalPlan::TableScan(scan) => {
+                let table = source_as_provider(&scan.source)?;
+                let Some(table) = bindings::with_file_property(connectors, &*table, property, &ids.alias()).await?
+                else {
+                    return Ok(None);
+                };
+                let rows =
+                    LogicalPlanBuilder::scan(scan.table_name.clone(), provider_as_source(table), None)?.build()?;
+                let last =
+                    rows.schema().columns().pop().map(|last| cast(Expr::Column(last), property.absent().data_type()));
+                last.map(|last| extended(plan, rows, last.alias(name))).transpose()
+            }
+            _ => {
+                let mut inputs = Vec::new();
+                for input in plan.inputs() {
+                    inputs.push(with_property(ids, connectors, input, property, name).await?);
+                }
+                over_inputs(plan, inputs, property, name)
+            }
+        }
+    }
+    .boxed()
+}
+
+/// A node over its inputs, some of which were given the column `name`.
+fn over_inputs(
+    plan: &LogicalPlan,
+    changed: Vec<Option<LogicalPlan>>,
+    property: FileProperty,
+    name: &str,
+) -> Result<Option<LogicalPlan>, SparkError> {
+    let sources = changed.iter().flatten().count();
+    let inputs = plan.inputs().into_iter().zip(changed);
+    match (plan, sources) {
+        (_, 0) => Ok(None),
+        (LogicalPlan::Union(_), _) => {
+            let sides = inputs.map(|(old, new)| match new {
+                Some(new) => extended(old, new, column(name)),
+                None => extended(old, old.clone(), lit(property.absent()).alias(name)),
+            });
+            let sides = sides.map(|side| side.map(std::sync::Arc::new)).collect::<Result<_, _>>()?;
+            Ok(Some(LogicalPlan::Union(Union::try_new_with_loose_types(sides)?)))
+        }
+        (_, 1) => passing_on(plan, inputs.map(|(old, new)| new.unwrap_or_else(|| old.clone())).collect(), name),
+        _ => {
+            let message =
+                format!("The expression \"{}()\" does not support more than one source.", property.function());
+            Err(SparkError::analysis("MULTI_SOURCES_UNSUPPORTED_FOR_EXPRESSION", "42K0E", message))
+        }
+    }
+}

@@ -1,0 +1,269 @@
+//! Relations by name: common table expressions, temporary and permanent views, tables, and paths after a format.
+
+use std::collections::BTreeSet;
+
+use andiron_plan::spec::{self, StructType};
+use andiron_plan::types::simple_string;
+use datafusion::common::runtime::SpawnedTask;
+use futures::future::BoxFuture;
+
+use super::coerce::sql_name;
+use super::project::{Item, renamed};
+use super::{Names, Resolver};
+use crate::catalog::Definition;
+use crate::column_ids::ColumnIds;
+use crate::connector::{Capability, SourceRead};
+use crate::error::quote_name;
+use crate::functions::cast_rules::is_up_cast;
+use crate::metastore::{tables, views};
+use crate::{Exception, Options, Resolved, Session, SparkError, bindings, types};
+
+/// Spark's `spark.sql.view.maxNestedViewDepth`.
+const VIEW_DEPTH_MAX: usize = 100;
+
+/// Nested views that are resolved on one stack.
+const VIEWS_PER_TASK: usize = 8;
+
+/// The view in SQL whose query is being resolved.
+#[derive(Debug, Clone)]
+pub(super) struct ViewContext {
+    /// The full names of the views around, and last its own.
+    path: Vec<String>,
+    database: String,
+    /// None in a permanent view.
+    temporary_views: Option<BTreeSet<String>>,
+    /// Whether the view is being created.
+    is_new: bool,
+}
+
+impl Resolver<'_> {
+    pub(super) async fn read_table(
+        &self,
+        name: &[String],
+        options: &spec::Options,
+        is_streaming: bool,
+        names: &Names,
+        depth: usize,
+    ) -> Result<Resolved, SparkError> {
+        let Some(last) = name.last() else { return Err(SparkError::table_not_found("")) };
+        if let Some(mut known) = self.temporary(name, names, depth).await? {
+            refuse_time_travel(name, options)?;
+            if is_streaming && !known.is_streaming() {
+                let message = format!(
+                    "{last} is not a temp view of streaming logical plan, please use batch API such as `DataFrameReader.table` to read it."
+                );
+                return Err(SparkError::plain(Exception::Analysis, message));
+            }
+            for column in &mut known.columns {
+                column.qualifiers = vec![last.clone()];
+                column.plan_ids.clear();
+            }
+            return self.distinct_from_outer(known);
+        }
+
+        let qualified = match (name, &names.view) {
+            ([own], Some(view)) => vec![view.database.clone(), own.clone()],
+            _ => name.to_vec(),
+        };
+        if let Some(view) = views::stored(self.session, &qualified)? {
+            refuse_time_travel(name, options)?;
+            if is_streaming {
+                let message = format!(
+                    "{} is a permanent view, which is not supported by streaming reading API such as `DataStreamReader.table` yet.",
+                    view.name
+                );
+                return Err(SparkError::plain(Exception::Analysis, message));
+            }
+            return self.alias(self.view(&view, names, depth).await?, last, &[]);
+        }
+
+        let request = |format: &str, path: &str, own: &[(String, String)], schema| SourceRead {
+            format: format.to_owned(),
+            options: Options::new(own.iter().chain(options).cloned()),
+            schema,
+            paths: vec![path.to_owned()],
+            source_name: None,
+        };
+        // delta.`path` and its likes, unless a database has the name of the format.
+        if let [format, path] = name
+            && let Ok(connector) = self.session.connectors().get(format, Capability::Read)
+            && !matches!(tables::find(self.session, name), Ok(Some(_)))
+        {
+            if !connector.has(Capability::TimeTravel) {
+                refuse_time_travel(name, options)?;
+            }
+            return self.read(request(format, path, &[], None), None, is_streaming, names).await;
+        }
+        let table = tables::get(self.session, &qualified)?;
+        if self.session.connectors().get(&table.provider, Capability::TimeTravel).is_err() {
+            refuse_time_travel(name, options)?;
+        }
+        let request = request(&table.provider, &table.location, &table.options, table.columns()?);
+        self.alias(self.read(request, Some(table), is_streaming, names).await?, last, &[])
+    }
+
+    /// The common table expression or temporary view of a name.
+    async fn temporary(&self, name: &[String], names: &Names, depth: usize) -> Result<Option<Resolved>, SparkError> {
+        if let [own] = name
+            && let Some(defined) = names.definitions.get(&own.to_lowercase())
+        {
+            return Ok(Some(defined.clone()));
+        }
+        let Some(view) = views::temporary(self.session, name) else { return Ok(None) };
+
+        // A view does not see the temporary views that were created after it.
+        match (name, &names.view) {
+            (_, Some(ViewContext { temporary_views: None, is_new: true, path, .. })) => {
+                return Err(temporary_in_permanent(&path.concat(), name));
+            }
+            (_, Some(ViewContext { temporary_views: None, .. })) => return Ok(None),
+            ([own], Some(ViewContext { temporary_views: Some(known), .. })) if !known.contains(&own.to_lowercase()) => {
+                return Ok(None);
+            }
+            _ => {}
+        }
+
+        match &view.definition {
+            Some(definition) => self.view(definition, names, depth).await.map(Some),
+            None => {
+                check_cycle(&name.join(".").to_lowercase(), names)?;
+                self.ids.import(bindings::current(self.session, &view.rows, names.is_stored).await?).map(Some)
+            }
+        }
+    }
+
+    /// The rows of a view in SQL, in the columns that it was created with.
+    async fn view(&self, view: &Definition, names: &Names, depth: usize) -> Result<Resolved, SparkError> {
+        let mut rows = self.view_query(view, false, names, depth).await?;
+        if let Some(columns) = &view.columns {
+            rows = self.in_view_columns(view, rows, columns)?;
+        }
+        if view.aliases.is_empty() { Ok(rows) } else { renamed(rows, &view.aliases) }
+    }
+
+    /// Resolves the query of a view with the database and the settings of its creation.
+    pub(super) async fn view_query(
+        &self,
+        view: &Definition,
+        is_new: bool,
+        names: &Names,
+        depth: usize,
+    ) -> Result<Resolved, SparkError> {
+        check_cycle(&view.name, names)?;
+        let mut path = names.view.as_ref().map(|outer| outer.path.clone()).unwrap_or_default();
+        if path.len() >= VIEW_DEPTH_MAX {
+            let message = format!("The depth of a view exceeds the maximum view resolution depth ({VIEW_DEPTH_MAX}).");
+            return Err(SparkError::analysis("VIEW_EXCEED_MAX_NESTED_DEPTH", "54K00", message));
+        }
+        path.push(view.name.clone());
+        let needs_task = path.len().is_multiple_of(VIEWS_PER_TASK);
+
+        let context = ViewContext {
+            path,
+            database: view.database.clone(),
+            temporary_views: view.temporary_views.clone(),
+            is_new,
+        };
+        let inner = Names { view: Some(context), is_stored: names.is_stored, ..Names::default() };
+        let settings = view.settings.clone().unwrap_or_else(|| self.session.conf().settings());
+        let rows =
+            resolve_owned(self.session.with_settings(&settings), self.ids.clone(), view.query.clone(), inner, depth);
+        if !needs_task {
+            return rows.await;
+        }
+        let ended = |error| SparkError::internal(format!("the task that resolves a view ended: {error}"));
+        SpawnedTask::spawn(rows).await.map_err(ended)?
+    }
+
+    /// Finds the columns of a view by name among those that its query has now.
+    fn in_view_columns(&self, view: &Definition, rows: Resolved, columns: &StructType) -> Result<Resolved, SparkError> {
+        let described = |schema: &StructType| -> Vec<_> {
+            schema.fields.iter().map(|field| (field.name.clone(), simple_string(&field.data_type))).collect()
+        };
+        let (expected, actual) = (described(columns), described(&rows.schema()?));
+        if expected == actual {
+            return Ok(rows);
+        }
+
+        let scope = self.scope(&rows);
+        let mut unused: Vec<Option<Item>> = scope.kept_items()?.into_iter().map(Some).collect();
+        let mut items = Vec::with_capacity(columns.fields.len());
+        for (place, field) in columns.fields.iter().enumerate() {
+            let by_name = unused
+                .iter()
+                .position(|item| item.as_ref().is_some_and(|item| self.same_name(&item.name, &field.name)));
+            // The generated name of an expression may differ between versions.
+            let at = by_name.or((field.name.contains('(') && expected.len() == actual.len()).then_some(place));
+            let Some((at, mut item)) = at.and_then(|at| Some((at, unused[at].take()?))) else {
+                return Err(column_is_gone(&view.name, &field.name));
+            };
+
+            if actual[at].1 != expected[place].1 {
+                let wanted = types::to_arrow(&types::nullable(&field.data_type))?;
+                // From Spark 4 on a permanent view casts whatever can be cast.
+                let compensates = view.temporary_views.is_none() && self.session.conf().version().major >= 4;
+                if !compensates && !is_up_cast(&item.value.data_type, &wanted) {
+                    let (name, from, to) = (&field.name, sql_name(&item.value.data_type), sql_name(&wanted));
+                    let message = format!("Cannot up cast {name} from \"{from}\" to \"{to}\".");
+                    return Err(SparkError::analysis("CANNOT_UP_CAST_DATATYPE", "42846", message));
+                }
+                item.value = scope.cast_by(item.value, &wanted, compensates)?;
+            }
+            item.name.clone_from(&field.name);
+            items.push(item);
+        }
+        self.projection(rows.plan.clone(), items)
+    }
+}
+
+fn resolve_owned(
+    session: Session,
+    ids: ColumnIds,
+    query: spec::Relation,
+    names: Names,
+    depth: usize,
+) -> BoxFuture<'static, Result<Resolved, SparkError>> {
+    Box::pin(async move {
+        let resolver = Resolver { ids, ..Resolver::new(&session)? };
+        resolver.relation(&query, &names, depth).await
+    })
+}
+
+/// Views and tables of files have no versions.
+fn refuse_time_travel(view: &[String], options: &spec::Options) -> Result<(), SparkError> {
+    if !options.iter().any(|(key, _)| ["versionAsOf", "timestampAsOf"].iter().any(|own| key.eq_ignore_ascii_case(own)))
+    {
+        return Ok(());
+    }
+    let message =
+        format!("The feature is not supported: Time travel on the relation: {}.", quote_name(&view.join(".")));
+    Err(SparkError::analysis("UNSUPPORTED_FEATURE.TIME_TRAVEL", "0A000", message))
+}
+
+fn check_cycle(view: &str, names: &Names) -> Result<(), SparkError> {
+    let Some(around) = names.view.as_ref().filter(|around| around.path.iter().any(|name| name == view)) else {
+        return Ok(());
+    };
+    let cycle: Vec<String> = around.path.iter().map(String::as_str).chain([view]).map(quote_name).collect();
+    let message = format!("Recursive view {} detected (cycle: {}).", quote_name(view), cycle.join(" -> "));
+    Err(SparkError::analysis("RECURSIVE_VIEW", "42K0H", message))
+}
+
+fn temporary_in_permanent(permanent: &str, temporary: &[String]) -> SparkError {
+    let (permanent, temporary) = (quote_name(permanent), quote_name(&temporary.join(".")));
+    let message = format!(
+        "Cannot create the persistent object {permanent} of the type VIEW because it references to the temporary object \
+         {temporary} of the type VIEW. Please make the temporary object {temporary} persistent, or make the persistent object \
+         {permanent} temporary."
+    );
+    SparkError::analysis("INVALID_TEMP_OBJ_REFERENCE", "42K0F", message)
+}
+
+fn column_is_gone(view: &str, column: &str) -> SparkError {
+    let message = format!(
+        "The SQL query of view {} has an incompatible schema change and column {column} cannot be resolved. Expected 1 columns \
+         named {column} but got [].\nPlease try to re-create the view by running: CREATE OR REPLACE VIEW.",
+        quote_name(view)
+    );
+    SparkError::analysis("INCOMPATIBLE_VIEW_SCHEMA_CHANGE", "51024", message)
+}

@@ -1,0 +1,162 @@
+//! Values as relational operators need them: as constants, as keys, and with Spark's nullability.
+
+use andiron_plan::spec;
+use arrow::datatypes::DataType;
+use datafusion::common::ScalarValue;
+use datafusion::common::tree_node::TreeNode;
+use datafusion::logical_expr::expr::Sort;
+use datafusion::logical_expr::{Expr, ExprSchemable, Volatility};
+
+use super::coerce::sql_name;
+use super::names::pretty;
+use super::scope::{Scope, Typed};
+pub(super) use crate::error::mismatch;
+use crate::functions::compiled;
+use crate::functions::conditional::{Conditional, Form};
+use crate::functions::effects::{Effects, has_subquery, node_count};
+use crate::functions::kernels::KernelId;
+use crate::functions::table::Nulls;
+use crate::limits::COPIED_OPERAND_NODES_MAX;
+use crate::{SparkError, keys};
+
+/// Refuses a call with too few or too many arguments.
+pub(super) fn check_arity(name: &str, least: usize, most: usize, count: usize) -> Result<(), SparkError> {
+    let expected = match most {
+        _ if (least..=most).contains(&count) => return Ok(()),
+        usize::MAX => format!("> {}", least - 1),
+        _ if least == most => least.to_string(),
+        _ => format!("{:?}", (least..=most).collect::<Vec<_>>()),
+    };
+    Err(SparkError::wrong_num_args(name, &expected, count))
+}
+
+impl Scope<'_> {
+    /// The value of an expression that is the same for every row and at every time.
+    pub(super) fn evaluated(&self, expr: &Expr) -> Result<Option<ScalarValue>, SparkError> {
+        if let Expr::Literal(value, _) = expr {
+            return Ok(Some(value.clone()));
+        }
+        let varies = |part: &Expr| match part {
+            Expr::ScalarFunction(call) => call.func.signature().volatility != Volatility::Immutable,
+            Expr::Column(_) | Expr::OuterReferenceColumn(..) | Expr::WindowFunction(_) => true,
+            other => super::subqueries::subquery_of(other).is_some(),
+        };
+        if expr.exists(|part| Ok(varies(part)))? {
+            return Ok(None);
+        }
+        Ok(Some(compiled::constant(expr.clone())?))
+    }
+
+    /// An argument of the call `sql` that must be a constant, as a literal.
+    pub(super) fn foldable(&self, value: &Typed, name: &str, sql: &str) -> Result<Typed, SparkError> {
+        self.evaluated(&value.expr)?.map(Typed::literal).ok_or_else(|| {
+            let reason =
+                format!("the input `{name}` should be a foldable \"{}\" expression", sql_name(&value.data_type));
+            mismatch("NON_FOLDABLE_INPUT", sql, reason)
+        })
+    }
+
+    /// An argument that must be a constant whole number within a range.
+    pub(super) fn bounded(
+        &self,
+        value: &Typed,
+        name: &str,
+        range: std::ops::RangeInclusive<i32>,
+        sql: &str,
+    ) -> Result<i64, SparkError> {
+        if !value.data_type.is_integer() && value.data_type != DataType::Null {
+            return Err(mismatch("UNEXPECTED_INPUT_TYPE", sql, format!("The `{name}` requires the \"INT\" type")));
+        }
+        match self.foldable(value, name, sql)?.as_integer() {
+            None => Err(mismatch("UNEXPECTED_NULL", sql, format!("The `{name}` must not be null"))),
+            Some(number) if i32::try_from(number).is_ok_and(|number| range.contains(&number)) => Ok(number),
+            Some(number) => {
+                let reason = format!(
+                    "The `{name}` must be between [{}, {}] (current value = {number})",
+                    range.start(),
+                    range.end()
+                );
+                Err(mismatch("VALUE_OUT_OF_RANGE", sql, reason))
+            }
+        }
+    }
+
+    /// An expression that uses a value several times. The value is evaluated once, unless it is small and repeatable.
+    pub(super) fn reusing(
+        &self,
+        value: Typed,
+        body: impl FnOnce(Typed) -> Result<Typed, SparkError>,
+    ) -> Result<Typed, SparkError> {
+        let is_small = node_count(&value.expr) <= COPIED_OPERAND_NODES_MAX && !has_subquery(&value.expr);
+        if is_small && Effects::of(&value.expr).is_repeatable() {
+            return body(value);
+        }
+
+        let nullable = self.may_be_null(&value);
+        let variable = Conditional::call(Form::Variable { nullable }, value.data_type.clone(), Vec::new());
+        let Typed { expr, data_type } = body(Typed { expr: variable, data_type: value.data_type })?;
+        Ok(Typed {
+            expr: Conditional::call(Form::Let { nullable }, data_type.clone(), vec![value.expr, expr]),
+            data_type,
+        })
+    }
+
+    /// A value as the key of a group or a join: see [`keys::normalized`].
+    pub(super) fn key(&self, value: Typed) -> Typed {
+        if !keys::contains(&value.data_type, DataType::is_floating) {
+            return value;
+        }
+        self.run("normalize", KernelId::Normalize, Nulls::Given, value.data_type, vec![value.expr])
+    }
+
+    /// A value as a key that is compared for order.
+    pub(super) fn ordered_key(&self, value: Typed, sql: &str) -> Result<Typed, SparkError> {
+        if keys::has_map(&value.data_type) {
+            let reason = format!("The expression does not support ordering on type \"{}\"", sql_name(&value.data_type));
+            return Err(mismatch("INVALID_ORDERING_TYPE", sql, reason));
+        }
+        Ok(self.key(value))
+    }
+
+    pub(super) fn sort_key(&self, value: Typed, order: &spec::SortOrder) -> Result<Sort, SparkError> {
+        let mut key = self.ordered_key(value, &pretty(&order.child))?;
+        if key.data_type.is_nested() {
+            key = self.run("sortable", KernelId::Sortable, Nulls::Given, DataType::Binary, vec![key.expr]);
+        }
+        Ok(key.expr.sort(order.ascending, order.nulls_first))
+    }
+
+    /// See [`keys::reinterpreted`].
+    pub(super) fn reinterpret(&self, value: Typed, to: DataType) -> Typed {
+        if value.data_type == to {
+            return value;
+        }
+        self.run("reinterpret", KernelId::Reinterpret, Nulls::Given, to, vec![value.expr])
+    }
+
+    pub(super) fn may_be_null(&self, value: &Typed) -> bool {
+        value.expr.nullable(self.schema).unwrap_or(true)
+    }
+
+    /// For a call of `array`, whether each element can be null.
+    pub(super) fn nullable_elements(&self, list: &Typed) -> Option<Vec<bool>> {
+        let Expr::ScalarFunction(call) = &list.expr else { return None };
+        (call.name() == "array")
+            .then(|| call.args.iter().map(|element| element.nullable(self.schema).unwrap_or(true)).collect())
+    }
+
+    /// Whether the element at a constant position, counted from 0, can be null or missing.
+    pub(super) fn element_may_be_null(&self, list: &Typed, position: Option<i64>) -> bool {
+        let known = || self.nullable_elements(list)?.get(usize::try_from(position?).ok()?).copied();
+        self.is_nullable(list) || known().unwrap_or(true)
+    }
+
+    /// The same value, declared nullable or not.
+    pub(super) fn declared(&self, value: Typed, nullable: bool) -> Typed {
+        if value.expr.nullable(self.schema).ok() == Some(nullable) {
+            return value;
+        }
+        let (name, nulls) = if nullable { ("nullable", Nulls::Always) } else { ("not_null", Nulls::Never) };
+        self.run(name, KernelId::Identity, nulls, value.data_type, vec![value.expr])
+    }
+}

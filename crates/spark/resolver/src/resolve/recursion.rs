@@ -1,0 +1,75 @@
+//! WITH RECURSIVE. The levels are run one after another while the query is resolved, and their rows are kept in memory.
+
+use std::sync::Arc;
+
+use andiron_plan::spec::Relation;
+use arrow::array::RecordBatch;
+use arrow::datatypes::{Field, Schema};
+use futures::TryStreamExt;
+
+use super::project::renamed;
+use super::{Names, Resolver};
+use crate::functions::cast::cast_array;
+use crate::{Exception, Resolved, SparkError};
+
+impl Resolver<'_> {
+    pub(super) async fn recursive(
+        &self,
+        name: &str,
+        anchor: &Relation,
+        step: &Relation,
+        names: &Names,
+        depth: usize,
+    ) -> Result<Resolved, SparkError> {
+        let check = |what: &str, default: usize, reached: usize| {
+            let key = format!("spark.sql.cteRecursion{what}Limit");
+            let limit = self.session.conf().get(&key).and_then(|text| text.parse().ok()).unwrap_or(default);
+            if reached <= limit {
+                return Ok(());
+            }
+            let message = format!(
+                "Recursion {} limit {limit} reached but query has not exhausted, try increasing '{key}'.",
+                what.to_lowercase()
+            );
+            Err(SparkError::new(
+                Exception::Spark,
+                &format!("RECURSION_{}_LIMIT_EXCEEDED", what.to_uppercase()),
+                "42836",
+                message,
+            ))
+        };
+        let mut level = self.relation(anchor, names, depth).await?;
+        let columns: Vec<String> = level.columns.iter().map(|c| c.name.clone()).collect();
+        let fields: Vec<Field> =
+            level.plan.schema().fields().iter().map(|f| f.as_ref().clone().with_nullable(true)).collect();
+        let (mut names, mut all, mut rows) = (names.clone(), Vec::new(), 0);
+        let table = |arrays: &[Vec<_>]| {
+            let schema = Arc::new(Schema::new(fields.clone()));
+            let batches = arrays
+                .iter()
+                .map(|arrays| RecordBatch::try_new(Arc::clone(&schema), arrays.clone()))
+                .collect::<Result<_, _>>()?;
+            renamed(self.rows(schema, batches)?, &columns)
+        };
+        for number in 1.. {
+            let (first, before, mut batches) = (all.len(), rows, self.session.runner().run(&level).await?);
+            while let Some(batch) = batches.try_next().await? {
+                rows += batch.num_rows();
+                check("Row", 1_000_000, rows)?;
+                let arrays = batch
+                    .columns()
+                    .iter()
+                    .zip(&fields)
+                    .map(|(array, field)| cast_array(array, field.data_type(), self.rules));
+                all.push(arrays.collect::<Result<Vec<_>, _>>()?);
+            }
+            if rows == before {
+                break;
+            }
+            check("Level", 100, number)?;
+            names.definitions.insert(name.to_lowercase(), table(&all[first..])?);
+            level = renamed(self.relation(step, &names, depth).await?, &columns)?;
+        }
+        table(&all)
+    }
+}

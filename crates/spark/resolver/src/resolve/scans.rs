@@ -1,0 +1,364 @@
+//! Where rows come from: formats, rows shipped by the client, numbers.
+
+use std::sync::Arc;
+
+use andiron_plan::spec::{self, LocalRelation, ReadSource};
+use arrow::array::{Array, ArrayRef, AsArray, ListArray, RecordBatch, RecordBatchOptions, StructArray};
+use arrow::buffer::NullBuffer;
+use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
+use arrow::ipc::reader::StreamReader;
+use datafusion::catalog::TableProvider;
+use datafusion::common::{DFSchema, ScalarValue};
+use datafusion::datasource::{provider_as_source, source_as_provider};
+use datafusion::logical_expr::{EmptyRelation, Expr, LogicalPlan, LogicalPlanBuilder, Projection, TableScanBuilder};
+
+use super::project::Item;
+use super::scope::Typed;
+use super::{Names, Resolver};
+use crate::bindings::BoundTable;
+use crate::connector::{Capability, SourceRead};
+use crate::functions::cast::cast_array;
+use crate::metastore::tables::TableEntry;
+use crate::physical::MemoryTable;
+use crate::resolved::{OutputColumn, StreamingSource, StreamingTable};
+use crate::{Options, Resolved, SparkError, types};
+
+impl Resolver<'_> {
+    /// A table's rows under internal names.
+    pub(super) fn table_rows(&self, table: Arc<dyn TableProvider>) -> Result<Resolved, SparkError> {
+        let name = self.ids.table();
+        let schema = table.schema();
+        self.ids.skip(schema.fields());
+        let scan = TableScanBuilder::new(name.clone(), provider_as_source(table)).build()?;
+        let mut columns = Vec::with_capacity(schema.fields().len());
+        let mut exprs = Vec::with_capacity(schema.fields().len());
+        for field in schema.fields() {
+            let internal = self.ids.column();
+            let own = Expr::Column(datafusion::common::Column::new(Some(name.clone()), field.name()));
+            exprs.push(engine_typed(own, field.data_type()).alias(&internal));
+            columns.push(OutputColumn {
+                name: field.name().clone(),
+                internal,
+                qualifiers: Vec::new(),
+                plan_ids: Vec::new(),
+                metadata: field_metadata(field),
+                interval_fields: None,
+            });
+        }
+        let plan = LogicalPlan::Projection(Projection::try_new(exprs, Arc::new(LogicalPlan::TableScan(scan)))?);
+        Ok(Resolved { plan, columns })
+    }
+
+    /// Batches as a relation.
+    pub(super) fn rows(&self, schema: SchemaRef, batches: Vec<RecordBatch>) -> Result<Resolved, SparkError> {
+        self.table_rows(Arc::new(MemoryTable::new(schema, vec![batches])))
+    }
+
+    /// Local rows in Spark's partitions; none if the plan is more than projections of such rows.
+    pub(super) fn in_local_partitions(&self, plan: &LogicalPlan) -> Option<LogicalPlan> {
+        let mut plan = plan.clone();
+        match &mut plan {
+            LogicalPlan::Projection(projection) => {
+                projection.input = Arc::new(self.in_local_partitions(&projection.input)?)
+            }
+            LogicalPlan::TableScan(scan) => {
+                let table = source_as_provider(&scan.source).ok()?;
+                let table = (&*table as &dyn std::any::Any).downcast_ref::<MemoryTable>()?;
+                scan.source = provider_as_source(Arc::new(table.sliced(self.state.config().target_partitions())?));
+            }
+            _ => return None,
+        }
+        Some(plan)
+    }
+
+    pub(super) fn one_row(&self) -> Result<Resolved, SparkError> {
+        let plan =
+            LogicalPlan::EmptyRelation(EmptyRelation { produce_one_row: true, schema: Arc::new(DFSchema::empty()) });
+        Ok(Resolved { plan, columns: Vec::new() })
+    }
+
+    /// One row with one column of text.
+    pub(super) fn text_row(&self, name: &str, text: &str) -> Result<Resolved, SparkError> {
+        let plan = self.one_row()?.plan;
+        self.projection(plan, vec![Item::new(name, Typed::text(text))])
+    }
+
+    pub(super) async fn read_source(&self, read: &ReadSource, names: &Names) -> Result<Resolved, SparkError> {
+        let format =
+            read.format.clone().filter(|f| !f.is_empty()).unwrap_or_else(|| self.session.conf().default_format());
+        let request = SourceRead {
+            format,
+            options: Options::new(read.options.iter().cloned()),
+            schema: read.schema.clone(),
+            paths: read.paths.clone(),
+            source_name: read.source_name.clone(),
+        };
+        self.read(request, None, read.is_streaming, names).await
+    }
+
+    /// A read of a format. `entry` is the table, if it is read by its name.
+    pub(super) async fn read(
+        &self,
+        read: SourceRead,
+        entry: Option<TableEntry>,
+        is_streaming: bool,
+        names: &Names,
+    ) -> Result<Resolved, SparkError> {
+        let connector = self.session.connectors().get(&read.format, Capability::Read)?;
+        let table: Arc<dyn TableProvider> = if is_streaming {
+            let schema = connector.stream_schema(self.session, &read).await?;
+            // Not counted: a plan may join the streams of several views.
+            let (_, id) = uuid::Uuid::new_v4().as_u64_pair();
+            Arc::new(StreamingTable { source: Arc::new(StreamingSource { id, read, schema }) })
+        } else if names.is_stored {
+            BoundTable::open(self.session, connector, read, entry).await?
+        } else {
+            connector.table(self.session, &read).await?
+        };
+        self.table_rows(table)
+    }
+
+    /// Rows shipped by the client, cast to the schema it meant.
+    pub(super) fn local(&self, local: &LocalRelation) -> Result<Resolved, SparkError> {
+        let mut batches = Vec::new();
+        let mut came: Option<SchemaRef> = None;
+        if let Some(data) = &local.data {
+            let reader = StreamReader::try_new(std::io::Cursor::new(data.as_ref()), None)?;
+            came = Some(reader.schema());
+            for batch in reader {
+                batches.push(batch?);
+            }
+        }
+        let target = match (&local.schema, &came) {
+            (Some(schema), _) => types::arrow_schema(schema)?,
+            (None, Some(came)) => {
+                let fields = came.fields().iter().map(|f| {
+                    let spark = types::from_arrow(f)?;
+                    Ok(Field::new(f.name(), types::to_arrow(&spark)?, f.is_nullable()))
+                });
+                Arc::new(Schema::new(fields.collect::<Result<Vec<_>, SparkError>>()?))
+            }
+            (None, None) => Arc::new(Schema::empty()),
+        };
+        let mut cast = Vec::with_capacity(batches.len());
+        for batch in batches {
+            if batch.num_columns() != target.fields().len() {
+                return Err(SparkError::plain(
+                    crate::Exception::InvalidPlan,
+                    format!(
+                        "A local relation has {} columns and its schema {}.",
+                        batch.num_columns(),
+                        target.fields().len()
+                    ),
+                ));
+            }
+            let columns = batch.columns().iter().zip(target.fields());
+            let columns = columns
+                .map(|(c, f)| without_hidden_values(&cast_array(c, f.data_type(), self.rules)?))
+                .collect::<Result<Vec<ArrayRef>, _>>()?;
+            let options = RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));
+            cast.push(RecordBatch::try_new_with_options(Arc::clone(&target), columns, &options)?);
+        }
+        // Two columns may have one name, which a table must not: they are numbered until they have internal names.
+        let numbered: Vec<Field> = target
+            .fields()
+            .iter()
+            .enumerate()
+            .map(|(i, f)| Field::new(format!("c{i}"), f.data_type().clone(), f.is_nullable()))
+            .collect();
+        let numbered = Arc::new(Schema::new(numbered));
+        let renamed = cast.iter().map(|b| types::under_names(b, &numbered)).collect::<Result<Vec<_>, _>>()?;
+        let mut rows = self.rows(numbered, renamed)?;
+        for (i, c) in rows.columns.iter_mut().enumerate() {
+            c.name.clone_from(target.field(i).name());
+            if let Some(field) = local.schema.as_ref().and_then(|s| s.fields.get(i)) {
+                c.metadata = field.metadata.clone();
+                c.interval_fields = types::interval_fields(&field.data_type);
+            }
+        }
+        Ok(rows)
+    }
+
+    pub(super) fn values(&self, rows: &[Vec<spec::Expr>]) -> Result<Resolved, SparkError> {
+        let empty = DFSchema::empty();
+        let scope = self.scope_of(&[], &empty);
+        let width = rows.first().map_or(0, Vec::len);
+        let mut by_column: Vec<Vec<Typed>> = vec![Vec::new(); width];
+        for row in rows {
+            if row.len() != width {
+                return Err(SparkError::analysis(
+                    "INVALID_INLINE_TABLE.NUM_COLUMNS_MISMATCH",
+                    "42000",
+                    format!(
+                        "Invalid inline table. Inline table expected {width} columns but found {} columns.",
+                        row.len()
+                    ),
+                ));
+            }
+            for (column, value) in by_column.iter_mut().zip(row) {
+                column.push(scope.expr(value)?);
+            }
+        }
+        let by_column = by_column.into_iter().map(|c| scope.unify(c, "inline table")).collect::<Result<Vec<_>, _>>();
+        let by_column = by_column.map_err(|error| {
+            SparkError::analysis("INVALID_INLINE_TABLE.INCOMPATIBLE_TYPES_IN_INLINE_TABLE", "42000", error.message())
+        })?;
+        let mut arrays = Vec::with_capacity(width);
+        for (i, column) in by_column.iter().enumerate() {
+            let values =
+                column.iter().map(|value| scope.evaluated(&value.expr)).collect::<Result<Option<Vec<_>>, _>>()?;
+            let Some(values) = values else { break };
+            let array = ScalarValue::iter_to_array(values)?;
+            let nullable = array.logical_null_count() > 0 || column.iter().any(|value| scope.may_be_null(value));
+            arrays.push((format!("col{}", i + 1), array, nullable));
+        }
+        if arrays.len() == width {
+            let batch = RecordBatch::try_from_iter_with_nullable(arrays)?;
+            let mut table = self.rows(batch.schema(), vec![batch])?;
+            for (at, column) in table.columns.iter_mut().enumerate() {
+                column.interval_fields =
+                    scope.interval_fields(rows.iter().map(|row| &row[at]), &by_column[at][0].data_type);
+            }
+            return Ok(table);
+        }
+        // Some value, such as the current time, is known only when the query runs.
+        let rows =
+            (0..rows.len()).map(|r| by_column.iter().map(|c| c[r].expr.clone()).collect()).collect::<Vec<Vec<Expr>>>();
+        let values = LogicalPlanBuilder::values(rows)?.build()?;
+        let mut items = Vec::new();
+        for (i, field) in values.schema().fields().iter().enumerate() {
+            let own = Expr::Column(datafusion::common::Column::new_unqualified(field.name()));
+            items.push(Item::new(format!("col{}", i + 1), Typed { expr: own, data_type: field.data_type().clone() }));
+        }
+        self.projection(values.clone(), items)
+    }
+
+    /// A range in Spark's partitions, which `spark_partition_id` and `rand` show.
+    pub(super) fn partitioned_range(
+        &self,
+        start: i64,
+        end: i64,
+        step: i64,
+        parts: i32,
+    ) -> Result<Resolved, SparkError> {
+        let (first, by) = (i128::from(start), i128::from(step));
+        let count = ((i128::from(end) - first + by - by.signum()) / by).max(0);
+        let bound = |part: i32| i64::try_from(first + count * i128::from(part) / i128::from(parts) * by).unwrap_or(end);
+        (1..parts).try_fold(self.range(start, bound(1), step)?, |rows, part| {
+            let next = self.range(bound(part), bound(part + 1), step)?;
+            self.set_operation(rows, next, spec::SetOperationKind::Union, true, false, false)
+        })
+    }
+
+    pub(super) fn range(&self, start: i64, end: i64, step: i64) -> Result<Resolved, SparkError> {
+        if step == 0 {
+            return Err(SparkError::illegal_argument("requirement failed: step (0) cannot be 0"));
+        }
+        let Some(function) = self.state.table_functions().get("range").cloned() else {
+            return Err(SparkError::unsupported("range"));
+        };
+        let number = |v: i64| Expr::Literal(ScalarValue::Int64(Some(v)), None);
+        let empty = (step > 0 && start >= end) || (step < 0 && start <= end);
+        let (start, end) = if empty { (0, 0) } else { (start, end) };
+        let step = if empty { 1 } else { step };
+        let args = [number(start), number(end), number(step)];
+        // `call` without a session is an error in this DataFusion's range.
+        let state: &datafusion::execution::SessionState = &self.state;
+        let args = datafusion::catalog::TableFunctionArgs::new(&args, state);
+        let table = function.create_table_provider_with_args(args)?;
+        let mut rows = self.table_rows(table)?;
+        for c in &mut rows.columns {
+            "id".clone_into(&mut c.name);
+        }
+        Ok(rows)
+    }
+
+    pub(super) fn table_function(&self, name: &str, arguments: &[spec::Expr]) -> Result<Resolved, SparkError> {
+        if let Some(call) = self.generator_call(name, arguments) {
+            return self.lateral_view(self.one_row()?, &call, false, None, &[]);
+        }
+        if matches!(
+            name,
+            "collations" | "python_worker_logs" | "sql_keywords" | "variant_explode" | "variant_explode_outer"
+        ) {
+            return Err(SparkError::unsupported(format!("the table function {name}")));
+        }
+        if name != "range" {
+            let message = format!("Could not resolve `{name}` to a table-valued function.");
+            return Err(SparkError::analysis("UNRESOLVABLE_TABLE_VALUED_FUNCTION", "42883", message));
+        }
+        super::operands::check_arity(name, 1, 4, arguments.len())?;
+        let schema = DFSchema::empty();
+        let scope = self.scope_of(&[], &schema);
+        let numbers = arguments
+            .iter()
+            .map(|a| {
+                let value = scope.foldable(&scope.cast(scope.expr(a)?, &DataType::Int64)?, "argument", name)?;
+                value.as_integer().ok_or_else(|| {
+                    SparkError::analysis(
+                        "UNEXPECTED_INPUT_TYPE",
+                        "42K09",
+                        "The arguments of `range` require the \"BIGINT\" type.",
+                    )
+                })
+            })
+            .collect::<Result<Vec<_>, _>>()?;
+        match numbers.as_slice() {
+            [end] => self.range(0, *end, 1),
+            [start, end] => self.range(*start, *end, 1),
+            [start, end, step, parts @ 2..=64] if *step != 0 => {
+                self.partitioned_range(*start, *end, *step, *parts as i32)
+            }
+            [start, end, step, ..] => self.range(*start, *end, *step),
+            [] => Err(SparkError::wrong_num_args("range", "1 to 4", 0)),
+        }
+    }
+}
+
+/// A column of a table in a type of the engine: times in microseconds, nothing unsigned, no dictionaries.
+fn engine_typed(expr: Expr, data_type: &DataType) -> Expr {
+    use arrow::datatypes::TimeUnit;
+    let target = match data_type {
+        DataType::Timestamp(unit, Some(zone)) if *unit != TimeUnit::Microsecond || &**zone != types::UTC => {
+            DataType::Timestamp(TimeUnit::Microsecond, Some(types::UTC.into()))
+        }
+        DataType::Timestamp(unit, None) if *unit != TimeUnit::Microsecond => {
+            DataType::Timestamp(TimeUnit::Microsecond, None)
+        }
+        DataType::Dictionary(_, value) => (**value).clone(),
+        DataType::UInt8 => DataType::Int16,
+        DataType::UInt16 => DataType::Int32,
+        DataType::UInt32 => DataType::Int64,
+        DataType::UInt64 => DataType::Decimal128(20, 0),
+        DataType::Date64 => DataType::Date32,
+        DataType::Float16 => DataType::Float32,
+        _ => return expr,
+    };
+    Expr::Cast(datafusion::logical_expr::Cast::new(Box::new(expr), target))
+}
+
+/// The column with nulls in the fields of structs that are null: clients leave values there, which a field's reader would see.
+fn without_hidden_values(column: &ArrayRef) -> Result<ArrayRef, SparkError> {
+    if let Some(lists) = column.as_list_opt::<i32>() {
+        let DataType::List(field) = column.data_type() else { return Ok(Arc::clone(column)) };
+        let values = without_hidden_values(lists.values())?;
+        let (offsets, nulls) = (lists.offsets().clone(), lists.nulls().cloned());
+        return Ok(Arc::new(ListArray::try_new(Arc::clone(field), offsets, values, nulls)?));
+    }
+    let Some(of) = column.as_struct_opt() else { return Ok(Arc::clone(column)) };
+    let fields = of.columns().iter().zip(of.fields()).map(|(child, field)| {
+        let child = without_hidden_values(child)?;
+        let nulls = NullBuffer::union(child.nulls(), of.nulls());
+        if !field.is_nullable() || nulls.as_ref().is_none_or(|nulls| nulls.null_count() == 0) {
+            return Ok(child);
+        }
+        Ok(arrow::array::make_array(child.to_data().into_builder().nulls(nulls).build()?))
+    });
+    let columns = fields.collect::<Result<Vec<_>, SparkError>>()?;
+    Ok(Arc::new(StructArray::try_new_with_length(of.fields().clone(), columns, of.nulls().cloned(), of.len())?))
+}
+
+fn field_metadata(field: &Field) -> andiron_plan::types::Metadata {
+    let pairs = field.metadata().iter().filter(|(key, _)| !key.starts_with("PARQUET:") && !key.starts_with("ARROW:"));
+    pairs.map(|(key, value)| (key.clone(), serde_json::Value::String(value.clone()))).collect()
+}

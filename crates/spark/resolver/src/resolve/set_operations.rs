@@ -1,0 +1,213 @@
+//! Relations put one after another, and the last rows of one.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use andiron_plan::spec::SetOperationKind;
+use arrow::array::RecordBatch;
+use datafusion::common::ScalarValue;
+use datafusion::logical_expr::{Distinct, JoinType, LogicalPlan, LogicalPlanBuilder};
+use datafusion::physical_plan::ExecutionPlan;
+use futures::TryStreamExt;
+
+use super::Resolver;
+use super::coerce::sql_name;
+use super::hidden::{projected, trimmed};
+use super::joins::{joined, not_distinct};
+use super::project::Item;
+use super::scope::{Scope, Typed, column};
+use super::windows::numbered;
+use crate::column_ids::ColumnIds;
+use crate::functions::conditional::coalesce;
+use crate::physical::{ConcatenateExec, MemoryTable};
+use crate::{Resolved, SparkError};
+
+impl Resolver<'_> {
+    pub(super) fn set_operation(
+        &self,
+        left: Resolved,
+        right: Resolved,
+        kind: SetOperationKind,
+        all: bool,
+        by_name: bool,
+        allow_missing: bool,
+    ) -> Result<Resolved, SparkError> {
+        let what = match kind {
+            SetOperationKind::Union => "UNION",
+            SetOperationKind::Intersect => "INTERSECT",
+            SetOperationKind::Except => "EXCEPT",
+        };
+        if left.columns.len() != right.columns.len() && !allow_missing {
+            return Err(column_count(what, left.columns.len(), right.columns.len()));
+        }
+        let (scope, right_items) = (self.scope(&left), self.scope(&right).kept_items()?);
+        let pairs = match by_name {
+            true => scope.paired_by_name(scope.kept_items()?, right_items, allow_missing)?,
+            false => scope.kept_items()?.into_iter().zip(right_items).collect(),
+        };
+        let is_compared = kind != SetOperationKind::Union || !all;
+        let (mut columns, mut sides) = (Vec::new(), [Vec::new(), Vec::new()]);
+        for (place, (Item { value, name, qualifiers, plan_ids, metadata, interval_fields }, other)) in
+            pairs.into_iter().enumerate()
+        {
+            let (interval_fields, other) =
+                (super::interval_fields::widest(interval_fields, other.interval_fields), other.value);
+            let (first, second) = (sql_name(&value.data_type), sql_name(&other.data_type));
+            if is_compared && crate::keys::has_map(&value.data_type) {
+                let message = format!(
+                    "The feature is not supported: Cannot have MAP type columns in {what}, but the type of column `{name}` is \"{first}\"."
+                );
+                return Err(SparkError::analysis("UNSUPPORTED_FEATURE.SET_OPERATION_ON_MAP_TYPE", "0A000", message));
+            }
+            let values = scope.unify(vec![value, other], what).map_err(|_| {
+                let place = ordinal(place);
+                let message = format!("{what} can only be performed on tables with compatible column types. The {place} column of the second table is \"{second}\" type which is not compatible with \"{first}\" at the same column of the first table.");
+                SparkError::analysis("INCOMPATIBLE_COLUMN_TYPE", "42825", message)
+            })?;
+            let internal = self.ids.column();
+            let names =
+                [internal.clone(), if kind == SetOperationKind::Union { internal.clone() } else { self.ids.column() }];
+            for ((side, value), name) in sides.iter_mut().zip(values).zip(names) {
+                side.push(if is_compared { scope.key(value) } else { value }.expr.alias(name));
+            }
+            columns.push(crate::resolved::OutputColumn {
+                name,
+                internal,
+                qualifiers,
+                plan_ids,
+                metadata,
+                interval_fields,
+            });
+        }
+        let [left_exprs, right_exprs] = sides;
+        let (left, right) = (projected(left.plan, left_exprs)?, projected(right.plan, right_exprs)?);
+        let right_fields = right.schema().fields().clone();
+        let rows = trimmed(Resolved { plan: combined(&self.ids, left, right, kind, all)?, columns })?;
+        if kind != SetOperationKind::Intersect {
+            return Ok(rows);
+        }
+        let scope = self.scope(&rows);
+        let mut items = scope.kept_items()?;
+        for (item, _) in items.iter_mut().zip(&right_fields).filter(|(_, field)| !field.is_nullable()) {
+            // Not merely declared: the optimiser may move this expression below the join, where there are still nulls.
+            let unused = Typed::literal(ScalarValue::new_default(&item.value.data_type)?);
+            item.value.expr = coalesce(vec![item.value.expr.clone(), unused.expr], item.value.data_type.clone());
+        }
+        self.projection(rows.plan.clone(), items)
+    }
+
+    /// The last rows: only running the relation tells which these are.
+    pub(super) async fn tail(&self, input: Resolved, rows: usize) -> Result<Resolved, SparkError> {
+        let plan = self.session.runner().physical_plan(&input).await?;
+        let schema = plan.schema();
+        let task = self.session.runner().context().task_ctx();
+        let mut stream = Arc::new(ConcatenateExec::new(plan, 1)).execute(0, task)?;
+        let (mut last, mut kept) = (VecDeque::new(), 0);
+        while let Some(batch) = stream.try_next().await? {
+            kept += batch.num_rows();
+            last.push_back(batch);
+            // What lies before the wanted rows is let go at once.
+            while let Some(first) = last.front().map(RecordBatch::num_rows).filter(|first| kept - first >= rows) {
+                kept -= first;
+                last.pop_front();
+            }
+        }
+        if let Some(first) = last.front_mut() {
+            let before = kept.saturating_sub(rows).min(first.num_rows());
+            *first = first.slice(before, first.num_rows() - before);
+        }
+        let kept = self.table_rows(Arc::new(MemoryTable::new(schema, vec![last.into()])))?;
+        let columns = input
+            .columns
+            .iter()
+            .zip(kept.columns)
+            .map(|(own, new)| crate::resolved::OutputColumn { internal: new.internal, ..own.clone() });
+        Ok(Resolved { plan: kept.plan, columns: columns.collect() })
+    }
+}
+
+impl Scope<'_> {
+    /// The columns of `unionByName`, each with its value on the right. Fields of structs are matched by name too.
+    fn paired_by_name(
+        &self,
+        left: Vec<Item>,
+        mut right: Vec<Item>,
+        allow_missing: bool,
+    ) -> Result<Vec<(Item, Item)>, SparkError> {
+        let known: Vec<String> = right.iter().map(|item| item.name.clone()).collect();
+        let null = || Typed::literal(ScalarValue::Null);
+        let mut pairs = Vec::with_capacity(left.len());
+        for mut item in left {
+            let mut other = match right.iter().position(|other| self.same_name(&item.name, &other.name)) {
+                Some(at) => right.remove(at),
+                None if allow_missing => Item::new(&item.name, null()),
+                None => return Err(SparkError::unresolved_column(&item.name, &known)),
+            };
+            if item.value.data_type != other.value.data_type
+                && let (Some(a), Some(b)) = (self.members(&item.value)?, self.members(&other.value)?)
+            {
+                let fields = self.paired_by_name(a, b, allow_missing)?.into_iter();
+                let (a, b) = fields.map(|(a, b)| ((a.name.clone(), a.value), (a.name, b.value))).unzip();
+                let rebuilt = |old: Typed, members| {
+                    self.case(vec![old.expr.is_not_null()], vec![self.named_struct(members)?], "UNION")
+                };
+                (item.value, other.value) = (rebuilt(item.value, a)?, rebuilt(other.value, b)?);
+            }
+            pairs.push((item, other));
+        }
+        if let Some(extra) = right.first().filter(|_| !allow_missing) {
+            return Err(SparkError::unresolved_column(&extra.name, &[]));
+        }
+        pairs.extend(right.into_iter().map(|item| (Item::new(&item.name, null()), item)));
+        Ok(pairs)
+    }
+
+    fn members(&self, value: &Typed) -> Result<Option<Vec<Item>>, SparkError> {
+        let arrow::datatypes::DataType::Struct(fields) = &value.data_type else { return Ok(None) };
+        fields.iter().map(|field| Ok(Some(Item::new(field.name(), self.field(value.clone(), field.name())?)))).collect()
+    }
+}
+
+fn combined(
+    ids: &ColumnIds,
+    mut left: LogicalPlan,
+    mut right: LogicalPlan,
+    kind: SetOperationKind,
+    all: bool,
+) -> Result<LogicalPlan, SparkError> {
+    let columns =
+        |plan: &LogicalPlan| plan.schema().fields().iter().map(|field| column(field.name())).collect::<Vec<_>>();
+    let plan = if kind == SetOperationKind::Union {
+        LogicalPlanBuilder::from(left).union(right)?.build()?
+    } else {
+        // With ALL equal rows are numbered, so that each matches just one.
+        for side in [&mut left, &mut right].into_iter().filter(|_| all) {
+            *side = numbered(side.clone(), columns(side), Vec::new(), &ids.column())?;
+        }
+        let condition = not_distinct(columns(&left), columns(&right));
+        joined(
+            left,
+            right,
+            if kind == SetOperationKind::Intersect { JoinType::LeftSemi } else { JoinType::LeftAnti },
+            condition,
+        )?
+    };
+    Ok(if all { plan } else { LogicalPlan::Distinct(Distinct::All(Arc::new(plan))) })
+}
+
+fn column_count(what: &str, left: usize, right: usize) -> SparkError {
+    SparkError::analysis(
+        "NUM_COLUMNS_MISMATCH",
+        "42826",
+        format!("{what} can only be performed on inputs with the same number of columns, but the first input has {left} columns and the second input has {right} columns."),
+    )
+    .with("operator", what)
+    .with("firstNumColumns", left.to_string())
+    .with("invalidNumColumns", right.to_string())
+}
+
+fn ordinal(place: usize) -> &'static str {
+    const WORDS: [&str; 10] =
+        ["first", "second", "third", "fourth", "fifth", "sixth", "seventh", "eighth", "ninth", "tenth"];
+    WORDS.get(place).copied().unwrap_or("last")
+}

@@ -1,0 +1,313 @@
+//! Subqueries in expressions. A query is resolved with the columns around it in reach before the expression that holds it is.
+
+use std::sync::Arc;
+
+use andiron_plan::spec::{self, SubqueryKind, SubqueryRef};
+use arrow::datatypes::{DataType, FieldRef};
+use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::{Column, DFSchema, ExprSchema, ScalarValue, Spans};
+use datafusion::functions_aggregate::{count::count, first_last::first_value};
+use datafusion::logical_expr::expr::{Exists, InSubquery};
+use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
+use datafusion::logical_expr::{Aggregate, Expr, Filter, JoinType, LogicalPlan, Subquery, lit, when};
+
+use super::coerce::sql_name;
+use super::decorrelate::dependent_join;
+use super::hidden::projected;
+use super::names::pretty;
+use super::operands::mismatch;
+use super::scope::{Scope, Typed, column};
+use super::walk::parts;
+use super::{Names, Resolver};
+use crate::column_ids::ColumnIds;
+use crate::functions::kernels::KernelId;
+use crate::functions::table::Nulls;
+use crate::resolved::OutputColumn;
+use crate::{Resolved, SparkError};
+
+/// The columns around a subquery.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Outer {
+    columns: Vec<(OutputColumn, FieldRef)>,
+}
+
+/// A subquery as it stands in an expression, and what it yields.
+pub(crate) type Known = (spec::Expr, Resolved);
+
+/// The subqueries of an expression, those within them left to them.
+fn find<'e>(expr: &'e spec::Expr, found: &mut Vec<&'e spec::Expr>) {
+    if let spec::Expr::Subquery { .. } = expr {
+        found.push(expr);
+    }
+    parts(expr).into_iter().for_each(|part| find(part, found));
+}
+
+/// Whether an expression has a subquery.
+pub(super) fn occurs_in(expr: &spec::Expr) -> bool {
+    let mut found = Vec::new();
+    find(expr, &mut found);
+    !found.is_empty()
+}
+
+pub(super) fn subquery_of(expr: &Expr) -> Option<&Subquery> {
+    match expr {
+        Expr::ScalarSubquery(subquery)
+        | Expr::Exists(Exists { subquery, .. })
+        | Expr::InSubquery(InSubquery { subquery, .. }) => Some(subquery),
+        _ => None,
+    }
+}
+
+fn has_subquery(expr: &Expr) -> Result<bool, SparkError> {
+    Ok(expr.exists(|part| Ok(subquery_of(part).is_some()))?)
+}
+
+fn is_stream(plan: &LogicalPlan) -> Result<bool, SparkError> {
+    Ok(plan.exists(|node| Ok(crate::resolved::streaming_scan(node).is_some()))?)
+}
+
+/// Joins the correlated subqueries of the expressions to the plan, and replaces them with their columns.
+pub(super) fn computed<'e>(
+    ids: &ColumnIds,
+    mut plan: LogicalPlan,
+    exprs: impl Iterator<Item = &'e mut Expr>,
+) -> Result<LogicalPlan, SparkError> {
+    let outer = plan.clone();
+    for expr in exprs {
+        if !has_subquery(expr)? {
+            continue;
+        }
+        // A stream cannot be made distinct; DataFusion's own rules serve the simple forms there.
+        let is_batch = !is_stream(&outer)?;
+        *expr = rewritten(std::mem::take(expr), |part| match part {
+            Expr::InSubquery(InSubquery { expr, subquery, negated }) => {
+                Ok(not_if(negated, membership(ids, vec![*expr], &subquery.subquery, outer.schema())?))
+            }
+            Expr::Exists(Exists { subquery, negated }) => Ok(not_if(negated, any(ids, &subquery.subquery, None)?)),
+            other => Ok(other),
+        })?;
+        *expr = rewritten(std::mem::take(expr), |part| match part {
+            Expr::ScalarSubquery(own) if is_batch && !own.outer_ref_columns.is_empty() => {
+                let (name, value) = (ids.column(), column(own.subquery.schema().field(0).name()));
+                let rows = projected(Arc::unwrap_or_clone(own.subquery), [value.alias(&name)])?;
+                plan = dependent_join(ids, std::mem::take(&mut plan), &outer, &rows, JoinType::Left, None)?;
+                Ok(column(&name))
+            }
+            other => Ok(other),
+        })?;
+    }
+    Ok(plan)
+}
+
+/// As [`computed`], but leaves to DataFusion what it turns into a single semi or anti join.
+pub(super) fn in_condition(
+    ids: &ColumnIds,
+    plan: LogicalPlan,
+    condition: Expr,
+) -> Result<(LogicalPlan, Expr), SparkError> {
+    if !has_subquery(&condition)? || is_stream(&plan)? {
+        return Ok((plan, condition));
+    }
+    let is_simple = |own: &Subquery| match own.subquery.as_ref() {
+        LogicalPlan::Projection(top) if !own.subquery.contains_outer_reference() => {
+            matches!(top.input.as_ref(), LogicalPlan::Filter(filter) if filter.input.all_out_ref_exprs().is_empty())
+        }
+        _ => false,
+    };
+    let is_join = |expr: &Expr| match expr {
+        Expr::Exists(Exists { subquery, .. }) => !subquery.outer_ref_columns.is_empty() && is_simple(subquery),
+        Expr::InSubquery(InSubquery { subquery, negated: false, .. }) => {
+            subquery.outer_ref_columns.is_empty() || is_simple(subquery)
+        }
+        _ => false,
+    };
+    let mut conditions = split_conjunction_owned(condition);
+    let plan = computed(ids, plan, conditions.iter_mut().filter(|expr| !is_join(expr)))?;
+    Ok((plan, conjunction(conditions).unwrap_or_else(|| lit(true))))
+}
+
+fn rewritten(expr: Expr, mut change: impl FnMut(Expr) -> Result<Expr, SparkError>) -> Result<Expr, SparkError> {
+    Ok(expr.transform_up(|part| change(part).map(Transformed::yes).map_err(SparkError::into_datafusion))?.data)
+}
+
+/// IN: true if a row equals the values, otherwise null if a comparison is null.
+fn membership(ids: &ColumnIds, values: Vec<Expr>, rows: &LogicalPlan, schema: &DFSchema) -> Result<Expr, SparkError> {
+    let own: Vec<Expr> = rows.schema().columns().into_iter().map(Expr::Column).collect();
+    let mut equal = lit(true);
+    for (value, own) in values.iter().zip(&own) {
+        let seen = rewritten(value.clone(), |part| match part {
+            Expr::Column(c) => Ok(Expr::OuterReferenceColumn(Arc::clone(schema.field_from_column(&c)?), c)),
+            other => Ok(other),
+        })?;
+        equal = equal.and(own.clone().eq(seen));
+    }
+    let unknown = match (values.as_slice(), own.as_slice()) {
+        // This form needs no comparison of all pairs.
+        ([value], [own]) => {
+            any(ids, rows, Some(own.clone().is_null()))?.or(value.clone().is_null().and(any(ids, rows, None)?))
+        }
+        _ => any(ids, rows, Some(equal.clone().is_null()))?,
+    };
+    Ok(when(any(ids, rows, Some(equal))?, lit(true))
+        .when(unknown, lit(ScalarValue::Boolean(None)))
+        .otherwise(lit(false))?)
+}
+
+fn not_if(negated: bool, expr: Expr) -> Expr {
+    if negated { Expr::Not(Box::new(expr)) } else { expr }
+}
+
+/// Whether a subquery has rows that meet a condition.
+fn any(ids: &ColumnIds, rows: &LogicalPlan, condition: Option<Expr>) -> Result<Expr, SparkError> {
+    let mut rows = Arc::new(rows.clone());
+    if let Some(condition) = condition {
+        rows = Arc::new(LogicalPlan::Filter(Filter::try_new(condition, rows)?));
+    }
+    let counted =
+        LogicalPlan::Aggregate(Aggregate::try_new(rows, Vec::new(), vec![count(lit(1i64)).alias(ids.column())])?);
+    Ok(Expr::ScalarSubquery(subquery(counted)).gt(lit(0i64)).is_true())
+}
+
+impl Resolver<'_> {
+    /// The resolver of a query that may refer to the columns of a relation around it.
+    pub(super) fn within(&self, around: &Resolved) -> Result<Self, SparkError> {
+        let columns = around.columns.iter().cloned().zip(around.plan.schema().fields().iter().cloned()).collect();
+        Ok(Resolver { outer: Outer { columns }, ids: self.ids.clone(), ..Resolver::new(self.session)? })
+    }
+
+    /// A subquery's columns must differ from those around it, which a view or a cached relation does not know.
+    pub(super) fn distinct_from_outer(&self, rows: Resolved) -> Result<Resolved, SparkError> {
+        if self.outer.columns.is_empty() { Ok(rows) } else { self.renumbered(rows) }
+    }
+
+    /// Resolves the subqueries of expressions over a relation, so that the expressions can be.
+    pub(super) async fn subqueries(
+        &self,
+        over: &Resolved,
+        expressions: &[&spec::Expr],
+        names: &Names,
+        depth: usize,
+    ) -> Result<(), SparkError> {
+        let mut found = Vec::new();
+        expressions.iter().for_each(|e| find(e, &mut found));
+        for expr in found {
+            let spec::Expr::Subquery { query, .. } = expr else { continue };
+            let inner = self.within(over)?;
+            let relation = match query {
+                SubqueryRef::Relation(relation) => relation.as_ref(),
+                SubqueryRef::PlanId(id) => {
+                    let known = names.references.iter().find(|r| r.plan_id == Some(*id));
+                    known.ok_or_else(|| SparkError::internal(format!("no relation {id} for a subquery")))?
+                }
+            };
+            let resolved = inner.relation(relation, names, depth + 1).await?;
+            self.known.lock().push((expr.clone(), resolved));
+        }
+        Ok(())
+    }
+}
+
+fn subquery(plan: LogicalPlan) -> Subquery {
+    Subquery { outer_ref_columns: plan.all_out_ref_exprs(), subquery: Arc::new(plan), spans: Spans::new() }
+}
+
+impl Scope<'_> {
+    /// A column around the subquery that is being resolved.
+    pub(super) fn outer_attribute(&self, name: &[String]) -> Option<Result<Typed, SparkError>> {
+        for qualifier_parts in (0..name.len()).rev() {
+            let qualifier = name[..qualifier_parts].last();
+            let found = self.outer.columns.iter().find(|(c, _)| {
+                self.same_name(&c.name, &name[qualifier_parts])
+                    && qualifier.is_none_or(|q| c.qualifiers.iter().any(|own| self.same_name(own, q)))
+            });
+            if let Some((c, field)) = found {
+                let expr = Expr::OuterReferenceColumn(Arc::clone(field), Column::new_unqualified(c.internal.clone()));
+                let whole = Typed { expr, data_type: field.data_type().clone() };
+                return Some(name[qualifier_parts + 1..].iter().try_fold(whole, |value, part| self.field(value, part)));
+            }
+        }
+        None
+    }
+
+    pub(super) fn subquery(&self, expr: &spec::Expr, kind: &SubqueryKind) -> Result<Typed, SparkError> {
+        let known =
+            self.known.lock().iter().rev().find(|(known, _)| known == expr).map(|(_, resolved)| resolved.clone());
+        let Some(of) = known else { return Err(SparkError::unsupported("a subquery at this place")) };
+        match kind {
+            SubqueryKind::Exists { negated } => {
+                let exists = Exists { subquery: subquery(of.plan), negated: *negated };
+                Ok(Typed { expr: Expr::Exists(exists), data_type: DataType::Boolean })
+            }
+            SubqueryKind::Scalar => {
+                let [only] = of.columns.as_slice() else {
+                    return Err(SparkError::analysis(
+                        "INVALID_SUBQUERY_EXPRESSION.SCALAR_SUBQUERY_RETURN_MORE_THAN_ONE_OUTPUT_COLUMN",
+                        "42823",
+                        format!(
+                            "Invalid subquery: Scalar subquery must return only one column, but got {}.",
+                            of.columns.len()
+                        ),
+                    ));
+                };
+                let data_type = of.plan.schema().field_with_unqualified_name(&only.internal)?.data_type().clone();
+                let mut plan = of.plan;
+                if plan.max_rows().is_none_or(|rows| rows > 1) {
+                    let (value, rows) = (self.ids.column(), self.ids.column());
+                    let calls = vec![
+                        first_value(column(&only.internal), Vec::new()).alias(&value),
+                        count(lit(1i64)).alias(&rows),
+                    ];
+                    let checked = self.run(
+                        "only_row",
+                        KernelId::OnlyRow,
+                        Nulls::Always,
+                        data_type.clone(),
+                        vec![column(&value), column(&rows)],
+                    );
+                    plan = LogicalPlan::Aggregate(Aggregate::try_new(Arc::new(plan), Vec::new(), calls)?);
+                    plan = projected(plan, [checked.expr.alias(self.ids.column())])?;
+                }
+                Ok(self.declared(Typed { expr: Expr::ScalarSubquery(subquery(plan)), data_type }, true))
+            }
+            SubqueryKind::In { values, negated } => Ok(Typed {
+                expr: self.in_subquery(values, &of, *negated, &pretty(expr))?,
+                data_type: DataType::Boolean,
+            }),
+            SubqueryKind::TableArgument => Err(SparkError::unsupported("a table as an argument")),
+        }
+    }
+
+    fn in_subquery(&self, values: &[spec::Expr], of: &Resolved, negated: bool, sql: &str) -> Result<Expr, SparkError> {
+        if values.len() != of.columns.len() {
+            let reason = format!(
+                "The left hand side of an IN subquery has {} columns, the subquery {}",
+                values.len(),
+                of.columns.len()
+            );
+            return Err(mismatch("IN_SUBQUERY_LENGTH_MISMATCH", sql, reason));
+        }
+        let inner = Scope { schema: of.plan.schema(), columns: &of.columns, ..*self };
+        let (mut left, mut right) = (Vec::new(), Vec::new());
+        for (value, own) in values.iter().zip(&of.columns) {
+            let (value, own) = (self.expr(value)?, inner.column_value(own)?);
+            let common = self.comparison_type(&value.data_type, &own.data_type).ok_or_else(|| {
+                let reason = format!(
+                    "\"{}\" is not compatible with the subquery's \"{}\"",
+                    sql_name(&value.data_type),
+                    sql_name(&own.data_type)
+                );
+                mismatch("IN_SUBQUERY_DATA_TYPE_MISMATCH", sql, reason)
+            })?;
+            left.push(self.key(self.cast(value, &common)?).expr);
+            right.push(inner.key(inner.cast(own, &common)?).expr);
+        }
+        let rows = match right.iter().all(|expr| matches!(expr, Expr::Column(_))) {
+            true => of.plan.clone(),
+            false => projected(of.plan.clone(), right.into_iter().map(|expr| expr.alias(self.ids.column())))?,
+        };
+        Ok(match <[Expr; 1]>::try_from(left) {
+            Ok([value]) => Expr::InSubquery(InSubquery { expr: Box::new(value), subquery: subquery(rows), negated }),
+            Err(several) => not_if(negated, membership(self.ids, several, &rows, self.schema)?),
+        })
+    }
+}

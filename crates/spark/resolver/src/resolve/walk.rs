@@ -1,0 +1,73 @@
+//! The parts of expressions, for whatever looks for something in them or puts something in its place.
+
+use andiron_plan::spec::{Expr as E, Function, SortOrder, SubqueryKind, Window};
+
+/// The expressions that an expression is directly made of; a subquery's are its own.
+pub fn parts(expr: &E) -> Vec<&E> {
+    match expr {
+        E::Subquery { kind: SubqueryKind::In { values, .. }, .. } => values.iter().collect(),
+        E::Literal(_)
+        | E::Attribute { .. }
+        | E::Star { .. }
+        | E::Regex { .. }
+        | E::LambdaVariable { .. }
+        | E::Subquery { .. }
+        | E::Extension(_) => Vec::new(),
+        E::Function(f) => f.arguments.iter().chain(f.filter.as_deref()).collect(),
+        E::Cast { expr, .. } | E::Alias { expr, .. } | E::Lambda { body: expr, .. } => vec![expr],
+        E::NamedArgument { value, .. } => vec![value],
+        E::SortOrder(order) => vec![&order.child],
+        E::Window(window) => std::iter::once(&window.function)
+            .chain(&window.partition_by)
+            .chain(window.order_by.iter().map(|order| &order.child))
+            .collect(),
+        E::ExtractValue { child, extraction } => vec![child, extraction],
+        E::UpdateFields { child, value, .. } => std::iter::once(&**child).chain(value.as_deref()).collect(),
+        E::PythonUdf(udf) => udf.arguments.iter().collect(),
+        E::Case { operand, branches, otherwise } => operand
+            .as_deref()
+            .into_iter()
+            .chain(branches.iter().flat_map(|(condition, value)| [condition, value]))
+            .chain(otherwise.as_deref())
+            .collect(),
+    }
+}
+
+/// The expression made of other parts.
+pub(super) fn with_parts(expr: &E, change: &dyn Fn(&E) -> E) -> E {
+    let within = |expr: &E| Box::new(change(expr));
+    let maybe = |expr: &Option<Box<E>>| expr.as_ref().map(|e| Box::new(change(e)));
+    let sorts = |order: &SortOrder| SortOrder { child: change(&order.child), ..order.clone() };
+    match expr {
+        E::Function(f) => E::Function(Function {
+            arguments: f.arguments.iter().map(change).collect(),
+            filter: maybe(&f.filter),
+            ..f.clone()
+        }),
+        E::Cast { expr, data_type, mode } => E::Cast { expr: within(expr), data_type: data_type.clone(), mode: *mode },
+        E::Alias { expr, names, metadata } => {
+            E::Alias { expr: within(expr), names: names.clone(), metadata: metadata.clone() }
+        }
+        E::Lambda { body, arguments } => E::Lambda { body: within(body), arguments: arguments.clone() },
+        E::NamedArgument { name, value } => E::NamedArgument { name: name.clone(), value: within(value) },
+        E::SortOrder(order) => E::SortOrder(Box::new(sorts(order))),
+        E::Window(window) => E::Window(Box::new(Window {
+            function: change(&window.function),
+            partition_by: window.partition_by.iter().map(change).collect(),
+            order_by: window.order_by.iter().map(sorts).collect(),
+            frame: window.frame.clone(),
+        })),
+        E::ExtractValue { child, extraction } => {
+            E::ExtractValue { child: within(child), extraction: within(extraction) }
+        }
+        E::UpdateFields { child, field, value } => {
+            E::UpdateFields { child: within(child), field: field.clone(), value: maybe(value) }
+        }
+        E::Case { operand, branches, otherwise } => E::Case {
+            operand: maybe(operand),
+            branches: branches.iter().map(|(condition, value)| (change(condition), change(value))).collect(),
+            otherwise: maybe(otherwise),
+        },
+        other => other.clone(),
+    }
+}

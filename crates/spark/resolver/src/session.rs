@@ -1,0 +1,132 @@
+//! All that the resolver knows of a client's session: settings, a catalog, registered functions, and a way to run plans.
+
+use std::sync::Arc;
+
+use andiron_plan::spec::{CatalogOperation, Relation};
+use andiron_store::Location;
+use datafusion::execution::context::SessionContext;
+use datafusion::physical_plan::ExecutionPlan;
+
+use crate::catalog::{Catalog, SharedState};
+use crate::conf::{Conf, Settings};
+use crate::connector::{Connectors, Pending};
+use crate::python::UserCode;
+use crate::registry::RegistryClients;
+use crate::resolved::{BatchStream, Resolved};
+
+/// Runs plans. Some relations need that while they are resolved: a pivot without values, `show`, a recursive query.
+pub trait PlanRunner: Send + Sync {
+    fn context(&self) -> &SessionContext;
+
+    /// How many partitions of a plan run side by side.
+    fn partitions(&self) -> usize;
+
+    fn physical_plan<'a>(&'a self, rows: &'a Resolved) -> Pending<'a, Arc<dyn ExecutionPlan>>;
+
+    /// Runs a relation, partition after partition. The batches have the user's column names and the engine's types.
+    fn run<'a>(&'a self, rows: &'a Resolved) -> Pending<'a, BatchStream>;
+
+    /// Runs a relation with one stream for each partition, for sinks that write side by side.
+    fn run_partitioned<'a>(&'a self, rows: &'a Resolved) -> Pending<'a, Vec<BatchStream>>;
+
+    /// Runs a call of `spark.catalog`, which clients send as a relation, and returns its result.
+    fn run_catalog_operation<'a>(
+        &'a self,
+        session: &'a ResolverSession,
+        operation: &'a CatalogOperation,
+    ) -> Pending<'a, Relation>;
+}
+
+/// The state in which names are resolved.
+pub struct ResolverSession {
+    user: String,
+    id: String,
+    conf: Conf,
+    catalog: Arc<Catalog>,
+    shared: Arc<SharedState>,
+    user_code: UserCode,
+    registry_clients: Arc<RegistryClients>,
+    runner: Arc<dyn PlanRunner>,
+}
+
+impl ResolverSession {
+    pub fn new(user: &str, id: &str, shared: Arc<SharedState>, runner: Arc<dyn PlanRunner>) -> Self {
+        let (conf, catalog, user_code, registry_clients) = Default::default();
+        Self { user: user.to_owned(), id: id.to_owned(), conf, catalog, shared, user_code, registry_clients, runner }
+    }
+
+    /// Copies settings and catalog for another session of the same user.
+    pub fn cloned_as(&self, id: &str, runner: Arc<dyn PlanRunner>) -> Self {
+        let catalog = Arc::new(Catalog::clone(&self.catalog));
+        Self { id: id.to_owned(), catalog, runner, ..self.with_conf(self.conf.clone()) }
+    }
+
+    /// The same session under settings that no longer follow those of its client.
+    pub fn with_settings(&self, settings: &Settings) -> Self {
+        self.with_conf(self.conf.with_settings(settings))
+    }
+
+    fn with_conf(&self, conf: Conf) -> Self {
+        Self {
+            user: self.user.clone(),
+            id: self.id.clone(),
+            conf,
+            catalog: Arc::clone(&self.catalog),
+            shared: Arc::clone(&self.shared),
+            user_code: self.user_code.clone(),
+            registry_clients: Arc::clone(&self.registry_clients),
+            runner: Arc::clone(&self.runner),
+        }
+    }
+
+    pub fn user(&self) -> &str {
+        &self.user
+    }
+
+    /// The id that the client chose.
+    pub fn id(&self) -> &str {
+        &self.id
+    }
+
+    pub fn conf(&self) -> &Conf {
+        &self.conf
+    }
+
+    pub fn catalog(&self) -> &Catalog {
+        &self.catalog
+    }
+
+    pub fn shared(&self) -> &SharedState {
+        &self.shared
+    }
+
+    /// The data sources that `format(name)` finds.
+    pub fn connectors(&self) -> Connectors {
+        self.shared.connectors
+    }
+
+    /// The functions and files that the client's programs registered.
+    pub fn user_code(&self) -> &UserCode {
+        &self.user_code
+    }
+
+    pub(crate) fn registry_clients(&self) -> &RegistryClients {
+        &self.registry_clients
+    }
+
+    pub fn runner(&self) -> &dyn PlanRunner {
+        &*self.runner
+    }
+
+    /// Whether it has temporary views, cached relations, registered functions or another current database than the default.
+    pub fn has_state(&self) -> bool {
+        !self.catalog.is_initial() || self.user_code.has_functions()
+    }
+
+    /// Where a table without a path lives.
+    pub fn table_path(&self, name: &str) -> String {
+        let folder = self.conf.get("spark.sql.warehouse.dir").map(|dir| Location::parse_catalog(&dir).into_path());
+        let folder = folder.unwrap_or_else(|| self.shared.warehouse_dir.clone());
+        folder.join(name.to_lowercase()).to_string_lossy().into_owned()
+    }
+}

@@ -1,0 +1,185 @@
+//! File operations that survive a power loss. Checkpoints and the logs of Delta tables and file sinks are written
+//! through them.
+//!
+//! A file's content is durable after the file was synced, its name after its directory was synced; nothing else is
+//! assumed. A process that finds a file of a killed process must sync the directory itself before it relies on the
+//! file.
+
+use std::collections::BTreeSet;
+use std::fs::File;
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
+
+use futures::{StreamExt, TryStreamExt};
+
+use super::blocking;
+use crate::limits::CONCURRENT_SYNCS_MAX;
+use crate::{Exception, SparkError};
+
+/// An operation that decides what a power loss leaves.
+#[derive(Debug, Clone, Copy)]
+pub enum Operation {
+    Sync,
+    Rename,
+}
+
+type Hook = fn(Operation, &Path) -> io::Result<()>;
+
+/// Set only by crash tests. It is called before each operation, and may make it fail.
+pub static TEST_HOOK: OnceLock<Hook> = OnceLock::new();
+
+fn before(operation: Operation, path: &Path) -> io::Result<()> {
+    TEST_HOOK.get().map_or(Ok(()), |hook| hook(operation, path))
+}
+
+/// An I/O error as Spark reports it; `action` is a verb.
+pub fn io_error(action: &str, path: &Path, error: &io::Error) -> SparkError {
+    SparkError::plain(Exception::Spark, format!("java.io.IOException: cannot {action} {}: {error}", path.display()))
+}
+
+/// Syncs a file or directory. Blocks.
+fn sync(path: &Path) -> Result<(), SparkError> {
+    let run = || {
+        before(Operation::Sync, path)?;
+        File::open(path)?.sync_all()
+    };
+    // Some file systems cannot sync directories, and those above the user's own need not be readable.
+    let is_refusal = |kind| {
+        use ErrorKind::{InvalidInput, PermissionDenied, ReadOnlyFilesystem, Unsupported};
+        matches!(kind, InvalidInput | PermissionDenied | ReadOnlyFilesystem | Unsupported)
+    };
+    match run() {
+        Err(error) if is_refusal(error.kind()) && path.is_dir() => Ok(()),
+        result => result.map_err(|error| io_error("sync", path, &error)),
+    }
+}
+
+/// Syncs files and directories concurrently, so that the file system can commit them together.
+pub async fn sync_all(paths: BTreeSet<PathBuf>) -> Result<(), SparkError> {
+    let syncs: Vec<_> = paths.into_iter().map(|path| blocking(move || sync(&path))).collect();
+    futures::stream::iter(syncs).buffer_unordered(CONCURRENT_SYNCS_MAX).try_collect().await
+}
+
+/// The files and the directories above them, up to and including `root`.
+pub fn with_directories(files: &[PathBuf], root: &Path) -> BTreeSet<PathBuf> {
+    let paths = files.iter().flat_map(|file| file.ancestors()).filter(|path| path.starts_with(root));
+    paths.map(Path::to_owned).collect()
+}
+
+/// Creates a directory if it is missing, and makes its path and its present entries durable.
+pub async fn open_directory(directory: &Path) -> Result<(), SparkError> {
+    tokio::fs::create_dir_all(directory).await.map_err(|error| io_error("create", directory, &error))?;
+    sync_all(directory.ancestors().map(Path::to_owned).collect()).await
+}
+
+fn parent(path: &Path) -> &Path {
+    path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
+}
+
+/// Syncs the directory of a file.
+pub async fn sync_name(path: &Path) -> Result<(), SparkError> {
+    sync_all(BTreeSet::from([parent(path).to_owned()])).await
+}
+
+/// Creates a directory and those above it, if they are missing. Blocks.
+pub fn create_directory(directory: &Path) -> Result<(), SparkError> {
+    let missing: Vec<&Path> =
+        directory.ancestors().take_while(|path| !path.as_os_str().is_empty() && !path.is_dir()).collect();
+    if !missing.is_empty() {
+        std::fs::create_dir_all(directory).map_err(|error| io_error("create", directory, &error))?;
+    }
+    missing.into_iter().try_for_each(|created| sync(parent(created)))
+}
+
+/// Removes a file, if it exists. Blocks.
+pub fn remove_file(path: &Path) -> Result<(), SparkError> {
+    match std::fs::remove_file(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        Err(error) => Err(io_error("remove", path, &error)),
+        Ok(()) => sync(parent(path)),
+    }
+}
+
+/// Durable content under a hidden name. It is removed on drop unless it was published.
+pub struct StagedFile {
+    path: PathBuf,
+}
+
+impl StagedFile {
+    /// Writes the content beside `target`, while it syncs the files and directories that the content refers to.
+    pub async fn new(target: &Path, content: Vec<u8>, referred: BTreeSet<PathBuf>) -> Result<Self, SparkError> {
+        let target = target.to_owned();
+        let (staged, synced) = futures::join!(blocking(move || Self::write(&target, &content)), sync_all(referred));
+        synced.and(staged)
+    }
+
+    fn write(target: &Path, content: &[u8]) -> Result<Self, SparkError> {
+        let directory = parent(target);
+        create_directory(directory)?;
+
+        let name = target.file_name().unwrap_or_default().to_string_lossy();
+        let staged = Self { path: directory.join(format!(".{name}.{}.tmp", uuid::Uuid::new_v4())) };
+        std::fs::write(&staged.path, content).map_err(|error| io_error("write", target, &error))?;
+        sync(&staged.path)?;
+        Ok(staged)
+    }
+
+    /// Gives the file a name in its directory, atomically; false if the name is taken. The caller syncs the name.
+    /// After an error the file may have the name.
+    ///
+    /// It runs on the caller's thread, so that a task that was cancelled cannot publish a file afterwards.
+    pub fn publish(&self, target: &Path) -> Result<bool, SparkError> {
+        match rename_if_absent(&self.path, target) {
+            Ok(()) => Ok(true),
+            Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(false),
+            Err(error) => Err(io_error("write", target, &error)),
+        }
+    }
+}
+
+impl Drop for StagedFile {
+    fn drop(&mut self) {
+        // Readers skip hidden files, so one that stays does no harm.
+        let _ = std::fs::remove_file(&self.path);
+    }
+}
+
+fn rename_if_absent(from: &Path, to: &Path) -> io::Result<()> {
+    use rustix::fs::{CWD, RenameFlags, renameat_with};
+    let is_unsupported = |result: &io::Result<()>| {
+        use ErrorKind::{InvalidInput, PermissionDenied, Unsupported};
+        result.as_ref().is_err_and(|error| matches!(error.kind(), InvalidInput | PermissionDenied | Unsupported))
+    };
+    before(Operation::Rename, to)?;
+
+    let renamed = renameat_with(CWD, from, CWD, to, RenameFlags::NOREPLACE).map_err(io::Error::from);
+    if !is_unsupported(&renamed) {
+        return renamed;
+    }
+    // NFS has only hard links.
+    let linked = std::fs::hard_link(from, to);
+    if !is_unsupported(&linked) {
+        return linked;
+    }
+    // Some FUSE file systems have neither; like Hadoop's local file system, this does not exclude another process.
+    if to.try_exists()? { Err(ErrorKind::AlreadyExists.into()) } else { std::fs::rename(from, to) }
+}
+
+/// Creates a file atomically, after the files and directories that it refers to are durable; false if it exists.
+pub async fn create(path: &Path, content: Vec<u8>, referred: BTreeSet<PathBuf>) -> Result<bool, SparkError> {
+    let created = StagedFile::new(path, content, referred).await?.publish(path)?;
+    sync_name(path).await?;
+    Ok(created)
+}
+
+/// Creates or replaces a file atomically. Blocks.
+pub fn replace(path: &Path, content: &[u8]) -> Result<(), SparkError> {
+    let staged = StagedFile::write(path, content)?;
+    let rename = || {
+        before(Operation::Rename, path)?;
+        std::fs::rename(&staged.path, path)
+    };
+    rename().map_err(|error| io_error("write", path, &error))?;
+    sync(parent(path))
+}
