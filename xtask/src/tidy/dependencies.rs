@@ -61,7 +61,7 @@ const RESTRICTED: [(&[&str], &[&str], &str); 2] = [
     (
         &["datafusion", "deltalake", "buoyant_kernel", "arrow", "parquet", "ballista"],
         &["values", "codecs", "functions", "execution", "store", "connectors", "delta", "resolver", "engine"],
-        "DataFusion and Arrow are known to engine only, so that the broker half builds without them",
+        "DataFusion and Arrow are known to the engine's layers only, so that the broker half builds without them",
     ),
 ];
 

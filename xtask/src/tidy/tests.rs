@@ -17,6 +17,8 @@ fn a_dependency_on_a_higher_layer_is_refused() {
     );
     assert_eq!(uses("andiron-engine", &["andiron-broker"]).len(), 1);
     assert_eq!(uses("andiron-simulator", &["andiron-engine"]).len(), 1);
+    assert_eq!(uses("andiron-connectors", &["andiron-resolver"]).len(), 1);
+    assert_eq!(uses("andiron-resolver", &["andiron-delta", "andiron-engine"]).len(), 2);
 }
 
 #[test]
@@ -40,8 +42,8 @@ fn a_runtime_in_a_pure_crate_is_refused() {
 
 #[test]
 fn datafusion_outside_the_engine_is_refused() {
-    assert!(uses("andiron-server", &["datafusion"])[0].contains("known to engine only"));
-    assert!(uses("andiron", &["arrow-json"])[0].contains("known to engine only"));
+    assert!(uses("andiron-server", &["datafusion"])[0].contains("known to the engine's layers only"));
+    assert!(uses("andiron", &["arrow-json"])[0].contains("known to the engine's layers only"));
     assert!(uses("andiron-engine", &["datafusion-spark", "arrow", "deltalake"]).is_empty());
 }
 
