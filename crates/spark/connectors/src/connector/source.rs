@@ -1,7 +1,6 @@
 //! Reads. For each micro-batch, a streaming source reports its latest offset, the `andiron-streaming` state machine
 //! chooses a range, and the source provides that range as a table.
 
-use std::path::Path;
 use std::sync::Arc;
 
 use andiron_streaming::machine::OffsetText;
@@ -27,8 +26,8 @@ pub trait MicroBatchSource: Send {
     /// Its name in progress reports.
     fn description(&self) -> String;
 
-    /// Loads the initial offset or, for a new query, resolves and stores it. `place` is the source's checkpoint directory.
-    async fn initialize(&mut self, store: &CheckpointStore, place: &Path) -> Result<(), SparkError>;
+    /// Loads the initial offset or, for a new query, resolves and stores it. `index` counts the query's sources.
+    async fn initialize(&mut self, checkpoint: &CheckpointStore, index: usize) -> Result<(), SparkError>;
 
     /// Fixes the current latest offset as the upper bound of an `availableNow` query.
     async fn prepare_available_now(&mut self) -> Result<(), SparkError>;

@@ -1,7 +1,6 @@
 //! The `rate` source: generates increasing values at a given number of rows per second. The checkpoint format is Spark's: the
 //! time of the query's first start, with elapsed seconds as offsets.
 
-use std::path::Path;
 use std::sync::Arc;
 
 use andiron_streaming::machine::OffsetText;
@@ -160,16 +159,13 @@ impl MicroBatchSource for RateSource {
         )
     }
 
-    async fn initialize(&mut self, store: &CheckpointStore, place: &Path) -> Result<(), SparkError> {
-        let file = place.join("0");
-        if let Some(bytes) = store.read_optional(&file).await? {
-            let text = andiron_streaming::checkpoint::decode_initial_offset(&bytes)
-                .map_err(|error| crate::checkpoint::checkpoint_unreadable(&error))?;
+    async fn initialize(&mut self, checkpoint: &CheckpointStore, index: usize) -> Result<(), SparkError> {
+        if let Some(text) = checkpoint.initial_offset(index).await? {
             self.created_ms = seconds(&text)?;
             return Ok(());
         }
         self.created_ms = now_ms();
-        store.write(&file, format!("v1\n{}", self.created_ms).as_bytes()).await
+        checkpoint.write_initial_offset(index, format!("v1\n{}", self.created_ms).into_bytes()).await
     }
 
     async fn prepare_available_now(&mut self) -> Result<(), SparkError> {

@@ -41,8 +41,8 @@ pub(super) struct Driver {
     pub trigger: Trigger,
     /// When the batch under way was planned, milliseconds since the epoch; after a crash what its offsets say.
     pub batch_time_ms: i64,
-    /// A checkpoint folder that goes when the query has been stopped.
-    pub temporary: Option<std::path::PathBuf>,
+    /// The checkpoint is deleted when the query has stopped without an error.
+    pub is_temporary: bool,
     pub progress: ProgressReporter,
     /// The batch that is running or was run last.
     pub batch: Option<i64>,
@@ -63,9 +63,9 @@ impl Driver {
         let failure = match outcome {
             Ok(()) => {
                 tracing::info!(name, id, run_id, batch, "streaming query stopped");
-                if let Some(folder) = self.temporary.take() {
-                    let _ = tokio::task::spawn_blocking(move || std::fs::remove_dir_all(folder)).await;
-                }
+                if self.is_temporary {
+self.store.discard().await;
+}
                 None
             }
             Err(error) => {
@@ -92,20 +92,19 @@ impl Driver {
 
     /// Initializes the sources and builds the machine from the checkpoint.
     pub(super) async fn recover(&mut self) -> Result<MicroBatch, SparkError> {
-        for (place, planned) in self.sources.iter_mut().enumerate() {
-            let folder = self.store.root().join("sources").join(place.to_string());
-            planned.source.initialize(&self.store, &folder).await?;
+        for (index, planned) in self.sources.iter_mut().enumerate() {
+            planned.source.initialize(&self.store, index).await?;
             match self.trigger {
                 Trigger::AvailableNow => planned.source.prepare_available_now().await?,
                 Trigger::Once => planned.source.ignore_limits(),
                 Trigger::ProcessingTime { .. } => {}
             }
         }
-        let facts = self.store.facts(self.sources.len()).await?;
-        if let Some(metadata) = facts.latest_offsets.as_ref().and_then(|(_, seq)| seq.metadata.as_ref()) {
+        let state = self.store.state(self.sources.len()).await?;
+        if let Some(metadata) = state.latest_offsets.as_ref().and_then(|(_, seq)| seq.metadata.as_ref()) {
             self.batch_time_ms = metadata.batch_timestamp_ms;
         }
-        let start = recovery::decide(self.normalized(facts)?)
+        let start = recovery::decide(self.normalized(state)?)
             .map_err(|e| SparkError::plain(crate::Exception::Spark, format!("java.lang.IllegalStateException: {e}")))?;
         self.log_start(&start);
         self.progress.start_trigger();
@@ -117,7 +116,7 @@ impl Driver {
     }
 
     /// Normalizes the offsets' JSON, because Spark orders partitions of two digits differently.
-    fn normalized(&self, mut facts: CheckpointState) -> Result<CheckpointState, SparkError> {
+    fn normalized(&self, mut state: CheckpointState) -> Result<CheckpointState, SparkError> {
         let respell = |seq: &mut OffsetSeq| -> Result<(), SparkError> {
             for (text, planned) in seq.sources.iter_mut().zip(&self.sources) {
                 if let Some(offset) = text {
@@ -126,13 +125,13 @@ impl Driver {
             }
             Ok(())
         };
-        if let Some((_, seq)) = &mut facts.latest_offsets {
+        if let Some((_, seq)) = &mut state.latest_offsets {
             respell(seq)?;
         }
-        if let Some(seq) = &mut facts.previous_offsets {
+        if let Some(seq) = &mut state.previous_offsets {
             respell(seq)?;
         }
-        Ok(facts)
+        Ok(state)
     }
 
     fn log_start(&self, start: &Start) {
@@ -143,7 +142,7 @@ impl Driver {
             Start::StartAfter { batch, .. } => ("streaming query restarted", batch.saturating_add(1), Some(false)),
         };
         let sources = self.sources.iter().map(|planned| planned.source.description()).collect::<Vec<_>>().join(",");
-        let (sink, checkpoint) = (self.sink.description(), self.store.root().display().to_string());
+        let (sink, checkpoint) = (self.sink.description(), self.store.root().path().display().to_string());
         tracing::info!(name, id, run_id, batch, rerun, sources, sink, checkpoint, "{message}");
     }
 

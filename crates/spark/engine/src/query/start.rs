@@ -1,6 +1,5 @@
 //! `start()`: everything that Spark refuses before a query runs, then the query's task.
 
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use andiron_plan::spec::{self, WriteStreamStart};
@@ -75,34 +74,34 @@ pub(super) async fn prepare(
     let trigger = trigger(&start.trigger)?;
     let connector = sink::connector(session, start)?;
     let name = (!start.query_name.is_empty()).then(|| start.query_name.clone());
-    let place = checkpoint_place(session, start, connector, name.as_deref())?;
-    let (root, temporary) = match place {
-        CheckpointLocation::Configured(root) => (root, None),
-        CheckpointLocation::Temporary(root) => (root.clone(), Some(root)),
-    };
-    let store = CheckpointStore::new(root);
-    if connector.has(Capability::Volatile) && !is_complete(&start.output_mode) && store.root().join("offsets").exists()
-    {
+
+    let configured = checkpoint_location(session, start, name.as_deref())?;
+    let is_temporary = configured.is_none();
+    let store = CheckpointStore::new(configured.map_or_else(|| temporary_checkpoint(connector), Ok)?);
+    if connector.has(Capability::Volatile) && !is_complete(&start.output_mode) && let Some(offsets) = store.offset_log().await {
         return Err(SparkError::analysis(
             "RECOVER_FROM_CHECKPOINT_UNSUPPORTED",
             "0A000",
             format!(
                 "This query does not support recovering from checkpoint location. Delete {} to start over.",
-                store.root().join("offsets").display()
+                offsets.path().display()
             ),
         ));
     }
+
     let mut sources = Vec::new();
     for leaf in rows.streaming_sources() {
         let reader = session.connectors().get(&leaf.read.format, Capability::Read)?;
         let source = reader.micro_batch_source(session.for_connectors(), &leaf.read).await?;
         sources.push(PlannedSource { leaf, source });
     }
+
     let metadata = store.metadata().await?;
     // Spark's spark.sql.streaming.stopActiveRunOnRestart: the new run takes over.
     if let Some(running) = session.queries().get(&metadata.id) {
         running.stop().await;
     }
+
     let query = StreamingQuery::new(metadata.id, name.clone());
     let sink = sink::create(session, start, connector, &rows, query.id()).await?;
     session.queries().admit(&query)?;
@@ -117,7 +116,7 @@ pub(super) async fn prepare(
         store,
         trigger,
         batch_time_ms: now_ms(),
-        temporary,
+        is_temporary,
         batch: None,
     })
 }
@@ -139,29 +138,19 @@ fn trigger(trigger: &spec::Trigger) -> Result<Trigger, SparkError> {
     }
 }
 
-enum CheckpointLocation {
-    Configured(PathBuf),
-    Temporary(PathBuf),
+/// The option, else a directory under the session's setting.
+fn checkpoint_location(session: &Session, start: &WriteStreamStart, name: Option<&str>) -> Result<Option<Location>, SparkError> {
+    if let Some(given) = start.option("checkpointLocation").filter(|given| !given.is_empty()) {
+        return Location::parse_streaming(given).map(Some);
+    }
+    let Some(root) = session.conf().get("spark.sql.streaming.checkpointLocation") else { return Ok(None) };
+    let directory = name.map_or_else(|| uuid::Uuid::new_v4().to_string(), str::to_owned);
+    Ok(Some(Location::parse_streaming(&root)?.join(directory)))
 }
 
-/// Uses the option, else a directory under the session's setting, else a temporary one for sinks that need no recovery.
-fn checkpoint_place(
-    session: &Session,
-    start: &WriteStreamStart,
-    connector: &dyn Connector,
-    name: Option<&str>,
-) -> Result<CheckpointLocation, SparkError> {
-    if let Some(given) = start.option("checkpointLocation").filter(|l| !l.is_empty()) {
-        return Ok(CheckpointLocation::Configured(Location::parse_streaming(given)?.into_path()));
-    }
-    if let Some(root) = session.conf().get("spark.sql.streaming.checkpointLocation") {
-        let folder = name.map_or_else(|| uuid::Uuid::new_v4().to_string(), str::to_owned);
-        return Ok(CheckpointLocation::Configured(Location::parse_streaming(&root)?.join(folder).into_path()));
-    }
+fn temporary_checkpoint(connector: &dyn Connector) -> Result<Location, SparkError> {
     if connector.has(Capability::TemporaryCheckpoint) {
-        return Ok(CheckpointLocation::Temporary(
-            std::env::temp_dir().join(format!("temporary-{}", uuid::Uuid::new_v4())),
-        ));
+        return Ok(std::env::temp_dir().join(format!("temporary-{}", uuid::Uuid::new_v4())).into());
     }
     Err(SparkError::analysis(
         "_LEGACY_ERROR_TEMP_1309",

@@ -3,13 +3,14 @@
 
 use std::path::{Path, PathBuf};
 
-use andiron_store::{Location, blocking, durable};
 use serde::{Deserialize, Serialize};
+use andiron_store::{Location, Store, blocking, durable};
 
 use super::FileFormat;
 use super::partitions::unescaped;
 use super::write::FolderWriter;
 use crate::connector::{Batch, MicroBatchSink, Pending, StreamWrite, path_missing};
+
 use crate::{Exception, Session, SparkError};
 
 /// Spark's `spark.sql.streaming.fileSink.log.compactInterval`: every tenth entry holds all the files before it too.
@@ -32,55 +33,61 @@ struct SinkFile {
 }
 
 pub(super) struct FileSink {
-    folder: PathBuf,
+    store: Store,
     writer: FolderWriter,
     /// Whether this run has synced the log, which a killed run may have left unsynced.
     is_log_synced: bool,
 }
 
+fn is_compacted(batch: i64) -> bool {
+    (batch + 1) % COMPACT_INTERVAL == 0
+}
+
+/// The key of a batch's entry in the log.
+fn entry(batch: i64, is_compact: bool) -> String {
+    format!("{METADATA_FOLDER}/{batch}{}", if is_compact { ".compact" } else { "" })
+}
+
 impl FileSink {
     pub(super) fn new(format: &dyn FileFormat, session: &Session, request: &StreamWrite) -> Result<Self, SparkError> {
-        let folder = Location::parse_streaming(request.path.as_deref().ok_or_else(path_missing)?)?.into_path();
-        let writer =
-            FolderWriter::new(format, session, folder.clone(), request.rows, &request.options, &request.partition_by)?;
-        std::fs::create_dir_all(&folder)?;
-        Ok(Self { folder, writer, is_log_synced: false })
+        let location = Location::parse_streaming(request.path.as_deref().ok_or_else(path_missing)?)?;
+        let folder = location.path().to_owned();
+        let writer = FolderWriter::new(format, session, folder, request.rows, &request.options, &request.partition_by)?;
+        std::fs::create_dir_all(location.path())?;
+        Ok(Self { store: Store::new(location), writer, is_log_synced: false })
     }
 
-    fn entry(&self, batch: i64) -> PathBuf {
-        let compact = (batch + 1) % COMPACT_INTERVAL == 0;
-        self.folder.join(METADATA_FOLDER).join(if compact { format!("{batch}.compact") } else { batch.to_string() })
+    fn folder(&self) -> &Path {
+        self.store.root().path()
     }
 
     /// Adds a batch's files to the log. They are synced first: the log must never name a file that a power loss could
     /// take.
-    async fn commit(&self, batch: i64, files: Vec<PathBuf>) -> Result<(), SparkError> {
-        let (folder, written) = (self.folder.clone(), files.clone());
+    async fn commit(&self, batch: i64, files: Vec<String>) -> Result<(), SparkError> {
+        let (folder, written) = (self.folder().to_owned(), files.clone());
         let content = blocking(move || {
-            let is_compact = (batch + 1) % COMPACT_INTERVAL == 0;
-            let mut listed =
-                if is_compact { logged(&folder, Some(batch - 1))?.unwrap_or_default() } else { Vec::new() };
-            for file in &written {
-                listed.push(described(file, file.metadata()?.len()));
+            let earlier = if is_compacted(batch) { logged(&folder, Some(batch - 1))? } else { None };
+            let mut listed = earlier.unwrap_or_default();
+            for file in written.iter().map(|key| folder.join(key)) {
+                listed.push(described(&file, file.metadata()?.len()));
             }
             Ok(encode(&listed).into_bytes())
         });
 
-        let referred = durable::with_directories(&files, &self.folder);
-        if durable::create(&self.entry(batch), content.await?, referred).await? {
+        if self.store.put_if_absent(&entry(batch, is_compacted(batch)), content.await?, &files).await? {
             return Ok(());
         }
         for file in &files {
             // No entry names the file, so readers skip it if it stays.
-            let _ = tokio::fs::remove_file(file).await;
+            self.store.discard(file).await;
         }
         let message = format!("java.lang.IllegalStateException: Race while writing batch {batch}");
         Err(SparkError::plain(Exception::Spark, message))
     }
 }
 
-/// The place that an entry of the log names. Entries were not always escaped.
-fn place_of(file: &SinkFile) -> Result<PathBuf, SparkError> {
+/// The path that an entry of the log names. Entries were not always escaped.
+fn path_of(file: &SinkFile) -> Result<PathBuf, SparkError> {
     let plain = Location::parse_streaming(&file.path)?.into_path();
     let meant = Location::parse_streaming(&unescaped(&file.path))?.into_path();
     Ok(if meant != plain && !meant.exists() && plain.exists() { plain } else { meant })
@@ -135,8 +142,7 @@ fn logged(folder: &Path, last: Option<i64>) -> Result<Option<Vec<SinkFile>>, Spa
     let from = found.iter().rposition(|(_, compact)| *compact).unwrap_or(0);
     let mut files = Vec::new();
     for (batch, compact) in found.into_iter().skip(from) {
-        let name = if compact { format!("{batch}.compact") } else { batch.to_string() };
-        files.extend(decode(&std::fs::read_to_string(folder.join(METADATA_FOLDER).join(name))?)?);
+        files.extend(decode(&std::fs::read_to_string(folder.join(entry(batch, compact)))?)?);
     }
     Ok(Some(files))
 }
@@ -144,19 +150,19 @@ fn logged(folder: &Path, last: Option<i64>) -> Result<Option<Vec<SinkFile>>, Spa
 /// The files that a reader of a streaming sink's folder sees; `None` if no stream has written there.
 pub fn committed_files(folder: &Path) -> Result<Option<Vec<PathBuf>>, SparkError> {
     let Some(files) = logged(folder, None)? else { return Ok(None) };
-    files.iter().filter(|f| f.action == "add").map(place_of).collect::<Result<_, _>>().map(Some)
+    files.iter().filter(|f| f.action == "add").map(path_of).collect::<Result<_, _>>().map(Some)
 }
 
 impl MicroBatchSink for FileSink {
     fn description(&self) -> String {
-        format!("FileSink[{}]", self.folder.display())
+        format!("FileSink[{}]", self.folder().display())
     }
 
     fn add_batch<'a>(&'a mut self, batch: &'a Batch<'a>) -> Pending<'a, Option<i64>> {
         Box::pin(async move {
-            let is_written = self.entry(batch.id).exists();
+            let is_written = self.store.exists(&entry(batch.id, is_compacted(batch.id))).await;
             if is_written || !self.is_log_synced {
-                durable::open_directory(&self.folder.join(METADATA_FOLDER)).await?;
+                durable::open_directory(&self.folder().join(METADATA_FOLDER)).await?;
                 self.is_log_synced = true;
             }
             if is_written {
@@ -164,7 +170,7 @@ impl MicroBatchSink for FileSink {
                     "batch {} of query {} is in {} already",
                     batch.id,
                     batch.query_id,
-                    self.folder.display()
+                    self.folder().display()
                 );
                 return Ok(None);
             }

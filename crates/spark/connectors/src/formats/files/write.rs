@@ -65,8 +65,8 @@ impl FolderWriter {
         Ok(Self { folder, encoder, partitions, schema: rows.arrow_schema(), zone })
     }
 
-    /// Runs the relation and returns the new files. If a task fails, no file appears in the folder.
-    pub async fn write(&self, session: &Session, rows: &Resolved) -> Result<Vec<PathBuf>, SparkError> {
+    /// Runs the relation and returns the new files, relative to the folder. If a task fails, no file appears in the folder.
+    pub async fn write(&self, session: &Session, rows: &Resolved) -> Result<Vec<String>, SparkError> {
         let job = uuid::Uuid::new_v4();
         let staging = Arc::new(Staging { folder: self.folder.join(format!("_temporary-{job}")), job });
         tokio::fs::create_dir_all(&staging.folder).await?;
@@ -76,16 +76,17 @@ impl FolderWriter {
             let (writer, staging) = (self.clone(), Arc::clone(&staging));
             tasks.spawn(async move { write_part(part, stream, &writer, &staging).await });
         }
-        let mut names = BTreeSet::new();
+        let mut names = Vec::new();
         while let Some(done) = tasks.join_next().await {
             names.extend(done.map_err(|e| SparkError::internal(format!("a writing task ended: {e}")))??);
         }
+        names.sort_unstable_by(|a, b| Path::new(a).cmp(Path::new(b)));
 
-        let publish = |name: PathBuf| {
+        let publish = |name: String| {
             let file = self.folder.join(&name);
             std::fs::create_dir_all(file.parent().unwrap_or(&self.folder))?;
-            std::fs::rename(staging.folder.join(name), &file)?;
-            Ok(file)
+            std::fs::rename(staging.folder.join(&name), &file)?;
+            Ok(name)
         };
         names.into_iter().map(publish).collect()
     }
@@ -158,7 +159,7 @@ pub async fn write(
     let set = session.conf().get("spark.sql.sources.partitionOverwriteMode");
     let overwrite = request.options.get("partitionOverwriteMode").or(set.as_deref()).unwrap_or("static");
     let dynamic = overwrite.eq_ignore_ascii_case("dynamic") && !request.partition_by.is_empty();
-    let files = writer.write(session, rows).await?;
+    let files: Vec<PathBuf> = writer.write(session, rows).await?.iter().map(|name| folder.join(name)).collect();
 
     let written: BTreeSet<&Path> = files.iter().filter_map(|file| file.parent()).collect();
     for file in old {
@@ -196,7 +197,7 @@ async fn write_part(
     mut rows: BatchStream,
     target: &FolderWriter,
     staging: &Staging,
-) -> Result<Vec<PathBuf>, SparkError> {
+) -> Result<Vec<String>, SparkError> {
     let name = format!("part-{part:05}-{}-c000{}", staging.job, target.encoder.extension());
     let own: Vec<usize> = (0..target.schema.fields().len()).filter(|i| !target.partitions.contains(i)).collect();
     let mut open: HashMap<String, Box<dyn FileWriter>> = HashMap::new();
@@ -225,7 +226,7 @@ async fn write_part(
         let schema: Schema = target.schema.project(&own)?;
         open.insert(String::new(), target.encoder.create(&staging.folder.join(&name), &Arc::new(schema))?);
     }
-    open.into_iter().map(|(folder, file)| file.finish().map(|()| Path::new(&folder).join(&name))).collect()
+    open.into_iter().map(|(folder, file)| file.finish().map(|()| Path::new(&folder).join(&name).display().to_string())).collect()
 }
 
 /// The rows of a batch by their folders, such as `k=1/name=x%3Ay`.

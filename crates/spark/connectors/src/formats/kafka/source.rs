@@ -2,14 +2,13 @@
 //! ranges; this module makes the requests to Kafka.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use andiron_client::{
     Isolation, ListOffsetsError, MetadataError, OffsetSpec, TopicInfo, TopicPartition as ClientPartition, Topics,
 };
-use andiron_streaming::checkpoint::{decode_initial_offset, encode_initial_offset};
+use andiron_streaming::checkpoint::encode_initial_offset;
 use andiron_streaming::kafka::planning::{self, Admission};
 use andiron_streaming::kafka::starting::{self, OffsetLookup};
 use andiron_streaming::kafka::{
@@ -353,16 +352,15 @@ impl MicroBatchSource for KafkaSource {
         self.cluster.options.subscription.description()
     }
 
-    async fn initialize(&mut self, store: &CheckpointStore, place: &Path) -> Result<(), SparkError> {
-        if let Some(bytes) = store.read_optional(&place.join("0")).await? {
-            let text = decode_initial_offset(&bytes).map_err(|e| crate::checkpoint::checkpoint_unreadable(&e))?;
+    async fn initialize(&mut self, checkpoint: &CheckpointStore, index: usize) -> Result<(), SparkError> {
+        if let Some(text) = checkpoint.initial_offset(index).await? {
             self.initial = offsets(&text)?;
             return Ok(());
         }
         let options = &self.cluster.options;
         let assigned = self.cluster.assigned().await?;
         self.initial = self.cluster.resolve(&options.starting, options.on_no_match, &assigned).await?;
-        store.write(&place.join("0"), &encode_initial_offset(&offsets_to_json(&self.initial))).await
+        checkpoint.write_initial_offset(index, encode_initial_offset(&offsets_to_json(&self.initial))).await
     }
 
     async fn prepare_available_now(&mut self) -> Result<(), SparkError> {

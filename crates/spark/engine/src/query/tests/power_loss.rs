@@ -126,7 +126,7 @@ async fn a_run_syncs_the_names_that_a_killed_run_has_not() {
 #[tokio::test(flavor = "multi_thread")]
 async fn of_several_runs_one_writes_each_file_of_the_checkpoint() {
     let folder = tempfile::tempdir().unwrap();
-    let store = crate::checkpoint::CheckpointStore::new(folder.path().join("c"));
+    let store = crate::checkpoint::CheckpointStore::new(folder.path().join("c").into());
     let runs = || std::iter::repeat_n(&store, 8);
 
     let ids = futures::future::try_join_all(runs().map(|store| store.metadata())).await.unwrap();
@@ -139,6 +139,6 @@ async fn of_several_runs_one_writes_each_file_of_the_checkpoint() {
     for (log, results) in [("offsets", offsets), ("commits", commits)] {
         let refused = results.iter().filter_map(|result| result.as_ref().err()?.class());
         assert_eq!(refused.collect::<Vec<_>>(), ["CONCURRENT_STREAM_LOG_UPDATE"; 7], "{log}");
-        assert_eq!(std::fs::read_dir(store.root().join(log)).unwrap().count(), 1, "{log}");
+        assert_eq!(std::fs::read_dir(store.root().path().join(log)).unwrap().count(), 1, "{log}");
     }
 }
