@@ -5,6 +5,7 @@ mod session;
 mod sink;
 mod source;
 mod table_format;
+mod write;
 
 use std::fmt::Debug;
 use std::sync::Arc;
@@ -15,9 +16,10 @@ use futures::FutureExt as _;
 use futures::future::{BoxFuture, ready};
 
 pub use self::origin::FileProperty;
-pub use self::session::{ConnectorSession, count_rows};
+pub use self::session::ConnectorSession;
 pub use self::sink::{Batch, MicroBatchSink, Replaced, SinkWrite, StreamWrite, TableWrite, path_missing};
 pub use self::source::{BoundedRows, MicroBatchSource};
+pub use self::write::{DataWriter, WriteInput, count_rows};
 pub use self::table_format::{RowCounts, TableDetails, TableFormat, TargetTable};
 pub use crate::resolved::SourceRead;
 use crate::{Resolved, Session, SparkError};

@@ -4,12 +4,10 @@
 //! clauses. The values are cast and put in their columns and fields here.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use andiron_plan::spec::{DataType as SparkType, Expr, Literal, Relation, RelationNode, StructType};
 use arrow::array::{ArrayRef, AsArray, RecordBatch, StructArray, UInt32Array, new_null_array};
 use arrow::datatypes::{DataType, Fields, Int32Type, SchemaRef};
-use futures::StreamExt;
 
 use super::assign::assigned;
 use super::conversion::Conversion;
@@ -17,7 +15,7 @@ use super::plan::WritePlan;
 use super::rules::{self, Rules};
 use super::schema::{self, same_name};
 use crate::formats::files::parquet::conversion::field_of;
-use crate::resolved::BatchStream;
+use crate::connector::RowCounts;
 use crate::{Exception, Resolved, Session, SparkError};
 
 /// In place of the number of a clause, which counts from 1: the row is copied, or it is not written.
@@ -170,7 +168,6 @@ pub(super) struct Clause {
     /// How many values the query computes for it.
     values: usize,
     rules: Rules,
-    rows: AtomicU64,
 }
 
 impl Clause {
@@ -195,7 +192,7 @@ impl Clause {
         });
         let given: Vec<String> = given.map(|(field, _)| field.name.clone()).collect();
         let rules = Rules::new(session, &plan.schema, &arrow, &plan.after.configuration(), &given, Vec::new()).await?;
-        Ok(Self { action, origins, values: items.len(), rules, rows: AtomicU64::new(0) })
+        Ok(Self { action, origins, values: items.len(), rules })
     }
 
     fn columns(
@@ -237,26 +234,13 @@ pub(super) struct Clauses {
 }
 
 impl Clauses {
-    pub(super) fn new(plan: &WritePlan, clauses: Vec<Clause>) -> Result<Arc<Self>, SparkError> {
-        Ok(Arc::new(Self { schema: plan.arrow_schema()?, clauses }))
-    }
-
-    /// How many rows the clauses with this action have had.
-    pub(super) fn count(&self, action: Action) -> u64 {
-        self.clauses.iter().filter(|own| own.action == action).map(|own| own.rows.load(Ordering::Relaxed)).sum()
+    pub(super) fn new(plan: &WritePlan, clauses: Vec<Clause>) -> Result<Self, SparkError> {
+        Ok(Self { schema: plan.arrow_schema()?, clauses })
     }
 
     /// The rows to write. The input has the number of each row's clause, then the values of all clauses, then the columns of
     /// the old row, if any.
-    pub(super) fn apply(self: &Arc<Self>, inputs: Vec<BatchStream>) -> Vec<BatchStream> {
-        let applied = |input: BatchStream| {
-            let clauses = Arc::clone(self);
-            input.map(move |batch| clauses.batch(&batch?)).boxed()
-        };
-        inputs.into_iter().map(applied).collect()
-    }
-
-    fn batch(&self, batch: &RecordBatch) -> Result<RecordBatch, SparkError> {
+    pub(super) fn apply(&self, batch: &RecordBatch, counts: &mut RowCounts) -> Result<RecordBatch, SparkError> {
         let first_old = 1 + self.clauses.iter().map(|clause| clause.values).sum::<usize>();
         let old = batch.project(&(first_old..batch.num_columns()).collect::<Vec<_>>())?;
         let casts = self.clauses.first().ok_or_else(|| SparkError::internal("no clause"))?.rules.casts();
@@ -282,7 +266,12 @@ impl Clauses {
         for (clause, rows) in self.clauses.iter().zip(rows_of) {
             let own;
             (own, values) = values.split_at(clause.values);
-            clause.rows.fetch_add(rows.len() as u64, Ordering::Relaxed);
+            let count = match clause.action {
+    Action::Update => &mut counts.updated,
+    Action::Delete => &mut counts.deleted,
+    Action::Insert => &mut counts.inserted,
+};
+*count += rows.len() as u64;
             parts.push(self.new_rows(clause, &old, own, &UInt32Array::from(rows))?);
         }
 

@@ -85,7 +85,7 @@ impl<'a> Version<'a> {
         };
         let rows = replace::some_rows(self.session, &self.table, Some(&self.alias), files, make).await?;
         let target = super::change_feed::target(&*self.as_they_are()?)?;
-        write_files(rows, Arc::new(target)).await
+        write_files(rows, None, Arc::new(target)).await
     }
 
     /// Records that the statement has read the rows for which a condition is true, or all.
@@ -172,7 +172,7 @@ pub async fn delete(session: &Session, changed: &TargetTable, condition: Option<
     let mut rewritten = Rewritten { removed, ..Rewritten::default() };
     if let Some(condition) = condition {
         let rest = replace::rest(session, &version.table, alias, &rewritten.removed, condition).await?;
-        rewritten.written = write_files(rest, version.as_they_are()?).await?;
+        rewritten.written = write_files(rest, None, version.as_they_are()?).await?;
         if !rewritten.written.adds.is_empty() && version.has_feed() {
             rewritten.changes = version.deletions(&rewritten.removed, condition).await?;
         }

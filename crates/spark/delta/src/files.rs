@@ -14,11 +14,14 @@ use parking_lot::Mutex;
 use parquet::arrow::ArrowWriter;
 use parquet::arrow::arrow_writer::ArrowWriterOptions;
 use parquet::basic::Compression;
+use serde::{Deserialize, Serialize};
 
 use super::assign::assigned;
 use super::partition_values::{PartitionText, partition_texts};
 use super::rules::Rules;
 use super::stats::{self, FloatStats};
+use super::clause::Clauses;
+use crate::connector::{DataWriter, Pending, RowCounts, WriteInput};
 use crate::formats::files::parquet::write::parquet_properties;
 use crate::formats::files::partitions::{NULL_PARTITION, escaped};
 use crate::limits::{DELTA_FILE_BYTES_TARGET, DELTA_PARTITIONS_OPEN_MAX};
@@ -86,11 +89,13 @@ impl NewFiles {
     }
 }
 
-/// Files that were written.
-#[derive(Debug, Default)]
+/// The files of a partition or of a whole write.
+#[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct Written {
     pub(super) adds: Vec<Add>,
     pub(super) rows: u64,
+    /// The rows of the clauses of an UPDATE or MERGE.
+    pub(super) counts: RowCounts,
 }
 
 impl Written {
@@ -99,31 +104,33 @@ impl Written {
     }
 }
 
-/// Stops the tasks that it holds when it is dropped: a write that failed must not go on.
-struct Tasks(Vec<tokio::task::JoinHandle<Result<Written, SparkError>>>);
-
-impl Drop for Tasks {
-    fn drop(&mut self) {
-        for task in &self.0 {
-            task.abort();
-        }
-    }
-}
-
-/// Writes all rows. The files are synced by the commit.
-pub(super) async fn write_files(rows: Vec<BatchStream>, target: Arc<Target>) -> Result<Written, SparkError> {
-    let mut tasks = Tasks(Vec::with_capacity(rows.len()));
-    for stream in rows {
-        let target = Arc::clone(&target);
-        tasks.0.push(tokio::spawn(write_partition(stream, target)));
-    }
+/// Writes all rows, after the clauses of an UPDATE or MERGE were applied to them. The files are synced by the commit.
+pub(super) async fn write_files(rows: WriteInput, clauses: Option<Clauses>, target: Arc<Target>) -> Result<Written, SparkError> {
     let mut all = Written::default();
-    for task in &mut tasks.0 {
-        let written = task.await.map_err(|e| SparkError::internal(format!("a writing task ended: {e}")))??;
+    for written in rows.write(Arc::new(DeltaWriter { clauses, target })).await? {
         all.rows += written.rows;
         all.adds.extend(written.adds);
+        all.counts.updated += written.counts.updated;
+        all.counts.deleted += written.counts.deleted;
+        all.counts.inserted += written.counts.inserted;
     }
     Ok(all)
+}
+
+struct DeltaWriter {
+    clauses: Option<Clauses>,
+    target: Arc<Target>,
+}
+
+impl DataWriter for DeltaWriter {
+    type Message = Written;
+
+    /// The same rows always report the same violated constraint.
+    const FAILS_IN_ORDER: bool = true;
+
+    fn write(&self, _partition: usize, rows: BatchStream) -> Pending<'_, Written> {
+        Box::pin(write_partition(rows, self.clauses.as_ref(), &self.target))
+    }
 }
 
 /// An open file.
@@ -136,13 +143,17 @@ struct OpenFile {
     floats: Vec<FloatStats>,
 }
 
-async fn write_partition(mut rows: BatchStream, target: Arc<Target>) -> Result<Written, SparkError> {
+async fn write_partition(mut rows: BatchStream, clauses: Option<&Clauses>, target: &Target) -> Result<Written, SparkError> {
     let mut written = Written::default();
     let mut open: HashMap<PartitionText, OpenFile> = HashMap::new();
     let kept: Vec<usize> = (0..target.schema.fields().len()).filter(|i| !target.partition_by.contains(i)).collect();
     let file_schema: SchemaRef = Arc::new(target.stored.project(&kept)?);
     while let Some(batch) = rows.next().await {
-        let batch = target.rules.applied(assigned(&batch?, &target.schema, target.rules.casts())?)?;
+        let batch = match clauses {
+            Some(clauses) => clauses.apply(&batch?, &mut written.counts)?,
+            None => batch?,
+        };
+        let batch = target.rules.applied(assigned(&batch, &target.schema, target.rules.casts())?)?;
         if batch.num_rows() == 0 {
             continue;
         }
@@ -150,12 +161,12 @@ async fn write_partition(mut rows: BatchStream, target: Arc<Target>) -> Result<W
         for (key, part) in split(&batch, &target.partition_by)? {
             if !open.contains_key(&key) && open.len() >= DELTA_PARTITIONS_OPEN_MAX {
                 for (_, file) in open.drain() {
-                    written.adds.push(finish(file, &file_schema, &target).await?);
+                    written.adds.push(finish(file, &file_schema, target).await?);
                 }
             }
             let file = match open.entry(key.clone()) {
                 std::collections::hash_map::Entry::Occupied(entry) => entry.into_mut(),
-                std::collections::hash_map::Entry::Vacant(entry) => entry.insert(start(&key, &file_schema, &target)?),
+                std::collections::hash_map::Entry::Vacant(entry) => entry.insert(start(&key, &file_schema, target)?),
             };
             let part = part.project(&kept)?;
             for (stats, column) in file.floats.iter_mut().zip(part.columns()) {
@@ -165,12 +176,12 @@ async fn write_partition(mut rows: BatchStream, target: Arc<Target>) -> Result<W
             if file.writer.bytes_written() + file.writer.in_progress_size() >= DELTA_FILE_BYTES_TARGET
                 && let Some(file) = open.remove(&key)
             {
-                written.adds.push(finish(file, &file_schema, &target).await?);
+                written.adds.push(finish(file, &file_schema, target).await?);
             }
         }
     }
     for (_, file) in open {
-        written.adds.push(finish(file, &file_schema, &target).await?);
+        written.adds.push(finish(file, &file_schema, target).await?);
     }
     Ok(written)
 }

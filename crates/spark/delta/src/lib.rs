@@ -50,9 +50,8 @@ use andiron_store::Location;
 
 use crate::connector::{
     Capability, Connector, FileProperty, MicroBatchSink, Pending, Replaced, SinkWrite, SourceRead, StreamWrite,
-    TableFormat, TableWrite, path_missing,
+    TableFormat, TableWrite, WriteInput, path_missing,
 };
-use crate::resolved::BatchStream;
 
 /// The connector's name.
 pub const NAME: &str = "delta";
@@ -123,11 +122,10 @@ pub async fn has_txn(path: &str, txn: &Txn) -> Result<bool, SparkError> {
     }
 }
 
-/// Writes rows to a table, each stream by a task of its own into one file, and commits them together. `rows` is asked for only
-/// when the table takes them.
+/// Writes rows to a table and commits their files together. The rows are computed only if the table accepts the write.
 pub async fn write(
     session: &Session,
-    rows: Vec<BatchStream>,
+    rows: WriteInput,
     schema: &StructType,
     write: &DeltaWrite,
 ) -> Result<DeltaOutcome, SparkError> {
@@ -185,8 +183,7 @@ impl Connector for Delta {
             let path = request.options.get("path").ok_or_else(path_missing)?;
             let write = options::write(session, path, request)?;
             if let Some(prepared) = write::prepare(session, &rows.schema()?, &write).await? {
-                let streams = session.run_partitioned(rows).await?;
-                prepared.run(streams).await?;
+                prepared.run(WriteInput::new(session, rows).await?).await?;
             }
             if write.txn.is_some() {
                 options::reset_txn_version(session, &request.options);

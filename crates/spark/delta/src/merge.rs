@@ -10,10 +10,10 @@ use self::analysis::{Analyzer, When, WhenClause, check_clauses};
 use self::queries::Queries;
 use super::clause::{Action, Clause, Clauses, projected};
 use super::dml::{Rewritten, Version};
-use super::files::write_files;
+use super::files::{Written, write_files};
 use super::schema::same_name;
 use super::{options, replace, schema};
-use crate::connector::{RowCounts, TargetTable};
+use crate::connector::{WriteInput, RowCounts, TargetTable};
 use crate::{Options, Resolved, Session, SparkError};
 
 /// Merges a source into a table. None if the session's `txnVersion` is committed already.
@@ -56,23 +56,24 @@ pub async fn merge(
         clauses.retain(|clause| clause.action == Action::Insert);
         writers.retain(|clause| clause.action == Action::Insert);
         match clauses.is_empty() {
-            true => Vec::new(),
-            false => session.run_partitioned(&queries.inserted(&clauses, is_insert_only).await?).await?,
+            true => None,
+            false => Some(queries.inserted(&clauses, is_insert_only).await?),
         }
     } else {
         if version.has_feed() {
             return Err(SparkError::unsupported("MERGE that changes rows of a table with delta.enableChangeDataFeed"));
         }
-        session.run_partitioned(&queries.merged(&clauses, &touched.files).await?).await?
+        Some(queries.merged(&clauses, &touched.files).await?)
     };
 
     let writers = Clauses::new(&version.plan, writers)?;
-    let written = write_files(writers.apply(rows), version.as_they_are()?).await?;
-    let counts = RowCounts {
-        updated: writers.count(Action::Update),
-        deleted: writers.count(Action::Delete).saturating_sub(touched.repeated_matches),
-        inserted: writers.count(Action::Insert),
+    let target = version.as_they_are()?;
+    let written = match rows {
+        Some(rows) => write_files(WriteInput::new(session, &rows).await?, Some(writers), target).await?,
+        None => Written::default(),
     };
+
+    let counts = RowCounts { deleted: written.counts.deleted.saturating_sub(touched.repeated_matches), ..written.counts };
     version.commit_merge(merge, Rewritten { removed: touched.files, written, counts, ..Rewritten::default() }).await?;
     Ok(Some(counts))
 }

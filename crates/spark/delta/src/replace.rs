@@ -13,7 +13,7 @@ use futures::TryStreamExt;
 use super::failed;
 use super::scan::{self, FILE_COLUMN, Scan, selected};
 use crate::formats::files::partitions::unescaped;
-use crate::resolved::BatchStream;
+use crate::connector::WriteInput;
 use crate::{Resolved, Session, SparkError};
 
 /// The condition as one that is never null.
@@ -96,7 +96,7 @@ pub(super) async fn rest(
     alias: Option<&str>,
     files: &[LogicalFileView],
     condition: &Expr,
-) -> Result<Vec<BatchStream>, SparkError> {
+) -> Result<WriteInput, SparkError> {
     some_rows(session, table, alias, files, |all| filtered(all, fails(condition))).await
 }
 
@@ -107,11 +107,11 @@ pub(super) async fn some_rows(
     alias: Option<&str>,
     files: &[LogicalFileView],
     make: impl FnOnce(Relation) -> Relation,
-) -> Result<Vec<BatchStream>, SparkError> {
+) -> Result<WriteInput, SparkError> {
     let only = Some(files.iter().map(selected).collect());
     let all = rows(session, table, alias, Scan { only, with_file: false }).await?;
     let made = session.resolved_over(all, make).await?;
-    session.run_partitioned(&made).await
+    WriteInput::new(session, &made).await
 }
 
 /// Paths that the log spells in another way than we would, by what they mean: a file leaves the table only by its own spelling.

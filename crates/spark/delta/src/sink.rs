@@ -4,7 +4,7 @@
 use andiron_plan::spec::SaveMode;
 
 use super::{Assignment, DeltaOutcome, DeltaWrite, Txn, options};
-use crate::connector::{Batch, MicroBatchSink, Pending, StreamWrite, TableWrite, path_missing};
+use crate::connector::{WriteInput, Batch, MicroBatchSink, Pending, StreamWrite, TableWrite, path_missing};
 use crate::{Options, Session, SparkError};
 
 pub(super) struct DeltaSink {
@@ -52,8 +52,8 @@ impl MicroBatchSink for DeltaSink {
                 table: TableWrite::default(),
                 options: self.options.clone(),
             };
-            let streams = batch.session.run_partitioned(batch.rows).await?;
-            match super::write(batch.session, streams, &batch.rows.schema()?, &write).await? {
+            let rows = WriteInput::new(batch.session, batch.rows).await?;
+            match super::write(batch.session, rows, &batch.rows.schema()?, &write).await? {
                 DeltaOutcome::Committed { rows, .. } => Ok(i64::try_from(rows).ok()),
                 DeltaOutcome::Skipped => Ok(None),
             }

@@ -53,8 +53,8 @@ pub async fn update(
         let rows = replace::some_rows(session, &version.table, alias, &rewritten.removed, make).await?;
 
         let clauses = Clauses::new(&version.plan, vec![clause])?;
-        rewritten.written = write_files(clauses.apply(rows), version.as_they_are()?).await?;
-        rewritten.counts.updated = clauses.count(Action::Update);
+        rewritten.written = write_files(rows, Some(clauses), version.as_they_are()?).await?;
+        rewritten.counts = rewritten.written.counts;
     }
 
     let counts = rewritten.counts;

@@ -19,7 +19,7 @@ use super::rules::Rules;
 use super::transaction::{FileChanges, Transaction};
 use super::{DeltaOutcome, DeltaWrite, features, log, replace};
 use crate::datetime::Zone;
-use crate::resolved::BatchStream;
+use crate::connector::WriteInput;
 use crate::{Session, SparkError};
 
 /// A write that has been checked: from here on, rows are computed.
@@ -79,8 +79,8 @@ fn removals(files: &[LogicalFileView]) -> FileChanges {
 
 impl Prepared<'_> {
     /// Writes the rows and commits them.
-    pub async fn run(mut self, rows: Vec<BatchStream>) -> Result<DeltaOutcome, SparkError> {
-        let written = write_files(rows, Arc::clone(&self.target)).await?;
+    pub async fn run(mut self, rows: WriteInput) -> Result<DeltaOutcome, SparkError> {
+        let written = write_files(rows, None, Arc::clone(&self.target)).await?;
         let operation = self.operation(&written);
         let mut changes = self.replaced_rows(&written).await?;
         changes.added.extend(written.adds);
@@ -123,10 +123,10 @@ impl Prepared<'_> {
     }
 
     /// Writes rows that are in the table already.
-    async fn copy(&self, rows: Vec<BatchStream>) -> Result<Vec<Add>, SparkError> {
+    async fn copy(&self, rows: WriteInput) -> Result<Vec<Add>, SparkError> {
         let rules = Rules::none(&self.target.schema);
         let target = self.plan.target(self.transaction.files(), rules, &self.write.options)?;
-        Ok(write_files(rows, Arc::new(target)).await?.adds)
+        Ok(write_files(rows, None, Arc::new(target)).await?.adds)
     }
 
     /// Removes the rows for which a condition is true.

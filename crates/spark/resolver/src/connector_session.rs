@@ -86,8 +86,4 @@ impl ConnectorSession for ResolverSession {
     fn run<'a>(&'a self, rows: &'a Resolved) -> Pending<'a, BatchStream> {
         self.runner().run(rows)
     }
-
-    fn run_partitioned<'a>(&'a self, rows: &'a Resolved) -> Pending<'a, Vec<BatchStream>> {
-        self.runner().run_partitioned(rows)
-    }
 }

@@ -26,9 +26,6 @@ pub trait PlanRunner: Send + Sync {
     /// Runs a relation, partition after partition. The batches have the user's column names and the engine's types.
     fn run<'a>(&'a self, rows: &'a Resolved) -> Pending<'a, BatchStream>;
 
-    /// Runs a relation with one stream for each partition, for sinks that write side by side.
-    fn run_partitioned<'a>(&'a self, rows: &'a Resolved) -> Pending<'a, Vec<BatchStream>>;
-
     /// Runs a call of `spark.catalog`, which clients send as a relation, and returns its result.
     fn run_catalog_operation<'a>(
         &'a self,

@@ -6,8 +6,6 @@ use andiron_plan::spec::{Expr, Relation, RelationNode};
 use datafusion::catalog::TableProvider;
 use datafusion::execution::context::SessionContext;
 use datafusion::physical_plan::ExecutionPlan;
-use futures::StreamExt;
-use tokio::task::JoinSet;
 
 use super::Pending;
 use crate::conf::Conf;
@@ -42,9 +40,6 @@ pub trait ConnectorSession: Send + Sync + 'static {
 
     /// Runs a relation, partition after partition.
     fn run<'a>(&'a self, rows: &'a Resolved) -> Pending<'a, BatchStream>;
-
-    /// Runs a relation, with one stream for each partition.
-    fn run_partitioned<'a>(&'a self, rows: &'a Resolved) -> Pending<'a, Vec<BatchStream>>;
 }
 
 impl dyn ConnectorSession {
@@ -71,23 +66,4 @@ impl dyn ConnectorSession {
         let relation = make(ids.clone().map(|relation_id| RelationNode::CachedRemoteRelation { relation_id }.into()));
         self.resolve_with(ids.into_iter().zip(rows).collect(), &relation).await
     }
-}
-
-/// Runs a relation whose rows are not needed, its partitions side by side: how many there were.
-pub async fn count_rows(session: &dyn ConnectorSession, rows: &Resolved) -> Result<i64, SparkError> {
-    let mut tasks = JoinSet::new();
-    for mut stream in session.run_partitioned(rows).await? {
-        tasks.spawn(async move {
-            let mut rows = 0;
-            while let Some(batch) = stream.next().await {
-                rows += batch?.num_rows() as i64;
-            }
-            Ok::<_, SparkError>(rows)
-        });
-    }
-    let mut rows = 0;
-    while let Some(done) = tasks.join_next().await {
-        rows += done.map_err(|e| SparkError::internal(format!("a task of the query ended: {e}")))??;
-    }
-    Ok(rows)
 }

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use andiron_plan::spec::{CreateTable, Expr, MergeIntoTable, StructType};
 use datafusion::catalog::TableProvider;
+use serde::{Deserialize, Serialize};
 
 use super::{Pending, SinkWrite, SourceRead};
 use crate::{Resolved, Session, SparkError};
@@ -19,7 +20,7 @@ pub struct TargetTable {
 }
 
 /// How many rows an UPDATE or a MERGE has changed.
-#[derive(Debug, Clone, Copy, Default)]
+#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
 pub struct RowCounts {
     /// Rows that got new values.
     pub updated: u64,

@@ -6,14 +6,13 @@ use andiron_plan::spec::{CatalogOperation, Relation};
 use andiron_resolver::{PlanRunner, ResolverSession};
 use arrow::datatypes::SchemaRef;
 use datafusion::execution::context::SessionContext;
-use datafusion::physical_plan::{ExecutionPlan, execute_stream, execute_stream_partitioned};
+use datafusion::physical_plan::{ExecutionPlan, execute_stream};
 use futures::StreamExt;
 
 use super::Engine;
 use crate::command::catalog_command;
 use crate::connector::Pending;
-use crate::limits::WRITE_AHEAD_BYTES;
-use crate::physical::{ConcatenateExec, ahead};
+use crate::physical::ConcatenateExec;
 use crate::resolved::{BatchStream, Resolved, streaming_must_be_started};
 use crate::result_limit::with_result_limit;
 use crate::types;
@@ -62,24 +61,6 @@ impl PlanRunner for LocalRunner {
             };
             let stream = execute_stream(plan, self.context().task_ctx())?;
             Ok(renamed(stream, rows.arrow_schema()))
-        })
-    }
-
-    fn run_partitioned<'a>(&'a self, rows: &'a Resolved) -> Pending<'a, Vec<BatchStream>> {
-        Box::pin(async move {
-            let plan = self.physical_plan(rows).await?;
-            let schema = rows.arrow_schema();
-            let streams = execute_stream_partitioned(plan, self.context().task_ctx())?;
-            // On few partitions the next rows are computed while the last ones are written.
-            let is_alone = streams.len() < self.partitions();
-            let streams = streams.into_iter().map(|stream| {
-                let stream = match is_alone {
-                    true => ahead(stream.schema(), WRITE_AHEAD_BYTES, move || Ok(stream)),
-                    false => stream,
-                };
-                renamed(stream, Arc::clone(&schema))
-            });
-            Ok(streams.collect())
         })
     }
 

@@ -17,14 +17,15 @@ use andiron_delta::{Assignment, DeltaOutcome, DeltaWrite, Txn, has_txn};
 use andiron_plan::spec::SaveMode;
 use arrow::array::{Array, Int32Array, RecordBatch, StringViewArray, TimestampMicrosecondArray};
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef, TimeUnit};
-use futures::{StreamExt, TryStreamExt};
+use futures::TryStreamExt;
 
 use crate::connector::TableWrite;
 use crate::print::to_text;
-use crate::resolved::BatchStream;
+use andiron_connectors::connector::WriteInput;
+use andiron_execution::physical::MemoryTable;
 use crate::{Engine, EngineOptions, Options, SparkError, types};
 
-async fn write(rows: Vec<BatchStream>, schema: SchemaRef, write: &DeltaWrite) -> Result<DeltaOutcome, SparkError> {
+async fn write(rows: WriteInput, schema: SchemaRef, write: &DeltaWrite) -> Result<DeltaOutcome, SparkError> {
     let session = Engine::new(EngineOptions::default()).session("u", "s");
     andiron_delta::write(session.for_connectors(), rows, &types::struct_from_arrow(schema.fields()).unwrap(), write)
         .await
@@ -44,8 +45,15 @@ fn batch(numbers: &[i32]) -> RecordBatch {
         .unwrap()
 }
 
-fn streams(parts: &[&[i32]]) -> Vec<BatchStream> {
-    parts.iter().map(|p| futures::stream::iter(vec![Ok(batch(p))]).boxed()).collect()
+/// Rows with one partition for each batch.
+fn input(batches: &[RecordBatch]) -> WriteInput {
+    let schema = batches[0].schema();
+    let table = MemoryTable::new(Arc::clone(&schema), batches.iter().map(|batch| vec![batch.clone()]).collect());
+    WriteInput { plan: table.plan(None).unwrap(), schema, context: Arc::default(), prefetch: false }
+}
+
+fn streams(parts: &[&[i32]]) -> WriteInput {
+    input(&parts.iter().map(|numbers| batch(numbers)).collect::<Vec<_>>())
 }
 
 fn request(path: &std::path::Path, mode: SaveMode, txn: Option<(&str, i64)>) -> DeltaWrite {
@@ -157,7 +165,7 @@ async fn new_columns_want_merge_schema() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("t");
     let narrow = batch(&[1]).project(&[0]).unwrap();
-    let stream = || vec![futures::stream::iter(vec![Ok(narrow.clone())]).boxed() as BatchStream];
+    let stream = || input(std::slice::from_ref(&narrow));
     write(stream(), narrow.schema(), &request(&path, SaveMode::Append, None)).await.unwrap();
     let wide = batch(&[]).schema();
     let refused = write(streams(&[&[2]]), wide.clone(), &request(&path, SaveMode::Append, None)).await.unwrap_err();

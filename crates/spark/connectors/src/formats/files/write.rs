@@ -14,7 +14,7 @@ use futures::StreamExt;
 use super::format::{Encoder, FileFormat, FileWriter};
 use super::listing::check_names;
 use super::partitions::{NULL_PARTITION, escaped};
-use crate::connector::{SinkWrite, path_missing};
+use crate::connector::{DataWriter, Pending, WriteInput, SinkWrite, path_missing};
 use crate::datetime::Zone;
 use crate::print::to_text;
 use crate::resolved::BatchStream;
@@ -35,6 +35,16 @@ pub struct FolderWriter {
 struct Staging {
     folder: PathBuf,
     job: uuid::Uuid,
+    target: FolderWriter,
+}
+
+impl DataWriter for Staging {
+    /// The files, relative to the staging folder.
+    type Message = Vec<String>;
+
+    fn write(&self, partition: usize, rows: BatchStream) -> Pending<'_, Vec<String>> {
+        Box::pin(write_part(partition, rows, self))
+    }
 }
 
 impl Drop for Staging {
@@ -68,18 +78,10 @@ impl FolderWriter {
     /// Runs the relation and returns the new files, relative to the folder. If a task fails, no file appears in the folder.
     pub async fn write(&self, session: &Session, rows: &Resolved) -> Result<Vec<String>, SparkError> {
         let job = uuid::Uuid::new_v4();
-        let staging = Arc::new(Staging { folder: self.folder.join(format!("_temporary-{job}")), job });
+        let staging = Arc::new(Staging { folder: self.folder.join(format!("_temporary-{job}")), job, target: self.clone() });
         tokio::fs::create_dir_all(&staging.folder).await?;
 
-        let mut tasks = tokio::task::JoinSet::new();
-        for (part, stream) in session.run_partitioned(rows).await?.into_iter().enumerate() {
-            let (writer, staging) = (self.clone(), Arc::clone(&staging));
-            tasks.spawn(async move { write_part(part, stream, &writer, &staging).await });
-        }
-        let mut names = Vec::new();
-        while let Some(done) = tasks.join_next().await {
-            names.extend(done.map_err(|e| SparkError::internal(format!("a writing task ended: {e}")))??);
-        }
+        let mut names = WriteInput::new(session, rows).await?.write(Arc::clone(&staging)).await?.concat();
         names.sort_unstable_by(|a, b| Path::new(a).cmp(Path::new(b)));
 
         let publish = |name: String| {
@@ -191,13 +193,12 @@ fn remove_empty(folder: &Path, root: &Path) {
     }
 }
 
-/// Writes the rows of one task and returns its files, relative to the staging folder.
 async fn write_part(
     part: usize,
     mut rows: BatchStream,
-    target: &FolderWriter,
     staging: &Staging,
 ) -> Result<Vec<String>, SparkError> {
+    let target = &staging.target;
     let name = format!("part-{part:05}-{}-c000{}", staging.job, target.encoder.extension());
     let own: Vec<usize> = (0..target.schema.fields().len()).filter(|i| !target.partitions.contains(i)).collect();
     let mut open: HashMap<String, Box<dyn FileWriter>> = HashMap::new();

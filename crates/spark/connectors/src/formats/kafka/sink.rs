@@ -10,9 +10,9 @@ use arrow::array::{Array, ArrayRef, AsArray, BinaryViewArray, Int32Array, ListAr
 use arrow::compute::cast;
 use arrow::datatypes::{DataType, Int32Type, SchemaRef};
 use futures::StreamExt;
-use tokio::task::JoinSet;
 
-use crate::connector::{Batch, MicroBatchSink, Pending, SinkWrite};
+use crate::resolved::BatchStream;
+use crate::connector::{DataWriter, WriteInput, Batch, MicroBatchSink, Pending, SinkWrite};
 use crate::{Exception, Options, Resolved, Session, SparkError};
 
 /// Where the parts of a record are among a batch's columns.
@@ -200,27 +200,34 @@ fn produce_failed(error: &ProduceError) -> SparkError {
     SparkError::plain(Exception::Spark, format!("org.apache.kafka.common.KafkaException: {error}"))
 }
 
-/// Runs the relation and sends its rows; returns when all of them are acknowledged.
-async fn write(session: &Session, rows: &Resolved, columns: &Columns, producer: &Producer) -> Result<i64, SparkError> {
-    let mut tasks = JoinSet::new();
-    for mut stream in session.run_partitioned(rows).await? {
-        let (columns, producer) = (columns.clone(), producer.clone());
-        tasks.spawn(async move {
-            let mut sent = 0i64;
-            while let Some(batch) = stream.next().await {
+struct KafkaWriter {
+    columns: Columns,
+    producer: Producer,
+}
+
+impl DataWriter for KafkaWriter {
+    /// The number of records.
+    type Message = i64;
+
+    fn write(&self, _partition: usize, mut rows: BatchStream) -> Pending<'_, i64> {
+        Box::pin(async move {
+            let mut sent = 0;
+            while let Some(batch) = rows.next().await {
                 let batch = batch?;
-                send(&batch, &columns, &producer).await?;
+                send(&batch, &self.columns, &self.producer).await?;
                 sent += batch.num_rows() as i64;
             }
-            Ok::<_, SparkError>(sent)
-        });
+            Ok(sent)
+        })
     }
-    let mut sent = 0;
-    while let Some(done) = tasks.join_next().await {
-        sent += done.map_err(|e| SparkError::internal(format!("a task of the Kafka sink ended: {e}")))??;
-    }
+}
+
+/// Runs the relation and sends its rows; returns when all of them are acknowledged.
+async fn write(session: &Session, rows: &Resolved, columns: &Columns, producer: &Producer) -> Result<i64, SparkError> {
+    let writer = Arc::new(KafkaWriter { columns: columns.clone(), producer: producer.clone() });
+    let sent = WriteInput::new(session, rows).await?.write(writer).await?;
     producer.flush().await.map_err(|e| produce_failed(&e))?;
-    Ok(sent)
+    Ok(sent.into_iter().sum())
 }
 
 fn producer(session: &Session, options: &Options) -> Result<Producer, SparkError> {

@@ -3,10 +3,8 @@
 use std::sync::Arc;
 
 use andiron_plan::spec::SaveMode::{Append, Overwrite};
-use futures::StreamExt;
 
 use super::{Program, batch, request};
-use crate::resolved::BatchStream;
 
 /// Adds an entry to the log of a table, as another writer does.
 fn commit(program: &Program, path: &str, version: u64, actions: &[serde_json::Value]) {
@@ -31,7 +29,7 @@ async fn a_column_of_another_writer_stays() {
         .replace("]}", r#",{"name":"note","type":"string","nullable":true,"metadata":{}}]}"#);
     metadata["schemaString"] = columns.into();
     commit(&program, "t", 1, &[serde_json::json!({"metaData": metadata})]);
-    let rows = vec![futures::stream::iter(vec![Ok(batch(&[2]).project(&[0]).unwrap())]).boxed() as BatchStream];
+    let rows = super::input(&[batch(&[2]).project(&[0]).unwrap()]);
     prepared.run(rows).await.unwrap();
     assert_eq!(program.at("t").await, ["1 NULL", "2 NULL"]);
     // One that the rows would have to fill makes the write fail.
@@ -39,7 +37,7 @@ async fn a_column_of_another_writer_stays() {
     let mut metadata = program.action("t", "metaData");
     metadata["configuration"]["delta.constraints.c"] = "n > 5".into();
     commit(&program, "t", 3, &[serde_json::json!({"metaData": metadata})]);
-    let rows = vec![futures::stream::iter(vec![Ok(batch(&[3]).project(&[0]).unwrap())]).boxed() as BatchStream];
+    let rows = super::input(&[batch(&[3]).project(&[0]).unwrap()]);
     assert_eq!(prepared.run(rows).await.unwrap_err().class(), Some("DELTA_METADATA_CHANGED"));
 }
 

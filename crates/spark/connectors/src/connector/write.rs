@@ -1,0 +1,192 @@
+//! A write as a plan node. Each partition writes its own rows and returns a commit message, so that only these messages
+//! reach the driver, which commits them.
+
+use std::fmt;
+use std::sync::{Arc, LazyLock};
+
+use arrow::array::{AsArray, RecordBatch, LargeBinaryArray};
+use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
+use datafusion::common::runtime::SpawnedTask;
+use datafusion::common::tree_node::TreeNodeRecursion;
+use datafusion::common::{Result as DataFusionResult, internal_err};
+use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::physical_expr::{EquivalenceProperties, PhysicalExpr};
+use datafusion::physical_plan::execution_plan::{Boundedness, EmissionType};
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, Partitioning, PlanProperties, execute_stream_partitioned};
+use futures::{StreamExt, TryStreamExt};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::{ConnectorSession, Pending};
+use crate::limits::WRITE_AHEAD_BYTES;
+use crate::physical::ahead;
+use crate::resolved::BatchStream;
+use crate::{Resolved, SparkError, types};
+
+/// One row for each partition: its commit message as JSON.
+static MESSAGES: LazyLock<SchemaRef> =
+    LazyLock::new(|| Arc::new(Schema::new(vec![Field::new("commit_message", DataType::LargeBinary, false)])));
+
+/// Writes partitions, each in a task of its own.
+pub trait DataWriter: Send + Sync + 'static {
+    /// What the driver needs to commit a partition, such as the names of its files.
+    type Message: Serialize + DeserializeOwned + Send;
+
+    /// Whether a write reports the error of its lowest failing partition. Otherwise it fails as soon as any one does.
+    const FAILS_IN_ORDER: bool = false;
+
+    fn write(&self, partition: usize, rows: BatchStream) -> Pending<'_, Self::Message>;
+}
+
+/// The physical plan of the rows to write.
+#[derive(Debug, Clone)]
+pub struct WriteInput {
+    pub plan: Arc<dyn ExecutionPlan>,
+    /// Has the column names that the writer sees.
+    pub schema: SchemaRef,
+    pub context: Arc<TaskContext>,
+    /// Whether the next rows are computed while the last ones are written.
+    pub prefetch: bool,
+}
+
+impl WriteInput {
+    pub async fn new(session: &dyn ConnectorSession, rows: &Resolved) -> Result<Self, SparkError> {
+        let plan = session.physical_plan(rows).await?;
+        // Prefetching only helps if the partitions leave cores idle.
+        let prefetch = plan.properties().output_partitioning().partition_count() < session.partitions();
+        Ok(Self { plan, schema: rows.arrow_schema(), context: session.context().task_ctx(), prefetch })
+    }
+
+    /// Runs the write and returns the commit messages. A failure or a cancellation aborts the tasks that still run.
+    pub async fn write<W: DataWriter>(self, writer: Arc<W>) -> Result<Vec<W::Message>, SparkError> {
+        let write = WriteExec::new(self.plan, self.schema, self.prefetch, writer);
+        let batches = run(write, self.context, W::FAILS_IN_ORDER).await?;
+
+        let messages = batches.iter().flat_map(|batch| batch.column(0).as_binary::<i64>()).flatten();
+        messages.map(|message| serde_json::from_slice(message).map_err(|error| invalid_message(&error))).collect()
+    }
+}
+
+async fn run(write: WriteExec, context: Arc<TaskContext>, in_order: bool) -> Result<Vec<RecordBatch>, SparkError> {
+    let partitions = execute_stream_partitioned(Arc::new(write), context)?;
+    let spawn = |messages: SendableRecordBatchStream| SpawnedTask::spawn(messages.try_collect::<Vec<_>>());
+    let tasks: Vec<_> = partitions.into_iter().map(spawn).collect();
+
+    let count = tasks.len().max(1);
+    let tasks = futures::stream::iter(tasks);
+    let mut results = if in_order { tasks.buffered(count).boxed() } else { tasks.buffer_unordered(count).boxed() };
+    let mut batches = Vec::new();
+    while let Some(result) = results.next().await {
+        batches.extend(result.map_err(|error| SparkError::internal(format!("a writing task ended: {error}")))??);
+    }
+    Ok(batches)
+}
+
+fn invalid_message(error: &serde_json::Error) -> SparkError {
+    SparkError::internal(format!("invalid commit message: {error}"))
+}
+
+/// Runs a relation, discards its rows and returns their number.
+pub async fn count_rows(session: &dyn ConnectorSession, rows: &Resolved) -> Result<i64, SparkError> {
+    let counts = WriteInput::new(session, rows).await?.write(Arc::new(RowCounter)).await?;
+    Ok(counts.into_iter().sum())
+}
+
+struct RowCounter;
+
+impl DataWriter for RowCounter {
+    type Message = i64;
+
+    fn write(&self, _partition: usize, rows: BatchStream) -> Pending<'_, i64> {
+        Box::pin(rows.try_fold(0, |count, batch| std::future::ready(Ok(count + batch.num_rows() as i64))))
+    }
+}
+
+/// A [`DataWriter`] without the type of its messages.
+trait EncodedWriter: Send + Sync {
+    fn write_encoded(self: Arc<Self>, partition: usize, rows: BatchStream) -> Pending<'static, RecordBatch>;
+}
+
+impl<W: DataWriter> EncodedWriter for W {
+    fn write_encoded(self: Arc<Self>, partition: usize, rows: BatchStream) -> Pending<'static, RecordBatch> {
+        Box::pin(async move {
+            let message = self.write(partition, rows).await?;
+            let message = serde_json::to_vec(&message).map_err(|error| invalid_message(&error))?;
+            let column = Arc::new(LargeBinaryArray::from_iter_values([message]));
+            Ok(RecordBatch::try_new(Arc::clone(&MESSAGES), vec![column])?)
+        })
+    }
+}
+
+/// The root of a write's plan. It is added after optimization and keeps the partitions of its input.
+struct WriteExec {
+    input: Arc<dyn ExecutionPlan>,
+    schema: SchemaRef,
+    prefetch: bool,
+    writer: Arc<dyn EncodedWriter>,
+    properties: Arc<PlanProperties>,
+}
+
+impl WriteExec {
+    fn new(input: Arc<dyn ExecutionPlan>, schema: SchemaRef, prefetch: bool, writer: Arc<dyn EncodedWriter>) -> Self {
+        let properties = PlanProperties::new(
+            EquivalenceProperties::new(Arc::clone(&MESSAGES)),
+            Partitioning::UnknownPartitioning(input.properties().output_partitioning().partition_count()),
+            EmissionType::Final,
+            Boundedness::Bounded,
+        );
+        Self { input, schema, prefetch, writer, properties: Arc::new(properties) }
+    }
+}
+
+impl fmt::Debug for WriteExec {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("WriteExec").field("input", &self.input).finish_non_exhaustive()
+    }
+}
+
+impl DisplayAs for WriteExec {
+    fn fmt_as(&self, _format: DisplayFormatType, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(self.name())
+    }
+}
+
+impl ExecutionPlan for WriteExec {
+    fn name(&self) -> &str {
+        "WriteExec"
+    }
+
+    fn properties(&self) -> &Arc<PlanProperties> {
+        &self.properties
+    }
+
+    fn children(&self) -> Vec<&Arc<dyn ExecutionPlan>> {
+        vec![&self.input]
+    }
+
+    fn apply_expressions(
+        &self,
+        _f: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> DataFusionResult<TreeNodeRecursion>,
+    ) -> DataFusionResult<TreeNodeRecursion> {
+        Ok(TreeNodeRecursion::Continue)
+    }
+
+    fn with_new_children(
+        self: Arc<Self>,
+        mut children: Vec<Arc<dyn ExecutionPlan>>,
+    ) -> DataFusionResult<Arc<dyn ExecutionPlan>> {
+        let Some(input) = children.pop() else { return internal_err!("a write has no input") };
+        Ok(Arc::new(Self::new(input, Arc::clone(&self.schema), self.prefetch, Arc::clone(&self.writer))))
+    }
+
+    fn execute(&self, partition: usize, context: Arc<TaskContext>) -> DataFusionResult<SendableRecordBatchStream> {
+        let rows = self.input.execute(partition, context)?;
+        let rows = if self.prefetch { ahead(rows.schema(), WRITE_AHEAD_BYTES, move || Ok(rows)) } else { rows };
+        let schema = Arc::clone(&self.schema);
+        let rows = rows.map(move |batch| types::under_names(&batch?, &schema)).boxed();
+
+        let message = futures::stream::once(Arc::clone(&self.writer).write_encoded(partition, rows));
+        Ok(Box::pin(RecordBatchStreamAdapter::new(Arc::clone(&MESSAGES), message.map_err(SparkError::into_datafusion))))
+    }
+}
