@@ -6,9 +6,9 @@ use std::io;
 use andiron_streaming::checkpoint::{CheckpointError, CommitMetadata, Metadata, OffsetSeq, decode_initial_offset};
 use andiron_streaming::recovery::CheckpointState;
 
+use crate::{Exception, SparkError};
 use andiron_store::durable::io_error;
 use andiron_store::{Location, Store};
-use crate::{Exception, SparkError};
 
 const ENOENT: i32 = 2;
 
@@ -100,7 +100,11 @@ impl CheckpointStore {
         self.store.discard_all().await;
     }
 
-    async fn read<T>(&self, key: &str, decode: fn(&str) -> Result<T, CheckpointError>) -> Result<Option<T>, SparkError> {
+    async fn read<T>(
+        &self,
+        key: &str,
+        decode: fn(&str) -> Result<T, CheckpointError>,
+    ) -> Result<Option<T>, SparkError> {
         let Some(content) = self.store.get(key).await? else { return Ok(None) };
         let text = String::from_utf8(content)
             .map_err(|_| unreadable(&format!("{} is not text", self.root().join(key).path().display())))?;

@@ -19,8 +19,8 @@ pub use self::origin::FileProperty;
 pub use self::session::ConnectorSession;
 pub use self::sink::{Batch, MicroBatchSink, Replaced, SinkWrite, StreamWrite, TableWrite, path_missing};
 pub use self::source::{BoundedRows, MicroBatchSource};
-pub use self::write::{DataWriter, WriteInput, count_rows};
 pub use self::table_format::{RowCounts, TableDetails, TableFormat, TargetTable};
+pub use self::write::{DataWriter, WriteInput, count_rows};
 pub use crate::resolved::SourceRead;
 use crate::{Resolved, Session, SparkError};
 

@@ -14,8 +14,8 @@ use super::conversion::Conversion;
 use super::plan::WritePlan;
 use super::rules::{self, Rules};
 use super::schema::{self, same_name};
-use crate::formats::files::parquet::conversion::field_of;
 use crate::connector::RowCounts;
+use crate::formats::files::parquet::conversion::field_of;
 use crate::{Exception, Resolved, Session, SparkError};
 
 /// In place of the number of a clause, which counts from 1: the row is copied, or it is not written.
@@ -267,11 +267,11 @@ impl Clauses {
             let own;
             (own, values) = values.split_at(clause.values);
             let count = match clause.action {
-    Action::Update => &mut counts.updated,
-    Action::Delete => &mut counts.deleted,
-    Action::Insert => &mut counts.inserted,
-};
-*count += rows.len() as u64;
+                Action::Update => &mut counts.updated,
+                Action::Delete => &mut counts.deleted,
+                Action::Insert => &mut counts.inserted,
+            };
+            *count += rows.len() as u64;
             parts.push(self.new_rows(clause, &old, own, &UInt32Array::from(rows))?);
         }
 

@@ -17,10 +17,10 @@ use parquet::basic::Compression;
 use serde::{Deserialize, Serialize};
 
 use super::assign::assigned;
+use super::clause::Clauses;
 use super::partition_values::{PartitionText, partition_texts};
 use super::rules::Rules;
 use super::stats::{self, FloatStats};
-use super::clause::Clauses;
 use crate::connector::{DataWriter, Pending, RowCounts, WriteInput};
 use crate::formats::files::parquet::write::parquet_properties;
 use crate::formats::files::partitions::{NULL_PARTITION, escaped};
@@ -105,7 +105,11 @@ impl Written {
 }
 
 /// Writes all rows, after the clauses of an UPDATE or MERGE were applied to them. The files are synced by the commit.
-pub(super) async fn write_files(rows: WriteInput, clauses: Option<Clauses>, target: Arc<Target>) -> Result<Written, SparkError> {
+pub(super) async fn write_files(
+    rows: WriteInput,
+    clauses: Option<Clauses>,
+    target: Arc<Target>,
+) -> Result<Written, SparkError> {
     let mut all = Written::default();
     for written in rows.write(Arc::new(DeltaWriter { clauses, target })).await? {
         all.rows += written.rows;
@@ -143,7 +147,11 @@ struct OpenFile {
     floats: Vec<FloatStats>,
 }
 
-async fn write_partition(mut rows: BatchStream, clauses: Option<&Clauses>, target: &Target) -> Result<Written, SparkError> {
+async fn write_partition(
+    mut rows: BatchStream,
+    clauses: Option<&Clauses>,
+    target: &Target,
+) -> Result<Written, SparkError> {
     let mut written = Written::default();
     let mut open: HashMap<PartitionText, OpenFile> = HashMap::new();
     let kept: Vec<usize> = (0..target.schema.fields().len()).filter(|i| !target.partition_by.contains(i)).collect();

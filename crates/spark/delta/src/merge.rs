@@ -13,7 +13,7 @@ use super::dml::{Rewritten, Version};
 use super::files::{Written, write_files};
 use super::schema::same_name;
 use super::{options, replace, schema};
-use crate::connector::{WriteInput, RowCounts, TargetTable};
+use crate::connector::{RowCounts, TargetTable, WriteInput};
 use crate::{Options, Resolved, Session, SparkError};
 
 /// Merges a source into a table. None if the session's `txnVersion` is committed already.
@@ -73,7 +73,8 @@ pub async fn merge(
         None => Written::default(),
     };
 
-    let counts = RowCounts { deleted: written.counts.deleted.saturating_sub(touched.repeated_matches), ..written.counts };
+    let counts =
+        RowCounts { deleted: written.counts.deleted.saturating_sub(touched.repeated_matches), ..written.counts };
     version.commit_merge(merge, Rewritten { removed: touched.files, written, counts, ..Rewritten::default() }).await?;
     Ok(Some(counts))
 }

@@ -12,8 +12,8 @@ use futures::TryStreamExt;
 
 use super::failed;
 use super::scan::{self, FILE_COLUMN, Scan, selected};
-use crate::formats::files::partitions::unescaped;
 use crate::connector::WriteInput;
+use crate::formats::files::partitions::unescaped;
 use crate::{Resolved, Session, SparkError};
 
 /// The condition as one that is never null.

@@ -4,7 +4,7 @@
 use andiron_plan::spec::SaveMode;
 
 use super::{Assignment, DeltaOutcome, DeltaWrite, Txn, options};
-use crate::connector::{WriteInput, Batch, MicroBatchSink, Pending, StreamWrite, TableWrite, path_missing};
+use crate::connector::{Batch, MicroBatchSink, Pending, StreamWrite, TableWrite, WriteInput, path_missing};
 use crate::{Options, Session, SparkError};
 
 pub(super) struct DeltaSink {

@@ -18,8 +18,8 @@ use super::reads::{Predicate, ReadFiles};
 use super::rules::Rules;
 use super::transaction::{FileChanges, Transaction};
 use super::{DeltaOutcome, DeltaWrite, features, log, replace};
-use crate::datetime::Zone;
 use crate::connector::WriteInput;
+use crate::datetime::Zone;
 use crate::{Session, SparkError};
 
 /// A write that has been checked: from here on, rows are computed.

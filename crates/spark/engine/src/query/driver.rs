@@ -64,8 +64,8 @@ impl Driver {
             Ok(()) => {
                 tracing::info!(name, id, run_id, batch, "streaming query stopped");
                 if self.is_temporary {
-self.store.discard().await;
-}
+                    self.store.discard().await;
+                }
                 None
             }
             Err(error) => {

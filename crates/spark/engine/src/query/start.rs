@@ -78,7 +78,10 @@ pub(super) async fn prepare(
     let configured = checkpoint_location(session, start, name.as_deref())?;
     let is_temporary = configured.is_none();
     let store = CheckpointStore::new(configured.map_or_else(|| temporary_checkpoint(connector), Ok)?);
-    if connector.has(Capability::Volatile) && !is_complete(&start.output_mode) && let Some(offsets) = store.offset_log().await {
+    if connector.has(Capability::Volatile)
+        && !is_complete(&start.output_mode)
+        && let Some(offsets) = store.offset_log().await
+    {
         return Err(SparkError::analysis(
             "RECOVER_FROM_CHECKPOINT_UNSUPPORTED",
             "0A000",
@@ -139,7 +142,11 @@ fn trigger(trigger: &spec::Trigger) -> Result<Trigger, SparkError> {
 }
 
 /// The option, else a directory under the session's setting.
-fn checkpoint_location(session: &Session, start: &WriteStreamStart, name: Option<&str>) -> Result<Option<Location>, SparkError> {
+fn checkpoint_location(
+    session: &Session,
+    start: &WriteStreamStart,
+    name: Option<&str>,
+) -> Result<Option<Location>, SparkError> {
     if let Some(given) = start.option("checkpointLocation").filter(|given| !given.is_empty()) {
         return Location::parse_streaming(given).map(Some);
     }

@@ -21,9 +21,9 @@ use futures::TryStreamExt;
 
 use crate::connector::TableWrite;
 use crate::print::to_text;
+use crate::{Engine, EngineOptions, Options, SparkError, types};
 use andiron_connectors::connector::WriteInput;
 use andiron_execution::physical::MemoryTable;
-use crate::{Engine, EngineOptions, Options, SparkError, types};
 
 async fn write(rows: WriteInput, schema: SchemaRef, write: &DeltaWrite) -> Result<DeltaOutcome, SparkError> {
     let session = Engine::new(EngineOptions::default()).session("u", "s");

@@ -95,7 +95,10 @@ async fn coalesce_joins_neighbours_and_sort_within_partitions_leaves_them() {
         let relation = coalesced(query("SELECT n, upper(v) FROM t"), wanted);
         assert!(numbers(&session, &relation).await.into_iter().eq(0..60_000));
         let rows = session.resolve(&relation).await.unwrap();
-        assert_eq!(session.runner().physical_plan(&rows).await.unwrap().properties().output_partitioning().partition_count(), partitions);
+        assert_eq!(
+            session.runner().physical_plan(&rows).await.unwrap().properties().output_partitioning().partition_count(),
+            partitions
+        );
     }
     let order = match &query("SELECT * FROM t SORT BY n DESC").node {
         RelationNode::Sort { order, is_global: false, .. } => order.clone(),

@@ -3,8 +3,8 @@
 
 use std::path::{Path, PathBuf};
 
-use serde::{Deserialize, Serialize};
 use andiron_store::{Location, Store, blocking, durable};
+use serde::{Deserialize, Serialize};
 
 use super::FileFormat;
 use super::partitions::unescaped;

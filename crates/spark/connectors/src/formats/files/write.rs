@@ -14,7 +14,7 @@ use futures::StreamExt;
 use super::format::{Encoder, FileFormat, FileWriter};
 use super::listing::check_names;
 use super::partitions::{NULL_PARTITION, escaped};
-use crate::connector::{DataWriter, Pending, WriteInput, SinkWrite, path_missing};
+use crate::connector::{DataWriter, Pending, SinkWrite, WriteInput, path_missing};
 use crate::datetime::Zone;
 use crate::print::to_text;
 use crate::resolved::BatchStream;
@@ -78,7 +78,8 @@ impl FolderWriter {
     /// Runs the relation and returns the new files, relative to the folder. If a task fails, no file appears in the folder.
     pub async fn write(&self, session: &Session, rows: &Resolved) -> Result<Vec<String>, SparkError> {
         let job = uuid::Uuid::new_v4();
-        let staging = Arc::new(Staging { folder: self.folder.join(format!("_temporary-{job}")), job, target: self.clone() });
+        let staging =
+            Arc::new(Staging { folder: self.folder.join(format!("_temporary-{job}")), job, target: self.clone() });
         tokio::fs::create_dir_all(&staging.folder).await?;
 
         let mut names = WriteInput::new(session, rows).await?.write(Arc::clone(&staging)).await?.concat();
@@ -193,11 +194,7 @@ fn remove_empty(folder: &Path, root: &Path) {
     }
 }
 
-async fn write_part(
-    part: usize,
-    mut rows: BatchStream,
-    staging: &Staging,
-) -> Result<Vec<String>, SparkError> {
+async fn write_part(part: usize, mut rows: BatchStream, staging: &Staging) -> Result<Vec<String>, SparkError> {
     let target = &staging.target;
     let name = format!("part-{part:05}-{}-c000{}", staging.job, target.encoder.extension());
     let own: Vec<usize> = (0..target.schema.fields().len()).filter(|i| !target.partitions.contains(i)).collect();
@@ -227,7 +224,9 @@ async fn write_part(
         let schema: Schema = target.schema.project(&own)?;
         open.insert(String::new(), target.encoder.create(&staging.folder.join(&name), &Arc::new(schema))?);
     }
-    open.into_iter().map(|(folder, file)| file.finish().map(|()| Path::new(&folder).join(&name).display().to_string())).collect()
+    open.into_iter()
+        .map(|(folder, file)| file.finish().map(|()| Path::new(&folder).join(&name).display().to_string()))
+        .collect()
 }
 
 /// The rows of a batch by their folders, such as `k=1/name=x%3Ay`.

@@ -11,8 +11,8 @@ use arrow::compute::cast;
 use arrow::datatypes::{DataType, Int32Type, SchemaRef};
 use futures::StreamExt;
 
+use crate::connector::{Batch, DataWriter, MicroBatchSink, Pending, SinkWrite, WriteInput};
 use crate::resolved::BatchStream;
-use crate::connector::{DataWriter, WriteInput, Batch, MicroBatchSink, Pending, SinkWrite};
 use crate::{Exception, Options, Resolved, Session, SparkError};
 
 /// Where the parts of a record are among a batch's columns.
