@@ -272,7 +272,7 @@ impl Column {
         }
     }
 
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         match self {
             Self::Null(len, _) => *len,
             Self::Boolean(flat) => flat.values.len(),

@@ -388,7 +388,7 @@ pub struct Lists {
 }
 
 impl Lists {
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self { offsets: vec![0], valid: Vec::new() }
     }
 
