@@ -11,6 +11,7 @@ use arrow::datatypes::{DataType, Fields, Int32Type, SchemaRef};
 
 use super::assign::assigned;
 use super::conversion::Conversion;
+use super::files::Rewrite;
 use super::plan::WritePlan;
 use super::rules::{self, Rules};
 use super::schema::{self, same_name};
@@ -234,13 +235,14 @@ pub(super) struct Clauses {
 }
 
 impl Clauses {
-    pub(super) fn new(plan: &WritePlan, clauses: Vec<Clause>) -> Result<Self, SparkError> {
-        Ok(Self { schema: plan.arrow_schema()?, clauses })
+    pub(super) fn rewrite(plan: &WritePlan, clauses: Vec<Clause>) -> Result<Rewrite, SparkError> {
+        let clauses = Self { schema: plan.arrow_schema()?, clauses };
+        Ok(Box::new(move |batch, counts| clauses.apply(batch, counts)))
     }
 
     /// The rows to write. The input has the number of each row's clause, then the values of all clauses, then the columns of
     /// the old row, if any.
-    pub(super) fn apply(&self, batch: &RecordBatch, counts: &mut RowCounts) -> Result<RecordBatch, SparkError> {
+    fn apply(&self, batch: &RecordBatch, counts: &mut RowCounts) -> Result<RecordBatch, SparkError> {
         let first_old = 1 + self.clauses.iter().map(|clause| clause.values).sum::<usize>();
         let old = batch.project(&(first_old..batch.num_columns()).collect::<Vec<_>>())?;
         let casts = self.clauses.first().ok_or_else(|| SparkError::internal("no clause"))?.rules.casts();

@@ -17,7 +17,6 @@ use parquet::basic::Compression;
 use serde::{Deserialize, Serialize};
 
 use super::assign::assigned;
-use super::clause::Clauses;
 use super::partition_values::{PartitionText, partition_texts};
 use super::rules::Rules;
 use super::stats::{self, FloatStats};
@@ -104,14 +103,17 @@ impl Written {
     }
 }
 
-/// Writes all rows, after the clauses of an UPDATE or MERGE were applied to them. The files are synced by the commit.
+/// Turns the rows of a query into those to write, and counts them: the clauses of an UPDATE or MERGE.
+pub(super) type Rewrite = Box<dyn Fn(&RecordBatch, &mut RowCounts) -> Result<RecordBatch, SparkError> + Send + Sync>;
+
+/// Writes all rows. The files are synced by the commit.
 pub(super) async fn write_files(
     rows: WriteInput,
-    clauses: Option<Clauses>,
+    rewrite: Option<Rewrite>,
     target: Arc<Target>,
 ) -> Result<Written, SparkError> {
     let mut all = Written::default();
-    for written in rows.write(Arc::new(DeltaWriter { clauses, target })).await? {
+    for written in rows.write(Arc::new(DeltaWriter { rewrite, target })).await? {
         all.rows += written.rows;
         all.adds.extend(written.adds);
         all.counts.updated += written.counts.updated;
@@ -122,7 +124,7 @@ pub(super) async fn write_files(
 }
 
 struct DeltaWriter {
-    clauses: Option<Clauses>,
+    rewrite: Option<Rewrite>,
     target: Arc<Target>,
 }
 
@@ -133,7 +135,7 @@ impl DataWriter for DeltaWriter {
     const FAILS_IN_ORDER: bool = true;
 
     fn write(&self, _partition: usize, rows: BatchStream) -> Pending<'_, Written> {
-        Box::pin(write_partition(rows, self.clauses.as_ref(), &self.target))
+        Box::pin(write_partition(rows, self.rewrite.as_ref(), &self.target))
     }
 }
 
@@ -149,7 +151,7 @@ struct OpenFile {
 
 async fn write_partition(
     mut rows: BatchStream,
-    clauses: Option<&Clauses>,
+    rewrite: Option<&Rewrite>,
     target: &Target,
 ) -> Result<Written, SparkError> {
     let mut written = Written::default();
@@ -157,8 +159,8 @@ async fn write_partition(
     let kept: Vec<usize> = (0..target.schema.fields().len()).filter(|i| !target.partition_by.contains(i)).collect();
     let file_schema: SchemaRef = Arc::new(target.stored.project(&kept)?);
     while let Some(batch) = rows.next().await {
-        let batch = match clauses {
-            Some(clauses) => clauses.apply(&batch?, &mut written.counts)?,
+        let batch = match rewrite {
+            Some(rewrite) => rewrite(&batch?, &mut written.counts)?,
             None => batch?,
         };
         let batch = target.rules.applied(assigned(&batch, &target.schema, target.rules.casts())?)?;
