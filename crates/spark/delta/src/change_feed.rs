@@ -12,9 +12,9 @@ use deltalake::DeltaTable;
 use deltalake::delta_datafusion::DeltaCdfTableProvider;
 
 use super::commit::TableState;
-use super::files::Target;
 use super::history::{Commit, History, parse_timestamp_ms};
 use super::rules::Rules;
+use super::target::Target;
 use super::{failed, features, log, mapping, options};
 use crate::{Options, Session, SparkError, types};
 

@@ -8,11 +8,12 @@ use deltalake::kernel::LogicalFileView;
 use serde_json::json;
 
 use super::commit::{Operation, TableState};
-use super::files::{Target, Written, write_files};
+use super::files::{Written, write_files};
 use super::plan::WritePlan;
 use super::properties::Properties;
 use super::reads::{Predicate, ReadFiles};
 use super::rules::Rules;
+use super::target::Target;
 use super::transaction::{FileChanges, Transaction};
 use super::{features, log, not_a_table, options, replace};
 use crate::connector::{RowCounts, TargetTable};

@@ -1,92 +1,27 @@
 //! A table's files: each partition of the plan is encoded by a task of its own, so that both cores are at work.
 
-use std::collections::{BTreeSet, HashMap};
-use std::path::PathBuf;
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use andiron_store::blocking;
-use andiron_store::durable::{self, io_error};
 use arrow::array::{RecordBatch, UInt32Array};
 use arrow::datatypes::SchemaRef;
 use deltalake::kernel::Add;
 use futures::StreamExt;
-use parking_lot::Mutex;
 use parquet::arrow::ArrowWriter;
 use parquet::arrow::arrow_writer::ArrowWriterOptions;
-use parquet::basic::Compression;
 use serde::{Deserialize, Serialize};
 
 use super::assign::assigned;
 use super::partition_values::{PartitionText, partition_texts};
-use super::rules::Rules;
 use super::stats::{self, FloatStats};
+use super::target::Target;
 use crate::connector::{DataWriter, Pending, RowCounts, WriteInput};
 use crate::formats::files::parquet::write::parquet_properties;
 use crate::formats::files::partitions::{NULL_PARTITION, escaped};
 use crate::limits::{DELTA_FILE_BYTES_TARGET, DELTA_PARTITIONS_OPEN_MAX};
 use crate::resolved::BatchStream;
 use crate::{Exception, SparkError};
-
-/// Where files go and what they hold.
-pub(super) struct Target {
-    /// All columns of the table, partition columns among them, as users know them.
-    pub(super) schema: SchemaRef,
-    /// The same columns as files, statistics and the log know them.
-    pub(super) stored: SchemaRef,
-    /// Places of the partition columns.
-    pub(super) partition_by: Vec<usize>,
-    pub(super) rules: Rules,
-    pub(super) compression: (Compression, &'static str),
-    /// A folder below the table's, with a slash; empty for the table's own files.
-    pub(super) folder: &'static str,
-    pub(super) files: Arc<NewFiles>,
-}
-
-/// The data files of a transaction that has not committed yet.
-pub(super) struct NewFiles {
-    root: PathBuf,
-    /// None once the transaction has ended.
-    paths: Mutex<Option<Vec<PathBuf>>>,
-}
-
-impl NewFiles {
-    pub(super) fn new(root: PathBuf) -> Self {
-        Self { root, paths: Mutex::new(Some(Vec::new())) }
-    }
-
-    /// Writes a file below the table's directory. Blocks.
-    fn write(&self, name: &str, content: &[u8]) -> Result<(), SparkError> {
-        let path = self.root.join(name);
-        let directory = path.parent().unwrap_or(&self.root);
-        let written = std::fs::create_dir_all(directory).and_then(|()| std::fs::write(&path, content));
-        let written = written.map_err(|error| io_error("write", &path, &error));
-        match &mut *self.paths.lock() {
-            Some(paths) => paths.push(path),
-            // The transaction failed or was cancelled while the file was written.
-            None => drop(std::fs::remove_file(path)),
-        }
-        written
-    }
-
-    /// The files and directories to sync before a commit may name the files.
-    pub(super) fn unsynced(&self) -> BTreeSet<PathBuf> {
-        durable::with_directories(self.paths.lock().as_deref().unwrap_or_default(), &self.root)
-    }
-
-    /// Leaves the files in place: the log may name them.
-    pub(super) fn keep(&self) {
-        *self.paths.lock() = None;
-    }
-
-    /// Removes the files unless they were kept.
-    pub(super) fn discard(&self) {
-        let paths = self.paths.lock().take();
-        for path in paths.into_iter().flatten() {
-            // A file that stays is in no version of the table.
-            let _ = std::fs::remove_file(path);
-        }
-    }
-}
 
 /// The files of a partition or of a whole write.
 #[derive(Debug, Default, Serialize, Deserialize)]

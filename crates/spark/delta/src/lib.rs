@@ -30,6 +30,7 @@ mod schema;
 mod sink;
 mod stats;
 mod table_format;
+mod target;
 pub mod test_hook;
 mod transaction;
 mod update;

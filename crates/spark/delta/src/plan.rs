@@ -9,9 +9,9 @@ use deltalake::DeltaTable;
 use serde_json::{Map, Value, json};
 
 use super::commit::TableState;
-use super::files::{NewFiles, Target};
 use super::properties::{self, IN_COMMIT_TIMESTAMPS, IN_COMMIT_TIMESTAMPS_TIMESTAMP, IN_COMMIT_TIMESTAMPS_VERSION};
 use super::rules::{self, Rules};
+use super::target::{NewFiles, Target};
 use super::{DeltaWrite, change_feed, features, mapping, options, schema};
 use crate::formats::files::parquet::write::parquet_compression;
 use crate::{Options, Session, SparkError, types};

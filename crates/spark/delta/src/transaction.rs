@@ -18,12 +18,12 @@ use serde_json::{Value, json};
 
 use super::commit::{self, Operation};
 use super::conflicts::{ConflictChecker, WinningCommit, concurrent_write};
-use super::files::NewFiles;
 use super::plan::WritePlan;
 use super::properties::{
     IN_COMMIT_TIMESTAMPS, IN_COMMIT_TIMESTAMPS_TIMESTAMP, IN_COMMIT_TIMESTAMPS_VERSION, Properties,
 };
 use super::reads::{self, Predicate, Read, ReadFiles};
+use super::target::NewFiles;
 use super::{Txn, checkpoint, features, log, options, replace};
 use crate::datetime::now_ms;
 use crate::limits::DELTA_COMMIT_BACKOFF_MS_MAX;

@@ -10,12 +10,13 @@ use serde_json::json;
 
 use super::commit::{Operation, TableState};
 use super::conflicts::PROTOCOL_CHANGED;
-use super::files::{Target, Written, write_files};
+use super::files::{Written, write_files};
 use super::partition_values::partition_key;
 use super::plan::WritePlan;
 use super::properties::Properties;
 use super::reads::{Predicate, ReadFiles};
 use super::rules::Rules;
+use super::target::Target;
 use super::transaction::{FileChanges, Transaction};
 use super::{DeltaOutcome, DeltaWrite, features, log, replace};
 use crate::connector::WriteInput;
