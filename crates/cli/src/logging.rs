@@ -40,7 +40,7 @@ struct Output {
 
 impl Output {
     fn install(filter: &str, format: Format, colours: bool) -> Self {
-        let (layer, handle) = reload::Layer::new(EnvFilter::new(filter));
+        let (layer, handle) = reload::Layer::new(parse_filter(filter));
         let registry = tracing_subscriber::registry().with(layer);
         let layer = fmt::layer().with_writer(std::io::stderr).with_ansi(colours);
         match format {
@@ -55,7 +55,7 @@ impl Output {
 
     /// Changes the filter of this process and of its engine process.
     fn set_filter(&self, filter: &str) {
-        if let Err(error) = self.handle.reload(EnvFilter::new(filter)) {
+        if let Err(error) = self.handle.reload(parse_filter(filter)) {
             tracing::error!(%error, "cannot change the log level");
         }
         #[cfg(feature = "spark")]
@@ -65,6 +65,28 @@ impl Output {
             colours: self.colours,
         });
     }
+}
+
+/// Crates whose level also applies to the crates that are their parts, unless those are named themselves.
+const PARTS: [(&str, &[&str]); 3] = [
+    ("engine", &["values", "codecs", "functions", "execution", "store", "connectors", "delta", "resolver"]),
+    ("client", &["security"]),
+    ("registry", &["schemas"]),
+];
+
+/// Reads a filter as in `ANDIRON_LOG`.
+pub(crate) fn parse_filter(text: &str) -> EnvFilter {
+    let mut directives = Vec::new();
+    for (whole, parts) in PARTS {
+        let levels = text.split(',').filter_map(|directive| directive.strip_prefix(&format!("andiron_{whole}")));
+        for level in levels.filter(|level| level.is_empty() || level.starts_with('=')) {
+            directives.extend(parts.iter().map(|part| format!("andiron_{part}{level}")));
+        }
+    }
+
+    // Of two directives for one crate the later counts.
+    directives.push(text.to_owned());
+    EnvFilter::new(directives.join(","))
 }
 
 /// Starts logging to standard error, filtered by `ANDIRON_LOG`.
@@ -145,5 +167,13 @@ mod tests {
         let levels =
             BTreeMap::from([(ROOT_LOGGER, Level::Warn), ("andiron_broker", Level::Trace), (ANDIRON, Level::Fatal)]);
         assert_eq!(directives(&levels), "andiron=error,andiron_broker=trace,warn");
+    }
+
+    #[test]
+    fn the_level_of_the_engine_applies_to_its_parts() {
+        let filter = super::parse_filter("warn,andiron_delta=error,andiron_engine=debug").to_string();
+        let directives: Vec<&str> = filter.split(',').collect();
+        assert!(directives.contains(&"andiron_connectors=debug") && directives.contains(&"andiron_delta=error"));
+        assert!(!directives.contains(&"andiron_delta=debug"));
     }
 }

@@ -106,7 +106,7 @@ fn tool(program: &str, rest: &[String]) -> Option<std::process::ExitCode> {
     if tools::is_client(program, rest) {
         match std::env::var("ANDIRON_LOG") {
             Ok(filter) => {
-                let filter = tracing_subscriber::EnvFilter::new(filter);
+                let filter = logging::parse_filter(&filter);
                 tracing_subscriber::fmt()
                     .with_env_filter(filter)
                     .with_writer(std::io::stderr)
