@@ -15,6 +15,7 @@ use std::sync::Arc;
 use andiron_client::schema_registry::Schema;
 use andiron_plan::spec::{DataType as SparkType, StructType};
 use andiron_schemas::avro::DataSchema;
+use andiron_values::{Exception, SparkError};
 use arrow::array::ArrayRef;
 use arrow::datatypes::DataType;
 use parking_lot::Mutex;
@@ -24,7 +25,6 @@ use crate::input::{DecodeError, Input, Read};
 use crate::kernel::BoundKernel;
 use crate::records::{Mode, corrupt_row, read_each};
 use crate::registry::{BatchSchemas, SchemaRegistry, Subject, framed_id};
-use crate::{Exception, SparkError};
 
 pub use container::{Codec, Container, ContainerWriter};
 pub use names::RecordNames;
@@ -86,8 +86,8 @@ impl Reader {
         shape: Shape,
         target: SparkType,
     ) -> Result<Self, SparkError> {
-        let target = if mode == Mode::Permissive { crate::types::nullable(&target) } else { target };
-        let returns = crate::types::to_arrow(&target)?;
+        let target = if mode == Mode::Permissive { andiron_values::types::nullable(&target) } else { target };
+        let returns = andiron_values::types::to_arrow(&target)?;
         let written = match &from {
             Origin::One(writer) => writer.text.clone(),
             Origin::Registry(registry) => registry.key(),

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use andiron_values::SparkError;
 use arrow::array::{
     ArrayData, ArrayRef, BinaryViewArray, BooleanArray, ListArray, MAX_INLINE_VIEW_LEN, MapArray, StringViewArray,
     StructArray, make_array, make_view, new_null_array,
@@ -10,7 +11,6 @@ use arrow::buffer::{BooleanBuffer, Buffer, NullBuffer, OffsetBuffer, ScalarBuffe
 use arrow::compute::{CastOptions, cast_with_options};
 use arrow::datatypes::{ArrowNativeType, DataType, FieldRef, Fields, IntervalUnit};
 
-use crate::SparkError;
 use crate::input::Slice;
 use crate::map_keys::without_repeated_keys;
 

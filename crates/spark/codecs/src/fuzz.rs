@@ -4,13 +4,14 @@
 
 use std::sync::Arc;
 
+use andiron_values::Options;
+use andiron_values::seeded::Random;
 use arrow::array::Array;
 
 use crate::kernel::BoundKernel;
 use crate::records::Mode;
-use crate::seeded::Random;
 use crate::testing::records;
-use crate::{Options, avro, protobuf};
+use crate::{avro, protobuf};
 
 fn mutate(random: &mut Random, bytes: &[u8]) -> Vec<u8> {
     let mut bytes = bytes.to_vec();

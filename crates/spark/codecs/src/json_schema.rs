@@ -5,6 +5,7 @@ use std::sync::Arc;
 use andiron_client::schema_registry::{Schema, SchemaId};
 use andiron_plan::spec::{DataType as SparkType, StructField, StructType};
 use andiron_schemas::json_schema::{DataSchema, Shape};
+use andiron_values::{Exception, Options, SparkError};
 use arrow::array::{Array, ArrayRef, AsArray, BinaryViewBuilder};
 use arrow::datatypes::DataType;
 use serde_json::{Value, json};
@@ -13,7 +14,6 @@ use crate::json::{JsonMode, JsonReader};
 use crate::kernel::BoundKernel;
 use crate::records::records;
 use crate::registry::{BatchSchemas, SchemaRegistry, Subject};
-use crate::{Exception, Options, SparkError};
 
 /// The column type for a shape. Values without one type are their JSON text.
 pub fn spark_type(shape: &Shape) -> SparkType {

@@ -2,10 +2,9 @@
 
 use std::sync::Arc;
 
+use andiron_values::SparkError;
 use arrow::array::ArrayRef;
 use arrow::datatypes::DataType;
-
-use crate::SparkError;
 
 pub trait BoundKernel: Send + Sync {
     fn name(&self) -> &'static str;

@@ -17,9 +17,3 @@ pub mod registry;
 pub mod search;
 #[cfg(test)]
 mod testing;
-
-// Transitional: keeps `crate::` paths to lower layers working.
-#[allow(unused_imports)]
-use andiron_values::{
-    Exception, Options, SparkError, conf, datetime, error, keys, limits, number, options, print, seeded, types,
-};

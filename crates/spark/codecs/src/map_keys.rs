@@ -3,12 +3,11 @@
 use std::collections::HashSet;
 use std::hash::Hash;
 
+use andiron_values::SparkError;
 use arrow::array::{Array, AsArray, BooleanArray, StructArray};
 use arrow::buffer::OffsetBuffer;
 use arrow::compute::{cast, filter};
 use arrow::datatypes::{DataType, Decimal128Type, Int64Type};
-
-use crate::SparkError;
 
 /// Up to this many entries, comparing all pairs of keys is faster than hashing them.
 const PAIRWISE_ENTRIES_MAX: usize = 16;

@@ -1,8 +1,7 @@
 //! Options that the CSV and JSON readers share: the parse mode, and the sample for schema inference.
 
+use andiron_values::{Exception, Options, SparkError};
 use serde::{Deserialize, Serialize};
-
-use crate::{Exception, Options, SparkError};
 
 /// What is done with a row that does not fit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

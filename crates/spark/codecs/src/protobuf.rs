@@ -12,6 +12,7 @@ use std::sync::Arc;
 use andiron_plan::spec::{DataType as SparkType, StructType};
 use andiron_schemas::protobuf::data::SchemaError;
 use andiron_schemas::protobuf::{SourceFile, source_files};
+use andiron_values::{Exception, SparkError};
 use arrow::array::ArrayRef;
 use arrow::datatypes::DataType;
 
@@ -20,7 +21,6 @@ use crate::input::{DecodeError, Input, Read};
 use crate::kernel::BoundKernel;
 use crate::records::{Mode, corrupt_row, read_each};
 use crate::registry::{BatchSchemas, SchemaRegistry, Subject, framed_id};
-use crate::{Exception, SparkError};
 
 pub use andiron_schemas::protobuf::data::Schema;
 use read::Plan;
@@ -86,7 +86,7 @@ impl Reader {
     ) -> Result<Self, SparkError> {
         let target = spark_type(&schema, message, choices)?;
         let plan = Plan::new(&schema, message, &target, choices)?;
-        let returns = crate::types::to_arrow(&SparkType::Struct(target.clone()))?;
+        let returns = andiron_values::types::to_arrow(&SparkType::Struct(target.clone()))?;
         Ok(Self { schema, message, choices, mode, target, returns, plan, registry, key })
     }
 
@@ -181,7 +181,7 @@ impl BoundKernel for Reader {
             return None;
         }
         let target = StructType { fields };
-        let returns = crate::types::to_arrow(&SparkType::Struct(target.clone())).ok()?;
+        let returns = andiron_values::types::to_arrow(&SparkType::Struct(target.clone())).ok()?;
         let reader = Self {
             schema: Arc::clone(&self.schema),
             plan: Plan::new(&self.schema, self.message, &target, self.choices).ok()?,

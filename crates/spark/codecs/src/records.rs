@@ -1,12 +1,12 @@
 //! Binary records as columns: Avro and Protobuf, by schemas that a program or a registry gives. Values go from the bytes of a
 //! record into Arrow's buffers without an object for the row; texts and bytes are not copied.
 
+use andiron_values::{Exception, Options, SparkError};
 use arrow::array::{Array, ArrayRef, AsArray, BinaryViewArray};
 use arrow::datatypes::DataType;
 
 use crate::columns::{Column, Decoded};
 use crate::input::{DecodeError, Input, Read};
-use crate::{Exception, Options, SparkError};
 
 /// Levels of types in a schema.
 pub(crate) const TYPE_DEPTH_MAX: usize = 100;

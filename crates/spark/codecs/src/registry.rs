@@ -11,11 +11,11 @@ use andiron_client::schema_registry::{
 };
 use andiron_schemas::protobuf::SourceFile;
 use andiron_schemas::{avro, json_schema, protobuf};
+use andiron_values::{Exception, Options, SparkError};
 use parking_lot::Mutex;
 use serde_json::Value;
 
 use crate::input::{DecodeError, Input, Read};
-use crate::{Exception, Options, SparkError};
 
 /// Clients that a session keeps, before all are forgotten.
 const CLIENTS_MAX: usize = 64;

@@ -3,12 +3,12 @@
 
 use std::sync::Arc;
 
+use andiron_values::Options;
+use andiron_values::datetime::Zone;
+use andiron_values::print::Printer;
 use arrow::array::{Array, ArrayRef, BinaryViewArray};
 
-use crate::Options;
-use crate::datetime::Zone;
 use crate::json::{JsonWriteOptions, JsonWriter};
-use crate::print::Printer;
 
 /// The JSON of every value, as Spark shows it; a value that is no JSON by itself as text.
 pub(super) fn shown(values: &ArrayRef) -> Vec<Option<String>> {

@@ -3,12 +3,11 @@
 
 use std::io;
 
-use andiron_streaming::checkpoint::{CheckpointError, CommitMetadata, Metadata, OffsetSeq, decode_initial_offset};
-use andiron_streaming::recovery::CheckpointState;
-
-use crate::{Exception, SparkError};
 use andiron_store::durable::io_error;
 use andiron_store::{Location, Store};
+use andiron_streaming::checkpoint::{CheckpointError, CommitMetadata, Metadata, OffsetSeq, decode_initial_offset};
+use andiron_streaming::recovery::CheckpointState;
+use andiron_values::{Exception, SparkError};
 
 const ENOENT: i32 = 2;
 

@@ -21,8 +21,9 @@ pub use self::sink::{Batch, MicroBatchSink, Replaced, SinkWrite, StreamWrite, Ta
 pub use self::source::{BoundedRows, MicroBatchSource};
 pub use self::table_format::{RowCounts, TableDetails, TableFormat, TargetTable};
 pub use self::write::{DataWriter, WriteInput, count_rows};
-pub use crate::resolved::SourceRead;
-use crate::{Resolved, Session, SparkError};
+use andiron_execution::Resolved;
+pub use andiron_execution::resolved::SourceRead;
+use andiron_values::SparkError;
 
 /// The result of an asynchronous method of a connector. `table_scan.rs` says why these traits avoid `async_trait`.
 pub type Pending<'a, T> = BoxFuture<'a, Result<T, SparkError>>;
@@ -62,33 +63,42 @@ pub trait Connector: Debug + Send + Sync {
     }
 
     /// Opens a batch read. The table reads its rows when it is scanned.
-    fn table<'a>(&'a self, _session: &'a Session, read: &'a SourceRead) -> Pending<'a, Arc<dyn TableProvider>> {
+    fn table<'a>(
+        &'a self,
+        _session: &'a dyn ConnectorSession,
+        read: &'a SourceRead,
+    ) -> Pending<'a, Arc<dyn TableProvider>> {
         refused("reads of", &read.format)
     }
 
     /// Checks the options of a streaming read, as Spark does at `load()`, and returns its columns.
-    fn stream_schema<'a>(&'a self, _session: &'a Session, read: &'a SourceRead) -> Pending<'a, SchemaRef> {
+    fn stream_schema<'a>(&'a self, _session: &'a dyn ConnectorSession, read: &'a SourceRead) -> Pending<'a, SchemaRef> {
         refused("streaming reads of", &read.format)
     }
 
     /// Creates the source of one streaming query.
     fn micro_batch_source<'a>(
         &'a self,
-        _session: &'a Session,
+        _session: &'a dyn ConnectorSession,
         read: &'a SourceRead,
     ) -> Pending<'a, Box<dyn MicroBatchSource>> {
         refused("streaming reads of", &read.format)
     }
 
     /// Runs the relation and writes its rows.
-    fn write<'a>(&'a self, _session: &'a Session, _rows: &'a Resolved, _request: &'a SinkWrite) -> Pending<'a, ()> {
+    fn write<'a>(
+        &'a self,
+        _session: &'a dyn ConnectorSession,
+        _rows: &'a Resolved,
+        _request: &'a SinkWrite,
+    ) -> Pending<'a, ()> {
         refused("writes to", self.name())
     }
 
     /// Checks the options of a streaming write and creates the sink of one query.
     fn micro_batch_sink<'a>(
         &'a self,
-        _session: &'a Session,
+        _session: &'a dyn ConnectorSession,
         _request: StreamWrite<'a>,
     ) -> Pending<'a, Box<dyn MicroBatchSink>> {
         refused("streaming writes to", self.name())

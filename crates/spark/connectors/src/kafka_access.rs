@@ -10,13 +10,12 @@ use andiron_client::{
     BatchRun, Client, ClientConfig, FetchError, Isolation, ListOffsetsError, ListedOffset, MetadataError, OffsetSpec,
     Producer, ReadRange, TopicInfo, TopicPartition, Topics,
 };
+use andiron_values::SparkError;
+use andiron_values::limits::KAFKA_CLIENTS_MAX;
 use async_trait::async_trait;
 use futures::stream::{BoxStream, StreamExt};
 use indexmap::IndexMap;
 use parking_lot::Mutex;
-
-use crate::SparkError;
-use crate::limits::KAFKA_CLIENTS_MAX;
 
 /// Runs of whole batches of one range, in order.
 pub type RunStream = BoxStream<'static, Result<BatchRun, FetchError>>;
@@ -128,5 +127,8 @@ impl KafkaConnector for Sockets {
 }
 
 fn refused(error: &andiron_client::ConfigError) -> SparkError {
-    SparkError::plain(crate::Exception::Spark, format!("org.apache.kafka.common.config.ConfigException: {error}"))
+    SparkError::plain(
+        andiron_values::Exception::Spark,
+        format!("org.apache.kafka.common.config.ConfigException: {error}"),
+    )
 }

@@ -2,14 +2,13 @@
 
 use std::sync::Arc;
 
+use andiron_functions::scalar::cast::{CastRules, cast_array};
 use andiron_plan::spec::DataType as SparkType;
+use andiron_values::SparkError;
 use arrow::array::{
     Array, ArrayRef, AsArray, ListArray, MapArray, RecordBatch, RecordBatchOptions, StructArray, new_null_array,
 };
 use arrow::datatypes::{DataType, Fields, SchemaRef};
-
-use crate::SparkError;
-use crate::functions::cast::{CastRules, cast_array};
 
 /// Which values a column takes that have another type than its own.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -139,7 +138,7 @@ fn fitted(input: &ArrayRef, to: &DataType, rules: CastRules) -> Result<ArrayRef,
 /// The error of a cast as Spark reports it for an INSERT.
 pub(super) fn insert_overflow(error: SparkError) -> SparkError {
     match error.exception() {
-        crate::Exception::Arithmetic => {
+        andiron_values::Exception::Arithmetic => {
             SparkError::new(error.exception(), "CAST_OVERFLOW_IN_TABLE_INSERT", "22003", error.message())
         }
         _ => error,

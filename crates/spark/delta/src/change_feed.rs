@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
+use andiron_connectors::connector::ConnectorSession;
 use andiron_plan::spec::StructType;
+use andiron_values::{Options, SparkError, types};
 use arrow::datatypes::{DataType, Field, Schema};
 use datafusion::catalog::TableProvider;
 use datafusion::common::{Column, ScalarValue};
@@ -16,7 +18,6 @@ use super::history::{Commit, History, parse_timestamp_ms};
 use super::rules::Rules;
 use super::target::Target;
 use super::{failed, features, log, mapping, options};
-use crate::{Options, Session, SparkError, types};
 
 /// What happened to a row: `insert`, `delete`, `update_preimage`, `update_postimage`.
 pub(super) const CHANGE_TYPE: &str = "_change_type";
@@ -51,7 +52,7 @@ pub(super) fn check_columns(
         );
         ("DELTA_TABLE_ALREADY_CONTAINS_CDC_COLUMNS", "42711", message)
     };
-    Err(SparkError::new(crate::Exception::Spark, class, state, message))
+    Err(SparkError::new(andiron_values::Exception::Spark, class, state, message))
 }
 
 /// Where files of changes go, for rows with their kind of change in the last column.
@@ -74,7 +75,12 @@ pub(super) fn target(of: &Target) -> Result<Target, SparkError> {
 }
 
 /// One end of the range of versions that the options ask for, the later version for an instant between two if it begins there.
-fn version(session: &Session, history: &History, options: &Options, end: &str) -> Result<Option<u64>, SparkError> {
+fn version(
+    session: &dyn ConnectorSession,
+    history: &History,
+    options: &Options,
+    end: &str,
+) -> Result<Option<u64>, SparkError> {
     let (by_version, by_time) = (format!("{end}Version"), format!("{end}Timestamp"));
     match (options.get(&by_version), options.get(&by_time)) {
         (Some(_), Some(_)) => Err(SparkError::analysis(
@@ -98,7 +104,7 @@ fn version(session: &Session, history: &History, options: &Options, end: &str) -
 
 /// The changes of a range of versions as a table.
 pub(super) async fn table(
-    session: &Session,
+    session: &dyn ConnectorSession,
     table: DeltaTable,
     read: &Options,
 ) -> Result<Arc<dyn TableProvider>, SparkError> {
@@ -120,7 +126,12 @@ pub(super) async fn table(
     }
     if end < start {
         let message = format!("CDC range from start {start} to end {end} was invalid. End cannot be before start.");
-        return Err(SparkError::new(crate::Exception::IllegalArgument, "DELTA_INVALID_CDC_RANGE", "22003", message));
+        return Err(SparkError::new(
+            andiron_values::Exception::IllegalArgument,
+            "DELTA_INVALID_CDC_RANGE",
+            "22003",
+            message,
+        ));
     }
 
     history.check_version(i64::try_from(start).unwrap_or(i64::MAX))?;

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use andiron_store::blocking;
+use andiron_values::SparkError;
 use delta_kernel::table_configuration::TableConfiguration;
 use delta_kernel::{Engine, Snapshot};
 use deltalake::kernel::MetadataExt;
@@ -11,7 +12,6 @@ use deltalake::{DeltaResult, DeltaTable, checkpoints};
 use super::commit::TableState;
 use super::failed;
 use super::properties::{DELETED_FILE_RETENTION, Properties, TRANSACTION_RETENTION};
-use crate::SparkError;
 
 const DAY_MS: i64 = 86_400_000;
 

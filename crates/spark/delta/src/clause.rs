@@ -5,7 +5,11 @@
 
 use std::sync::Arc;
 
+use andiron_connectors::connector::{ConnectorSession, RowCounts};
+use andiron_connectors::formats::files::parquet::conversion::field_of;
+use andiron_execution::Resolved;
 use andiron_plan::spec::{DataType as SparkType, Expr, Literal, Relation, RelationNode, StructType};
+use andiron_values::{Exception, SparkError};
 use arrow::array::{ArrayRef, AsArray, RecordBatch, StructArray, UInt32Array, new_null_array};
 use arrow::datatypes::{DataType, Fields, Int32Type, SchemaRef};
 
@@ -15,9 +19,6 @@ use super::files::Rewrite;
 use super::plan::WritePlan;
 use super::rules::{self, Rules};
 use super::schema::{self, same_name};
-use crate::connector::RowCounts;
-use crate::formats::files::parquet::conversion::field_of;
-use crate::{Exception, Resolved, Session, SparkError};
 
 /// In place of the number of a clause, which counts from 1: the row is copied, or it is not written.
 pub(super) const COPY: i32 = 0;
@@ -53,7 +54,7 @@ pub(super) struct SetItem {
 
 /// The items for paths with values, whose names are those of `scope`.
 pub(super) async fn set_items(
-    session: &Session,
+    session: &dyn ConnectorSession,
     scope: &Resolved,
     assignments: Vec<(Vec<String>, Expr)>,
 ) -> Result<Vec<SetItem>, SparkError> {
@@ -69,7 +70,7 @@ pub(super) async fn set_items(
 
 /// The column of `rows` and the fields in it that the left side of an assignment names.
 pub(super) async fn assigned_path(
-    session: &Session,
+    session: &dyn ConnectorSession,
     rows: &Resolved,
     target: &Expr,
 ) -> Result<Vec<String>, SparkError> {
@@ -173,7 +174,7 @@ pub(super) struct Clause {
 
 impl Clause {
     pub(super) async fn new(
-        session: &Session,
+        session: &dyn ConnectorSession,
         plan: &WritePlan,
         action: Action,
         items: &[SetItem],

@@ -3,12 +3,12 @@
 use std::collections::HashMap;
 
 use andiron_plan::spec::StructType;
+use andiron_values::SparkError;
 use deltalake::DeltaTable;
 use deltalake::kernel::{Add, Remove};
 use serde_json::{Map, Value, json};
 
 use super::failed;
-use crate::SparkError;
 
 /// What the log says of who wrote.
 const ENGINE_INFO: &str = concat!("Andiron/", env!("CARGO_PKG_VERSION"));

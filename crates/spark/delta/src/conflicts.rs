@@ -3,6 +3,9 @@
 use std::collections::HashSet;
 use std::path::Path;
 
+use andiron_connectors::connector::ConnectorSession;
+use andiron_connectors::formats::files::partitions::unescaped;
+use andiron_values::{Exception, SparkError};
 use serde_json::Value;
 
 use super::commit::{TableState, without_nulls};
@@ -10,8 +13,6 @@ use super::plan::WritePlan;
 use super::properties::IsolationLevel;
 use super::reads::{LoggedFile, PartitionMatcher, Read, ReadFiles};
 use super::{features, log, mapping, schema};
-use crate::formats::files::partitions::unescaped;
-use crate::{Exception, Session, SparkError};
 
 pub(super) const PROTOCOL_CHANGED: &str = "DELTA_PROTOCOL_CHANGED";
 const RETRY: &str = "Please try the operation again.";
@@ -100,7 +101,7 @@ pub(super) fn concurrent_write() -> SparkError {
 
 /// What is known of a transaction when it commits.
 pub(super) struct ConflictChecker<'a> {
-    pub(super) session: &'a Session,
+    pub(super) session: &'a dyn ConnectorSession,
     pub(super) path: String,
     pub(super) start_ms: i64,
     /// It follows the changes of other writers that do not conflict.

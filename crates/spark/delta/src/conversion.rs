@@ -3,16 +3,16 @@
 
 use std::sync::Arc;
 
+use andiron_connectors::formats::files::parquet::conversion::field_of;
+use andiron_functions::scalar::cast::{CastRules, cast_array};
+use andiron_functions::scalar::cast_rules::{can_cast, check_cast};
+use andiron_functions::scalar::table::pair_of;
 use andiron_plan::types::catalog_string;
+use andiron_values::{SparkError, types};
 use arrow::array::{Array, ArrayRef, AsArray, ListArray, MapArray, StructArray, new_null_array};
 use arrow::datatypes::{DataType, Field, FieldRef, Fields};
 
 use super::schema::same_name;
-use crate::formats::files::parquet::conversion::field_of;
-use crate::functions::cast::{CastRules, cast_array};
-use crate::functions::cast_rules::{can_cast, check_cast};
-use crate::functions::table::pair_of;
-use crate::{SparkError, types};
 
 /// How values of one type become values of another.
 #[derive(Debug, Clone)]

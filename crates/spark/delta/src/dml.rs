@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
+use andiron_connectors::connector::{ConnectorSession, RowCounts, TargetTable};
 use andiron_plan::spec::{Expr, Literal, MergeIntoTable, Relation, RelationNode};
+use andiron_values::{Options, SparkError};
 use deltalake::DeltaTable;
 use deltalake::kernel::LogicalFileView;
 use serde_json::json;
@@ -16,12 +18,10 @@ use super::rules::Rules;
 use super::target::Target;
 use super::transaction::{FileChanges, Transaction};
 use super::{features, log, not_a_table, options, replace};
-use crate::connector::{RowCounts, TargetTable};
-use crate::{Options, Session, SparkError};
 
 /// A version of the table with what is needed to rewrite its rows.
 pub(super) struct Version<'a> {
-    pub(super) session: &'a Session,
+    pub(super) session: &'a dyn ConnectorSession,
     pub(super) table: DeltaTable,
     pub(super) alias: String,
     pub(super) plan: WritePlan,
@@ -51,7 +51,7 @@ pub(super) async fn open(target: &TargetTable) -> Result<(DeltaTable, WritePlan)
 impl<'a> Version<'a> {
     /// Begins a transaction; none if the session's `txnAppId` and `txnVersion` are committed already.
     pub(super) async fn begin(
-        session: &'a Session,
+        session: &'a dyn ConnectorSession,
         changed: &TargetTable,
         table: DeltaTable,
         plan: WritePlan,
@@ -148,7 +148,11 @@ impl<'a> Version<'a> {
 }
 
 /// Deletes the rows for which a condition is true, or all.
-pub async fn delete(session: &Session, changed: &TargetTable, condition: Option<&Expr>) -> Result<(), SparkError> {
+pub async fn delete(
+    session: &dyn ConnectorSession,
+    changed: &TargetTable,
+    condition: Option<&Expr>,
+) -> Result<(), SparkError> {
     let (table, plan) = open(changed).await?;
     if let Some(condition) = condition {
         // Delta reports a mistake in the condition before anything about the table.

@@ -1,10 +1,10 @@
 //! The features that a table asks of its writers: which ones are done here, and which ones a new schema or property needs.
 
 use andiron_plan::spec::{DataType as SparkType, StructType};
+use andiron_values::SparkError;
 use serde_json::{Map, Value, json};
 
 use super::rules::generated;
-use crate::SparkError;
 
 /// What is done about a table feature when the table is written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -84,7 +84,7 @@ fn any_field(schema: &StructType, is: &dyn Fn(&andiron_plan::spec::StructField) 
 fn unsupported(path: &str, names: &[&str]) -> SparkError {
     let names = names.join(", ");
     SparkError::new(
-        crate::Exception::Unsupported,
+        andiron_values::Exception::Unsupported,
         "DELTA_UNSUPPORTED_FEATURES_FOR_WRITE",
         "56038",
         format!(
@@ -127,7 +127,7 @@ pub(super) fn check_readable(path: &str, protocol: &Value) -> Result<(), SparkEr
     }
     let names = missing.join(", ");
     Err(SparkError::new(
-        crate::Exception::Unsupported,
+        andiron_values::Exception::Unsupported,
         "DELTA_UNSUPPORTED_FEATURES_FOR_READ",
         "56038",
         format!(

@@ -3,7 +3,13 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use andiron_connectors::connector::{DataWriter, Pending, RowCounts, WriteInput};
+use andiron_connectors::formats::files::parquet::write::parquet_properties;
+use andiron_connectors::formats::files::partitions::{NULL_PARTITION, escaped};
+use andiron_execution::resolved::BatchStream;
 use andiron_store::blocking;
+use andiron_values::limits::{DELTA_FILE_BYTES_TARGET, DELTA_PARTITIONS_OPEN_MAX};
+use andiron_values::{Exception, SparkError};
 use arrow::array::{RecordBatch, UInt32Array};
 use arrow::datatypes::SchemaRef;
 use deltalake::kernel::Add;
@@ -16,12 +22,6 @@ use super::assign::assigned;
 use super::partition_values::{PartitionText, partition_texts};
 use super::stats::{self, FloatStats};
 use super::target::Target;
-use crate::connector::{DataWriter, Pending, RowCounts, WriteInput};
-use crate::formats::files::parquet::write::parquet_properties;
-use crate::formats::files::partitions::{NULL_PARTITION, escaped};
-use crate::limits::{DELTA_FILE_BYTES_TARGET, DELTA_PARTITIONS_OPEN_MAX};
-use crate::resolved::BatchStream;
-use crate::{Exception, SparkError};
 
 /// The files of a partition or of a whole write.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -133,7 +133,7 @@ async fn write_partition(
 
 /// The batch under the names of the file. Fields within columns keep theirs: the writer goes by their places.
 fn stored(batch: &RecordBatch, schema: &SchemaRef) -> Result<RecordBatch, SparkError> {
-    crate::types::under_names(batch, schema)
+    andiron_values::types::under_names(batch, schema)
 }
 
 type Parts = Vec<(PartitionText, RecordBatch)>;

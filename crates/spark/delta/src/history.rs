@@ -3,16 +3,17 @@
 use std::io::{BufRead, BufReader};
 use std::path::Path;
 
+use andiron_connectors::connector::ConnectorSession;
 use andiron_store::durable::io_error;
 use andiron_store::{Location, blocking};
+use andiron_values::datetime::{Zone, parse_timestamp, write_local_timestamp};
+use andiron_values::{Exception, Options, SparkError};
 use deltalake::DeltaTable;
 use serde_json::Value;
 
 use super::commit::TableState;
 use super::properties::{IN_COMMIT_TIMESTAMPS, IN_COMMIT_TIMESTAMPS_VERSION, Properties};
 use super::{features, log};
-use crate::datetime::{Zone, parse_timestamp, write_local_timestamp};
-use crate::{Exception, Options, Session, SparkError};
 
 /// The version that a read asks for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -24,7 +25,7 @@ pub(super) enum TimeTravel {
 impl TimeTravel {
     /// Takes it from the options or from the end of the path, and returns the path of the table with it.
     pub(super) fn of<'p>(
-        session: &Session,
+        session: &dyn ConnectorSession,
         path: &'p str,
         options: &Options,
     ) -> Result<(&'p str, Option<Self>), SparkError> {
@@ -56,7 +57,7 @@ impl TimeTravel {
     }
 
     /// `path@v3` or `path@yyyyMMddHHmmssSSS`, unless a directory has that name.
-    fn of_path<'p>(session: &Session, path: &'p str) -> Result<Option<(&'p str, Self)>, SparkError> {
+    fn of_path<'p>(session: &dyn ConnectorSession, path: &'p str) -> Result<Option<(&'p str, Self)>, SparkError> {
         let Some((table, suffix)) = path.rsplit_once('@') else { return Ok(None) };
         let is_enabled = session.conf().bool("spark.databricks.delta.timeTravel.resolveOnIdentifier.enabled", true);
         if !is_enabled || Location::parse(path)?.path().exists() {
@@ -79,7 +80,11 @@ impl TimeTravel {
     }
 
     /// Loads that version of a table.
-    pub(super) async fn load(self, session: &Session, newest: &DeltaTable) -> Result<DeltaTable, SparkError> {
+    pub(super) async fn load(
+        self,
+        session: &dyn ConnectorSession,
+        newest: &DeltaTable,
+    ) -> Result<DeltaTable, SparkError> {
         let version = match self {
             Self::Version(version) => History::read(session, newest, false).await?.check_version(version)?,
             Self::TimestampMs(time_ms) => History::read(session, newest, true).await?.version_at(time_ms)?,
@@ -88,11 +93,11 @@ impl TimeTravel {
     }
 }
 
-fn zone(session: &Session) -> Result<Zone, SparkError> {
+fn zone(session: &dyn ConnectorSession) -> Result<Zone, SparkError> {
     Zone::of_session(&session.conf().time_zone_name())
 }
 
-pub(super) fn parse_timestamp_ms(session: &Session, text: &str) -> Result<i64, SparkError> {
+pub(super) fn parse_timestamp_ms(session: &dyn ConnectorSession, text: &str) -> Result<i64, SparkError> {
     parse_timestamp(text, zone(session)?).map(|us| us.div_euclid(1000)).ok_or_else(|| {
         let message = format!("The provided timestamp ('{text}') cannot be converted to a valid timestamp.");
         SparkError::analysis("DELTA_TIMESTAMP_INVALID", "42816", message)
@@ -117,7 +122,11 @@ pub(super) struct History {
 
 impl History {
     /// The history up to the table's version. `with_timestamps` also reads in-commit timestamps, one file for each.
-    pub(super) async fn read(session: &Session, table: &DeltaTable, with_timestamps: bool) -> Result<Self, SparkError> {
+    pub(super) async fn read(
+        session: &dyn ConnectorSession,
+        table: &DeltaTable,
+        with_timestamps: bool,
+    ) -> Result<Self, SparkError> {
         let (state, zone) = (TableState::of(table)?, zone(session)?);
         let (directory, latest) = (log::directory(table), table.version().unwrap_or(0));
         let in_commit_from = match with_timestamps && features::is_on(&state.configuration(), IN_COMMIT_TIMESTAMPS) {

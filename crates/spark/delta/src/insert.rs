@@ -2,21 +2,23 @@
 
 use std::sync::Arc;
 
+use andiron_connectors::connector::ConnectorSession;
+use andiron_execution::Resolved;
+use andiron_functions::scalar::cast::CastRules;
 use andiron_plan::spec::{DataType as SparkType, StructType};
+use andiron_values::datetime::Zone;
+use andiron_values::{SparkError, types};
 use datafusion::common::Column;
 use datafusion::logical_expr::{ColumnarValue, Expr, LogicalPlanBuilder, Volatility, create_udf};
 
 use super::assign::insert_overflow;
 use super::conversion::{Conversion, too_few_columns};
 use super::schema;
-use crate::datetime::Zone;
-use crate::functions::cast::CastRules;
-use crate::{Resolved, Session, SparkError, types};
 
 /// The rows with their first columns renamed to `names`, and cast to the table's types. Further columns are left to schema
 /// evolution. As in Delta, fields of structs are matched by name only if no column needs a new name or a cast.
 pub(super) fn inserted_rows(
-    session: &Session,
+    session: &dyn ConnectorSession,
     rows: Resolved,
     table: &StructType,
     names: &[String],
@@ -34,7 +36,7 @@ pub(super) fn inserted_rows(
     }
 
     let rules = CastRules { ansi: true, zone: Zone::of_session(&session.conf().time_zone_name())? };
-    let ids = crate::column_ids::ColumnIds::default();
+    let ids = andiron_execution::column_ids::ColumnIds::default();
     let mut rows = ids.import(rows)?;
     let mut expressions = Vec::with_capacity(rows.columns.len());
     for (at, (column, field)) in rows.columns.iter_mut().zip(rows.plan.schema().fields()).enumerate() {

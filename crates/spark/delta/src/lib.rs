@@ -38,7 +38,14 @@ mod write;
 
 use std::sync::Arc;
 
+use andiron_connectors::connector::{
+    Capability, Connector, ConnectorSession, FileProperty, MicroBatchSink, Pending, Replaced, SinkWrite, SourceRead,
+    StreamWrite, TableFormat, TableWrite, WriteInput, path_missing,
+};
+use andiron_execution::Resolved;
 use andiron_plan::spec::{SaveMode, StructType};
+use andiron_store::Location;
+use andiron_values::{Exception, Options, SparkError};
 use datafusion::catalog::TableProvider;
 use deltalake::DeltaTableError;
 
@@ -47,12 +54,6 @@ use self::history::TimeTravel;
 use self::log::open;
 pub use self::reads::track_reads;
 pub use self::write::{Prepared, prepare};
-use andiron_store::Location;
-
-use crate::connector::{
-    Capability, Connector, FileProperty, MicroBatchSink, Pending, Replaced, SinkWrite, SourceRead, StreamWrite,
-    TableFormat, TableWrite, WriteInput, path_missing,
-};
 
 /// The connector's name.
 pub const NAME: &str = "delta";
@@ -125,7 +126,7 @@ pub async fn has_txn(path: &str, txn: &Txn) -> Result<bool, SparkError> {
 
 /// Writes rows to a table and commits their files together. The rows are computed only if the table accepts the write.
 pub async fn write(
-    session: &Session,
+    session: &dyn ConnectorSession,
     rows: WriteInput,
     schema: &StructType,
     write: &DeltaWrite,
@@ -159,7 +160,11 @@ impl Connector for Delta {
         &[Read, Write, StreamWrite, Directory, TimeTravel]
     }
 
-    fn table<'a>(&'a self, session: &'a Session, read: &'a SourceRead) -> Pending<'a, Arc<dyn TableProvider>> {
+    fn table<'a>(
+        &'a self,
+        session: &'a dyn ConnectorSession,
+        read: &'a SourceRead,
+    ) -> Pending<'a, Arc<dyn TableProvider>> {
         Box::pin(async move {
             read.options.check("reading delta", options::READ)?;
             let paths = read.all_paths();
@@ -179,7 +184,12 @@ impl Connector for Delta {
         })
     }
 
-    fn write<'a>(&'a self, session: &'a Session, rows: &'a Resolved, request: &'a SinkWrite) -> Pending<'a, ()> {
+    fn write<'a>(
+        &'a self,
+        session: &'a dyn ConnectorSession,
+        rows: &'a Resolved,
+        request: &'a SinkWrite,
+    ) -> Pending<'a, ()> {
         Box::pin(async move {
             let path = request.options.get("path").ok_or_else(path_missing)?;
             let write = options::write(session, path, request)?;
@@ -195,7 +205,7 @@ impl Connector for Delta {
 
     fn micro_batch_sink<'a>(
         &'a self,
-        session: &'a Session,
+        session: &'a dyn ConnectorSession,
         request: StreamWrite<'a>,
     ) -> Pending<'a, Box<dyn MicroBatchSink>> {
         Box::pin(async move { Ok(Box::new(sink::DeltaSink::new(session, request)?) as _) })
@@ -214,22 +224,3 @@ impl Connector for Delta {
         Some(self)
     }
 }
-
-// Transitional: keeps `crate::` paths to lower layers working.
-#[allow(unused_imports)]
-use andiron_codecs::{
-    avro, columns, csv, input, json, json_schema, kernel, parse_mode, protobuf, records, registry, search,
-};
-#[allow(unused_imports)]
-use andiron_connectors::{connector, formats, kafka_access};
-#[allow(unused_imports)]
-use andiron_execution::{
-    Resolved, StreamingSource, column_ids, context, memory, optimizer, physical, resolved, table_scan, workarounds,
-};
-#[allow(unused_imports)]
-use andiron_functions::{aggregates, call_codec, python, result_limit, scalar as functions, scalar};
-#[allow(unused_imports)]
-use andiron_values::{
-    Exception, Options, SparkError, conf, datetime, error, keys, limits, number, print, seeded, types,
-};
-type Session = dyn connector::ConnectorSession;

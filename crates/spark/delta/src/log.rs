@@ -9,6 +9,8 @@ use std::sync::Arc;
 
 use andiron_store::durable::io_error;
 use andiron_store::{Location, blocking};
+use andiron_values::SparkError;
+use andiron_values::limits::DELTA_DAMAGED_CHECKPOINTS_MAX;
 use deltalake::logstore::{StorageConfig, default_logstore};
 use deltalake::{DeltaTable, DeltaTableError, ensure_table_uri};
 use object_store::local::LocalFileSystem;
@@ -16,8 +18,6 @@ use serde_json::Value;
 
 use self::store::LogFileStore;
 use super::failed;
-use crate::SparkError;
-use crate::limits::DELTA_DAMAGED_CHECKPOINTS_MAX;
 
 const VERSION_DIGITS: usize = 20;
 

@@ -5,11 +5,10 @@ use std::sync::Arc;
 
 use andiron_plan::spec::{DataType as SparkType, StructField, StructType};
 use andiron_plan::types::catalog_string;
+use andiron_values::{SparkError, types};
 use arrow::datatypes::{DataType, Field, Fields, Schema, SchemaRef};
 use parquet::arrow::PARQUET_FIELD_ID_META_KEY;
 use serde_json::{Map, Value};
-
-use crate::{SparkError, types};
 
 const MODE: &str = "delta.columnMapping.mode";
 pub(super) const MAX_ID: &str = "delta.columnMapping.maxColumnId";

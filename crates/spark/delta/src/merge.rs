@@ -4,7 +4,10 @@ mod analysis;
 mod queries;
 mod source;
 
+use andiron_connectors::connector::{ConnectorSession, RowCounts, TargetTable, WriteInput};
+use andiron_execution::Resolved;
 use andiron_plan::spec::{Expr, Literal, MergeIntoTable};
+use andiron_values::{Options, SparkError};
 
 use self::analysis::{Analyzer, When, WhenClause, check_clauses};
 use self::queries::Queries;
@@ -13,19 +16,17 @@ use super::dml::{Rewritten, Version};
 use super::files::{Written, write_files};
 use super::schema::same_name;
 use super::{options, replace, schema};
-use crate::connector::{RowCounts, TargetTable, WriteInput};
-use crate::{Options, Resolved, Session, SparkError};
 
 /// Merges a source into a table. None if the session's `txnVersion` is committed already.
 pub async fn merge(
-    session: &Session,
+    session: &dyn ConnectorSession,
     changed: &TargetTable,
     merge: &MergeIntoTable,
 ) -> Result<Option<RowCounts>, SparkError> {
     check_clauses(merge)?;
     let now_ms = chrono::Utc::now().timestamp_millis();
     let source = session.resolve(&merge.source).await?.at_time(now_ms)?;
-    crate::resolved::refuse_streaming(&source)?;
+    andiron_execution::resolved::refuse_streaming(&source)?;
     let (table, mut plan) = super::dml::open(changed).await?;
 
     let evolves = options::merge_schema(session, &Options::default())? || merge.with_schema_evolution;

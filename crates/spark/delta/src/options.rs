@@ -1,14 +1,14 @@
 //! Delta's options and session settings, each with what is done with it.
 
+use andiron_connectors::connector::{ConnectorSession, Replaced, SinkWrite};
 use andiron_plan::spec::SaveMode;
+use andiron_values::limits::DELTA_COMMIT_RETRIES_DEFAULT;
+use andiron_values::options::OptionTable;
+use andiron_values::options::OptionUse::{Harmless, Honoured, Only, Refused};
+use andiron_values::{Options, SparkError};
 
 use super::assign::Assignment;
 use super::{DeltaWrite, Txn, properties};
-use crate::connector::{Replaced, SinkWrite};
-use crate::limits::DELTA_COMMIT_RETRIES_DEFAULT;
-use crate::{Options, Session, SparkError};
-use andiron_values::options::OptionTable;
-use andiron_values::options::OptionUse::{Harmless, Honoured, Only, Refused};
 
 /// Options of reading a table.
 pub const READ: &OptionTable = &[
@@ -90,7 +90,7 @@ const TXN_VERSION: &str = "spark.databricks.delta.write.txnVersion";
 /// A wrong value of an option, in Delta's words.
 pub(super) fn illegal(name: &str, value: &str, explain: &str) -> SparkError {
     SparkError::new(
-        crate::Exception::IllegalArgument,
+        andiron_values::Exception::IllegalArgument,
         "DELTA_ILLEGAL_OPTION",
         "42616",
         format!("Invalid value '{value}' for option '{name}', {explain}"),
@@ -105,11 +105,11 @@ fn number(name: &str, text: &str) -> Result<i64, SparkError> {
 }
 
 /// The application's number of a write: by the writer's options, else by the session's settings.
-pub(super) fn txn(session: &Session, options: &Options) -> Result<Option<Txn>, SparkError> {
+pub(super) fn txn(session: &dyn ConnectorSession, options: &Options) -> Result<Option<Txn>, SparkError> {
     let refused = |class: &str, names: &str| {
         let message = format!("Invalid options for idempotent DataFrame writes: Both {names} must be specified.");
         SparkError::new(
-            crate::Exception::IllegalArgument,
+            andiron_values::Exception::IllegalArgument,
             &format!("DELTA_INVALID_IDEMPOTENT_WRITES_OPTIONS.{class}"),
             "42616",
             message,
@@ -130,21 +130,21 @@ pub(super) fn txn(session: &Session, options: &Options) -> Result<Option<Txn>, S
 }
 
 /// Unsets the session's transaction version after a write, if the session says so.
-pub(super) fn reset_txn_version(session: &Session, options: &Options) {
+pub(super) fn reset_txn_version(session: &dyn ConnectorSession, options: &Options) {
     if options.get("txnVersion").is_none() && session.conf().bool(&format!("{TXN_VERSION}.autoReset.enabled"), false) {
         session.conf().unset(TXN_VERSION);
     }
 }
 
 /// How often a commit is tried again.
-pub(super) fn commit_retries_max(session: &Session) -> Result<u32, SparkError> {
+pub(super) fn commit_retries_max(session: &dyn ConnectorSession) -> Result<u32, SparkError> {
     let Some(text) = session.conf().get(COMMIT_ATTEMPTS) else { return Ok(DELTA_COMMIT_RETRIES_DEFAULT) };
     let retries = text.trim().parse::<i32>().ok().and_then(|retries| u32::try_from(retries).ok());
     retries.ok_or_else(|| illegal(COMMIT_ATTEMPTS, &text, "must be a non-negative integer"))
 }
 
 /// Whether a write that changes nothing makes no new version.
-pub(super) fn skips_empty_commits(session: &Session) -> bool {
+pub(super) fn skips_empty_commits(session: &dyn ConnectorSession) -> bool {
     session.conf().bool(SKIP_EMPTY_COMMITS, true)
 }
 
@@ -156,7 +156,7 @@ pub(super) fn table_properties(write: &DeltaWrite) -> Vec<(String, String)> {
 }
 
 /// Whether only partitions that get rows are overwritten.
-fn dynamic_partitions(session: &Session, options: &Options) -> Result<bool, SparkError> {
+fn dynamic_partitions(session: &dyn ConnectorSession, options: &Options) -> Result<bool, SparkError> {
     let name = "partitionOverwriteMode";
     let set = session.conf().get("spark.sql.sources.partitionOverwriteMode");
     let Some(mode) = options.get(name).map(str::to_owned).or(set) else { return Ok(false) };
@@ -168,7 +168,7 @@ fn dynamic_partitions(session: &Session, options: &Options) -> Result<bool, Spar
 }
 
 /// Whether columns that the table lacks are added to it, with the options and settings of the write checked.
-pub fn merge_schema(session: &Session, options: &Options) -> Result<bool, SparkError> {
+pub fn merge_schema(session: &dyn ConnectorSession, options: &Options) -> Result<bool, SparkError> {
     options.check("writing delta", WRITE)?;
     session.conf().check("writing delta", SETTINGS)?;
     let of_session = session.conf().bool("spark.databricks.delta.schema.autoMerge.enabled", false);
@@ -176,13 +176,13 @@ pub fn merge_schema(session: &Session, options: &Options) -> Result<bool, SparkE
 }
 
 /// The user's text for the commit: the option, else the session's setting.
-pub fn user_metadata(session: &Session, options: &Options) -> Option<String> {
+pub fn user_metadata(session: &dyn ConnectorSession, options: &Options) -> Option<String> {
     let of_session = || session.conf().get("spark.databricks.delta.commitInfo.userMetadata");
     options.get("userMetadata").map(str::to_owned).or_else(of_session)
 }
 
 /// The write that the options and the session ask for.
-pub(super) fn write(session: &Session, path: &str, request: &SinkWrite) -> Result<DeltaWrite, SparkError> {
+pub(super) fn write(session: &dyn ConnectorSession, path: &str, request: &SinkWrite) -> Result<DeltaWrite, SparkError> {
     let options = &request.options;
     let merge_schema = merge_schema(session, options)?;
     let overwrite = request.mode == SaveMode::Overwrite;

@@ -3,13 +3,13 @@
 use std::collections::HashMap;
 
 use andiron_plan::spec::{DataType as SparkType, StructType};
+use andiron_values::SparkError;
+use andiron_values::datetime::{SECOND_US, Zone, parse_timestamp, write_json_timestamp};
+use andiron_values::print::Printer;
 use arrow::array::{Array, AsArray, RecordBatch};
 use arrow::datatypes::{DataType, TimeUnit, TimestampMicrosecondType};
 
 use super::mapping::physical_name;
-use crate::SparkError;
-use crate::datetime::{SECOND_US, Zone, parse_timestamp, write_json_timestamp};
-use crate::print::Printer;
 
 /// The texts of one row's or file's partition columns; none stands for null.
 pub(super) type PartitionText = Vec<Option<String>>;
@@ -83,9 +83,9 @@ mod tests {
     use std::collections::HashMap;
 
     use andiron_plan::types::schema_from_ddl;
+    use andiron_values::datetime::Zone;
 
     use super::{partition_key, write_instant};
-    use crate::datetime::Zone;
 
     #[test]
     fn an_instant_is_the_same_partition_for_every_writer() {

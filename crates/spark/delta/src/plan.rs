@@ -3,7 +3,10 @@
 
 use std::sync::Arc;
 
+use andiron_connectors::connector::ConnectorSession;
+use andiron_connectors::formats::files::parquet::write::parquet_compression;
 use andiron_plan::spec::{DataType as SparkType, SaveMode, StructField, StructType};
+use andiron_values::{Options, SparkError, types};
 use arrow::datatypes::SchemaRef;
 use deltalake::DeltaTable;
 use serde_json::{Map, Value, json};
@@ -13,8 +16,6 @@ use super::properties::{self, IN_COMMIT_TIMESTAMPS, IN_COMMIT_TIMESTAMPS_TIMESTA
 use super::rules::{self, Rules};
 use super::target::{NewFiles, Target};
 use super::{DeltaWrite, change_feed, features, mapping, options, schema};
-use crate::formats::files::parquet::write::parquet_compression;
-use crate::{Options, Session, SparkError, types};
 
 /// A table before and after a write.
 #[derive(Clone)]
@@ -29,7 +30,7 @@ pub(super) struct WritePlan {
 impl WritePlan {
     /// The plan of a write of rows with these columns.
     pub(super) fn new(
-        session: &Session,
+        session: &dyn ConnectorSession,
         table: Option<&DeltaTable>,
         incoming: &StructType,
         write: &DeltaWrite,
@@ -153,7 +154,7 @@ fn schema_text(schema: &StructType) -> Value {
 }
 
 /// A table that does not exist yet.
-fn made(session: &Session, incoming: &StructType, write: &DeltaWrite) -> Result<WritePlan, SparkError> {
+fn made(session: &dyn ConnectorSession, incoming: &StructType, write: &DeltaWrite) -> Result<WritePlan, SparkError> {
     let schema = if write.table.declared.is_some() { incoming.clone() } else { types::nullable_schema(incoming) };
     if schema.fields.is_empty() {
         return Err(SparkError::analysis(
@@ -181,7 +182,7 @@ fn made(session: &Session, incoming: &StructType, write: &DeltaWrite) -> Result<
 
 /// A table that exists, with the columns that this write adds or puts in the place of its own.
 fn changed(
-    session: &Session,
+    session: &dyn ConnectorSession,
     before: TableState,
     incoming: &StructType,
     write: &DeltaWrite,
@@ -242,7 +243,7 @@ fn changed(
 
 /// The properties after REPLACE TABLE: those of a new table, and what writers keep about the table's history.
 fn replaced_configuration(
-    session: &Session,
+    session: &dyn ConnectorSession,
     old: &Map<String, Value>,
     write: &DeltaWrite,
 ) -> Result<Map<String, Value>, SparkError> {

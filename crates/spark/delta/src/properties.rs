@@ -1,12 +1,13 @@
 //! Table properties, validated and read as by Delta's `DeltaConfigs`.
 
+use andiron_connectors::connector::ConnectorSession;
 use andiron_plan::spec::{DataType as SparkType, Expr, Literal, StructType};
+use andiron_values::limits::DELTA_CHECKPOINT_INTERVAL_DEFAULT;
+use andiron_values::{Exception, SparkError};
 use serde_json::{Map, Value};
 
 use super::commit::TableState;
 use super::{features, schema};
-use crate::limits::DELTA_CHECKPOINT_INTERVAL_DEFAULT;
-use crate::{Exception, Session, SparkError};
 
 pub(super) const DELETED_FILE_RETENTION: &str = "delta.deletedFileRetentionDuration";
 pub(super) const TRANSACTION_RETENTION: &str = "delta.setTransactionRetentionDuration";
@@ -233,7 +234,7 @@ fn validate_feature(name: &str, status: &str) -> Result<String, SparkError> {
 }
 
 /// Checks a property that a user gives, and returns key and value as they are stored.
-pub(super) fn validate(session: &Session, key: &str, value: &str) -> Result<(String, String), SparkError> {
+pub(super) fn validate(session: &dyn ConnectorSession, key: &str, value: &str) -> Result<(String, String), SparkError> {
     let lower = key.to_ascii_lowercase();
     if let Some(name) = lower.strip_prefix(FEATURE_PREFIX) {
         return Ok((validate_feature(name, value)?, value.to_owned()));
@@ -261,7 +262,10 @@ pub(super) fn is_of_protocol(key: &str) -> bool {
 }
 
 /// The properties of a table that is created or replaced: the session's defaults, and over them the given ones.
-pub(super) fn of_new_table(session: &Session, given: &[(String, String)]) -> Result<Map<String, Value>, SparkError> {
+pub(super) fn of_new_table(
+    session: &dyn ConnectorSession,
+    given: &[(String, String)],
+) -> Result<Map<String, Value>, SparkError> {
     let validated =
         |key: &str, value: &str| validate(session, key, value).map(|(key, value)| (key, Value::from(value)));
     let given: Map<_, _> = given.iter().map(|(key, value)| validated(key, value)).collect::<Result<_, _>>()?;
@@ -284,7 +288,7 @@ pub(super) fn of_new_table(session: &Session, given: &[(String, String)]) -> Res
 
 /// Fails if CREATE TABLE over an existing table states a property that the table does not have.
 pub(super) fn check_stated(
-    session: &Session,
+    session: &dyn ConnectorSession,
     path: &str,
     stated: &[(String, String)],
     state: &TableState,

@@ -5,7 +5,11 @@ use std::collections::{HashMap, HashSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use andiron_connectors::connector::ConnectorSession;
+use andiron_functions::scalar::cast::{CastRules, cast_array};
 use andiron_plan::spec::{self, Relation, RelationNode};
+use andiron_values::SparkError;
+use andiron_values::datetime::Zone;
 use arrow::array::{ArrayRef, AsArray, RecordBatch, StringViewArray};
 use arrow::datatypes::{DataType, Schema, SchemaRef};
 use datafusion::common::DFSchema;
@@ -19,9 +23,6 @@ use super::mapping::physical_name;
 use super::partition_values::{PartitionText, partition_key};
 use super::plan::WritePlan;
 use super::schema::{self, same_name};
-use crate::datetime::Zone;
-use crate::functions::cast::{CastRules, cast_array};
-use crate::{Session, SparkError};
 
 /// The rows that a read was about.
 #[derive(Debug, Clone)]
@@ -119,7 +120,7 @@ struct PartitionFilter {
 
 /// Decides which files a read covers. Like Delta it goes by partition values only; in doubt a file is covered.
 pub(super) struct PartitionMatcher<'a> {
-    session: &'a Session,
+    session: &'a dyn ConnectorSession,
     plan: &'a WritePlan,
     zone: Zone,
     /// The partition columns.
@@ -129,7 +130,11 @@ pub(super) struct PartitionMatcher<'a> {
 }
 
 impl<'a> PartitionMatcher<'a> {
-    pub(super) fn new(session: &'a Session, plan: &'a WritePlan, start_ms: i64) -> Result<Self, SparkError> {
+    pub(super) fn new(
+        session: &'a dyn ConnectorSession,
+        plan: &'a WritePlan,
+        start_ms: i64,
+    ) -> Result<Self, SparkError> {
         let zone = Zone::of_session(&session.conf().time_zone_name())?;
         let schema = Arc::new(partition_columns(&*plan.arrow_schema()?, &plan.partition_by));
         Ok(Self { session, plan, zone, schema, start_ms })
@@ -195,7 +200,8 @@ impl<'a> PartitionMatcher<'a> {
         let mut filter = PartitionFilter { schema: DFSchema::empty(), variants: Vec::new() };
         // The statement has evaluated `current_date()` at some time between these two.
         for now_ms in [self.start_ms, chrono::Utc::now().timestamp_millis()] {
-            let no_stream = |_: &crate::StreamingSource| Err(SparkError::internal("a stream in a condition"));
+            let no_stream =
+                |_: &andiron_execution::StreamingSource| Err(SparkError::internal("a stream in a condition"));
             let LogicalPlan::Projection(projection) = resolved.with_bounded_sources(now_ms, no_stream).ok()?.plan
             else {
                 return None;
@@ -218,7 +224,7 @@ impl<'a> PartitionMatcher<'a> {
 
         let mut holds = vec![false; keys.len()];
         for variant in &filter.variants {
-            let physical = crate::functions::compiled::physical_expr(variant.clone(), &filter.schema)?;
+            let physical = andiron_functions::scalar::compiled::physical_expr(variant.clone(), &filter.schema)?;
             let result = physical.evaluate(&batch)?.into_array(keys.len())?;
             let result = result.as_boolean_opt().ok_or_else(|| SparkError::internal("not a condition"))?;
             holds.iter_mut().zip(result).for_each(|(holds, value)| *holds |= value == Some(true));

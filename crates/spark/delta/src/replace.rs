@@ -3,7 +3,11 @@
 
 use std::collections::{HashMap, HashSet};
 
+use andiron_connectors::connector::{ConnectorSession, WriteInput};
+use andiron_connectors::formats::files::partitions::unescaped;
+use andiron_execution::Resolved;
 use andiron_plan::spec::{Expr, Literal, Relation, RelationNode};
+use andiron_values::SparkError;
 use arrow::array::AsArray;
 use arrow::datatypes::DataType;
 use deltalake::DeltaTable;
@@ -12,9 +16,6 @@ use futures::TryStreamExt;
 
 use super::failed;
 use super::scan::{self, FILE_COLUMN, Scan, selected};
-use crate::connector::WriteInput;
-use crate::formats::files::partitions::unescaped;
-use crate::{Resolved, Session, SparkError};
 
 /// The condition as one that is never null.
 pub(super) fn holds(condition: &Expr) -> Expr {
@@ -32,7 +33,7 @@ pub(super) fn filtered(input: Relation, condition: Expr) -> Relation {
 
 /// The columns of a table's rows, under the name that conditions may call the table by.
 pub(super) async fn rows(
-    session: &Session,
+    session: &dyn ConnectorSession,
     table: &DeltaTable,
     alias: Option<&str>,
     scan: Scan,
@@ -45,13 +46,17 @@ pub(super) async fn rows(
 }
 
 /// The columns of a table without its rows, for resolving the expressions of a statement.
-pub(super) async fn no_rows(session: &Session, table: &DeltaTable, alias: &str) -> Result<Resolved, SparkError> {
+pub(super) async fn no_rows(
+    session: &dyn ConnectorSession,
+    table: &DeltaTable,
+    alias: &str,
+) -> Result<Resolved, SparkError> {
     rows(session, table, Some(alias), Scan { only: Some(Vec::new()), with_file: false }).await
 }
 
 /// The files of a version that have a row for which the condition is true.
 pub(super) async fn files_with(
-    session: &Session,
+    session: &dyn ConnectorSession,
     table: &DeltaTable,
     alias: Option<&str>,
     condition: &Expr,
@@ -91,7 +96,7 @@ pub(super) fn files_at(table: &DeltaTable, urls: &HashSet<String>) -> Result<Vec
 
 /// The rows of some files that stay when those leave for which the condition is true.
 pub(super) async fn rest(
-    session: &Session,
+    session: &dyn ConnectorSession,
     table: &DeltaTable,
     alias: Option<&str>,
     files: &[LogicalFileView],
@@ -102,7 +107,7 @@ pub(super) async fn rest(
 
 /// What is made of the rows of some files.
 pub(super) async fn some_rows(
-    session: &Session,
+    session: &dyn ConnectorSession,
     table: &DeltaTable,
     alias: Option<&str>,
     files: &[LogicalFileView],

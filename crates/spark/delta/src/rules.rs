@@ -3,7 +3,12 @@
 
 use std::sync::Arc;
 
+use andiron_connectors::connector::ConnectorSession;
+use andiron_functions::scalar::cast::CastRules;
 use andiron_plan::spec::{DataType as SparkType, Expr, Relation, RelationNode, StructField, StructType};
+use andiron_values::datetime::Zone;
+use andiron_values::print::Printer;
+use andiron_values::{Exception, SparkError};
 use arrow::array::{Array, ArrayRef, AsArray, RecordBatch, RecordBatchOptions, StringViewBuilder};
 use arrow::buffer::{BooleanBuffer, NullBuffer};
 use arrow::datatypes::{DataType, SchemaRef};
@@ -13,10 +18,6 @@ use datafusion::physical_expr::PhysicalExpr;
 use serde_json::Value;
 
 use super::schema::{declared, same_name};
-use crate::datetime::Zone;
-use crate::functions::cast::CastRules;
-use crate::print::Printer;
-use crate::{Exception, Session, SparkError};
 
 const GENERATED: &str = "delta.generationExpression";
 const INVARIANT: &str = "delta.invariants";
@@ -101,7 +102,7 @@ impl Rules {
     /// The rules of a table with this schema and configuration, for rows that bring the named columns. `more` are conditions
     /// of this write alone.
     pub(super) async fn new(
-        session: &Session,
+        session: &dyn ConnectorSession,
         schema: &StructType,
         arrow: &SchemaRef,
         configuration: &serde_json::Map<String, Value>,
@@ -253,7 +254,7 @@ impl Rules {
 
 /// Expressions over the columns of a schema, ready to be computed, and the schema under which they see them.
 async fn compiled(
-    session: &Session,
+    session: &dyn ConnectorSession,
     schema: &SchemaRef,
     expressions: Vec<Expr>,
 ) -> Result<(Vec<Arc<dyn PhysicalExpr>>, SchemaRef), SparkError> {
@@ -269,8 +270,10 @@ async fn compiled(
         return Err(SparkError::unsupported("a constraint or generated column over more than one row"));
     };
     let input = projection.input.schema();
-    let expressions =
-        projection.expr.iter().map(|expr| crate::functions::compiled::physical_expr(expr.clone().unalias(), input));
+    let expressions = projection
+        .expr
+        .iter()
+        .map(|expr| andiron_functions::scalar::compiled::physical_expr(expr.clone().unalias(), input));
     Ok((expressions.collect::<Result<_, _>>()?, Arc::new(input.as_arrow().clone())))
 }
 

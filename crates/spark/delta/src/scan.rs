@@ -3,7 +3,15 @@
 use std::any::Any;
 use std::sync::Arc;
 
+use andiron_connectors::connector::{ConnectorSession, FileProperty};
+use andiron_connectors::formats::files::parquet::adapter::ByName;
+use andiron_execution::table_scan::{Planned, table_scan};
+use andiron_functions::scalar::cast::CastRules;
+use andiron_functions::scalar::table::pair_of;
+use andiron_functions::scalar::udf::{ScalarKernel, SparkFunction};
 use andiron_plan::spec::{DataType as SparkType, StructType};
+use andiron_values::datetime::{Zone, parse_timestamp_ntz};
+use andiron_values::{SparkError, types};
 use arrow::datatypes::{DataType, SchemaRef};
 use datafusion::catalog::{Session as PlanSession, TableProvider};
 use datafusion::common::tree_node::{Transformed, TreeNode as _};
@@ -22,14 +30,6 @@ use super::failed;
 use super::mapping::physical_name;
 use super::partition_values::is_utc;
 use super::reads::{self, Predicate};
-use crate::connector::FileProperty;
-use crate::datetime::{Zone, parse_timestamp_ntz};
-use crate::formats::files::parquet::adapter::ByName;
-use crate::functions::cast::CastRules;
-use crate::functions::table::pair_of;
-use crate::functions::udf::{ScalarKernel, SparkFunction};
-use crate::table_scan::{Planned, table_scan};
-use crate::{Session, SparkError, types};
 
 /// The column with each row's file, where one is asked for.
 pub(super) const FILE_COLUMN: &str = "__andiron_file";
@@ -50,7 +50,7 @@ pub(super) fn selected(file: &LogicalFileView) -> Add {
 
 /// The rows of a version, for time travel or for a transaction that records its reads itself.
 pub(super) async fn table(
-    session: &Session,
+    session: &dyn ConnectorSession,
     table: &DeltaTable,
     scan: Scan,
 ) -> Result<Arc<dyn TableProvider>, SparkError> {
@@ -58,13 +58,16 @@ pub(super) async fn table(
 }
 
 /// The rows of the newest version, for a user's query. A transaction of the same statement depends on what is scanned.
-pub(super) async fn newest(session: &Session, table: &DeltaTable) -> Result<Arc<dyn TableProvider>, SparkError> {
+pub(super) async fn newest(
+    session: &dyn ConnectorSession,
+    table: &DeltaTable,
+) -> Result<Arc<dyn TableProvider>, SparkError> {
     reads::record_resolved(table);
     rows(session, table, Scan::default(), true).await
 }
 
 async fn rows(
-    session: &Session,
+    session: &dyn ConnectorSession,
     table: &DeltaTable,
     scan: Scan,
     is_tracked: bool,

@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use super::assign::Assignment;
 pub(super) use super::assign::same_name;
-use crate::SparkError;
+use andiron_values::SparkError;
 
 /// Where Spark keeps the length of CHAR and VARCHAR columns, whose type in the log is `string`.
 const LENGTH_KEY: &str = "__CHAR_VARCHAR_TYPE_STRING";
@@ -114,7 +114,7 @@ pub(super) fn merged(
         let Some(known) = out.fields.iter_mut().find(|known| same_name(&known.name, &new.name)) else {
             out.fields.push(StructField {
                 nullable: true,
-                data_type: crate::types::nullable(&new.data_type),
+                data_type: andiron_values::types::nullable(&new.data_type),
                 ..new.clone()
             });
             continue;

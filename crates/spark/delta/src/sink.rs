@@ -1,11 +1,13 @@
 //! The streaming sink: each batch is one commit that carries the query's id and the batch's number, by which a batch that
 //! is written again after a crash is recognised and left out.
 
+use andiron_connectors::connector::{
+    Batch, ConnectorSession, MicroBatchSink, Pending, StreamWrite, TableWrite, WriteInput, path_missing,
+};
 use andiron_plan::spec::SaveMode;
+use andiron_values::{Options, SparkError};
 
 use super::{Assignment, DeltaOutcome, DeltaWrite, Txn, options};
-use crate::connector::{Batch, MicroBatchSink, Pending, StreamWrite, TableWrite, WriteInput, path_missing};
-use crate::{Options, Session, SparkError};
 
 pub(super) struct DeltaSink {
     path: String,
@@ -16,7 +18,7 @@ pub(super) struct DeltaSink {
 }
 
 impl DeltaSink {
-    pub(super) fn new(session: &Session, request: StreamWrite) -> Result<Self, SparkError> {
+    pub(super) fn new(session: &dyn ConnectorSession, request: StreamWrite) -> Result<Self, SparkError> {
         let StreamWrite { path, options, partition_by, .. } = request;
         let path = path.ok_or_else(path_missing)?;
         let merge_schema = options::merge_schema(session, &options)?;

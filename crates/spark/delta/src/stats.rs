@@ -2,16 +2,15 @@
 //! statistics, so that no value is looked at twice. Readers leave out a file by these bounds: one that does not hold for every
 //! value hides rows, and none at all hides nothing.
 
+use andiron_values::SparkError;
+use andiron_values::datetime::{DAY_US, Zone, write_json_timestamp};
+use andiron_values::print::Printer;
 use arrow::array::{Array, ArrayRef, AsArray, UInt64Array};
 use arrow::compute::{SortOptions, sort_to_indices};
 use arrow::datatypes::{DataType, Date32Type, Float32Type, Float64Type, Int64Type, Schema};
 use parquet::arrow::arrow_reader::statistics::StatisticsConverter;
 use parquet::file::metadata::{ParquetMetaData, RowGroupMetaData};
 use serde_json::{Map, Value, json};
-
-use crate::SparkError;
-use crate::datetime::{DAY_US, Zone, write_json_timestamp};
-use crate::print::Printer;
 
 /// Columns of a table that have statistics, as Delta's `dataSkippingNumIndexedCols` has it.
 const COLUMNS_MAX: usize = 32;

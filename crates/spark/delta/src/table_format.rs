@@ -3,20 +3,22 @@
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::Path;
 
+use andiron_connectors::connector::{
+    Connector, ConnectorSession, Pending, RowCounts, SinkWrite, SourceRead, TableDetails, TableFormat, TargetTable,
+    path_missing,
+};
+use andiron_execution::Resolved;
 use andiron_plan::spec::{
     CreateTable, DataType, Expr, LocalRelation, MergeIntoTable, RelationNode, SaveMode, StructField, StructType,
 };
 use andiron_plan::types::{simple_string, tree_string};
 use andiron_store::Location;
+use andiron_values::SparkError;
 use datafusion::catalog::TableProvider;
 
 use super::commit::TableState;
 use super::log::open;
 use super::{Delta, dml, insert, merge, not_a_table, properties, scan, schema, update};
-use crate::connector::{
-    Connector, Pending, RowCounts, SinkWrite, SourceRead, TableDetails, TableFormat, TargetTable, path_missing,
-};
-use crate::{Resolved, Session, SparkError};
 
 impl TableFormat for Delta {
     fn is_table(&self, directory: &Path) -> bool {
@@ -33,7 +35,7 @@ impl TableFormat for Delta {
 
     fn create<'a>(
         &'a self,
-        session: &'a Session,
+        session: &'a dyn ConnectorSession,
         create: &'a CreateTable,
         request: SinkWrite,
         is_named: bool,
@@ -43,7 +45,7 @@ impl TableFormat for Delta {
 
     fn inserted_rows(
         &self,
-        session: &Session,
+        session: &dyn ConnectorSession,
         rows: Resolved,
         table: &StructType,
         names: &[String],
@@ -53,7 +55,7 @@ impl TableFormat for Delta {
 
     fn delete<'a>(
         &'a self,
-        session: &'a Session,
+        session: &'a dyn ConnectorSession,
         table: &'a TargetTable,
         condition: Option<&'a Expr>,
     ) -> Pending<'a, ()> {
@@ -62,7 +64,7 @@ impl TableFormat for Delta {
 
     fn update<'a>(
         &'a self,
-        session: &'a Session,
+        session: &'a dyn ConnectorSession,
         table: &'a TargetTable,
         assignments: &'a [(Expr, Expr)],
         condition: Option<&'a Expr>,
@@ -72,7 +74,7 @@ impl TableFormat for Delta {
 
     fn merge<'a>(
         &'a self,
-        session: &'a Session,
+        session: &'a dyn ConnectorSession,
         table: &'a TargetTable,
         merge: &'a MergeIntoTable,
     ) -> Pending<'a, Option<RowCounts>> {
@@ -109,7 +111,7 @@ fn is_commit(file_name: &str) -> bool {
 }
 
 async fn create_table(
-    session: &Session,
+    session: &dyn ConnectorSession,
     create: &CreateTable,
     mut request: SinkWrite,
     is_named: bool,
@@ -180,7 +182,7 @@ async fn schema_at(path: &str) -> Result<Option<StructType>, SparkError> {
 }
 
 /// Fails if CREATE TABLE over the table at a path states other partition columns or properties than it has.
-async fn check_definition(session: &Session, path: &str, create: &CreateTable) -> Result<(), SparkError> {
+async fn check_definition(session: &dyn ConnectorSession, path: &str, create: &CreateTable) -> Result<(), SparkError> {
     let state = TableState::of(&open(path).await?.ok_or_else(|| not_a_table(path))?)?;
     let (stated, existing) = (create.partitioning.join(", "), state.partition_by().join(", "));
     if !stated.is_empty() && !schema::same_name(&stated, &existing) {

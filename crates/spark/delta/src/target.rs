@@ -5,12 +5,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use andiron_store::durable::{self, io_error};
+use andiron_values::SparkError;
 use arrow::datatypes::SchemaRef;
 use parking_lot::Mutex;
 use parquet::basic::Compression;
 
 use super::rules::Rules;
-use crate::SparkError;
 
 /// Where files go and what they hold.
 pub(super) struct Target {

@@ -11,7 +11,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use andiron_connectors::connector::ConnectorSession;
 use andiron_store::durable::{self, StagedFile};
+use andiron_values::datetime::now_ms;
+use andiron_values::limits::DELTA_COMMIT_BACKOFF_MS_MAX;
+use andiron_values::{Exception, SparkError};
 use deltalake::DeltaTable;
 use deltalake::kernel::{Add, Remove};
 use serde_json::{Value, json};
@@ -25,9 +29,6 @@ use super::properties::{
 use super::reads::{self, Predicate, Read, ReadFiles};
 use super::target::NewFiles;
 use super::{Txn, checkpoint, features, log, options, replace};
-use crate::datetime::now_ms;
-use crate::limits::DELTA_COMMIT_BACKOFF_MS_MAX;
-use crate::{Exception, Session, SparkError};
 
 /// What a commit does to the files of a table.
 #[derive(Debug, Default)]
@@ -40,7 +41,7 @@ pub(super) struct FileChanges {
 
 /// One change of a table.
 pub(super) struct Transaction<'a> {
-    session: &'a Session,
+    session: &'a dyn ConnectorSession,
     table: DeltaTable,
     log: PathBuf,
     /// The log's directory when the table was read. While it is open, a new directory cannot get its inode number.
@@ -72,7 +73,7 @@ pub(super) async fn is_committed(table: &DeltaTable, txn: &Txn) -> Result<bool, 
 impl<'a> Transaction<'a> {
     /// Begins at the table's version, or without one for a new table. None if `txn` is committed already.
     pub(super) async fn begin(
-        session: &'a Session,
+        session: &'a dyn ConnectorSession,
         table: &DeltaTable,
         txn: Option<Txn>,
     ) -> Result<Option<Self>, SparkError> {

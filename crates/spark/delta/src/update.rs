@@ -1,6 +1,8 @@
 //! UPDATE.
 
+use andiron_connectors::connector::{ConnectorSession, RowCounts, TargetTable};
 use andiron_plan::spec::{Expr, Literal};
+use andiron_values::SparkError;
 
 use super::clause::{Action, COPY, Clause, Clauses, assigned_path, extended, number, only_if, projected, set_items};
 use super::dml::{Rewritten, Version};
@@ -8,8 +10,6 @@ use super::files::write_files;
 use super::properties::Properties;
 use super::reads::ReadFiles;
 use super::replace;
-use crate::connector::{RowCounts, TargetTable};
-use crate::{Session, SparkError};
 
 /// The column with the number of a row's clause: 1 if it is updated.
 const CLAUSE: &str = "__andiron_clause";
@@ -17,7 +17,7 @@ const CLAUSE: &str = "__andiron_clause";
 /// Gives columns and fields new values in the rows for which a condition is true, or in all. None if the session's
 /// `txnVersion` is committed already.
 pub async fn update(
-    session: &Session,
+    session: &dyn ConnectorSession,
     changed: &TargetTable,
     assignments: &[(Expr, Expr)],
     condition: Option<&Expr>,

@@ -3,7 +3,10 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
+use andiron_connectors::connector::{ConnectorSession, WriteInput};
 use andiron_plan::spec::{Expr, SaveMode, StructType};
+use andiron_values::SparkError;
+use andiron_values::datetime::Zone;
 use deltalake::DeltaTable;
 use deltalake::kernel::{Add, LogicalFileView};
 use serde_json::json;
@@ -19,13 +22,10 @@ use super::rules::Rules;
 use super::target::Target;
 use super::transaction::{FileChanges, Transaction};
 use super::{DeltaOutcome, DeltaWrite, features, log, replace};
-use crate::connector::WriteInput;
-use crate::datetime::Zone;
-use crate::{Session, SparkError};
 
 /// A write that has been checked: from here on, rows are computed.
 pub struct Prepared<'a> {
-    session: &'a Session,
+    session: &'a dyn ConnectorSession,
     write: &'a DeltaWrite,
     table: DeltaTable,
     transaction: Transaction<'a>,
@@ -35,7 +35,7 @@ pub struct Prepared<'a> {
 
 /// Opens the table and decides what the write does to it; none if it does nothing.
 pub async fn prepare<'a>(
-    session: &'a Session,
+    session: &'a dyn ConnectorSession,
     incoming: &StructType,
     write: &'a DeltaWrite,
 ) -> Result<Option<Prepared<'a>>, SparkError> {

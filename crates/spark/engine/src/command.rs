@@ -3,17 +3,18 @@
 pub(crate) mod catalog_command;
 pub(crate) mod table_command;
 
+use andiron_connectors::connector::{Capability, Replaced, SinkWrite, TableWrite};
+use andiron_execution::resolved::refuse_streaming;
 use andiron_plan::spec::{
     Command, DropKind, Expr, Literal, MergeIntoTable, Relation, RelationNode, SaveMode, Statement, Write, WriteTarget,
     WriteV2, WriteV2Mode,
 };
+use andiron_resolver::ResolverSession;
+use andiron_resolver::metastore::{databases, views};
+use andiron_resolver::show::ExplainMode;
+use andiron_values::{Options, SparkError};
 
 use self::table_command::Place;
-use crate::connector::{Capability, Replaced, SinkWrite, TableWrite};
-use crate::metastore::{databases, views};
-use crate::resolved::refuse_streaming;
-use crate::show::ExplainMode;
-use crate::{Options, ResolverSession, SparkError};
 
 /// What became of a command.
 #[derive(Debug)]
@@ -37,7 +38,7 @@ pub(crate) async fn run(session: &ResolverSession, command: &Command) -> Result<
         Command::Write(write) => save(session, write).await,
         Command::WriteV2(write) => save_v2(session, write).await,
         Command::CreateView { input, name, is_global, replace } => {
-            crate::create_view::from_dataframe(session, input, name, *is_global, *replace).await.map(done)
+            andiron_resolver::create_view::from_dataframe(session, input, name, *is_global, *replace).await.map(done)
         }
         Command::Sql(statement) => run_statement(session, statement).await,
         Command::RemoveCachedRemoteRelation { relation_id } => {
@@ -182,7 +183,9 @@ fn rows(relation: Relation) -> CommandOutcome {
 async fn run_statement(session: &ResolverSession, statement: &Statement) -> Result<CommandOutcome, SparkError> {
     match statement {
         Statement::Query(relation) => Ok(CommandOutcome::Query(relation.clone())),
-        Statement::CreateView { .. } => crate::create_view::from_statement(session, statement).await.map(done),
+        Statement::CreateView { .. } => {
+            andiron_resolver::create_view::from_statement(session, statement).await.map(done)
+        }
         Statement::CreateTable(create) => table_command::create_table(session, create).await,
         Statement::Drop { kind: DropKind::View, name, if_exists, .. } => {
             views::drop(session, name, *if_exists).map(done)
@@ -199,7 +202,7 @@ async fn run_statement(session: &ResolverSession, statement: &Statement) -> Resu
         }
         Statement::DescribeTable { table, extended } => table_command::describe(session, table, *extended).await,
         Statement::Set { key: Some(key), value: Some(value) } => {
-            crate::conf::check_setting(key, value)?;
+            andiron_values::conf::check_setting(key, value)?;
             session.conf().set(key, value);
             catalog_command::settings(session, Some(key)).map(rows)
         }
@@ -210,7 +213,7 @@ async fn run_statement(session: &ResolverSession, statement: &Statement) -> Resu
         Statement::Use { name } => databases::set_current(session, name).map(done),
         Statement::Explain { query, extended } => {
             let mode = if *extended { ExplainMode::Extended } else { ExplainMode::Simple };
-            let text = crate::show::explain(session, query, mode).await?;
+            let text = andiron_resolver::show::explain(session, query, mode).await?;
             catalog_command::rows("plan string", [vec![table_command::text(text)]]).map(rows)
         }
         Statement::Truncate { table } => table_command::truncate(session, table).await.map(done),

@@ -1,13 +1,12 @@
-//! The list of connectors. Everything else finds them by name and calls them through [`crate::connector::Connector`].
+//! The list of connectors. Everything else finds them by name and calls them through [`andiron_connectors::connector::Connector`].
 
 mod console;
 pub(crate) mod memory;
 
+use andiron_connectors::connector::Connectors;
+use andiron_connectors::formats::files::{self, Files};
+use andiron_connectors::formats::{kafka, noop, rate};
 use andiron_delta as delta;
-
-use crate::connector::Connectors;
-use crate::formats::files::{self, Files};
-use crate::formats::{kafka, noop, rate};
 
 pub(crate) const ALL: Connectors = Connectors::new(&[
     &console::Console,

@@ -11,13 +11,14 @@ use std::sync::Arc;
 
 use andiron_plan::spec::{Command, Statement, StructField};
 use andiron_plan::sql::{Parameters, statement};
+use andiron_values::SparkError;
+use andiron_values::conf::SparkVersion;
+use andiron_values::datetime::Zone;
+use andiron_values::print::Printer;
 use arrow::array::RecordBatch;
 use futures::{FutureExt as _, TryStreamExt as _};
 
-use crate::conf::SparkVersion;
-use crate::datetime::Zone;
-use crate::print::Printer;
-use crate::{CommandOutcome, Engine, EngineOptions, Session, SparkError};
+use crate::{CommandOutcome, Engine, EngineOptions, Session};
 use corpus::Entry;
 
 fn session(warehouse: &Path) -> Arc<Session> {
@@ -119,7 +120,9 @@ impl Report {
                     let Ok(Statement::Query(query)) = statement(query, &Parameters::default()) else {
                         panic!("{line}")
                     };
-                    crate::create_view::from_dataframe(&session, &query, name, false, true).await.expect(&line);
+                    andiron_resolver::create_view::from_dataframe(&session, &query, name, false, true)
+                        .await
+                        .expect(&line);
                 }
                 _ => {
                     let (query, ordered) = match &from {

@@ -1,14 +1,15 @@
 //! Rows for a Spark Connect client: each message carries a complete Arrow IPC stream, schema and one batch, small enough for
 //! any client's limits.
 
+use andiron_values::SparkError;
+use andiron_values::limits::{CLIENT_CHUNK_BYTES, CLIENT_CHUNK_ROWS_MAX};
 use arrow::datatypes::SchemaRef;
 use arrow::ipc::writer::StreamWriter;
 use arrow::record_batch::RecordBatch;
 use bytes::Bytes;
 use futures::{Stream, TryStreamExt, stream};
 
-use crate::limits::{CLIENT_CHUNK_BYTES, CLIENT_CHUNK_ROWS_MAX};
-use crate::{Execution, SparkError};
+use crate::Execution;
 
 /// Some rows as an Arrow IPC stream.
 #[derive(Debug, Clone)]

@@ -12,13 +12,14 @@ use arrow::datatypes::SchemaRef;
 use futures::StreamExt;
 
 pub use self::engine::{Engine, EngineOptions};
+use andiron_connectors::connector::ConnectorSession;
+use andiron_execution::resolved::BatchStream;
+use andiron_resolver::show::{self, ExplainMode};
+use andiron_values::{SparkError, types};
+
 use self::runner::LocalRunner;
 use crate::command::CommandOutcome;
-use crate::connector::ConnectorSession;
 use crate::query_manager::QueryManager;
-use crate::resolved::BatchStream;
-use crate::show::{self, ExplainMode};
-use crate::{SparkError, types};
 
 /// A client's session. It dereferences to its settings and catalog, which are all that the layers below get of it.
 pub struct Session {

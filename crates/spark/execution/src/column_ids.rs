@@ -5,12 +5,13 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use andiron_values::SparkError;
 use arrow::datatypes::Fields;
 use datafusion::common::tree_node::{Transformed, TreeNode as _};
 use datafusion::common::{Result as DataFusionResult, TableReference};
 use datafusion::logical_expr::{Expr, LogicalPlan};
 
-use crate::{Resolved, SparkError};
+use crate::Resolved;
 
 /// The counter of one plan. The resolvers of its subqueries and views have clones, which share the count.
 #[derive(Debug, Clone, Default)]

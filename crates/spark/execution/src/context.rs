@@ -2,13 +2,16 @@
 
 use std::sync::Arc;
 
+use andiron_values::limits::{
+    BATCH_ROWS, BROADCAST_BYTES_MAX, BROADCAST_ROWS_MAX, SORT_MERGE_BYTES_MAX, SORT_MERGE_BYTES_MIN,
+};
+use andiron_values::types;
 use datafusion::execution::SessionStateBuilder;
 use datafusion::execution::context::SessionContext;
 use datafusion::prelude::SessionConfig;
 
-use crate::limits::{BATCH_ROWS, BROADCAST_BYTES_MAX, BROADCAST_ROWS_MAX, SORT_MERGE_BYTES_MAX, SORT_MERGE_BYTES_MIN};
 use crate::memory::QueryMemory;
-use crate::{optimizer, physical, types, workarounds};
+use crate::{optimizer, physical, workarounds};
 
 /// DataFusion's context with our rules and planner.
 pub fn context(partitions: usize, memory: &QueryMemory) -> SessionContext {

@@ -10,12 +10,11 @@ mod tests;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use andiron_values::limits::{SORT_BATCH_BYTES, SORT_MERGE_FILES};
 use datafusion::common::Result as DataFusionResult;
 use datafusion::execution::disk_manager::DiskManagerBuilder;
 use datafusion::execution::memory_pool::{MemoryLimit, MemoryPool};
 use datafusion::execution::runtime_env::{RuntimeEnv, RuntimeEnvBuilder};
-
-use crate::limits::{SORT_BATCH_BYTES, SORT_MERGE_FILES};
 
 use pool::SharedPool;
 use spill::SpillFolders;

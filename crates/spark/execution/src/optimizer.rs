@@ -11,14 +11,14 @@ mod separation;
 
 use std::sync::Arc;
 
+use andiron_functions::scalar::effects::Effects;
+use andiron_functions::scalar::prune::PruneJsonFields;
 use datafusion::common::Result;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::logical_expr::{Expr, JoinType, LogicalPlan};
 use datafusion::optimizer::optimize_projections::OptimizeProjections;
 use datafusion::optimizer::{ApplyOrder, Optimizer, OptimizerConfig, OptimizerRule};
 
-use crate::functions::effects::Effects;
-use crate::functions::prune::PruneJsonFields;
 use crate::workarounds::{self, names};
 pub use lowering::lowered;
 pub(crate) use physical::restricted;

@@ -6,6 +6,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use andiron_plan::spec::{StructField, StructType};
+use andiron_values::{Options, SparkError, types};
 use arrow::array::RecordBatch;
 use arrow::datatypes::{Field, Schema, SchemaRef};
 use async_trait::async_trait;
@@ -16,8 +17,6 @@ use datafusion::datasource::{DefaultTableSource, TableType};
 use datafusion::logical_expr::{Expr, ExprSchemable as _, LogicalPlan, TableScanBuilder};
 use datafusion::physical_plan::ExecutionPlan;
 use futures::Stream;
-
-use crate::{Options, SparkError, types};
 
 /// Batches of rows, under the names the user sees.
 pub type BatchStream = Pin<Box<dyn Stream<Item = Result<RecordBatch, SparkError>> + Send>>;
@@ -139,8 +138,8 @@ fn at(expression: Expr, now_ms: i64) -> DataFusionResult<Transformed<Expr>> {
             let value = nanos.cast_to(&expression.get_type(&DFSchema::empty())?)?;
             Ok(Transformed::yes(Expr::Literal(value, None)))
         }
-        Expr::ScalarFunction(call) if crate::functions::udf::is_random(call.name()) => {
-            crate::functions::random::in_micro_batch(call.clone())
+        Expr::ScalarFunction(call) if andiron_functions::scalar::udf::is_random(call.name()) => {
+            andiron_functions::scalar::random::in_micro_batch(call.clone())
                 .map(Transformed::yes)
                 .map_err(SparkError::into_datafusion)
         }

@@ -7,6 +7,8 @@ mod tests;
 use std::fmt;
 use std::sync::Arc;
 
+use andiron_codecs::registry::RegistryClients;
+use andiron_values::SparkError;
 use arrow::datatypes::{DataType, FieldRef, SchemaRef};
 use datafusion::catalog::TableProvider;
 use datafusion::common::{DataFusionError, Result, TableReference, not_impl_err, plan_err};
@@ -17,10 +19,8 @@ use datafusion_proto::protobuf::LogicalExprNode;
 use prost::Message as _;
 use serde::{Deserialize, Serialize};
 
-use crate::SparkError;
 use crate::aggregates::spec::AggregateSpec;
 use crate::python::UserCode;
-use crate::registry::RegistryClients;
 use crate::scalar::bound::{Binding, BoundCall};
 use crate::scalar::compiled::{self, Compiled};
 use crate::scalar::conditional::{Conditional, Form};

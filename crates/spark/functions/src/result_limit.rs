@@ -4,8 +4,8 @@
 
 use std::cell::Cell;
 
-use crate::limits::RESULT_BYTES_MAX;
-use crate::{Exception, SparkError};
+use andiron_values::limits::RESULT_BYTES_MAX;
+use andiron_values::{Exception, SparkError};
 
 #[derive(Clone, Copy)]
 struct Allowance {

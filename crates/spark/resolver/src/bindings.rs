@@ -6,8 +6,15 @@ use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
+use andiron_connectors::connector::{
+    Capability, Connector, Connectors, FileProperty, Pending, SourceRead, TableFormat,
+};
+use andiron_execution::Resolved;
+use andiron_execution::table_scan::{Planned, table_scan};
 use andiron_plan::spec::{DataType as SparkType, StructField, StructType};
 use andiron_plan::types::simple_string;
+use andiron_values::conf::Settings;
+use andiron_values::{SparkError, types};
 use arrow::datatypes::SchemaRef;
 use datafusion::catalog::{Session as PlanSession, TableProvider};
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
@@ -18,11 +25,8 @@ use datafusion::logical_expr::{
 };
 use parking_lot::Mutex;
 
-use crate::conf::Settings;
-use crate::connector::{Capability, Connector, Connectors, FileProperty, Pending, SourceRead, TableFormat};
 use crate::metastore::tables::TableEntry;
-use crate::table_scan::{Planned, table_scan};
-use crate::{Resolved, Session, SparkError, types};
+use crate::session::ResolverSession;
 
 /// A batch read that can be opened again.
 #[derive(Debug, Clone)]
@@ -60,7 +64,7 @@ impl Binding {
     }
 
     /// A value that changes when the read has to be opened again; none if it always has to.
-    fn state(&self, session: &Session) -> Option<u64> {
+    fn state(&self, session: &ResolverSession) -> Option<u64> {
         if self.connector.has(Capability::ListsFiles) && self.entry.is_none() {
             // Spark lists the files of a path once.
             return Some(0);
@@ -73,7 +77,7 @@ impl Binding {
         Some(hasher.finish())
     }
 
-    async fn open(&self, session: &Session) -> Result<Opened, SparkError> {
+    async fn open(&self, session: &ResolverSession) -> Result<Opened, SparkError> {
         let state = self.state(session);
         let own = session.with_settings(&self.settings);
         let mut table = self.connector.table(&own, &self.read).await?;
@@ -87,7 +91,7 @@ impl Binding {
 impl BoundTable {
     /// Opens a read for a plan that is stored.
     pub(crate) async fn open(
-        session: &Session,
+        session: &ResolverSession,
         connector: &'static dyn Connector,
         read: SourceRead,
         entry: Option<TableEntry>,
@@ -130,7 +134,7 @@ impl BoundTable {
     }
 
     /// The rows that the table has now, in columns that can be read as the old ones.
-    async fn latest(&self, session: &Session) -> Result<Opened, SparkError> {
+    async fn latest(&self, session: &ResolverSession) -> Result<Opened, SparkError> {
         let known = self.opened.lock().clone();
         let is_unchanged = known.state.is_some() && known.state == self.binding.state(session);
         if is_unchanged && self.binding.latest_format().is_none_or(|format| format.reuse(&*known.table)) {
@@ -255,7 +259,7 @@ fn leaves(plan: &LogicalPlan) -> Result<Vec<Arc<BoundTable>>, SparkError> {
 }
 
 /// A stored plan over the rows that its tables have now. With `is_stored` the result can be brought up to date in turn.
-pub async fn current(session: &Session, rows: &Resolved, is_stored: bool) -> Result<Resolved, SparkError> {
+pub async fn current(session: &ResolverSession, rows: &Resolved, is_stored: bool) -> Result<Resolved, SparkError> {
     // A table that the plan reads twice is read in one version.
     let key = |leaf: &BoundTable| format!("{:?}", leaf.binding);
     let mut latest: HashMap<String, (SchemaRef, Opened)> = HashMap::new();

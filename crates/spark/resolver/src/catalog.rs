@@ -4,14 +4,14 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use andiron_connectors::connector::Connectors;
+use andiron_connectors::kafka_access::KafkaConnector;
+use andiron_execution::Resolved;
 use andiron_plan::spec::{Relation, StructType};
+use andiron_values::SparkError;
+use andiron_values::conf::Settings;
+use andiron_values::limits::SESSION_RELATIONS_MAX;
 use parking_lot::RwLock;
-
-use crate::conf::Settings;
-use crate::connector::Connectors;
-use crate::kafka_access::KafkaConnector;
-use crate::limits::SESSION_RELATIONS_MAX;
-use crate::{Resolved, SparkError};
 
 /// The database of the temporary views that all sessions see.
 pub const GLOBAL_DATABASE: &str = "global_temp";

@@ -2,17 +2,18 @@
 
 use std::sync::Arc;
 
+use andiron_connectors::connector::{ConnectorSession, Pending};
+use andiron_connectors::kafka_access::KafkaConnector;
+use andiron_execution::resolved::{BatchStream, Resolved};
 use andiron_plan::spec::{Expr, Relation, StructType};
+use andiron_values::SparkError;
+use andiron_values::conf::Conf;
 use datafusion::catalog::TableProvider;
 use datafusion::execution::context::SessionContext;
 use datafusion::physical_plan::ExecutionPlan;
 
-use crate::conf::Conf;
-use crate::connector::{ConnectorSession, Pending};
-use crate::kafka_access::KafkaConnector;
-use crate::resolved::{BatchStream, Resolved};
+use crate::resolve;
 use crate::session::ResolverSession;
-use crate::{SparkError, resolve};
 
 impl ResolverSession {
     /// Resolves names, types and functions, and opens the sources.

@@ -3,15 +3,17 @@
 use std::sync::Arc;
 
 use andiron_plan::spec::{Relation, RelationNode, Statement, ViewScope};
+use andiron_values::error::quote_name;
+use andiron_values::{Exception, SparkError};
 
 use crate::catalog::{Definition, GLOBAL_DATABASE, TemporaryView};
-use crate::error::quote_name;
 use crate::metastore::{databases, tables, views};
-use crate::{Exception, Session, SparkError, resolve};
+use crate::resolve;
+use crate::session::ResolverSession;
 
 /// `createTempView` and its likes.
 pub async fn from_dataframe(
-    session: &Session,
+    session: &ResolverSession,
     input: &Relation,
     name: &str,
     is_global: bool,
@@ -22,7 +24,7 @@ pub async fn from_dataframe(
 }
 
 /// CREATE VIEW.
-pub async fn from_statement(session: &Session, statement: &Statement) -> Result<(), SparkError> {
+pub async fn from_statement(session: &ResolverSession, statement: &Statement) -> Result<(), SparkError> {
     let Statement::CreateView { name, columns, query, replace, if_not_exists, temporary: scope, text } = statement
     else {
         return Err(views::not_a_definition());

@@ -35,7 +35,15 @@ mod windows;
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use andiron_execution::Resolved;
+use andiron_execution::column_ids::ColumnIds;
+use andiron_execution::physical::layout;
+use andiron_execution::resolved::OutputColumn;
+use andiron_functions::scalar::cast::CastRules;
 use andiron_plan::spec::{GroupKind, Relation, RelationNode as Node};
+use andiron_values::SparkError;
+use andiron_values::datetime::Zone;
+use andiron_values::limits::PLAN_DEPTH_MAX;
 use datafusion::common::DFSchema;
 use datafusion::execution::context::SessionState;
 use datafusion::logical_expr::{LogicalPlan, LogicalPlanBuilder, Partitioning, Repartition};
@@ -43,38 +51,35 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 
-use crate::column_ids::ColumnIds;
-use crate::datetime::Zone;
-use crate::functions::cast::CastRules;
-use crate::limits::PLAN_DEPTH_MAX;
-use crate::physical::layout;
-use crate::resolved::OutputColumn;
-use crate::{Resolved, Session, SparkError};
+use crate::session::ResolverSession;
 use hidden::Hidden;
 pub(crate) use names::pretty;
 use scope::Scope;
 use subqueries::{Known, Outer};
 
 /// Resolves a relation within a session.
-pub async fn relation(session: &Session, relation: &Relation) -> Result<Resolved, SparkError> {
+pub async fn relation(session: &ResolverSession, relation: &Relation) -> Result<Resolved, SparkError> {
     let resolver = Resolver::new(session)?;
     resolver.relation(relation, &Names::default(), 0).await
 }
 
 /// Resolves a relation whose plan is kept, and brought up to date by [`crate::bindings::current`] whenever it runs.
-pub async fn stored(session: &Session, relation: &Relation) -> Result<Resolved, SparkError> {
+pub async fn stored(session: &ResolverSession, relation: &Relation) -> Result<Resolved, SparkError> {
     Resolver::new(session)?.relation(relation, &Names { is_stored: true, ..Names::default() }, 0).await
 }
 
 /// Resolves the query of CREATE VIEW.
-pub(crate) async fn new_view(session: &Session, view: &crate::catalog::Definition) -> Result<Resolved, SparkError> {
+pub(crate) async fn new_view(
+    session: &ResolverSession,
+    view: &crate::catalog::Definition,
+) -> Result<Resolved, SparkError> {
     Resolver::new(session)?.view_query(view, true, &Names { is_stored: true, ..Names::default() }, 0).await
 }
 
 /// A table as a relation, for views that come from no plan of the user's; `names` are the columns' names, which may be
 /// any; those left out keep the table's.
 pub fn table(
-    session: &Session,
+    session: &ResolverSession,
     table: Arc<dyn datafusion::catalog::TableProvider>,
     names: &[String],
 ) -> Result<Resolved, SparkError> {
@@ -86,7 +91,7 @@ pub fn table(
 }
 
 /// Whether a function of this name is offered or registered.
-pub fn function_exists(session: &Session, name: &str) -> Result<bool, SparkError> {
+pub fn function_exists(session: &ResolverSession, name: &str) -> Result<bool, SparkError> {
     let resolver = Resolver::new(session)?;
     let is_known = |count: usize| {
         let argument = andiron_plan::spec::Expr::Literal(andiron_plan::spec::Literal::Integer(1));
@@ -96,7 +101,8 @@ pub fn function_exists(session: &Session, name: &str) -> Result<bool, SparkError
         {
             Ok(_) => true,
             Err(error) => {
-                error.class() != Some("UNRESOLVED_ROUTINE") && error.exception() != crate::Exception::Unsupported
+                error.class() != Some("UNRESOLVED_ROUTINE")
+                    && error.exception() != andiron_values::Exception::Unsupported
             }
         }
     };
@@ -116,7 +122,7 @@ pub(crate) struct Names {
 
 /// What resolving one plan needs.
 pub(crate) struct Resolver<'a> {
-    session: &'a Session,
+    session: &'a ResolverSession,
     state: SessionState,
     rules: CastRules,
     case_sensitive: bool,
@@ -127,7 +133,7 @@ pub(crate) struct Resolver<'a> {
 }
 
 impl<'a> Resolver<'a> {
-    fn new(session: &'a Session) -> Result<Self, SparkError> {
+    fn new(session: &'a ResolverSession) -> Result<Self, SparkError> {
         let zone = Zone::of_session(&session.conf().time_zone_name())?;
         Ok(Self {
             session,
@@ -269,7 +275,7 @@ impl<'a> Resolver<'a> {
                 let rows = self.session.catalog().remembered(relation_id).ok_or_else(|| {
                     let message =
                         format!("No DataFrame with id {relation_id} is found in the session {}", self.session.id());
-                    SparkError::plain(crate::Exception::InvalidPlan, message)
+                    SparkError::plain(andiron_values::Exception::InvalidPlan, message)
                 })?;
                 self.distinct_from_outer(self.ids.import(rows)?)
             }

@@ -2,17 +2,17 @@
 
 use std::sync::Arc;
 
+use andiron_codecs::registry::RegistryClients;
+use andiron_connectors::connector::{Connectors, Pending};
+use andiron_execution::resolved::{BatchStream, Resolved};
+use andiron_functions::python::UserCode;
 use andiron_plan::spec::{CatalogOperation, Relation};
 use andiron_store::Location;
+use andiron_values::conf::{Conf, Settings};
 use datafusion::execution::context::SessionContext;
 use datafusion::physical_plan::ExecutionPlan;
 
 use crate::catalog::{Catalog, SharedState};
-use crate::conf::{Conf, Settings};
-use crate::connector::{Connectors, Pending};
-use crate::python::UserCode;
-use crate::registry::RegistryClients;
-use crate::resolved::{BatchStream, Resolved};
 
 /// Runs plans. Some relations need that while they are resolved: a pivot without values, `show`, a recursive query.
 pub trait PlanRunner: Send + Sync {

@@ -1,16 +1,18 @@
 //! What people look at: `show`, `explain`.
 
+use andiron_execution::Resolved;
+use andiron_execution::resolved::OutputColumn;
 use andiron_plan::spec::Relation;
+use andiron_values::SparkError;
+use andiron_values::datetime::Zone;
+use andiron_values::limits::SHOW_ROWS_MAX;
+use andiron_values::print::Printer;
 use arrow::array::RecordBatch;
 use datafusion::logical_expr::LogicalPlanBuilder;
 use datafusion::physical_plan::displayable;
 use futures::TryStreamExt;
 
-use crate::datetime::Zone;
-use crate::limits::SHOW_ROWS_MAX;
-use crate::print::Printer;
-use crate::resolved::OutputColumn;
-use crate::{Resolved, Session, SparkError};
+use crate::session::ResolverSession;
 
 /// How much `explain` tells.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -28,13 +30,17 @@ pub enum ExplainMode {
 }
 
 /// What `explain` prints.
-pub async fn explain(session: &Session, relation: &Relation, mode: ExplainMode) -> Result<String, SparkError> {
+pub async fn explain(session: &ResolverSession, relation: &Relation, mode: ExplainMode) -> Result<String, SparkError> {
     let resolved = session.resolve(relation).await?;
     explain_resolved(session, &resolved, mode).await
 }
 
 /// What `explain` prints of a resolved relation; a stream has no physical plan before a batch bounds it.
-pub async fn explain_resolved(session: &Session, rows: &Resolved, mode: ExplainMode) -> Result<String, SparkError> {
+pub async fn explain_resolved(
+    session: &ResolverSession,
+    rows: &Resolved,
+    mode: ExplainMode,
+) -> Result<String, SparkError> {
     let physical = if rows.is_streaming() {
         rows.plan.display_indent().to_string()
     } else {
@@ -62,7 +68,12 @@ struct Cells {
     more: bool,
 }
 
-async fn cells(session: &Session, rows: &Resolved, num_rows: i32, truncate: usize) -> Result<Cells, SparkError> {
+async fn cells(
+    session: &ResolverSession,
+    rows: &Resolved,
+    num_rows: i32,
+    truncate: usize,
+) -> Result<Cells, SparkError> {
     let wanted = usize::try_from(num_rows.max(0)).unwrap_or(0).min(SHOW_ROWS_MAX);
     let plan = LogicalPlanBuilder::from(rows.plan.clone()).limit(0, Some(wanted + 1))?.build()?;
     let limited = Resolved { plan, columns: rows.columns.clone() };
@@ -104,7 +115,7 @@ fn cells_of(
 
 /// What `show()` prints.
 pub async fn show_string(
-    session: &Session,
+    session: &ResolverSession,
     rows: &Resolved,
     num_rows: i32,
     truncate: i32,
@@ -129,7 +140,7 @@ pub fn show_batches(
 
 /// What a notebook shows.
 pub(crate) async fn html_string(
-    session: &Session,
+    session: &ResolverSession,
     rows: &Resolved,
     num_rows: i32,
     truncate: i32,

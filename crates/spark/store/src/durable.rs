@@ -11,11 +11,11 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
+use andiron_values::limits::CONCURRENT_SYNCS_MAX;
+use andiron_values::{Exception, SparkError};
 use futures::{StreamExt, TryStreamExt};
 
 use super::blocking;
-use crate::limits::CONCURRENT_SYNCS_MAX;
-use crate::{Exception, SparkError};
 
 /// An operation that decides what a power loss leaves.
 #[derive(Debug, Clone, Copy)]

@@ -6,6 +6,8 @@ mod location;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
+use andiron_values::SparkError;
+
 use self::durable::io_error;
 pub use self::location::Location;
 
@@ -91,31 +93,4 @@ pub async fn blocking<T: Send + 'static>(
     tokio::task::spawn_blocking(work)
         .await
         .map_err(|e| SparkError::internal(format!("a task for file I/O ended: {e}")))?
-}
-
-// Transitional: keeps `crate::` paths to lower layers working.
-#[allow(unused_imports)]
-use andiron_values::{
-    Exception, Options, SparkError, conf, datetime, error, keys, limits, number, options, print, seeded, types,
-};
-
-#[cfg(test)]
-mod tests {
-    use super::Store;
-
-    #[tokio::test]
-    async fn put_if_absent_keeps_the_first_content() {
-        let directory = tempfile::tempdir().unwrap();
-        let store = Store::new(directory.path().join("new").into());
-        assert_eq!(store.get("log/0").await.unwrap(), None);
-        assert!(store.list("log").await.unwrap().is_empty());
-
-        assert!(store.put_if_absent("log/0", b"first".to_vec(), &[]).await.unwrap());
-        assert!(!store.put_if_absent("log/0", b"second".to_vec(), &[]).await.unwrap());
-        assert_eq!(store.get("log/0").await.unwrap().unwrap(), b"first");
-        assert_eq!(store.list("log").await.unwrap(), ["0"]);
-
-        assert!(store.discard("log/0").await);
-        assert!(!store.exists("log/0").await);
-    }
 }

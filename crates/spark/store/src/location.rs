@@ -3,7 +3,7 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-use crate::SparkError;
+use andiron_values::SparkError;
 
 const LOCAL_SCHEME: &str = "file:";
 

@@ -6,11 +6,11 @@ use std::path::Path;
 use std::sync::Arc;
 
 use andiron_schemas::avro::DataSchema;
+use andiron_values::{Exception, SparkError};
 use arrow::array::ArrayRef;
 
 use super::{Writer, parse};
 use crate::input::Input;
-use crate::{Exception, SparkError};
 
 const MAGIC: &[u8] = b"Obj\x01";
 const MARK_BYTES: usize = 16;

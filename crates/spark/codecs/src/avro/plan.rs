@@ -2,11 +2,11 @@
 
 use andiron_plan::spec::{DataType as SparkType, StructType};
 use andiron_schemas::avro::{DataField, DataKind, DataSchema, Logical};
+use andiron_values::{SparkError, types};
 
 use super::names::{RecordNames, SchemaPair};
 use super::types::{Shape, described, member_name, name_of, value_branches};
 use crate::records::TYPE_DEPTH_MAX;
-use crate::{SparkError, types};
 
 /// Steps for one pair of schemas; unions on both sides multiply.
 const STEPS_MAX: usize = 200_000;

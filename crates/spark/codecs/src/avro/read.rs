@@ -1,11 +1,11 @@
 //! Reads the data of a record by its steps.
 
 use andiron_schemas::avro::{DataKind, DataSchema};
+use andiron_values::number::{Half, rescale};
 
 use super::plan::{Part, Rescale, Step};
 use crate::columns::Column;
 use crate::input::{DecodeError, Input, Read, Slice};
-use crate::number::{Half, rescale};
 
 /// Levels that a field may have which is read past: schemas that refer to themselves have no bound of their own.
 const SKIP_DEPTH_MAX: usize = 500;

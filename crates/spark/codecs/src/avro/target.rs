@@ -3,10 +3,10 @@
 use andiron_plan::spec::{DataType as SparkType, StructType};
 use andiron_plan::types::sql_string;
 use andiron_schemas::avro::{DataKind, DataSchema, Logical};
+use andiron_values::{Exception, SparkError, types};
 
 use super::plan::Matching;
 use super::types::{described, value_branches};
-use crate::{Exception, SparkError, types};
 
 /// Refuses a type that values of the schema cannot be read as. Fields of structs match by name, and either side may lack some.
 pub fn check_target(schema: &DataSchema, target: &SparkType, matching: Matching) -> Result<(), SparkError> {

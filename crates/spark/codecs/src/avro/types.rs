@@ -2,9 +2,9 @@
 
 use andiron_plan::spec::{DataType as SparkType, StructField, StructType};
 use andiron_schemas::avro::{DataKind, DataSchema, Logical};
+use andiron_values::{Options, SparkError};
 
 use crate::records::{COLUMNS_MAX, TYPE_DEPTH_MAX};
-use crate::{Options, SparkError};
 
 /// How what Spark has no type for is shown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
@@ -102,7 +102,7 @@ pub(super) fn is_left_out(within: &[usize], id: usize, shape: Shape) -> bool {
 fn recursive(schema: &DataSchema, id: usize) -> SparkError {
     let name = name_of(schema, id);
     SparkError::plain(
-        crate::Exception::Analysis,
+        andiron_values::Exception::Analysis,
         format!(
             "Found recursive reference in Avro schema, which can not be processed by Spark by default: the record {name} has itself within it. Try setting the option `recursiveFieldMaxDepth` to 1 - 15."
         ),
@@ -234,7 +234,7 @@ impl Types<'_> {
                     let name = member_name(self.schema, id, place, self.shape);
                     if members.iter().any(|known| known.name.eq_ignore_ascii_case(&name)) {
                         return Err(SparkError::plain(
-                            crate::Exception::Analysis,
+                            andiron_values::Exception::Analysis,
                             format!(
                                 "Cannot generate stable identifier for Avro union type due to name conflict of type name {}",
                                 name.trim_start_matches("member_")
@@ -254,7 +254,7 @@ fn decimal(precision: u32, scale: u32) -> Result<SparkType, SparkError> {
     match (u8::try_from(precision), i8::try_from(scale)) {
         (Ok(precision @ 1..=38), Ok(scale)) => Ok(SparkType::Decimal { precision, scale }),
         _ => Err(SparkError::new(
-            crate::Exception::Arithmetic,
+            andiron_values::Exception::Arithmetic,
             "DECIMAL_PRECISION_EXCEEDS_MAX_PRECISION",
             "22003",
             format!("Decimal precision {precision} exceeds max precision 38."),
@@ -360,7 +360,7 @@ fn put(
         }
         other => {
             return Err(SparkError::plain(
-                crate::Exception::Analysis,
+                andiron_values::Exception::Analysis,
                 format!("Unexpected type {}.", andiron_plan::types::sql_string(other)),
             ));
         }

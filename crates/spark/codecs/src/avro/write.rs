@@ -1,6 +1,9 @@
 //! Writes the rows of a column as Avro data.
 
+use std::collections::HashMap;
+
 use andiron_schemas::avro::{DataField, DataKind, DataSchema, Logical};
+use andiron_values::{Exception, SparkError, types};
 use arrow::array::{
     Array, ArrayRef, AsArray, BinaryViewArray, BinaryViewBuilder, BooleanArray, Float32Array, Float64Array, Int64Array,
     StringViewArray, new_null_array,
@@ -8,10 +11,8 @@ use arrow::array::{
 use arrow::buffer::{NullBuffer, OffsetBuffer};
 use arrow::compute::{CastOptions, cast, cast_with_options};
 use arrow::datatypes::{DataType, Decimal128Type, Float32Type, Float64Type, Int64Type, TimeUnit};
-use std::collections::HashMap;
 
 use super::types::described;
-use crate::{Exception, SparkError, types};
 
 /// Writes values by a schema.
 pub(crate) struct Writer<'a> {
@@ -178,7 +179,8 @@ impl<'a> Writer<'a> {
         let as_long = |values: &ArrayRef| -> Result<Int64Array, SparkError> {
             Ok(cast(values, &DataType::Int64)?.as_primitive::<Int64Type>().clone())
         };
-        let (is_text, is_bytes) = (crate::types::is_text(data_type), crate::types::is_bytes(data_type));
+        let (is_text, is_bytes) =
+            (andiron_values::types::is_text(data_type), andiron_values::types::is_bytes(data_type));
         let text = || -> Result<StringViewArray, SparkError> {
             Ok(cast(values, &DataType::Utf8View)?.as_string_view().clone())
         };
@@ -238,7 +240,7 @@ impl<'a> Writer<'a> {
             }
             (DataKind::Map(inner), DataType::Map(..)) => {
                 let map = values.as_map();
-                if !crate::types::is_text(map.keys().data_type()) {
+                if !andiron_values::types::is_text(map.keys().data_type()) {
                     return refuse();
                 }
                 let keys = cast(map.keys(), &DataType::Utf8View)?.as_string_view().clone();

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 
 use andiron_plan::spec::DataType as SparkType;
+use andiron_values::number::parse_decimal;
+use andiron_values::{SparkError, types};
 use arrow::array::{
     ArrayRef, BooleanBuilder, Date32Builder, Decimal128Builder, Float32Builder, Float64Builder, Int8Builder,
     Int16Builder, Int32Builder, Int64Builder, StringViewBuilder, TimestampMicrosecondBuilder,
@@ -12,8 +14,6 @@ use arrow::datatypes::DataType;
 use super::number::{double, whole};
 use super::options::CsvReadOptions;
 use super::record::Cell;
-use crate::number::parse_decimal;
-use crate::{SparkError, types};
 
 /// A column under construction.
 pub enum Column {

@@ -1,7 +1,7 @@
 //! The CSV options that Spark documents, and which of them are supported.
 
-use crate::options::OptionTable;
-use crate::options::OptionUse::{Harmless, Honoured, Only};
+use andiron_values::options::OptionTable;
+use andiron_values::options::OptionUse::{Harmless, Honoured, Only};
 
 /// Options of reading CSV.
 pub const CSV_READ: &OptionTable = &[

@@ -1,11 +1,11 @@
 //! The options of CSV files, by Spark's names.
 
+use andiron_values::datetime::{TimeFormats, TimeSettings};
+use andiron_values::{Options, SparkError};
 use serde::{Deserialize, Serialize};
 
 use crate::csv::option_tables::CSV_READ;
-use crate::datetime::{TimeFormats, TimeSettings};
 use crate::parse_mode::{ParseMode, sampling_ratio};
-use crate::{Options, SparkError};
 
 /// What is done with a quote in a quoted value that neither closes it nor is escaped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -110,7 +110,10 @@ pub(super) fn sign(options: &Options, key: &str, default: &str) -> Result<String
         None => Ok(default.to_owned()),
         Some("\u{0}") => Ok(String::new()),
         Some(text) if text.chars().count() <= 1 => Ok(text.to_owned()),
-        Some(_) => Err(SparkError::plain(crate::Exception::Spark, format!("{key} cannot be more than one character."))),
+        Some(_) => Err(SparkError::plain(
+            andiron_values::Exception::Spark,
+            format!("{key} cannot be more than one character."),
+        )),
     }
 }
 
@@ -119,7 +122,7 @@ pub(super) fn separator(options: &Options) -> Result<String, SparkError> {
     let text = options.get("sep").or_else(|| options.get("delimiter")).unwrap_or(",");
     if text.is_empty() {
         return Err(SparkError::new(
-            crate::Exception::IllegalArgument,
+            andiron_values::Exception::IllegalArgument,
             "INVALID_DELIMITER_VALUE.EMPTY_STRING",
             "42602",
             "Invalid value for delimiter. Delimiter cannot be empty string.",
@@ -146,7 +149,7 @@ pub(super) fn separator(options: &Options) -> Result<String, SparkError> {
             }
             None => {
                 return Err(SparkError::new(
-                    crate::Exception::IllegalArgument,
+                    andiron_values::Exception::IllegalArgument,
                     "INVALID_DELIMITER_VALUE.SINGLE_BACKSLASH",
                     "42602",
                     "Invalid value for delimiter. Single backslash is prohibited. It has special meaning as beginning of an escape sequence. To get the backslash character, pass a string with two backslashes as the delimiter.",
@@ -154,7 +157,7 @@ pub(super) fn separator(options: &Options) -> Result<String, SparkError> {
             }
             Some(_) => {
                 return Err(SparkError::new(
-                    crate::Exception::IllegalArgument,
+                    andiron_values::Exception::IllegalArgument,
                     "INVALID_DELIMITER_VALUE.UNSUPPORTED_SPECIAL_CHARACTER",
                     "42602",
                     format!("Invalid value for delimiter. Unsupported special character for delimiter: {text}."),

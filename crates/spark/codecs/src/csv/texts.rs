@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use andiron_plan::spec::{DataType as SparkType, StructField, StructType};
+use andiron_values::{SparkError, types};
 use arrow::array::{
     Array, ArrayRef, AsArray, RecordBatch, RecordBatchOptions, StringViewArray, StringViewBuilder, StructArray,
 };
@@ -14,7 +15,6 @@ use super::options::CsvReadOptions;
 use super::record::{Cell, RecordEnd, Records};
 use super::write::{CsvWriteOptions, CsvWriter};
 use crate::parse_mode::{ParseMode, malformed};
-use crate::{SparkError, types};
 
 /// Reads a record out of every text; what does not fit its column is null.
 pub fn read_texts(

@@ -1,6 +1,10 @@
 //! Rows to CSV text, quoted where the reader needs it.
 
 use andiron_plan::spec::{DataType as SparkType, StructType};
+use andiron_values::datetime::{TimeFormats, TimeSettings};
+use andiron_values::number::write_decimal;
+use andiron_values::print::to_text;
+use andiron_values::{Options, SparkError};
 use arrow::array::{Array, ArrayRef, AsArray, RecordBatch, StringViewArray, StringViewBuilder};
 use arrow::datatypes::{DataType, Date32Type, Decimal128Type, TimestampMicrosecondType};
 use serde::{Deserialize, Serialize};
@@ -8,10 +12,6 @@ use serde::{Deserialize, Serialize};
 use super::columns::unsupported_type;
 use super::options::{separator, sign};
 use crate::csv::option_tables::CSV_WRITE;
-use crate::datetime::{TimeFormats, TimeSettings};
-use crate::number::write_decimal;
-use crate::print::to_text;
-use crate::{Options, SparkError};
 
 /// How CSV is written, by Spark's options.
 #[derive(Debug, Clone, Serialize, Deserialize)]

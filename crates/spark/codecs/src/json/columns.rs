@@ -5,6 +5,9 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use andiron_plan::spec::{DataType as SparkType, StructType};
+use andiron_values::datetime::{SECOND_US, TimeFormats};
+use andiron_values::number::parse_decimal;
+use andiron_values::{SparkError, types};
 use arrow::array::{
     ArrayRef, BinaryViewBuilder, BooleanBuilder, Date32Builder, Decimal128Builder, Float32Builder, Float64Builder,
     Int8Builder, Int16Builder, Int32Builder, Int64Builder, ListArray, MapArray, NullArray, NullBufferBuilder,
@@ -16,9 +19,6 @@ use base64::Engine as _;
 
 use super::options::JsonReadOptions;
 use super::tape::{TapeNode, Token, write_compact, write_scalar};
-use crate::datetime::{SECOND_US, TimeFormats};
-use crate::number::parse_decimal;
-use crate::{SparkError, types};
 
 /// How well a value fitted its column.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -1,12 +1,12 @@
 //! Values out of a text: by a path, or what a value consists of.
 
 use andiron_plan::spec::DataType as SparkType;
+use andiron_values::datetime::Zone;
 
 use super::infer::InferRules;
 use super::lenient;
 use super::options::JsonReadOptions;
 use super::tape::{TapeNode, Token, write_compact};
-use crate::datetime::Zone;
 
 /// A step into a value.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use andiron_plan::spec::{DataType as SparkType, StructField, StructType};
+use andiron_values::{Options, SparkError};
 use simd_json::{Buffers, Tape};
 
 use super::lenient;
@@ -13,7 +14,6 @@ use super::records::text_of;
 use super::tape::{TapeNode, Token};
 use crate::csv::number::whole_digits;
 use crate::parse_mode::{ParseMode, malformed};
-use crate::{Options, SparkError};
 
 /// What the schema is made of besides the records.
 #[derive(Debug, Clone)]

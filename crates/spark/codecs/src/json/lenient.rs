@@ -3,9 +3,10 @@
 
 use std::borrow::Cow;
 
+use andiron_values::limits::JSON_DEPTH_MAX;
+
 use super::options::JsonReadOptions;
 use super::tape::{TapeNode, Token};
-use crate::limits::JSON_DEPTH_MAX;
 
 /// A node of the lenient parser.
 #[derive(Debug, Clone, PartialEq)]

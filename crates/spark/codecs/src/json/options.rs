@@ -1,9 +1,8 @@
 //! The options of `from_json` and `to_json`, by Spark's names.
 
+use andiron_values::datetime::{TimeFormats, TimeSettings, Zone};
+use andiron_values::{Exception, Options, SparkError};
 use serde::{Deserialize, Serialize};
-
-use crate::datetime::{TimeFormats, TimeSettings, Zone};
-use crate::{Exception, Options, SparkError};
 
 /// What is done with a row that does not fit the schema.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]

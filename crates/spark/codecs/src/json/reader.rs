@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use andiron_plan::spec::{DataType as SparkType, StructType};
+use andiron_values::{SparkError, types};
 use arrow::array::{Array, ArrayRef, AsArray};
 use arrow::datatypes::DataType;
 use serde::{Deserialize, Serialize};
@@ -12,7 +13,6 @@ use super::columns::{Column, Fit, Shared, StructColumn};
 use super::lenient;
 use super::options::{JsonMode, JsonReadOptions, malformed};
 use super::tape::{TapeNode, Token};
-use crate::{SparkError, types};
 
 /// What simd-json may read behind the end of a text.
 pub(super) const PADDING_BYTES: usize = 64;
@@ -20,7 +20,7 @@ pub(super) const PADDING_BYTES: usize = 64;
 /// Reads rows of text by a schema: a struct, a list or a map.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JsonReader {
-    #[serde(with = "crate::types::as_json")]
+    #[serde(with = "andiron_values::types::as_json")]
     schema: SparkType,
     options: JsonReadOptions,
     /// The strict parser turns decimals into doubles and drops digits.
@@ -43,7 +43,7 @@ enum Root {
 impl JsonReader {
     /// A reader for a schema. Whatever it declares, every field may be null.
     pub fn new(schema: &SparkType, options: JsonReadOptions) -> Result<Self, SparkError> {
-        let schema = crate::types::nullable(schema);
+        let schema = andiron_values::types::nullable(schema);
         if !matches!(schema, SparkType::Struct(_) | SparkType::Array { .. } | SparkType::Map { .. }) {
             return Err(SparkError::analysis(
                 "DATATYPE_MISMATCH.INVALID_JSON_SCHEMA",

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 
 use andiron_plan::spec::DataType as SparkType;
+use andiron_values::SparkError;
 use arrow::array::{Array, RecordBatch, RecordBatchOptions, StructArray};
 use arrow::compute::filter_record_batch;
 use arrow::datatypes::Schema;
@@ -13,7 +14,6 @@ use super::columns::{Fit, Shared, StructColumn};
 use super::lenient;
 use super::reader::PADDING_BYTES;
 use super::tape::{TapeNode, Token};
-use crate::SparkError;
 use crate::parse_mode::{ParseMode, malformed};
 
 /// A record's text, in whichever form of Unicode its first bytes show it to be; none if it is not text.

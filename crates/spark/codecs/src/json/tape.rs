@@ -119,11 +119,11 @@ pub(super) fn write_scalar(out: &mut String, token: Token<'_>) {
         Token::Int(value) => write!(out, "{value}"),
         Token::UInt(value) => write!(out, "{value}"),
         Token::Float(value) => {
-            crate::number::write_double(out, value);
+            andiron_values::number::write_double(out, value);
             Ok(())
         }
         Token::Number(text) if text.bytes().any(|b| matches!(b, b'.' | b'e' | b'E')) => {
-            crate::number::write_double(out, text.parse().unwrap_or(f64::NAN));
+            andiron_values::number::write_double(out, text.parse().unwrap_or(f64::NAN));
             Ok(())
         }
         Token::Number(text) => write!(out, "{text}"),

@@ -2,12 +2,12 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use andiron_plan::types::schema_from_ddl;
+use andiron_values::datetime::Zone;
+use andiron_values::print::Printer;
+use andiron_values::{Options, SparkError};
 use arrow::array::{Array, ArrayRef, AsArray, BinaryViewArray, StringViewArray};
 
 use super::{JsonReadOptions, JsonReader, JsonWriteOptions, JsonWriter};
-use crate::datetime::Zone;
-use crate::print::Printer;
-use crate::{Options, SparkError};
 
 const SCHEMA: &str =
     "a int, b string, c double, d timestamp, e array<int>, f struct<x:int>, g boolean, _corrupt_record string";

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use andiron_values::SparkError;
+use andiron_values::number::{write_double, write_float, write_java_decimal};
 use arrow::array::{
     Array, ArrayRef, AsArray, BinaryViewArray, BooleanArray, GenericListArray, MapArray, PrimitiveArray,
     StringViewArray, StringViewBuilder, StructArray,
@@ -17,8 +19,6 @@ use serde::{Deserialize, Serialize};
 
 use super::options::JsonWriteOptions;
 use super::tape::write_text;
-use crate::SparkError;
-use crate::number::{write_double, write_float, write_java_decimal};
 
 /// Writes structs, lists and maps as JSON text.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -117,7 +117,7 @@ impl Encoder {
             }
             DataType::Map(_, _) => {
                 let map = array.as_map().clone();
-                let keys = crate::print::to_text(map.keys(), crate::datetime::Zone::UTC)?;
+                let keys = andiron_values::print::to_text(map.keys(), andiron_values::datetime::Zone::UTC)?;
                 let values = Self::new(map.values())?;
                 Self::Map(map, keys, Box::new(values))
             }
@@ -132,7 +132,7 @@ impl Encoder {
             }
             DataType::Dictionary(_, value) => Self::new(&cast(array, value)?)?,
             DataType::Interval(_) | DataType::Duration(_) => {
-                Self::Text(crate::print::to_text(array, crate::datetime::Zone::UTC)?)
+                Self::Text(andiron_values::print::to_text(array, andiron_values::datetime::Zone::UTC)?)
             }
             other => return Err(SparkError::unsupported(format!("to_json of {other}"))),
         })

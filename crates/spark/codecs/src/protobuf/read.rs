@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use andiron_plan::spec::{DataType as SparkType, StructType};
 use andiron_schemas::protobuf::data::{Field, Kind, Schema};
+use andiron_values::SparkError;
 
 use super::types::{Choices, WellKnownType, known};
-use crate::SparkError;
 use crate::columns::Column;
 use crate::input::{DecodeError, Input, Read, Slice};
 

@@ -1,10 +1,10 @@
 //! Messages that Google's library wrote, messages that are cut off, and what this writes, read again.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
+use andiron_values::Options;
 use arrow::array::Array;
 
 use super::*;
-use crate::Options;
 use crate::testing::{from_hex, mutations, records, shown};
 
 /// What `testdata/records/protobuf.py` printed.

@@ -2,9 +2,9 @@
 
 use andiron_plan::spec::{DataType as SparkType, StructField, StructType};
 use andiron_schemas::protobuf::data::{Field, Kind, Schema};
+use andiron_values::{Exception, Options, SparkError};
 
 use crate::records::{COLUMNS_MAX, TYPE_DEPTH_MAX};
-use crate::{Exception, Options, SparkError};
 
 /// What the options choose.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]

@@ -3,6 +3,8 @@
 use std::collections::HashMap;
 
 use andiron_schemas::protobuf::data::{Field, Kind, Schema};
+use andiron_values::types::{self, is_bytes, is_text};
+use andiron_values::{Exception, SparkError};
 use arrow::array::{
     Array, ArrayRef, AsArray, BinaryViewArray, BinaryViewBuilder, BooleanArray, Float32Array, Float64Array, Int64Array,
     StringViewArray,
@@ -10,9 +12,6 @@ use arrow::array::{
 use arrow::buffer::{NullBuffer, OffsetBuffer};
 use arrow::compute::cast;
 use arrow::datatypes::{DataType, Decimal128Type, Float32Type, Float64Type, Int64Type, TimeUnit};
-
-use crate::types::{is_bytes, is_text};
-use crate::{Exception, SparkError, types};
 
 /// A column with all that is needed to write any of its rows as a field.
 struct Node {

@@ -2,16 +2,17 @@
 
 use std::sync::Arc;
 
+use andiron_execution::Resolved;
+use andiron_execution::resolved::BatchStream;
 use andiron_plan::spec::{Expr, Relation, RelationNode};
+use andiron_values::SparkError;
+use andiron_values::conf::Conf;
 use datafusion::catalog::TableProvider;
 use datafusion::execution::context::SessionContext;
 use datafusion::physical_plan::ExecutionPlan;
 
 use super::Pending;
-use crate::conf::Conf;
 use crate::kafka_access::KafkaConnector;
-use crate::resolved::BatchStream;
-use crate::{Resolved, SparkError};
 
 /// Settings, and the means to resolve and run plans.
 pub trait ConnectorSession: Send + Sync + 'static {

@@ -1,11 +1,13 @@
 //! Writes. A streaming sink gets each batch with its id. After a crash it may get the last one again, and skips it if it
 //! can tell that the batch was written.
 
+use andiron_execution::Resolved;
 use andiron_plan::spec::{Expr, SaveMode, StructType, WriteStreamStart};
+use andiron_values::{Options, SparkError};
 use futures::future::BoxFuture;
 
 use super::Pending;
-use crate::{Options, Resolved, Session, SparkError};
+use crate::connector::ConnectorSession;
 
 /// A batch write.
 #[derive(Debug, Clone)]
@@ -78,7 +80,7 @@ pub struct Batch<'a> {
     /// Its rows, as a plan over fixed offsets: running it again gives the same rows.
     pub rows: &'a Resolved,
     /// The query's session.
-    pub session: &'a Session,
+    pub session: &'a dyn ConnectorSession,
     /// The query's id.
     pub query_id: &'a str,
 }

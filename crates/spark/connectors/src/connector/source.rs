@@ -4,11 +4,11 @@
 use std::sync::Arc;
 
 use andiron_streaming::machine::OffsetText;
+use andiron_values::SparkError;
 use async_trait::async_trait;
 use datafusion::catalog::TableProvider;
 use indexmap::IndexMap;
 
-use crate::SparkError;
 use crate::checkpoint::CheckpointStore;
 
 /// The rows of one micro-batch of one source, and how many of them have been read.

@@ -3,12 +3,14 @@
 
 use std::path::Path;
 
+use andiron_execution::Resolved;
 use andiron_plan::spec::{CreateTable, Expr, MergeIntoTable, StructType};
+use andiron_values::SparkError;
 use datafusion::catalog::TableProvider;
 use serde::{Deserialize, Serialize};
 
 use super::{Pending, SinkWrite, SourceRead};
-use crate::{Resolved, Session, SparkError};
+use crate::connector::ConnectorSession;
 
 /// The table of a DELETE, UPDATE or MERGE.
 #[derive(Debug, Clone)]
@@ -56,7 +58,7 @@ pub trait TableFormat: Send + Sync {
     /// false if the statement has a path in place of the name.
     fn create<'a>(
         &'a self,
-        session: &'a Session,
+        session: &'a dyn ConnectorSession,
         create: &'a CreateTable,
         request: SinkWrite,
         is_named: bool,
@@ -65,7 +67,7 @@ pub trait TableFormat: Send + Sync {
     /// Renames the first columns of an INSERT to `names` and casts them to the table's types.
     fn inserted_rows(
         &self,
-        session: &Session,
+        session: &dyn ConnectorSession,
         rows: Resolved,
         table: &StructType,
         names: &[String],
@@ -74,7 +76,7 @@ pub trait TableFormat: Send + Sync {
     /// DELETE; of all rows if there is no condition.
     fn delete<'a>(
         &'a self,
-        session: &'a Session,
+        session: &'a dyn ConnectorSession,
         table: &'a TargetTable,
         condition: Option<&'a Expr>,
     ) -> Pending<'a, ()>;
@@ -82,7 +84,7 @@ pub trait TableFormat: Send + Sync {
     /// UPDATE. Returns none if the statement was skipped because its transaction version is committed already.
     fn update<'a>(
         &'a self,
-        session: &'a Session,
+        session: &'a dyn ConnectorSession,
         table: &'a TargetTable,
         assignments: &'a [(Expr, Expr)],
         condition: Option<&'a Expr>,
@@ -91,7 +93,7 @@ pub trait TableFormat: Send + Sync {
     /// MERGE. Returns none like [`TableFormat::update`].
     fn merge<'a>(
         &'a self,
-        session: &'a Session,
+        session: &'a dyn ConnectorSession,
         table: &'a TargetTable,
         merge: &'a MergeIntoTable,
     ) -> Pending<'a, Option<RowCounts>>;

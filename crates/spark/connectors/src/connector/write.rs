@@ -4,6 +4,11 @@
 use std::fmt;
 use std::sync::{Arc, LazyLock};
 
+use andiron_execution::Resolved;
+use andiron_execution::physical::ahead;
+use andiron_execution::resolved::BatchStream;
+use andiron_values::limits::WRITE_AHEAD_BYTES;
+use andiron_values::{SparkError, types};
 use arrow::array::{AsArray, LargeBinaryArray, RecordBatch};
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use datafusion::common::runtime::SpawnedTask;
@@ -21,10 +26,6 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::{ConnectorSession, Pending};
-use crate::limits::WRITE_AHEAD_BYTES;
-use crate::physical::ahead;
-use crate::resolved::BatchStream;
-use crate::{Resolved, SparkError, types};
 
 /// One row for each partition: its commit message as JSON.
 static MESSAGES: LazyLock<SchemaRef> =

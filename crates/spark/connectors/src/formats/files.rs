@@ -33,10 +33,12 @@ pub use self::parquet::Parquet;
 use self::scan::FileTable;
 pub use self::sink::committed_files;
 pub use self::text::Text;
+use andiron_execution::Resolved;
+use andiron_values::SparkError;
+
 use crate::connector::{
-    Capability, Connector, FileProperty, MicroBatchSink, Pending, SinkWrite, SourceRead, StreamWrite,
+    Capability, Connector, ConnectorSession, FileProperty, MicroBatchSink, Pending, SinkWrite, SourceRead, StreamWrite,
 };
-use crate::{Resolved, Session, SparkError};
 
 /// The connector of one file format.
 #[derive(Debug)]
@@ -52,13 +54,18 @@ impl Connector for Files {
         &[Read, Write, StreamWrite, Directory, ListsFiles]
     }
 
-    fn write<'a>(&'a self, session: &'a Session, rows: &'a Resolved, request: &'a SinkWrite) -> Pending<'a, ()> {
+    fn write<'a>(
+        &'a self,
+        session: &'a dyn ConnectorSession,
+        rows: &'a Resolved,
+        request: &'a SinkWrite,
+    ) -> Pending<'a, ()> {
         Box::pin(write::write(self.0, session, rows, request))
     }
 
     fn micro_batch_sink<'a>(
         &'a self,
-        session: &'a Session,
+        session: &'a dyn ConnectorSession,
         request: StreamWrite<'a>,
     ) -> Pending<'a, Box<dyn MicroBatchSink>> {
         Box::pin(async move { Ok(Box::new(sink::FileSink::new(self.0, session, &request)?) as _) })
@@ -80,7 +87,11 @@ impl Connector for Files {
         })
     }
 
-    fn table<'a>(&'a self, session: &'a Session, read: &'a SourceRead) -> Pending<'a, Arc<dyn TableProvider>> {
+    fn table<'a>(
+        &'a self,
+        session: &'a dyn ConnectorSession,
+        read: &'a SourceRead,
+    ) -> Pending<'a, Arc<dyn TableProvider>> {
         Box::pin(async move {
             let listing = Listing::new(session, read)?;
             if listing.files.is_empty() && listing.schema.is_none() && !self.0.has_fixed_schema() {

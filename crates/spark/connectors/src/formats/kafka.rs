@@ -7,13 +7,14 @@ mod source;
 
 use std::sync::Arc;
 
+use andiron_execution::Resolved;
 use arrow::datatypes::SchemaRef;
 use datafusion::catalog::TableProvider;
 
 use crate::connector::{
-    Capability, Connector, MicroBatchSink, MicroBatchSource, Pending, SinkWrite, SourceRead, StreamWrite,
+    Capability, Connector, ConnectorSession, MicroBatchSink, MicroBatchSource, Pending, SinkWrite, SourceRead,
+    StreamWrite,
 };
-use crate::{Resolved, Session};
 
 /// Reads and writes topics, in batches and as streams.
 #[derive(Debug)]
@@ -28,29 +29,38 @@ impl Connector for Kafka {
         &[Capability::Read, Capability::Write, Capability::StreamWrite]
     }
 
-    fn table<'a>(&'a self, session: &'a Session, read: &'a SourceRead) -> Pending<'a, Arc<dyn TableProvider>> {
+    fn table<'a>(
+        &'a self,
+        session: &'a dyn ConnectorSession,
+        read: &'a SourceRead,
+    ) -> Pending<'a, Arc<dyn TableProvider>> {
         Box::pin(source::table(session, read))
     }
 
-    fn stream_schema<'a>(&'a self, _session: &'a Session, read: &'a SourceRead) -> Pending<'a, SchemaRef> {
+    fn stream_schema<'a>(&'a self, _session: &'a dyn ConnectorSession, read: &'a SourceRead) -> Pending<'a, SchemaRef> {
         Box::pin(async move { source::stream_schema(read) })
     }
 
     fn micro_batch_source<'a>(
         &'a self,
-        session: &'a Session,
+        session: &'a dyn ConnectorSession,
         read: &'a SourceRead,
     ) -> Pending<'a, Box<dyn MicroBatchSource>> {
         Box::pin(async move { source::stream(session, read) })
     }
 
-    fn write<'a>(&'a self, session: &'a Session, rows: &'a Resolved, request: &'a SinkWrite) -> Pending<'a, ()> {
+    fn write<'a>(
+        &'a self,
+        session: &'a dyn ConnectorSession,
+        rows: &'a Resolved,
+        request: &'a SinkWrite,
+    ) -> Pending<'a, ()> {
         Box::pin(sink::write_batch(session, rows, request))
     }
 
     fn micro_batch_sink<'a>(
         &'a self,
-        _session: &'a Session,
+        _session: &'a dyn ConnectorSession,
         request: StreamWrite<'a>,
     ) -> Pending<'a, Box<dyn MicroBatchSink>> {
         Box::pin(async move { Ok(Box::new(sink::KafkaSink::new(request.options, request.rows)?) as _) })

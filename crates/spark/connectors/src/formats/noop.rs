@@ -1,7 +1,10 @@
 //! The connector `noop`: all rows are computed and discarded. Benchmarks use it.
 
-use crate::connector::{Batch, Capability, Connector, MicroBatchSink, Pending, SinkWrite, StreamWrite, count_rows};
-use crate::{Resolved, Session};
+use andiron_execution::Resolved;
+
+use crate::connector::{
+    Batch, Capability, Connector, ConnectorSession, MicroBatchSink, Pending, SinkWrite, StreamWrite, count_rows,
+};
 
 /// The connector, which is also its own streaming sink.
 #[derive(Debug)]
@@ -16,13 +19,18 @@ impl Connector for Noop {
         &[Capability::Write, Capability::StreamWrite, Capability::TemporaryCheckpoint]
     }
 
-    fn write<'a>(&'a self, session: &'a Session, rows: &'a Resolved, _request: &'a SinkWrite) -> Pending<'a, ()> {
+    fn write<'a>(
+        &'a self,
+        session: &'a dyn ConnectorSession,
+        rows: &'a Resolved,
+        _request: &'a SinkWrite,
+    ) -> Pending<'a, ()> {
         Box::pin(async move { count_rows(session, rows).await.map(drop) })
     }
 
     fn micro_batch_sink<'a>(
         &'a self,
-        _session: &'a Session,
+        _session: &'a dyn ConnectorSession,
         _request: StreamWrite<'a>,
     ) -> Pending<'a, Box<dyn MicroBatchSink>> {
         Box::pin(async { Ok(Box::new(Self) as _) })

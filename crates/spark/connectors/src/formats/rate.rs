@@ -5,6 +5,9 @@ use std::sync::Arc;
 
 use andiron_streaming::machine::OffsetText;
 use andiron_streaming::time::duration_ms;
+use andiron_values::datetime::now_ms;
+use andiron_values::limits::LOCAL_BATCH_ROWS;
+use andiron_values::{Exception, SparkError, types};
 use arrow::array::{ArrayRef, Int64Array, RecordBatch, TimestampMicrosecondArray};
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef, TimeUnit};
 use async_trait::async_trait;
@@ -15,10 +18,7 @@ use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::streaming::PartitionStream;
 
 use crate::checkpoint::CheckpointStore;
-use crate::connector::{BoundedRows, Capability, Connector, MicroBatchSource, Pending, SourceRead};
-use crate::datetime::now_ms;
-use crate::limits::LOCAL_BATCH_ROWS;
-use crate::{Exception, Session, SparkError, types};
+use crate::connector::{BoundedRows, Capability, Connector, ConnectorSession, MicroBatchSource, Pending, SourceRead};
 
 /// The connector `rate`, for streaming reads only.
 #[derive(Debug)]
@@ -33,13 +33,13 @@ impl Connector for Rate {
         &[Capability::Read]
     }
 
-    fn stream_schema<'a>(&'a self, session: &'a Session, read: &'a SourceRead) -> Pending<'a, SchemaRef> {
+    fn stream_schema<'a>(&'a self, session: &'a dyn ConnectorSession, read: &'a SourceRead) -> Pending<'a, SchemaRef> {
         Box::pin(async move { RateOptions::of(session, read).map(|_| schema()) })
     }
 
     fn micro_batch_source<'a>(
         &'a self,
-        session: &'a Session,
+        session: &'a dyn ConnectorSession,
         read: &'a SourceRead,
     ) -> Pending<'a, Box<dyn MicroBatchSource>> {
         Box::pin(async move {
@@ -49,7 +49,11 @@ impl Connector for Rate {
         })
     }
 
-    fn table<'a>(&'a self, _session: &'a Session, _read: &'a SourceRead) -> Pending<'a, Arc<dyn TableProvider>> {
+    fn table<'a>(
+        &'a self,
+        _session: &'a dyn ConnectorSession,
+        _read: &'a SourceRead,
+    ) -> Pending<'a, Arc<dyn TableProvider>> {
         Box::pin(async { Err(SparkError::plain(Exception::Analysis, "rate is not a valid Spark SQL Data Source.")) })
     }
 }
@@ -68,7 +72,7 @@ struct RateOptions {
 }
 
 impl RateOptions {
-    fn of(session: &Session, read: &SourceRead) -> Result<Self, SparkError> {
+    fn of(session: &dyn ConnectorSession, read: &SourceRead) -> Result<Self, SparkError> {
         let invalid = |value: &str, option: &str, rule: &str| {
             SparkError::illegal_argument(format!("Invalid value '{value}'. The option '{option}' must {rule}"))
         };

@@ -9,6 +9,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use andiron_store::{blocking, durable};
+use andiron_values::SparkError;
 use async_trait::async_trait;
 use bytes::Bytes;
 use datafusion::execution::object_store::ObjectStoreUrl;
@@ -25,7 +26,6 @@ use object_store::{
 };
 use uuid::Uuid;
 
-use crate::SparkError;
 use crate::log::{self, LogFile};
 
 #[derive(Debug)]

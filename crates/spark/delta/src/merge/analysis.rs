@@ -1,9 +1,13 @@
 //! The clauses of a MERGE with their names resolved and their stars expanded, and the columns that schema evolution adds.
 
+use andiron_connectors::connector::ConnectorSession;
+use andiron_execution::Resolved;
 use andiron_plan::spec::{
     DataType as SparkType, Expr, JoinCriteria, JoinKind, MergeAction, MergeActionKind, MergeIntoTable, StructField,
     StructType,
 };
+use andiron_values::error::quote_name;
+use andiron_values::{Exception, SparkError};
 use datafusion::common::tree_node::TreeNodeRecursion;
 
 use super::super::assign::Assignment;
@@ -11,8 +15,6 @@ use super::super::clause::{Action, SetItem, assigned_path, set_items};
 use super::super::schema::{self, same_name};
 use super::super::{mapping, replace, rules};
 use super::queries::{SOURCE, joined};
-use crate::error::quote_name;
-use crate::{Exception, Resolved, Session, SparkError};
 
 /// Which rows a clause is for. Its expressions see only the sides that these rows have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -64,7 +66,7 @@ pub(super) fn check_clauses(merge: &MergeIntoTable) -> Result<(), SparkError> {
 
 /// What the names of a MERGE can refer to.
 pub(super) struct Analyzer<'a> {
-    pub(super) session: &'a Session,
+    pub(super) session: &'a dyn ConnectorSession,
     /// The schema in the log.
     pub(super) table: &'a StructType,
     pub(super) target: &'a Resolved,

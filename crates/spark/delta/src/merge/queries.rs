@@ -2,7 +2,11 @@
 
 use std::collections::HashSet;
 
+use andiron_connectors::connector::{ConnectorSession, count_rows};
+use andiron_connectors::formats::files::partitions::unescaped;
+use andiron_execution::Resolved;
 use andiron_plan::spec::{Aggregate, Expr, GroupKind, Join, JoinCriteria, JoinKind, Literal, Relation, RelationNode};
+use andiron_values::{Exception, SparkError};
 use arrow::array::AsArray;
 use arrow::datatypes::{DataType, Int64Type};
 use deltalake::DeltaTable;
@@ -13,9 +17,6 @@ use super::super::clause::{Action, COPY, SKIP, extended, number, only_if, projec
 use super::super::replace;
 use super::super::scan::{FILE_COLUMN, Scan, selected};
 use super::analysis::{When, WhenClause};
-use crate::connector::count_rows;
-use crate::formats::files::partitions::unescaped;
-use crate::{Exception, Resolved, Session, SparkError};
 
 /// Qualifiers of the two sides, whatever users call them.
 pub(super) const SOURCE: &str = "__andiron_source";
@@ -58,7 +59,7 @@ pub(super) struct Touched {
 
 /// A MERGE into one version of a table.
 pub(super) struct Queries<'a> {
-    pub(super) session: &'a Session,
+    pub(super) session: &'a dyn ConnectorSession,
     pub(super) table: &'a DeltaTable,
     pub(super) alias: &'a str,
     pub(super) source: &'a Resolved,

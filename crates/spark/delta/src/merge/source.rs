@@ -4,6 +4,11 @@
 use std::fmt;
 use std::sync::Arc;
 
+use andiron_connectors::connector::ConnectorSession;
+use andiron_execution::Resolved;
+use andiron_execution::resolved::BatchStream;
+use andiron_values::limits::MERGE_SOURCE_KEPT_BYTES_MAX;
+use andiron_values::{SparkError, types};
 use arrow::datatypes::{Field, Schema, SchemaRef};
 use datafusion::catalog::TableProvider;
 use datafusion::catalog::streaming::StreamingTable;
@@ -18,10 +23,6 @@ use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::streaming::PartitionStream;
 use futures::{StreamExt, TryStreamExt};
 
-use crate::limits::MERGE_SOURCE_KEPT_BYTES_MAX;
-use crate::resolved::BatchStream;
-use crate::{Resolved, Session, SparkError, types};
-
 /// The computed source.
 pub(super) struct StoredSource {
     pub(super) rows: Resolved,
@@ -29,12 +30,12 @@ pub(super) struct StoredSource {
 }
 
 /// A relation with the columns of the source and no rows, for checks before it is computed.
-pub(super) fn without_rows(session: &Session, source: &Resolved) -> Result<Resolved, SparkError> {
+pub(super) fn without_rows(session: &dyn ConnectorSession, source: &Resolved) -> Result<Resolved, SparkError> {
     with_columns_of(session, Arc::new(MemTable::try_new(numbered(source), vec![Vec::new()])?), source)
 }
 
 /// Computes the source.
-pub(super) async fn store(session: &Session, source: &Resolved) -> Result<StoredSource, SparkError> {
+pub(super) async fn store(session: &dyn ConnectorSession, source: &Resolved) -> Result<StoredSource, SparkError> {
     let schema = numbered(source);
     let pool = Arc::clone(&session.context().runtime_env().memory_pool);
     let memory = MemoryConsumer::new("the source of a MERGE").register(&pool);
@@ -70,20 +71,20 @@ fn numbered(source: &Resolved) -> SchemaRef {
 }
 
 fn with_columns_of(
-    session: &Session,
+    session: &dyn ConnectorSession,
     table: Arc<dyn TableProvider>,
     source: &Resolved,
 ) -> Result<Resolved, SparkError> {
     let mut rows = session.table(table, &[])?;
     for (column, of) in rows.columns.iter_mut().zip(&source.columns) {
         let internal = std::mem::take(&mut column.internal);
-        *column = crate::resolved::OutputColumn { internal, ..of.clone() };
+        *column = andiron_execution::resolved::OutputColumn { internal, ..of.clone() };
     }
     Ok(rows)
 }
 
 async fn spilled(
-    session: &Session,
+    session: &dyn ConnectorSession,
     schema: SchemaRef,
     mut rows: BatchStream,
 ) -> Result<Arc<dyn TableProvider>, SparkError> {

@@ -6,13 +6,14 @@ use andiron_plan::spec::{
 };
 use andiron_plan::sql::name_parts;
 use andiron_plan::types::{schema_from_text, simple_string};
+use andiron_resolver::catalog::{DEFAULT_DATABASE, GLOBAL_DATABASE};
+use andiron_resolver::metastore::tables::{self, CATALOG};
+use andiron_resolver::metastore::{databases, views};
+use andiron_resolver::{ResolverSession, bindings};
 use andiron_store::Location;
+use andiron_values::SparkError;
 
-use crate::catalog::{DEFAULT_DATABASE, GLOBAL_DATABASE};
 use crate::command::table_command::{self, matches, read, text};
-use crate::metastore::tables::{self, CATALOG};
-use crate::metastore::{databases, views};
-use crate::{ResolverSession, SparkError, bindings};
 
 type Rows = Result<Relation, SparkError>;
 
@@ -96,7 +97,7 @@ pub(crate) async fn run(session: &ResolverSession, operation: &Op) -> Rows {
             rows("key string, value string", properties.map(|(key, value)| vec![text(key), text(value)]))
         }
         Op::FunctionExists { function, database } => {
-            flag(crate::resolve::function_exists(session, &within(database, function).join("."))?)
+            flag(andiron_resolver::resolve::function_exists(session, &within(database, function).join("."))?)
         }
         Op::DropTempView { view } => flag(catalog.drop_view(view)),
         Op::DropGlobalTempView { view } => {

@@ -1,18 +1,20 @@
 //! Statements about tables: CREATE, INSERT, DROP, DESCRIBE and SHOW, and writes that name a table.
 
+use andiron_connectors::connector::{
+    Capability, Connector, Replaced, SinkWrite, TableDetails, TableFormat, TableWrite, TargetTable,
+};
 use andiron_plan::spec::{
     CastMode, CreateTable, DataType, Expr, Literal, LocalRelation, NameParts, Relation, RelationNode, SaveMode,
     StructField, StructType, Write,
 };
 use andiron_plan::types::{schema_from_json, simple_string, to_json};
+use andiron_resolver::metastore::tables::{self, TableEntry};
+use andiron_resolver::metastore::views;
+use andiron_resolver::{ResolverSession, bindings};
 use andiron_store::{Location, durable};
+use andiron_values::{Options, SparkError};
 
-use crate::connector::{
-    Capability, Connector, Replaced, SinkWrite, TableDetails, TableFormat, TableWrite, TargetTable,
-};
-use crate::metastore::tables::{self, TableEntry};
-use crate::metastore::views;
-use crate::{CommandOutcome, Options, ResolverSession, SparkError, bindings};
+use crate::CommandOutcome;
 
 /// A format and a path where a table's name is expected: ``delta.`/path` ``.
 pub(crate) fn as_path(session: &ResolverSession, name: &[String]) -> Option<(String, String)> {
@@ -45,7 +47,7 @@ pub(crate) async fn target(
 ) -> Result<TableEntry, SparkError> {
     let table = match views::temporary(session, name) {
         Some(view) if operation == "INSERT" && view.definition.is_some() => None,
-        Some(_) => bindings::sole_table(&crate::resolve::stored(session, &read(name)).await?),
+        Some(_) => bindings::sole_table(&andiron_resolver::resolve::stored(session, &read(name)).await?),
         None if views::is_stored(session, name) => None,
         None => Some(get(session, name)?),
     };
@@ -216,7 +218,7 @@ pub(crate) async fn save_as_table(
             SaveMode::ErrorIfExists => return Err(tables::exists(name)),
             SaveMode::Append if asked.as_ref().is_some_and(|asked| !asked.eq_ignore_ascii_case(&known.provider)) => {
                 return Err(SparkError::plain(
-                    crate::Exception::Analysis,
+                    andiron_values::Exception::Analysis,
                     format!(
                         "The format of the existing table {} is `{}`. It doesn't match the specified format `{}`.",
                         name.join("."),
@@ -242,7 +244,7 @@ pub(crate) async fn save_as_table(
     };
     options.set("path", &location);
     let rows = session.resolve(&write.input).await?;
-    crate::resolved::refuse_streaming(&rows)?;
+    andiron_execution::resolved::refuse_streaming(&rows)?;
     let request = SinkWrite {
         options,
         mode: write.mode,
@@ -304,7 +306,11 @@ pub(crate) async fn insert_where(
 }
 
 /// The rows with one of the names for each column.
-fn renamed(mut rows: crate::Resolved, names: &[String], table: &str) -> Result<crate::Resolved, SparkError> {
+fn renamed(
+    mut rows: andiron_execution::resolved::Resolved,
+    names: &[String],
+    table: &str,
+) -> Result<andiron_execution::resolved::Resolved, SparkError> {
     if names.len() != rows.columns.len() {
         return Err(arity(table, names.len(), rows.columns.len()));
     }
@@ -320,12 +326,12 @@ async fn write_rows(
     session: &ResolverSession,
     write: &Write,
     entry: &TableEntry,
-    mut rows: crate::Resolved,
+    mut rows: andiron_execution::resolved::Resolved,
     replaced: Option<Replaced>,
 ) -> Result<CommandOutcome, SparkError> {
     let mut options = Options::new(entry.options.iter().chain(&write.options).cloned());
     options.set("path", &entry.location);
-    crate::resolved::refuse_streaming(&rows)?;
+    andiron_execution::resolved::refuse_streaming(&rows)?;
     let has_log = entry.format(session).is_some();
     if !has_log {
         if replaced.is_some() {
@@ -353,9 +359,9 @@ fn arity(table: &str, own: usize, given: usize) -> SparkError {
 /// The rows in the columns and types that a table of files has.
 async fn as_stored(
     session: &ResolverSession,
-    rows: crate::Resolved,
+    rows: andiron_execution::resolved::Resolved,
     schema: &StructType,
-) -> Result<crate::Resolved, SparkError> {
+) -> Result<andiron_execution::resolved::Resolved, SparkError> {
     let given: Vec<String> = rows.columns.iter().map(|column| column.name.to_lowercase()).collect();
     if let Some(extra) = given.iter().find(|name| !schema.fields.iter().any(|f| f.name.eq_ignore_ascii_case(name))) {
         let names: Vec<_> = schema.fields.iter().map(|field| field.name.clone()).collect();

@@ -1,11 +1,12 @@
 //! The connector `console`: each batch as a table on the server's standard output.
 
+use andiron_connectors::connector::{
+    Batch, Capability, Connector, ConnectorSession, MicroBatchSink, Pending, StreamWrite,
+};
+use andiron_values::limits::CONSOLE_BYTES_MAX;
+use andiron_values::{Options, SparkError};
 use arrow::array::RecordBatch;
 use futures::StreamExt;
-
-use crate::connector::{Batch, Capability, Connector, ConnectorSession, MicroBatchSink, Pending, StreamWrite};
-use crate::limits::CONSOLE_BYTES_MAX;
-use crate::{Options, SparkError};
 
 #[derive(Debug)]
 pub(crate) struct Console;
@@ -67,7 +68,8 @@ impl MicroBatchSink for ConsoleSink {
                 }
             }
             let zone = batch.session.conf().time_zone_name();
-            let table = crate::show::show_batches(&shown, &batch.rows.columns, self.rows, self.truncate, &zone)?;
+            let table =
+                andiron_resolver::show::show_batches(&shown, &batch.rows.columns, self.rows, self.truncate, &zone)?;
             let line = "-------------------------------------------";
             println!("{line}\nBatch: {}\n{line}\n{table}", batch.id);
             Ok(Some(total as i64))

@@ -2,7 +2,15 @@
 
 use std::sync::Arc;
 
+use andiron_connectors::connector::{
+    Batch, Capability, Connector, ConnectorSession, MicroBatchSink, Pending, StreamWrite,
+};
+use andiron_execution::physical::{MemoryTable, compact};
+use andiron_execution::resolved::Resolved;
+use andiron_execution::table_scan::{Planned, table_scan};
 use andiron_plan::spec::WriteStreamStart;
+use andiron_values::limits::MEMORY_SINK_BYTES_MAX;
+use andiron_values::{Exception, SparkError};
 use arrow::array::{RecordBatch, RecordBatchOptions};
 use arrow::datatypes::{Schema, SchemaRef};
 use datafusion::catalog::{Session as DataFusionSession, TableProvider};
@@ -11,12 +19,6 @@ use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
 use datafusion::logical_expr::Expr;
 use futures::StreamExt;
 use parking_lot::RwLock;
-
-use crate::connector::{Batch, Capability, Connector, ConnectorSession, MicroBatchSink, Pending, StreamWrite};
-use crate::limits::MEMORY_SINK_BYTES_MAX;
-use crate::physical::{MemoryTable, compact};
-use crate::table_scan::{Planned, table_scan};
-use crate::{Exception, Resolved, SparkError};
 
 #[derive(Debug)]
 pub(crate) struct Memory;
@@ -148,8 +150,11 @@ impl MicroBatchSink for MemorySink {
 
 /// A batch in exactly these types: a plan may promise `Utf8View` and yield `Utf8`.
 pub(crate) fn conformed(batch: &RecordBatch, schema: &SchemaRef) -> Result<RecordBatch, SparkError> {
-    let columns =
-        batch.columns().iter().zip(schema.fields()).map(|(column, field)| crate::types::conform(column, field));
+    let columns = batch
+        .columns()
+        .iter()
+        .zip(schema.fields())
+        .map(|(column, field)| andiron_values::types::conform(column, field));
     let options = RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));
     Ok(RecordBatch::try_new_with_options(Arc::clone(schema), columns.collect::<Result<_, _>>()?, &options)?)
 }

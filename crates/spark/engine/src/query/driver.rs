@@ -5,6 +5,10 @@ use std::ops::ControlFlow;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use andiron_connectors::checkpoint::CheckpointStore;
+use andiron_connectors::connector::{Batch, BoundedRows, MicroBatchSink, MicroBatchSource};
+use andiron_execution::resolved::{Resolved, StreamingSource};
+use andiron_resolver::{ResolverSession, bindings};
 use andiron_streaming::checkpoint::{CommitMetadata, OffsetSeq, OffsetSeqMetadata, pinned_confs};
 use andiron_streaming::limits::{MIN_BATCHES_TO_RETAIN, POLLING_DELAY_MS};
 use andiron_streaming::machine::{OffsetText, Settings, Step};
@@ -12,15 +16,14 @@ use andiron_streaming::progress::SinkProgress;
 use andiron_streaming::recovery::{self, CheckpointState, Start};
 use andiron_streaming::trigger::Trigger;
 use andiron_streaming::{Action, MicroBatch, Outcome, events};
+use andiron_values::SparkError;
+use andiron_values::datetime::now_ms;
 use datafusion::catalog::TableProvider;
 use datafusion::datasource::empty::EmptyTable;
 
 use super::progress::{BatchStats, ProgressReporter};
-use crate::checkpoint::CheckpointStore;
-use crate::connector::{Batch, BoundedRows, MicroBatchSink, MicroBatchSource};
-use crate::datetime::now_ms;
+use crate::Session;
 use crate::query_manager::StreamingQuery;
-use crate::{Resolved, ResolverSession, Session, SparkError, StreamingSource, bindings};
 
 /// A source of the plan and the one that reads for it.
 pub(super) struct PlannedSource {
@@ -104,8 +107,9 @@ impl Driver {
         if let Some(metadata) = state.latest_offsets.as_ref().and_then(|(_, seq)| seq.metadata.as_ref()) {
             self.batch_time_ms = metadata.batch_timestamp_ms;
         }
-        let start = recovery::decide(self.normalized(state)?)
-            .map_err(|e| SparkError::plain(crate::Exception::Spark, format!("java.lang.IllegalStateException: {e}")))?;
+        let start = recovery::decide(self.normalized(state)?).map_err(|e| {
+            SparkError::plain(andiron_values::Exception::Spark, format!("java.lang.IllegalStateException: {e}"))
+        })?;
         self.log_start(&start);
         self.progress.start_trigger();
         let mut settings = Settings::new(self.trigger);

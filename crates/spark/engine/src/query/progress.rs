@@ -4,14 +4,14 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use andiron_connectors::connector::MicroBatchSource;
 use andiron_streaming::events;
 use andiron_streaming::limits::NO_DATA_EVENT_INTERVAL_MS;
 use andiron_streaming::machine::OffsetText;
 use andiron_streaming::progress::{Progress, SinkProgress, SourceProgress, rows_per_second};
+use andiron_values::datetime::now_ms;
 use indexmap::IndexMap;
 
-use crate::connector::MicroBatchSource;
-use crate::datetime::now_ms;
 use crate::query_manager::{ListenerBus, StreamingQuery};
 
 /// The offsets and row counts of a batch; the vectors have one entry per source.

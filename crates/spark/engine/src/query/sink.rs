@@ -6,10 +6,12 @@ mod target;
 
 use std::sync::Arc;
 
+use andiron_connectors::connector::{Capability, Connector, MicroBatchSink, StreamWrite};
+use andiron_execution::resolved::Resolved;
 use andiron_plan::spec::WriteStreamStart;
+use andiron_values::{Options, SparkError};
 
-use crate::connector::{Capability, Connector, MicroBatchSink, StreamWrite};
-use crate::{Options, Resolved, Session, SparkError};
+use crate::Session;
 
 /// Finds the connector that `writeStream` names.
 pub(crate) fn connector(session: &Session, start: &WriteStreamStart) -> Result<&'static dyn Connector, SparkError> {

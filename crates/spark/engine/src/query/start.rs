@@ -2,21 +2,23 @@
 
 use std::sync::Arc;
 
+use andiron_connectors::checkpoint::CheckpointStore;
+use andiron_connectors::connector::{Capability, Connector};
+use andiron_execution::resolved::Resolved;
 use andiron_plan::spec::{self, WriteStreamStart};
 use andiron_store::Location;
 use andiron_streaming::events;
 use andiron_streaming::trigger::Trigger;
+use andiron_values::datetime::now_ms;
+use andiron_values::{Exception, SparkError};
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::logical_expr::{JoinType, LogicalPlan};
 
 use super::driver::{Driver, PlannedSource};
 use super::progress::ProgressReporter;
-use crate::checkpoint::CheckpointStore;
-use crate::connector::{Capability, Connector};
-use crate::datetime::now_ms;
+use crate::Session;
 use crate::query::sink;
 use crate::query_manager::StreamingQuery;
-use crate::{Exception, Resolved, Session, SparkError};
 
 /// A query that runs.
 pub struct Started {
@@ -31,7 +33,7 @@ pub struct Started {
 /// # Errors
 /// When the relation, an option or the checkpoint is not what a streaming query needs.
 pub async fn start(session: &Arc<Session>, start: &WriteStreamStart) -> Result<Started, SparkError> {
-    let rows = crate::resolve::stored(session, &start.input).await?;
+    let rows = andiron_resolver::resolve::stored(session, &start.input).await?;
     start_resolved(session, start, rows).await
 }
 
@@ -243,11 +245,11 @@ fn repeats_static_rows(plan: &LogicalPlan) -> datafusion::common::Result<Option<
 /// `orderBy` and `sortWithinPartitions`.
 fn is_sort(plan: &LogicalPlan) -> bool {
     match plan {
-        LogicalPlan::Extension(extension) => crate::physical::layout::is_sort(extension.node.as_ref()),
+        LogicalPlan::Extension(extension) => andiron_execution::physical::layout::is_sort(extension.node.as_ref()),
         _ => matches!(plan, LogicalPlan::Sort(_)),
     }
 }
 
 fn streams(plan: &LogicalPlan) -> datafusion::common::Result<bool> {
-    plan.exists(|node| Ok(crate::resolved::streaming_scan(node).is_some()))
+    plan.exists(|node| Ok(andiron_execution::resolved::streaming_scan(node).is_some()))
 }

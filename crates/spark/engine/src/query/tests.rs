@@ -8,7 +8,11 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 
+use andiron_connectors::connector::SourceRead;
+use andiron_connectors::formats::kafka::decode;
+use andiron_execution::resolved::{OutputColumn, Resolved, StreamingSource, StreamingTable};
 use andiron_plan::spec::{LocalRelation, Relation, RelationNode, StreamTarget, Trigger, WriteStreamStart};
+use andiron_values::{Options, SparkError};
 use arrow::array::AsArray;
 use arrow::datatypes::{Int32Type, Int64Type, TimestampMicrosecondType};
 use datafusion::datasource::provider_as_source;
@@ -17,11 +21,8 @@ use datafusion::logical_expr::{LogicalPlanBuilder, cast, ident};
 use futures::StreamExt;
 
 use super::start::{prepare, start_resolved};
-use crate::connector::SourceRead;
-use crate::formats::kafka::decode;
-use crate::resolved::{OutputColumn, StreamingTable};
 use crate::tests::fake_kafka::FakeKafka;
-use crate::{Engine, EngineOptions, Options, Resolved, Session, SparkError, StreamingSource};
+use crate::{Engine, EngineOptions, Session};
 
 mod order;
 
@@ -123,7 +124,7 @@ async fn rows_of(session: &Session, name: &str) -> BTreeSet<(i32, i64)> {
 /// The offsets in the files of a parquet sink, as often as they are there.
 fn written(folder: &str) -> Vec<(i32, i64)> {
     let mut seen = Vec::new();
-    for file in crate::formats::files::committed_files(Path::new(folder)).unwrap().unwrap_or_default() {
+    for file in andiron_connectors::formats::files::committed_files(Path::new(folder)).unwrap().unwrap_or_default() {
         let file = std::fs::File::open(file).unwrap();
         let reader = parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder::try_new(file).unwrap();
         for batch in reader.build().unwrap() {
@@ -275,7 +276,7 @@ async fn a_batch_that_is_run_again_has_the_time_of_its_offsets() {
     let query = start_resolved(&world.session(), &start, stamped()).await.unwrap().query;
     query.await_termination(None).await.unwrap();
     let mut times = Vec::new();
-    for file in crate::formats::files::committed_files(Path::new(&out)).unwrap().unwrap() {
+    for file in andiron_connectors::formats::files::committed_files(Path::new(&out)).unwrap().unwrap() {
         let file = std::fs::File::open(file).unwrap();
         let reader = parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder::try_new(file).unwrap();
         for batch in reader.build().unwrap() {

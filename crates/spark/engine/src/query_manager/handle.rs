@@ -9,10 +9,9 @@ use andiron_plan::spec::QueryInstanceId;
 use andiron_streaming::events;
 use andiron_streaming::limits::RECENT_PROGRESS_UPDATES;
 use andiron_streaming::progress::{Progress, QueryStatus};
+use andiron_values::{Exception, SparkError};
 use parking_lot::Mutex;
 use tokio::sync::watch;
-
-use crate::{Exception, SparkError};
 
 /// How a query failed.
 #[derive(Debug, Clone)]

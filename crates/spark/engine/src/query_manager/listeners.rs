@@ -1,10 +1,9 @@
 //! The listener bus of a session: what happens to its queries, for the clients that want to hear it.
 
 use andiron_streaming::events::Event;
+use andiron_values::limits::LISTENER_EVENTS_MAX;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
-
-use crate::limits::LISTENER_EVENTS_MAX;
 
 /// Events as they happen; ends when the listener is removed.
 pub type EventStream = mpsc::Receiver<Event>;

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use andiron_values::SparkError;
+use andiron_values::limits::{ENDED_QUERIES_MAX, SESSION_QUERIES_MAX};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use crate::SparkError;
-use crate::limits::{ENDED_QUERIES_MAX, SESSION_QUERIES_MAX};
 use crate::query_manager::{ListenerBus, StreamingQuery};
 
 /// A session's queries, running and ended.

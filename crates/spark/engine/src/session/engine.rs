@@ -5,12 +5,12 @@ use std::collections::HashMap;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 
+use andiron_connectors::kafka_access::{KafkaConnector, Sockets};
+use andiron_execution::memory::QueryMemory;
+use andiron_resolver::catalog::SharedState;
 use parking_lot::{Mutex, RwLock};
 
-use crate::catalog::SharedState;
 use crate::connectors;
-use crate::kafka_access::{KafkaConnector, Sockets};
-use crate::memory::QueryMemory;
 use crate::session::Session;
 
 /// How an engine is set up.

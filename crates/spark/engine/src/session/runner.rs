@@ -2,8 +2,13 @@
 
 use std::sync::{Arc, OnceLock};
 
+use andiron_connectors::connector::Pending;
+use andiron_execution::physical::ConcatenateExec;
+use andiron_execution::resolved::{BatchStream, Resolved, streaming_must_be_started};
+use andiron_functions::result_limit::with_result_limit;
 use andiron_plan::spec::{CatalogOperation, Relation};
 use andiron_resolver::{PlanRunner, ResolverSession};
+use andiron_values::types;
 use arrow::datatypes::SchemaRef;
 use datafusion::execution::context::SessionContext;
 use datafusion::physical_plan::{ExecutionPlan, execute_stream};
@@ -11,11 +16,6 @@ use futures::StreamExt;
 
 use super::Engine;
 use crate::command::catalog_command;
-use crate::connector::Pending;
-use crate::physical::ConcatenateExec;
-use crate::resolved::{BatchStream, Resolved, streaming_must_be_started};
-use crate::result_limit::with_result_limit;
-use crate::types;
 
 pub(super) struct LocalRunner {
     engine: Arc<Engine>,
@@ -31,7 +31,7 @@ impl LocalRunner {
 
 impl PlanRunner for LocalRunner {
     fn context(&self) -> &SessionContext {
-        self.context.get_or_init(|| crate::context::context(self.partitions(), self.engine.memory()))
+        self.context.get_or_init(|| andiron_execution::context::context(self.partitions(), self.engine.memory()))
     }
 
     fn partitions(&self) -> usize {

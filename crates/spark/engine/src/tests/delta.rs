@@ -13,17 +13,17 @@ mod writers;
 
 use std::sync::Arc;
 
+use andiron_connectors::connector::{TableWrite, WriteInput};
 use andiron_delta::{Assignment, DeltaOutcome, DeltaWrite, Txn, has_txn};
+use andiron_execution::physical::MemoryTable;
 use andiron_plan::spec::SaveMode;
+use andiron_values::print::to_text;
+use andiron_values::{Options, SparkError, types};
 use arrow::array::{Array, Int32Array, RecordBatch, StringViewArray, TimestampMicrosecondArray};
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef, TimeUnit};
 use futures::TryStreamExt;
 
-use crate::connector::TableWrite;
-use crate::print::to_text;
-use crate::{Engine, EngineOptions, Options, SparkError, types};
-use andiron_connectors::connector::WriteInput;
-use andiron_execution::physical::MemoryTable;
+use crate::{Engine, EngineOptions};
 
 async fn write(rows: WriteInput, schema: SchemaRef, write: &DeltaWrite) -> Result<DeltaOutcome, SparkError> {
     let session = Engine::new(EngineOptions::default()).session("u", "s");
@@ -235,7 +235,8 @@ impl Program {
         let batches: Vec<RecordBatch> = self.session.runner().run(&rows).await?.try_collect().await?;
         let mut out = Vec::new();
         for batch in batches {
-            let columns = batch.columns().iter().map(|column| to_text(column, crate::datetime::Zone::UTC).unwrap());
+            let columns =
+                batch.columns().iter().map(|column| to_text(column, andiron_values::datetime::Zone::UTC).unwrap());
             let columns: Vec<StringViewArray> = columns.collect();
             let value = |column: &StringViewArray, row| match column.is_null(row) {
                 true => "NULL".to_owned(),

@@ -10,15 +10,14 @@ use andiron_client::{
     BatchRun, FetchError, Isolation, ListOffsetsError, ListedOffset, MetadataError, OffsetSpec, Producer, ReadRange,
     TopicInfo, TopicPartition, Topics,
 };
+use andiron_connectors::kafka_access::{KafkaAccess, KafkaConnector, RunStream};
 use andiron_protocol::batch::{BatchBuilder, BatchOptions};
 use andiron_protocol::compression::Codec;
+use andiron_values::SparkError;
 use async_trait::async_trait;
 use futures::StreamExt;
 use indexmap::IndexMap;
 use parking_lot::Mutex;
-
-use crate::SparkError;
-use crate::kafka_access::{KafkaAccess, KafkaConnector, RunStream};
 
 /// Timestamp, key, value.
 type Kept = (i64, Option<Vec<u8>>, Option<Vec<u8>>);

@@ -4,17 +4,16 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use andiron_connectors::connector::{Capability, SinkWrite, TableWrite};
+use andiron_connectors::formats::files::paths;
 use andiron_plan::spec::{ReadSource, Relation, RelationNode, SaveMode, Statement};
+use andiron_values::datetime::Zone;
+use andiron_values::print::Printer;
+use andiron_values::{Options, SparkError};
 use arrow::array::{Array, ArrayRef, StructArray};
 use futures::TryStreamExt;
 
-use crate::connector::TableWrite;
-use crate::connector::{Capability, SinkWrite};
-use crate::datetime::Zone;
-use crate::formats::files::paths;
-use crate::print::Printer;
-use crate::{Engine, EngineOptions, Options};
-use crate::{Session, SparkError};
+use crate::{Engine, EngineOptions, Session};
 
 fn session() -> Arc<Session> {
     let session = Engine::new(EngineOptions { partitions: 2, ..EngineOptions::default() }).session("u", "s");
@@ -63,7 +62,7 @@ async fn cells(session: &Session, relation: &Relation) -> Result<(String, Vec<St
     let schema = andiron_plan::types::catalog_string(&andiron_plan::spec::DataType::Struct(execution.schema));
     let mut rows = Vec::new();
     for batch in execution.batches.try_collect::<Vec<_>>().await? {
-        let columns = batch.columns().iter().map(|column| crate::print::to_text(column, Zone::UTC));
+        let columns = batch.columns().iter().map(|column| andiron_values::print::to_text(column, Zone::UTC));
         let columns = columns.collect::<Result<Vec<_>, _>>()?;
         if columns.is_empty() {
             continue;
@@ -97,7 +96,7 @@ async fn small_files_are_read_as_spark_reads_them() {
         let spark = &case["spark"];
         let same = match (&seen, spark["error"].as_str()) {
             (Ok((schema, rows)), None) => spark["schema"] == **schema && spark["rows"] == serde_json::json!(rows),
-            (Err(error), Some("AnalysisException")) => error.exception() == crate::Exception::Analysis,
+            (Err(error), Some("AnalysisException")) => error.exception() == andiron_values::Exception::Analysis,
             (Err(error), Some("MALFORMED_RECORD_IN_PARSING")) => {
                 error.class().is_some_and(|c| c.starts_with("MALFORMED_RECORD"))
             }
@@ -130,7 +129,7 @@ async fn text_is_written_as_spark_writes_it() {
         let spark = &case["spark"];
         let same = match &seen {
             Ok(text) => spark["text"] == **text,
-            Err(error) => !spark["error"].is_null() && error.exception() == crate::Exception::Analysis,
+            Err(error) => !spark["error"].is_null() && error.exception() == andiron_values::Exception::Analysis,
         };
         if !same {
             wrong.push(format!("{case}\n    here: {seen:?}"));

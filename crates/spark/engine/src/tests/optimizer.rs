@@ -5,11 +5,13 @@ use std::sync::Arc;
 
 use andiron_plan::spec::{Command, Relation, Statement};
 use andiron_plan::sql::{Parameters, statement};
+use andiron_resolver::show::ExplainMode;
+use andiron_values::SparkError;
 use arrow::array::RecordBatch;
 use arrow::util::display::array_value_to_string;
 use futures::TryStreamExt as _;
 
-use crate::{Engine, EngineOptions, ExplainMode, Session, SparkError};
+use crate::{Engine, EngineOptions, Session};
 
 fn session(warehouse: &tempfile::TempDir) -> Arc<Session> {
     let options =

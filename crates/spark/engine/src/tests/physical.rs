@@ -3,12 +3,12 @@
 
 use std::sync::Arc;
 
+use andiron_execution::physical::MemoryTable;
 use andiron_plan::spec::{Relation, RelationNode, Statement};
 use arrow::array::{ArrayRef, AsArray, Int64Array, RecordBatch, StringViewArray};
 use arrow::datatypes::{DataType, Field, Int64Type, Schema};
 use futures::TryStreamExt;
 
-use crate::physical::MemoryTable;
 use crate::{Engine, EngineOptions, Session};
 
 fn session(memory_bytes_max: Option<usize>) -> Arc<Session> {
@@ -42,7 +42,7 @@ fn view(session: &Session, name: &str, partitions: i64, rows: i64, keys: i64) {
         batches
     };
     let table = MemoryTable::new(Arc::clone(&schema), (0..partitions).map(partition).collect());
-    let rows = crate::resolve::table(session, Arc::new(table), &[]).unwrap();
+    let rows = andiron_resolver::resolve::table(session, Arc::new(table), &[]).unwrap();
     session.catalog().create_view(name, rows, true).unwrap();
 }
 
@@ -162,10 +162,10 @@ async fn a_window_over_more_rows_than_memory_fails_by_name() {
 }
 
 /// The rows of a query, and the size of its largest batch.
-async fn rows_and_largest_batch(session: &Session, text: &str) -> Result<(usize, usize), crate::SparkError> {
+async fn rows_and_largest_batch(session: &Session, text: &str) -> Result<(usize, usize), andiron_values::SparkError> {
     let batches = session.runner().run(&session.resolve(&query(text)).await?).await?;
     let add = |(rows, largest): (usize, usize), batch: RecordBatch| {
-        std::future::ready(Ok((rows + batch.num_rows(), largest.max(crate::physical::used_bytes(&batch)))))
+        std::future::ready(Ok((rows + batch.num_rows(), largest.max(andiron_execution::physical::used_bytes(&batch)))))
     };
     batches.try_fold((0, 0), add).await
 }
@@ -193,7 +193,7 @@ async fn batches_of_long_values_are_bounded_by_bytes() {
     ] {
         let (rows, largest) = rows_and_largest_batch(&session, &text).await.unwrap();
         assert_eq!(rows, 500, "{text}");
-        assert!(largest <= 3 * crate::limits::BATCH_BYTES, "{text}: {largest} bytes");
+        assert!(largest <= 3 * andiron_values::limits::BATCH_BYTES, "{text}: {largest} bytes");
     }
 }
 

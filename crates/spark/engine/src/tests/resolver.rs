@@ -4,11 +4,12 @@
 use std::sync::Arc;
 
 use andiron_plan::spec::{Command, Expr, Literal, NamedExpr, Relation, RelationNode, Statement};
+use andiron_values::SparkError;
+use andiron_values::conf::SparkVersion;
 use arrow::array::RecordBatch;
 use futures::TryStreamExt;
 
-use crate::conf::SparkVersion;
-use crate::{CommandOutcome, Engine, EngineOptions, Session, SparkError};
+use crate::{CommandOutcome, Engine, EngineOptions, Session};
 
 fn session() -> Arc<Session> {
     let session = Engine::new(EngineOptions { partitions: 2, ..EngineOptions::default() }).session("u", "s");
@@ -40,7 +41,7 @@ async fn rows(session: &Session, relation: &Relation) -> Result<Vec<String>, Spa
         let printers: Vec<_> = batch
             .columns()
             .iter()
-            .map(|c| crate::print::Printer::new(c, crate::datetime::Zone::UTC, true).unwrap())
+            .map(|c| andiron_values::print::Printer::new(c, andiron_values::datetime::Zone::UTC, true).unwrap())
             .collect();
         for row in 0..batch.num_rows() {
             let mut line = String::new();
@@ -362,7 +363,7 @@ async fn moments_of_local_rows_have_the_digits_of_spark_on_two_cores() {
 }
 
 async fn create_view(session: &Session, name: &str, text: &str) {
-    crate::create_view::from_dataframe(session, &query(text), name, false, true).await.unwrap();
+    andiron_resolver::create_view::from_dataframe(session, &query(text), name, false, true).await.unwrap();
 }
 
 #[tokio::test]

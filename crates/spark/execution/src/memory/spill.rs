@@ -8,12 +8,11 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
+use andiron_values::limits::{SPILL_CHUNK_BYTES, SPILL_DISK_CHECK_BYTES, SPILL_DISK_FREE_BYTES_MIN};
 use bytes::Bytes;
 use datafusion::common::{DataFusionError, Result as DataFusionResult};
 use datafusion::execution::spill_file::{SpillFile, SpillWriter, TempFileFactory};
 use futures::{Stream, StreamExt};
-
-use crate::limits::{SPILL_CHUNK_BYTES, SPILL_DISK_CHECK_BYTES, SPILL_DISK_FREE_BYTES_MIN};
 
 /// The spill directories, used round-robin.
 pub(super) struct SpillFolders {

@@ -7,6 +7,9 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
+use andiron_functions::scalar::compiled::{Kind, compile, has_conditional, lazy};
+use andiron_functions::scalar::effects::{Effects, Failure, has_subquery, node_count};
+use andiron_values::limits::INLINED_CONDITION_NODES_MAX;
 use datafusion::common::tree_node::{Transformed, TransformedResult as _, TreeNode as _, TreeNodeRecursion};
 use datafusion::common::{DFSchema, NullEquality, Result, internal_err};
 use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
@@ -16,9 +19,6 @@ use datafusion::logical_expr::{
 use datafusion::optimizer::{ApplyOrder, OptimizerConfig, OptimizerRule};
 
 use super::Rule;
-use crate::functions::compiled::{Kind, compile, has_conditional, lazy};
-use crate::functions::effects::{Effects, Failure, has_subquery, node_count};
-use crate::limits::INLINED_CONDITION_NODES_MAX;
 
 /// Takes the place of DataFusion's rule, and calls it for single steps.
 #[derive(Debug)]

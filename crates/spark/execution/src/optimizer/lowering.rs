@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use andiron_functions::scalar::compiled::{Compiled, Kind, compile, lazy};
+use andiron_functions::scalar::effects::Effects;
 use datafusion::common::tree_node::{Transformed, TransformedResult as _, TreeNode as _, TreeNodeRecursion};
 use datafusion::common::{DFSchema, Result};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
@@ -9,8 +11,6 @@ use datafusion::logical_expr::utils::{conjunction, merge_schema};
 use datafusion::logical_expr::{Expr, Filter, Join, LogicalPlan};
 
 use super::filters::{Condition, filtered};
-use crate::functions::compiled::{Compiled, Kind, compile, lazy};
-use crate::functions::effects::Effects;
 
 /// An optimized plan as DataFusion's physical planner can take it.
 pub fn lowered(plan: LogicalPlan) -> Result<LogicalPlan> {

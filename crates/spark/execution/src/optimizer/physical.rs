@@ -3,6 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
+use andiron_functions::scalar::compiled::effects_of;
 use datafusion::common::Result;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TransformedResult as _, TreeNode as _, TreeNodeRecursion};
@@ -15,7 +16,6 @@ use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties, replace_children_if_necessary,
 };
 
-use crate::functions::compiled::effects_of;
 use crate::workarounds::names;
 
 type Plan = Arc<dyn ExecutionPlan>;

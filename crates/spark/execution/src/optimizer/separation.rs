@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use andiron_plan::with_stack;
+use andiron_values::limits::MERGED_EXPRESSION_DEPTH_MAX;
 use datafusion::common::Result;
 use datafusion::common::tree_node::{Transformed, TreeNode as _, TreeNodeRecursion};
 use datafusion::logical_expr::{Expr, LogicalPlan, lit};
@@ -11,7 +12,6 @@ use datafusion::optimizer::{OptimizerConfig, OptimizerRule};
 
 use super::filters::filtered;
 use super::{Rule, projection_effects};
-use crate::limits::MERGED_EXPRESSION_DEPTH_MAX;
 
 /// DataFusion's rule, which prunes columns and merges projections. While it runs, `WHERE true` separates those that
 /// must not be merged: a random function could end up in a branch of CASE or keep filters from the other columns, and

@@ -11,6 +11,7 @@
 use std::fmt;
 use std::sync::Arc;
 
+use andiron_values::limits::{BATCH_BYTES, BATCH_ROWS, PARQUET_FOOTERS_SAMPLED};
 use arrow::array::RecordBatch;
 use datafusion::catalog::Session;
 use datafusion::common::Result as DataFusionResult;
@@ -33,7 +34,6 @@ use parking_lot::Mutex;
 use super::coalesce::coalesced;
 use super::order::with_children;
 use super::steps::{StepsExec, is_step, split_steps};
-use crate::limits::{BATCH_BYTES, BATCH_ROWS, PARQUET_FOOTERS_SAMPLED};
 
 type Plan = Arc<dyn ExecutionPlan>;
 

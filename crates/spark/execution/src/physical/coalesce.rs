@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use andiron_values::limits::{BATCH_BYTES, BATCH_ROWS};
 use arrow::array::RecordBatch;
 use arrow::compute::BatchCoalescer;
 use datafusion::common::{DataFusionError, Result as DataFusionResult};
@@ -11,7 +12,6 @@ use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use futures::TryStreamExt as _;
 
-use crate::limits::{BATCH_BYTES, BATCH_ROWS};
 use crate::memory::pool_bytes;
 
 struct Coalescer {

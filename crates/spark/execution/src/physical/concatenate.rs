@@ -4,6 +4,7 @@
 use std::fmt;
 use std::sync::Arc;
 
+use andiron_values::limits::{CONCATENATE_AHEAD_BATCHES, CONCATENATE_AHEAD_BYTES};
 use arrow::array::RecordBatch;
 use arrow::datatypes::SchemaRef;
 use datafusion::common::tree_node::TreeNodeRecursion;
@@ -17,8 +18,6 @@ use datafusion::physical_plan::{
 };
 use futures::StreamExt;
 use tokio::sync::Semaphore;
-
-use crate::limits::{CONCATENATE_AHEAD_BATCHES, CONCATENATE_AHEAD_BYTES};
 
 /// Concatenates adjacent partitions down to a target count. All inputs run concurrently, each prefetching up to its
 /// share of [`CONCATENATE_AHEAD_BYTES`].

@@ -4,6 +4,7 @@
 use std::fmt;
 use std::sync::Arc;
 
+use andiron_values::limits::{BATCH_BYTES, JOIN_LEVELS_MAX, JOIN_PART_BATCH_ROWS, JOIN_PARTS};
 use arrow::array::{RecordBatch, UInt32Array};
 use arrow::compute::{BatchCoalescer, take_record_batch};
 use arrow::datatypes::SchemaRef;
@@ -28,7 +29,6 @@ use futures::{StreamExt, TryStreamExt};
 
 use super::batch_size::{sample, with_batch_size};
 use super::stream_input::StreamInput;
-use crate::limits::{BATCH_BYTES, JOIN_LEVELS_MAX, JOIN_PART_BATCH_ROWS, JOIN_PARTS};
 
 /// Hash table overhead per build row, in bytes.
 const TABLE_ROW_BYTES: usize = 40;

@@ -48,7 +48,7 @@ fn is_ordered(aggregate: &AggregateExec) -> bool {
 /// Whether an aggregation merges the moments of all partitions; the last digits depend on their order.
 fn merges_moments(aggregate: &AggregateExec) -> bool {
     *aggregate.mode() == AggregateMode::Final
-        && aggregate.aggr_expr().iter().any(|call| crate::aggregates::uses_moments(call.fun()))
+        && aggregate.aggr_expr().iter().any(|call| andiron_functions::aggregates::uses_moments(call.fun()))
 }
 
 /// Whether a plan takes the first rows and leaves the others out.

@@ -4,6 +4,8 @@
 use std::fmt;
 use std::sync::Arc;
 
+use andiron_functions::scalar::compiled::{Compiled, effects_of};
+use andiron_functions::scalar::udf::{SparkFunction, is_random};
 use arrow::datatypes::Schema;
 use datafusion::common::Result;
 use datafusion::common::config::ConfigOptions;
@@ -16,9 +18,6 @@ use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties, replace_children_if_necessary,
 };
-
-use crate::functions::compiled::{Compiled, effects_of};
-use crate::functions::udf::{SparkFunction, is_random};
 
 type Plan = Arc<dyn ExecutionPlan>;
 type Part = Arc<dyn PhysicalExpr>;

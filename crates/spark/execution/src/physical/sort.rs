@@ -4,6 +4,7 @@
 use std::fmt;
 use std::sync::Arc;
 
+use andiron_values::limits::{BATCH_ROWS, SORT_BATCH_ROWS};
 use arrow::array::{Array, ArrayRef, AsArray, RecordBatch, RecordBatchOptions};
 use arrow::compute::BatchCoalescer;
 use arrow::datatypes::{DataType, SchemaRef};
@@ -21,7 +22,6 @@ use futures::{StreamExt, TryStreamExt};
 
 use super::batch_size::with_batch_size;
 use super::stream_input::StreamInput;
-use crate::limits::{BATCH_ROWS, SORT_BATCH_ROWS};
 use crate::memory::{pool_bytes, sort_batch_bytes};
 
 /// A sort of all rows on larger batches.

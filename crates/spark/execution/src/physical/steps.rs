@@ -5,6 +5,8 @@
 use std::fmt;
 use std::sync::Arc;
 
+use andiron_functions::result_limit::with_result_limit;
+use andiron_values::limits::{RESULT_BYTES_SLICED, RESULT_SLICES};
 use arrow::array::{RecordBatch, RecordBatchOptions};
 use arrow::compute::filter_record_batch;
 use arrow::datatypes::SchemaRef;
@@ -24,9 +26,7 @@ use futures::{StreamExt, TryStreamExt};
 use tokio::sync::mpsc;
 
 use super::coalesce::coalesced;
-use crate::limits::{RESULT_BYTES_SLICED, RESULT_SLICES};
 use crate::memory::pool_bytes;
-use crate::result_limit::with_result_limit;
 
 type Plan = Arc<dyn ExecutionPlan>;
 
@@ -52,7 +52,8 @@ impl Step {
         let rows = batch.num_rows();
         match self {
             Self::Project { exprs, schema } => {
-                let columns = exprs.iter().map(|expr| crate::functions::udf::to_array(&expr.evaluate(batch)?, rows));
+                let columns =
+                    exprs.iter().map(|expr| andiron_functions::scalar::udf::to_array(&expr.evaluate(batch)?, rows));
                 let options = RecordBatchOptions::new().with_row_count(Some(rows));
                 let columns = columns.collect::<DataFusionResult<_>>()?;
                 Ok(RecordBatch::try_new_with_options(Arc::clone(schema), columns, &options)?)

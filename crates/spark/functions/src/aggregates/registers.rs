@@ -1,5 +1,6 @@
 //! Aggregates whose state is a fixed number of bytes: bitmaps, and HyperLogLog for `approx_count_distinct`.
 
+use andiron_values::{Exception, SparkError};
 use arrow::array::{ArrayRef, AsArray};
 use arrow::datatypes::{DataType, Int64Type};
 use datafusion::common::{Result, ScalarValue};
@@ -7,7 +8,6 @@ use datafusion::logical_expr::Accumulator;
 use serde::{Deserialize, Serialize};
 
 use super::Aggregator;
-use crate::{Exception, SparkError};
 
 const BITMAP_BYTES: usize = 4096;
 

@@ -3,13 +3,13 @@
 use std::net::TcpListener;
 
 use andiron_plan::spec::{DataType as SparkType, PythonUdf};
+use andiron_values::Options;
+use andiron_values::datetime::Zone;
 use arrow::datatypes::Field;
 use datafusion::logical_expr::col;
 use serde_json::json;
 
 use super::*;
-use crate::Options;
-use crate::datetime::Zone;
 use crate::python::PythonSpec;
 use crate::scalar::bound::KernelSpec;
 

@@ -10,7 +10,10 @@ use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
+use andiron_codecs::kernel::BoundKernel;
 use andiron_plan::spec::PythonUdf;
+use andiron_values::limits::{WORKER_ANSWER_BYTES_MAX, WORKER_FUNCTIONS_MAX, WORKERS_IDLE_MAX, WORKERS_IDLE_SECONDS};
+use andiron_values::{Exception, SparkError, types};
 use arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions};
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use arrow::ipc::reader::StreamReader;
@@ -23,9 +26,6 @@ use tempfile::TempDir;
 
 use super::UserCode;
 use super::worker::{Tail, python};
-use crate::limits::{WORKER_ANSWER_BYTES_MAX, WORKER_FUNCTIONS_MAX, WORKERS_IDLE_MAX, WORKERS_IDLE_SECONDS};
-use crate::{Exception, SparkError, types};
-use andiron_codecs::kernel::BoundKernel;
 
 const WORKER: &str = include_str!("functions.py");
 

@@ -5,10 +5,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use andiron_plan::spec::PythonUdf;
+use andiron_values::SparkError;
 use parking_lot::Mutex;
 use tempfile::TempDir;
-
-use crate::SparkError;
 
 /// Functions and files of a session; a copy shares them.
 #[derive(Debug, Clone, Default)]

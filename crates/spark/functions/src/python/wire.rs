@@ -1,8 +1,7 @@
 //! The worker's wire: big-endian integers, and texts as a length and bytes.
 
+use andiron_values::limits::WORKER_TEXT_BYTES_MAX;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
-
-use crate::limits::WORKER_TEXT_BYTES_MAX;
 
 /// PySpark's `SpecialLengths.PYTHON_EXCEPTION_THROWN`.
 pub(super) const EXCEPTION_THROWN: i32 = -2;

@@ -6,6 +6,8 @@ use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
 
+use andiron_values::limits::{WORKER_START_SECONDS_MAX, WORKER_STDERR_BYTES_MAX};
+use andiron_values::{Exception, SparkError};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, BufStream};
@@ -13,8 +15,6 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::process::{Child, Command};
 
 use super::wire::{Answer, answer, put_bytes, put_text, text};
-use crate::limits::{WORKER_START_SECONDS_MAX, WORKER_STDERR_BYTES_MAX};
-use crate::{Exception, SparkError};
 
 /// Runs PySpark's worker without the lines that it prints for itself; what the user's function prints is kept. An
 /// exception that ends it is told after a NUL: it becomes the query's error and is reported as such.

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use andiron_values::{Exception, SparkError};
 use arrow::array::{Array, ArrayRef, ArrowPrimitiveType, AsArray, PrimitiveArray};
 use arrow::compute::kernels::numeric;
 use arrow::datatypes::{
@@ -12,7 +13,6 @@ use arrow::datatypes::{
 use serde::{Deserialize, Serialize};
 
 use super::table::nulls_of;
-use crate::{Exception, SparkError};
 
 /// An operator.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]

@@ -5,6 +5,9 @@ use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 use andiron_codecs::kernel::BoundKernel;
+use andiron_codecs::registry::RegistryClients;
+use andiron_values::datetime::TimeSettings;
+use andiron_values::{Options, SparkError};
 use arrow::datatypes::DataType;
 use datafusion::logical_expr::Expr;
 use serde::{Deserialize, Serialize};
@@ -12,10 +15,7 @@ use serde_json::Value;
 
 use super::records::Binder;
 use super::udf::{ScalarKernel, SparkFunction};
-use crate::datetime::TimeSettings;
 use crate::python::{PythonFunction, PythonSpec, UserCode};
-use crate::registry::RegistryClients;
-use crate::{Options, SparkError};
 
 /// The constant arguments of a call, from which its kernel is made. `values` is the type that is written. The options
 /// may hold the credentials of a registry.

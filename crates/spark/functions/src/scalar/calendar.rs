@@ -3,6 +3,13 @@
 
 use std::sync::Arc;
 
+use Arg::{AnyTimestamp, Boolean, Date, Days, Int, Integral, Long, Only, Text, Timestamp};
+use Nulls::{Always, Given};
+use andiron_values::datetime::{
+    DAY_US, Pattern, Purpose, SECOND_US, Temporal, Zone, civil, days_of, first_of, weekday,
+};
+use andiron_values::number::{Half, round_double};
+use andiron_values::{Exception, SparkError, types};
 use arrow::array::{Array, ArrayRef, AsArray, Date32Array, PrimitiveArray, TimestampMicrosecondArray};
 use arrow::datatypes::{
     DataType, Date32Type, Decimal128Type, Float64Type, Int32Type, Int64Type, TimeUnit, TimestampMicrosecondType,
@@ -12,12 +19,6 @@ use super::arithmetic::Mode;
 use super::table::{
     Arg, ArrayResult, Call, FunctionDef, Nulls, ReturnType, define, each, each_text, micros, numbers, text,
 };
-use crate::datetime::{DAY_US, Pattern, Purpose, SECOND_US, Temporal, Zone, civil, days_of, first_of, weekday};
-use crate::number::{Half, round_double};
-use crate::{Exception, SparkError, types};
-
-use Arg::{AnyTimestamp, Boolean, Date, Days, Int, Integral, Long, Only, Text, Timestamp};
-use Nulls::{Always, Given};
 
 pub const TABLE: &[FunctionDef] = &[
     define("year", &[Date], ReturnType::Int, Given, of_date),

@@ -3,6 +3,11 @@
 
 use std::sync::Arc;
 
+use andiron_values::datetime::{DAY_US, SECOND_US, Zone, parse_date, parse_parts, parse_timestamp};
+use andiron_values::number::{Digits, Half, parse_decimal, rescale};
+use andiron_values::print::to_text;
+use andiron_values::types::{self, is_bytes, is_text};
+use andiron_values::{Exception, SparkError};
 use arrow::array::{Array, ArrayRef, ArrowPrimitiveType, AsArray, ListArray, MapArray, StructArray, new_null_array};
 use arrow::compute;
 use arrow::datatypes::{
@@ -14,11 +19,6 @@ use serde::{Deserialize, Serialize};
 use super::arithmetic::{Mode, out_of_range};
 use super::table::{ArrayResult, Call, each, each_boolean, numbers, text};
 use super::{interval_cast, intervals};
-use crate::datetime::{DAY_US, SECOND_US, Zone, parse_date, parse_parts, parse_timestamp};
-use crate::number::{Digits, Half, parse_decimal, rescale};
-use crate::print::to_text;
-use crate::types::{is_bytes, is_text};
-use crate::{Exception, SparkError, types};
 
 pub use super::cast_rules::{can_cast, is_plain};
 
@@ -91,7 +91,11 @@ impl Cast<'_> {
             (from, _) if is_plain(from, to) => Ok(compute::cast(input, to)?),
             (Decimal128(_, scale @ 7..), DataType::Utf8View) if self.mode == Mode::Legacy => {
                 super::table::each_text(std::slice::from_ref(input), |row, out| {
-                    crate::number::write_java_decimal(out, input.as_primitive::<Decimal128Type>().value(row), *scale);
+                    andiron_values::number::write_java_decimal(
+                        out,
+                        input.as_primitive::<Decimal128Type>().value(row),
+                        *scale,
+                    );
                     Ok(true)
                 })
             }

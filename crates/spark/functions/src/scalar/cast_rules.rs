@@ -1,12 +1,12 @@
 //! Which casts there are, and which of them can give null.
 
+use andiron_values::SparkError;
+use andiron_values::error::mismatch;
+use andiron_values::types::{is_bytes, is_text};
 use arrow::datatypes::DataType;
 
 use super::cast::type_name;
 use super::intervals::is_ansi_interval;
-use crate::SparkError;
-use crate::error::mismatch;
-use crate::types::{is_bytes, is_text};
 
 /// Whether DataFusion's own cast does what Spark does, so that its optimiser may see through it.
 pub fn is_plain(from: &DataType, to: &DataType) -> bool {

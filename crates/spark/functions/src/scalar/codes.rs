@@ -1,5 +1,8 @@
 //! Text and bytes in other notations: hexadecimal, binary, Base64, character sets, URLs, other bases.
 
+use Arg::{Any, Bytes, Int, Long, Text, TextOrBytes};
+use Nulls::{Always, Given};
+use andiron_values::{Exception, SparkError};
 use arrow::array::ArrayRef;
 use arrow::datatypes::{Int32Type, Int64Type};
 use base64::Engine as _;
@@ -8,10 +11,6 @@ use base64::engine::general_purpose::{GeneralPurpose, NO_PAD, STANDARD};
 use super::table::{
     Arg, ArrayResult, Call, FunctionDef, Nulls, ReturnType, bytes, define, each_bytes, each_text, numbers, text,
 };
-use crate::{Exception, SparkError};
-
-use Arg::{Any, Bytes, Int, Long, Text, TextOrBytes};
-use Nulls::{Always, Given};
 
 pub const TABLE: &[FunctionDef] = &[
     define("hex", &[Any], ReturnType::Text, Given, hex),

@@ -4,15 +4,15 @@ use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
+use andiron_codecs::csv::options::CsvReadOptions;
+use andiron_codecs::csv::{CsvWriteOptions, texts};
 use andiron_plan::spec::{DataType as SparkType, StructType};
+use andiron_values::SparkError;
 use arrow::array::{ArrayRef, AsArray, StructArray};
 use arrow::datatypes::DataType;
 use serde::{Deserialize, Serialize};
 
 use super::table::{ArrayResult, Call, each_text, text};
-use crate::SparkError;
-use crate::csv::options::CsvReadOptions;
-use crate::csv::{CsvWriteOptions, texts};
 
 #[derive(Serialize, Deserialize)]
 pub struct CsvKernel {
@@ -22,7 +22,7 @@ pub struct CsvKernel {
 
 #[derive(Serialize, Deserialize)]
 enum How {
-    Read(#[serde(with = "crate::types::as_json")] SparkType, Box<CsvReadOptions>),
+    Read(#[serde(with = "andiron_values::types::as_json")] SparkType, Box<CsvReadOptions>),
     Write(Box<CsvWriteOptions>),
 }
 
@@ -71,7 +71,7 @@ pub fn printed_fields(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let DataType::Struct(fields) = call.returns else { return Ok(Arc::clone(&args[0])) };
     for (column, _) in columns.iter_mut().zip(fields).filter(|(column, field)| column.data_type() != field.data_type())
     {
-        let printer = crate::print::Printer::new(column, call.rules.zone, true)?.with_null("");
+        let printer = andiron_values::print::Printer::new(column, call.rules.zone, true)?.with_null("");
         *column = each_text(&[Arc::clone(column)], |row, out| {
             printer.write_or_null(row, out);
             Ok(true)

@@ -3,6 +3,7 @@
 use std::collections::HashSet;
 use std::sync::LazyLock;
 
+use andiron_values::types::is_text;
 use arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
 use datafusion::common::tree_node::{TreeNode as _, TreeNodeRecursion};
@@ -15,7 +16,6 @@ use super::compiled::Compiled;
 use super::conditional::Conditional;
 use super::lambda::Kind;
 use super::udf::{ScalarKernel, SparkFunction, is_random};
-use crate::types::is_text;
 
 /// Functions that fail for no value. A function that is not listed is assumed to fail for some.
 static INFALLIBLE: LazyLock<HashSet<&str>> = LazyLock::new(|| {

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use andiron_values::keys::{normalized, reinterpreted};
+use andiron_values::{Exception, SparkError};
 use arrow::array::{Array, ArrayRef, AsArray, Float32Array, Float64Array, StructArray, UInt32Array};
 use arrow::compute::{self, SortOptions};
 use arrow::datatypes::{DataType, Decimal128Type, Decimal256Type, Float32Type, Float64Type, Int64Type, i256};
@@ -10,8 +12,6 @@ use indexmap::{IndexMap, IndexSet};
 
 use super::arithmetic::overflow;
 use super::table::{ArrayResult, Call, Lists, bytes, each, each_bytes, element_of, list, numbers, range};
-use crate::keys::{normalized, reinterpreted};
-use crate::{Exception, SparkError};
 
 fn keys(columns: &[ArrayRef], options: impl Fn(usize) -> SortOptions) -> Result<Rows, SparkError> {
     let fields =

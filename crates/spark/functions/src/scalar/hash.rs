@@ -3,11 +3,11 @@
 
 use std::sync::Arc;
 
+use andiron_values::SparkError;
 use arrow::array::{Array, ArrayRef, AsArray, Int32Array, Int64Array};
 use arrow::datatypes::{DataType, Decimal128Type, Float32Type, Float64Type, Int32Type, Int64Type, IntervalUnit};
 
 use super::table::{Arg, ArrayResult, Call, FunctionDef, Nulls, ReturnType, bytes, define, numbers, range};
-use crate::SparkError;
 
 pub const TABLE: &[FunctionDef] = &[
     define("hash", &[], ReturnType::Int, Nulls::Never, hash).more(Arg::Any),

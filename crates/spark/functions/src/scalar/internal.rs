@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use andiron_values::{Exception, SparkError, keys};
 use arrow::array::{ArrayRef, AsArray as _, Int32Array};
 use arrow::datatypes::{Float64Type, Int64Type};
 
 use super::table::{ArrayResult, Call, numbers};
-use crate::{Exception, SparkError, keys};
 
 pub(super) fn identity(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     Ok(Arc::clone(&args[0]))

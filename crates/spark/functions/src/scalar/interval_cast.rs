@@ -3,6 +3,11 @@
 use std::sync::Arc;
 
 use andiron_plan::spec::{DataType as SparkType, Literal};
+use andiron_values::datetime::SECOND_US;
+use andiron_values::number::{Half, rescale};
+use andiron_values::print::{interval_text, interval_units};
+use andiron_values::types::is_text;
+use andiron_values::{Exception, SparkError};
 use arrow::array::{ArrayRef, AsArray, Decimal128Array};
 use arrow::datatypes::{DataType, Decimal128Type, UInt8Type};
 
@@ -10,11 +15,6 @@ use super::arithmetic::Mode;
 use super::cast::{Cast, type_name};
 use super::intervals::{YEAR_MONTH, amounts, is_ansi_interval, is_interval, of_amounts, of_parts};
 use super::table::{ArrayResult, Call, each_text, text};
-use crate::datetime::SECOND_US;
-use crate::number::{Half, rescale};
-use crate::print::{interval_text, interval_units};
-use crate::types::is_text;
-use crate::{Exception, SparkError};
 
 /// A cast whose second and third argument are the first and last field, which Arrow's types do not hold.
 pub fn with_fields(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
@@ -30,7 +30,7 @@ pub fn with_fields(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 pub(super) fn run(cast: &Cast<'_>, declared: Option<SparkType>) -> ArrayResult {
     let (from, to) = (cast.input.data_type(), cast.to);
     let declared =
-        declared.map_or_else(|| crate::types::from_arrow_type(if is_interval(to) { to } else { from }), Ok)?;
+        declared.map_or_else(|| andiron_values::types::from_arrow_type(if is_interval(to) { to } else { from }), Ok)?;
     let unit = interval_units(&declared).last().map_or(1, |field| i128::from(field.1));
     // Only seconds have a fraction.
     let (step, scale) = if unit == i128::from(SECOND_US) { (1, 6) } else { (unit, 0) };

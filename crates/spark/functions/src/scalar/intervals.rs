@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use andiron_values::datetime::{DAY_US, SECOND_US, Zone, civil};
+use andiron_values::{Exception, SparkError};
 use arrow::array::{Array, ArrayRef, AsArray, Int64Array};
 use arrow::datatypes::{
     DataType, Date32Type, Decimal128Type, Float64Type, Int32Type, Int64Type, IntervalMonthDayNano,
@@ -11,8 +13,6 @@ use arrow::datatypes::{
 use super::arithmetic::{Mode, overflow};
 use super::calendar::{plus_months, timestamps};
 use super::table::{Arg, ArrayResult, Call, FunctionDef, Nulls, ReturnType, define, each, micros, numbers, text};
-use crate::datetime::{DAY_US, SECOND_US, Zone, civil};
-use crate::{Exception, SparkError};
 
 pub const TABLE: &[FunctionDef] = &[
     define("timestampadd", &[Arg::Text, Arg::Long, Arg::AnyTimestamp], ReturnType::Last, Nulls::Given, timestampadd),

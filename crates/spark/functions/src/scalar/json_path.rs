@@ -2,12 +2,11 @@
 
 use std::sync::Arc;
 
+use andiron_codecs::json::{Step, array_length, extract, object_keys};
 use arrow::array::ArrayRef;
 use arrow::datatypes::Int32Type;
 
 use super::table::{Arg, ArrayResult, Call, FunctionDef, Nulls, ReturnType, define, each, each_text, each_texts, text};
-
-use crate::json::{Step, array_length, extract, object_keys};
 
 pub const TABLE: &[FunctionDef] = &[
     define("get_json_object", &[Arg::Text, Arg::Text], ReturnType::Text, Nulls::Always, get_json_object),

@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use andiron_values::SparkError;
 use arrow::array::{
     Array, ArrayRef, AsArray, BooleanArray, RecordBatch, RecordBatchOptions, UInt32Array, new_null_array,
 };
@@ -16,7 +17,6 @@ use serde::{Deserialize, Serialize};
 
 use super::compiled::physical_expr;
 use super::table::{ArrayResult, Lists, Settings, list, map, range};
-use crate::SparkError;
 
 /// Which of the functions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -312,7 +312,7 @@ impl Evaluation<'_> {
                 let compared = compared.as_primitive::<Int32Type>();
                 if compared.null_count() > 0 {
                     return Err(SparkError::new(
-                        crate::Exception::Runtime,
+                        andiron_values::Exception::Runtime,
                         "COMPARATOR_RETURNS_NULL",
                         "22004",
                         "The comparator has returned a NULL for a comparison. It should return a positive integer for \"greater than\", 0 for \"equal\" and a negative integer for \"less than\".",

@@ -4,6 +4,9 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
+use Arg::{Boolean, Element, Int, List, Ordered, Same, Text};
+use Nulls::{Always, Given};
+use andiron_values::{Exception, SparkError};
 use arrow::array::{
     Array, ArrayRef, AsArray, Float32Array, Float64Array, ListArray, UInt32Array, new_empty_array, new_null_array,
 };
@@ -16,10 +19,6 @@ use super::table::{
     list, nulls_of, numbers, range, text,
 };
 use super::text::invalid_index;
-use crate::{Exception, SparkError};
-
-use Arg::{Boolean, Element, Int, List, Ordered, Same, Text};
-use Nulls::{Always, Given};
 
 pub const TABLE: &[FunctionDef] = &[
     define("array_size", &[List], ReturnType::Int, Given, array_size),

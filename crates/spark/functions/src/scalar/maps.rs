@@ -3,6 +3,7 @@
 use std::collections::hash_map::{Entry, HashMap};
 use std::sync::Arc;
 
+use andiron_values::{Exception, SparkError};
 use arrow::array::{Array, ArrayRef, AsArray, MapArray, StringViewBuilder, StructArray, UInt32Array};
 use arrow::compute::{self, SortOptions};
 use arrow::datatypes::DataType;
@@ -10,10 +11,9 @@ use arrow::datatypes::DataType;
 use super::lists::{Keys, place};
 use super::regex::{Patterns, parts};
 use super::table::{ArrayResult, Call, Lists, Settings, each_boolean, list, map, nulls_of, pair_of, range, text};
-use crate::{Exception, SparkError};
 
 fn duplicate(key: &ArrayRef, at: usize) -> SparkError {
-    let shown = crate::print::to_text(&key.slice(at, 1), crate::datetime::Zone::UTC)
+    let shown = andiron_values::print::to_text(&key.slice(at, 1), andiron_values::datetime::Zone::UTC)
         .map_or_else(|_| String::new(), |text| text.value(0).to_owned());
     SparkError::new(
         Exception::Runtime,

@@ -3,17 +3,16 @@
 
 use std::sync::Arc;
 
+use Arg::{Double, Int, Integral, Long};
+use Nulls::{Always, Given};
+use andiron_values::SparkError;
+use andiron_values::number::{Half, rescale, round_double};
 use arrow::array::{Array, ArrayRef, AsArray, Int32Array, Int64Array};
 use arrow::datatypes::{DataType, Decimal128Type, Float32Type, Float64Type, Int8Type, Int16Type, Int32Type, Int64Type};
 
 use super::arithmetic::overflow;
 use super::intervals::{amounts, of_amounts};
 use super::table::{Arg, ArrayResult, Call, FunctionDef, Nulls, ReturnType, define, each, numbers};
-use crate::SparkError;
-use crate::number::{Half, rescale, round_double};
-
-use Arg::{Double, Int, Integral, Long};
-use Nulls::{Always, Given};
 
 /// A function of one DOUBLE. Its result can be null as far as a schema knows.
 macro_rules! real {
@@ -371,5 +370,10 @@ pub fn xor(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 /// Rounding fails outside ANSI mode too, so the error suggests no setting.
 fn out_of_range(precision: u8, scale: i8) -> SparkError {
     let message = format!("The rounded value cannot be represented as Decimal({precision}, {scale}).");
-    SparkError::new(crate::Exception::Arithmetic, "NUMERIC_VALUE_OUT_OF_RANGE.WITHOUT_SUGGESTION", "22003", message)
+    SparkError::new(
+        andiron_values::Exception::Arithmetic,
+        "NUMERIC_VALUE_OUT_OF_RANGE.WITHOUT_SUGGESTION",
+        "22003",
+        message,
+    )
 }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use andiron_values::SparkError;
 use arrow::array::{Array, ArrayRef, AsArray, ListArray, StructArray, UInt32Array};
 use arrow::compute::{self, SortOptions};
 use arrow::datatypes::{DataType, Int32Type, Int64Type};
@@ -10,7 +11,6 @@ use super::cast::cast_array;
 use super::intervals::{intervals, shifted};
 use super::lists::{Keys, Picks, place};
 use super::table::{ArrayResult, Call, Lists, element_of, list, nulls_of, numbers, range};
-use crate::SparkError;
 
 /// `array_repeat`, whose type the first argument makes.
 pub fn array_repeat(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
@@ -162,7 +162,12 @@ pub(super) fn check_size(elements: i128) -> Result<(), SparkError> {
         return fits;
     }
     let message = format!("Can't create arrays with {elements} elements, which exceeds the limit of 100 million.");
-    Err(SparkError::new(crate::Exception::Runtime, "COLLECTION_SIZE_LIMIT_EXCEEDED.PARAMETER", "54000", message))
+    Err(SparkError::new(
+        andiron_values::Exception::Runtime,
+        "COLLECTION_SIZE_LIMIT_EXCEEDED.PARAMETER",
+        "54000",
+        message,
+    ))
 }
 
 /// `greatest` and `least` of the values beside one another, nulls left out.

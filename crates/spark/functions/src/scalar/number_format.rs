@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
+use andiron_values::number::{Digits, Half};
+use andiron_values::{Exception, SparkError};
 use arrow::array::{Array, ArrayRef, AsArray};
 use arrow::datatypes::{DataType, Decimal128Type, Float64Type, Int32Type};
 
 use super::table::{ArrayResult, Call, each, each_text, numbers, text};
 use super::text_format::decimal_parts;
-use crate::number::{Digits, Half};
-use crate::{Exception, SparkError};
 
 /// A format of `to_char` and `to_number`, such as `S99G999D99`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -299,7 +299,7 @@ pub fn format_number(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     const PLACES_MAX: usize = 340;
     let (places, patterns) = (args[1].as_primitive_opt::<Int32Type>(), text(&args[1])?);
     let doubles = args[0].data_type().is_floating().then(|| numbers::<Float64Type>(&args[0])).transpose()?;
-    let exact = crate::print::to_text(&args[0], call.rules.zone)?;
+    let exact = andiron_values::print::to_text(&args[0], call.rules.zone)?;
     each_text(args, |row, out| {
         let format = match places.map(|places| usize::try_from(places.value(row))) {
             Some(Ok(places)) => DecimalFormat::with_places(places.min(PLACES_MAX)),

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use andiron_values::{Exception, SparkError};
 use arrow::array::{Array, ArrayRef, AsArray, Float64Array, Int32Array, Int64Array};
 use arrow::datatypes::{Int32Type, Int64Type};
 use datafusion::logical_expr::Expr;
@@ -11,7 +12,6 @@ use super::lists::{chosen, place};
 use super::table::{
     Arg, ArrayResult, Call, FunctionDef, Nulls, ReturnType, define, each_text, invalid_parameter, list, numbers,
 };
-use crate::{Exception, SparkError};
 
 /// The seed is the last argument; null stands for a random one.
 pub const TABLE: &[FunctionDef] = &[

@@ -3,18 +3,18 @@
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
+use andiron_codecs::avro::{self, Nulls, Origin, Reader, Shape, ToAvro};
+use andiron_codecs::json::{JsonReadOptions, JsonReader};
+use andiron_codecs::json_schema;
 use andiron_codecs::kernel::BoundKernel;
+use andiron_codecs::protobuf::{self, Choices, ToProtobuf};
+use andiron_codecs::records::Mode;
+use andiron_codecs::registry::{RegistryClients, SchemaRegistry, Subject, option};
 use andiron_schemas::json_schema::DataSchema;
+use andiron_values::datetime::TimeSettings;
+use andiron_values::{Options, SparkError, types};
 use arrow::datatypes::DataType;
 use serde_json::Value;
-
-use crate::avro::{self, Nulls, Origin, Reader, Shape, ToAvro};
-use crate::datetime::TimeSettings;
-use crate::json::{JsonReadOptions, JsonReader};
-use crate::protobuf::{self, Choices, ToProtobuf};
-use crate::records::Mode;
-use crate::registry::{RegistryClients, SchemaRegistry, Subject, option};
-use crate::{Options, SparkError, json_schema, types};
 
 /// A kernel and the type of its result.
 pub(super) type Bound = (Arc<dyn BoundKernel>, DataType);

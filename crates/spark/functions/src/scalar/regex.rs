@@ -10,6 +10,7 @@ mod syntax;
 
 use std::sync::Arc;
 
+use andiron_values::{Exception, SparkError};
 use arrow::array::{ArrayRef, StringViewBuilder};
 use arrow::datatypes::Int32Type;
 
@@ -17,7 +18,6 @@ use super::table::{
     Arg, ArrayResult, Call, FunctionDef, Nulls, ReturnType, define, each, each_boolean, each_text, each_texts, numbers,
     text,
 };
-use crate::{Exception, SparkError};
 use matcher::{Match, Regex};
 
 use Arg::{Int, Text};

@@ -3,6 +3,8 @@
 
 use std::sync::Arc;
 
+use andiron_values::datetime::{ParserPolicy, Zone};
+use andiron_values::{SparkError, types};
 use arrow::array::{
     Array, ArrayRef, ArrowPrimitiveType, AsArray, BinaryViewArray, BinaryViewBuilder, BooleanArray, ListArray,
     MapArray, PrimitiveArray, StringViewArray, StringViewBuilder,
@@ -15,9 +17,7 @@ use serde::{Deserialize, Serialize};
 
 use super::arithmetic::Mode;
 use super::cast::CastRules;
-use crate::datetime::{ParserPolicy, Zone};
 use crate::result_limit::check_result_size;
-use crate::{SparkError, types};
 
 /// One call while it runs.
 pub struct Call<'a> {
@@ -61,7 +61,12 @@ impl Call<'_> {
 /// Spark's error for an argument's value; `kind` is the subclass.
 pub fn invalid_parameter(kind: &str, function: &str, parameter: &str, why: &str) -> SparkError {
     let message = format!("The value of parameter(s) `{parameter}` in `{function}` is invalid: {why}.");
-    SparkError::new(crate::Exception::IllegalArgument, &format!("INVALID_PARAMETER_VALUE.{kind}"), "22023", message)
+    SparkError::new(
+        andiron_values::Exception::IllegalArgument,
+        &format!("INVALID_PARAMETER_VALUE.{kind}"),
+        "22023",
+        message,
+    )
 }
 
 /// What a function yields: a value for each row.
@@ -253,7 +258,7 @@ pub fn text(array: &ArrayRef) -> Result<StringViewArray, SparkError> {
 }
 
 pub(crate) fn bytes(array: &ArrayRef) -> Result<BinaryViewArray, SparkError> {
-    let array = if crate::types::is_text(array.data_type()) {
+    let array = if andiron_values::types::is_text(array.data_type()) {
         return Ok(text(array)?.to_binary_view());
     } else {
         compute::cast(array, &DataType::BinaryView)?

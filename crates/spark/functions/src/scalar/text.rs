@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use Arg::{Boolean, Int, Long, Text, TextOrBytes};
 use Nulls::{Always, First, Given};
+use andiron_values::{Exception, SparkError};
 use arrow::array::{Array, ArrayRef, AsArray, StringViewArray};
 use arrow::datatypes::{DataType, Int32Type, Int64Type};
 
@@ -12,7 +13,6 @@ use super::table::{
     each_text, list, numbers, range, text,
 };
 use crate::result_limit::check_result_size;
-use crate::{Exception, SparkError};
 
 pub const TABLE: &[FunctionDef] = &[
     define("upper", &[Text], ReturnType::Text, Given, upper),
@@ -252,7 +252,7 @@ pub(crate) fn whole(length: usize) -> i32 {
 }
 
 fn length(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    if crate::types::is_bytes(args[0].data_type()) {
+    if andiron_values::types::is_bytes(args[0].data_type()) {
         let s = bytes(&args[0])?;
         return Ok(Arc::new(each::<Int32Type>(args, |row| Ok(Some(whole(s.value(row).len()))))?));
     }

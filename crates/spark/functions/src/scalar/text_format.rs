@@ -1,15 +1,15 @@
 //! Numbers and others as text by a format: Java's `Formatter`.
 
-use arrow::array::{Array, ArrayRef, AsArray, StringViewArray};
-use arrow::datatypes::{DataType, Decimal128Type};
-
-use super::table::{Arg, ArrayResult, Call, FunctionDef, Nulls, ReturnType, define, each_text, numbers, text};
-use crate::number::{Digits, Half, grouped, rescale, write_decimal, write_double};
-use crate::{Exception, SparkError};
 use std::sync::Arc;
 
 use Arg::{Any, Text};
 use Nulls::First;
+use andiron_values::number::{Digits, Half, grouped, rescale, write_decimal, write_double};
+use andiron_values::{Exception, SparkError};
+use arrow::array::{Array, ArrayRef, AsArray, StringViewArray};
+use arrow::datatypes::{DataType, Decimal128Type};
+
+use super::table::{Arg, ArrayResult, Call, FunctionDef, Nulls, ReturnType, define, each_text, numbers, text};
 
 pub const TABLE: &[FunctionDef] = &[define("format_string", &[Text], ReturnType::Text, First, format_string).more(Any)];
 
@@ -54,7 +54,7 @@ impl Column {
             DataType::Float32 => Self::Float(numbers(array)?),
             t if t.is_floating() => Self::Double(numbers(array)?),
             DataType::Decimal128(_, scale) => Self::Decimal(array.as_primitive::<Decimal128Type>().clone(), *scale),
-            _ => Self::Text(crate::print::to_text(array, call.rules.zone)?),
+            _ => Self::Text(andiron_values::print::to_text(array, call.rules.zone)?),
         })
     }
 
@@ -249,7 +249,7 @@ fn shown(value: &Value) -> String {
     match value {
         Value::Null => text.push_str("null"),
         Value::Whole(v) => text = v.to_string(),
-        Value::Float(v) => crate::number::write_float(&mut text, *v),
+        Value::Float(v) => andiron_values::number::write_float(&mut text, *v),
         Value::Double(v) => write_double(&mut text, *v),
         Value::Decimal(unscaled, scale) => write_decimal(&mut text, *unscaled, *scale),
         Value::Text(v) => text.clone_from(v),

@@ -5,6 +5,8 @@ use std::borrow::Cow;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
+use andiron_codecs::json::{JsonReader, JsonWriter};
+use andiron_values::SparkError;
 use arrow::array::{ArrayRef, AsArray as _};
 use arrow::datatypes::{DataType, Field, FieldRef};
 use datafusion::common::Result as DataFusionResult;
@@ -23,8 +25,6 @@ use super::kernels::KernelId;
 use super::lambda::LambdaCall;
 use super::random::PartitionState;
 use super::table::{Call, KernelFn, Nulls, Settings};
-use crate::SparkError;
-use crate::json::{JsonReader, JsonWriter};
 
 /// What a call computes, with its parameters.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]

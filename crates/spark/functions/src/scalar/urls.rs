@@ -1,11 +1,11 @@
 //! URLs, as `java.net.URI` and `URLEncoder` treat them.
 
+use andiron_values::{Exception, SparkError};
 use arrow::array::ArrayRef;
 
 use super::arithmetic::Mode;
 use super::table::Arg::Text;
 use super::table::{ArrayResult, Call, FunctionDef, Nulls, ReturnType, define, each_text, text};
-use crate::{Exception, SparkError};
 
 pub const TABLE: &[FunctionDef] = &[
     define("url_encode", &[Text], ReturnType::Text, Nulls::Always, url_encode),

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
+use andiron_values::{Exception, SparkError};
 use arrow::array::{Array, ArrayRef, AsArray, Float32Array, ListArray};
 use arrow::datatypes::{Float32Type, Float64Type};
 
 use super::table::Arg::{Double, Vector};
 use super::table::{ArrayResult, Call, FunctionDef, Lists, Nulls, ReturnType, define, each, list, range};
-use crate::{Exception, SparkError};
 
 pub const TABLE: &[FunctionDef] = &[
     define("vector_cosine_similarity", &[Vector, Vector], ReturnType::Float, Nulls::Always, of_two),

@@ -3,11 +3,12 @@
 use std::path::PathBuf;
 
 use andiron_store::durable;
+use andiron_values::{Exception, SparkError};
 
 use crate::catalog::DEFAULT_DATABASE;
 use crate::metastore::tables::{self, CATALOG};
 use crate::metastore::views;
-use crate::{Exception, Session, SparkError};
+use crate::session::ResolverSession;
 
 /// The name of a database without its catalog, in lower case.
 fn own_name(name: &[String]) -> String {
@@ -17,12 +18,12 @@ fn own_name(name: &[String]) -> String {
     }
 }
 
-pub fn folder(session: &Session, name: &str) -> PathBuf {
+pub fn folder(session: &ResolverSession, name: &str) -> PathBuf {
     let warehouse = tables::warehouse(session);
     if name == DEFAULT_DATABASE { warehouse } else { warehouse.join(format!("{name}.db")) }
 }
 
-pub fn names(session: &Session) -> Vec<String> {
+pub fn names(session: &ResolverSession) -> Vec<String> {
     let folders = std::fs::read_dir(tables::warehouse(session))
         .into_iter()
         .flatten()
@@ -35,7 +36,7 @@ pub fn names(session: &Session) -> Vec<String> {
 }
 
 /// The name of a database that exists.
-pub fn get(session: &Session, name: &[String]) -> Result<String, SparkError> {
+pub fn get(session: &ResolverSession, name: &[String]) -> Result<String, SparkError> {
     let name = own_name(name);
     if names(session).contains(&name) || !tables::names(session, &name).is_empty() && is_valid(&name) {
         return Ok(name);
@@ -55,14 +56,14 @@ fn is_valid(name: &str) -> bool {
 }
 
 /// USE. The name of the catalog alone changes nothing.
-pub fn set_current(session: &Session, name: &[String]) -> Result<(), SparkError> {
+pub fn set_current(session: &ResolverSession, name: &[String]) -> Result<(), SparkError> {
     if !matches!(name, [catalog] if catalog.eq_ignore_ascii_case(CATALOG)) {
         session.catalog().set_database(get(session, name)?);
     }
     Ok(())
 }
 
-pub fn create(session: &Session, name: &[String], if_not_exists: bool) -> Result<(), SparkError> {
+pub fn create(session: &ResolverSession, name: &[String], if_not_exists: bool) -> Result<(), SparkError> {
     let own = own_name(name);
     if !is_valid(&own) {
         let message = format!(
@@ -84,7 +85,12 @@ pub fn create(session: &Session, name: &[String], if_not_exists: bool) -> Result
     durable::create_directory(&folder(session, &own))
 }
 
-pub async fn remove(session: &Session, name: &[String], if_exists: bool, cascade: bool) -> Result<(), SparkError> {
+pub async fn remove(
+    session: &ResolverSession,
+    name: &[String],
+    if_exists: bool,
+    cascade: bool,
+) -> Result<(), SparkError> {
     let name = match get(session, name) {
         Err(_) if if_exists => return Ok(()),
         found => found?,

@@ -3,15 +3,16 @@
 
 use std::path::{Path, PathBuf};
 
+use andiron_connectors::connector::{Connector, TableFormat};
+use andiron_connectors::formats::files::partitions::{escaped, unescaped};
 use andiron_plan::spec::StructType;
 use andiron_store::durable;
+use andiron_values::{Exception, SparkError};
 use serde::{Deserialize, Serialize};
 
 use crate::catalog::DEFAULT_DATABASE;
-use crate::connector::{Connector, TableFormat};
-use crate::formats::files::partitions::{escaped, unescaped};
 use crate::metastore::databases;
-use crate::{Exception, Session, SparkError};
+use crate::session::ResolverSession;
 
 /// The folder of a warehouse that holds what is known of tables; listings of tables leave out names that begin like this.
 const KNOWN: &str = "_andiron_tables";
@@ -59,7 +60,7 @@ impl TableEntry {
     }
 
     /// The table format, if the table has a transaction log.
-    pub fn format(&self, session: &Session) -> Option<&'static dyn TableFormat> {
+    pub fn format(&self, session: &ResolverSession) -> Option<&'static dyn TableFormat> {
         session.connectors().table_format(&self.provider)
     }
 
@@ -70,7 +71,7 @@ impl TableEntry {
 }
 
 /// Database and table of a name, lower case.
-pub fn parts(session: &Session, name: &[String]) -> Result<(String, String), SparkError> {
+pub fn parts(session: &ResolverSession, name: &[String]) -> Result<(String, String), SparkError> {
     let own = match name {
         [catalog, rest @ ..] if rest.len() > 1 && catalog.eq_ignore_ascii_case(CATALOG) => rest,
         all => all,
@@ -82,12 +83,12 @@ pub fn parts(session: &Session, name: &[String]) -> Result<(String, String), Spa
     }
 }
 
-pub(crate) fn warehouse(session: &Session) -> PathBuf {
+pub(crate) fn warehouse(session: &ResolverSession) -> PathBuf {
     PathBuf::from(session.table_path(""))
 }
 
 /// The place of a table that was given none: Spark's, `warehouse/table` or `warehouse/database.db/table`.
-pub fn managed_path(session: &Session, name: &[String]) -> Result<String, SparkError> {
+pub fn managed_path(session: &ResolverSession, name: &[String]) -> Result<String, SparkError> {
     let (database, table) = parts(session, name)?;
     let folder = warehouse(session);
     let folder = if database == DEFAULT_DATABASE { folder } else { folder.join(format!("{database}.db")) };
@@ -103,20 +104,20 @@ pub fn managed_path(session: &Session, name: &[String]) -> Result<String, SparkE
     Ok(path.to_string_lossy().into_owned())
 }
 
-pub(crate) fn known_file(session: &Session, name: &[String]) -> Result<PathBuf, SparkError> {
+pub(crate) fn known_file(session: &ResolverSession, name: &[String]) -> Result<PathBuf, SparkError> {
     let (database, table) = parts(session, name)?;
     Ok(warehouse(session).join(KNOWN).join(format!("{}.{}.json", escaped(&database), escaped(&table))))
 }
 
 /// The provider of the table with a transaction log in a directory, if there is one.
-fn provider_at(session: &Session, directory: &Path) -> Option<&'static str> {
+fn provider_at(session: &ResolverSession, directory: &Path) -> Option<&'static str> {
     let is_table = |format: &dyn TableFormat| format.is_table(directory);
     let found = session.connectors().iter().find(|connector| connector.table_format().is_some_and(is_table));
     found.map(Connector::name)
 }
 
 /// The table of a name, if there is one.
-pub fn find(session: &Session, name: &[String]) -> Result<Option<TableEntry>, SparkError> {
+pub fn find(session: &ResolverSession, name: &[String]) -> Result<Option<TableEntry>, SparkError> {
     match std::fs::read(known_file(session, name)?) {
         Ok(text) => {
             let entry = serde_json::from_slice(&text).map_err(|error| {
@@ -132,12 +133,12 @@ pub fn find(session: &Session, name: &[String]) -> Result<Option<TableEntry>, Sp
 }
 
 /// The table of a name, or Spark's error.
-pub fn get(session: &Session, name: &[String]) -> Result<TableEntry, SparkError> {
+pub fn get(session: &ResolverSession, name: &[String]) -> Result<TableEntry, SparkError> {
     find(session, name)?.ok_or_else(|| not_found(session, name))
 }
 
 /// Spark's error for a table that does not exist.
-pub fn not_found(session: &Session, name: &[String]) -> SparkError {
+pub fn not_found(session: &ResolverSession, name: &[String]) -> SparkError {
     let error = SparkError::table_not_found(&name.join("."));
     match bare_name_note(session, name) {
         Some(note) => error.with_note(&note),
@@ -147,7 +148,7 @@ pub fn not_found(session: &Session, name: &[String]) -> SparkError {
 
 /// Versions without databases stored a Delta table under the last part of its name. Says so if such a table may be
 /// meant.
-fn bare_name_note(session: &Session, name: &[String]) -> Option<String> {
+fn bare_name_note(session: &ResolverSession, name: &[String]) -> Option<String> {
     let (table, database) = name.split_last()?;
     let bare = managed_path(session, &[DEFAULT_DATABASE.to_owned(), table.clone()]).ok()?;
     let is_meant = !database.is_empty()
@@ -165,7 +166,7 @@ fn bare_name_note(session: &Session, name: &[String]) -> Option<String> {
 
 /// Checks the database of a new table. One that does not exist is created with the table, unless the name may mean an
 /// old table.
-pub fn check_database(session: &Session, name: &[String]) -> Result<(), SparkError> {
+pub fn check_database(session: &ResolverSession, name: &[String]) -> Result<(), SparkError> {
     let (database, _) = parts(session, name)?;
     match bare_name_note(session, name) {
         Some(note) => Err(databases::not_found(&database).with_note(&note)),
@@ -175,7 +176,7 @@ pub fn check_database(session: &Session, name: &[String]) -> Result<(), SparkErr
 }
 
 /// Makes a table known under its name. A managed table with a transaction log needs no entry.
-pub fn remember(session: &Session, name: &[String], entry: &TableEntry) -> Result<(), SparkError> {
+pub fn remember(session: &ResolverSession, name: &[String], entry: &TableEntry) -> Result<(), SparkError> {
     let file = known_file(session, name)?;
     if entry.format(session).is_some() && !entry.external {
         return forget(session, name);
@@ -190,12 +191,12 @@ pub(crate) fn store(file: &Path, entry: &impl Serialize) -> Result<(), SparkErro
 }
 
 /// Forgets what is known of a name; the table's folder stays.
-pub fn forget(session: &Session, name: &[String]) -> Result<(), SparkError> {
+pub fn forget(session: &ResolverSession, name: &[String]) -> Result<(), SparkError> {
     durable::remove_file(&known_file(session, name)?)
 }
 
 /// The tables of a database by name.
-pub fn names(session: &Session, database: &str) -> Vec<String> {
+pub fn names(session: &ResolverSession, database: &str) -> Vec<String> {
     let database = database.to_lowercase();
     let folder = warehouse(session);
     let own = if database == DEFAULT_DATABASE { folder.clone() } else { folder.join(format!("{database}.db")) };
@@ -212,7 +213,7 @@ pub fn names(session: &Session, database: &str) -> Vec<String> {
 }
 
 /// The names in a database that have a file with this suffix.
-pub(crate) fn known_names(session: &Session, database: &str, suffix: &str) -> Vec<String> {
+pub(crate) fn known_names(session: &ResolverSession, database: &str, suffix: &str) -> Vec<String> {
     let prefix = format!("{}.", escaped(database));
     let files = std::fs::read_dir(warehouse(session).join(KNOWN)).into_iter().flatten().flatten();
     files
@@ -222,7 +223,7 @@ pub(crate) fn known_names(session: &Session, database: &str, suffix: &str) -> Ve
 
 /// What Spark answers to a second table of one name.
 pub fn exists(name: &[String]) -> SparkError {
-    let shown = crate::error::quote_name(&name.join("."));
+    let shown = andiron_values::error::quote_name(&name.join("."));
     SparkError::new(
         Exception::Analysis,
         "TABLE_OR_VIEW_ALREADY_EXISTS",

@@ -6,13 +6,14 @@ use std::path::PathBuf;
 use andiron_plan::spec::{DataType, Relation, Statement};
 use andiron_plan::types::{schema_from_json, to_json};
 use andiron_store::durable;
+use andiron_values::SparkError;
+use andiron_values::conf::Settings;
+use andiron_values::error::quote_name;
 use serde::{Deserialize, Serialize};
 
 use crate::catalog::{Definition, GLOBAL_DATABASE, TemporaryView, view_exists};
-use crate::conf::Settings;
-use crate::error::quote_name;
 use crate::metastore::tables::{self, CATALOG};
-use crate::{Session, SparkError};
+use crate::session::ResolverSession;
 
 /// A permanent view in the warehouse.
 #[derive(Serialize, Deserialize)]
@@ -28,7 +29,7 @@ struct StoredView {
 }
 
 /// The temporary view of a name.
-pub fn temporary(session: &Session, name: &[String]) -> Option<TemporaryView> {
+pub fn temporary(session: &ResolverSession, name: &[String]) -> Option<TemporaryView> {
     match name {
         [view] => session.catalog().temporary_view(view),
         [database, view] if database.eq_ignore_ascii_case(GLOBAL_DATABASE) => {
@@ -39,7 +40,7 @@ pub fn temporary(session: &Session, name: &[String]) -> Option<TemporaryView> {
 }
 
 pub(crate) fn add_temporary(
-    session: &Session,
+    session: &ResolverSession,
     name: &str,
     view: TemporaryView,
     is_global: bool,
@@ -68,27 +69,27 @@ pub(crate) fn parse(statement: &str) -> Result<(Relation, Vec<String>), SparkErr
     }
 }
 
-pub(crate) fn full_name(session: &Session, name: &[String]) -> Result<Vec<String>, SparkError> {
+pub(crate) fn full_name(session: &ResolverSession, name: &[String]) -> Result<Vec<String>, SparkError> {
     let (database, own) = tables::parts(session, name)?;
     Ok(vec![CATALOG.to_owned(), database, own])
 }
 
-fn file(session: &Session, name: &[String]) -> Result<PathBuf, SparkError> {
+fn file(session: &ResolverSession, name: &[String]) -> Result<PathBuf, SparkError> {
     Ok(tables::known_file(session, name)?.with_extension("view"))
 }
 
 /// The permanent views of a database.
-pub fn stored_names(session: &Session, database: &str) -> Vec<String> {
+pub fn stored_names(session: &ResolverSession, database: &str) -> Vec<String> {
     tables::known_names(session, database, ".view")
 }
 
 /// Whether a name is that of a permanent view.
-pub fn is_stored(session: &Session, name: &[String]) -> bool {
+pub fn is_stored(session: &ResolverSession, name: &[String]) -> bool {
     file(session, name).is_ok_and(|file| file.is_file())
 }
 
 /// The permanent view of a name.
-pub fn stored(session: &Session, name: &[String]) -> Result<Option<Definition>, SparkError> {
+pub fn stored(session: &ResolverSession, name: &[String]) -> Result<Option<Definition>, SparkError> {
     if !is_stored(session, name) {
         return Ok(None);
     }
@@ -107,7 +108,7 @@ pub fn stored(session: &Session, name: &[String]) -> Result<Option<Definition>, 
 }
 
 /// Drops a temporary view; false if there is none.
-pub fn drop_temporary(session: &Session, name: &[String]) -> bool {
+pub fn drop_temporary(session: &ResolverSession, name: &[String]) -> bool {
     match name {
         [view] => session.catalog().drop_view(view),
         [database, view] if database.eq_ignore_ascii_case(GLOBAL_DATABASE) => {
@@ -118,7 +119,7 @@ pub fn drop_temporary(session: &Session, name: &[String]) -> bool {
 }
 
 /// Drops a permanent view; false if there is none.
-pub(crate) fn drop_stored(session: &Session, name: &[String]) -> Result<bool, SparkError> {
+pub(crate) fn drop_stored(session: &ResolverSession, name: &[String]) -> Result<bool, SparkError> {
     if !is_stored(session, name) {
         return Ok(false);
     }
@@ -126,7 +127,7 @@ pub(crate) fn drop_stored(session: &Session, name: &[String]) -> Result<bool, Sp
 }
 
 /// DROP VIEW.
-pub fn drop(session: &Session, name: &[String], if_exists: bool) -> Result<(), SparkError> {
+pub fn drop(session: &ResolverSession, name: &[String], if_exists: bool) -> Result<(), SparkError> {
     if drop_temporary(session, name) || drop_stored(session, name)? {
         return Ok(());
     }
@@ -157,7 +158,12 @@ pub fn not_a_table(name: &[String], operation: &str) -> SparkError {
 }
 
 /// Writes a permanent view to the warehouse.
-pub(crate) fn store(session: &Session, name: &[String], definition: Definition, text: &str) -> Result<(), SparkError> {
+pub(crate) fn store(
+    session: &ResolverSession,
+    name: &[String],
+    definition: Definition,
+    text: &str,
+) -> Result<(), SparkError> {
     let Definition { database, settings, columns, .. } = definition;
     let columns = columns.map(|columns| to_json(&DataType::Struct(columns)));
     tables::store(&file(session, name)?, &StoredView { database, statement: text.to_owned(), columns, settings })

@@ -6,7 +6,10 @@ mod reduced;
 
 use std::sync::Arc;
 
+use andiron_functions::aggregates::registers::RegisterKind;
+use andiron_functions::scalar::effects::Effects;
 use andiron_plan::spec::{self, Function, SortOrder};
+use andiron_values::SparkError;
 use arrow::datatypes::{DataType, IntervalUnit};
 use datafusion::common::ScalarValue;
 use datafusion::functions_aggregate::{bit_and_or_xor as bits, bool_and_or as booleans};
@@ -19,9 +22,6 @@ use super::names::pretty;
 use super::operands::check_arity;
 use super::scope::{Scope, Typed, column, is_bytes};
 use super::walk::parts;
-use crate::SparkError;
-use crate::aggregates::registers::RegisterKind;
-use crate::functions::effects::Effects;
 pub(super) use collected::call_name;
 
 type Built = Result<Typed, SparkError>;

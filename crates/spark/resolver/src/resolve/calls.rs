@@ -20,17 +20,17 @@ use std::collections::HashMap;
 use std::ops::RangeInclusive;
 use std::sync::LazyLock;
 
+use andiron_functions::scalar::kernels::{self, KernelId};
+use andiron_functions::scalar::table::{Nulls, Settings};
+use andiron_functions::scalar::udf::{ScalarKernel, SparkFunction, TableKernel};
 use andiron_plan::spec::{self, Function};
+use andiron_values::SparkError;
 use arrow::datatypes::DataType;
 use datafusion::logical_expr::Expr;
 
 use super::aggregates::is_aggregate;
 use super::names::{column_name, defaults, pretty};
 use super::scope::{Scope, Typed, column, is_shown};
-use crate::SparkError;
-use crate::functions::kernels::{self, KernelId};
-use crate::functions::table::{Nulls, Settings};
-use crate::functions::udf::{ScalarKernel, SparkFunction, TableKernel};
 use arguments::Args;
 
 /// Whether a name that no table has is one of Spark's functions, which is then refused by name.
@@ -236,10 +236,10 @@ impl Scope<'_> {
                         "42704",
                         format!(
                             "Cannot resolve {}.* given input columns {}. Please check that the specified table or struct exists and is accessible in the input columns.",
-                            crate::error::quote_name(&target.join(".")),
+                            andiron_values::error::quote_name(&target.join(".")),
                             self.suggestions("")
                                 .iter()
-                                .map(|n| crate::error::quote_name(n))
+                                .map(|n| andiron_values::error::quote_name(n))
                                 .collect::<Vec<_>>()
                                 .join(", ")
                         ),

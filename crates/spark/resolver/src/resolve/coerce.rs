@@ -2,18 +2,18 @@
 
 use std::sync::Arc;
 
+use andiron_functions::scalar::cast::{can_cast, is_plain};
+use andiron_functions::scalar::cast_rules::cannot_cast;
+use andiron_functions::scalar::intervals::{CALENDAR, is_interval};
+use andiron_functions::scalar::table::{map_of, pair_of};
+use andiron_functions::scalar::udf::{ScalarKernel, SparkFunction};
+use andiron_values::{SparkError, types};
 use arrow::datatypes::{DataType, Field, Fields, TimeUnit};
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::{Expr, Operator, binary_expr};
 
 use super::operands::mismatch;
 use super::scope::{Scope, Typed, is_bytes, is_text};
-use crate::functions::cast::{can_cast, is_plain};
-use crate::functions::cast_rules::cannot_cast;
-use crate::functions::intervals::{CALENDAR, is_interval};
-use crate::functions::table::{map_of, pair_of};
-use crate::functions::udf::{ScalarKernel, SparkFunction};
-use crate::{SparkError, types};
 
 /// Spark's name of a type in messages.
 pub(crate) fn sql_name(data_type: &DataType) -> String {
@@ -137,7 +137,7 @@ pub(super) fn operand_mismatch(sql: &str, left: &DataType, right: &DataType) -> 
 
 /// Refuses a type whose values cannot be compared.
 pub(super) fn check_ordered(data_type: &DataType, sql: &str) -> Result<(), SparkError> {
-    match crate::keys::has_map(data_type) || data_type == &CALENDAR {
+    match andiron_values::keys::has_map(data_type) || data_type == &CALENDAR {
         true => {
             Err(mismatch("INVALID_ORDERING_TYPE", sql, format!("the type \"{}\" has no ordering", sql_name(data_type))))
         }
@@ -167,7 +167,7 @@ impl Scope<'_> {
             let expr = Expr::Cast(datafusion::logical_expr::Cast::new(Box::new(value.expr), to.clone()));
             return Ok(Typed { expr, data_type: to.clone() });
         }
-        let rules = crate::functions::cast::CastRules { ansi, zone: self.rules.zone };
+        let rules = andiron_functions::scalar::cast::CastRules { ansi, zone: self.rules.zone };
         let name = if value.is_text() && !is_bytes(to) { "cast_string" } else { "cast" };
         let expr = SparkFunction::call(name, ScalarKernel::Cast(to.clone(), rules), to.clone(), vec![value.expr]);
         Ok(Typed { expr, data_type: to.clone() })

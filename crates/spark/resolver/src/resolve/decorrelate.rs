@@ -5,6 +5,8 @@
 
 use std::sync::Arc;
 
+use andiron_execution::column_ids::ColumnIds;
+use andiron_values::SparkError;
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::logical_expr::utils::conjunction;
 use datafusion::logical_expr::{
@@ -16,8 +18,6 @@ use super::hidden::projected;
 use super::joins::{joined, not_distinct};
 use super::scope::column;
 use super::windows::numbered;
-use crate::SparkError;
-use crate::column_ids::ColumnIds;
 
 /// A plan, and its columns that hold the values of the domain.
 type Keyed = (LogicalPlan, Vec<Expr>);

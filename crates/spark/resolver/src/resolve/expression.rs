@@ -3,7 +3,12 @@
 use std::cell::RefCell;
 use std::sync::Arc;
 
+use andiron_functions::scalar::cast::cast_array;
+use andiron_functions::scalar::conditional::{Conditional, Form};
+use andiron_functions::scalar::kernels::KernelId;
+use andiron_functions::scalar::table::{Nulls, pair_of};
 use andiron_plan::spec::{self, Literal};
+use andiron_values::{SparkError, datetime, types};
 use arrow::array::{Array, ArrayRef, new_empty_array};
 use arrow::datatypes::{DataType, Field, TimeUnit};
 use datafusion::common::ScalarValue;
@@ -12,11 +17,6 @@ use datafusion::logical_expr::{Expr, ExprSchemable, Operator};
 
 use super::names::pretty;
 use super::scope::{Aggregates, Scope, Typed, column};
-use crate::functions::cast::cast_array;
-use crate::functions::conditional::{Conditional, Form};
-use crate::functions::kernels::KernelId;
-use crate::functions::table::{Nulls, pair_of};
-use crate::{SparkError, datetime, types};
 
 impl Scope<'_> {
     /// Resolves an expression to a value.

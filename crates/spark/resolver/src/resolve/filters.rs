@@ -2,7 +2,12 @@
 
 use std::sync::Arc;
 
+use andiron_execution::Resolved;
+use andiron_execution::physical::layout;
+use andiron_functions::scalar::kernels::KernelId;
+use andiron_functions::scalar::table::Nulls;
 use andiron_plan::spec::{Expr as E, Literal};
+use andiron_values::{SparkError, keys};
 use arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::utils::split_conjunction;
@@ -13,10 +18,6 @@ use super::names::pretty;
 use super::operands::mismatch;
 use super::scope::{Scope, Typed, column};
 use super::{Resolver, generators, subqueries, windows};
-use crate::functions::kernels::KernelId;
-use crate::functions::table::Nulls;
-use crate::physical::layout;
-use crate::{Resolved, SparkError, keys};
 
 /// Beyond this mean the probability of no copy is too small for a double.
 const SAMPLE_FRACTION_MAX: f64 = 700.0;

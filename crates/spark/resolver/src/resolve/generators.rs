@@ -1,6 +1,11 @@
 //! Functions that make rows: `explode` and its kin, in a select list, in LATERAL VIEW and in FROM.
 
+use andiron_execution::Resolved;
+use andiron_execution::column_ids::ColumnIds;
+use andiron_functions::scalar::kernels::KernelId;
+use andiron_functions::scalar::table::{Nulls, element_of, has_nullable_values, list_of};
 use andiron_plan::spec::{self, Function};
+use andiron_values::SparkError;
 use arrow::datatypes::{DataType, Field};
 use datafusion::common::{Column, ScalarValue, UnnestOptions};
 use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder};
@@ -12,10 +17,6 @@ use super::operands::{check_arity, mismatch};
 use super::project::Item;
 use super::scope::{Scope, Typed, column};
 use super::{Resolver, subqueries, windows};
-use crate::column_ids::ColumnIds;
-use crate::functions::kernels::KernelId;
-use crate::functions::table::{Nulls, element_of, has_nullable_values, list_of};
-use crate::{Resolved, SparkError};
 
 /// The most rows of one call of `stack`.
 const STACK_ROWS_MAX: i32 = 100_000;

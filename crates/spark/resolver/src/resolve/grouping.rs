@@ -3,7 +3,10 @@
 use std::cell::RefCell;
 use std::sync::Arc;
 
+use andiron_execution::Resolved;
+use andiron_execution::resolved::OutputColumn;
 use andiron_plan::spec::{self, GroupKind};
+use andiron_values::SparkError;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::logical_expr::{Aggregate, Distinct, Expr, Filter, GroupingSet, LogicalPlan, LogicalPlanBuilder, lit};
 
@@ -14,8 +17,6 @@ use super::project::Item;
 use super::scope::{Aggregates, Scope, Typed, column};
 use super::walk::with_parts;
 use super::{Resolver, subqueries, windows};
-use crate::resolved::OutputColumn;
-use crate::{Resolved, SparkError};
 
 /// A grouping expression, and its column.
 type Key = (Expr, OutputColumn);
@@ -298,7 +299,7 @@ impl Resolver<'_> {
 }
 
 fn uses_moments(call: &Expr) -> bool {
-    matches!(call.clone().unalias(), Expr::AggregateFunction(call) if crate::aggregates::uses_moments(&call.func))
+    matches!(call.clone().unalias(), Expr::AggregateFunction(call) if andiron_functions::aggregates::uses_moments(&call.func))
 }
 
 fn key_columns(keys: &[Key]) -> Vec<Expr> {

@@ -4,16 +4,17 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
+use andiron_execution::Resolved;
+use andiron_execution::column_ids::ColumnIds;
+use andiron_execution::resolved::OutputColumn;
+use andiron_functions::scalar::effects::{Effects, has_subquery};
 use andiron_plan::spec::{self, RelationNode as Node};
+use andiron_values::SparkError;
 use datafusion::logical_expr::{Expr, LogicalPlan, Projection};
 
 use super::Resolver;
 use super::scope::{HIDDEN, column, is_shown};
 use super::walk::parts;
-use crate::column_ids::ColumnIds;
-use crate::functions::effects::{Effects, has_subquery};
-use crate::resolved::OutputColumn;
-use crate::{Resolved, SparkError};
 
 #[derive(Debug, Default, Clone)]
 pub(super) struct Hidden {

@@ -1,6 +1,11 @@
 //! `input_file_name` and the functions of a file's block. The scan produces their value, which reaches the call as a hidden column.
 
+use andiron_connectors::connector::{Connectors, FileProperty};
+use andiron_execution::Resolved;
+use andiron_execution::column_ids::ColumnIds;
+use andiron_functions::scalar::conditional::coalesce;
 use andiron_plan::spec;
+use andiron_values::SparkError;
 use datafusion::datasource::{provider_as_source, source_as_provider};
 use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, Union, cast, lit};
 use futures::FutureExt as _;
@@ -11,10 +16,7 @@ use super::hidden::{passing_on, projected};
 use super::project::Item;
 use super::scope::{HIDDEN, Scope, Typed, column};
 use super::walk::parts;
-use crate::column_ids::ColumnIds;
-use crate::connector::{Connectors, FileProperty};
-use crate::functions::conditional::coalesce;
-use crate::{Resolved, SparkError, bindings};
+use crate::bindings;
 
 fn calls(expr: &spec::Expr, function: &str) -> bool {
     matches!(expr, spec::Expr::Function(call) if call.name.eq_ignore_ascii_case(function))

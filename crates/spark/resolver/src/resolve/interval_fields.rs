@@ -1,12 +1,12 @@
 //! The first and last field of an interval's type, such as `HOUR TO MINUTE`. Arrow's types do not hold them, so they are derived
 //! from the expression and kept with the column. Where they are not known, the interval has all fields of its Arrow type.
 
+use andiron_functions::scalar::intervals::{WHOLE_DAYS, is_ansi_interval};
 use andiron_plan::spec::{DataType as SparkType, Expr, Literal};
+use andiron_values::types::{IntervalFields, interval_fields};
 use arrow::datatypes::DataType;
 
 use super::scope::Scope;
-use crate::functions::intervals::{WHOLE_DAYS, is_ansi_interval};
-use crate::types::{IntervalFields, interval_fields};
 
 /// The fields of the common type of two intervals.
 pub(super) fn widest(a: Option<IntervalFields>, b: Option<IntervalFields>) -> Option<IntervalFields> {

@@ -2,7 +2,10 @@
 
 use std::sync::Arc;
 
+use andiron_execution::Resolved;
+use andiron_execution::resolved::OutputColumn;
 use andiron_plan::spec::{self, JoinCriteria, JoinKind, RelationNode as Node};
+use andiron_values::SparkError;
 use arrow::datatypes::DataType;
 use datafusion::common::NullEquality;
 use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
@@ -13,8 +16,6 @@ use super::hidden::{Hidden, trimmed};
 use super::project::Item;
 use super::scope::{column, is_shown};
 use super::{Names, Resolver, decorrelate, pretty};
-use crate::resolved::OutputColumn;
-use crate::{Resolved, SparkError};
 
 /// The columns of one name of USING.
 type KeyPair = [OutputColumn; 2];
@@ -119,7 +120,7 @@ impl Resolver<'_> {
     fn using(&self, criteria: &JoinCriteria, left: &Resolved, right: &Resolved) -> Result<Vec<KeyPair>, SparkError> {
         let find = |side: &Resolved, name: &str, label: &str| {
             side.columns.iter().find(|c| is_shown(c) && self.same_name(&c.name, name)).cloned().ok_or_else(|| {
-                let known = side.columns.iter().map(|c| crate::error::quote_name(&c.name)).collect::<Vec<_>>().join(", ");
+                let known = side.columns.iter().map(|c| andiron_values::error::quote_name(&c.name)).collect::<Vec<_>>().join(", ");
                 let message = format!("USING column `{name}` cannot be resolved on the {label} side of the join. The {label}-side columns: [{known}].");
                 SparkError::analysis("UNRESOLVED_USING_COLUMN_FOR_JOIN", "42703", message)
             })

@@ -1,14 +1,15 @@
 //! `fillna`, `dropna` and `replace`. NaN counts as missing, as null does.
 
+use andiron_execution::Resolved;
+use andiron_functions::scalar::conditional::coalesce;
 use andiron_plan::spec::Literal;
+use andiron_values::SparkError;
 use arrow::datatypes::DataType;
 use datafusion::logical_expr::{Expr, LogicalPlanBuilder};
 
 use super::Resolver;
 use super::project::Item;
 use super::scope::{Scope, Typed, column};
-use crate::functions::conditional::coalesce;
-use crate::{Resolved, SparkError};
 
 /// The columns or fields of these names.
 fn named(scope: &Scope<'_>, names: &[String]) -> Result<Vec<Expr>, SparkError> {

@@ -2,21 +2,24 @@
 
 use std::collections::BTreeSet;
 
+use andiron_connectors::connector::{Capability, SourceRead};
+use andiron_execution::Resolved;
+use andiron_execution::column_ids::ColumnIds;
+use andiron_functions::scalar::cast_rules::is_up_cast;
 use andiron_plan::spec::{self, StructType};
 use andiron_plan::types::simple_string;
+use andiron_values::error::quote_name;
+use andiron_values::{Exception, Options, SparkError, types};
 use datafusion::common::runtime::SpawnedTask;
 use futures::future::BoxFuture;
 
 use super::coerce::sql_name;
 use super::project::{Item, renamed};
 use super::{Names, Resolver};
+use crate::bindings;
 use crate::catalog::Definition;
-use crate::column_ids::ColumnIds;
-use crate::connector::{Capability, SourceRead};
-use crate::error::quote_name;
-use crate::functions::cast_rules::is_up_cast;
 use crate::metastore::{tables, views};
-use crate::{Exception, Options, Resolved, Session, SparkError, bindings, types};
+use crate::session::ResolverSession;
 
 /// Spark's `spark.sql.view.maxNestedViewDepth`.
 const VIEW_DEPTH_MAX: usize = 100;
@@ -217,7 +220,7 @@ impl Resolver<'_> {
 }
 
 fn resolve_owned(
-    session: Session,
+    session: ResolverSession,
     ids: ColumnIds,
     query: spec::Relation,
     names: Names,

@@ -4,9 +4,8 @@ use std::borrow::Cow;
 
 use andiron_plan::spec::{DataType, Expr, FrameBound, Function, Literal, SortOrder, Window};
 use andiron_plan::types::sql_string;
-
-use crate::SparkError;
-use crate::print::interval_text;
+use andiron_values::SparkError;
+use andiron_values::print::interval_text;
 
 /// The name of a select list's element.
 pub(crate) fn column_name(expr: &Expr) -> String {
@@ -214,7 +213,7 @@ pub(crate) fn pretty(expr: &Expr) -> String {
 
 /// The text of an operand that a name has several times. Nested, such names would grow exponentially.
 pub(super) fn repeated(text: String) -> String {
-    if text.len() > crate::limits::REPEATED_NAME_BYTES_MAX { "...".to_owned() } else { text }
+    if text.len() > andiron_values::limits::REPEATED_NAME_BYTES_MAX { "...".to_owned() } else { text }
 }
 
 fn cast_type(data_type: &DataType) -> String {
@@ -356,17 +355,17 @@ fn literal_text(literal: &Literal) -> String {
         Literal::Long(value) => value.to_string(),
         Literal::Float(value) => {
             let mut text = String::new();
-            crate::number::write_float(&mut text, *value);
+            andiron_values::number::write_float(&mut text, *value);
             text
         }
         Literal::Double(value) => {
             let mut text = String::new();
-            crate::number::write_double(&mut text, *value);
+            andiron_values::number::write_double(&mut text, *value);
             text
         }
         Literal::Decimal { unscaled, scale, .. } => {
             let mut text = String::new();
-            crate::number::write_java_decimal(&mut text, *unscaled, *scale);
+            andiron_values::number::write_java_decimal(&mut text, *unscaled, *scale);
             text
         }
         Literal::String(text) | Literal::TimestampText(text) => text.clone(),
@@ -376,13 +375,13 @@ fn literal_text(literal: &Literal) -> String {
         }
         Literal::Date(days) => {
             let mut text = "DATE '".to_owned();
-            crate::datetime::write_date(&mut text, i64::from(*days));
+            andiron_values::datetime::write_date(&mut text, i64::from(*days));
             text.push('\'');
             text
         }
         Literal::Timestamp(us) | Literal::TimestampNtz(us) => {
             let mut text = "TIMESTAMP '".to_owned();
-            crate::datetime::write_local_timestamp(&mut text, *us);
+            andiron_values::datetime::write_local_timestamp(&mut text, *us);
             text.push('\'');
             text
         }

@@ -10,14 +10,14 @@ use datafusion::logical_expr::{Expr, ExprSchemable, Volatility};
 use super::coerce::sql_name;
 use super::names::pretty;
 use super::scope::{Scope, Typed};
-pub(super) use crate::error::mismatch;
-use crate::functions::compiled;
-use crate::functions::conditional::{Conditional, Form};
-use crate::functions::effects::{Effects, has_subquery, node_count};
-use crate::functions::kernels::KernelId;
-use crate::functions::table::Nulls;
-use crate::limits::COPIED_OPERAND_NODES_MAX;
-use crate::{SparkError, keys};
+use andiron_functions::scalar::compiled;
+use andiron_functions::scalar::conditional::{Conditional, Form};
+use andiron_functions::scalar::effects::{Effects, has_subquery, node_count};
+use andiron_functions::scalar::kernels::KernelId;
+use andiron_functions::scalar::table::Nulls;
+pub(super) use andiron_values::error::mismatch;
+use andiron_values::limits::COPIED_OPERAND_NODES_MAX;
+use andiron_values::{SparkError, keys};
 
 /// Refuses a call with too few or too many arguments.
 pub(super) fn check_arity(name: &str, least: usize, most: usize, count: usize) -> Result<(), SparkError> {

@@ -2,7 +2,10 @@
 
 use std::sync::Arc;
 
+use andiron_execution::Resolved;
 use andiron_plan::spec::{self, Function, GroupKind, Literal};
+use andiron_values::SparkError;
+use andiron_values::print::to_text;
 use arrow::array::{ArrayRef, AsArray, RecordBatch, StringViewArray};
 use arrow::datatypes::DataType;
 use datafusion::logical_expr::LogicalPlanBuilder;
@@ -15,8 +18,6 @@ use super::names::{column_name, pretty};
 use super::project::Item;
 use super::scope::{Scope, Typed};
 use super::walk::{parts, with_parts};
-use crate::print::to_text;
-use crate::{Resolved, SparkError};
 
 /// As many as Spark takes without being told them: `spark.sql.pivotMaxValues`.
 const VALUES_MAX: usize = 10_000;
@@ -111,7 +112,7 @@ impl Resolver<'_> {
             return Ok(found.collect());
         }
         let scope = self.scope(input);
-        let own = crate::types::from_arrow_type(&scope.expr(column)?.data_type)?;
+        let own = andiron_values::types::from_arrow_type(&scope.expr(column)?.data_type)?;
         let given = values.iter().map(|value| {
             let Some(text) = scope.evaluated(&scope.to_text(scope.expr(value)?)?.expr)? else {
                 let message = format!("Literal expressions required for pivot values, found \"{}\".", pretty(value));

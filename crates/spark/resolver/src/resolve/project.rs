@@ -3,22 +3,21 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
+use andiron_execution::Resolved;
+use andiron_execution::resolved::OutputColumn;
+use andiron_functions::scalar::regex::Patterns;
 use andiron_plan::spec::{self, NamedExpr};
+use andiron_values::limits::{COPIED_OPERAND_NODES_MAX, EXPANDED_ALIAS_NODES_MAX};
+use andiron_values::{SparkError, types};
 use arrow::datatypes::DataType;
-
 use datafusion::logical_expr::{Expr, LogicalPlan, Projection};
 
 use super::Resolver;
 use super::grouping::replace_aliases;
-
 use super::names::{column_name, pretty};
 use super::scope::{Scope, Typed, column, is_shown};
 use super::walk::{parts, with_parts};
 use super::{size, subqueries, windows};
-use crate::functions::regex::Patterns;
-use crate::limits::{COPIED_OPERAND_NODES_MAX, EXPANDED_ALIAS_NODES_MAX};
-use crate::resolved::OutputColumn;
-use crate::{Resolved, SparkError, types};
 
 /// A column to be: its value and what is known about it.
 pub(super) struct Item {

@@ -2,15 +2,16 @@
 
 use std::sync::Arc;
 
+use andiron_execution::Resolved;
+use andiron_functions::scalar::cast::cast_array;
 use andiron_plan::spec::Relation;
+use andiron_values::{Exception, SparkError};
 use arrow::array::RecordBatch;
 use arrow::datatypes::{Field, Schema};
 use futures::TryStreamExt;
 
 use super::project::renamed;
 use super::{Names, Resolver};
-use crate::functions::cast::cast_array;
-use crate::{Exception, Resolved, SparkError};
 
 impl Resolver<'_> {
     pub(super) async fn recursive(

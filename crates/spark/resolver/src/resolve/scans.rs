@@ -2,7 +2,13 @@
 
 use std::sync::Arc;
 
+use andiron_connectors::connector::{Capability, SourceRead};
+use andiron_execution::Resolved;
+use andiron_execution::physical::MemoryTable;
+use andiron_execution::resolved::{OutputColumn, StreamingSource, StreamingTable};
+use andiron_functions::scalar::cast::cast_array;
 use andiron_plan::spec::{self, LocalRelation, ReadSource};
+use andiron_values::{Options, SparkError, types};
 use arrow::array::{Array, ArrayRef, AsArray, ListArray, RecordBatch, RecordBatchOptions, StructArray};
 use arrow::buffer::NullBuffer;
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
@@ -16,12 +22,7 @@ use super::project::Item;
 use super::scope::Typed;
 use super::{Names, Resolver};
 use crate::bindings::BoundTable;
-use crate::connector::{Capability, SourceRead};
-use crate::functions::cast::cast_array;
 use crate::metastore::tables::TableEntry;
-use crate::physical::MemoryTable;
-use crate::resolved::{OutputColumn, StreamingSource, StreamingTable};
-use crate::{Options, Resolved, SparkError, types};
 
 impl Resolver<'_> {
     /// A table's rows under internal names.
@@ -144,7 +145,7 @@ impl Resolver<'_> {
         for batch in batches {
             if batch.num_columns() != target.fields().len() {
                 return Err(SparkError::plain(
-                    crate::Exception::InvalidPlan,
+                    andiron_values::Exception::InvalidPlan,
                     format!(
                         "A local relation has {} columns and its schema {}.",
                         batch.num_columns(),

@@ -3,18 +3,19 @@
 use std::cell::RefCell;
 use std::sync::Arc;
 
+use andiron_execution::column_ids::ColumnIds;
+use andiron_execution::resolved::OutputColumn;
+use andiron_functions::scalar::cast::CastRules;
+use andiron_functions::scalar::kernels::KernelId;
+use andiron_functions::scalar::table::{Nulls, list_of};
+use andiron_values::SparkError;
 use arrow::datatypes::{DataType, Field, Fields};
 use datafusion::common::{Column, DFSchema, ScalarValue};
 use datafusion::logical_expr::{Expr, ExprSchemable};
 use parking_lot::Mutex;
 
 use super::subqueries::{Known, Outer};
-use crate::column_ids::ColumnIds;
-use crate::functions::cast::CastRules;
-use crate::functions::kernels::KernelId;
-use crate::functions::table::{Nulls, list_of};
-use crate::resolved::OutputColumn;
-use crate::{Session, SparkError};
+use crate::session::ResolverSession;
 
 /// The qualifier of columns that no star means: those that a function of a query has made.
 pub(crate) const HIDDEN: &str = "\u{1}";
@@ -102,7 +103,7 @@ pub(crate) struct Variable {
 
 /// Where an expression is resolved.
 pub(crate) struct Scope<'a> {
-    pub(crate) session: &'a Session,
+    pub(crate) session: &'a ResolverSession,
     pub(crate) ids: &'a ColumnIds,
     pub(crate) columns: &'a [OutputColumn],
     pub(crate) schema: &'a DFSchema,
@@ -243,7 +244,7 @@ impl Scope<'_> {
                 Ok(self.run("array_field", KernelId::ArrayField, Nulls::Given, returns, vec![of.expr, place.expr]))
             }
             other => {
-                let shown = crate::types::from_arrow_type(other)
+                let shown = andiron_values::types::from_arrow_type(other)
                     .map_or_else(|_| other.to_string(), |t| andiron_plan::types::sql_string(&t));
                 Err(SparkError::analysis(
                     "INVALID_EXTRACT_BASE_FIELD_TYPE",

@@ -3,7 +3,12 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use andiron_execution::Resolved;
+use andiron_execution::column_ids::ColumnIds;
+use andiron_execution::physical::{ConcatenateExec, MemoryTable};
+use andiron_functions::scalar::conditional::coalesce;
 use andiron_plan::spec::SetOperationKind;
+use andiron_values::SparkError;
 use arrow::array::RecordBatch;
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::{Distinct, JoinType, LogicalPlan, LogicalPlanBuilder};
@@ -17,10 +22,6 @@ use super::joins::{joined, not_distinct};
 use super::project::Item;
 use super::scope::{Scope, Typed, column};
 use super::windows::numbered;
-use crate::column_ids::ColumnIds;
-use crate::functions::conditional::coalesce;
-use crate::physical::{ConcatenateExec, MemoryTable};
-use crate::{Resolved, SparkError};
 
 impl Resolver<'_> {
     pub(super) fn set_operation(
@@ -53,7 +54,7 @@ impl Resolver<'_> {
             let (interval_fields, other) =
                 (super::interval_fields::widest(interval_fields, other.interval_fields), other.value);
             let (first, second) = (sql_name(&value.data_type), sql_name(&other.data_type));
-            if is_compared && crate::keys::has_map(&value.data_type) {
+            if is_compared && andiron_values::keys::has_map(&value.data_type) {
                 let message = format!(
                     "The feature is not supported: Cannot have MAP type columns in {what}, but the type of column `{name}` is \"{first}\"."
                 );
@@ -70,7 +71,7 @@ impl Resolver<'_> {
             for ((side, value), name) in sides.iter_mut().zip(values).zip(names) {
                 side.push(if is_compared { scope.key(value) } else { value }.expr.alias(name));
             }
-            columns.push(crate::resolved::OutputColumn {
+            columns.push(andiron_execution::resolved::OutputColumn {
                 name,
                 internal,
                 qualifiers,
@@ -121,7 +122,7 @@ impl Resolver<'_> {
             .columns
             .iter()
             .zip(kept.columns)
-            .map(|(own, new)| crate::resolved::OutputColumn { internal: new.internal, ..own.clone() });
+            .map(|(own, new)| andiron_execution::resolved::OutputColumn { internal: new.internal, ..own.clone() });
         Ok(Resolved { plan: kept.plan, columns: columns.collect() })
     }
 }

@@ -2,13 +2,13 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use andiron_values::SparkError;
+use andiron_values::limits::{COLUMN_NAME_BYTES_MAX, COLUMNS_MAX, PLAN_NODES_MAX, TYPE_NODES_MAX};
 use arrow::datatypes::DataType;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::logical_expr::{Expr, LogicalPlan};
 
 use super::project::Item;
-use crate::SparkError;
-use crate::limits::{COLUMN_NAME_BYTES_MAX, COLUMNS_MAX, PLAN_NODES_MAX, TYPE_NODES_MAX};
 
 /// The error for a query that exceeds a limit.
 pub(super) fn too_large(subject: &str, limit: usize, unit: &str) -> SparkError {

@@ -2,7 +2,10 @@
 
 use std::sync::Arc;
 
+use andiron_execution::Resolved;
+use andiron_execution::physical::layout;
 use andiron_plan::spec::{self, Literal, RelationNode as Node, SortOrder};
+use andiron_values::SparkError;
 use datafusion::logical_expr::{LogicalPlan, Sort};
 
 use super::aggregates::has_aggregate;
@@ -10,8 +13,6 @@ use super::grouping::replace_aliases;
 use super::hidden::{Hidden, evaluated_once};
 use super::scope::{HIDDEN, is_shown};
 use super::{Names, Resolver, subqueries, windows};
-use crate::physical::layout;
-use crate::{Resolved, SparkError};
 
 impl Resolver<'_> {
     /// Sorts by `keys` in the directions of `order`. A whole number is the position of a column.

@@ -1,12 +1,13 @@
 //! Statistics of a relation, `describe` and its kin, put together from aggregates.
 
+use andiron_execution::Resolved;
 use andiron_plan::spec::{self, Expr as E, Literal, Statistic};
 use andiron_plan::sql;
+use andiron_values::SparkError;
 
 use super::Resolver;
 use super::filters::random;
 use super::scope::is_text;
-use crate::{Resolved, SparkError};
 
 fn text(value: impl Into<String>) -> E {
     E::Literal(Literal::String(value.into()))

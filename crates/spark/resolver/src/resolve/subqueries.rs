@@ -2,7 +2,13 @@
 
 use std::sync::Arc;
 
+use andiron_execution::Resolved;
+use andiron_execution::column_ids::ColumnIds;
+use andiron_execution::resolved::OutputColumn;
+use andiron_functions::scalar::kernels::KernelId;
+use andiron_functions::scalar::table::Nulls;
 use andiron_plan::spec::{self, SubqueryKind, SubqueryRef};
+use andiron_values::SparkError;
 use arrow::datatypes::{DataType, FieldRef};
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::common::{Column, DFSchema, ExprSchema, ScalarValue, Spans};
@@ -19,11 +25,6 @@ use super::operands::mismatch;
 use super::scope::{Scope, Typed, column};
 use super::walk::parts;
 use super::{Names, Resolver};
-use crate::column_ids::ColumnIds;
-use crate::functions::kernels::KernelId;
-use crate::functions::table::Nulls;
-use crate::resolved::OutputColumn;
-use crate::{Resolved, SparkError};
 
 /// The columns around a subquery.
 #[derive(Debug, Clone, Default)]
@@ -63,7 +64,7 @@ fn has_subquery(expr: &Expr) -> Result<bool, SparkError> {
 }
 
 fn is_stream(plan: &LogicalPlan) -> Result<bool, SparkError> {
-    Ok(plan.exists(|node| Ok(crate::resolved::streaming_scan(node).is_some()))?)
+    Ok(plan.exists(|node| Ok(andiron_execution::resolved::streaming_scan(node).is_some()))?)
 }
 
 /// Joins the correlated subqueries of the expressions to the plan, and replaces them with their columns.

@@ -1,7 +1,12 @@
 //! `window(time, '10 minutes', '5 minutes')`: a row for each window that its time is in, with the window as a column that the
 //! select list and GROUP BY then speak of. `session_window(time, gap)` is such a column too.
 
+use andiron_execution::Resolved;
+use andiron_functions::scalar::calendar;
+use andiron_functions::scalar::kernels::KernelId;
+use andiron_functions::scalar::table::{Nulls, list_of};
 use andiron_plan::spec::{self, Function};
+use andiron_values::SparkError;
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::Expr;
 
@@ -10,10 +15,6 @@ use super::names::pretty;
 use super::project::Item;
 use super::scope::{HIDDEN, Typed};
 use super::walk::{parts, with_parts};
-use crate::functions::calendar;
-use crate::functions::kernels::KernelId;
-use crate::functions::table::{Nulls, list_of};
-use crate::{Resolved, SparkError};
 
 /// The call of `window` in an expression.
 fn find(expr: &spec::Expr) -> Option<&Function> {

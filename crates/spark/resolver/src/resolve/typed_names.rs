@@ -1,6 +1,7 @@
 //! The parts of a column's name that depend on types, on the session or on Spark's version. They are printed here, and
 //! [`pretty`] prints the rest.
 
+use andiron_functions::scalar::intervals::{CALENDAR, WHOLE_DAYS, is_interval};
 use andiron_plan::spec::{CastMode, Expr, Function, Literal};
 use arrow::datatypes::DataType;
 
@@ -8,7 +9,6 @@ use super::coerce::sql_name;
 use super::names::{column_name, pretty};
 use super::scope::{Scope, is_bytes, is_text};
 use super::walk::with_parts;
-use crate::functions::intervals::{CALENDAR, WHOLE_DAYS, is_interval};
 
 const DEFAULT_COMPARATOR: &str = "lambdafunction((IF(((x IS NULL) AND (x IS NULL)), 0, (IF((x IS NULL), 1, (IF((x IS NULL), -1, \
     (IF((x < x), -1, (IF((x > x), 1, 0)))))))))), x, x)";
@@ -87,7 +87,7 @@ impl Scope<'_> {
                     .ok()
                     .filter(|value| matches!(value.data_type, DataType::Date32 | DataType::Timestamp(..)))?;
                 let datafusion::logical_expr::Expr::Literal(literal, _) = &value.expr else { return None };
-                let text = crate::print::to_text(&literal.to_array().ok()?, self.rules.zone).ok()?;
+                let text = andiron_values::print::to_text(&literal.to_array().ok()?, self.rules.zone).ok()?;
                 Some(format!("{} '{}'", sql_name(&value.data_type), text.value(0)))
             }
             Expr::Attribute { name, .. } => {

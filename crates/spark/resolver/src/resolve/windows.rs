@@ -2,7 +2,13 @@
 
 use std::sync::Arc;
 
+use andiron_execution::column_ids::ColumnIds;
+use andiron_functions::aggregates::sliding::Sliding;
+use andiron_functions::scalar::kernels::KernelId;
+use andiron_functions::scalar::table::Nulls;
 use andiron_plan::spec::{self, FrameBound};
+use andiron_values::datetime::SECOND_US;
+use andiron_values::{Exception, SparkError};
 use arrow::datatypes::{DataType, TimeUnit};
 use datafusion::common::ScalarValue;
 use datafusion::common::tree_node::{Transformed, TreeNode};
@@ -19,12 +25,6 @@ use super::names::pretty;
 use super::operands::{check_arity, mismatch};
 use super::scope::{Scope, Typed, column, is_text};
 use super::walk::parts;
-use crate::aggregates::sliding::Sliding;
-use crate::column_ids::ColumnIds;
-use crate::datetime::SECOND_US;
-use crate::functions::kernels::KernelId;
-use crate::functions::table::Nulls;
-use crate::{Exception, SparkError};
 
 type Built = Result<Typed, SparkError>;
 

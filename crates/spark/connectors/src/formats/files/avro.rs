@@ -3,9 +3,18 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use andiron_codecs::avro::{
+    Codec, Container, ContainerWriter, Matching, RecordNames, Schemas, Shape, Step, avro_type_as, check_target, parse,
+    spark_type,
+};
+use andiron_codecs::columns::Column;
+use andiron_codecs::input::Input;
 use andiron_plan::spec::{DataType as SparkType, StructType};
 use andiron_schemas::avro::DataSchema;
 use andiron_store::blocking;
+use andiron_values::conf::Conf;
+use andiron_values::limits::BATCH_ROWS;
+use andiron_values::{Exception, Options, SparkError, types};
 use arrow::array::{ArrayRef, AsArray, RecordBatch, RecordBatchOptions, StructArray};
 use arrow::buffer::Buffer;
 use arrow::datatypes::{DataType, SchemaRef};
@@ -17,16 +26,7 @@ use super::listing::Listing;
 use super::options::{AVRO_READ, AVRO_WRITE, CHOOSING, check};
 use super::paths::FoundFile;
 use super::scan::{Piece, RowReader};
-use crate::avro::{
-    Codec, Container, ContainerWriter, Matching, RecordNames, Schemas, Shape, Step, avro_type_as, check_target, parse,
-    spark_type,
-};
-use crate::columns::Column;
-use crate::conf::Conf;
-use crate::connector::Pending;
-use crate::input::Input;
-use crate::limits::BATCH_ROWS;
-use crate::{Exception, Options, Session, SparkError, types};
+use crate::connector::{ConnectorSession, Pending};
 
 /// Avro's object container files.
 #[derive(Debug)]
@@ -43,7 +43,7 @@ impl FileFormat for Avro {
 
     fn table<'a>(
         &'a self,
-        _session: &'a Session,
+        _session: &'a dyn ConnectorSession,
         options: &'a Options,
         mut listing: Listing,
     ) -> Pending<'a, Arc<dyn TableProvider>> {

@@ -2,7 +2,7 @@
 
 use std::io::{self, Read};
 
-use crate::{Exception, SparkError};
+use andiron_values::{Exception, SparkError};
 
 /// A character set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

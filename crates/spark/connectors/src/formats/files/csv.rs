@@ -6,8 +6,17 @@ mod tests;
 use std::path::Path;
 use std::sync::Arc;
 
+use andiron_codecs::csv::columns::Column;
+use andiron_codecs::csv::infer::Guess;
+use andiron_codecs::csv::options::CsvReadOptions;
+use andiron_codecs::csv::record::{Cell, RecordEnd, Records, Refused, with_signs};
+use andiron_codecs::csv::{CsvWriteOptions, CsvWriter};
+use andiron_codecs::parse_mode::{ParseMode, malformed, sampled};
 use andiron_plan::spec::{DataType as SparkType, StructField, StructType};
 use andiron_store::blocking;
+use andiron_values::conf::Conf;
+use andiron_values::limits::{BATCH_BYTES, BATCH_ROWS};
+use andiron_values::{Exception, Options, SparkError, types};
 use arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions, StringViewBuilder};
 use arrow::compute::filter_record_batch;
 use arrow::datatypes::{Schema, SchemaRef};
@@ -20,16 +29,7 @@ use super::options::{CHOOSING, corrupt_column, only_corrupt_records};
 use super::output::{RowFormatter, text_encoder};
 use super::paths::FoundFile;
 use super::scan::{Piece, RowReader};
-use crate::conf::Conf;
-use crate::connector::Pending;
-use crate::csv::columns::Column;
-use crate::csv::infer::Guess;
-use crate::csv::options::CsvReadOptions;
-use crate::csv::record::{Cell, RecordEnd, Records, Refused, with_signs};
-use crate::csv::{CsvWriteOptions, CsvWriter};
-use crate::limits::{BATCH_BYTES, BATCH_ROWS};
-use crate::parse_mode::{ParseMode, malformed, sampled};
-use crate::{Exception, Options, Session, SparkError, types};
+use crate::connector::{ConnectorSession, Pending};
 
 /// Delimited values.
 #[derive(Debug)]
@@ -46,7 +46,7 @@ impl FileFormat for Csv {
 
     fn table<'a>(
         &'a self,
-        session: &'a Session,
+        session: &'a dyn ConnectorSession,
         options: &'a Options,
         mut listing: Listing,
     ) -> Pending<'a, Arc<dyn TableProvider>> {

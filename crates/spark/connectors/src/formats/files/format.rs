@@ -5,14 +5,14 @@ use std::path::Path;
 use std::sync::Arc;
 
 use andiron_plan::spec::StructType;
+use andiron_values::conf::Conf;
+use andiron_values::{Options, SparkError};
 use arrow::array::RecordBatch;
 use arrow::datatypes::SchemaRef;
 use datafusion::catalog::TableProvider;
 
 use super::listing::Listing;
-use crate::conf::Conf;
-use crate::connector::Pending;
-use crate::{Options, Session, SparkError};
+use crate::connector::{ConnectorSession, Pending};
 
 /// Reads and writes the files of one format.
 pub trait FileFormat: Debug + Send + Sync {
@@ -30,7 +30,7 @@ pub trait FileFormat: Debug + Send + Sync {
     /// Checks the reader's options, infers the schema unless the listing has one, and opens the files as a table.
     fn table<'a>(
         &'a self,
-        session: &'a Session,
+        session: &'a dyn ConnectorSession,
         options: &'a Options,
         listing: Listing,
     ) -> Pending<'a, Arc<dyn TableProvider>>;

@@ -4,9 +4,11 @@ use std::fs::File;
 use std::io::{Read, Seek, SeekFrom};
 use std::path::Path;
 
+use andiron_codecs::search;
+use andiron_values::limits::TEXT_BYTES_MAX;
+use andiron_values::{Exception, Options, SparkError};
+
 use super::charset::Charset;
-use crate::limits::TEXT_BYTES_MAX;
-use crate::{Exception, Options, SparkError, search};
 
 /// How much is read at once.
 const BLOCK_BYTES: usize = 1 << 20;

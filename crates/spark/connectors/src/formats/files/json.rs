@@ -2,8 +2,13 @@
 
 use std::sync::Arc;
 
+use andiron_codecs::json::{InferRules, Inference, JsonReadOptions, JsonReader, JsonWriteOptions, JsonWriter};
+use andiron_codecs::parse_mode::{ParseMode, sampled, sampling_ratio};
 use andiron_plan::spec::{DataType as SparkType, StructType};
 use andiron_store::blocking;
+use andiron_values::conf::Conf;
+use andiron_values::limits::BATCH_ROWS;
+use andiron_values::{Options, SparkError, types};
 use arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions, StructArray};
 use arrow::datatypes::{Schema, SchemaRef};
 use datafusion::catalog::TableProvider;
@@ -15,12 +20,7 @@ use super::options::{CHOOSING, JSON_READ, JSON_WRITE, check, corrupt_column, onl
 use super::output::{RowFormatter, line_separator, text_encoder};
 use super::paths::FoundFile;
 use super::scan::{Piece, RowReader};
-use crate::conf::Conf;
-use crate::connector::Pending;
-use crate::json::{InferRules, Inference, JsonReadOptions, JsonReader, JsonWriteOptions, JsonWriter};
-use crate::limits::BATCH_ROWS;
-use crate::parse_mode::{ParseMode, sampled, sampling_ratio};
-use crate::{Options, Session, SparkError, types};
+use crate::connector::{ConnectorSession, Pending};
 
 /// JSON lines, or one document in each file.
 #[derive(Debug)]
@@ -37,7 +37,7 @@ impl FileFormat for Json {
 
     fn table<'a>(
         &'a self,
-        session: &'a Session,
+        session: &'a dyn ConnectorSession,
         options: &'a Options,
         mut listing: Listing,
     ) -> Pending<'a, Arc<dyn TableProvider>> {
@@ -105,7 +105,7 @@ struct JsonFileReader {
 fn value_options(
     options: &Options,
     corrupt_column: &str,
-    settings: crate::datetime::TimeSettings,
+    settings: andiron_values::datetime::TimeSettings,
 ) -> Result<JsonReadOptions, SparkError> {
     let others = options.iter().filter(|(key, _)| !key.eq_ignore_ascii_case("mode"));
     let mut read = JsonReadOptions::parse(&Options::new(others), settings)?;

@@ -4,6 +4,7 @@
 use std::fs::File;
 use std::path::Path;
 
+use andiron_values::SparkError;
 use arrow::array::{ArrayRef, AsArray, RecordBatch};
 use arrow::datatypes::{DataType as ArrowType, Date32Type, TimestampMicrosecondType};
 use parquet::basic::ConvertedType;
@@ -11,8 +12,6 @@ use parquet::column::reader::{ColumnReader, ColumnReaderImpl};
 use parquet::data_type::DataType;
 use parquet::errors::ParquetError;
 use parquet::file::reader::{FileReader, SerializedFileReader};
-
-use crate::SparkError;
 
 /// 1582-10-15 in days since 1970.
 const FIRST_DAY: i32 = -141_427;

@@ -3,15 +3,15 @@
 use std::sync::Arc;
 
 use andiron_plan::spec::StructType;
+use andiron_values::datetime::Zone;
+use andiron_values::{SparkError, types};
 use arrow::datatypes::{Schema, SchemaRef};
 use datafusion::catalog::TableProvider;
 
 use super::partitions;
 use super::paths::{self, FoundFile};
 use super::scan::{FileTable, RowReader, TableFile};
-use crate::connector::SourceRead;
-use crate::datetime::Zone;
-use crate::{Session, SparkError, types};
+use crate::connector::{ConnectorSession, SourceRead};
 
 /// The result of listing the paths of a read.
 pub struct Listing {
@@ -24,7 +24,7 @@ pub struct Listing {
 }
 
 impl Listing {
-    pub fn new(session: &Session, read: &SourceRead) -> Result<Self, SparkError> {
+    pub fn new(session: &dyn ConnectorSession, read: &SourceRead) -> Result<Self, SparkError> {
         let zone = Zone::of_session(&session.conf().time_zone_name())?;
         let case_sensitive = session.conf().case_sensitive();
         let files = paths::files_of(&read.all_paths(), &read.options, zone)?;
@@ -77,7 +77,7 @@ pub(super) fn check_names<'a>(names: impl Iterator<Item = &'a str>, case_sensiti
     for name in names {
         let name = if case_sensitive { name.to_owned() } else { name.to_lowercase() };
         if !known.insert(name.clone()) {
-            let quoted = crate::error::quote_name(&name);
+            let quoted = andiron_values::error::quote_name(&name);
             return Err(SparkError::analysis(
                 "COLUMN_ALREADY_EXISTS",
                 "42711",

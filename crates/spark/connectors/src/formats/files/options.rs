@@ -1,10 +1,10 @@
 //! What the formats of files have in common: the options that choose files, the ways to treat rows that do not fit;
 //! and for each format the options that Spark documents.
 
-use crate::conf::Conf;
-use crate::options::OptionUse::{Harmless, Honoured, Only, Refused};
-use crate::options::{OptionTable, OptionUse};
-use crate::{Options, SparkError};
+use andiron_values::conf::Conf;
+use andiron_values::options::OptionTable;
+use andiron_values::options::OptionUse::{self, Harmless, Honoured, Only, Refused};
+use andiron_values::{Options, SparkError};
 
 /// Options of reading JSON.
 pub const JSON_READ: &OptionTable = &[

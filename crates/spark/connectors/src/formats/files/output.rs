@@ -5,11 +5,11 @@ use std::io::{BufWriter, Write};
 use std::path::Path;
 use std::sync::Arc;
 
+use andiron_values::{Options, SparkError};
 use arrow::array::RecordBatch;
 use arrow::datatypes::{Schema, SchemaRef};
 
 use super::format::{Encoder, FileWriter};
-use crate::{Options, SparkError};
 
 /// Formats rows as text.
 pub(super) trait RowFormatter: Send + Sync {

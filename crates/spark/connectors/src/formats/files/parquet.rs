@@ -8,7 +8,10 @@ pub mod write;
 
 use std::sync::Arc;
 
+use andiron_execution::table_scan::{Planned, table_scan};
 use andiron_plan::spec::StructType;
+use andiron_values::conf::Conf;
+use andiron_values::{Options, SparkError, types};
 use arrow::datatypes::{Schema, SchemaRef};
 use datafusion::catalog::{Session as PlanSession, TableProvider};
 use datafusion::common::Result as DataFusionResult;
@@ -34,11 +37,7 @@ use super::listing::Listing;
 use super::options::{CHOOSING, PARQUET_READ, check};
 use super::paths::FoundFile;
 use super::scan::{TableFile, may_pass};
-use crate::conf::Conf;
-use crate::connector::FileProperty;
-use crate::connector::Pending;
-use crate::table_scan::{Planned, table_scan};
-use crate::{Options, Session, SparkError, types};
+use crate::connector::{ConnectorSession, FileProperty, Pending};
 
 /// Footers that are read at the same time to merge schemas.
 const FOOTERS_AT_ONCE: usize = 32;
@@ -58,7 +57,7 @@ impl FileFormat for Parquet {
 
     fn table<'a>(
         &'a self,
-        session: &'a Session,
+        session: &'a dyn ConnectorSession,
         options: &'a Options,
         mut listing: Listing,
     ) -> Pending<'a, Arc<dyn TableProvider>> {
@@ -109,7 +108,11 @@ fn object(file: &FoundFile) -> DataFusionResult<ObjectMeta> {
 }
 
 /// The columns of parquet files: of the first one, or of all if they are to be merged.
-pub async fn infer_schema(session: &Session, files: &[FoundFile], merge: bool) -> Result<StructType, SparkError> {
+pub async fn infer_schema(
+    session: &dyn ConnectorSession,
+    files: &[FoundFile],
+    merge: bool,
+) -> Result<StructType, SparkError> {
     let state = session.context().state();
     let store = state.runtime_env().object_store(ObjectStoreUrl::local_filesystem())?;
     let files = if merge { files } else { &files[..files.len().min(1)] };

@@ -2,16 +2,17 @@
 
 use std::path::Path;
 
+use andiron_codecs::csv::number;
+use andiron_functions::scalar::cast::cast_array;
 use andiron_plan::spec::{DataType as SparkType, StructField, StructType};
+use andiron_values::datetime::{TimeFormats, Zone};
+use andiron_values::{Exception, SparkError, types};
 use arrow::array::StringViewArray;
 use arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
 
 use super::paths::FoundFile;
-use crate::csv::number;
-use crate::datetime::{TimeFormats, Zone};
-use crate::functions::cast::cast_array;
-use crate::{Exception, Session, SparkError, types};
+use crate::connector::ConnectorSession;
 
 /// What stands for null in the name of a folder.
 pub const NULL_PARTITION: &str = "__HIVE_DEFAULT_PARTITION__";
@@ -64,7 +65,7 @@ pub fn escaped(text: &str) -> String {
 }
 
 /// The columns that the folders of some files tell, with their types.
-pub fn columns(files: &[FoundFile], session: &Session) -> Result<StructType, SparkError> {
+pub fn columns(files: &[FoundFile], session: &dyn ConnectorSession) -> Result<StructType, SparkError> {
     let Some(first) = files.first() else { return Ok(StructType { fields: Vec::new() }) };
     let names = |file: &FoundFile| file.folders.iter().map(|f| f.name.clone()).collect::<Vec<_>>();
     let known = names(first);
@@ -130,7 +131,7 @@ fn common_type(a: SparkType, b: SparkType) -> SparkType {
 
 /// The values that a file has in the columns of its folders.
 pub fn values(file: &FoundFile, columns: &StructType, zone: Zone) -> Result<Vec<ScalarValue>, SparkError> {
-    let rules = crate::functions::cast::CastRules { ansi: false, zone };
+    let rules = andiron_functions::scalar::cast::CastRules { ansi: false, zone };
     columns
         .fields
         .iter()

@@ -4,10 +4,10 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use andiron_store::Location;
+use andiron_values::datetime::{Zone, parse_timestamp};
+use andiron_values::{Options, SparkError};
 
 use super::partitions::Folder;
-use crate::datetime::{Zone, parse_timestamp};
-use crate::{Options, SparkError};
 
 /// A file that is read.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -269,7 +269,7 @@ mod tests {
                     file.folders.iter().map(|f| format!("{}={}", f.name, f.value.as_deref().unwrap_or("-"))).collect();
                 format!("{}{}", file.path.file_stem().unwrap().to_str().unwrap(), folders.join(","))
             });
-            Ok::<_, crate::SparkError>(named.collect::<Vec<_>>().join(" "))
+            Ok::<_, andiron_values::SparkError>(named.collect::<Vec<_>>().join(" "))
         };
         for (paths, options, wanted) in [
             (&["a"][..], &[][..], "1 2"),

@@ -4,7 +4,9 @@
 use std::fmt;
 use std::sync::Arc;
 
+use andiron_execution::table_scan::{Planned, table_scan};
 use andiron_store::Location;
+use andiron_values::SparkError;
 use arrow::array::{Array, ArrayRef, BooleanArray, RecordBatch, RecordBatchOptions};
 use arrow::datatypes::{Field, Schema, SchemaRef};
 use datafusion::catalog::{Session, TableProvider};
@@ -20,9 +22,7 @@ use datafusion::physical_plan::stream::RecordBatchReceiverStreamBuilder;
 use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, Partitioning, PlanProperties};
 
 use super::paths::FoundFile;
-use crate::SparkError;
 use crate::connector::FileProperty;
-use crate::table_scan::{Planned, table_scan};
 
 /// Below this size two tasks are slower than one.
 const PART_BYTES_MIN: u64 = 4 << 20;

@@ -4,14 +4,13 @@
 use std::path::{Path, PathBuf};
 
 use andiron_store::{Location, Store, blocking, durable};
+use andiron_values::{Exception, SparkError};
 use serde::{Deserialize, Serialize};
 
 use super::FileFormat;
 use super::partitions::unescaped;
 use super::write::FolderWriter;
-use crate::connector::{Batch, MicroBatchSink, Pending, StreamWrite, path_missing};
-
-use crate::{Exception, Session, SparkError};
+use crate::connector::{Batch, ConnectorSession, MicroBatchSink, Pending, StreamWrite, path_missing};
 
 /// Spark's `spark.sql.streaming.fileSink.log.compactInterval`: every tenth entry holds all the files before it too.
 const COMPACT_INTERVAL: i64 = 10;
@@ -49,7 +48,11 @@ fn entry(batch: i64, is_compact: bool) -> String {
 }
 
 impl FileSink {
-    pub(super) fn new(format: &dyn FileFormat, session: &Session, request: &StreamWrite) -> Result<Self, SparkError> {
+    pub(super) fn new(
+        format: &dyn FileFormat,
+        session: &dyn ConnectorSession,
+        request: &StreamWrite,
+    ) -> Result<Self, SparkError> {
         let location = Location::parse_streaming(request.path.as_deref().ok_or_else(path_missing)?)?;
         let folder = location.path().to_owned();
         let writer = FolderWriter::new(format, session, folder, request.rows, &request.options, &request.partition_by)?;

@@ -3,6 +3,9 @@
 use std::sync::Arc;
 
 use andiron_plan::spec::StructType;
+use andiron_values::conf::Conf;
+use andiron_values::limits::{BATCH_BYTES, BATCH_ROWS};
+use andiron_values::{Exception, Options, SparkError};
 use arrow::array::{ArrayRef, AsArray, RecordBatch, RecordBatchOptions, StringViewBuilder};
 use arrow::compute::cast;
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
@@ -15,10 +18,7 @@ use super::options::{CHOOSING, TEXT_READ, TEXT_WRITE, check};
 use super::output::{RowFormatter, line_separator, text_encoder};
 use super::paths::FoundFile;
 use super::scan::{Piece, RowReader};
-use crate::conf::Conf;
-use crate::connector::Pending;
-use crate::limits::{BATCH_BYTES, BATCH_ROWS};
-use crate::{Exception, Options, Session, SparkError};
+use crate::connector::{ConnectorSession, Pending};
 
 /// One column of strings.
 #[derive(Debug)]
@@ -39,7 +39,7 @@ impl FileFormat for Text {
 
     fn table<'a>(
         &'a self,
-        _session: &'a Session,
+        _session: &'a dyn ConnectorSession,
         options: &'a Options,
         listing: Listing,
     ) -> Pending<'a, Arc<dyn TableProvider>> {

@@ -4,8 +4,13 @@ use std::collections::{BTreeSet, HashMap};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use andiron_execution::Resolved;
+use andiron_execution::resolved::BatchStream;
 use andiron_plan::spec::{SaveMode, StructType};
 use andiron_store::Location;
+use andiron_values::datetime::Zone;
+use andiron_values::print::to_text;
+use andiron_values::{Exception, Options, SparkError};
 use arrow::array::{Array, RecordBatch, StringViewArray, UInt64Array};
 use arrow::compute::take_record_batch;
 use arrow::datatypes::{Schema, SchemaRef};
@@ -14,11 +19,7 @@ use futures::StreamExt;
 use super::format::{Encoder, FileFormat, FileWriter};
 use super::listing::check_names;
 use super::partitions::{NULL_PARTITION, escaped};
-use crate::connector::{DataWriter, Pending, SinkWrite, WriteInput, path_missing};
-use crate::datetime::Zone;
-use crate::print::to_text;
-use crate::resolved::BatchStream;
-use crate::{Exception, Options, Resolved, Session, SparkError};
+use crate::connector::{ConnectorSession, DataWriter, Pending, SinkWrite, WriteInput, path_missing};
 
 /// Writes rows of one schema into a folder, for batch writes and for the streaming sink.
 #[derive(Clone)]
@@ -58,7 +59,7 @@ impl FolderWriter {
     /// Checks columns and options; writes nothing.
     pub fn new(
         format: &dyn FileFormat,
-        session: &Session,
+        session: &dyn ConnectorSession,
         folder: PathBuf,
         rows: &Resolved,
         options: &Options,
@@ -76,7 +77,7 @@ impl FolderWriter {
     }
 
     /// Runs the relation and returns the new files, relative to the folder. If a task fails, no file appears in the folder.
-    pub async fn write(&self, session: &Session, rows: &Resolved) -> Result<Vec<String>, SparkError> {
+    pub async fn write(&self, session: &dyn ConnectorSession, rows: &Resolved) -> Result<Vec<String>, SparkError> {
         let job = uuid::Uuid::new_v4();
         let staging =
             Arc::new(Staging { folder: self.folder.join(format!("_temporary-{job}")), job, target: self.clone() });
@@ -96,7 +97,7 @@ impl FolderWriter {
 }
 
 fn partition_columns(
-    session: &Session,
+    session: &dyn ConnectorSession,
     schema: &StructType,
     partition_by: &[String],
 ) -> Result<Vec<usize>, SparkError> {
@@ -130,7 +131,7 @@ fn partition_columns(
 /// Writes rows as files of a format.
 pub async fn write(
     format: &dyn FileFormat,
-    session: &Session,
+    session: &dyn ConnectorSession,
     rows: &Resolved,
     request: &SinkWrite,
 ) -> Result<(), SparkError> {

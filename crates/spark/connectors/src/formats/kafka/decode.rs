@@ -6,6 +6,9 @@ use std::sync::Arc;
 use andiron_client::BatchRun;
 use andiron_protocol::batch::{Batch, BatchHeader, HEADER_BYTES, Headers, Record, Records, TimestampType};
 use andiron_protocol::compression::Codec;
+use andiron_values::limits::{BATCH_ROWS, UNPACKED_BLOCK_BYTES};
+use andiron_values::types::UTC;
+use andiron_values::{Exception, SparkError};
 use arrow::array::{
     ArrayRef, BinaryViewBuilder, Int32Array, Int64Array, ListBuilder, RecordBatch, RecordBatchOptions, StringViewArray,
     StringViewBuilder, StructBuilder, TimestampMicrosecondArray,
@@ -13,10 +16,6 @@ use arrow::array::{
 use arrow::buffer::Buffer;
 use arrow::datatypes::{DataType, Field, Fields, Schema, SchemaRef, TimeUnit};
 use bytes::Bytes;
-
-use crate::limits::{BATCH_ROWS, UNPACKED_BLOCK_BYTES};
-use crate::types::UTC;
-use crate::{Exception, SparkError};
 
 /// The columns of a Kafka source, in their order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use andiron_client::{FetchError, Isolation, ReadRange, TopicPartition};
 use andiron_streaming::kafka::{DataLoss, OffsetRange};
+use andiron_values::{Exception, SparkError};
 use arrow::datatypes::SchemaRef;
 use async_trait::async_trait;
 use datafusion::catalog::{Session, TableProvider};
@@ -26,7 +27,6 @@ use parking_lot::Mutex;
 
 use super::decode::{Column, Decoder, schema};
 use crate::kafka_access::{KafkaAccess, RunStream};
-use crate::{Exception, SparkError};
 
 /// Read settings shared by all ranges of a source.
 #[derive(Clone, Debug)]

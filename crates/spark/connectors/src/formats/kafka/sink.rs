@@ -4,16 +4,17 @@
 use std::sync::Arc;
 
 use andiron_client::{Header, MetadataError, ProduceError, Producer, ProducerRecord, SendError};
+use andiron_execution::Resolved;
+use andiron_execution::resolved::BatchStream;
 use andiron_plan::spec::SaveMode;
 use andiron_streaming::kafka::options::sink_client_options;
+use andiron_values::{Exception, Options, SparkError};
 use arrow::array::{Array, ArrayRef, AsArray, BinaryViewArray, Int32Array, ListArray, RecordBatch, StringViewArray};
 use arrow::compute::cast;
 use arrow::datatypes::{DataType, Int32Type, SchemaRef};
 use futures::StreamExt;
 
-use crate::connector::{Batch, DataWriter, MicroBatchSink, Pending, SinkWrite, WriteInput};
-use crate::resolved::BatchStream;
-use crate::{Exception, Options, Resolved, Session, SparkError};
+use crate::connector::{Batch, ConnectorSession, DataWriter, MicroBatchSink, Pending, SinkWrite, WriteInput};
 
 /// Where the parts of a record are among a batch's columns.
 #[derive(Debug, Clone, Default)]
@@ -52,7 +53,7 @@ fn is_headers(kind: &DataType) -> bool {
 }
 
 fn wrong_type(name: &str, kind: &DataType, wanted: &str) -> SparkError {
-    let kind = crate::types::from_arrow_type(kind)
+    let kind = andiron_values::types::from_arrow_type(kind)
         .map_or_else(|_| kind.to_string(), |kind| andiron_plan::types::simple_string(&kind));
     SparkError::plain(
         Exception::Analysis,
@@ -223,14 +224,19 @@ impl DataWriter for KafkaWriter {
 }
 
 /// Runs the relation and sends its rows; returns when all of them are acknowledged.
-async fn write(session: &Session, rows: &Resolved, columns: &Columns, producer: &Producer) -> Result<i64, SparkError> {
+async fn write(
+    session: &dyn ConnectorSession,
+    rows: &Resolved,
+    columns: &Columns,
+    producer: &Producer,
+) -> Result<i64, SparkError> {
     let writer = Arc::new(KafkaWriter { columns: columns.clone(), producer: producer.clone() });
     let sent = WriteInput::new(session, rows).await?.write(writer).await?;
     producer.flush().await.map_err(|e| produce_failed(&e))?;
     Ok(sent.into_iter().sum())
 }
 
-fn producer(session: &Session, options: &Options) -> Result<Producer, SparkError> {
+fn producer(session: &dyn ConnectorSession, options: &Options) -> Result<Producer, SparkError> {
     let properties = sink_client_options(options.iter()).map_err(|e| SparkError::illegal_argument(e.to_string()))?;
     session.kafka().producer(&properties)
 }
@@ -267,7 +273,11 @@ impl MicroBatchSink for KafkaSink {
 }
 
 /// `df.write`.
-pub(super) async fn write_batch(session: &Session, rows: &Resolved, request: &SinkWrite) -> Result<(), SparkError> {
+pub(super) async fn write_batch(
+    session: &dyn ConnectorSession,
+    rows: &Resolved,
+    request: &SinkWrite,
+) -> Result<(), SparkError> {
     let refused = match request.mode {
         SaveMode::Append | SaveMode::ErrorIfExists => None,
         SaveMode::Overwrite => Some("Overwrite"),

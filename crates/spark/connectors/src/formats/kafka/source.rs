@@ -16,6 +16,7 @@ use andiron_streaming::kafka::{
     offsets_from_json, offsets_to_json,
 };
 use andiron_streaming::machine::OffsetText;
+use andiron_values::{Exception, SparkError};
 use arrow::datatypes::SchemaRef;
 use async_trait::async_trait;
 use datafusion::catalog::TableProvider;
@@ -25,16 +26,15 @@ use indexmap::IndexMap;
 use super::decode;
 use super::scan::{KafkaTable, Reading, data_loss, offsets_failed, topics_failed, unknown_topic};
 use crate::checkpoint::CheckpointStore;
-use crate::connector::{BoundedRows, MicroBatchSource, SourceRead};
+use crate::connector::{BoundedRows, ConnectorSession, MicroBatchSource, SourceRead};
 use crate::kafka_access::KafkaAccess;
-use crate::{Exception, Session, SparkError};
 
 /// A batch query fails if no broker is reachable within this time.
 const NO_BROKER_AFTER: Duration = Duration::from_secs(10);
 /// The timeout for listing topics to suggest a name in an error message.
 const SUGGESTION_TIMEOUT: Duration = Duration::from_secs(5);
 
-fn cluster(session: &Session, read: &SourceRead, mode: Mode) -> Result<Cluster, SparkError> {
+fn cluster(session: &dyn ConnectorSession, read: &SourceRead, mode: Mode) -> Result<Cluster, SparkError> {
     let options = checked(read, mode)?;
     let access = session.kafka().access(&options.client)?;
     Cluster::new(access, options)
@@ -53,12 +53,18 @@ pub(super) fn stream_schema(read: &SourceRead) -> Result<SchemaRef, SparkError> 
     Ok(decode::schema(checked(read, Mode::Stream)?.include_headers))
 }
 
-pub(super) fn stream(session: &Session, read: &SourceRead) -> Result<Box<dyn MicroBatchSource>, SparkError> {
+pub(super) fn stream(
+    session: &dyn ConnectorSession,
+    read: &SourceRead,
+) -> Result<Box<dyn MicroBatchSource>, SparkError> {
     Ok(Box::new(KafkaSource::new(cluster(session, read, Mode::Stream)?)))
 }
 
 /// Fixes the offset ranges of a batch read.
-pub(super) async fn table(session: &Session, read: &SourceRead) -> Result<Arc<dyn TableProvider>, SparkError> {
+pub(super) async fn table(
+    session: &dyn ConnectorSession,
+    read: &SourceRead,
+) -> Result<Arc<dyn TableProvider>, SparkError> {
     let cluster = cluster(session, read, Mode::Batch)?;
     let options = &cluster.options;
     // Fail fast on a wrong address, because the user is waiting for this query.

@@ -4,14 +4,16 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use andiron_connectors::connector::{Batch, Capability, Connector, MicroBatchSink, Pending};
+use andiron_functions::python::{BatchWorker, WorkerSetup};
 use andiron_plan::spec::WriteStreamStart;
+use andiron_resolver::ResolverSession;
+use andiron_values::SparkError;
+use andiron_values::limits::FOREACH_BATCH_KEPT_BYTES_MAX;
 use futures::future::BoxFuture;
 
 use super::kept::KeptRows;
-use crate::connector::{Batch, Capability, Connector, MicroBatchSink, Pending};
-use crate::limits::FOREACH_BATCH_KEPT_BYTES_MAX;
-use crate::python::{BatchWorker, WorkerSetup};
-use crate::{ResolverSession, Session, SparkError};
+use crate::Session;
 
 /// The capabilities of `writeStream.foreachBatch`. It is not in the list, so `format(name)` does not find it, and its sink
 /// is created with the whole session.

@@ -4,6 +4,11 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
+use andiron_execution::physical::MemoryTable;
+use andiron_execution::resolved::Resolved;
+use andiron_execution::table_scan::{Planned, table_scan};
+use andiron_resolver::ResolverSession;
+use andiron_values::SparkError;
 use arrow::array::RecordBatch;
 use arrow::datatypes::{Schema, SchemaRef};
 use datafusion::catalog::{Session as DataFusionSession, TableProvider};
@@ -19,9 +24,6 @@ use tokio::sync::Mutex;
 use tokio::task::JoinSet;
 
 use crate::connectors::memory::conformed;
-use crate::physical::MemoryTable;
-use crate::table_scan::{Planned, table_scan};
-use crate::{Resolved, ResolverSession, SparkError};
 
 enum State {
     /// Not computed in full yet.
@@ -60,7 +62,7 @@ impl KeptRows {
         let names: Vec<String> = rows.columns.iter().map(|c| c.name.clone()).collect();
         let plan = rows.plan.clone();
         let kept = Self { plan, schema, limit_bytes, state: Mutex::new(State::Unread), too_large };
-        let mut relation = crate::resolve::table(session, Arc::new(kept), &names)?;
+        let mut relation = andiron_resolver::resolve::table(session, Arc::new(kept), &names)?;
         for (column, of) in relation.columns.iter_mut().zip(&rows.columns) {
             column.metadata = of.metadata.clone();
         }

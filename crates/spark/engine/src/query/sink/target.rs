@@ -1,10 +1,11 @@
 //! The folder that a sink writes to: that of `start(path)`, or that of the table of `toTable(name)`.
 
+use andiron_connectors::connector::StreamWrite;
 use andiron_plan::spec::{CreateTable, SaveMode, StreamTarget, WriteStreamStart};
+use andiron_resolver::ResolverSession;
+use andiron_values::{Exception, Options, SparkError};
 
 use crate::command::table_command;
-use crate::connector::StreamWrite;
-use crate::{Exception, Options, ResolverSession, SparkError};
 
 /// The sink's format in lower case. An existing table is written in its own format: its readers would not see other files.
 pub(super) fn format(session: &ResolverSession, start: &WriteStreamStart) -> Result<String, SparkError> {
@@ -40,8 +41,8 @@ pub(super) async fn resolve(session: &ResolverSession, request: &mut StreamWrite
             return Ok(());
         }
     };
-    if crate::metastore::views::is_stored(session, name) {
-        return Err(crate::metastore::views::not_a_table(name, "toTable"));
+    if andiron_resolver::metastore::views::is_stored(session, name) {
+        return Err(andiron_resolver::metastore::views::not_a_table(name, "toTable"));
     }
 
     if table_command::find(session, name)?.is_none() {
@@ -49,7 +50,7 @@ pub(super) async fn resolve(session: &ResolverSession, request: &mut StreamWrite
             name: name.clone(),
             mode: SaveMode::Ignore,
             provider: Some(format(session, request.start)?),
-            schema: Some(crate::types::nullable_schema(&request.rows.schema()?)),
+            schema: Some(andiron_values::types::nullable_schema(&request.rows.schema()?)),
             partitioning: request.partition_by.clone(),
             location,
             options: Vec::new(),

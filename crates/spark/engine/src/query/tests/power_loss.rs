@@ -3,10 +3,10 @@
 //! Some seeds first run the query until it is killed or meets an I/O error, so that the recorded run finds files that
 //! were never synced. `SEEDS=0..200` runs more seeds.
 
+use andiron_values::seeded::{Random, seeds};
 use futures::{TryFutureExt, TryStreamExt};
 
 use super::*;
-use crate::seeded::{Random, seeds};
 use crate::tests::power_loss::{CrashPoint, Disk, Fault, Image, restore};
 
 const RECORDS: [usize; 3] = [3, 2, 1];
@@ -126,7 +126,7 @@ async fn a_run_syncs_the_names_that_a_killed_run_has_not() {
 #[tokio::test(flavor = "multi_thread")]
 async fn of_several_runs_one_writes_each_file_of_the_checkpoint() {
     let folder = tempfile::tempdir().unwrap();
-    let store = crate::checkpoint::CheckpointStore::new(folder.path().join("c").into());
+    let store = andiron_connectors::checkpoint::CheckpointStore::new(folder.path().join("c").into());
     let runs = || std::iter::repeat_n(&store, 8);
 
     let ids = futures::future::try_join_all(runs().map(|store| store.metadata())).await.unwrap();

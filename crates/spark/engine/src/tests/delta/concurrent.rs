@@ -5,11 +5,11 @@
 use std::collections::BTreeSet;
 
 use andiron_plan::spec::SaveMode::{Append, Overwrite};
+use andiron_values::SparkError;
+use andiron_values::seeded::{Random, seeds};
 
 use super::Program;
 use super::schedule::Writer;
-use crate::SparkError;
-use crate::seeded::{Random, seeds};
 
 const PARTITIONS: usize = 3;
 

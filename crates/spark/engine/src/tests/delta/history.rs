@@ -5,10 +5,10 @@ use std::time::{Duration, SystemTime};
 
 use andiron_plan::spec::SaveMode::Append;
 use andiron_plan::spec::{ReadSource, Relation, RelationNode};
+use andiron_values::SparkError;
 use serde_json::json;
 
 use super::Program;
-use crate::SparkError;
 
 type Pairs<'a> = &'a [(&'a str, &'a str)];
 
@@ -153,7 +153,7 @@ async fn checkpoints_keep_tombstones_and_transaction_ids_as_long_as_the_properti
         program
             .append_each("t", 0..1, &[("delta.checkpointInterval", "2"), (keys[0], retention), (keys[1], retention)])
             .await;
-        let then = crate::datetime::now_ms() - 60 * 86_400_000;
+        let then = andiron_values::datetime::now_ms() - 60 * 86_400_000;
         let remove = json!({"remove": {"path": "gone.parquet", "deletionTimestamp": then, "dataChange": true}});
         let txn = json!({"txn": {"appId": "app", "version": 1, "lastUpdated": then}});
         std::fs::write(program.log_file("t", 1, "json"), format!("{remove}\n{txn}")).unwrap();

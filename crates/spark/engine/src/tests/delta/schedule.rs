@@ -5,10 +5,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Poll;
 
 use andiron_delta::test_hook::IS_PAUSED;
+use andiron_values::SparkError;
 use futures::FutureExt;
 use futures::future::LocalBoxFuture;
-
-use crate::SparkError;
 
 /// A statement under way. Dropping it cancels the statement.
 pub(super) struct Writer<'a> {

@@ -19,7 +19,7 @@ async fn a_column_of_another_writer_stays() {
     program.save("SELECT 1 n", "t", Append, &[]).await.unwrap();
     let table = program.path("t");
     let append = super::DeltaWrite { path: table, ..request(std::path::Path::new("-"), Append, None) };
-    let schema = crate::types::struct_from_arrow(batch(&[]).project(&[0]).unwrap().schema().fields()).unwrap();
+    let schema = andiron_values::types::struct_from_arrow(batch(&[]).project(&[0]).unwrap().schema().fields()).unwrap();
     let prepared = andiron_delta::prepare(program.session.for_connectors(), &schema, &append).await.unwrap().unwrap();
     // The files are written for the old schema; then another writer adds a column.
     let mut metadata = program.action("t", "metaData");

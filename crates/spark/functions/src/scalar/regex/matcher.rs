@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+use andiron_values::{Exception, SparkError};
 use regex_automata::Input;
 use regex_automata::util::primitives::NonMaxUsize;
 
@@ -9,7 +10,6 @@ use super::automaton::Automaton;
 use super::backtrack::{Exceeded, Scratch, Search};
 use super::program::Program;
 use super::syntax::{self, Refusal};
-use crate::{Exception, SparkError};
 
 pub struct Regex {
     automaton: Option<Automaton>,

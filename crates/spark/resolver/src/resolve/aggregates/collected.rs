@@ -1,19 +1,19 @@
 //! Aggregate functions that collect all values of a group in a list, from which `scalar::finish` makes the result.
 
+use andiron_functions::aggregates::collect::Collect;
+use andiron_functions::scalar::kernels::KernelId;
+use andiron_functions::scalar::table::{Nulls, element_of, full_list_of, list_of};
 use andiron_plan::spec::{self, Function, Literal};
+use andiron_values::{SparkError, keys};
 use arrow::array::AsArray;
 use arrow::datatypes::{DataType, Field, Float64Type};
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::{Expr, lit};
 
 use super::{Aggregation, Built, Input, literal};
-use crate::aggregates::collect::Collect;
-use crate::functions::kernels::KernelId;
-use crate::functions::table::{Nulls, element_of, full_list_of, list_of};
 use crate::resolve::names::pretty;
 use crate::resolve::operands::{check_arity, mismatch};
 use crate::resolve::scope::{Typed, is_bytes};
-use crate::{SparkError, keys};
 
 /// The most values that `max_by` and `min_by` return.
 const TOP_MAX: i32 = 100_000;

@@ -2,6 +2,13 @@
 
 use std::sync::Arc;
 
+use andiron_functions::aggregates::extreme::Extreme;
+use andiron_functions::aggregates::registers::RegisterKind;
+use andiron_functions::aggregates::sliding::Sliding;
+use andiron_functions::aggregates::{Aggregator, statistics};
+use andiron_functions::scalar::kernels::KernelId;
+use andiron_functions::scalar::table::Nulls;
+use andiron_values::SparkError;
 use arrow::datatypes::{DataType, TimeUnit};
 use datafusion::common::ScalarValue;
 use datafusion::functions_aggregate::count::count_udaf;
@@ -12,13 +19,6 @@ use datafusion::functions_aggregate::{bit_and_or_xor, grouping::grouping_udaf};
 use datafusion::logical_expr::Expr;
 
 use super::{Aggregation, Built, literal};
-use crate::SparkError;
-use crate::aggregates::extreme::Extreme;
-use crate::aggregates::registers::RegisterKind;
-use crate::aggregates::sliding::Sliding;
-use crate::aggregates::{Aggregator, statistics};
-use crate::functions::kernels::KernelId;
-use crate::functions::table::Nulls;
 use crate::resolve::scope::Typed;
 
 /// HyperLogLog has at most 2^24 registers, which is a relative standard deviation of 0.03%.

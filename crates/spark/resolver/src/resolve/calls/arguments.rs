@@ -2,7 +2,10 @@
 
 use std::ops::RangeInclusive;
 
+use andiron_functions::scalar::kernels::{self, KernelId};
+use andiron_functions::scalar::table::{Arg, ReturnType, element_of, full_list_of, instant, list_of};
 use andiron_plan::spec;
+use andiron_values::SparkError;
 use arrow::datatypes::DataType;
 
 use super::super::coerce::{check_ordered, sql_name};
@@ -10,9 +13,6 @@ use super::super::names::pretty;
 use super::super::operands::{check_arity, mismatch};
 use super::super::scope::{Scope, Typed, is_bytes, is_text};
 use super::{MANY, Resolution};
-use crate::SparkError;
-use crate::functions::kernels::{self, KernelId};
-use crate::functions::table::{Arg, ReturnType, element_of, full_list_of, instant, list_of};
 
 /// The arguments that have not been taken yet.
 pub(super) struct Args<'a> {
@@ -126,7 +126,7 @@ fn implicit_type(kind: Arg, from: &DataType, ansi: bool) -> Result<DataType, &'s
         Arg::Date => (time, T::Date32, "DATE"),
         Arg::AnyTimestamp if matches!(from, T::Timestamp(_, None)) => (true, super::times::WALL_CLOCK, ""),
         Arg::Timestamp | Arg::AnyTimestamp => (time, instant(), "TIMESTAMP"),
-        Arg::Map if from == &T::Null => (true, crate::functions::table::map_of(T::Null, T::Null), ""),
+        Arg::Map if from == &T::Null => (true, andiron_functions::scalar::table::map_of(T::Null, T::Null), ""),
         Arg::List | Arg::Ordered if from == &T::Null => (true, list_of(T::Null), ""),
         Arg::Map => (matches!(from, T::Map(..)), from.clone(), "MAP"),
         Arg::List | Arg::Ordered => (is_list, from.clone(), "ARRAY"),

@@ -1,5 +1,10 @@
 //! The operators of arithmetic over numbers, dates, timestamps and intervals, with Spark's result types.
 
+use andiron_functions::scalar::arithmetic::{Mode, Operator as Arithmetic};
+use andiron_functions::scalar::intervals::{DAY_TIME, WHOLE_DAYS, YEAR_MONTH, is_ansi_interval, is_interval};
+use andiron_functions::scalar::kernels::KernelId;
+use andiron_functions::scalar::table::{Arg, Nulls, instant};
+use andiron_functions::scalar::udf::{ScalarKernel, SparkFunction};
 use arrow::datatypes::DataType;
 use datafusion::logical_expr::{Operator, binary_expr};
 
@@ -7,11 +12,6 @@ use super::super::coerce::{decimal_for, tightest};
 use super::super::scope::{Scope, Typed, is_text};
 use super::times::WALL_CLOCK;
 use super::{Args, Resolution, Rule, rule};
-use crate::functions::arithmetic::{Mode, Operator as Arithmetic};
-use crate::functions::intervals::{DAY_TIME, WHOLE_DAYS, YEAR_MONTH, is_ansi_interval, is_interval};
-use crate::functions::kernels::KernelId;
-use crate::functions::table::{Arg, Nulls, instant};
-use crate::functions::udf::{ScalarKernel, SparkFunction};
 
 pub(super) const RULES: &[Rule] = &[
     rule(&["+", "-"], 1..=2, arithmetic),

@@ -1,17 +1,17 @@
 //! Casts that a query spells out, and typed literals such as `DATE '2024-01-02'`.
 
+use andiron_functions::scalar::cast;
+use andiron_functions::scalar::cast_rules::{cannot_cast, check_cast, forces_nullable, is_up_cast};
+use andiron_functions::scalar::kernels::KernelId;
+use andiron_functions::scalar::table::{Nulls, pair_of};
 use andiron_plan::spec::{self, CastMode, DataType as SparkType};
+use andiron_values::{SparkError, types};
 use arrow::datatypes::DataType;
 
 use super::super::coerce::sql_name;
 use super::super::names::pretty;
 use super::super::scope::{Scope, Typed, is_text};
 use super::Resolution;
-use crate::functions::cast;
-use crate::functions::cast_rules::{cannot_cast, check_cast, forces_nullable, is_up_cast};
-use crate::functions::kernels::KernelId;
-use crate::functions::table::{Nulls, pair_of};
-use crate::{SparkError, types};
 
 impl Scope<'_> {
     pub(in crate::resolve) fn written_cast(&self, expr: &spec::Expr, target: &SparkType, mode: CastMode) -> Resolution {

@@ -1,6 +1,12 @@
 //! Functions of arrays, maps and structs whose type depends on their arguments.
 
+use andiron_functions::scalar::intervals::is_interval;
+use andiron_functions::scalar::kernels::KernelId;
+use andiron_functions::scalar::table::{
+    Arg, Nulls, element_of, full_list_of, has_nullable_values, list_of, map_of, map_with, pair_of,
+};
 use andiron_plan::spec;
+use andiron_values::SparkError;
 use arrow::datatypes::{DataType, Field};
 
 use super::super::coerce::check_ordered;
@@ -8,12 +14,6 @@ use super::super::names::column_name;
 use super::super::scope::{Scope, Typed};
 use super::arguments::type_of_first;
 use super::{Args, MANY, Resolution, Rule, rule};
-use crate::SparkError;
-use crate::functions::intervals::is_interval;
-use crate::functions::kernels::KernelId;
-use crate::functions::table::{
-    Arg, Nulls, element_of, full_list_of, has_nullable_values, list_of, map_of, map_with, pair_of,
-};
 
 pub(super) const RULES: &[Rule] = &[
     rule(&["named_struct"], 0..=MANY, named_struct),
@@ -213,7 +213,7 @@ fn str_to_map(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
 
 fn hash(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
     const SETTING: &str = "spark.sql.legacy.allowHashOnMapType";
-    if !args.all(|own| !crate::keys::has_map(own)) && !scope.session.conf().bool(SETTING, false) {
+    if !args.all(|own| !andiron_values::keys::has_map(own)) && !scope.session.conf().bool(SETTING, false) {
         return Err(args
             .mismatch("HASH_MAP_TYPE", &format!("equal maps can have different hashes; set {SETTING} to allow them")));
     }

@@ -1,5 +1,8 @@
 //! Functions that choose among their arguments, and those that ask about nulls.
 
+use andiron_functions::scalar::conditional;
+use andiron_functions::scalar::kernels::KernelId;
+use andiron_functions::scalar::table::Nulls;
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::Operator;
 
@@ -8,9 +11,6 @@ use super::super::scope::{Scope, Typed};
 use super::arguments::type_of_first;
 use super::operators::truth;
 use super::{Args, MANY, Resolution, Rule, rule};
-use crate::functions::conditional;
-use crate::functions::kernels::KernelId;
-use crate::functions::table::Nulls;
 
 pub(super) const RULES: &[Rule] = &[
     rule(&["isnull", "isunknown"], 1..=1, |_, args| Ok(truth(args.next()?.expr.is_null()))),

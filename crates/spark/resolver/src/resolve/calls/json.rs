@@ -1,7 +1,15 @@
 //! Functions of formats: `from_json`, `to_json`, `from_csv` and their kin, whose schema and options are constants of the call.
 
+use andiron_codecs::csv::options::CsvReadOptions;
+use andiron_codecs::csv::{CsvWriteOptions, texts};
+use andiron_codecs::json::{InferRules, JsonReadOptions, JsonReader, JsonWriteOptions, JsonWriter, type_of};
+use andiron_functions::scalar::csv::CsvKernel;
+use andiron_functions::scalar::kernels::KernelId;
+use andiron_functions::scalar::table::Nulls;
+use andiron_functions::scalar::udf::{ScalarKernel, SparkFunction};
 use andiron_plan::spec;
 use andiron_plan::types::sql_string;
+use andiron_values::{Options, SparkError, types};
 use arrow::datatypes::DataType;
 use datafusion::logical_expr::Expr;
 
@@ -9,14 +17,6 @@ use super::super::coerce::sql_name;
 use super::super::names::pretty;
 use super::super::operands::mismatch;
 use super::super::scope::{Scope, Typed, is_bytes};
-use crate::csv::options::CsvReadOptions;
-use crate::csv::{CsvWriteOptions, texts};
-use crate::functions::csv::CsvKernel;
-use crate::functions::kernels::KernelId;
-use crate::functions::table::Nulls;
-use crate::functions::udf::{ScalarKernel, SparkFunction};
-use crate::json::{InferRules, JsonReadOptions, JsonReader, JsonWriteOptions, JsonWriter, type_of};
-use crate::{Options, SparkError, types};
 
 impl Scope<'_> {
     /// The functions of this file, which look at their arguments before these become values.
@@ -37,7 +37,12 @@ impl Scope<'_> {
                 let rules = InferRules::parse(&self.option_map(options)?, read)?;
                 match type_of(&self.constant_text(value)?, &rules) {
                     Some(found) => Typed::text(&sql_string(&found)),
-                    None => return Err(SparkError::plain(crate::Exception::Runtime, "The JSON text is malformed.")),
+                    None => {
+                        return Err(SparkError::plain(
+                            andiron_values::Exception::Runtime,
+                            "The JSON text is malformed.",
+                        ));
+                    }
                 }
             }
             ("from_csv", [value, schema, options @ ..]) => {

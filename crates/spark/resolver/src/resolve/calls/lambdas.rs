@@ -3,7 +3,11 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use andiron_functions::scalar::lambda::{Kind, Lambda, LambdaCall};
+use andiron_functions::scalar::table::{Arg, element_of, full_list_of, list_of, map_of, pair_of};
+use andiron_functions::scalar::udf::{ScalarKernel, SparkFunction};
 use andiron_plan::spec;
+use andiron_values::SparkError;
 use arrow::datatypes::{DataType, Field};
 use datafusion::common::DFSchema;
 
@@ -11,10 +15,6 @@ use super::super::coerce::sql_name;
 use super::super::names::pretty;
 use super::super::scope::{Scope, Typed, Variable, is_text};
 use super::Args;
-use crate::SparkError;
-use crate::functions::lambda::{Kind, Lambda, LambdaCall};
-use crate::functions::table::{Arg, element_of, full_list_of, list_of, map_of, pair_of};
-use crate::functions::udf::{ScalarKernel, SparkFunction};
 
 /// The name, the kernel, and the arguments before the functions.
 const FUNCTIONS: &[(&str, Kind, &[Arg])] = &[

@@ -1,14 +1,14 @@
 //! Functions of numbers whose type depends on their arguments, and those that take a seed.
 
+use andiron_functions::scalar::intervals::{is_ansi_interval, is_interval};
+use andiron_functions::scalar::kernels::KernelId;
+use andiron_functions::scalar::table::{Arg, Nulls};
 use arrow::datatypes::DataType;
 
 use super::super::coerce::decimal_for;
 use super::super::scope::{Scope, Typed};
 use super::arguments::type_of_first;
 use super::{Args, Resolution, Rule, rule};
-use crate::functions::intervals::{is_ansi_interval, is_interval};
-use crate::functions::kernels::KernelId;
-use crate::functions::table::{Arg, Nulls};
 
 pub(super) const RULES: &[Rule] = &[
     rule(&["e"], 0..=0, |_, _| Ok(Typed::literal(std::f64::consts::E.into()))),

@@ -1,5 +1,9 @@
 //! Logical, comparison and bitwise operators.
 
+use andiron_functions::scalar::effects::Effects;
+use andiron_functions::scalar::kernels::KernelId;
+use andiron_functions::scalar::table::{Arg, Nulls};
+use andiron_values::SparkError;
 use arrow::datatypes::DataType;
 use datafusion::logical_expr::utils::{split_binary, split_binary_owned};
 use datafusion::logical_expr::{Expr, Operator, binary_expr};
@@ -7,10 +11,6 @@ use datafusion::logical_expr::{Expr, Operator, binary_expr};
 use super::super::coerce::operand_mismatch;
 use super::super::scope::{Scope, Typed};
 use super::{Args, MANY, Resolution, Rule, rule};
-use crate::SparkError;
-use crate::functions::effects::Effects;
-use crate::functions::kernels::KernelId;
-use crate::functions::table::{Arg, Nulls};
 
 pub(super) const RULES: &[Rule] = &[
     rule(&["=", "==", "!=", "<>", "<", "<=", ">", ">=", "<=>", "equal_null"], 2..=2, comparison),

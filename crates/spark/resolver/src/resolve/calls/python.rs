@@ -1,11 +1,11 @@
 //! Calls of Python functions.
 
+use andiron_functions::python::PythonSpec;
+use andiron_functions::scalar::bound::KernelSpec;
 use andiron_plan::spec;
+use andiron_values::SparkError;
 
 use super::super::scope::{Scope, Typed};
-use crate::SparkError;
-use crate::functions::bound::KernelSpec;
-use crate::python::PythonSpec;
 
 impl Scope<'_> {
     /// A call of a `udf` or `pandas_udf`, made in place or registered before.
@@ -54,7 +54,7 @@ impl Scope<'_> {
                 });
                 let analyze = self.bind(KernelSpec::Python(returning(spec::DataType::String)?))?;
                 let schema = analyze.kernel().run(&values.collect::<Result<Vec<_>, SparkError>>()?, 1)?;
-                andiron_plan::types::schema_from_text(crate::functions::table::text(&schema)?.value(0))?
+                andiron_plan::types::schema_from_text(andiron_functions::scalar::table::text(&schema)?.value(0))?
             }
         };
         returning(spec::DataType::array(row, false))

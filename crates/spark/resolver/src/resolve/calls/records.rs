@@ -1,8 +1,12 @@
 //! Functions of binary records: `from_avro`, `to_avro`, `from_protobuf`, `to_protobuf`, and `from_json` and `to_json` with a
 //! schema registry.
 
+use andiron_codecs::avro::{self, Shape};
+use andiron_codecs::registry::option;
+use andiron_functions::scalar::bound::{BoundCall, KernelSpec};
 use andiron_plan::spec;
 use andiron_plan::types::sql_string;
+use andiron_values::{Options, SparkError};
 use arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::Expr;
@@ -10,10 +14,6 @@ use datafusion::logical_expr::Expr;
 use super::super::coerce::sql_name;
 use super::super::names::pretty;
 use super::super::scope::{Scope, Typed, is_bytes};
-use crate::avro::{self, Shape};
-use crate::functions::bound::{BoundCall, KernelSpec};
-use crate::registry::option;
-use crate::{Options, SparkError};
 
 impl Scope<'_> {
     /// The functions of this file, which look at their arguments before these become values.

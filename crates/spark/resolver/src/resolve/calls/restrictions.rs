@@ -1,13 +1,13 @@
 //! Calls that Spark refuses although the usual implicit casts would give them a meaning. Only calls that a user wrote are checked.
 
+use andiron_functions::scalar::table::{element_of, invalid_parameter, pair_of};
 use andiron_plan::spec;
+use andiron_values::SparkError;
 use arrow::datatypes::DataType as T;
 
 use super::super::coerce::{has_exact_common_type, sql_name};
 use super::super::scope::{Scope, Typed, is_text};
 use super::Args;
-use crate::SparkError;
-use crate::functions::table::{element_of, invalid_parameter, pair_of};
 
 pub(super) fn check(scope: &Scope<'_>, name: &str, values: &[Typed], whole: &spec::Expr) -> Result<(), SparkError> {
     let types: Vec<&T> = values.iter().map(|value| &value.data_type).collect();

@@ -1,5 +1,10 @@
 //! Functions of text whose type depends on their arguments, and what a session says of itself.
 
+use andiron_connectors::connector::FileProperty;
+use andiron_functions::scalar::kernels::KernelId;
+use andiron_functions::scalar::number_format::NumberFormat;
+use andiron_functions::scalar::table::{Arg, Nulls};
+use andiron_values::types;
 use arrow::datatypes::DataType;
 use datafusion::logical_expr::Expr;
 
@@ -7,11 +12,6 @@ use super::super::coerce::decimal_for;
 use super::super::scope::{Scope, Typed, is_bytes, is_text};
 use super::arguments::type_of_first;
 use super::{Args, MANY, Resolution, Rule, rule};
-use crate::connector::FileProperty;
-use crate::functions::kernels::KernelId;
-use crate::functions::number_format::NumberFormat;
-use crate::functions::table::{Arg, Nulls};
-use crate::types;
 
 pub(super) const RULES: &[Rule] = &[
     rule(&["concat"], 0..=MANY, concat),

@@ -1,5 +1,10 @@
 //! Functions of dates, timestamps and intervals that are more than a row of a table.
 
+use andiron_functions::scalar::intervals::{CALENDAR, DAY_TIME, YEAR_MONTH, is_ansi_interval, is_interval};
+use andiron_functions::scalar::kernels::KernelId;
+use andiron_functions::scalar::table::Arg::{self, Int, Seconds, Text};
+use andiron_functions::scalar::table::{Nulls, instant};
+use andiron_values::SparkError;
 use arrow::datatypes::{DataType, TimeUnit};
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::cast;
@@ -7,11 +12,6 @@ use datafusion::logical_expr::cast;
 use super::super::names::pretty;
 use super::super::scope::{Scope, Typed};
 use super::{Args, Resolution, Rule, rule};
-use crate::SparkError;
-use crate::functions::intervals::{CALENDAR, DAY_TIME, YEAR_MONTH, is_ansi_interval, is_interval};
-use crate::functions::kernels::KernelId;
-use crate::functions::table::Arg::{self, Int, Seconds, Text};
-use crate::functions::table::{Nulls, instant};
 
 /// TIMESTAMP_NTZ.
 pub(super) const WALL_CLOCK: DataType = DataType::Timestamp(TimeUnit::Microsecond, None);

@@ -3,18 +3,18 @@
 
 use std::sync::Arc;
 
+use andiron_codecs::csv::{CsvWriteOptions, CsvWriter};
 use andiron_plan::spec::StructType;
 use andiron_plan::types::schema_from_text;
+use andiron_values::Options;
+use andiron_values::datetime::Zone;
+use andiron_values::print::Printer;
 use arrow::array::{Array, ArrayRef, AsArray, RecordBatch, StringViewArray};
 use arrow::datatypes::{DataType, Field, Schema};
 
 use super::*;
-use crate::Options;
-use crate::csv::{CsvWriteOptions, CsvWriter};
-use crate::datetime::Zone;
 use crate::formats::files::paths::files_of;
 use crate::formats::files::scan::TableFile;
-use crate::print::Printer;
 
 fn structure(schema: &str) -> StructType {
     match schema_from_text(schema).unwrap() {

@@ -8,6 +8,8 @@ use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
+use andiron_values::SparkError;
+use andiron_values::datetime::SECOND_US;
 use arrow::array::{ArrayRef, AsArray, RecordBatch};
 use arrow::datatypes::{DataType, Schema, SchemaRef};
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
@@ -21,8 +23,6 @@ use datafusion::physical_expr_adapter::{PhysicalExprAdapter, PhysicalExprAdapter
 
 use super::binary_text::BinaryText;
 use super::conversion::{Conversion, field_of, mismatch, position};
-use crate::SparkError;
-use crate::datetime::SECOND_US;
 
 /// Makes the adapter of each file.
 #[derive(Debug)]

@@ -5,6 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use andiron_values::types::is_text;
 use arrow::datatypes::SchemaRef;
 use bytes::Bytes;
 use datafusion::common::Result as DataFusionResult;
@@ -17,8 +18,6 @@ use parquet::arrow::async_reader::AsyncFileReader;
 use parquet::basic::{ConvertedType, Type};
 use parquet::errors::Result as ParquetResult;
 use parquet::file::metadata::ParquetMetaData;
-
-use crate::types::is_text;
 
 /// Whether a scan has opened a file with a binary column where the table has a string.
 #[derive(Debug)]

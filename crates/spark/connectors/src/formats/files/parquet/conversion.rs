@@ -4,15 +4,14 @@ use std::sync::Arc;
 
 use andiron_plan::spec::DataType as SparkType;
 use andiron_plan::types::sql_string;
+use andiron_values::datetime::Zone;
+use andiron_values::print::to_text;
+use andiron_values::types::{self, is_bytes, is_text};
+use andiron_values::{Exception, SparkError};
 use arrow::array::{Array, ArrayRef, AsArray, ListArray, MapArray, StructArray, make_array, new_null_array};
 use arrow::buffer::NullBuffer;
 use arrow::compute::{CastOptions, cast, cast_with_options};
 use arrow::datatypes::{DataType, FieldRef, Fields, TimeUnit};
-
-use crate::datetime::Zone;
-use crate::print::to_text;
-use crate::types::{is_bytes, is_text};
-use crate::{Exception, SparkError, types};
 
 /// The conversion from a type of a file to a type of a table.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]

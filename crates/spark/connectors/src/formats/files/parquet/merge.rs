@@ -2,8 +2,7 @@
 
 use andiron_plan::spec::{DataType as SparkType, StructType};
 use andiron_plan::types::sql_string;
-
-use crate::{Exception, SparkError, types};
+use andiron_values::{Exception, SparkError, types};
 
 /// The fields of `left`, then those that only `right` has. All fields must be nullable.
 pub(super) fn merge_schemas(

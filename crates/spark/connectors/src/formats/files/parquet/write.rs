@@ -5,6 +5,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use andiron_plan::spec::StructType;
+use andiron_values::conf::Conf;
+use andiron_values::limits::PARQUET_GROUP_BYTES_MAX;
+use andiron_values::{Exception, Options, SparkError, types};
 use arrow::array::RecordBatch;
 use arrow::datatypes::{Schema, SchemaRef};
 use parquet::arrow::arrow_writer::ArrowWriterOptions;
@@ -14,11 +17,8 @@ use parquet::errors::ParquetError;
 use parquet::file::metadata::KeyValue;
 use parquet::file::properties::{EnabledStatistics, WriterProperties, WriterPropertiesBuilder};
 
-use crate::conf::Conf;
 use crate::formats::files::format::{Encoder, FileWriter};
 use crate::formats::files::options::PARQUET_WRITE;
-use crate::limits::PARQUET_GROUP_BYTES_MAX;
-use crate::{Exception, Options, SparkError, types};
 
 /// The properties of every Parquet file. Without a Spark version in the metadata, Spark assumes the hybrid calendar for
 /// dates before 1582 and timestamps before 1900, and refuses them.
