@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use andiron_protocol::batch::{BatchBuilder, BatchOptions, ControlType, EndTxnMarker, control_key};
 use andiron_simulator::{Loss, SimClock, SimDisk};
-use andiron_storage::{AppendError, AppendOrigin, Disk, Log, LogConfig, LogError, OpenLog, TopicPartition};
+use andiron_storage::{AppendError, AppendOrigin, Disk, Log, LogConfig, LogDir, LogError, OpenLog, TopicPartition};
 use bytes::Bytes;
 
 use crate::storage_crash::{History, check, open, records};
@@ -165,4 +165,14 @@ fn an_empty_log_that_has_space_for_a_segment_restarts_at_another_offset() {
         }
     }
     assert!(restarts > 0);
+}
+
+#[test]
+fn the_lost_replicas_are_forgotten_on_a_full_disk_too() {
+    let disk = SimDisk::new(1);
+    let dir = LogDir::open(Arc::new(disk.clone()), "/data".as_ref()).unwrap();
+    dir.write_lost_replicas(&[TopicPartition::new("orders", 0)].into()).unwrap();
+    disk.set_capacity(Some(disk.used()));
+    dir.write_lost_replicas(&[].into()).unwrap();
+    assert!(dir.lost_replicas().unwrap().is_empty());
 }

@@ -275,11 +275,15 @@ impl LogDir {
     /// Removes the recovery point, log start offset and high watermark checkpoints. Crash recovery then scans each log from the
     /// start.
     pub fn remove_checkpoints(&self) -> Result<(), LogDirError> {
+        self.remove_durably(&[RECOVERY_POINTS, LOG_STARTS, HIGH_WATERMARKS])
+    }
+
+    fn remove_durably(&self, names: &[&str]) -> Result<(), LogDirError> {
         let gone = |name: &str| match self.disk.remove_file(&self.path.join(name)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
             _ => Ok(()),
         };
-        let removed = [RECOVERY_POINTS, LOG_STARTS, HIGH_WATERMARKS].into_iter().try_for_each(gone);
+        let removed = names.iter().copied().try_for_each(gone);
         let removed = removed.and_then(|()| self.disk.sync_dir(&self.path));
         removed.map_err(|source| LogDirError::Io { path: self.path.clone(), source })
     }
@@ -311,8 +315,12 @@ impl LogDir {
         Ok(String::from_utf8_lossy(&bytes).lines().filter_map(TopicPartition::from_dir_name).collect())
     }
 
-    /// Replaces the lost replicas.
+    /// Replaces the lost replicas. An empty list needs no space, because an outdated one would keep an intact replica from
+    /// being elected after the next start.
     pub fn write_lost_replicas(&self, partitions: &BTreeSet<TopicPartition>) -> Result<(), LogDirError> {
+        if partitions.is_empty() {
+            return self.remove_durably(&[LOST_REPLICAS]);
+        }
         self.replace(LOST_REPLICAS, checkpoint::render(partitions.iter().map(TopicPartition::dir_name)).as_bytes())
     }
 
