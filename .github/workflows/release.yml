@@ -22,7 +22,7 @@ jobs:
       - uses: actions/setup-python@v5
         with: { python-version: "3.12" }
       - run: python -m pip install "maturin>=1.8,<2"
-      - run: maturin build --release --locked --out dist
+      - run: maturin build --profile dist --no-default-features --features spark --locked --out dist
       - if: matrix.tested
         run: |
           python -m venv fresh
