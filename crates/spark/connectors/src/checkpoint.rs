@@ -39,7 +39,8 @@ impl CheckpointStore {
             // If another run was faster, its id is read below.
             self.create(METADATA, Metadata { id: uuid::Uuid::new_v4().to_string() }.encode().into_bytes()).await?;
         }
-        let removed = || io_error("read", self.root().join(METADATA).path(), &io::Error::from_raw_os_error(ENOENT));
+        let removed =
+            || io_error("read", self.root().join(METADATA).plain().as_ref(), &io::Error::from_raw_os_error(ENOENT));
         self.read(METADATA, Metadata::decode).await?.ok_or_else(removed)
     }
 
@@ -106,7 +107,7 @@ impl CheckpointStore {
     ) -> Result<Option<T>, SparkError> {
         let Some(content) = self.store.get(key).await? else { return Ok(None) };
         let text = String::from_utf8(content)
-            .map_err(|_| unreadable(&format!("{} is not text", self.root().join(key).path().display())))?;
+            .map_err(|_| unreadable(&format!("{} is not text", self.root().join(key).plain())))?;
         decode(&text).map(Some).map_err(|error| unreadable(&error))
     }
 

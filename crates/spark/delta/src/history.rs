@@ -60,7 +60,7 @@ impl TimeTravel {
     fn of_path<'p>(session: &dyn ConnectorSession, path: &'p str) -> Result<Option<(&'p str, Self)>, SparkError> {
         let Some((table, suffix)) = path.rsplit_once('@') else { return Ok(None) };
         let is_enabled = session.conf().bool("spark.databricks.delta.timeTravel.resolveOnIdentifier.enabled", true);
-        if !is_enabled || Location::parse(path)?.path().exists() {
+        if !is_enabled || Location::parse(path, &Default::default())?.require_local("Delta tables")?.exists() {
             return Ok(None);
         }
         let is_number = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());

@@ -171,7 +171,7 @@ impl Connector for Delta {
             let [path] = paths.as_slice() else { return Err(path_missing()) };
 
             let (path, travel) = TimeTravel::of(session, path, &read.options)?;
-            let exists = Location::parse(path)?.path().exists();
+            let exists = Location::parse(path, &Default::default())?.require_local("Delta tables")?.exists();
             let missing = || if exists { not_a_table(path) } else { SparkError::path_not_found(path) };
             let table = open(path).await?.ok_or_else(missing)?;
             if read.options.bool("readChangeFeed")?.or(read.options.bool("readChangeData")?) == Some(true) {

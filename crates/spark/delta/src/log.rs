@@ -123,7 +123,7 @@ pub(super) fn unloaded(path: &str) -> Result<DeltaTable, SparkError> {
 }
 
 fn with_store(path: &str, store: LogFileStore) -> Result<DeltaTable, SparkError> {
-    let absolute = std::path::absolute(Location::parse(path)?.path())?;
+    let absolute = std::path::absolute(Location::parse(path, &Default::default())?.require_local("Delta tables")?)?;
     let url = ensure_table_uri(absolute.to_string_lossy()).map_err(failed)?;
     let config = StorageConfig::default();
     let files = config.decorate_store(Arc::new(LocalFileSystem::new()), &url).map_err(failed)?;
@@ -132,7 +132,11 @@ fn with_store(path: &str, store: LogFileStore) -> Result<DeltaTable, SparkError>
 
 /// The newest version of the table at a path; none if there is no table.
 pub(super) async fn open(path: &str) -> Result<Option<DeltaTable>, SparkError> {
-    if Location::parse(path)?.path().is_dir() { load(path, None).await } else { Ok(None) }
+    if Location::parse(path, &Default::default())?.require_local("Delta tables")?.is_dir() {
+        load(path, None).await
+    } else {
+        Ok(None)
+    }
 }
 
 /// A version of a table.

@@ -87,7 +87,7 @@ impl TableFormat for Delta {
     }
 
     fn fingerprint(&self, path: &str) -> Option<u64> {
-        let log = Location::parse(path).ok()?.path().join("_delta_log");
+        let log = Location::parse(path, &Default::default()).ok()?.local()?.join("_delta_log");
         let files = std::fs::read_dir(&log).ok()?.flatten().map(|file| file.file_name());
         let newest = files.filter(|name| name.to_str().is_some_and(is_commit)).max()?;
         let file = log.join(&newest).metadata().ok()?;

@@ -122,7 +122,10 @@ impl ResolverSession {
 
     /// Where a table without a path lives.
     pub fn table_path(&self, name: &str) -> String {
-        let folder = self.conf.get("spark.sql.warehouse.dir").map(|dir| Location::parse_catalog(&dir).into_path());
+        let folder = self
+            .conf
+            .get("spark.sql.warehouse.dir")
+            .map(|dir| Location::parse_catalog(&dir, &self.conf).map_or(dir, |location| location.plain()).into());
         let folder = folder.unwrap_or_else(|| self.shared.warehouse_dir.clone());
         folder.join(name.to_lowercase()).to_string_lossy().into_owned()
     }

@@ -2,14 +2,19 @@
 
 pub mod durable;
 mod location;
+mod remote;
+mod settings;
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use andiron_values::SparkError;
+use futures::TryStreamExt;
+use object_store::{ObjectStoreExt, PutMode};
 
 use self::durable::io_error;
 pub use self::location::Location;
+pub use self::remote::{Remote, remote_error};
 
 /// The files below a location, with only the operations that an object store has too: whole files are read, created
 /// and deleted, and nothing is renamed or appended to. A key is a relative path with `/` between its parts.
@@ -29,60 +34,124 @@ impl Store {
         &self.root
     }
 
-    fn path(&self, key: &str) -> PathBuf {
-        self.root.path().join(key)
-    }
-
     /// Whether there is a file or directory; false if that cannot be determined.
     pub async fn exists(&self, key: &str) -> bool {
-        tokio::fs::try_exists(self.path(key)).await.unwrap_or(false)
+        self.try_exists(key).await.unwrap_or(false)
+    }
+
+    /// Whether there is a file or directory. On an object store, a directory exists if an object is below it, and a
+    /// request that fails is an error.
+    pub async fn try_exists(&self, key: &str) -> Result<bool, SparkError> {
+        let remote = match self.root.join(key) {
+            Location::Local(path) => return Ok(tokio::fs::try_exists(path).await.unwrap_or(false)),
+            Location::Remote(remote) => remote,
+        };
+
+        // The listing comes first because its errors have a body that gives the reason.
+        let client = remote.client();
+        if client.list(Some(remote.key())).try_next().await.map_err(remote_error)?.is_some() {
+            return Ok(true);
+        }
+        Ok(remote.key().as_ref().is_empty() || found(client.head(remote.key()).await)?.is_some())
     }
 
     /// Reads a file; none if it does not exist.
     pub async fn get(&self, key: &str) -> Result<Option<Vec<u8>>, SparkError> {
-        let path = self.path(key);
-        match tokio::fs::read(&path).await {
-            Ok(content) => Ok(Some(content)),
-            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-            Err(error) => Err(io_error("read", &path, &error)),
+        match self.root.join(key) {
+            Location::Local(path) => match tokio::fs::read(&path).await {
+                Ok(content) => Ok(Some(content)),
+                Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+                Err(error) => Err(io_error("read", &path, &error)),
+            },
+            Location::Remote(remote) => {
+                let content = async { remote.client().get(remote.key()).await?.bytes().await };
+                Ok(found(content.await)?.map(Vec::from))
+            }
         }
     }
 
     /// The names in a directory, in no order; empty if it does not exist.
     pub async fn list(&self, directory: &str) -> Result<Vec<String>, SparkError> {
-        let path = self.path(directory);
-        blocking(move || match std::fs::read_dir(&path) {
-            Ok(entries) => Ok(entries.flatten().filter_map(|entry| entry.file_name().into_string().ok()).collect()),
-            Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
-            Err(error) => Err(io_error("list", &path, &error)),
-        })
-        .await
+        match self.root.join(directory) {
+            Location::Local(path) => {
+                blocking(move || match std::fs::read_dir(&path) {
+                    Ok(entries) => {
+                        Ok(entries.flatten().filter_map(|entry| entry.file_name().into_string().ok()).collect())
+                    }
+                    Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
+                    Err(error) => Err(io_error("list", &path, &error)),
+                })
+                .await
+            }
+            Location::Remote(remote) => {
+                let listed = remote.client().list_with_delimiter(Some(remote.key())).await.map_err(remote_error)?;
+                let keys = listed.objects.iter().map(|object| &object.location).chain(&listed.common_prefixes);
+                // Hadoop marks a directory by an empty object, which is listed under the directory's own key.
+                Ok(keys
+                    .filter(|key| *key != remote.key())
+                    .filter_map(|key| key.filename())
+                    .map(str::to_owned)
+                    .collect())
+            }
+        }
     }
 
     /// Creates a file atomically and durably; false if it exists. The files that the content refers to are made durable
     /// first. After an error the file may exist.
     pub async fn put_if_absent(&self, key: &str, content: Vec<u8>, referred: &[String]) -> Result<bool, SparkError> {
-        let referred: Vec<PathBuf> = referred.iter().map(|key| self.path(key)).collect();
-        durable::create(&self.path(key), content, durable::with_directories(&referred, self.root.path())).await
+        match &self.root {
+            Location::Local(root) => {
+                let referred: Vec<PathBuf> = referred.iter().map(|key| root.join(key)).collect();
+                durable::create(&root.join(key), content, durable::with_directories(&referred, root)).await
+            }
+            Location::Remote(root) => {
+                match root.client().put_opts(root.join(key).key(), content.into(), PutMode::Create.into()).await {
+                    Ok(_) => Ok(true),
+                    Err(object_store::Error::AlreadyExists { .. }) => Ok(false),
+                    Err(error) => Err(remote_error(error)),
+                }
+            }
+        }
     }
 
-    /// Deletes a file that does no harm if it stays, or returns after a power loss; false if it was not deleted.
+    /// Deletes a file that does no harm if it stays, or returns after a power loss; false if it was not deleted. An
+    /// object store may answer true for a file that did not exist.
     pub async fn discard(&self, key: &str) -> bool {
-        tokio::fs::remove_file(self.path(key)).await.is_ok()
+        match self.root.join(key) {
+            Location::Local(path) => tokio::fs::remove_file(path).await.is_ok(),
+            Location::Remote(remote) => remote.client().delete(remote.key()).await.is_ok(),
+        }
     }
 
     /// Deletes the root and all below it, like [`Store::discard`].
     pub async fn discard_all(&self) -> bool {
-        tokio::fs::remove_dir_all(self.root.path()).await.is_ok()
+        match &self.root {
+            Location::Local(root) => tokio::fs::remove_dir_all(root).await.is_ok(),
+            Location::Remote(root) => {
+                let client = root.client();
+                let keys = client.list(Some(root.key())).map_ok(|object| object.location);
+                client.delete_stream(Box::pin(keys)).try_for_each(|_| async { Ok(()) }).await.is_ok()
+            }
+        }
     }
 
     /// Makes the names in the root and in these directories durable. A process must do so before it relies on files of
-    /// a process that was killed.
+    /// a process that was killed. An object store needs nothing of the kind.
     pub async fn sync_directories(&self, directories: &[String]) -> Result<(), SparkError> {
-        let above = self.root.path().ancestors().map(Path::to_owned);
-        let paths: Vec<PathBuf> = directories.iter().map(|key| self.path(key)).chain(above).collect();
+        let Some(root) = self.root.local() else { return Ok(()) };
+        let above = root.ancestors().map(Path::to_owned);
+        let paths: Vec<PathBuf> = directories.iter().map(|key| root.join(key)).chain(above).collect();
         let existing = blocking(move || Ok(paths.into_iter().filter(|path| path.is_dir()).collect()));
         durable::sync_all(existing.await?).await
+    }
+}
+
+/// None for an object that does not exist.
+fn found<T>(result: object_store::Result<T>) -> Result<Option<T>, SparkError> {
+    match result {
+        Ok(value) => Ok(Some(value)),
+        Err(object_store::Error::NotFound { .. }) => Ok(None),
+        Err(error) => Err(remote_error(error)),
     }
 }
 

@@ -4,74 +4,112 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 use andiron_values::SparkError;
+use andiron_values::conf::Conf;
+
+use crate::remote::Remote;
 
 const LOCAL_SCHEME: &str = "file:";
 
-/// A file or directory that a user named by a path or URL. Only the local file system is supported.
+/// A file or directory that a user named by a path or URL, in the local file system or on an object store.
 ///
 /// The constructors differ in how they read `file://name/path` and other schemes. Existing tables and checkpoints were
-/// placed by these rules.
+/// placed by these rules. They take the credentials of an object store from the settings, and send no request.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Location {
-    path: PathBuf,
+pub enum Location {
+    /// In the local file system.
+    Local(PathBuf),
+    /// On an object store.
+    Remote(Remote),
 }
 
 impl Location {
     /// Parses the path of files or of a Delta table, which may be a glob pattern. A relative path stays relative, and
     /// `file://name/path` is one.
-    pub fn parse(text: &str) -> Result<Self, SparkError> {
-        if let Some((scheme, _)) = text.split_once("://")
-            && scheme != "file"
-            && !scheme.contains(['/', '*'])
-        {
-            return Err(SparkError::unsupported(format!("files under {scheme}://")));
-        }
-
-        let path = text.strip_prefix(LOCAL_SCHEME).map_or(text, |rest| rest.strip_prefix("//").unwrap_or(rest));
-        Ok(PathBuf::from(path).into())
+    pub fn parse(text: &str, conf: &Conf) -> Result<Self, SparkError> {
+        Self::parse_with(text, conf, "files", || {
+            let path = text.strip_prefix(LOCAL_SCHEME).map_or(text, |rest| rest.strip_prefix("//").unwrap_or(rest));
+            Ok(path.into())
+        })
     }
 
     /// Parses the path of a checkpoint or of a file sink and makes it absolute. The host of `file://host/path` is ignored.
-    pub fn parse_streaming(text: &str) -> Result<Self, SparkError> {
-        let path = match text.split_once(':') {
-            Some(("file", rest)) => rest.strip_prefix("//").map_or(rest, |rest| &rest[rest.find('/').unwrap_or(0)..]),
-            Some((scheme, rest)) if rest.starts_with("//") => {
-                return Err(SparkError::unsupported(format!("a checkpoint or output under {scheme}://")));
-            }
-            _ => text,
-        };
-        Ok(std::path::absolute(path)?.into())
+    pub fn parse_streaming(text: &str, conf: &Conf) -> Result<Self, SparkError> {
+        Self::parse_with(text, conf, "a checkpoint or output", || {
+            let path = text
+                .strip_prefix(LOCAL_SCHEME)
+                .map_or(text, |rest| rest.strip_prefix("//").map_or(rest, |rest| &rest[rest.find('/').unwrap_or(0)..]));
+            Ok(std::path::absolute(path)?)
+        })
     }
 
-    /// Parses the warehouse directory or the location of a table in the catalog. Other schemes count as part of the path.
-    pub fn parse_catalog(text: &str) -> Self {
-        PathBuf::from(text.trim_start_matches(LOCAL_SCHEME)).into()
+    /// Parses the warehouse directory or the location of a table in the catalog.
+    pub fn parse_catalog(text: &str, conf: &Conf) -> Result<Self, SparkError> {
+        Self::parse_with(text, conf, "tables", || Ok(text.trim_start_matches(LOCAL_SCHEME).into()))
     }
 
-    /// The path in the local file system.
-    pub fn path(&self) -> &Path {
-        &self.path
+    fn parse_with(
+        text: &str,
+        conf: &Conf,
+        what: &str,
+        local: impl FnOnce() -> Result<PathBuf, SparkError>,
+    ) -> Result<Self, SparkError> {
+        let Some((scheme, rest)) = foreign_scheme(text) else { return local().map(Self::Local) };
+        let slashes = if rest.starts_with("//") { "//" } else { "/" };
+        let refused = || SparkError::unsupported(format!("{what} under {scheme}:{slashes}"));
+        Remote::parse(scheme, rest, conf)?.map(Self::Remote).ok_or_else(refused)
     }
 
-    /// The path in the local file system.
-    pub fn into_path(self) -> PathBuf {
-        self.path
+    /// Whether a path has no scheme other than `file:`.
+    pub fn is_local(text: &str) -> bool {
+        foreign_scheme(text).is_none()
+    }
+
+    /// The path, if this is in the local file system.
+    pub fn local(&self) -> Option<&Path> {
+        match self {
+            Self::Local(path) => Some(path),
+            Self::Remote(_) => None,
+        }
+    }
+
+    /// The bucket and the key, if this is on an object store.
+    pub fn remote(&self) -> Option<&Remote> {
+        match self {
+            Self::Local(_) => None,
+            Self::Remote(remote) => Some(remote),
+        }
+    }
+
+    /// The path in the local file system, for a feature that does not work on an object store.
+    pub fn require_local(&self, what: &str) -> Result<&Path, SparkError> {
+        match self {
+            Self::Local(path) => Ok(path),
+            Self::Remote(remote) => Err(SparkError::unsupported(format!("{what} under {}://", remote.url().scheme()))),
+        }
     }
 
     /// The location below this one.
     pub fn join(&self, name: impl AsRef<Path>) -> Self {
-        self.path.join(name).into()
+        match self {
+            Self::Local(path) => Self::Local(path.join(name)),
+            Self::Remote(remote) => Self::Remote(remote.join(&name.as_ref().to_string_lossy())),
+        }
     }
 
     /// Resolves a relative path against the working directory, if that can be read.
     pub fn absolute(&self) -> Self {
-        std::path::absolute(&self.path).map_or_else(|_| self.clone(), Self::from)
+        self.local().and_then(|path| std::path::absolute(path).ok()).map_or_else(|| self.clone(), Self::Local)
+    }
+
+    /// The location as a user writes it: a local path has no scheme, and nothing is escaped.
+    pub fn plain(&self) -> String {
+        self.local().map_or_else(|| self.to_string(), |path| path.display().to_string())
     }
 
     /// The location as `java.net.URI` prints it: reserved ASCII characters are escaped, letters of any script are not.
     pub fn uri(&self) -> String {
-        let mut uri = format!("{LOCAL_SCHEME}//");
-        for c in self.absolute().path.to_string_lossy().chars() {
+        let mut uri = if self.local().is_some() { format!("{LOCAL_SCHEME}//") } else { String::new() };
+        for c in self.absolute().plain().chars() {
             if c.is_ascii_control() || " \"#%<>?[\\]^`{|}".contains(c) {
                 uri += &format!("%{:02X}", u32::from(c));
             } else {
@@ -82,16 +120,34 @@ impl Location {
     }
 }
 
+/// The scheme and what follows its colon, unless the path is local. Of the schemes that are followed by one slash, only
+/// those of well-known file systems count: `a:/b` is a relative path.
+fn foreign_scheme(text: &str) -> Option<(&str, &str)> {
+    let (scheme, rest) = text.split_once(':')?;
+    let is_known = ["dbfs", "hdfs"].contains(&scheme) || crate::settings::Service::of(scheme).is_some();
+    let is_url = rest.starts_with("//") || (is_known && rest.starts_with('/'));
+    (is_url && scheme != "file" && !scheme.contains(['/', '*'])).then_some((scheme, rest))
+}
+
 impl From<PathBuf> for Location {
     fn from(path: PathBuf) -> Self {
-        Self { path }
+        Self::Local(path)
     }
 }
 
-/// Hadoop's form, `file:/path`, which Spark shows in messages and in DESCRIBE.
+impl From<Remote> for Location {
+    fn from(remote: Remote) -> Self {
+        Self::Remote(remote)
+    }
+}
+
+/// Hadoop's form, `file:/path` or `s3a://bucket/key`, which Spark shows in messages and in DESCRIBE.
 impl fmt::Display for Location {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(formatter, "{LOCAL_SCHEME}{}", self.path.display())
+        match self {
+            Self::Local(path) => write!(formatter, "{LOCAL_SCHEME}{}", path.display()),
+            Self::Remote(remote) => remote.fmt(formatter),
+        }
     }
 }
 
@@ -99,7 +155,7 @@ impl fmt::Display for Location {
 mod tests {
     #![allow(clippy::unwrap_used)]
 
-    use super::Location;
+    use super::{Conf, Location};
 
     #[test]
     fn paths_and_file_urls_are_parsed() {
@@ -112,15 +168,20 @@ mod tests {
             ("a/b", "a/b", relative.to_str().unwrap(), "a/b"),
             ("/a/12:30", "/a/12:30", "/a/12:30", "/a/12:30"),
         ] {
-            assert_eq!(Location::parse(text).unwrap().path().as_os_str(), files);
-            assert_eq!(Location::parse_streaming(text).unwrap().path().as_os_str(), streaming);
-            assert_eq!(Location::parse_catalog(text).path().as_os_str(), catalog);
+            assert_eq!(Location::parse(text, &Conf::default()).unwrap().plain(), files);
+            assert_eq!(Location::parse_streaming(text, &Conf::default()).unwrap().plain(), streaming);
+            assert_eq!(Location::parse_catalog(text, &Conf::default()).unwrap().plain(), catalog);
         }
     }
 
     #[test]
     fn other_schemes_are_refused_by_name() {
-        assert!(Location::parse("s3a://bucket/a").unwrap_err().message().contains("files under s3a://"));
-        assert!(Location::parse_streaming("hdfs://node/a").unwrap_err().message().contains("output under hdfs://"));
+        assert!(Location::parse("dbfs:/a", &Conf::default()).unwrap_err().message().contains("files under dbfs:/"));
+        assert!(
+            Location::parse_streaming("hdfs://node/a", &Conf::default())
+                .unwrap_err()
+                .message()
+                .contains("output under hdfs://")
+        );
     }
 }

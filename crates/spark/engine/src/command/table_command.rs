@@ -192,7 +192,7 @@ async fn create_files(
     if schema.fields.iter().any(|field| !field.nullable) {
         return Err(SparkError::unsupported(format!("NOT NULL in a table of the format {}", entry.provider)));
     }
-    durable::create_directory(Location::parse_catalog(&entry.location).path())?;
+    durable::create_directory(Location::parse_catalog(&entry.location, session.conf())?.require_local("tables")?)?;
     Ok(text(&schema))
 }
 
@@ -569,7 +569,7 @@ pub(crate) async fn describe(
         if let Some(comment) = comment {
             rows.push(row("Comment", &comment, Some("")));
         }
-        rows.push(row("Location", &Location::parse_catalog(&entry.location).to_string(), Some("")));
+        rows.push(row("Location", &Location::parse_catalog(&entry.location, session.conf())?.to_string(), Some("")));
         rows.push(row("Provider", &entry.provider, Some("")));
         if !properties.is_empty() {
             let shown: Vec<String> = properties.iter().map(|(key, value)| format!("{key}={value}")).collect();

@@ -146,7 +146,7 @@ impl Driver {
             Start::StartAfter { batch, .. } => ("streaming query restarted", batch.saturating_add(1), Some(false)),
         };
         let sources = self.sources.iter().map(|planned| planned.source.description()).collect::<Vec<_>>().join(",");
-        let (sink, checkpoint) = (self.sink.description(), self.store.root().path().display().to_string());
+        let (sink, checkpoint) = (self.sink.description(), self.store.root().plain());
         tracing::info!(name, id, run_id, batch, rerun, sources, sink, checkpoint, "{message}");
     }
 

@@ -89,7 +89,7 @@ pub(super) async fn prepare(
             "0A000",
             format!(
                 "This query does not support recovering from checkpoint location. Delete {} to start over.",
-                offsets.path().display()
+                offsets.plain()
             ),
         ));
     }
@@ -150,11 +150,11 @@ fn checkpoint_location(
     name: Option<&str>,
 ) -> Result<Option<Location>, SparkError> {
     if let Some(given) = start.option("checkpointLocation").filter(|given| !given.is_empty()) {
-        return Location::parse_streaming(given).map(Some);
+        return Location::parse_streaming(given, session.conf()).map(Some);
     }
     let Some(root) = session.conf().get("spark.sql.streaming.checkpointLocation") else { return Ok(None) };
     let directory = name.map_or_else(|| uuid::Uuid::new_v4().to_string(), str::to_owned);
-    Ok(Some(Location::parse_streaming(&root)?.join(directory)))
+    Ok(Some(Location::parse_streaming(&root, session.conf())?.join(directory)))
 }
 
 fn temporary_checkpoint(connector: &dyn Connector) -> Result<Location, SparkError> {

@@ -47,7 +47,10 @@ impl Choice {
         };
         Ok(Self {
             recursive: options.bool("recursiveFileLookup")?.unwrap_or(false),
-            base: options.get("basePath").map(|path| Location::parse(path).map(Location::into_path)).transpose()?,
+            base: options
+                .get("basePath")
+                .map(|path| Location::parse(path, &Default::default())?.require_local("files").map(Path::to_owned))
+                .transpose()?,
             name: options.get("pathGlobFilter").map(pattern).transpose()?,
             before: moment("modifiedBefore")?,
             after: moment("modifiedAfter")?,
@@ -73,8 +76,8 @@ pub fn files_of(paths: &[String], options: &Options, zone: Zone) -> Result<Vec<F
     let choice = Choice::parse(options, zone)?;
     let mut found = Vec::new();
     for path in paths {
-        let location = Location::parse(path)?;
-        let path = location.path();
+        let location = Location::parse(path, &Default::default())?;
+        let path = location.require_local("files")?;
         let roots = if path.exists() { vec![path.to_owned()] } else { matching(&path.to_string_lossy())? };
         if roots.is_empty() && !choice.missing_is_fine {
             return Err(SparkError::path_not_found(&location.absolute().to_string()));

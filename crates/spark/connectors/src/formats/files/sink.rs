@@ -53,15 +53,15 @@ impl FileSink {
         session: &dyn ConnectorSession,
         request: &StreamWrite,
     ) -> Result<Self, SparkError> {
-        let location = Location::parse_streaming(request.path.as_deref().ok_or_else(path_missing)?)?;
-        let folder = location.path().to_owned();
+        let location = Location::parse_streaming(request.path.as_deref().ok_or_else(path_missing)?, session.conf())?;
+        let folder = location.require_local("output")?.to_owned();
         let writer = FolderWriter::new(format, session, folder, request.rows, &request.options, &request.partition_by)?;
-        std::fs::create_dir_all(location.path())?;
+        std::fs::create_dir_all(location.require_local("output")?)?;
         Ok(Self { store: Store::new(location), writer, is_log_synced: false })
     }
 
     fn folder(&self) -> &Path {
-        self.store.root().path()
+        self.store.root().local().unwrap_or(Path::new(""))
     }
 
     /// Adds a batch's files to the log. They are synced first: the log must never name a file that a power loss could
@@ -91,8 +91,9 @@ impl FileSink {
 
 /// The path that an entry of the log names. Entries were not always escaped.
 fn path_of(file: &SinkFile) -> Result<PathBuf, SparkError> {
-    let plain = Location::parse_streaming(&file.path)?.into_path();
-    let meant = Location::parse_streaming(&unescaped(&file.path))?.into_path();
+    let plain = Location::parse_streaming(&file.path, &Default::default())?.require_local("output")?.to_owned();
+    let meant =
+        Location::parse_streaming(&unescaped(&file.path), &Default::default())?.require_local("output")?.to_owned();
     Ok(if meant != plain && !meant.exists() && plain.exists() { plain } else { meant })
 }
 

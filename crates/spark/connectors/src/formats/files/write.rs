@@ -136,8 +136,8 @@ pub async fn write(
     request: &SinkWrite,
 ) -> Result<(), SparkError> {
     let path = request.options.get("path").ok_or_else(path_missing)?;
-    let location = Location::parse(path)?;
-    let folder = location.path().to_owned();
+    let location = Location::parse(path, session.conf())?;
+    let folder = location.require_local("files")?.to_owned();
     let writer = FolderWriter::new(format, session, folder.clone(), rows, &request.options, &request.partition_by)?;
 
     let mut old = Vec::new();

@@ -139,6 +139,6 @@ async fn of_several_runs_one_writes_each_file_of_the_checkpoint() {
     for (log, results) in [("offsets", offsets), ("commits", commits)] {
         let refused = results.iter().filter_map(|result| result.as_ref().err()?.class());
         assert_eq!(refused.collect::<Vec<_>>(), ["CONCURRENT_STREAM_LOG_UPDATE"; 7], "{log}");
-        assert_eq!(std::fs::read_dir(store.root().path().join(log)).unwrap().count(), 1, "{log}");
+        assert_eq!(std::fs::read_dir(store.root().local().unwrap().join(log)).unwrap().count(), 1, "{log}");
     }
 }

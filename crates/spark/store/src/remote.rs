@@ -1,0 +1,119 @@
+//! A key in a bucket of an object store.
+
+use std::fmt;
+use std::sync::Arc;
+
+use andiron_values::SparkError;
+use andiron_values::conf::Conf;
+use object_store::ObjectStore;
+use object_store::path::{Path, PathPart};
+use url::Url;
+
+use crate::settings::{self, Service};
+
+/// An object, or the prefix of objects, with the client of its bucket.
+#[derive(Clone)]
+pub struct Remote {
+    /// The scheme and the authority, as the user wrote them.
+    bucket: Arc<Url>,
+    key: Path,
+    client: Arc<dyn ObjectStore>,
+}
+
+impl Remote {
+    /// The root of a bucket that is reached through this client.
+    pub fn new(bucket: Url, client: Arc<dyn ObjectStore>) -> Self {
+        Self { bucket: Arc::new(bucket), key: Path::default(), client }
+    }
+
+    /// Parses what follows `scheme:`; none if the scheme is not that of an object store. As in Hadoop, the key is not
+    /// percent-decoded.
+    pub(crate) fn parse(scheme: &str, rest: &str, conf: &Conf) -> Result<Option<Self>, SparkError> {
+        let Some(service) = Service::of(scheme) else { return Ok(None) };
+        let rest = rest.strip_prefix("//").unwrap_or_default();
+        let (authority, key) = rest.split_once('/').unwrap_or((rest, ""));
+
+        // The messages do not repeat the URL, which may hold a secret.
+        let is_name =
+            |name: &str| !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || "-._$".contains(c));
+        let (is_valid, form) = match service {
+            Service::Azure => (
+                authority.split_once('@').is_some_and(|(container, host)| is_name(container) && is_name(host)),
+                "container@account.dfs.core.windows.net",
+            ),
+            Service::S3 | Service::Gcs => (is_name(authority), "bucket"),
+        };
+        let is_signed = ["?sig=", "&sig=", "Signature="].iter().any(|parameter| key.contains(parameter));
+        let bucket = Url::parse(&format!("{scheme}://{authority}/")).ok().filter(|_| is_valid && !is_signed);
+        let bucket = bucket.ok_or_else(|| {
+            SparkError::illegal_argument(format!(
+                "A path under {scheme}:// must have the form {scheme}://{form}/path; credentials and the endpoint belong in the session's settings."
+            ))
+        })?;
+
+        let client = settings::client(service, &bucket, conf)?;
+        Ok(Some(Self::new(bucket, client).join(key)))
+    }
+
+    /// The client, whose paths start at the root of the bucket.
+    pub fn client(&self) -> Arc<dyn ObjectStore> {
+        Arc::clone(&self.client)
+    }
+
+    /// The path in the bucket.
+    pub fn key(&self) -> &Path {
+        &self.key
+    }
+
+    /// The URL, with the key percent-encoded.
+    pub fn url(&self) -> Url {
+        let mut url = Url::clone(&self.bucket);
+        if let Ok(mut segments) = url.path_segments_mut() {
+            segments.clear().extend(self.key.as_ref().split('/'));
+        }
+        url
+    }
+
+    /// Another key in the same bucket.
+    pub fn with_key(&self, key: Path) -> Self {
+        Self { bucket: Arc::clone(&self.bucket), key, client: self.client() }
+    }
+
+    /// The key below this one. Empty parts, `.` and `..` are resolved as in a file system.
+    pub fn join(&self, relative: &str) -> Self {
+        let mut parts: Vec<PathPart<'_>> = self.key.parts().collect();
+        for name in relative.split('/') {
+            match name {
+                "" | "." => {}
+                ".." => drop(parts.pop()),
+                _ => parts.push(PathPart::parse(name).unwrap_or_else(|_| name.into())),
+            }
+        }
+        self.with_key(parts.into_iter().collect())
+    }
+}
+
+impl PartialEq for Remote {
+    fn eq(&self, other: &Self) -> bool {
+        self.bucket == other.bucket && self.key == other.key
+    }
+}
+
+impl Eq for Remote {}
+
+impl fmt::Display for Remote {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{}/{}", self.bucket.as_str().trim_end_matches('/'), self.key)
+    }
+}
+
+impl fmt::Debug for Remote {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, formatter)
+    }
+}
+
+/// The error of a request to an object store, as users see it.
+pub fn remote_error(error: object_store::Error) -> SparkError {
+    SparkError::plain(andiron_values::Exception::Spark, error.to_string())
+}
