@@ -10,14 +10,14 @@ use datafusion::catalog::TableProvider;
 use datafusion::common::{Column, ScalarValue};
 use datafusion::datasource::{ViewTable, provider_as_source};
 use datafusion::logical_expr::{Case, Expr, LogicalPlanBuilder, cast, lit};
-use deltalake::DeltaTable;
 use deltalake::delta_datafusion::DeltaCdfTableProvider;
 
 use super::commit::TableState;
 use super::history::{Commit, History, parse_timestamp_ms};
+use super::log::{self, Table};
 use super::rules::Rules;
 use super::target::Target;
-use super::{failed, features, log, mapping, options};
+use super::{failed, features, mapping, options, scan};
 
 /// What happened to a row: `insert`, `delete`, `update_preimage`, `update_postimage`.
 pub(super) const CHANGE_TYPE: &str = "_change_type";
@@ -105,7 +105,7 @@ fn version(
 /// The changes of a range of versions as a table.
 pub(super) async fn table(
     session: &dyn ConnectorSession,
-    table: DeltaTable,
+    table: Table,
     read: &Options,
 ) -> Result<Arc<dyn TableProvider>, SparkError> {
     let history = History::read(session, &table, true).await?;
@@ -136,7 +136,7 @@ pub(super) async fn table(
 
     history.check_version(i64::try_from(start).unwrap_or(i64::MAX))?;
     for version in [start, end] {
-        let state = TableState::of(&log::at_version(&table, version).await?)?;
+        let state = TableState::of(&table.at_version(version).await?)?;
         if !features::is_on(&state.configuration(), "delta.enableChangeDataFeed") {
             let message = format!(
                 "Error getting change data for range [{start} , {end}] as change data was not recorded for version [{version}]."
@@ -148,7 +148,7 @@ pub(super) async fn table(
     if mapping::is_mapped(&state.configuration())? {
         return Err(SparkError::unsupported("readChangeFeed of a table with delta.columnMapping.mode"));
     }
-    table.update_datafusion_session(&session.context().state()).map_err(failed)?;
+    scan::register_store(session, &table)?;
     let feed = log::store::for_change_feed(&table)?.scan_cdf().with_starting_version(start).with_ending_version(end);
     let feed: Arc<dyn TableProvider> = Arc::new(DeltaCdfTableProvider::try_new(feed).map_err(failed)?);
 

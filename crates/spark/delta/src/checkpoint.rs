@@ -7,17 +7,18 @@ use andiron_values::SparkError;
 use delta_kernel::table_configuration::TableConfiguration;
 use delta_kernel::{Engine, Snapshot};
 use deltalake::kernel::MetadataExt;
-use deltalake::{DeltaResult, DeltaTable, checkpoints};
+use deltalake::{DeltaResult, checkpoints};
 
 use super::commit::TableState;
 use super::failed;
+use super::log::{Log, Table};
 use super::properties::{DELETED_FILE_RETENTION, Properties, TRANSACTION_RETENTION};
 
 const DAY_MS: i64 = 86_400_000;
 
 /// Writes a checkpoint of a version that was just committed and removes expired log files, if that is due. A failure is
 /// only logged: the commit has succeeded.
-pub(super) async fn after_commit(table: &DeltaTable, state: &TableState, version: u64) {
+pub(super) async fn after_commit(table: &Table, state: &TableState, version: u64) {
     let properties = Properties::of(state);
     if version == 0 || !version.is_multiple_of(properties.checkpoint_interval()) {
         return;
@@ -32,16 +33,23 @@ pub(super) async fn after_commit(table: &DeltaTable, state: &TableState, version
     }
 }
 
-async fn remove_expired(table: &DeltaTable, properties: &Properties, version: u64) -> Result<(), SparkError> {
+async fn remove_expired(table: &Table, properties: &Properties, version: u64) -> Result<(), SparkError> {
     let Some(retention_ms) = properties.log_retention_ms()? else { return Ok(()) };
     // Delta's `MetadataCleanup` rounds down to midnight in UTC.
     let cutoff_ms = chrono::Utc::now().timestamp_millis().saturating_sub(retention_ms).max(0) / DAY_MS * DAY_MS;
+    // deltalake lists the whole log, which takes one request for every thousand files.
+    if let Log::Remote(log) = &table.log
+        && !log.has_expired_files(cutoff_ms).await?
+    {
+        return Ok(());
+    }
+
     let store = table.log_store();
     checkpoints::cleanup_expired_logs_for(version, store.as_ref(), cutoff_ms, None).await.map(drop).map_err(failed)
 }
 
 /// The last version that an application has committed, unless it has expired.
-pub(super) async fn transaction_version(table: &DeltaTable, app_id: &str) -> Result<Option<i64>, SparkError> {
+pub(super) async fn transaction_version(table: &Table, app_id: &str) -> Result<Option<i64>, SparkError> {
     let Some(version) = table.version() else { return Ok(None) };
     let properties = Properties::of(&TableState::of(table)?);
     if properties.get(TRANSACTION_RETENTION).is_none() {
@@ -62,7 +70,7 @@ pub(super) async fn transaction_version(table: &DeltaTable, app_id: &str) -> Res
 /// `interval N unit` and takes its default for others, so it is given the retention periods in that form. A checkpoint
 /// still gets the properties as they are in the log.
 async fn with_snapshot<T: Send + 'static>(
-    table: &DeltaTable,
+    table: &Table,
     properties: &Properties,
     version: u64,
     work: impl FnOnce(&Arc<Snapshot>, &dyn Engine) -> DeltaResult<T> + Send + 'static,

@@ -4,11 +4,11 @@ use std::collections::HashMap;
 
 use andiron_plan::spec::StructType;
 use andiron_values::SparkError;
-use deltalake::DeltaTable;
 use deltalake::kernel::{Add, Remove};
 use serde_json::{Map, Value, json};
 
 use super::failed;
+use super::log::Table;
 
 /// What the log says of who wrote.
 const ENGINE_INFO: &str = concat!("Andiron/", env!("CARGO_PKG_VERSION"));
@@ -23,7 +23,7 @@ pub(super) struct TableState {
 }
 
 impl TableState {
-    pub(super) fn of(table: &DeltaTable) -> Result<Self, SparkError> {
+    pub(super) fn of(table: &Table) -> Result<Self, SparkError> {
         let state = table.snapshot().map_err(failed)?;
         let text = |error: serde_json::Error| SparkError::internal(format!("a table's metadata: {error}"));
         Ok(Self {

@@ -1,7 +1,6 @@
 //! Whether a commit of another writer conflicts with a transaction, by the rules of Delta's `ConflictChecker`.
 
 use std::collections::HashSet;
-use std::path::Path;
 
 use andiron_connectors::connector::ConnectorSession;
 use andiron_connectors::formats::files::partitions::unescaped;
@@ -9,10 +8,11 @@ use andiron_values::{Exception, SparkError};
 use serde_json::Value;
 
 use super::commit::{TableState, without_nulls};
+use super::log::Log;
 use super::plan::WritePlan;
 use super::properties::IsolationLevel;
 use super::reads::{LoggedFile, PartitionMatcher, Read, ReadFiles};
-use super::{features, log, mapping, schema};
+use super::{features, mapping, schema};
 
 pub(super) const PROTOCOL_CHANGED: &str = "DELTA_PROTOCOL_CHANGED";
 const RETRY: &str = "Please try the operation again.";
@@ -32,8 +32,8 @@ pub(super) struct WinningCommit {
 
 impl WinningCommit {
     /// None if the log does not have the version.
-    pub(super) async fn read(log: &Path, version: u64) -> Result<Option<Self>, SparkError> {
-        let Some(actions) = log::read_commit(log, version).await? else { return Ok(None) };
+    pub(super) async fn read(log: &Log, version: u64) -> Result<Option<Self>, SparkError> {
+        let Some(actions) = log.read_commit(version).await? else { return Ok(None) };
         let file = |action: &Value| LoggedFile {
             path: unescaped(action["path"].as_str().unwrap_or_default()),
             partition_values: serde_json::from_value(action["partitionValues"].clone()).ok(),

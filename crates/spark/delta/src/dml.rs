@@ -5,24 +5,24 @@ use std::sync::Arc;
 use andiron_connectors::connector::{ConnectorSession, RowCounts, TargetTable};
 use andiron_plan::spec::{Expr, Literal, MergeIntoTable, Relation, RelationNode};
 use andiron_values::{Options, SparkError};
-use deltalake::DeltaTable;
 use deltalake::kernel::LogicalFileView;
 use serde_json::json;
 
 use super::commit::{Operation, TableState};
 use super::files::{Written, write_files};
+use super::log::{self, Table};
 use super::plan::WritePlan;
 use super::properties::Properties;
 use super::reads::{Predicate, ReadFiles};
 use super::rules::Rules;
 use super::target::Target;
 use super::transaction::{FileChanges, Transaction};
-use super::{features, log, not_a_table, options, replace};
+use super::{features, not_a_table, options, replace};
 
 /// A version of the table with what is needed to rewrite its rows.
 pub(super) struct Version<'a> {
     pub(super) session: &'a dyn ConnectorSession,
-    pub(super) table: DeltaTable,
+    pub(super) table: Table,
     pub(super) alias: String,
     pub(super) plan: WritePlan,
     transaction: Transaction<'a>,
@@ -39,9 +39,12 @@ pub(super) struct Rewritten {
 }
 
 /// Opens the newest version, with a plan that leaves its metadata as it is.
-pub(super) async fn open(target: &TargetTable) -> Result<(DeltaTable, WritePlan), SparkError> {
+pub(super) async fn open(
+    session: &dyn ConnectorSession,
+    target: &TargetTable,
+) -> Result<(Table, WritePlan), SparkError> {
     super::test_hook::pause().await;
-    let table = log::open(&target.path).await?.ok_or_else(|| not_a_table(&target.path))?;
+    let table = log::open(&target.path, session.conf()).await?.ok_or_else(|| not_a_table(&target.path))?;
     let state = TableState::of(&table)?;
     let (schema, partition_by) = (state.schema()?, state.partition_by());
     features::check_writable(&target.path, &state.protocol, &schema)?;
@@ -53,7 +56,7 @@ impl<'a> Version<'a> {
     pub(super) async fn begin(
         session: &'a dyn ConnectorSession,
         changed: &TargetTable,
-        table: DeltaTable,
+        table: Table,
         plan: WritePlan,
     ) -> Result<Option<Self>, SparkError> {
         let txn = options::txn(session, &Options::default())?;
@@ -153,7 +156,7 @@ pub async fn delete(
     changed: &TargetTable,
     condition: Option<&Expr>,
 ) -> Result<(), SparkError> {
-    let (table, plan) = open(changed).await?;
+    let (table, plan) = open(session, changed).await?;
     if let Some(condition) = condition {
         // Delta reports a mistake in the condition before anything about the table.
         let columns = replace::no_rows(session, &table, &changed.alias).await?;

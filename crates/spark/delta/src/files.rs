@@ -7,13 +7,12 @@ use andiron_connectors::connector::{DataWriter, Pending, RowCounts, WriteInput};
 use andiron_connectors::formats::files::parquet::write::parquet_properties;
 use andiron_connectors::formats::files::partitions::{NULL_PARTITION, escaped};
 use andiron_execution::resolved::BatchStream;
-use andiron_store::blocking;
 use andiron_values::limits::{DELTA_FILE_BYTES_TARGET, DELTA_PARTITIONS_OPEN_MAX};
 use andiron_values::{Exception, SparkError};
 use arrow::array::{RecordBatch, UInt32Array};
 use arrow::datatypes::SchemaRef;
 use deltalake::kernel::Add;
-use futures::StreamExt;
+use futures::{StreamExt, TryStreamExt};
 use parquet::arrow::ArrowWriter;
 use parquet::arrow::arrow_writer::ArrowWriterOptions;
 use serde::{Deserialize, Serialize};
@@ -105,9 +104,7 @@ async fn write_partition(
         written.rows += batch.num_rows() as u64;
         for (key, part) in split(&batch, &target.partition_by)? {
             if !open.contains_key(&key) && open.len() >= DELTA_PARTITIONS_OPEN_MAX {
-                for (_, file) in open.drain() {
-                    written.adds.push(finish(file, &file_schema, target).await?);
-                }
+                written.adds.extend(finish_all(std::mem::take(&mut open), &file_schema, target).await?);
             }
             let file = match open.entry(key.clone()) {
                 std::collections::hash_map::Entry::Occupied(entry) => entry.into_mut(),
@@ -125,9 +122,7 @@ async fn write_partition(
             }
         }
     }
-    for (_, file) in open {
-        written.adds.push(finish(file, &file_schema, target).await?);
-    }
+    written.adds.extend(finish_all(open, &file_schema, target).await?);
     Ok(written)
 }
 
@@ -172,6 +167,15 @@ fn start(key: &PartitionText, schema: &SchemaRef, target: &Target) -> Result<Ope
     Ok(OpenFile { writer, values, folder, floats: vec![FloatStats::default(); schema.fields().len()] })
 }
 
+async fn finish_all(
+    files: HashMap<PartitionText, OpenFile>,
+    schema: &SchemaRef,
+    target: &Target,
+) -> Result<Vec<Add>, SparkError> {
+    let finished: Vec<_> = files.into_values().map(|file| finish(file, schema, target)).collect();
+    futures::stream::iter(finished).buffered(target.files.concurrency()).try_collect().await
+}
+
 async fn finish(mut file: OpenFile, schema: &SchemaRef, target: &Target) -> Result<Add, SparkError> {
     let metadata = file.writer.finish().map_err(encoding)?;
     let stats = stats::of(&metadata, schema, &file.floats)?;
@@ -180,8 +184,7 @@ async fn finish(mut file: OpenFile, schema: &SchemaRef, target: &Target) -> Resu
     let kind = if target.folder.is_empty() { "part" } else { "cdc" };
     let (id, ending) = (uuid::Uuid::new_v4(), target.compression.1);
     let name = format!("{}{kind}-00000-{id}-c000{ending}.parquet", file.folder);
-    let (files, path) = (Arc::clone(&target.files), name.clone());
-    blocking(move || files.write(&path, &bytes)).await?;
+    target.files.write(name.clone(), bytes).await?;
     Ok(Add {
         path: name,
         partition_values: file.values,

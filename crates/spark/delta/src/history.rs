@@ -1,19 +1,15 @@
 //! Time travel: which versions of a table can be read, and when each was committed; Delta's `DeltaHistoryManager`.
 
-use std::io::{BufRead, BufReader};
-use std::path::Path;
-
 use andiron_connectors::connector::ConnectorSession;
-use andiron_store::durable::io_error;
-use andiron_store::{Location, blocking};
+use andiron_store::{Location, Store};
 use andiron_values::datetime::{Zone, parse_timestamp, write_local_timestamp};
 use andiron_values::{Exception, Options, SparkError};
-use deltalake::DeltaTable;
 use serde_json::Value;
 
 use super::commit::TableState;
+use super::features;
+use super::log::{self, Table};
 use super::properties::{IN_COMMIT_TIMESTAMPS, IN_COMMIT_TIMESTAMPS_VERSION, Properties};
-use super::{features, log};
 
 /// The version that a read asks for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -24,7 +20,7 @@ pub(super) enum TimeTravel {
 
 impl TimeTravel {
     /// Takes it from the options or from the end of the path, and returns the path of the table with it.
-    pub(super) fn of<'p>(
+    pub(super) async fn of<'p>(
         session: &dyn ConnectorSession,
         path: &'p str,
         options: &Options,
@@ -45,7 +41,7 @@ impl TimeTravel {
             (None, Some(text)) => Some(Self::TimestampMs(parse_timestamp_ms(session, text)?)),
             (None, None) => None,
         };
-        match (Self::of_path(session, path)?, of_options) {
+        match (Self::of_path(session, path).await?, of_options) {
             (Some(_), Some(_)) => Err(SparkError::analysis(
                 "DELTA_UNSUPPORTED_TIME_TRAVEL_MULTIPLE_FORMATS",
                 "42613",
@@ -57,18 +53,18 @@ impl TimeTravel {
     }
 
     /// `path@v3` or `path@yyyyMMddHHmmssSSS`, unless a directory has that name.
-    fn of_path<'p>(session: &dyn ConnectorSession, path: &'p str) -> Result<Option<(&'p str, Self)>, SparkError> {
+    async fn of_path<'p>(session: &dyn ConnectorSession, path: &'p str) -> Result<Option<(&'p str, Self)>, SparkError> {
         let Some((table, suffix)) = path.rsplit_once('@') else { return Ok(None) };
         let is_enabled = session.conf().bool("spark.databricks.delta.timeTravel.resolveOnIdentifier.enabled", true);
-        if !is_enabled || Location::parse(path, &Default::default())?.require_local("Delta tables")?.exists() {
-            return Ok(None);
-        }
         let is_number = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
-        if let Some(version) = suffix.strip_prefix(['v', 'V']).filter(|version| is_number(version)) {
-            return Ok(version.parse().ok().map(|version| (table, Self::Version(version))));
-        }
-        if suffix.len() != 17 || !is_number(suffix) {
+        let version = suffix.strip_prefix(['v', 'V']).filter(|version| is_number(version));
+        let is_travel = version.is_some() || (suffix.len() == 17 && is_number(suffix));
+        if !is_enabled || !is_travel || exists(&Location::parse(path, session.conf())?).await? {
             return Ok(None);
+        }
+
+        if let Some(version) = version {
+            return Ok(version.parse().ok().map(|version| (table, Self::Version(version))));
         }
         let local = chrono::NaiveDateTime::parse_from_str(suffix, "%Y%m%d%H%M%S%3f").map_err(|_| {
             let message =
@@ -80,16 +76,19 @@ impl TimeTravel {
     }
 
     /// Loads that version of a table.
-    pub(super) async fn load(
-        self,
-        session: &dyn ConnectorSession,
-        newest: &DeltaTable,
-    ) -> Result<DeltaTable, SparkError> {
+    pub(super) async fn load(self, session: &dyn ConnectorSession, newest: &Table) -> Result<Table, SparkError> {
         let version = match self {
             Self::Version(version) => History::read(session, newest, false).await?.check_version(version)?,
             Self::TimestampMs(time_ms) => History::read(session, newest, true).await?.version_at(time_ms)?,
         };
-        log::at_version(newest, version).await
+        newest.at_version(version).await
+    }
+}
+
+pub(super) async fn exists(location: &Location) -> Result<bool, SparkError> {
+    match location.local() {
+        Some(path) => Ok(path.exists()),
+        None => Store::new(location.clone()).try_exists("").await,
     }
 }
 
@@ -124,35 +123,35 @@ impl History {
     /// The history up to the table's version. `with_timestamps` also reads in-commit timestamps, one file for each.
     pub(super) async fn read(
         session: &dyn ConnectorSession,
-        table: &DeltaTable,
+        table: &Table,
         with_timestamps: bool,
     ) -> Result<Self, SparkError> {
         let (state, zone) = (TableState::of(table)?, zone(session)?);
-        let (directory, latest) = (log::directory(table), table.version().unwrap_or(0));
+        let latest = table.version().unwrap_or(0);
         let in_commit_from = match with_timestamps && features::is_on(&state.configuration(), IN_COMMIT_TIMESTAMPS) {
             true => Properties::of(&state).get(IN_COMMIT_TIMESTAMPS_VERSION).and_then(|v| v.parse().ok()).unwrap_or(0),
             false => u64::MAX,
         };
 
-        blocking(move || {
-            let files = log::list(&directory, "")?;
-            let mut commits: Vec<Commit> = Vec::new();
-            for file in files.iter().filter(|file| file.is_commit() && file.version <= latest) {
-                let timestamp_ms = if file.version >= in_commit_from {
-                    in_commit_timestamp(&directory.join(&file.name), file.version)?
-                } else {
-                    // File times need not rise with the versions.
-                    commits.last().map_or(file.modified_ms, |last| file.modified_ms.max(last.timestamp_ms + 1))
-                };
-                commits.push(Commit { version: file.version, timestamp_ms });
-            }
+        let files = table.log.list("").await?;
+        let listed = files.iter().filter(|file| file.is_commit() && file.version <= latest);
+        let (in_commit, by_file): (Vec<_>, Vec<_>) = listed.partition(|file| file.version >= in_commit_from);
+        let mut commits: Vec<Commit> = Vec::new();
+        for file in by_file {
+            // File times need not rise with the versions.
+            let timestamp_ms =
+                commits.last().map_or(file.modified_ms, |last| file.modified_ms.max(last.timestamp_ms + 1));
+            commits.push(Commit { version: file.version, timestamp_ms });
+        }
+        let versions: Vec<u64> = in_commit.iter().map(|file| file.version).collect();
+        for (action, version) in table.log.first_actions(versions.clone()).await?.iter().zip(versions) {
+            commits.push(Commit { version, timestamp_ms: in_commit_timestamp(action, version)? });
+        }
 
-            let first = commits.first().map_or(latest, |commit| commit.version);
-            let checkpoint = log::checkpoints(&files).into_iter().find(|version| version + 1 >= first);
-            let earliest = if first == 0 { 0 } else { checkpoint.unwrap_or(latest) };
-            Ok(Self { commits, earliest, latest, zone })
-        })
-        .await
+        let first = commits.first().map_or(latest, |commit| commit.version);
+        let checkpoint = log::checkpoints(&files).into_iter().find(|version| version + 1 >= first);
+        let earliest = if first == 0 { 0 } else { checkpoint.unwrap_or(latest) };
+        Ok(Self { commits, earliest, latest, zone })
     }
 
     pub(super) fn check_version(&self, version: i64) -> Result<u64, SparkError> {
@@ -222,12 +221,7 @@ impl History {
     }
 }
 
-fn in_commit_timestamp(path: &Path, version: u64) -> Result<i64, SparkError> {
-    let mut line = String::new();
-    std::fs::File::open(path)
-        .and_then(|file| BufReader::new(file).read_line(&mut line))
-        .map_err(|error| io_error("read", path, &error))?;
-    let action: Value = serde_json::from_str(&line).unwrap_or_default();
+fn in_commit_timestamp(action: &Value, version: u64) -> Result<i64, SparkError> {
     action["commitInfo"]["inCommitTimestamp"].as_i64().ok_or_else(|| {
         let message = format!(
             "This table has the feature inCommitTimestamp enabled which requires the presence of inCommitTimestamp in the \

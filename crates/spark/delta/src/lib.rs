@@ -44,14 +44,13 @@ use andiron_connectors::connector::{
 };
 use andiron_execution::Resolved;
 use andiron_plan::spec::{SaveMode, StructType};
-use andiron_store::Location;
 use andiron_values::{Exception, Options, SparkError};
 use datafusion::catalog::TableProvider;
 use deltalake::DeltaTableError;
 
 pub use self::assign::Assignment;
 use self::history::TimeTravel;
-use self::log::open;
+use self::log::Log;
 pub use self::reads::track_reads;
 pub use self::write::{Prepared, prepare};
 
@@ -116,12 +115,9 @@ pub enum DeltaOutcome {
     Skipped,
 }
 
-/// Whether the table's log has this transaction version or a later one, so that the rows need not be computed.
-pub async fn has_txn(path: &str, txn: &Txn) -> Result<bool, SparkError> {
-    match open(path).await? {
-        Some(table) => transaction::is_committed(&table, txn).await,
-        None => Ok(false),
-    }
+/// Whether the log of the table at a path has this transaction version or a later one.
+pub async fn has_txn(session: &dyn ConnectorSession, path: &str, txn: &Txn) -> Result<bool, SparkError> {
+    transaction::has_txn(&Log::at(path, session.conf())?, txn).await
 }
 
 /// Writes rows to a table and commits their files together. The rows are computed only if the table accepts the write.
@@ -170,10 +166,12 @@ impl Connector for Delta {
             let paths = read.all_paths();
             let [path] = paths.as_slice() else { return Err(path_missing()) };
 
-            let (path, travel) = TimeTravel::of(session, path, &read.options)?;
-            let exists = Location::parse(path, &Default::default())?.require_local("Delta tables")?.exists();
-            let missing = || if exists { not_a_table(path) } else { SparkError::path_not_found(path) };
-            let table = open(path).await?.ok_or_else(missing)?;
+            let (path, travel) = TimeTravel::of(session, path, &read.options).await?;
+            let log = Log::at(path, session.conf())?;
+            let Some(table) = log.open().await? else {
+                let exists = history::exists(&log.root()).await?;
+                return Err(if exists { not_a_table(path) } else { SparkError::path_not_found(path) });
+            };
             if read.options.bool("readChangeFeed")?.or(read.options.bool("readChangeData")?) == Some(true) {
                 return change_feed::table(session, table, &read.options).await;
             }

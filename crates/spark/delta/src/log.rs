@@ -1,78 +1,280 @@
-//! The directory `_delta_log`: its files, and loading a table from them.
+//! The directory `_delta_log`, local or on an object store: its files, and loading a table from them.
 
+mod file;
+mod remote;
 pub(super) mod store;
 
-use std::io::ErrorKind;
+use std::fmt;
+use std::fs::File;
+use std::io::{BufRead, BufReader, ErrorKind};
+use std::ops::{Deref, Range};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use andiron_store::durable::io_error;
-use andiron_store::{Location, blocking};
-use andiron_values::SparkError;
-use andiron_values::limits::DELTA_DAMAGED_CHECKPOINTS_MAX;
+use andiron_store::durable::{self, io_error};
+use andiron_store::{Location, Remote, Store, blocking};
+use andiron_values::conf::Conf;
+use andiron_values::limits::{DELTA_DAMAGED_CHECKPOINTS_MAX, DELTA_REQUESTS_CONCURRENT_MAX};
+use andiron_values::{Exception, SparkError};
+use bytes::Bytes;
 use deltalake::logstore::{StorageConfig, default_logstore};
 use deltalake::{DeltaTable, DeltaTableError, ensure_table_uri};
+use futures::{StreamExt, TryStreamExt};
+use object_store::ObjectStore;
 use object_store::local::LocalFileSystem;
+use object_store::prefix::PrefixStore;
 use serde_json::Value;
 
+pub(super) use self::file::{DIRECTORY, LogFile, checkpoints, commit_name};
+use self::remote::RemoteLog;
 use self::store::LogFileStore;
 use super::failed;
 
-const VERSION_DIGITS: usize = 20;
+/// The log of a table, which need not exist.
+#[derive(Clone)]
+pub(super) enum Log {
+    /// By the table's directory.
+    Local(PathBuf),
+    Remote(Arc<RemoteLog>),
+}
 
-/// A file of the log whose name begins with a version.
+/// What distinguishes a log from that of another table, created in its place.
+pub(super) enum LogIdentity {
+    /// While the directory is open, a new directory cannot get its inode number.
+    Directory(File),
+    /// The version that was read and its commit, if the log has that.
+    Commit(u64, Option<Bytes>),
+}
+
+/// A version of a table, or a table that has none yet.
 #[derive(Debug, Clone)]
-pub(super) struct LogFile {
-    pub(super) name: String,
-    pub(super) version: u64,
-    pub(super) size: u64,
-    pub(super) modified_ms: i64,
+pub(super) struct Table {
+    loaded: DeltaTable,
+    pub(super) log: Log,
 }
 
-impl LogFile {
-    pub(super) fn read(log: &Path, name: String) -> Option<Self> {
-        let version = name.get(..VERSION_DIGITS)?.parse().ok()?;
-        let metadata = std::fs::metadata(log.join(&name)).ok()?;
-        let modified_ms = metadata.mtime().saturating_mul(1000).saturating_add(metadata.mtime_nsec() / 1_000_000);
-        Some(Self { name, version, size: metadata.len(), modified_ms })
-    }
+impl Deref for Table {
+    type Target = DeltaTable;
 
-    fn suffix(&self) -> &str {
-        &self.name[VERSION_DIGITS..]
-    }
-
-    pub(super) fn is_commit(&self) -> bool {
-        self.suffix() == ".json"
-    }
-
-    pub(super) fn is_checkpoint(&self) -> bool {
-        self.suffix().starts_with(".checkpoint.") && (self.name.ends_with(".parquet") || self.name.ends_with(".json"))
-    }
-
-    /// The number of files of a checkpoint: `N.checkpoint.PART.PARTS.parquet`.
-    fn checkpoint_parts(&self) -> usize {
-        self.name.split('.').nth(3).and_then(|parts| parts.parse().ok()).unwrap_or(1)
+    fn deref(&self) -> &DeltaTable {
+        &self.loaded
     }
 }
 
-/// The directory of a table.
-pub(super) fn root(table: &DeltaTable) -> PathBuf {
-    // Tables are opened by local paths only.
-    table.table_url().to_file_path().unwrap_or_default()
+impl Table {
+    /// Another version of the table.
+    pub(super) async fn at_version(&self, version: u64) -> Result<Self, SparkError> {
+        if self.version() == Some(version) {
+            return Ok(self.clone());
+        }
+        self.log.load(Some(version)).await?.ok_or_else(|| super::not_a_table(&self.log.root().plain()))
+    }
 }
 
-/// The directory of a table's log.
-pub(super) fn directory(table: &DeltaTable) -> PathBuf {
-    root(table).join("_delta_log")
+impl fmt::Debug for Log {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "Log({})", self.root())
+    }
 }
 
-pub(super) fn commit_name(version: u64) -> String {
-    format!("{version:020}.json")
+impl Log {
+    /// The log of the table at a path or URL.
+    pub(super) fn at(path: &str, conf: &Conf) -> Result<Self, SparkError> {
+        Ok(Self::new(Location::parse(path, conf)?))
+    }
+
+    fn new(root: Location) -> Self {
+        match root {
+            Location::Local(root) => Self::Local(root),
+            Location::Remote(root) => Self::Remote(Arc::new(RemoteLog::new(root))),
+        }
+    }
+
+    /// The table's directory.
+    pub(super) fn root(&self) -> Location {
+        match self {
+            Self::Local(root) => Location::Local(root.clone()),
+            Self::Remote(log) => Location::Remote(log.root.clone()),
+        }
+    }
+
+    /// The table's directory if it is on an object store.
+    pub(super) fn remote(&self) -> Option<&Remote> {
+        match self {
+            Self::Local(_) => None,
+            Self::Remote(log) => Some(&log.root),
+        }
+    }
+
+    /// The files of the log, without the cache.
+    pub(super) fn files(&self) -> Store {
+        Store::new(self.root().join(DIRECTORY))
+    }
+
+    /// The files whose names sort after `after`, in order.
+    pub(super) async fn list(&self, after: &str) -> Result<Vec<LogFile>, SparkError> {
+        let mut files = match self {
+            Self::Local(root) => {
+                let (directory, after) = (root.join(DIRECTORY), after.to_owned());
+                blocking(move || list_directory(&directory, &after)).await?
+            }
+            Self::Remote(log) => log.list(after).await?,
+        };
+
+        // A listing is not atomic: of two commits made meanwhile it may have only the later one.
+        for gap in gaps(&files) {
+            for version in gap {
+                let Some(file) = self.commit_file(version).await? else { break };
+                files.push(file);
+            }
+        }
+        files.sort_unstable_by(|a, b| a.name.cmp(&b.name));
+        Ok(files)
+    }
+
+    pub(super) async fn commit_file(&self, version: u64) -> Result<Option<LogFile>, SparkError> {
+        match self {
+            Self::Local(root) => Ok(LogFile::read(&root.join(DIRECTORY), commit_name(version))),
+            Self::Remote(log) => log.commit_file(version).await,
+        }
+    }
+
+    /// The actions of a commit; none if the log does not have it.
+    pub(super) async fn read_commit(&self, version: u64) -> Result<Option<Vec<Value>>, SparkError> {
+        let (files, name) = (self.files(), commit_name(version));
+        let Some(content) = files.get(&name).await? else { return Ok(None) };
+        blocking(move || {
+            let actions: Result<Vec<Value>, _> = serde_json::Deserializer::from_slice(&content).into_iter().collect();
+            actions.map(Some).map_err(|error| match files.root().join(&name) {
+                Location::Local(path) => io_error("read", &path, &error.into()),
+                remote => SparkError::plain(Exception::Spark, format!("cannot read {remote}: {error}")),
+            })
+        })
+        .await
+    }
+
+    /// The first action of each of these commits; null if it is not JSON.
+    pub(super) async fn first_actions(&self, versions: Vec<u64>) -> Result<Vec<Value>, SparkError> {
+        let log = match self {
+            Self::Local(root) => {
+                let directory = root.join(DIRECTORY);
+                let read = move |version| first_action(&directory.join(commit_name(version)));
+                return blocking(move || versions.into_iter().map(read).collect()).await;
+            }
+            Self::Remote(log) => log,
+        };
+        let read = |version| async move {
+            let content = log.listed_commit(version).await?.unwrap_or_default();
+            let line = content.split(|&byte| byte == b'\n').next().unwrap_or_default();
+            Ok(serde_json::from_slice(line).unwrap_or_default())
+        };
+        futures::stream::iter(versions).map(read).buffered(DELTA_REQUESTS_CONCURRENT_MAX).try_collect().await
+    }
+
+    /// Makes the commits durable. Those on an object store are so already.
+    pub(super) async fn sync(&self) -> Result<(), SparkError> {
+        match self {
+            Self::Local(root) => durable::sync_all([root.join(DIRECTORY)].into()).await,
+            Self::Remote(_) => Ok(()),
+        }
+    }
+
+    /// The identity of the log from which a version was just loaded.
+    pub(super) async fn identity(&self, version: u64) -> Result<LogIdentity, SparkError> {
+        Ok(match self {
+            Self::Local(root) => LogIdentity::Directory(File::open(root.join(DIRECTORY))?),
+            Self::Remote(log) => LogIdentity::Commit(version, log.listed_commit(version).await?),
+        })
+    }
+
+    pub(super) async fn has_identity(&self, identity: &LogIdentity) -> Result<bool, SparkError> {
+        let files = self.files();
+        match identity {
+            LogIdentity::Directory(opened) => {
+                let present = files.root().local().and_then(|directory| std::fs::metadata(directory).ok());
+                Ok(present.map(|present| present.ino()) == Some(opened.metadata()?.ino()))
+            }
+            LogIdentity::Commit(version, content) => {
+                Ok(files.get(&commit_name(*version)).await?.as_deref() == content.as_deref())
+            }
+        }
+    }
+
+    /// The table without a version. Creates a local directory.
+    pub(super) fn unloaded(&self) -> Result<Table, SparkError> {
+        self.table(None)
+    }
+
+    /// deltalake is always given its stores: it would take the credentials of its own from the environment.
+    fn table(&self, checkpoints_below: Option<u64>) -> Result<Table, SparkError> {
+        let config = StorageConfig::default();
+        let (log, url, files): (_, _, Arc<dyn ObjectStore>) = match self {
+            Self::Local(root) => {
+                let url = ensure_table_uri(std::path::absolute(root)?.to_string_lossy()).map_err(failed)?;
+                let files = config.decorate_store(Arc::new(LocalFileSystem::new()), &url).map_err(failed)?;
+                (Self::Local(url.to_file_path().unwrap_or_default()), url, Arc::from(files))
+            }
+            Self::Remote(log) => {
+                (self.clone(), log.root.url(), Arc::new(PrefixStore::new(log.root.client(), log.root.key().clone())))
+            }
+        };
+        let store = Arc::new(LogFileStore::new(log.clone(), checkpoints_below));
+        Ok(Table { loaded: DeltaTable::new(default_logstore(files, store, &url, &config)), log })
+    }
+
+    /// The newest version; none if there is no table.
+    pub(super) async fn open(&self) -> Result<Option<Table>, SparkError> {
+        match self {
+            Self::Local(root) if !root.is_dir() => Ok(None),
+            _ => self.load(None).await,
+        }
+    }
+
+    /// Loads the table. If the checkpoint that `_last_checkpoint` names is missing or damaged, an earlier one or the
+    /// whole log is replayed, as in Delta's `SnapshotManagement`.
+    async fn load(&self, version: Option<u64>) -> Result<Option<Table>, SparkError> {
+        self.take_failure();
+        let mut table = self.unloaded()?;
+        let error = match table.loaded.update_incremental(version).await {
+            Ok(()) => return Ok(Some(table)),
+            Err(error) => match (self.take_failure(), error) {
+                (Some(failure), _) => return Err(failure),
+                (None, DeltaTableError::NotATable(_)) => return Ok(None),
+                (None, error) => failed(error),
+            },
+        };
+
+        let files = table.log.list("").await?;
+        let usable =
+            checkpoints(&files).into_iter().rev().filter(|&found| version.is_none_or(|version| found <= version));
+        // Without a checkpoint, a log that has lost its first commits would be taken for the whole history.
+        let from_start = files.iter().any(|file| file.is_commit() && file.version == 0).then_some(0);
+        for below in usable.map(|found| found + 1).chain(from_start).take(DELTA_DAMAGED_CHECKPOINTS_MAX + 1) {
+            let mut table = self.table(Some(below))?;
+            if table.loaded.update_incremental(version).await.is_ok() {
+                tracing::warn!(table = self.root().plain(), %error, "last checkpoint unusable; table loaded without it");
+                return Ok(Some(table));
+            }
+        }
+        Err(error)
+    }
+
+    /// The request to an object store that failed since the last call, if one did.
+    fn take_failure(&self) -> Option<SparkError> {
+        match self {
+            Self::Local(_) => None,
+            Self::Remote(log) => log.take_failure(),
+        }
+    }
 }
 
-/// The files whose names sort after `after`, in order. Blocks.
-pub(super) fn list(log: &Path, after: &str) -> Result<Vec<LogFile>, SparkError> {
+/// The newest version of the table at a path; none if there is no table.
+pub(super) async fn open(path: &str, conf: &Conf) -> Result<Option<Table>, SparkError> {
+    Log::at(path, conf)?.open().await
+}
+
+fn list_directory(log: &Path, after: &str) -> Result<Vec<LogFile>, SparkError> {
     let names = std::fs::read_dir(log).and_then(|entries| entries.map(|entry| Ok(entry?.file_name())).collect());
     let names: Vec<std::ffi::OsString> = match names {
         Ok(names) => names,
@@ -80,95 +282,20 @@ pub(super) fn list(log: &Path, after: &str) -> Result<Vec<LogFile>, SparkError> 
         Err(error) => return Err(io_error("list", log, &error)),
     };
     let names = names.into_iter().filter_map(|name| name.into_string().ok()).filter(|name| name.as_str() > after);
-    let mut files: Vec<LogFile> = names.filter_map(|name| LogFile::read(log, name)).collect();
+    Ok(names.filter_map(|name| LogFile::read(log, name)).collect())
+}
 
-    // A listing is not atomic: of two commits made meanwhile it may have only the later one.
+/// The versions that are missing between the commits.
+fn gaps(files: &[LogFile]) -> Vec<Range<u64>> {
     let mut commits: Vec<u64> = files.iter().filter(|file| file.is_commit()).map(|file| file.version).collect();
     commits.sort_unstable();
-    for pair in commits.windows(2) {
-        files.extend((pair[0] + 1..pair[1]).map_while(|version| LogFile::read(log, commit_name(version))));
-    }
-    files.sort_unstable_by(|a, b| a.name.cmp(&b.name));
-    Ok(files)
+    commits.windows(2).map(|pair| pair[0] + 1..pair[1]).filter(|gap| !gap.is_empty()).collect()
 }
 
-/// The versions that have all files of a checkpoint, ascending.
-pub(super) fn checkpoints(files: &[LogFile]) -> Vec<u64> {
-    let parts: Vec<&LogFile> = files.iter().filter(|file| file.is_checkpoint() && file.size > 0).collect();
-    let is_complete = |parts: &&[&LogFile]| {
-        let count = |of: usize| parts.iter().filter(|part| part.checkpoint_parts() == of).count();
-        parts.iter().any(|part| count(part.checkpoint_parts()) >= part.checkpoint_parts())
-    };
-    parts.chunk_by(|a, b| a.version == b.version).filter(is_complete).map(|parts| parts[0].version).collect()
-}
-
-/// The actions of a commit; none if the log does not have it.
-pub(super) async fn read_commit(log: &Path, version: u64) -> Result<Option<Vec<Value>>, SparkError> {
-    let path = log.join(commit_name(version));
-    blocking(move || {
-        let content = match std::fs::read(&path) {
-            Ok(content) => content,
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-            Err(error) => return Err(io_error("read", &path, &error)),
-        };
-        let actions: Result<Vec<Value>, _> = serde_json::Deserializer::from_slice(&content).into_iter().collect();
-        actions.map(Some).map_err(|error| io_error("read", &path, &error.into()))
-    })
-    .await
-}
-
-/// The table at a path, without a version. Creates the directory.
-pub(super) fn unloaded(path: &str) -> Result<DeltaTable, SparkError> {
-    with_store(path, LogFileStore::new(None))
-}
-
-fn with_store(path: &str, store: LogFileStore) -> Result<DeltaTable, SparkError> {
-    let absolute = std::path::absolute(Location::parse(path, &Default::default())?.require_local("Delta tables")?)?;
-    let url = ensure_table_uri(absolute.to_string_lossy()).map_err(failed)?;
-    let config = StorageConfig::default();
-    let files = config.decorate_store(Arc::new(LocalFileSystem::new()), &url).map_err(failed)?;
-    Ok(DeltaTable::new(default_logstore(Arc::from(files), Arc::new(store), &url, &config)))
-}
-
-/// The newest version of the table at a path; none if there is no table.
-pub(super) async fn open(path: &str) -> Result<Option<DeltaTable>, SparkError> {
-    if Location::parse(path, &Default::default())?.require_local("Delta tables")?.is_dir() {
-        load(path, None).await
-    } else {
-        Ok(None)
-    }
-}
-
-/// A version of a table.
-pub(super) async fn at_version(table: &DeltaTable, version: u64) -> Result<DeltaTable, SparkError> {
-    if table.version() == Some(version) {
-        return Ok(table.clone());
-    }
-    let path = root(table).to_string_lossy().into_owned();
-    load(&path, Some(version)).await?.ok_or_else(|| super::not_a_table(&path))
-}
-
-/// Loads a table. If the checkpoint that `_last_checkpoint` names is missing or damaged, an earlier one or the whole
-/// log is replayed, as in Delta's `SnapshotManagement`.
-async fn load(path: &str, version: Option<u64>) -> Result<Option<DeltaTable>, SparkError> {
-    let mut table = unloaded(path)?;
-    let error = match table.update_incremental(version).await {
-        Ok(()) => return Ok(Some(table)),
-        Err(DeltaTableError::NotATable(_)) => return Ok(None),
-        Err(error) => failed(error),
-    };
-
-    let log = directory(&table);
-    let files = blocking(move || list(&log, "")).await?;
-    let usable = checkpoints(&files).into_iter().rev().filter(|&found| version.is_none_or(|version| found <= version));
-    // Without a checkpoint, a log that has lost its first commits would be taken for the whole history.
-    let from_start = files.iter().any(|file| file.is_commit() && file.version == 0).then_some(0);
-    for below in usable.map(|found| found + 1).chain(from_start).take(DELTA_DAMAGED_CHECKPOINTS_MAX + 1) {
-        let mut table = with_store(path, LogFileStore::new(Some(below)))?;
-        if table.update_incremental(version).await.is_ok() {
-            tracing::warn!(table = path, %error, "last checkpoint unusable; table loaded without it");
-            return Ok(Some(table));
-        }
-    }
-    Err(error)
+fn first_action(path: &Path) -> Result<Value, SparkError> {
+    let mut line = String::new();
+    File::open(path)
+        .and_then(|file| BufReader::new(file).read_line(&mut line))
+        .map_err(|error| io_error("read", path, &error))?;
+    Ok(serde_json::from_str(&line).unwrap_or_default())
 }

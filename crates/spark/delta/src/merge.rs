@@ -27,7 +27,7 @@ pub async fn merge(
     let now_ms = chrono::Utc::now().timestamp_millis();
     let source = session.resolve(&merge.source).await?.at_time(now_ms)?;
     andiron_execution::resolved::refuse_streaming(&source)?;
-    let (table, mut plan) = super::dml::open(changed).await?;
+    let (table, mut plan) = super::dml::open(session, changed).await?;
 
     let evolves = options::merge_schema(session, &Options::default())? || merge.with_schema_evolution;
     let target = replace::no_rows(session, &table, &changed.alias).await?;

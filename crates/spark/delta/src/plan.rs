@@ -8,10 +8,10 @@ use andiron_connectors::formats::files::parquet::write::parquet_compression;
 use andiron_plan::spec::{DataType as SparkType, SaveMode, StructField, StructType};
 use andiron_values::{Options, SparkError, types};
 use arrow::datatypes::SchemaRef;
-use deltalake::DeltaTable;
 use serde_json::{Map, Value, json};
 
 use super::commit::TableState;
+use super::log::Table;
 use super::properties::{self, IN_COMMIT_TIMESTAMPS, IN_COMMIT_TIMESTAMPS_TIMESTAMP, IN_COMMIT_TIMESTAMPS_VERSION};
 use super::rules::{self, Rules};
 use super::target::{NewFiles, Target};
@@ -31,7 +31,7 @@ impl WritePlan {
     /// The plan of a write of rows with these columns.
     pub(super) fn new(
         session: &dyn ConnectorSession,
-        table: Option<&DeltaTable>,
+        table: Option<&Table>,
         incoming: &StructType,
         write: &DeltaWrite,
     ) -> Result<Self, SparkError> {

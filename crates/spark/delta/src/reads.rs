@@ -2,7 +2,6 @@
 
 use std::cell::RefCell;
 use std::collections::{HashMap, HashSet};
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use andiron_connectors::connector::ConnectorSession;
@@ -16,9 +15,8 @@ use datafusion::common::DFSchema;
 use datafusion::datasource::MemTable;
 use datafusion::logical_expr::expr_rewriter::unnormalize_col;
 use datafusion::logical_expr::{Expr, LogicalPlan};
-use deltalake::DeltaTable;
 
-use super::log;
+use super::log::Table;
 use super::mapping::physical_name;
 use super::partition_values::{PartitionText, partition_key};
 use super::plan::WritePlan;
@@ -61,11 +59,11 @@ pub(super) struct Read {
     pub(super) version: Option<u64>,
 }
 
-/// The tables that the queries of a statement have read, each by its directory.
+/// The tables that the queries of a statement have read, each by its URL.
 #[derive(Default)]
 struct StatementReads {
-    resolved: Vec<(PathBuf, Option<u64>)>,
-    scans: Vec<(PathBuf, Read)>,
+    resolved: Vec<(String, Option<u64>)>,
+    scans: Vec<(String, Read)>,
 }
 
 tokio::task_local! {
@@ -78,16 +76,26 @@ pub fn track_reads<F: Future>(statement: F) -> impl Future<Output = F::Output> {
     STATEMENT.scope(RefCell::default(), statement)
 }
 
-/// Notes that the running statement took this version for the table's newest.
-pub(super) fn record_resolved(table: &DeltaTable) {
-    // Outside a statement nothing is written.
-    let _ = STATEMENT.try_with(|reads| reads.borrow_mut().resolved.push((log::root(table), table.version())));
+/// The table's URL, with one spelling for the schemes that name the same store.
+fn url_of(table: &Table) -> String {
+    let (scheme, rest) = table.table_url().as_str().split_once(':').unwrap_or_default();
+    match scheme {
+        "s3a" => format!("s3:{rest}"),
+        "abfss" | "wasb" | "wasbs" => format!("abfs:{}", rest.replacen(".blob.", ".dfs.", 1)),
+        _ => format!("{scheme}:{rest}"),
+    }
 }
 
-pub(super) fn record_scan(table: &DeltaTable, predicate: Predicate) {
+/// Notes that the running statement took this version for the table's newest.
+pub(super) fn record_resolved(table: &Table) {
+    // Outside a statement nothing is written.
+    let _ = STATEMENT.try_with(|reads| reads.borrow_mut().resolved.push((url_of(table), table.version())));
+}
+
+pub(super) fn record_scan(table: &Table, predicate: Predicate) {
     let _ = STATEMENT.try_with(|reads| {
         let mut reads = reads.borrow_mut();
-        let scanned = (log::root(table), table.version());
+        let scanned = (url_of(table), table.version());
         // An older version that an earlier statement resolved, as in `localCheckpoint`, is read on purpose.
         let version = table.version().filter(|_| reads.resolved.contains(&scanned));
         reads.scans.push((scanned.0, Read { predicate, files: ReadFiles::Selected, version }));
@@ -95,8 +103,8 @@ pub(super) fn record_scan(table: &DeltaTable, predicate: Predicate) {
 }
 
 /// The scans of a table by the running statement.
-pub(super) fn scans_of(table: &DeltaTable) -> Vec<Read> {
-    let root = log::root(table);
+pub(super) fn scans_of(table: &Table) -> Vec<Read> {
+    let root = url_of(table);
     let of_table = |reads: &RefCell<StatementReads>| {
         reads.borrow().scans.iter().filter(|(scanned, _)| *scanned == root).map(|(_, read)| read.clone()).collect()
     };

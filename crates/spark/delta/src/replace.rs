@@ -10,11 +10,11 @@ use andiron_plan::spec::{Expr, Literal, Relation, RelationNode};
 use andiron_values::SparkError;
 use arrow::array::AsArray;
 use arrow::datatypes::DataType;
-use deltalake::DeltaTable;
 use deltalake::kernel::LogicalFileView;
 use futures::TryStreamExt;
 
 use super::failed;
+use super::log::Table;
 use super::scan::{self, FILE_COLUMN, Scan, selected};
 
 /// The condition as one that is never null.
@@ -34,7 +34,7 @@ pub(super) fn filtered(input: Relation, condition: Expr) -> Relation {
 /// The columns of a table's rows, under the name that conditions may call the table by.
 pub(super) async fn rows(
     session: &dyn ConnectorSession,
-    table: &DeltaTable,
+    table: &Table,
     alias: Option<&str>,
     scan: Scan,
 ) -> Result<Resolved, SparkError> {
@@ -48,7 +48,7 @@ pub(super) async fn rows(
 /// The columns of a table without its rows, for resolving the expressions of a statement.
 pub(super) async fn no_rows(
     session: &dyn ConnectorSession,
-    table: &DeltaTable,
+    table: &Table,
     alias: &str,
 ) -> Result<Resolved, SparkError> {
     rows(session, table, Some(alias), Scan { only: Some(Vec::new()), with_file: false }).await
@@ -57,7 +57,7 @@ pub(super) async fn no_rows(
 /// The files of a version that have a row for which the condition is true.
 pub(super) async fn files_with(
     session: &dyn ConnectorSession,
-    table: &DeltaTable,
+    table: &Table,
     alias: Option<&str>,
     condition: &Expr,
 ) -> Result<Vec<LogicalFileView>, SparkError> {
@@ -82,7 +82,7 @@ pub(super) async fn files_with(
 }
 
 /// The files with these unescaped values of the file column.
-pub(super) fn files_at(table: &DeltaTable, urls: &HashSet<String>) -> Result<Vec<LogicalFileView>, SparkError> {
+pub(super) fn files_at(table: &Table, urls: &HashSet<String>) -> Result<Vec<LogicalFileView>, SparkError> {
     let root = unescaped(table.table_url().as_str());
     let root = root.trim_end_matches('/');
     let state = table.snapshot().map_err(failed)?;
@@ -97,7 +97,7 @@ pub(super) fn files_at(table: &DeltaTable, urls: &HashSet<String>) -> Result<Vec
 /// The rows of some files that stay when those leave for which the condition is true.
 pub(super) async fn rest(
     session: &dyn ConnectorSession,
-    table: &DeltaTable,
+    table: &Table,
     alias: Option<&str>,
     files: &[LogicalFileView],
     condition: &Expr,
@@ -108,7 +108,7 @@ pub(super) async fn rest(
 /// What is made of the rows of some files.
 pub(super) async fn some_rows(
     session: &dyn ConnectorSession,
-    table: &DeltaTable,
+    table: &Table,
     alias: Option<&str>,
     files: &[LogicalFileView],
     make: impl FnOnce(Relation) -> Relation,
@@ -120,7 +120,7 @@ pub(super) async fn some_rows(
 }
 
 /// Paths that the log spells in another way than we would, by what they mean: a file leaves the table only by its own spelling.
-pub(super) fn raw_paths(table: &DeltaTable) -> Result<HashMap<String, String>, SparkError> {
+pub(super) fn raw_paths(table: &Table) -> Result<HashMap<String, String>, SparkError> {
     let state = table.snapshot().map_err(failed)?;
     let is_plain = |path: &str| path.bytes().all(|b| b.is_ascii_alphanumeric() || b"/_-.=".contains(&b));
     let mut raw = HashMap::new();
@@ -136,6 +136,6 @@ pub(super) fn raw_paths(table: &DeltaTable) -> Result<HashMap<String, String>, S
 }
 
 /// Every file of a version.
-pub(super) fn all_files(table: &DeltaTable) -> Result<Vec<LogicalFileView>, SparkError> {
+pub(super) fn all_files(table: &Table) -> Result<Vec<LogicalFileView>, SparkError> {
     Ok(table.snapshot().map_err(failed)?.log_data().iter().collect())
 }

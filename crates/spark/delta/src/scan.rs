@@ -15,18 +15,20 @@ use andiron_values::{SparkError, types};
 use arrow::datatypes::{DataType, SchemaRef};
 use datafusion::catalog::{Session as PlanSession, TableProvider};
 use datafusion::common::tree_node::{Transformed, TreeNode as _};
-use datafusion::common::{Column, Result as DataFusionResult};
+use datafusion::common::{Column, Result as DataFusionResult, internal_datafusion_err};
 use datafusion::datasource::physical_plan::FileScanConfig;
 use datafusion::datasource::source::DataSourceExec;
 use datafusion::datasource::{TableType, ViewTable, provider_as_source};
+use datafusion::execution::runtime_env::RuntimeEnvBuilder;
+use datafusion::execution::{SessionState, SessionStateBuilder};
 use datafusion::logical_expr::{Cast, Expr, LogicalPlan, LogicalPlanBuilder, TableProviderFilterPushDown};
 use datafusion::physical_plan::ExecutionPlan;
-use deltalake::DeltaTable;
 use deltalake::kernel::{Add, LogicalFileView};
 use futures::FutureExt as _;
 
 use super::commit::TableState;
 use super::failed;
+use super::log::Table;
 use super::mapping::physical_name;
 use super::partition_values::is_utc;
 use super::reads::{self, Predicate};
@@ -51,7 +53,7 @@ pub(super) fn selected(file: &LogicalFileView) -> Add {
 /// The rows of a version, for time travel or for a transaction that records its reads itself.
 pub(super) async fn table(
     session: &dyn ConnectorSession,
-    table: &DeltaTable,
+    table: &Table,
     scan: Scan,
 ) -> Result<Arc<dyn TableProvider>, SparkError> {
     rows(session, table, scan, false).await
@@ -60,19 +62,42 @@ pub(super) async fn table(
 /// The rows of the newest version, for a user's query. A transaction of the same statement depends on what is scanned.
 pub(super) async fn newest(
     session: &dyn ConnectorSession,
-    table: &DeltaTable,
+    table: &Table,
 ) -> Result<Arc<dyn TableProvider>, SparkError> {
     reads::record_resolved(table);
     rows(session, table, Scan::default(), true).await
 }
 
+/// Gives the session a store for the table's URL, without which DataFusion runs no scan.
+pub(super) fn register_store(session: &dyn ConnectorSession, table: &Table) -> Result<(), SparkError> {
+    let Some(root) = table.log.remote() else {
+        return table.update_datafusion_session(&session.context().state()).map_err(failed);
+    };
+    let (registry, url) = (Arc::clone(&session.context().runtime_env().object_store_registry), root.url());
+    if registry.get_store(&url).is_err() {
+        registry.register_store(&url, root.client());
+    }
+    Ok(())
+}
+
+/// The state with an empty registry of stores, to which the library adds the table's client; the scan keeps that client.
+/// The session's registry has one store for a host, whatever the credentials, the endpoint or Azure's container, and
+/// its cache of Parquet footers ignores even the host.
+fn with_own_registry(state: &dyn PlanSession) -> DataFusionResult<SessionState> {
+    let state = state.as_any().downcast_ref::<SessionState>();
+    let state = state.ok_or_else(|| internal_datafusion_err!("a Delta scan is planned without a session state"))?;
+    let runtime =
+        RuntimeEnvBuilder::new().with_memory_pool(Arc::clone(&state.runtime_env().memory_pool)).build_arc()?;
+    Ok(SessionStateBuilder::new_from_existing(state.clone()).with_runtime_env(runtime).build())
+}
+
 async fn rows(
     session: &dyn ConnectorSession,
-    table: &DeltaTable,
+    table: &Table,
     scan: Scan,
     is_tracked: bool,
 ) -> Result<Arc<dyn TableProvider>, SparkError> {
-    table.update_datafusion_session(&session.context().state()).map_err(failed)?;
+    register_store(session, table)?;
     let zone = Zone::of_session(&session.conf().time_zone_name())?;
     let state = TableState::of(table)?;
     super::features::check_readable(table.table_url().as_str(), &state.protocol)?;
@@ -106,7 +131,7 @@ async fn rows(
 }
 
 async fn provider(
-    table: &DeltaTable,
+    table: &Table,
     only: Option<Vec<Add>>,
     with_file: bool,
     is_tracked: bool,
@@ -126,7 +151,7 @@ async fn provider(
 #[derive(Debug)]
 struct Filtered {
     rows: Arc<dyn TableProvider>,
-    table: DeltaTable,
+    table: Table,
     only: Option<Vec<Add>>,
     is_tracked: bool,
 }
@@ -183,7 +208,13 @@ impl Filtered {
             let filters = if self.only.is_some() { Vec::new() } else { filters.to_vec() };
             reads::record_scan(&self.table, Predicate::Filters { schema: self.schema(), filters });
         }
-        let plan = self.rows.scan(state, projection, filters, limit.filter(|_| filters.is_empty()));
+        let limit = limit.filter(|_| filters.is_empty());
+        let plan: Planned<'a> = match self.table.log.remote() {
+            None => self.rows.scan(state, projection, filters, limit),
+            Some(_) => {
+                Box::pin(async move { self.rows.scan(&with_own_registry(state)?, projection, filters, limit).await })
+            }
+        };
         if self.schema().fields().iter().any(|field| has_struct_in_map(field.data_type(), false)) {
             return Box::pin(plan.map(|plan| with_fields_by_name(plan?)));
         }

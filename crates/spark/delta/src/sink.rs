@@ -7,10 +7,14 @@ use andiron_connectors::connector::{
 use andiron_plan::spec::SaveMode;
 use andiron_values::{Options, SparkError};
 
-use super::{Assignment, DeltaOutcome, DeltaWrite, Txn, options};
+use super::log::Log;
+use super::write::prepare_at;
+use super::{Assignment, DeltaOutcome, DeltaWrite, Txn, options, transaction};
 
 pub(super) struct DeltaSink {
     path: String,
+    /// Set by the first batch. On an object store it holds the files of the log that earlier batches fetched.
+    log: Option<Log>,
     options: Options,
     partition_by: Vec<String>,
     merge_schema: bool,
@@ -23,7 +27,7 @@ impl DeltaSink {
         let path = path.ok_or_else(path_missing)?;
         let merge_schema = options::merge_schema(session, &options)?;
         let user_metadata = options::user_metadata(session, &options);
-        Ok(Self { path, options, partition_by, merge_schema, user_metadata })
+        Ok(Self { path, log: None, options, partition_by, merge_schema, user_metadata })
     }
 }
 
@@ -34,8 +38,12 @@ impl MicroBatchSink for DeltaSink {
 
     fn add_batch<'a>(&'a mut self, batch: &'a Batch<'a>) -> Pending<'a, Option<i64>> {
         Box::pin(async move {
+            let log = match &self.log {
+                Some(log) => log,
+                None => self.log.insert(Log::at(&self.path, batch.session.conf())?),
+            };
             let txn = Txn { app_id: batch.query_id.to_owned(), version: batch.id };
-            if batch.again && super::has_txn(&self.path, &txn).await? {
+            if batch.again && transaction::has_txn(log, &txn).await? {
                 tracing::info!("batch {} of query {} is in {} already", batch.id, batch.query_id, self.path);
                 return Ok(None);
             }
@@ -55,7 +63,10 @@ impl MicroBatchSink for DeltaSink {
                 options: self.options.clone(),
             };
             let rows = WriteInput::new(batch.session, batch.rows).await?;
-            match super::write(batch.session, rows, &batch.rows.schema()?, &write).await? {
+            let Some(prepared) = prepare_at(batch.session, log, &batch.rows.schema()?, &write).await? else {
+                return Ok(None);
+            };
+            match prepared.run(rows).await? {
                 DeltaOutcome::Committed { rows, .. } => Ok(i64::try_from(rows).ok()),
                 DeltaOutcome::Skipped => Ok(None),
             }

@@ -14,23 +14,24 @@ use andiron_plan::spec::{
 use andiron_plan::types::{simple_string, tree_string};
 use andiron_store::Location;
 use andiron_values::SparkError;
+use andiron_values::conf::Conf;
 use datafusion::catalog::TableProvider;
 
 use super::commit::TableState;
-use super::log::open;
+use super::log::{DIRECTORY, open};
 use super::{Delta, dml, insert, merge, not_a_table, properties, scan, schema, update};
 
 impl TableFormat for Delta {
     fn is_table(&self, directory: &Path) -> bool {
-        directory.join("_delta_log").is_dir()
+        directory.join(DIRECTORY).is_dir()
     }
 
-    fn schema<'a>(&'a self, path: &'a str) -> Pending<'a, Option<StructType>> {
-        Box::pin(schema_at(path))
+    fn schema<'a>(&'a self, path: &'a str, conf: &'a Conf) -> Pending<'a, Option<StructType>> {
+        Box::pin(schema_at(path, conf))
     }
 
-    fn details<'a>(&'a self, path: &'a str) -> Pending<'a, TableDetails> {
-        Box::pin(details_at(path))
+    fn details<'a>(&'a self, path: &'a str, conf: &'a Conf) -> Pending<'a, TableDetails> {
+        Box::pin(details_at(path, conf))
     }
 
     fn create<'a>(
@@ -87,7 +88,11 @@ impl TableFormat for Delta {
     }
 
     fn fingerprint(&self, path: &str) -> Option<u64> {
-        let log = Location::parse(path, &Default::default()).ok()?.local()?.join("_delta_log");
+        // A table on an object store is opened again, which takes few more requests than a fingerprint would.
+        if !Location::is_local(path) {
+            return None;
+        }
+        let log = Location::parse(path, &Conf::default()).ok()?.local()?.join(DIRECTORY);
         let files = std::fs::read_dir(&log).ok()?.flatten().map(|file| file.file_name());
         let newest = files.filter(|name| name.to_str().is_some_and(is_commit)).max()?;
         let file = log.join(&newest).metadata().ok()?;
@@ -128,7 +133,7 @@ async fn create_table(
 
     // An existing table only gets a name, so the statement must describe it correctly.
     let path = request.options.get("path").ok_or_else(path_missing)?;
-    if !replaces && let Some(existing) = schema_at(path).await? {
+    if !replaces && let Some(existing) = schema_at(path, session.conf()).await? {
         return match &create.schema {
             Some(declared) if !same_columns(declared, &existing) => Err(schema_mismatch(path, declared, &existing)),
             _ if create.mode == SaveMode::Ignore && !is_named => Ok(()),
@@ -171,8 +176,8 @@ fn same_columns(a: &StructType, b: &StructType) -> bool {
         })
 }
 
-async fn schema_at(path: &str) -> Result<Option<StructType>, SparkError> {
-    let Some(table) = open(path).await? else { return Ok(None) };
+async fn schema_at(path: &str, conf: &Conf) -> Result<Option<StructType>, SparkError> {
+    let Some(table) = open(path, conf).await? else { return Ok(None) };
     let schema = TableState::of(&table)?.schema()?;
     let declared = |field: &StructField| StructField {
         data_type: schema::declared(field).unwrap_or_else(|| field.data_type.clone()),
@@ -183,7 +188,7 @@ async fn schema_at(path: &str) -> Result<Option<StructType>, SparkError> {
 
 /// Fails if CREATE TABLE over the table at a path states other partition columns or properties than it has.
 async fn check_definition(session: &dyn ConnectorSession, path: &str, create: &CreateTable) -> Result<(), SparkError> {
-    let state = TableState::of(&open(path).await?.ok_or_else(|| not_a_table(path))?)?;
+    let state = TableState::of(&open(path, session.conf()).await?.ok_or_else(|| not_a_table(path))?)?;
     let (stated, existing) = (create.partitioning.join(", "), state.partition_by().join(", "));
     if !stated.is_empty() && !schema::same_name(&stated, &existing) {
         let message = format!(
@@ -195,8 +200,8 @@ async fn check_definition(session: &dyn ConnectorSession, path: &str, create: &C
     properties::check_stated(session, path, &create.properties, &state)
 }
 
-async fn details_at(path: &str) -> Result<TableDetails, SparkError> {
-    let table = open(path).await?.ok_or_else(|| not_a_table(path))?;
+async fn details_at(path: &str, conf: &Conf) -> Result<TableDetails, SparkError> {
+    let table = open(path, conf).await?.ok_or_else(|| not_a_table(path))?;
     let state = TableState::of(&table)?;
 
     let text = |value: &serde_json::Value| value.as_str().map(str::to_owned);

@@ -1,12 +1,17 @@
 //! Where a write puts its data files, and which of them no commit names yet.
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use andiron_store::durable::{self, io_error};
+use andiron_store::{Location, Remote, blocking, remote_error};
 use andiron_values::SparkError;
+use andiron_values::limits::DELTA_REQUESTS_CONCURRENT_MAX;
 use arrow::datatypes::SchemaRef;
+use futures::StreamExt;
+use object_store::ObjectStoreExt;
 use parking_lot::Mutex;
 use parquet::basic::Compression;
 
@@ -29,46 +34,97 @@ pub(super) struct Target {
 
 /// The data files of a transaction that has not committed yet.
 pub(super) struct NewFiles {
-    root: PathBuf,
-    /// None once the transaction has ended.
-    paths: Mutex<Option<Vec<PathBuf>>>,
+    root: Location,
+    /// Relative to the root. None once the transaction has ended.
+    names: Mutex<Option<Vec<String>>>,
+    /// A commit was sent to an object store and is not known to have failed.
+    is_in_doubt: AtomicBool,
 }
 
 impl NewFiles {
-    pub(super) fn new(root: PathBuf) -> Self {
-        Self { root, paths: Mutex::new(Some(Vec::new())) }
+    pub(super) fn new(root: Location) -> Self {
+        Self { root, names: Mutex::new(Some(Vec::new())), is_in_doubt: AtomicBool::new(false) }
     }
 
-    /// Writes a file below the table's directory. Blocks.
-    pub(super) fn write(&self, name: &str, content: &[u8]) -> Result<(), SparkError> {
-        let path = self.root.join(name);
-        let directory = path.parent().unwrap_or(&self.root);
-        let written = std::fs::create_dir_all(directory).and_then(|()| std::fs::write(&path, content));
-        let written = written.map_err(|error| io_error("write", &path, &error));
-        match &mut *self.paths.lock() {
-            Some(paths) => paths.push(path),
-            // The transaction failed or was cancelled while the file was written.
-            None => drop(std::fs::remove_file(path)),
+    /// How many files a task writes at a time.
+    pub(super) fn concurrency(&self) -> usize {
+        if self.root.remote().is_some() { DELTA_REQUESTS_CONCURRENT_MAX } else { 1 }
+    }
+
+    /// Writes a file below the table's directory.
+    pub(super) async fn write(self: &Arc<Self>, name: String, content: Vec<u8>) -> Result<(), SparkError> {
+        let files = Arc::clone(self);
+        match self.root.join(&name) {
+            Location::Local(path) => {
+                blocking(move || {
+                    let written = write_local(&path, &content);
+                    files.record(name);
+                    written
+                })
+                .await
+            }
+            Location::Remote(object) => {
+                // A task of its own, so that a file whose writer is cancelled is still recorded and removed.
+                let upload = tokio::spawn(async move {
+                    let written = upload(&object, content).await;
+                    files.record(name);
+                    written
+                });
+                upload.await.map_err(|error| SparkError::internal(format!("the upload of a file ended: {error}")))?
+            }
         }
-        written
+    }
+
+    fn record(&self, name: String) {
+        match &mut *self.names.lock() {
+            Some(names) => names.push(name),
+            // The transaction failed or was cancelled while the file was written.
+            None => self.remove(vec![name]),
+        }
     }
 
     /// The files and directories to sync before a commit may name the files.
     pub(super) fn unsynced(&self) -> BTreeSet<PathBuf> {
-        durable::with_directories(self.paths.lock().as_deref().unwrap_or_default(), &self.root)
+        let Some(root) = self.root.local() else { return BTreeSet::new() };
+        let paths: Vec<PathBuf> = self.names.lock().iter().flatten().map(|name| root.join(name)).collect();
+        durable::with_directories(&paths, root)
+    }
+
+    pub(super) fn set_in_doubt(&self, is_in_doubt: bool) {
+        self.is_in_doubt.store(is_in_doubt, Ordering::SeqCst);
     }
 
     /// Leaves the files in place: the log may name them.
     pub(super) fn keep(&self) {
-        *self.paths.lock() = None;
+        *self.names.lock() = None;
     }
 
-    /// Removes the files unless they were kept.
+    /// Removes the files unless they were kept or their commit is in doubt.
     pub(super) fn discard(&self) {
-        let paths = self.paths.lock().take();
-        for path in paths.into_iter().flatten() {
-            // A file that stays is in no version of the table.
-            let _ = std::fs::remove_file(path);
+        let names = self.names.lock().take();
+        if let Some(names) = names.filter(|names| !names.is_empty() && !self.is_in_doubt.load(Ordering::SeqCst)) {
+            self.remove(names);
         }
     }
+
+    /// Objects are removed in the background. Failures are ignored: a file that stays is in no version of the table.
+    fn remove(&self, names: Vec<String>) {
+        match &self.root {
+            Location::Local(root) => names.iter().for_each(|name| drop(std::fs::remove_file(root.join(name)))),
+            Location::Remote(root) => {
+                let Ok(runtime) = tokio::runtime::Handle::try_current() else { return };
+                let keys: Vec<_> = names.iter().map(|name| Ok(root.join(name).key().clone())).collect();
+                runtime.spawn(root.client().delete_stream(futures::stream::iter(keys).boxed()).count());
+            }
+        }
+    }
+}
+
+fn write_local(path: &Path, content: &[u8]) -> Result<(), SparkError> {
+    let written = path.parent().map_or(Ok(()), std::fs::create_dir_all).and_then(|()| std::fs::write(path, content));
+    written.map_err(|error| io_error("write", path, &error))
+}
+
+async fn upload(object: &Remote, content: Vec<u8>) -> Result<(), SparkError> {
+    object.client().put(object.key(), content.into()).await.map(drop).map_err(remote_error)
 }

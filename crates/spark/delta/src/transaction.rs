@@ -5,8 +5,6 @@
 //! returns. A transaction that is dropped removes its data files, unless its commit may have succeeded.
 
 use std::collections::BTreeSet;
-use std::fs::File;
-use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,19 +14,19 @@ use andiron_store::durable::{self, StagedFile};
 use andiron_values::datetime::now_ms;
 use andiron_values::limits::DELTA_COMMIT_BACKOFF_MS_MAX;
 use andiron_values::{Exception, SparkError};
-use deltalake::DeltaTable;
 use deltalake::kernel::{Add, Remove};
 use serde_json::{Value, json};
 
 use super::commit::{self, Operation};
 use super::conflicts::{ConflictChecker, WinningCommit, concurrent_write};
+use super::log::{self, Log, LogIdentity, Table};
 use super::plan::WritePlan;
 use super::properties::{
     IN_COMMIT_TIMESTAMPS, IN_COMMIT_TIMESTAMPS_TIMESTAMP, IN_COMMIT_TIMESTAMPS_VERSION, Properties,
 };
 use super::reads::{self, Predicate, Read, ReadFiles};
 use super::target::NewFiles;
-use super::{Txn, checkpoint, features, log, options, replace};
+use super::{Txn, checkpoint, features, options, replace};
 
 /// What a commit does to the files of a table.
 #[derive(Debug, Default)]
@@ -39,13 +37,19 @@ pub(super) struct FileChanges {
     pub(super) change_data: Vec<Add>,
 }
 
+/// A log entry that is ready to be committed.
+enum Entry {
+    /// A synced file with a temporary name, and the log's directory.
+    Local(StagedFile, PathBuf),
+    Remote(Vec<u8>),
+}
+
 /// One change of a table.
 pub(super) struct Transaction<'a> {
     session: &'a dyn ConnectorSession,
-    table: DeltaTable,
-    log: PathBuf,
-    /// The log's directory when the table was read. While it is open, a new directory cannot get its inode number.
-    opened_log: Option<File>,
+    table: Table,
+    /// None for a new table.
+    identity: Option<LogIdentity>,
     id: String,
     start_ms: i64,
     txn: Option<Txn>,
@@ -59,13 +63,21 @@ impl Drop for Transaction<'_> {
     }
 }
 
+/// [`is_committed`] for the newest version, so that the rows of a write need not be computed.
+pub(super) async fn has_txn(log: &Log, txn: &Txn) -> Result<bool, SparkError> {
+    match log.open().await? {
+        Some(table) => is_committed(&table, txn).await,
+        None => Ok(false),
+    }
+}
+
 /// Whether the table has this version of the application or a later one. If so, that commit is durable on return: its
 /// writer may have been killed before it synced the log.
-pub(super) async fn is_committed(table: &DeltaTable, txn: &Txn) -> Result<bool, SparkError> {
+async fn is_committed(table: &Table, txn: &Txn) -> Result<bool, SparkError> {
     let known = checkpoint::transaction_version(table, &txn.app_id).await?;
     let is_committed = known.is_some_and(|known| known >= txn.version);
     if is_committed {
-        durable::sync_all(BTreeSet::from([log::directory(table)])).await?;
+        table.log.sync().await?;
     }
     Ok(is_committed)
 }
@@ -74,11 +86,13 @@ impl<'a> Transaction<'a> {
     /// Begins at the table's version, or without one for a new table. None if `txn` is committed already.
     pub(super) async fn begin(
         session: &'a dyn ConnectorSession,
-        table: &DeltaTable,
+        table: &Table,
         txn: Option<Txn>,
     ) -> Result<Option<Self>, SparkError> {
-        let log = log::directory(table);
-        let opened_log = table.version().map(|_| File::open(&log)).transpose()?;
+        let identity = match table.version() {
+            Some(version) => Some(table.log.identity(version).await?),
+            None => None,
+        };
         if let Some(txn) = &txn
             && is_committed(table, txn).await?
         {
@@ -87,13 +101,12 @@ impl<'a> Transaction<'a> {
         Ok(Some(Self {
             session,
             table: table.clone(),
-            log,
-            opened_log,
+            identity,
             id: uuid::Uuid::new_v4().to_string(),
             start_ms: now_ms(),
             txn,
             reads: Vec::new(),
-            files: Arc::new(NewFiles::new(log::root(table))),
+            files: Arc::new(NewFiles::new(table.log.root())),
         }))
     }
 
@@ -128,7 +141,7 @@ impl<'a> Transaction<'a> {
 
         let mut checker = ConflictChecker {
             session: self.session,
-            path: log::root(&self.table).display().to_string(),
+            path: self.table.log.root().plain(),
             start_ms: self.start_ms,
             plan: plan.clone(),
             isolation: Properties::of(&plan.after).isolation_level()?,
@@ -140,7 +153,7 @@ impl<'a> Transaction<'a> {
         self.check_earlier_commits(&checker).await?;
         let version = self.write_commit(&mut checker, operation, &actions).await?;
 
-        durable::sync_all(BTreeSet::from([self.log.clone()])).await?;
+        self.table.log.sync().await?;
         checkpoint::after_commit(&self.table, &checker.plan.after, version).await;
         Ok(Some(version))
     }
@@ -162,7 +175,7 @@ impl<'a> Transaction<'a> {
     async fn check_earlier_commits(&self, checker: &ConflictChecker<'_>) -> Result<(), SparkError> {
         let Some(oldest) = checker.reads.iter().filter_map(|read| read.version).min() else { return Ok(()) };
         for version in oldest + 1..=self.table.version().ok_or_else(concurrent_write)? {
-            let winner = WinningCommit::read(&self.log, version).await?.ok_or_else(concurrent_write)?;
+            let winner = WinningCommit::read(&self.table.log, version).await?.ok_or_else(concurrent_write)?;
             checker.check_earlier(&winner).await?;
         }
         Ok(())
@@ -177,20 +190,19 @@ impl<'a> Transaction<'a> {
     ) -> Result<u64, SparkError> {
         let (first, start_ms) = (self.table.version().map_or(0, |version| version + 1), now_ms());
         let retries_max = options::commit_retries_max(self.session)?;
-        self.check_table_exists()?;
-        if first == 0 {
-            durable::open_directory(&self.log).await?;
+        if let Log::Local(root) = &self.table.log {
+            self.check_table_exists().await?;
+            if first == 0 {
+                durable::open_directory(&root.join(log::DIRECTORY)).await?;
+            }
         }
         let mut version = first;
         let mut entry = self.stage(checker, operation, actions, version, self.files.unsynced()).await?;
 
         for attempt in 0..=retries_max {
-            self.check_table_exists()?;
-            // Nothing may be awaited between these two steps, or a cancellation would remove committed files.
-            let published = entry.publish(&self.log.join(log::commit_name(version)));
-            if published != Ok(false) {
-                self.files.keep();
-                return published.map(|_| version);
+            self.check_table_exists().await?;
+            if self.publish(&entry, version).await? {
+                return Ok(version);
             }
             if attempt == retries_max {
                 break;
@@ -198,12 +210,13 @@ impl<'a> Transaction<'a> {
             tokio::time::sleep(backoff(attempt)).await;
 
             let (taken, mut is_stale) = (version, has_in_commit_timestamps(&checker.plan));
-            while let Some(winner) = WinningCommit::read(&self.log, version).await? {
-                // NFS can report a link as existing that it has just made.
+            while let Some(winner) = WinningCommit::read(&self.table.log, version).await? {
+                // NFS, or an object store after a retry, can report a file as existing that it has just created.
                 if winner.info["txnId"] == self.id.as_str() {
                     self.files.keep();
                     return Ok(version);
                 }
+                self.files.set_in_doubt(false);
                 checker.check(&winner).await?;
                 is_stale |= winner.changes_metadata();
                 version += 1;
@@ -218,17 +231,35 @@ impl<'a> Transaction<'a> {
         Err(retries_exceeded(retries_max + 1, [first, version], actions.len() + 1, now_ms() - start_ms))
     }
 
+    /// Creates the commit file of a version; false if it exists. The data files are kept unless the commit is known to
+    /// have failed.
+    async fn publish(&self, entry: &Entry, version: u64) -> Result<bool, SparkError> {
+        let name = log::commit_name(version);
+        let published = match entry {
+            // Nothing may be awaited before the files are kept, or a cancellation would remove committed files.
+            Entry::Local(staged, directory) => staged.publish(&directory.join(name)),
+            Entry::Remote(content) => {
+                self.files.set_in_doubt(true);
+                self.table.log.files().put_if_absent(&name, content.clone(), &[]).await
+            }
+        };
+        if published != Ok(false) {
+            self.files.keep();
+        }
+        published
+    }
+
     /// Fails if the table was deleted since it was read: the commit would leave a gap in another table's log.
-    fn check_table_exists(&self) -> Result<(), SparkError> {
-        let Some(opened) = &self.opened_log else { return Ok(()) };
-        let inode = opened.metadata()?.ino();
-        match std::fs::metadata(&self.log) {
-            Ok(present) if present.ino() == inode => Ok(()),
-            _ => Err(WinningCommit::default().metadata_changed()),
+    async fn check_table_exists(&self) -> Result<(), SparkError> {
+        match &self.identity {
+            Some(identity) if !self.table.log.has_identity(identity).await? => {
+                Err(WinningCommit::default().metadata_changed())
+            }
+            _ => Ok(()),
         }
     }
 
-    /// Writes the log entry under a temporary name, and syncs it together with `referred`.
+    /// Makes the log entry. A local one is written under a temporary name, and synced together with `referred`.
     async fn stage(
         &self,
         checker: &ConflictChecker<'_>,
@@ -236,7 +267,7 @@ impl<'a> Transaction<'a> {
         actions: &[Value],
         version: u64,
         referred: BTreeSet<PathBuf>,
-    ) -> Result<StagedFile, SparkError> {
+    ) -> Result<Entry, SparkError> {
         let mut plan = checker.plan.clone();
         let mut info = operation.info(self.table.version(), now_ms());
         info["isolationLevel"] = checker.isolation.name().into();
@@ -260,15 +291,22 @@ impl<'a> Transaction<'a> {
         // The protocol requires `commitInfo` to be first if it has an in-commit timestamp.
         let head: Vec<Value> = [json!({ "commitInfo": info })].into_iter().chain(plan.actions()).collect();
         let text: String = head.iter().chain(actions).map(|action| action.to_string() + "\n").collect();
-        StagedFile::new(&self.log.join(log::commit_name(version)), text.into_bytes(), referred).await
+        let Log::Local(root) = &self.table.log else { return Ok(Entry::Remote(text.into_bytes())) };
+
+        let directory = root.join(log::DIRECTORY);
+        let staged = StagedFile::new(&directory.join(log::commit_name(version)), text.into_bytes(), referred).await?;
+        Ok(Entry::Local(staged, directory))
     }
 
     /// The in-commit timestamp of the version before this one, or else the time of its file.
     async fn previous_timestamp(&self, version: u64) -> Result<i64, SparkError> {
         let Some(previous) = version.checked_sub(1) else { return Ok(0) };
-        let own = WinningCommit::read(&self.log, previous).await?.and_then(|c| c.info["inCommitTimestamp"].as_i64());
-        let of_file = || log::LogFile::read(&self.log, log::commit_name(previous)).map(|file| file.modified_ms);
-        Ok(own.or_else(of_file).unwrap_or(0))
+        let own =
+            WinningCommit::read(&self.table.log, previous).await?.and_then(|c| c.info["inCommitTimestamp"].as_i64());
+        match own {
+            Some(timestamp) => Ok(timestamp),
+            None => Ok(self.table.log.commit_file(previous).await?.map_or(0, |file| file.modified_ms)),
+        }
     }
 }
 

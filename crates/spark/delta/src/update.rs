@@ -22,7 +22,7 @@ pub async fn update(
     assignments: &[(Expr, Expr)],
     condition: Option<&Expr>,
 ) -> Result<Option<RowCounts>, SparkError> {
-    let (table, plan) = super::dml::open(changed).await?;
+    let (table, plan) = super::dml::open(session, changed).await?;
     let columns = replace::no_rows(session, &table, &changed.alias).await?;
     let mut paths = Vec::with_capacity(assignments.len());
     for (target, value) in assignments {

@@ -7,13 +7,13 @@ use andiron_connectors::connector::{ConnectorSession, WriteInput};
 use andiron_plan::spec::{Expr, SaveMode, StructType};
 use andiron_values::SparkError;
 use andiron_values::datetime::Zone;
-use deltalake::DeltaTable;
 use deltalake::kernel::{Add, LogicalFileView};
 use serde_json::json;
 
 use super::commit::{Operation, TableState};
 use super::conflicts::PROTOCOL_CHANGED;
 use super::files::{Written, write_files};
+use super::log::{Log, Table};
 use super::partition_values::partition_key;
 use super::plan::WritePlan;
 use super::properties::Properties;
@@ -21,13 +21,13 @@ use super::reads::{Predicate, ReadFiles};
 use super::rules::Rules;
 use super::target::Target;
 use super::transaction::{FileChanges, Transaction};
-use super::{DeltaOutcome, DeltaWrite, features, log, replace};
+use super::{DeltaOutcome, DeltaWrite, features, replace};
 
 /// A write that has been checked: from here on, rows are computed.
 pub struct Prepared<'a> {
     session: &'a dyn ConnectorSession,
     write: &'a DeltaWrite,
-    table: DeltaTable,
+    table: Table,
     transaction: Transaction<'a>,
     plan: WritePlan,
     target: Arc<Target>,
@@ -39,13 +39,23 @@ pub async fn prepare<'a>(
     incoming: &StructType,
     write: &'a DeltaWrite,
 ) -> Result<Option<Prepared<'a>>, SparkError> {
+    prepare_at(session, &Log::at(&write.path, session.conf())?, incoming, write).await
+}
+
+/// [`prepare`] for a writer that keeps the table's log between writes.
+pub(super) async fn prepare_at<'a>(
+    session: &'a dyn ConnectorSession,
+    log: &Log,
+    incoming: &StructType,
+    write: &'a DeltaWrite,
+) -> Result<Option<Prepared<'a>>, SparkError> {
     super::test_hook::pause().await;
     // A new table is checked before its directory is created.
-    let (table, new_table) = match log::open(&write.path).await? {
+    let (table, new_table) = match log.open().await? {
         Some(table) => (table, None),
         None => {
             let plan = WritePlan::new(session, None, incoming, write)?;
-            (log::unloaded(&write.path)?, Some(plan))
+            (log.unloaded()?, Some(plan))
         }
     };
     let Some(transaction) = Transaction::begin(session, &table, write.txn.clone()).await? else { return Ok(None) };

@@ -66,6 +66,12 @@ pub const DELTA_COMMIT_BACKOFF_MS_MAX: u64 = 64;
 /// Commits between two checkpoints of a Delta table without `delta.checkpointInterval`.
 pub const DELTA_CHECKPOINT_INTERVAL_DEFAULT: u64 = 100;
 
+/// Bytes of a Delta log on an object store that a statement or a streaming sink keeps in memory.
+pub const DELTA_LOG_CACHE_BYTES_MAX: u64 = 64 * 1024 * 1024;
+
+/// Files of a Delta table on an object store that one task writes, or whose commit times it reads, at a time.
+pub const DELTA_REQUESTS_CONCURRENT_MAX: usize = 8;
+
 /// Damaged checkpoints that are passed over when a Delta table is loaded; Delta's `snapshotLoading.maxRetries`.
 pub const DELTA_DAMAGED_CHECKPOINTS_MAX: usize = 2;
 

@@ -6,6 +6,7 @@ use std::path::Path;
 use andiron_execution::Resolved;
 use andiron_plan::spec::{CreateTable, Expr, MergeIntoTable, StructType};
 use andiron_values::SparkError;
+use andiron_values::conf::Conf;
 use datafusion::catalog::TableProvider;
 use serde::{Deserialize, Serialize};
 
@@ -49,10 +50,10 @@ pub trait TableFormat: Send + Sync {
     fn is_table(&self, directory: &Path) -> bool;
 
     /// The columns of the table at a path; none if there is no table.
-    fn schema<'a>(&'a self, path: &'a str) -> Pending<'a, Option<StructType>>;
+    fn schema<'a>(&'a self, path: &'a str, conf: &'a Conf) -> Pending<'a, Option<StructType>>;
 
     /// Reads the metadata from the log.
-    fn details<'a>(&'a self, path: &'a str) -> Pending<'a, TableDetails>;
+    fn details<'a>(&'a self, path: &'a str, conf: &'a Conf) -> Pending<'a, TableDetails>;
 
     /// CREATE TABLE at the path of `request`. If a table exists there, checks it against the statement. `is_named` is
     /// false if the statement has a path in place of the name.

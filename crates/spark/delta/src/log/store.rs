@@ -1,5 +1,5 @@
-//! The stores that deltalake and the Delta kernel are given: the local file system, with durable writes and for any
-//! name of a directory.
+//! The stores that deltalake and the Delta kernel are given: the local file system with durable writes, or the client
+//! of a bucket; both for any name of a directory.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -8,7 +8,7 @@ use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use andiron_store::{blocking, durable};
+use andiron_store::{Remote, blocking, durable};
 use andiron_values::SparkError;
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -20,17 +20,20 @@ use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt, TryStreamExt};
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
+use object_store::prefix::PrefixStore;
 use object_store::{
-    CopyOptions, Error, GetOptions, GetResult, ListResult, MultipartUpload, ObjectMeta, ObjectStore, PutMode,
-    PutMultipartOptions, PutOptions, PutPayload, PutResult, Result, UploadPart,
+    CopyOptions, Error, GetOptions, GetResult, ListResult, MultipartUpload, ObjectMeta, ObjectStore, ObjectStoreExt,
+    PutMode, PutMultipartOptions, PutOptions, PutPayload, PutResult, Result, UploadPart,
 };
 use uuid::Uuid;
 
-use crate::log::{self, LogFile};
+use super::file::{DIRECTORY, LAST_CHECKPOINT, LogFile};
+use super::{Log, Table};
 
 #[derive(Debug)]
 pub(super) struct LogFileStore {
-    local: LocalFileSystem,
+    log: Log,
+    files: Arc<dyn ObjectStore>,
     /// Hides `_last_checkpoint` and the checkpoints from this version on.
     checkpoints_below: Option<u64>,
     /// The locations to read are percent-encoded.
@@ -38,8 +41,9 @@ pub(super) struct LogFileStore {
 }
 
 impl LogFileStore {
-    pub(super) fn new(checkpoints_below: Option<u64>) -> Self {
-        Self { local: LocalFileSystem::new(), checkpoints_below, is_encoded: false }
+    pub(super) fn new(log: Log, checkpoints_below: Option<u64>) -> Self {
+        let files = log.remote().map_or_else(|| Arc::new(LocalFileSystem::new()) as _, Remote::client);
+        Self { log, files, checkpoints_below, is_encoded: false }
     }
 
     fn decoded(&self, location: &Path) -> Result<Path> {
@@ -49,12 +53,16 @@ impl LogFileStore {
 
 impl fmt::Display for LogFileStore {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.local.fmt(formatter)
+        fmt::Display::fmt(&self.files, formatter)
     }
 }
 
 fn store_error(error: SparkError) -> Error {
     Error::Generic { store: "LocalFileSystem", source: Box::new(error) }
+}
+
+fn local_path(location: &Path) -> Result<PathBuf> {
+    LocalFileSystem::new().path_to_filesystem(location)
 }
 
 async fn put(path: PathBuf, content: Vec<u8>, mode: PutMode) -> Result<PutResult> {
@@ -76,42 +84,60 @@ fn listed(log: &Path, file: &LogFile) -> Result<ObjectMeta> {
 #[async_trait]
 impl ObjectStore for LogFileStore {
     async fn put_opts(&self, location: &Path, payload: PutPayload, options: PutOptions) -> Result<PutResult> {
-        put(self.local.path_to_filesystem(location)?, Bytes::from(payload).into(), options.mode).await
+        if let Log::Remote(log) = &self.log {
+            log.invalidate(location);
+            return self.files.put_opts(location, payload, options).await;
+        }
+        put(local_path(location)?, Bytes::from(payload).into(), options.mode).await
     }
 
-    async fn put_multipart_opts(&self, location: &Path, _: PutMultipartOptions) -> Result<Box<dyn MultipartUpload>> {
-        Ok(Box::new(Upload { path: self.local.path_to_filesystem(location)?, content: Vec::new() }))
+    async fn put_multipart_opts(
+        &self,
+        location: &Path,
+        options: PutMultipartOptions,
+    ) -> Result<Box<dyn MultipartUpload>> {
+        if let Log::Remote(log) = &self.log {
+            log.invalidate(location);
+            return self.files.put_multipart_opts(location, options).await;
+        }
+        Ok(Box::new(Upload { path: local_path(location)?, content: Vec::new() }))
     }
 
     async fn get_opts(&self, location: &Path, options: GetOptions) -> Result<GetResult> {
-        if self.checkpoints_below.is_some() && location.filename() == Some("_last_checkpoint") {
+        if self.checkpoints_below.is_some() && location.filename() == Some(LAST_CHECKPOINT) {
             return Err(Error::NotFound { path: location.to_string(), source: "the file is ignored".into() });
         }
-        self.local.get_opts(&self.decoded(location)?, options).await
+        match &self.log {
+            Log::Remote(log) if !self.is_encoded => log.get(location, options).await,
+            _ => self.files.get_opts(&self.decoded(location)?, options).await,
+        }
     }
 
     async fn get_ranges(&self, location: &Path, ranges: &[Range<u64>]) -> Result<Vec<Bytes>> {
-        self.local.get_ranges(&self.decoded(location)?, ranges).await
+        if self.log.remote().is_some() && !self.is_encoded && location.parts().any(|part| part.as_ref() == DIRECTORY) {
+            let get = |range| self.get_range(location, range);
+            return object_store::coalesce_ranges(ranges, get, object_store::OBJECT_STORE_COALESCE_DEFAULT).await;
+        }
+        self.files.get_ranges(&self.decoded(location)?, ranges).await
     }
 
     fn delete_stream(&self, locations: BoxStream<'static, Result<Path>>) -> BoxStream<'static, Result<Path>> {
-        self.local.delete_stream(locations)
+        self.files.delete_stream(locations)
     }
 
     fn list(&self, prefix: Option<&Path>) -> BoxStream<'static, Result<ObjectMeta>> {
-        self.local.list(prefix)
+        self.files.list(prefix)
     }
 
     fn list_with_offset(&self, prefix: Option<&Path>, offset: &Path) -> BoxStream<'static, Result<ObjectMeta>> {
-        let Some(prefix) = prefix.filter(|prefix| prefix.filename() == Some("_delta_log")).cloned() else {
-            return self.local.list_with_offset(prefix, offset);
+        let Some(prefix) = prefix.filter(|prefix| prefix.filename() == Some(DIRECTORY)).cloned() else {
+            return self.files.list_with_offset(prefix, offset);
         };
-        let directory = self.local.path_to_filesystem(&prefix);
+        let log = self.log.clone();
         let after = offset.filename().filter(|_| *offset != prefix).unwrap_or_default().to_owned();
         let below = self.checkpoints_below.unwrap_or(u64::MAX);
         let files = async move {
-            let directory = directory?;
-            let mut files = blocking(move || log::list(&directory, &after)).await.map_err(store_error)?;
+            let mut files = log.list(&after).await.map_err(store_error)?;
             files.retain(|file| !file.is_checkpoint() || file.version < below);
             Ok::<_, Error>(futures::stream::iter(files).map(move |file| listed(&prefix, &file)))
         };
@@ -119,11 +145,11 @@ impl ObjectStore for LogFileStore {
     }
 
     async fn list_with_delimiter(&self, prefix: Option<&Path>) -> Result<ListResult> {
-        self.local.list_with_delimiter(prefix).await
+        self.files.list_with_delimiter(prefix).await
     }
 
     async fn copy_opts(&self, from: &Path, to: &Path, options: CopyOptions) -> Result<()> {
-        self.local.copy_opts(from, to, options).await
+        self.files.copy_opts(from, to, options).await
     }
 }
 
@@ -152,11 +178,21 @@ impl MultipartUpload for Upload {
 
 /// The table as deltalake's reader of the change feed needs it. That reader encodes the paths of files once too often,
 /// and names the table's store by a URL that is invalid for some directories and equal for others.
-pub(crate) fn for_change_feed(table: &DeltaTable) -> Result<DeltaTable, SparkError> {
-    let local = LocalFileSystem::new_with_prefix(log::root(table)).map_err(|error| crate::failed(error.into()))?;
-    let files = Arc::new(LogFileStore { local, checkpoints_below: None, is_encoded: true });
+pub(crate) fn for_change_feed(table: &Table) -> Result<DeltaTable, SparkError> {
     let mut hasher = DefaultHasher::new();
     table.table_url().hash(&mut hasher);
+    let files: Arc<dyn ObjectStore> = match &table.log {
+        Log::Local(root) => {
+            Arc::new(LocalFileSystem::new_with_prefix(root).map_err(|error| crate::failed(error.into()))?)
+        }
+        Log::Remote(log) => {
+            // The session keeps the first store that is registered under a URL, so each client needs its own URL.
+            Arc::as_ptr(&log.root.client()).cast::<()>().hash(&mut hasher);
+            Arc::new(PrefixStore::new(log.root.client(), log.root.key().clone()))
+        }
+    };
+    let log = Log::new(table.log.root());
+    let files = Arc::new(LogFileStore { log, files, checkpoints_below: None, is_encoded: true });
     let url = ObjectStoreUrl::parse(format!("delta-feed://{:x}", hasher.finish()))?;
 
     let mut feed = DeltaTable::new(Arc::new(ChangeFeedLog { log: table.log_store(), files, url }));

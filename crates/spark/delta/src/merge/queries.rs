@@ -9,7 +9,6 @@ use andiron_plan::spec::{Aggregate, Expr, GroupKind, Join, JoinCriteria, JoinKin
 use andiron_values::{Exception, SparkError};
 use arrow::array::AsArray;
 use arrow::datatypes::{DataType, Int64Type};
-use deltalake::DeltaTable;
 use deltalake::kernel::LogicalFileView;
 use futures::TryStreamExt;
 
@@ -17,6 +16,7 @@ use super::super::clause::{Action, COPY, SKIP, extended, number, only_if, projec
 use super::super::replace;
 use super::super::scan::{FILE_COLUMN, Scan, selected};
 use super::analysis::{When, WhenClause};
+use crate::log::Table;
 
 /// Qualifiers of the two sides, whatever users call them.
 pub(super) const SOURCE: &str = "__andiron_source";
@@ -60,7 +60,7 @@ pub(super) struct Touched {
 /// A MERGE into one version of a table.
 pub(super) struct Queries<'a> {
     pub(super) session: &'a dyn ConnectorSession,
-    pub(super) table: &'a DeltaTable,
+    pub(super) table: &'a Table,
     pub(super) alias: &'a str,
     pub(super) source: &'a Resolved,
     pub(super) condition: Expr,

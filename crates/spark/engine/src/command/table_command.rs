@@ -386,7 +386,7 @@ pub(crate) async fn columns(session: &ResolverSession, entry: &TableEntry) -> Re
         return Ok(schema_from_json(schema)?);
     }
     if let Some(format) = entry.format(session) {
-        let schema = format.schema(&entry.location).await?;
+        let schema = format.schema(&entry.location, session.conf()).await?;
         return schema.ok_or_else(|| SparkError::table_not_found(&entry.location));
     }
     let read = read(&vec![entry.provider.clone(), entry.location.clone()]);
@@ -396,7 +396,7 @@ pub(crate) async fn columns(session: &ResolverSession, entry: &TableEntry) -> Re
 /// The metadata of a table, from its transaction log or else from the catalog.
 pub(crate) async fn details(session: &ResolverSession, entry: &TableEntry) -> Result<TableDetails, SparkError> {
     if let Some(format) = entry.format(session) {
-        return format.details(&entry.location).await;
+        return format.details(&entry.location, session.conf()).await;
     }
     let TableEntry { partition_by, comment, properties, .. } = entry.clone();
     Ok(TableDetails { partition_by, comment, properties })

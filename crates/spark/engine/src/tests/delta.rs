@@ -118,9 +118,10 @@ async fn the_same_number_of_an_application_is_written_once() {
     assert_eq!(numbers(&path).await, [1, 2, 3, 4, 5]);
     let at = |app: &str, version| Txn { app_id: app.to_owned(), version };
     let text = path.to_str().unwrap();
-    assert!(has_txn(text, &at("app", 8)).await.unwrap());
-    assert!(!has_txn(text, &at("app", 9)).await.unwrap());
-    assert!(!has_txn(text, &at("unknown", 0)).await.unwrap());
+    let session = Engine::new(EngineOptions::default()).session("u", "s");
+    assert!(has_txn(session.for_connectors(), text, &at("app", 8)).await.unwrap());
+    assert!(!has_txn(session.for_connectors(), text, &at("app", 9)).await.unwrap());
+    assert!(!has_txn(session.for_connectors(), text, &at("unknown", 0)).await.unwrap());
 }
 
 #[tokio::test]

@@ -1,0 +1,63 @@
+//! The names of the files in `_delta_log`.
+
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+
+pub(crate) const DIRECTORY: &str = "_delta_log";
+pub(super) const LAST_CHECKPOINT: &str = "_last_checkpoint";
+const VERSION_DIGITS: usize = 20;
+
+/// A file of the log whose name begins with a version.
+#[derive(Debug, Clone)]
+pub(crate) struct LogFile {
+    pub(crate) name: String,
+    pub(crate) version: u64,
+    pub(crate) size: u64,
+    pub(crate) modified_ms: i64,
+}
+
+impl LogFile {
+    pub(crate) fn new(name: String, size: u64, modified_ms: i64) -> Option<Self> {
+        let version = name.get(..VERSION_DIGITS)?.parse().ok()?;
+        Some(Self { name, version, size, modified_ms })
+    }
+
+    /// The file in a local log. Blocks.
+    pub(crate) fn read(log: &Path, name: String) -> Option<Self> {
+        let file = Self::new(name, 0, 0)?;
+        let metadata = std::fs::metadata(log.join(&file.name)).ok()?;
+        let modified_ms = metadata.mtime().saturating_mul(1000).saturating_add(metadata.mtime_nsec() / 1_000_000);
+        Some(Self { size: metadata.len(), modified_ms, ..file })
+    }
+
+    fn suffix(&self) -> &str {
+        &self.name[VERSION_DIGITS..]
+    }
+
+    pub(crate) fn is_commit(&self) -> bool {
+        self.suffix() == ".json"
+    }
+
+    pub(crate) fn is_checkpoint(&self) -> bool {
+        self.suffix().starts_with(".checkpoint.") && (self.name.ends_with(".parquet") || self.name.ends_with(".json"))
+    }
+
+    /// The number of files of a checkpoint: `N.checkpoint.PART.PARTS.parquet`.
+    fn checkpoint_parts(&self) -> usize {
+        self.name.split('.').nth(3).and_then(|parts| parts.parse().ok()).unwrap_or(1)
+    }
+}
+
+pub(crate) fn commit_name(version: u64) -> String {
+    format!("{version:020}.json")
+}
+
+/// The versions that have all files of a checkpoint, ascending.
+pub(crate) fn checkpoints(files: &[LogFile]) -> Vec<u64> {
+    let parts: Vec<&LogFile> = files.iter().filter(|file| file.is_checkpoint() && file.size > 0).collect();
+    let is_complete = |parts: &&[&LogFile]| {
+        let count = |of: usize| parts.iter().filter(|part| part.checkpoint_parts() == of).count();
+        parts.iter().any(|part| count(part.checkpoint_parts()) >= part.checkpoint_parts())
+    };
+    parts.chunk_by(|a, b| a.version == b.version).filter(is_complete).map(|parts| parts[0].version).collect()
+}
