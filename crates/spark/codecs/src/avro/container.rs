@@ -1,8 +1,6 @@
 //! Avro's files: a header with the schema, then blocks of records, each compressed by itself and ended by the file's mark.
 
-use std::fs::File;
 use std::io::{BufReader, BufWriter, Read, Seek, SeekFrom, Write};
-use std::path::Path;
 use std::sync::Arc;
 
 use andiron_schemas::avro::DataSchema;
@@ -125,18 +123,18 @@ fn crc32(bytes: &[u8]) -> u32 {
     crc.sum()
 }
 
-fn not_avro(path: &Path, why: &str) -> SparkError {
+fn not_avro(url: &str, why: &str) -> SparkError {
     SparkError::new(
         Exception::Spark,
         "FAILED_READ_FILE.NO_HINT",
         "KD001",
-        format!("Encountered error while reading file file://{}. Not an Avro data file: {why}.", path.display()),
+        format!("Encountered error while reading file {url}. Not an Avro data file: {why}."),
     )
 }
 
 /// A file that is read block by block.
-pub struct Container {
-    file: BufReader<File>,
+pub struct Container<R> {
+    file: BufReader<R>,
     /// Where the next byte is that was not read.
     at: u64,
     size: u64,
@@ -146,15 +144,17 @@ pub struct Container {
     pub schema: Arc<DataSchema>,
     /// Whether Spark wrote it with the Julian calendar.
     pub has_legacy_calendar: bool,
-    path: std::path::PathBuf,
+    url: String,
 }
 
-impl Container {
-    /// Opens a file and reads its header.
-    pub fn open(path: &Path) -> Result<Self, SparkError> {
-        let failed = |error: std::io::Error| not_avro(path, &error.to_string());
-        let file = File::open(path).map_err(failed)?;
-        let size = file.metadata().map_err(failed)?.len();
+impl<R: Read + Seek> Container<R> {
+    /// Reads the header of a file that the caller has tried to open. Errors name the file by `url`.
+    pub fn open(file: std::io::Result<R>, url: String) -> Result<Self, SparkError> {
+        let failed = |error: std::io::Error| not_avro(&url, &error.to_string());
+        let mut file = file.map_err(failed)?;
+        let size = file.seek(SeekFrom::End(0)).map_err(failed)?;
+        file.rewind().map_err(failed)?;
+
         let mut file = BufReader::new(file);
         // Enough for nearly every header; a longer one is read again as a whole.
         let (mut header, mut wanted) = (Vec::new(), 64 << 10);
@@ -165,14 +165,14 @@ impl Container {
                 Some(Header { len, schema, codec, mark, has_legacy_calendar }) => {
                     let codec = Codec::parse(&String::from_utf8_lossy(&codec))?;
                     file.seek(SeekFrom::Start(len as u64)).map_err(failed)?;
-                    let (schema, path) = (parse(&String::from_utf8_lossy(&schema))?, path.to_owned());
-                    return Ok(Self { file, at: len as u64, size, codec, mark, schema, has_legacy_calendar, path });
+                    let schema = parse(&String::from_utf8_lossy(&schema))?;
+                    return Ok(Self { file, at: len as u64, size, codec, mark, schema, has_legacy_calendar, url });
                 }
                 None if !header.starts_with(&MAGIC[..MAGIC.len().min(header.len())]) || header.len() < MAGIC.len() => {
-                    return Err(not_avro(path, "it does not begin as one"));
+                    return Err(not_avro(&url, "it does not begin as one"));
                 }
                 None if header.len() as u64 == size || wanted >= HEADER_BYTES_MAX => {
-                    return Err(not_avro(path, "its header is cut off"));
+                    return Err(not_avro(&url, "its header is cut off"));
                 }
                 None => wanted = (wanted * 16).min(HEADER_BYTES_MAX),
             }
@@ -181,7 +181,7 @@ impl Container {
 
     /// Goes to the first block that begins behind a position.
     pub fn seek(&mut self, position: u64) -> Result<(), SparkError> {
-        let failed = |error: std::io::Error| not_avro(&self.path, &error.to_string());
+        let failed = |error: std::io::Error| not_avro(&self.url, &error.to_string());
         if position <= self.at {
             return Ok(());
         }
@@ -231,7 +231,7 @@ impl Container {
             }
             Ok((count, this.codec.unpack(bytes)?))
         };
-        read(self).map(Some).map_err(|error| not_avro(&self.path, &error.to_string()))
+        read(self).map(Some).map_err(|error| not_avro(&self.url, &error.to_string()))
     }
 
     fn number(&mut self) -> std::io::Result<i64> {
@@ -292,8 +292,8 @@ fn parse_header(bytes: &[u8]) -> Option<Header> {
 }
 
 /// A file that is being written.
-pub struct ContainerWriter {
-    file: BufWriter<File>,
+pub struct ContainerWriter<W: Write> {
+    file: BufWriter<W>,
     schema: Arc<DataSchema>,
     codec: Codec,
     mark: [u8; MARK_BYTES],
@@ -310,8 +310,8 @@ fn put_number(value: usize, out: &mut Vec<u8>) {
     out.push(rest.to_le_bytes()[0]);
 }
 
-impl ContainerWriter {
-    pub fn create(path: &Path, schema: Arc<DataSchema>, codec: Codec) -> std::io::Result<Self> {
+impl<W: Write> ContainerWriter<W> {
+    pub fn create(file: W, schema: Arc<DataSchema>, codec: Codec) -> std::io::Result<Self> {
         let mark = *uuid::Uuid::new_v4().as_bytes();
         let mut header = MAGIC.to_vec();
         put_number(3, &mut header);
@@ -321,7 +321,7 @@ impl ContainerWriter {
         }
         header.push(0);
         header.extend_from_slice(&mark);
-        let mut file = BufWriter::new(File::create(path)?);
+        let mut file = BufWriter::new(file);
         file.write_all(&header)?;
         Ok(Self { file, schema, codec, mark, block: Vec::new(), count: 0 })
     }

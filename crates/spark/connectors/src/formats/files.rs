@@ -9,6 +9,7 @@ pub mod input;
 mod json;
 mod legacy_calendar;
 mod listing;
+mod objects;
 pub mod options;
 mod output;
 pub mod parquet;
@@ -17,6 +18,7 @@ pub mod paths;
 pub mod scan;
 mod sink;
 mod text;
+mod upload;
 pub mod write;
 
 use std::any::Any;
@@ -93,7 +95,7 @@ impl Connector for Files {
         read: &'a SourceRead,
     ) -> Pending<'a, Arc<dyn TableProvider>> {
         Box::pin(async move {
-            let listing = Listing::new(session, read)?;
+            let listing = Listing::new(session, read).await?;
             if listing.files.is_empty() && listing.schema.is_none() && !self.0.has_fixed_schema() {
                 let message = format!("Unable to infer schema for {}. It must be specified manually.", self.0.title());
                 return Err(SparkError::analysis("UNABLE_TO_INFER_SCHEMA", "42KD9", message));

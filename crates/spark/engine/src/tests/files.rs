@@ -121,11 +121,10 @@ async fn text_is_written_as_spark_writes_it() {
         let format = case["format"].as_str().unwrap();
         let options = case["options"].as_object().into_iter().flatten();
         let options: Vec<_> = options.map(|(key, value)| (key.as_str(), value.as_str().unwrap())).collect();
-        let seen = save(&session, format, folder.path(), query, SaveMode::Overwrite, &options, &[]).await.map(|()| {
-            let files =
-                paths::files_of(&[folder.path().to_string_lossy().into_owned()], &Options::default(), Zone::UTC);
-            files.unwrap().iter().map(|file| std::fs::read_to_string(&file.path).unwrap()).collect::<String>()
-        });
+        let saved = save(&session, format, folder.path(), query, SaveMode::Overwrite, &options, &[]).await;
+        let files = files_in(folder.path()).await;
+        let seen =
+            saved.map(|()| files.iter().map(|file| std::fs::read_to_string(file.path()).unwrap()).collect::<String>());
         let spark = &case["spark"];
         let same = match &seen {
             Ok(text) => spark["text"] == **text,
@@ -136,6 +135,11 @@ async fn text_is_written_as_spark_writes_it() {
         }
     }
     assert!(wrong.is_empty(), "{} differ:\n{}", wrong.len(), wrong.join("\n"));
+}
+
+async fn files_in(folder: &Path) -> Vec<paths::FoundFile> {
+    let paths = [folder.to_string_lossy().into_owned()];
+    paths::files_of(&paths, &Options::default(), &Default::default(), Zone::UTC).await.unwrap()
 }
 
 async fn save(
@@ -261,9 +265,7 @@ async fn parquet_files_name_the_version_that_spark_looks_for() {
     let session = session();
     let folder = tempfile::tempdir().unwrap();
     save(&session, "parquet", folder.path(), ROWS, SaveMode::Append, &[], &[]).await.unwrap();
-    let files =
-        paths::files_of(&[folder.path().to_string_lossy().into_owned()], &Options::default(), Zone::UTC).unwrap();
-    let file = std::fs::File::open(&files[0].path).unwrap();
+    let file = std::fs::File::open(files_in(folder.path()).await[0].path()).unwrap();
     let reader = ::parquet::file::serialized_reader::SerializedFileReader::new(file).unwrap();
     let metadata =
         ::parquet::file::reader::FileReader::metadata(&reader).file_metadata().key_value_metadata().unwrap().clone();

@@ -1,6 +1,5 @@
 //! Avro files.
 
-use std::path::Path;
 use std::sync::Arc;
 
 use andiron_codecs::avro::{
@@ -20,11 +19,11 @@ use arrow::buffer::Buffer;
 use arrow::datatypes::{DataType, SchemaRef};
 use datafusion::catalog::TableProvider;
 
-use super::format::{Encoder, FileFormat, FileWriter};
+use super::format::{Encoder, FileFormat, FileWriter, Output};
 use super::legacy_calendar;
 use super::listing::Listing;
 use super::options::{AVRO_READ, AVRO_WRITE, CHOOSING, check};
-use super::paths::FoundFile;
+use super::paths::{Content, FoundFile};
 use super::scan::{Piece, RowReader};
 use crate::connector::{ConnectorSession, Pending};
 
@@ -81,12 +80,12 @@ impl Encoder for AvroEncoder {
         ".avro".to_owned()
     }
 
-    fn create(&self, path: &Path, _schema: &SchemaRef) -> Result<Box<dyn FileWriter>, SparkError> {
-        Ok(Box::new(AvroWriter(ContainerWriter::create(path, Arc::clone(&self.schema), self.codec)?)))
+    fn create(&self, output: Output, _schema: &SchemaRef) -> Result<Box<dyn FileWriter>, SparkError> {
+        Ok(Box::new(AvroWriter(ContainerWriter::create(output, Arc::clone(&self.schema), self.codec)?)))
     }
 }
 
-struct AvroWriter(ContainerWriter);
+struct AvroWriter(ContainerWriter<Output>);
 
 impl FileWriter for AvroWriter {
     fn write(&mut self, batch: &RecordBatch) -> Result<(), SparkError> {
@@ -106,6 +105,10 @@ struct AvroFileReader {
     wanted: Option<Arc<DataSchema>>,
     matching: Matching,
     schema: SchemaRef,
+}
+
+fn open(file: &FoundFile) -> Result<Container<Box<dyn Content>>, SparkError> {
+    Container::open(file.open(), file.url())
 }
 
 fn columns_of(schema: &DataSchema, shape: Shape) -> Result<StructType, SparkError> {
@@ -131,7 +134,7 @@ impl AvroFileReader {
         let own = match (own, &wanted, files.first()) {
             (Some(own), ..) => own,
             (None, Some(wanted), _) => columns_of(wanted, shape)?,
-            (None, None, Some(file)) => columns_of(&Container::open(&file.path)?.schema, shape)?,
+            (None, None, Some(file)) => columns_of(&open(file)?.schema, shape)?,
             (None, None, None) => return Err(SparkError::internal("no file and no schema")),
         };
         let matching = Matching { shape, record_names: RecordNames::Ignored, case_sensitive };
@@ -151,7 +154,7 @@ impl RowReader for AvroFileReader {
         columns: &[usize],
         give: &mut dyn FnMut(RecordBatch) -> bool,
     ) -> Result<(), SparkError> {
-        let mut file = Container::open(&piece.file.file.path)?;
+        let mut file = open(&piece.file.file)?;
         let writer = Arc::clone(&file.schema);
         let reader = self.wanted.as_ref().unwrap_or(&writer);
         let schema: SchemaRef = Arc::new(self.schema.project(columns)?);
@@ -171,10 +174,7 @@ impl RowReader for AvroFileReader {
                 Exception::Spark,
                 "FAILED_READ_FILE.NO_HINT",
                 "KD001",
-                format!(
-                    "Encountered error while reading file file://{}. Details: {why}",
-                    piece.file.file.path.display()
-                ),
+                format!("Encountered error while reading file {}. Details: {why}", piece.file.file.url()),
             )
         };
         check_target(reader, &target, self.matching)
@@ -201,7 +201,7 @@ impl RowReader for AvroFileReader {
                 let options = RecordBatchOptions::new().with_row_count(Some(rows));
                 let batch = RecordBatch::try_new_with_options(Arc::clone(&schema), columns, &options)?;
                 if file.has_legacy_calendar {
-                    legacy_calendar::check_batch(&piece.file.file.path, &batch)?;
+                    legacy_calendar::check_batch(&piece.file.file, &batch)?;
                 }
                 if !give(batch) {
                     return Ok(());

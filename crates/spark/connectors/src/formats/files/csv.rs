@@ -3,7 +3,6 @@
 #[cfg(test)]
 mod tests;
 
-use std::path::Path;
 use std::sync::Arc;
 
 use andiron_codecs::csv::columns::Column;
@@ -151,7 +150,7 @@ fn has_record(line: &str, options: &CsvReadOptions) -> bool {
     !is_blank(line) && options.format.comment.is_none_or(|comment| line.as_bytes()[0] != comment)
 }
 
-fn refused(refused: &Refused, path: &Path) -> SparkError {
+fn refused(refused: &Refused, file: &FoundFile) -> SparkError {
     let why = match refused {
         Refused::TooManyColumns(max) => format!(
             "Number of columns processed may have exceeded limit of {max} columns. Use the option maxColumns to define the maximum number of columns your input can have"
@@ -163,7 +162,7 @@ fn refused(refused: &Refused, path: &Path) -> SparkError {
     };
     SparkError::plain(
         Exception::Spark,
-        format!("com.univocity.parsers.common.TextParsingException: {why}. File: file://{}", path.display()),
+        format!("com.univocity.parsers.common.TextParsingException: {why}. File: {}", file.url()),
     )
 }
 
@@ -171,16 +170,16 @@ fn refused(refused: &Refused, path: &Path) -> SparkError {
 fn for_each_record(
     options: &CsvReadOptions,
     format: &TextFormat,
-    path: &Path,
+    file: &FoundFile,
     mut take: impl FnMut(&Records<'_>, &str) -> bool,
 ) -> Result<(), SparkError> {
     if options.multi_line {
-        let bytes = read_whole(path, format.charset)?;
+        let bytes = read_whole(file, format.charset)?;
         let text = text_of(&bytes);
         let signs = with_signs(&text, &options.format);
         let mut records = Records::new(&options.format, record_end(&text, format));
         let mut at = 0;
-        while let Some(next) = records.read_next(&signs, at).map_err(|r| refused(&r, path))? {
+        while let Some(next) = records.read_next(&signs, at).map_err(|r| refused(&r, file))? {
             at = next;
             if !take(&records, &text) {
                 return Ok(());
@@ -189,12 +188,12 @@ fn for_each_record(
         return Ok(());
     }
     let mut records = Records::new(&options.format, RecordEnd::Text);
-    let mut blocks = Blocks::open(path, None, format)?;
+    let mut blocks = Blocks::open(file, None, format)?;
     while let Some(block) = blocks.read_block()? {
         for line in lines(block, &format.line_end) {
             let line = text_of(line);
             if has_record(&line, options) {
-                records.line(&line).map_err(|r| refused(&r, path))?;
+                records.line(&line).map_err(|r| refused(&r, file))?;
                 if !take(&records, &line) {
                     return Ok(());
                 }
@@ -224,7 +223,7 @@ fn infer_schema(
     for file in files {
         // The first record of the first file that has one gives the names; the same record elsewhere is a header too.
         let mut is_first = true;
-        for_each_record(options, format, &file.path, |record, text| {
+        for_each_record(options, format, file, |record, text| {
             let cells = || (0..record.len()).filter_map(|i| record.cell(text, i));
             let known = names.get_or_insert_with(|| {
                 guesses.resize(record.len(), Guess::default());
@@ -372,7 +371,7 @@ impl<'r> Rows<'r> {
 
 impl CsvReader {
     /// Names that do not fit the schema are an error without `enforceSchema`.
-    fn check_header(&self, record: &Records<'_>, text: &str, path: &Path) -> Result<(), SparkError> {
+    fn check_header(&self, record: &Records<'_>, text: &str, file: &FoundFile) -> Result<(), SparkError> {
         if self.options.enforce_schema {
             return Ok(());
         }
@@ -382,7 +381,7 @@ impl CsvReader {
             .collect();
         let fields = self.fields.fields.iter().enumerate().filter(|(i, _)| Some(*i) != self.corrupt);
         let wanted: Vec<&str> = fields.map(|(_, field)| field.name.as_str()).collect();
-        let source = format!("CSV file: file://{}", path.display());
+        let source = format!("CSV file: {}", file.url());
         if found.len() != wanted.len() {
             return Err(SparkError::illegal_argument(format!(
                 "Number of column in CSV header is not equal to number of fields in the schema:\n \
@@ -408,10 +407,10 @@ impl CsvReader {
         rows: &mut Rows<'_>,
         give: &mut dyn FnMut(RecordBatch) -> bool,
     ) -> Result<(), SparkError> {
-        let path = &piece.file.file.path;
+        let file = &piece.file.file;
         let mut header = self.options.header && piece.is_first();
         let mut records = Records::new(&self.options.format, RecordEnd::Text);
-        let mut blocks = Blocks::open(path, piece.range, &self.text)?;
+        let mut blocks = Blocks::open(file, piece.range, &self.text)?;
         let mut bytes = 0;
         while let Some(block) = blocks.read_block()? {
             let block = text_of(block);
@@ -421,9 +420,9 @@ impl CsvReader {
                 if !has_record(line, &self.options) {
                     continue;
                 }
-                records.line(line).map_err(|r| refused(&r, path))?;
+                records.line(line).map_err(|r| refused(&r, file))?;
                 if std::mem::take(&mut header) {
-                    self.check_header(&records, line, path)?;
+                    self.check_header(&records, line, file)?;
                     continue;
                 }
                 bytes = line.len() + if rows.rows == 0 { 0 } else { bytes };
@@ -442,17 +441,17 @@ impl CsvReader {
         rows: &mut Rows<'_>,
         give: &mut dyn FnMut(RecordBatch) -> bool,
     ) -> Result<(), SparkError> {
-        let path = &piece.file.file.path;
-        let bytes = read_whole(path, self.text.charset)?;
+        let file = &piece.file.file;
+        let bytes = read_whole(file, self.text.charset)?;
         let text = text_of(&bytes);
         let signs = with_signs(&text, &self.options.format);
         let mut records = Records::new(&self.options.format, record_end(&text, &self.text));
         let (mut at, mut header) = (0, self.options.header);
-        while let Some(next) = records.read_next(&signs, at).map_err(|r| refused(&r, path))? {
+        while let Some(next) = records.read_next(&signs, at).map_err(|r| refused(&r, file))? {
             let record = signs.get(records.start()..next).unwrap_or_default();
             at = next;
             if std::mem::take(&mut header) {
-                self.check_header(&records, &text, path)?;
+                self.check_header(&records, &text, file)?;
                 continue;
             }
             rows.add(&records, &text, || text_of(record).trim_end_matches(['\r', '\n']).to_owned())?;
@@ -484,7 +483,7 @@ impl RowReader for CsvReader {
     }
 
     fn is_splittable(&self, file: &FoundFile) -> bool {
-        !self.options.multi_line && self.text.is_splittable(&file.path)
+        !self.options.multi_line && self.text.is_splittable(file.path())
     }
 
     fn check_columns(&self, columns: &[usize]) -> Result<(), SparkError> {

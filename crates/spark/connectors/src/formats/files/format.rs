@@ -1,7 +1,7 @@
 //! The interface of a file format.
 
 use std::fmt::Debug;
-use std::path::Path;
+use std::io::Write;
 use std::sync::Arc;
 
 use andiron_plan::spec::StructType;
@@ -39,13 +39,16 @@ pub trait FileFormat: Debug + Send + Sync {
     fn encoder(&self, conf: &Conf, options: &Options, columns: &StructType) -> Result<Arc<dyn Encoder>, SparkError>;
 }
 
+/// Takes the bytes of a file.
+pub type Output = Box<dyn Write + Send>;
+
 /// A format with the options of one write. All tasks of the write share it.
 pub trait Encoder: Send + Sync {
     /// The end of the file names, such as `.snappy.parquet`.
     fn extension(&self) -> String;
 
-    /// Creates a file for batches of this schema.
-    fn create(&self, path: &Path, schema: &SchemaRef) -> Result<Box<dyn FileWriter>, SparkError>;
+    /// Begins a file for batches of this schema.
+    fn create(&self, output: Output, schema: &SchemaRef) -> Result<Box<dyn FileWriter>, SparkError>;
 }
 
 /// A file that is being written. Its methods block.

@@ -1,6 +1,5 @@
 //! A file's text: decompressed by the ending of its name, decoded, and cut into blocks of whole lines.
 
-use std::fs::File;
 use std::io::{Read, Seek, SeekFrom};
 use std::path::Path;
 
@@ -9,6 +8,7 @@ use andiron_values::limits::TEXT_BYTES_MAX;
 use andiron_values::{Exception, Options, SparkError};
 
 use super::charset::Charset;
+use super::paths::{Content, FoundFile};
 
 /// How much is read at once.
 const BLOCK_BYTES: usize = 1 << 20;
@@ -77,64 +77,64 @@ impl Compression {
 }
 
 /// Opens a file and undoes its compression.
-pub fn open(path: &Path) -> Result<Box<dyn Read + Send>, SparkError> {
-    let file = File::open(path).map_err(|e| failed(path, &e))?;
+pub fn open(found: &FoundFile) -> Result<Box<dyn Read + Send>, SparkError> {
+    let (path, file) = (found.path(), found.open().map_err(|e| failed(found, &e))?);
     Ok(match Compression::of(path) {
         Compression::None => {
             let extension = path.extension().and_then(|e| e.to_str());
             if let Some(extension @ ("snappy" | "lz4")) = extension {
                 return Err(SparkError::unsupported(format!("reading text compressed with {extension}")));
             }
-            Box::new(file)
+            file
         }
         Compression::Gzip => Box::new(flate2::read::MultiGzDecoder::new(file)),
         Compression::Deflate => Box::new(flate2::read::ZlibDecoder::new(file)),
         Compression::Bzip2 => Box::new(bzip2::read::MultiBzDecoder::new(file)),
-        Compression::Zstd => Box::new(zstd::stream::read::Decoder::new(file).map_err(|e| failed(path, &e))?),
+        Compression::Zstd => Box::new(zstd::stream::read::Decoder::new(file).map_err(|e| failed(found, &e))?),
     })
 }
 
 /// A file that cannot be read, by name.
-pub fn failed(path: &Path, error: &std::io::Error) -> SparkError {
+pub fn failed(file: &FoundFile, error: &std::io::Error) -> SparkError {
     if error.kind() == std::io::ErrorKind::NotFound {
         return SparkError::plain(
             Exception::Spark,
-            format!("java.io.FileNotFoundException: File file:{} does not exist", path.display()),
+            format!("java.io.FileNotFoundException: File {} does not exist", file.location),
         );
     }
     SparkError::plain(
         Exception::Spark,
-        format!("Encountered error while reading file file://{}. Details: {error}", path.display()),
+        format!("Encountered error while reading file {}. Details: {error}", file.url()),
     )
 }
 
 /// The whole text of a file as bytes of UTF-8 (if it is valid), without a mark at its start.
-pub fn read_whole(path: &Path, charset: Charset) -> Result<Vec<u8>, SparkError> {
+pub fn read_whole(file: &FoundFile, charset: Charset) -> Result<Vec<u8>, SparkError> {
     let mut bytes = Vec::new();
     charset
-        .decoding(open(path)?)
+        .decoding(open(file)?)
         .take(TEXT_BYTES_MAX as u64 + 1)
         .read_to_end(&mut bytes)
-        .map_err(|e| failed(path, &e))?;
-    check_length(path, "a file that is read as a whole", bytes.len())?;
+        .map_err(|e| failed(file, &e))?;
+    check_length(file, "a file that is read as a whole", bytes.len())?;
     if bytes.starts_with(BYTE_ORDER_MARK) {
         bytes.drain(..BYTE_ORDER_MARK.len());
     }
     Ok(bytes)
 }
 
-fn check_length(path: &Path, what: &str, bytes: usize) -> Result<(), SparkError> {
+fn check_length(file: &FoundFile, what: &str, bytes: usize) -> Result<(), SparkError> {
     if bytes <= TEXT_BYTES_MAX {
         return Ok(());
     }
-    Err(failed(path, &std::io::Error::other(format!("{what} may have at most {TEXT_BYTES_MAX} bytes"))))
+    Err(failed(file, &std::io::Error::other(format!("{what} may have at most {TEXT_BYTES_MAX} bytes"))))
 }
 
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
 /// The text of a file or of a part of it, a block of whole lines at a time.
 pub struct Blocks<'p> {
-    path: &'p Path,
+    file: &'p FoundFile,
     from: Box<dyn Read + Send>,
     line_end: LineEnd,
     buffer: Vec<u8>,
@@ -146,20 +146,20 @@ pub struct Blocks<'p> {
 
 impl<'p> Blocks<'p> {
     /// The lines of a file that begin within a range of its bytes.
-    pub fn open(path: &'p Path, range: Option<(u64, u64)>, format: &TextFormat) -> Result<Self, SparkError> {
+    pub fn open(file: &'p FoundFile, range: Option<(u64, u64)>, format: &TextFormat) -> Result<Self, SparkError> {
         let (from, start): (Box<dyn Read + Send>, u64) = match range {
-            None => (open(path)?, 0),
+            None => (open(file)?, 0),
             Some((start, end)) => {
-                let io = |e| failed(path, &e);
-                let mut file = File::open(path).map_err(io)?;
-                let start = line_start(&mut file, start).map_err(io)?;
-                let end = line_start(&mut file, end).map_err(io)?;
-                file.seek(SeekFrom::Start(start)).map_err(io)?;
-                (Box::new(file.take(end.saturating_sub(start))), start)
+                let io = |e| failed(file, &e);
+                let mut content = file.open().map_err(io)?;
+                let end = line_start(&mut *content, end).map_err(io)?;
+                let start = line_start(&mut *content, start).map_err(io)?;
+                content.seek(SeekFrom::Start(start)).map_err(io)?;
+                (Box::new(content.take(end.saturating_sub(start))), start)
             }
         };
         Ok(Self {
-            path,
+            file,
             from: format.charset.decoding(from),
             line_end: format.line_end.clone(),
             buffer: Vec::new(),
@@ -179,7 +179,7 @@ impl<'p> Blocks<'p> {
                 let kept = self.buffer.len();
                 let wanted = (kept + BLOCK_BYTES) as u64 - kept as u64;
                 let read = self.from.by_ref().take(wanted).read_to_end(&mut self.buffer);
-                self.ended = read.map_err(|e| failed(self.path, &e))? == 0;
+                self.ended = read.map_err(|e| failed(self.file, &e))? == 0;
                 if self.first {
                     self.first = false;
                     if self.buffer.starts_with(BYTE_ORDER_MARK) {
@@ -195,7 +195,7 @@ impl<'p> Blocks<'p> {
                 self.given = end;
                 return Ok(Some(&self.buffer[..end]));
             }
-            check_length(self.path, "a line", self.buffer.len())?;
+            check_length(self.file, "a line", self.buffer.len())?;
             looked = self.buffer.len().saturating_sub(8);
         }
     }
@@ -215,7 +215,7 @@ impl<'p> Blocks<'p> {
 }
 
 /// Where the first line begins that does not begin before a position.
-fn line_start(file: &mut File, position: u64) -> std::io::Result<u64> {
+fn line_start(file: &mut dyn Content, position: u64) -> std::io::Result<u64> {
     if position == 0 {
         return Ok(0);
     }

@@ -127,10 +127,10 @@ fn infer_schema(
     let mut row = 0;
     for file in files {
         if multi_line {
-            schema.see(&read_whole(&file.path, text.charset)?)?;
+            schema.see(&read_whole(file, text.charset)?)?;
             continue;
         }
-        let mut blocks = Blocks::open(&file.path, None, text)?;
+        let mut blocks = Blocks::open(file, None, text)?;
         while let Some(block) = blocks.read_block()? {
             for line in lines(block, &text.line_end) {
                 if sampled(row, ratio) {
@@ -193,16 +193,16 @@ impl RowReader for JsonFileReader {
         columns: &[usize],
         give: &mut dyn FnMut(RecordBatch) -> bool,
     ) -> Result<(), SparkError> {
-        let path = &piece.file.file.path;
+        let file = &piece.file.file;
         let fields = columns.iter().map(|column| self.fields.fields[*column].clone()).collect();
         let reader = JsonReader::new(&SparkType::Struct(StructType { fields }), self.options.clone())?;
         if self.multi_line {
-            let document = read_whole(path, self.text.charset)?;
+            let document = read_whole(file, self.text.charset)?;
             let batch = reader.read_records(std::iter::once(&document[..]), self.mode)?;
             self.give(&batch, columns, give)?;
             return Ok(());
         }
-        let mut blocks = Blocks::open(path, piece.range, &self.text)?;
+        let mut blocks = Blocks::open(file, piece.range, &self.text)?;
         while let Some(block) = blocks.read_block()? {
             let mut records = lines(block, &self.text.line_end).peekable();
             while records.peek().is_some() {
@@ -216,7 +216,7 @@ impl RowReader for JsonFileReader {
     }
 
     fn is_splittable(&self, file: &FoundFile) -> bool {
-        !self.multi_line && self.text.is_splittable(&file.path)
+        !self.multi_line && self.text.is_splittable(file.path())
     }
 
     fn check_columns(&self, columns: &[usize]) -> Result<(), SparkError> {

@@ -2,16 +2,22 @@
 //! before 1900. Such values would be read as other days, so a file that has one is refused. Later values are the same in both calendars.
 
 use std::fs::File;
-use std::path::Path;
+use std::io::Read;
 
+use andiron_store::{Location, blocking};
 use andiron_values::SparkError;
 use arrow::array::{ArrayRef, AsArray, RecordBatch};
 use arrow::datatypes::{DataType as ArrowType, Date32Type, TimestampMicrosecondType};
+use bytes::Bytes;
+use futures::{StreamExt, TryStreamExt};
 use parquet::basic::ConvertedType;
 use parquet::column::reader::{ColumnReader, ColumnReaderImpl};
 use parquet::data_type::DataType;
 use parquet::errors::ParquetError;
-use parquet::file::reader::{FileReader, SerializedFileReader};
+use parquet::file::reader::{ChunkReader, FileReader, Length, SerializedFileReader};
+
+use super::objects::REQUESTS_AT_ONCE;
+use super::paths::{Content, FoundFile};
 
 /// 1582-10-15 in days since 1970.
 const FIRST_DAY: i32 = -141_427;
@@ -19,24 +25,69 @@ const FIRST_DAY: i32 = -141_427;
 const FIRST_MILLIS: i64 = -2_208_988_800_000;
 const VALUES_PER_READ: usize = 8192;
 
-/// Refuses a file that has such a value in one of these columns. A file that cannot be read is left for the scan to report.
-pub(super) fn check(path: &Path, columns: &[String]) -> Result<(), SparkError> {
-    let Ok(Some(column)) = column_with_old_value(path, columns) else { return Ok(()) };
-    Err(refused(path, &column))
+/// Refuses Parquet files that have such a value in one of these columns.
+pub(super) async fn check_files(files: Vec<FoundFile>, columns: Vec<String>) -> Result<(), SparkError> {
+    // Only the requests to an object store are worth overlapping.
+    let tasks = if files.iter().any(|file| file.location.remote().is_some()) { REQUESTS_AT_ONCE } else { 1 };
+    let check_all = |files: &[FoundFile]| {
+        let (files, columns) = (files.to_vec(), columns.clone());
+        blocking(move || files.iter().try_for_each(|file| check(file, &columns)))
+    };
+    let checks: Vec<_> = files.chunks(files.len().div_ceil(tasks).max(1)).map(check_all).collect();
+    futures::stream::iter(checks).buffered(tasks).try_collect().await
+}
+
+/// A file that cannot be read is left for the scan to report.
+fn check(file: &FoundFile, columns: &[String]) -> Result<(), SparkError> {
+    let found = match &file.location {
+        Location::Local(path) => {
+            File::open(path).map_err(Into::into).and_then(|file| column_with_old_value(file, columns))
+        }
+        Location::Remote(_) => column_with_old_value(Ranges(file.clone()), columns),
+    };
+    let Ok(Some(column)) = found else { return Ok(()) };
+    Err(refused(file, &column))
+}
+
+/// An object as Parquet's blocking reader needs it.
+struct Ranges(FoundFile);
+
+impl Length for Ranges {
+    fn len(&self) -> u64 {
+        self.0.size
+    }
+}
+
+impl ChunkReader for Ranges {
+    type T = Box<dyn Content>;
+
+    fn get_read(&self, start: u64) -> Result<Self::T, ParquetError> {
+        let mut content = self.0.open()?;
+        content.seek(std::io::SeekFrom::Start(start))?;
+        Ok(content)
+    }
+
+    fn get_bytes(&self, start: u64, length: usize) -> Result<Bytes, ParquetError> {
+        let mut bytes = Vec::new();
+        if self.get_read(start)?.take(length as u64).read_to_end(&mut bytes)? < length {
+            return Err(ParquetError::EOF(format!("expected {length} bytes at {start}")));
+        }
+        Ok(bytes.into())
+    }
 }
 
 /// Refuses rows of a file in the legacy calendar that have such a value.
-pub(super) fn check_batch(path: &Path, batch: &RecordBatch) -> Result<(), SparkError> {
+pub(super) fn check_batch(file: &FoundFile, batch: &RecordBatch) -> Result<(), SparkError> {
     match batch.columns().iter().position(has_old_value) {
-        Some(column) => Err(refused(path, batch.schema().field(column).name())),
+        Some(column) => Err(refused(file, batch.schema().field(column).name())),
         None => Ok(()),
     }
 }
 
-fn refused(path: &Path, column: &str) -> SparkError {
+fn refused(file: &FoundFile, column: &str) -> SparkError {
     SparkError::unsupported(format!(
         "reading dates before 1582-10-15 or timestamps before 1900 in the legacy (Julian) calendar: column {column} of {}",
-        path.display()
+        file.location.plain()
     ))
 }
 
@@ -53,8 +104,8 @@ fn has_old_value(values: &ArrayRef) -> bool {
     }
 }
 
-fn column_with_old_value(path: &Path, columns: &[String]) -> Result<Option<String>, ParquetError> {
-    let file = SerializedFileReader::new(File::open(path)?)?;
+fn column_with_old_value(file: impl ChunkReader + 'static, columns: &[String]) -> Result<Option<String>, ParquetError> {
+    let file = SerializedFileReader::new(file)?;
     let metadata = file.metadata().file_metadata();
     let entry = |key: &str| metadata.key_value_metadata()?.iter().find(|entry| entry.key == key);
     let version = entry("org.apache.spark.version").and_then(|entry| entry.value.as_deref());

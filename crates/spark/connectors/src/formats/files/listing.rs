@@ -24,10 +24,10 @@ pub struct Listing {
 }
 
 impl Listing {
-    pub fn new(session: &dyn ConnectorSession, read: &SourceRead) -> Result<Self, SparkError> {
+    pub async fn new(session: &dyn ConnectorSession, read: &SourceRead) -> Result<Self, SparkError> {
         let zone = Zone::of_session(&session.conf().time_zone_name())?;
         let case_sensitive = session.conf().case_sensitive();
-        let files = paths::files_of(&read.all_paths(), &read.options, zone)?;
+        let files = paths::files_of(&read.all_paths(), &read.options, session.conf(), zone).await?;
 
         // The user's type of a partition column overrides the inferred one.
         let mut partitions = partitions::columns(&files, session)?;

@@ -1,15 +1,13 @@
 //! Writes the files of text formats, compressed or not.
 
-use std::fs::File;
 use std::io::{BufWriter, Write};
-use std::path::Path;
 use std::sync::Arc;
 
 use andiron_values::{Options, SparkError};
 use arrow::array::RecordBatch;
 use arrow::datatypes::{Schema, SchemaRef};
 
-use super::format::{Encoder, FileWriter};
+use super::format::{Encoder, FileWriter, Output};
 
 /// Formats rows as text.
 pub(super) trait RowFormatter: Send + Sync {
@@ -44,8 +42,8 @@ impl Encoder for TextEncoder {
         format!(".{}{}", self.extension, self.compression.extension())
     }
 
-    fn create(&self, path: &Path, schema: &SchemaRef) -> Result<Box<dyn FileWriter>, SparkError> {
-        let mut file = TextFile::create(path, self.compression)?;
+    fn create(&self, output: Output, schema: &SchemaRef) -> Result<Box<dyn FileWriter>, SparkError> {
+        let mut file = TextFile::create(output, self.compression)?;
         let mut header = String::new();
         self.formatter.format_header(schema, &mut header);
         file.write(&header)?;
@@ -112,16 +110,15 @@ impl TextCompression {
 
 /// A text file that is being written; compressors write their end when they are finished.
 enum TextFile {
-    None(BufWriter<File>),
-    Gzip(flate2::write::GzEncoder<File>),
-    Deflate(flate2::write::ZlibEncoder<File>),
-    Bzip2(bzip2::write::BzEncoder<File>),
-    Zstd(zstd::stream::write::Encoder<'static, File>),
+    None(BufWriter<Output>),
+    Gzip(flate2::write::GzEncoder<Output>),
+    Deflate(flate2::write::ZlibEncoder<Output>),
+    Bzip2(bzip2::write::BzEncoder<Output>),
+    Zstd(zstd::stream::write::Encoder<'static, Output>),
 }
 
 impl TextFile {
-    fn create(path: &Path, compression: TextCompression) -> std::io::Result<Self> {
-        let file = File::create(path)?;
+    fn create(file: Output, compression: TextCompression) -> std::io::Result<Self> {
         Ok(match compression {
             TextCompression::None => Self::None(BufWriter::new(file)),
             TextCompression::Gzip => Self::Gzip(flate2::write::GzEncoder::new(file, flate2::Compression::default())),

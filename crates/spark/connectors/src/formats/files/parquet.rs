@@ -4,6 +4,7 @@ pub mod adapter;
 mod binary_text;
 pub mod conversion;
 mod merge;
+mod stores;
 pub mod write;
 
 use std::sync::Arc;
@@ -19,7 +20,6 @@ use datafusion::datasource::TableType;
 use datafusion::datasource::file_format::FileFormat as _;
 use datafusion::datasource::file_format::parquet::ParquetFormat;
 use datafusion::datasource::listing::PartitionedFile;
-use datafusion::datasource::physical_plan::parquet::CachedParquetFileReaderFactory;
 use datafusion::datasource::physical_plan::{FileGroup, FileScanConfigBuilder, ParquetSource};
 use datafusion::datasource::source::DataSourceExec;
 use datafusion::datasource::table_schema::TableSchema;
@@ -28,10 +28,10 @@ use datafusion::logical_expr::{Expr, TableProviderFilterPushDown};
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::empty::EmptyExec;
 use futures::StreamExt;
-use object_store::{ObjectMeta, path::Path as ObjectPath};
 
 use self::adapter::ByName;
 use self::binary_text::{BinaryText, Inspecting};
+use self::stores::{ReaderFactory, object, partitioned_file, store_of};
 use super::format::{Encoder, FileFormat};
 use super::listing::Listing;
 use super::options::{CHOOSING, PARQUET_READ, check};
@@ -97,16 +97,6 @@ pub struct ParquetTable {
     files: Vec<TableFile>,
 }
 
-fn object(file: &FoundFile) -> DataFusionResult<ObjectMeta> {
-    Ok(ObjectMeta {
-        location: ObjectPath::from_absolute_path(std::path::absolute(&file.path)?)?,
-        last_modified: file.modified.into(),
-        size: file.size,
-        e_tag: None,
-        version: None,
-    })
-}
-
 /// The columns of parquet files: of the first one, or of all if they are to be merged.
 pub async fn infer_schema(
     session: &dyn ConnectorSession,
@@ -114,12 +104,12 @@ pub async fn infer_schema(
     merge: bool,
 ) -> Result<StructType, SparkError> {
     let state = session.context().state();
-    let store = state.runtime_env().object_store(ObjectStoreUrl::local_filesystem())?;
     let files = if merge { files } else { &files[..files.len().min(1)] };
-    let objects = files.iter().map(object).collect::<DataFusionResult<Vec<_>>>()?;
+    let located = |file| Ok((store_of(file, state.runtime_env())?, [object(file)?]));
+    let objects = files.iter().map(located).collect::<DataFusionResult<Vec<_>>>()?;
 
     let format = ParquetFormat::default().with_options(state.default_table_options().parquet);
-    let reads: Vec<_> = objects.chunks(1).map(|object| format.infer_schema(&state, &store, object)).collect();
+    let reads: Vec<_> = objects.iter().map(|(store, object)| format.infer_schema(&state, store, object)).collect();
     let mut schemas = futures::stream::iter(reads).buffered(FOOTERS_AT_ONCE).boxed();
     let (mut merged, case_sensitive) = (StructType { fields: Vec::new() }, session.conf().case_sensitive());
     while let Some(schema) = schemas.next().await {
@@ -184,10 +174,7 @@ fn in_order(files: Vec<PartitionedFile>, tasks: usize) -> Vec<Vec<PartitionedFil
 
 impl ParquetTable {
     fn source(&self, state: &dyn PlanSession, binary_text: &Arc<BinaryText>) -> DataFusionResult<ParquetSource> {
-        let runtime = state.runtime_env();
-        let store = runtime.object_store(ObjectStoreUrl::local_filesystem())?;
-        let inner = CachedParquetFileReaderFactory::new(store, runtime.cache_manager.get_file_metadata_cache());
-
+        let inner = ReaderFactory(state.runtime_env().cache_manager.get_file_metadata_cache());
         let options = state.default_table_options().parquet;
         let footer_bytes = options.global.metadata_size_hint;
         let source = ParquetSource::new(self.table.clone())
@@ -209,23 +196,20 @@ impl ParquetTable {
         Box::pin(async move {
             let schema =
                 projection.map_or(Ok(self.schema()), |columns| self.schema().project(columns).map(Arc::new))?;
-            let (mut files, mut paths) = (Vec::with_capacity(self.files.len()), Vec::new());
+            let (mut files, mut found) = (Vec::with_capacity(self.files.len()), Vec::new());
             for file in &self.files {
                 if !may_pass(state, filters, &self.partitions, &file.values)? {
                     continue;
                 }
-                let mut part = PartitionedFile::new_from_meta(object(&file.file)?);
+                let mut part = partitioned_file(&file.file, state.runtime_env())?;
                 part.partition_values.clone_from(&file.values);
                 files.push(part);
-                paths.push(file.file.path.clone());
+                found.push(&file.file);
             }
             if schema.flattened_fields().iter().any(|field| field.data_type().is_temporal()) {
                 let columns: Vec<String> = schema.fields().iter().map(|field| field.name().clone()).collect();
-                andiron_store::blocking(move || {
-                    paths.iter().try_for_each(|path| super::legacy_calendar::check(path, &columns))
-                })
-                .await
-                .map_err(SparkError::into_datafusion)?;
+                let found = found.into_iter().cloned().collect();
+                super::legacy_calendar::check_files(found, columns).await.map_err(SparkError::into_datafusion)?;
             }
             let groups = in_order(files, state.config().target_partitions());
             if groups.is_empty() {
@@ -234,6 +218,7 @@ impl ParquetTable {
 
             let binary_text = Arc::new(BinaryText::new(Arc::clone(self.table.file_schema())));
             let source = Arc::new(self.source(state, &binary_text)?);
+            // The URL is not used: each file has its own store.
             let scan = FileScanConfigBuilder::new(ObjectStoreUrl::local_filesystem(), source)
                 .with_file_groups(groups.into_iter().map(FileGroup::new).collect())
                 .with_projection_indices(projection.cloned())?

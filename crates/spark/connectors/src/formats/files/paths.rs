@@ -1,32 +1,87 @@
 //! Which files a read means: paths, patterns and lists of them, without hidden files, as Spark chooses them.
 
+use std::fs::File;
+use std::io::{self, Read, Seek};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use andiron_store::Location;
+use andiron_store::{Location, Remote, Store};
+use andiron_values::conf::Conf;
 use andiron_values::datetime::{Zone, parse_timestamp};
 use andiron_values::{Options, SparkError};
+use futures::{StreamExt, TryStreamExt};
+use object_store::ObjectMeta;
 
+use super::objects::{self, ObjectReader, REQUESTS_AT_ONCE};
 use super::partitions::Folder;
+use super::sink::{METADATA_FOLDER, committed_objects};
 
 /// A file that is read.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FoundFile {
     /// Where it is.
-    pub path: PathBuf,
+    pub location: Location,
     /// Its length in bytes.
     pub size: u64,
     /// When it was changed.
     pub modified: SystemTime,
+    /// The version of an object, if a listing gave it.
+    pub e_tag: Option<String>,
     /// Columns and values that the names of its folders tell, outermost first.
     pub folders: Vec<Folder>,
+}
+
+/// The bytes of a file.
+pub(super) trait Content: Read + Seek + Send {}
+
+impl<T: Read + Seek + Send> Content for T {}
+
+impl FoundFile {
+    fn of_object(bucket: &Remote, object: ObjectMeta) -> Self {
+        let ObjectMeta { location, size, last_modified, e_tag, .. } = object;
+        Self {
+            location: bucket.with_key(location).into(),
+            size,
+            modified: last_modified.into(),
+            e_tag,
+            folders: Vec::new(),
+        }
+    }
+
+    /// The local path, or the key in the bucket.
+    pub fn path(&self) -> &Path {
+        path_or_key(&self.location)
+    }
+
+    /// The file as error messages name it.
+    pub(super) fn url(&self) -> String {
+        match &self.location {
+            Location::Local(path) => format!("file://{}", path.display()),
+            Location::Remote(remote) => remote.to_string(),
+        }
+    }
+
+    /// Reading blocks.
+    pub(super) fn open(&self) -> io::Result<Box<dyn Content>> {
+        Ok(match &self.location {
+            Location::Local(path) => Box::new(File::open(path)?),
+            Location::Remote(remote) => Box::new(ObjectReader::new(remote.clone(), self.size, self.e_tag.clone())),
+        })
+    }
+}
+
+fn path_or_key(location: &Location) -> &Path {
+    match location {
+        Location::Local(path) => path,
+        Location::Remote(remote) => Path::new(remote.key().as_ref()),
+    }
 }
 
 /// The options that choose files.
 #[derive(Debug, Default)]
 struct Choice {
     recursive: bool,
-    base: Option<PathBuf>,
+    base: Option<Location>,
     name: Option<regex::Regex>,
     before: Option<SystemTime>,
     after: Option<SystemTime>,
@@ -34,7 +89,7 @@ struct Choice {
 }
 
 impl Choice {
-    fn parse(options: &Options, zone: Zone) -> Result<Self, SparkError> {
+    fn parse(options: &Options, conf: &Conf, zone: Zone) -> Result<Self, SparkError> {
         let moment = |key: &str| {
             let Some(text) = options.get(key) else { return Ok(None) };
             let zone = options.get("timeZone").map(Zone::of_session).transpose()?.unwrap_or(zone);
@@ -47,10 +102,7 @@ impl Choice {
         };
         Ok(Self {
             recursive: options.bool("recursiveFileLookup")?.unwrap_or(false),
-            base: options
-                .get("basePath")
-                .map(|path| Location::parse(path, &Default::default())?.require_local("files").map(Path::to_owned))
-                .transpose()?,
+            base: options.get("basePath").map(|path| Location::parse(path, conf)).transpose()?,
             name: options.get("pathGlobFilter").map(pattern).transpose()?,
             before: moment("modifiedBefore")?,
             after: moment("modifiedAfter")?,
@@ -58,8 +110,32 @@ impl Choice {
         })
     }
 
+    /// The folder below which the names of folders are partitions.
+    fn base<'a>(&'a self, root: &'a Path, is_file: bool) -> &'a Path {
+        match &self.base {
+            Some(base) => path_or_key(base),
+            None if is_file => root.parent().unwrap_or(Path::new("")),
+            None => root,
+        }
+    }
+
+    /// Finds the partitions of all files below a folder, and keeps the files that belong to it.
+    fn in_folder<T>(&self, root: &Path, mut files: Vec<T>, path: fn(&T) -> &Path) -> Vec<(Vec<Folder>, T)> {
+        files.sort_by(|a, b| path(a).cmp(path(b)));
+        let base = self.base(root, false);
+        let mut all: Vec<_> = files.into_iter().map(|file| (folders_of(path(&file), base), file)).collect();
+
+        if self.recursive {
+            all.iter_mut().for_each(|(folders, _)| folders.clear());
+        } else if all.iter().all(|(folders, _)| folders.is_empty()) {
+            // Without partitions only the folder's own files belong to it.
+            all.retain(|(_, file)| path(file).parent() == Some(root));
+        }
+        all
+    }
+
     fn takes(&self, file: &FoundFile) -> bool {
-        let name = file.path.file_name().map(|n| n.to_string_lossy().into_owned()).unwrap_or_default();
+        let name = file.path().file_name().map(|n| n.to_string_lossy().into_owned()).unwrap_or_default();
         self.name.as_ref().is_none_or(|pattern| pattern.is_match(&name))
             && self.before.is_none_or(|time| file.modified < time)
             && self.after.is_none_or(|time| file.modified > time)
@@ -72,66 +148,114 @@ fn is_hidden(name: &str) -> bool {
 }
 
 /// The files of some paths, in the order of their names.
-pub fn files_of(paths: &[String], options: &Options, zone: Zone) -> Result<Vec<FoundFile>, SparkError> {
-    let choice = Choice::parse(options, zone)?;
-    let mut found = Vec::new();
-    for path in paths {
-        let location = Location::parse(path, &Default::default())?;
-        let path = location.require_local("files")?;
-        let roots = if path.exists() { vec![path.to_owned()] } else { matching(&path.to_string_lossy())? };
-        if roots.is_empty() && !choice.missing_is_fine {
-            return Err(SparkError::path_not_found(&location.absolute().to_string()));
-        }
-        for root in roots {
-            files_below(&root, &choice, &mut found)?;
-        }
-    }
+pub async fn files_of(
+    paths: &[String],
+    options: &Options,
+    conf: &Conf,
+    zone: Zone,
+) -> Result<Vec<FoundFile>, SparkError> {
+    let choice = Choice::parse(options, conf, zone)?;
+    let searches: Vec<_> = paths.iter().map(|path| files_at(path, &choice, conf)).collect();
+    let mut found: Vec<FoundFile> = futures::stream::iter(searches).buffered(REQUESTS_AT_ONCE).try_concat().await?;
     found.retain(|file| choice.takes(file));
     Ok(found)
 }
 
+/// The files of one path, which is a pattern only if nothing has that name.
+async fn files_at(path: &str, choice: &Choice, conf: &Conf) -> Result<Vec<FoundFile>, SparkError> {
+    let location = Location::parse(path, conf)?;
+    let found = match &location {
+        Location::Local(path) => local_files(path, choice)?,
+        Location::Remote(remote) => remote_files(remote, choice, conf).await?,
+    };
+    match found {
+        None if !choice.missing_is_fine => Err(SparkError::path_not_found(&location.absolute().to_string())),
+        found => Ok(found.unwrap_or_default()),
+    }
+}
+
+fn local_files(path: &Path, choice: &Choice) -> Result<Option<Vec<FoundFile>>, SparkError> {
+    let roots = if path.exists() { vec![path.to_owned()] } else { matching(&path.to_string_lossy())? };
+    let mut found = Vec::new();
+    for root in &roots {
+        files_below(root, choice, &mut found)?;
+    }
+    Ok((!roots.is_empty()).then_some(found))
+}
+
+async fn remote_files(path: &Remote, choice: &Choice, conf: &Conf) -> Result<Option<Vec<FoundFile>>, SparkError> {
+    if let Some(found) = objects_below(path, choice, conf).await? {
+        return Ok(Some(found));
+    }
+
+    let roots = matching_keys(path).await?;
+    let searches: Vec<_> = roots.iter().map(|root| objects_below(root, choice, conf)).collect();
+    let found: Vec<_> = futures::stream::iter(searches).buffered(REQUESTS_AT_ONCE).try_collect().await?;
+    Ok(found.iter().any(Option::is_some).then(|| found.into_iter().flatten().flatten().collect()))
+}
+
 fn described(path: PathBuf, folders: Vec<Folder>) -> Result<FoundFile, SparkError> {
     let metadata = path.metadata()?;
-    Ok(FoundFile { size: metadata.len(), modified: metadata.modified().unwrap_or(UNIX_EPOCH), path, folders })
+    let modified = metadata.modified().unwrap_or(UNIX_EPOCH);
+    Ok(FoundFile { location: path.into(), size: metadata.len(), modified, e_tag: None, folders })
+}
+
+fn folders_of(file: &Path, base: &Path) -> Vec<Folder> {
+    let below = file.parent().and_then(|folder| folder.strip_prefix(base).ok());
+    below.map(Folder::all_of).unwrap_or_default()
 }
 
 fn files_below(root: &Path, choice: &Choice, found: &mut Vec<FoundFile>) -> Result<(), SparkError> {
-    let base = match &choice.base {
-        Some(base) => base.clone(),
-        None if root.is_file() => root.parent().map(Path::to_owned).unwrap_or_default(),
-        None => root.to_owned(),
-    };
-    let folders_of = |file: &Path, base: &Path| {
-        let below = file.parent().and_then(|folder| folder.strip_prefix(base).ok());
-        below.map(Folder::all_of).unwrap_or_default()
-    };
     if root.is_file() {
-        found.push(described(root.to_owned(), folders_of(root, &base))?);
+        found.push(described(root.to_owned(), folders_of(root, choice.base(root, true)))?);
         return Ok(());
     }
     if let Some(committed) = super::committed_files(root)? {
         // The log spells the folder as its writer did.
-        let base = base.canonicalize()?;
+        let base = choice.base(root, false).canonicalize()?;
         for file in committed {
             let folders = folders_of(&file.canonicalize()?, &base);
             found.push(described(file, folders)?);
         }
         return Ok(());
     }
+
     let mut below = Vec::new();
     walk(root, &mut below)?;
-    below.sort();
-    let mut all = below.into_iter().map(|file| (folders_of(&file, &base), file)).collect::<Vec<_>>();
-    if choice.recursive {
-        all.iter_mut().for_each(|(folders, _)| folders.clear());
-    } else if all.iter().all(|(folders, _)| folders.is_empty()) {
-        // Without partitions only the folder's own files belong to it.
-        all.retain(|(_, file)| file.parent() == Some(root));
-    }
-    for (folders, file) in all {
+    for (folders, file) in choice.in_folder(root, below, PathBuf::as_path) {
         found.push(described(file, folders)?);
     }
     Ok(())
+}
+
+/// The files of an object or of a folder of objects; none if there is neither.
+async fn objects_below(root: &Remote, choice: &Choice, conf: &Conf) -> Result<Option<Vec<FoundFile>>, SparkError> {
+    let listed = objects::list(root).await?;
+    if listed.is_empty() {
+        return Ok(None);
+    }
+    let mut files: Vec<_> = listed.into_iter().map(|object| FoundFile::of_object(root, object)).collect();
+    let folder = Path::new(root.key().as_ref());
+    let with_folders = |file: FoundFile, base: &Path| FoundFile { folders: folders_of(file.path(), base), ..file };
+
+    let log = folder.join(METADATA_FOLDER);
+    if files.iter().any(|file| file.path().starts_with(&log)) {
+        let committed = committed_objects(root, conf).await?.into_iter();
+        return Ok(Some(committed.map(|file| with_folders(file, choice.base(folder, false))).collect()));
+    }
+
+    // An empty object has no rows, and cannot be told from the marker of a directory.
+    files.retain(|file| file.size > 0);
+    if let [file] = &files[..]
+        && file.path() == folder
+    {
+        return Ok(Some(vec![with_folders(file.clone(), choice.base(folder, true))]));
+    }
+
+    let is_visible = |below: &Path| !below.iter().any(|name| is_hidden(&name.to_string_lossy()));
+    files.retain(|file| file.path().strip_prefix(folder).is_ok_and(is_visible));
+    let files = choice.in_folder(folder, files, FoundFile::path).into_iter();
+    Ok(Some(files.map(|(folders, file)| FoundFile { folders, ..file }).collect()))
 }
 
 fn walk(folder: &Path, found: &mut Vec<PathBuf>) -> Result<(), SparkError> {
@@ -146,16 +270,25 @@ fn walk(folder: &Path, found: &mut Vec<PathBuf>) -> Result<(), SparkError> {
     Ok(())
 }
 
+fn is_pattern(path: &str) -> bool {
+    path.contains(['*', '?', '[', '{'])
+}
+
+/// Whether a name of a pattern without alternatives matches only itself.
+fn is_literal(name: &str) -> bool {
+    !name.contains(['*', '?', '[', '\\'])
+}
+
 /// The paths that a pattern matches, in order.
 fn matching(path: &str) -> Result<Vec<PathBuf>, SparkError> {
-    if !path.contains(['*', '?', '[', '{']) {
+    if !is_pattern(path) {
         return Ok(Vec::new());
     }
     let mut found = Vec::new();
     for path in alternatives(path) {
         let mut places = vec![if path.starts_with('/') { PathBuf::from("/") } else { PathBuf::new() }];
         for name in path.split('/').filter(|name| !name.is_empty()) {
-            if !name.contains(['*', '?', '[', '\\']) {
+            if is_literal(name) {
                 places.iter_mut().for_each(|place| place.push(name));
                 places.retain(|place| place.exists());
                 continue;
@@ -178,6 +311,37 @@ fn matching(path: &str) -> Result<Vec<PathBuf>, SparkError> {
         found.extend(places);
     }
     Ok(found)
+}
+
+/// The keys that a pattern may match, in order. Only the folders in which a name has wildcards are listed.
+async fn matching_keys(path: &Remote) -> Result<Vec<Remote>, SparkError> {
+    let mut found = Vec::new();
+    if !is_pattern(path.key().as_ref()) {
+        return Ok(found);
+    }
+
+    for key in alternatives(path.key().as_ref()) {
+        let mut places = vec![path.with_key(Default::default())];
+        for name in key.split('/') {
+            if is_literal(name) {
+                places.iter_mut().for_each(|place| *place = place.join(name));
+                continue;
+            }
+            let pattern = pattern(name)?;
+            let listings: Vec<_> = places.iter().map(|place| matching_children(place, &pattern)).collect();
+            places = futures::stream::iter(listings).buffered(REQUESTS_AT_ONCE).try_concat().await?;
+        }
+        found.extend(places);
+    }
+    Ok(found)
+}
+
+async fn matching_children(folder: &Remote, pattern: &regex::Regex) -> Result<Vec<Remote>, SparkError> {
+    let mut names = Store::new(folder.clone().into()).list("").await?;
+    names.retain(|name| !is_hidden(name) && pattern.is_match(name));
+    names.sort();
+    names.dedup();
+    Ok(names.iter().map(|name| folder.join(name)).collect())
 }
 
 /// `a{b,c}` as `ab` and `ac`.
@@ -239,59 +403,4 @@ fn pattern(text: &str) -> Result<regex::Regex, SparkError> {
 }
 
 #[cfg(test)]
-mod tests {
-    #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-    use super::{Options, Zone, files_of};
-
-    #[test]
-    fn paths_patterns_and_options_choose_files() {
-        let folder = tempfile::tempdir().unwrap();
-        for name in [
-            "a/1.csv",
-            "a/2.json",
-            "a/_SUCCESS",
-            "a/.3.csv.crc",
-            "a/deep/4.csv",
-            "b/k=1/name=x%20y/5.csv",
-            "b/k=2/name=z/6.csv",
-            "b/_temporary/7.csv",
-            "c[1]/8.csv",
-        ] {
-            let path = folder.path().join(name);
-            std::fs::create_dir_all(path.parent().unwrap()).unwrap();
-            std::fs::write(path, "x").unwrap();
-        }
-        let found = |paths: &[&str], options: &[(&str, &str)]| {
-            let root = folder.path().to_str().unwrap();
-            let paths: Vec<String> = paths.iter().map(|p| format!("{root}/{p}")).collect();
-            let options = options.iter().map(|(k, v)| (*k, v.replace("ROOT", root)));
-            let files = files_of(&paths, &Options::new(options), Zone::UTC)?;
-            let named = files.iter().map(|file| {
-                let folders: Vec<String> =
-                    file.folders.iter().map(|f| format!("{}={}", f.name, f.value.as_deref().unwrap_or("-"))).collect();
-                format!("{}{}", file.path.file_stem().unwrap().to_str().unwrap(), folders.join(","))
-            });
-            Ok::<_, andiron_values::SparkError>(named.collect::<Vec<_>>().join(" "))
-        };
-        for (paths, options, wanted) in [
-            (&["a"][..], &[][..], "1 2"),
-            (&["a"], &[("recursiveFileLookup", "true")], "1 2 4"),
-            (&["a"], &[("pathGlobFilter", "*.{csv,txt}")], "1"),
-            (&["a/*.csv"], &[], "1"),
-            (&["a/[12].*"], &[], "1 2"),
-            (&["{a,b/k=2}/"], &[], "1 2 6name=z"),
-            (&["b"], &[], "5k=1,name=x y 6k=2,name=z"),
-            (&["b/k=1"], &[], "5name=x y"),
-            (&["b/k=1"], &[("basePath", "ROOT/b")], "5k=1,name=x y"),
-            (&["c[1]", "a/1.csv"], &[], "8 1"),
-            (&["a"], &[("modifiedBefore", "2001-01-01T00:00:00")], ""),
-            (&["a"], &[("modifiedAfter", "2001-01-01T00:00:00")], "1 2"),
-        ] {
-            assert_eq!(found(paths, options).unwrap(), wanted, "{paths:?} {options:?}");
-        }
-        assert_eq!(found(&["none/*"], &[]).unwrap_err().class(), Some("PATH_NOT_FOUND"));
-        let far = files_of(&["s3://a/b".to_owned()], &Options::default(), Zone::UTC);
-        assert!(far.unwrap_err().message().contains("s3://"));
-    }
-}
+mod tests;

@@ -5,7 +5,6 @@ use std::fmt;
 use std::sync::Arc;
 
 use andiron_execution::table_scan::{Planned, table_scan};
-use andiron_store::Location;
 use andiron_values::SparkError;
 use arrow::array::{Array, ArrayRef, BooleanArray, RecordBatch, RecordBatchOptions};
 use arrow::datatypes::{Field, Schema, SchemaRef};
@@ -41,7 +40,7 @@ impl TableFile {
     pub(super) fn with_property(&self, property: FileProperty) -> Self {
         let mut file = self.clone();
         file.values.push(match property {
-            FileProperty::Name => ScalarValue::Utf8View(Some(Location::from(self.file.path.clone()).uri())),
+            FileProperty::Name => ScalarValue::Utf8View(Some(self.file.location.uri())),
             FileProperty::BlockStart => 0i64.into(),
             FileProperty::BlockLength => i64::try_from(self.file.size).unwrap_or(i64::MAX).into(),
         });

@@ -2,14 +2,19 @@
 //! batch. A reader that follows the log sees every batch once, and no file that a crashed run left behind.
 
 use std::path::{Path, PathBuf};
+use std::time::{Duration, UNIX_EPOCH};
 
-use andiron_store::{Location, Store, blocking, durable};
+use andiron_store::{Location, Remote, Store, blocking, durable};
+use andiron_values::conf::Conf;
 use andiron_values::{Exception, SparkError};
+use futures::{StreamExt, TryStreamExt};
 use serde::{Deserialize, Serialize};
 
 use super::FileFormat;
+use super::objects::REQUESTS_AT_ONCE;
 use super::partitions::unescaped;
-use super::write::FolderWriter;
+use super::paths::FoundFile;
+use super::write::{FolderWriter, WrittenFile};
 use crate::connector::{Batch, ConnectorSession, MicroBatchSink, Pending, StreamWrite, path_missing};
 
 /// Spark's `spark.sql.streaming.fileSink.log.compactInterval`: every tenth entry holds all the files before it too.
@@ -54,30 +59,33 @@ impl FileSink {
         request: &StreamWrite,
     ) -> Result<Self, SparkError> {
         let location = Location::parse_streaming(request.path.as_deref().ok_or_else(path_missing)?, session.conf())?;
-        let folder = location.require_local("output")?.to_owned();
-        let writer = FolderWriter::new(format, session, folder, request.rows, &request.options, &request.partition_by)?;
-        std::fs::create_dir_all(location.require_local("output")?)?;
+        let writer = FolderWriter::new(
+            format,
+            session,
+            location.clone(),
+            request.rows,
+            &request.options,
+            &request.partition_by,
+        )?;
+        if let Some(folder) = location.local() {
+            std::fs::create_dir_all(folder)?;
+        }
         Ok(Self { store: Store::new(location), writer, is_log_synced: false })
-    }
-
-    fn folder(&self) -> &Path {
-        self.store.root().local().unwrap_or(Path::new(""))
     }
 
     /// Adds a batch's files to the log. They are synced first: the log must never name a file that a power loss could
     /// take.
-    async fn commit(&self, batch: i64, files: Vec<String>) -> Result<(), SparkError> {
-        let (folder, written) = (self.folder().to_owned(), files.clone());
-        let content = blocking(move || {
-            let earlier = if is_compacted(batch) { logged(&folder, Some(batch - 1))? } else { None };
-            let mut listed = earlier.unwrap_or_default();
-            for file in written.iter().map(|key| folder.join(key)) {
-                listed.push(described(&file, file.metadata()?.len()));
-            }
-            Ok(encode(&listed).into_bytes())
-        });
+    async fn commit(&self, batch: i64, written: Vec<WrittenFile>) -> Result<(), SparkError> {
+        let mut listed = match self.store.root().clone() {
+            _ if !is_compacted(batch) => Vec::new(),
+            Location::Local(folder) => blocking(move || logged(&folder, Some(batch - 1))).await?.unwrap_or_default(),
+            Location::Remote(_) => logged_objects(&self.store, Some(batch - 1)).await?,
+        };
+        listed.extend(written.iter().map(|file| described(&self.store.root().join(&file.name), file.size)));
+        let content = blocking(move || Ok(encode(&listed).into_bytes())).await?;
 
-        if self.store.put_if_absent(&entry(batch, is_compacted(batch)), content.await?, &files).await? {
+        let files: Vec<String> = written.into_iter().map(|file| file.name).collect();
+        if self.store.put_if_absent(&entry(batch, is_compacted(batch)), content, &files).await? {
             return Ok(());
         }
         for file in &files {
@@ -91,15 +99,17 @@ impl FileSink {
 
 /// The path that an entry of the log names. Entries were not always escaped.
 fn path_of(file: &SinkFile) -> Result<PathBuf, SparkError> {
-    let plain = Location::parse_streaming(&file.path, &Default::default())?.require_local("output")?.to_owned();
-    let meant =
-        Location::parse_streaming(&unescaped(&file.path), &Default::default())?.require_local("output")?.to_owned();
+    let parse = |text: &str| {
+        let location = Location::parse_streaming(text, &Conf::default())?;
+        location.require_local("a local file sink with files").map(Path::to_owned)
+    };
+    let (plain, meant) = (parse(&file.path)?, parse(&unescaped(&file.path))?);
     Ok(if meant != plain && !meant.exists() && plain.exists() { plain } else { meant })
 }
 
-fn described(path: &Path, size: u64) -> SinkFile {
+fn described(file: &Location, size: u64) -> SinkFile {
     SinkFile {
-        path: Location::from(path.to_owned()).uri(),
+        path: file.uri(),
         size,
         is_dir: false,
         modification_time: chrono::Utc::now().timestamp_millis(),
@@ -128,27 +138,62 @@ fn decode(text: &str) -> Result<Vec<SinkFile>, SparkError> {
     lines.map(|line| serde_json::from_str(line).map_err(|e| bad(format!("Log file was malformed: {e}")))).collect()
 }
 
+/// Of the names in the log, the keys of the entries that list all files up to and with the batch `last`.
+fn entries_to_read(names: impl Iterator<Item = String>, last: Option<i64>) -> Vec<String> {
+    let parse = |name: String| match name.strip_suffix(".compact") {
+        Some(batch) => Some((batch.parse().ok()?, true)),
+        None => Some((name.parse().ok()?, false)),
+    };
+    let mut found: Vec<(i64, bool)> =
+        names.filter_map(parse).filter(|(batch, _)| last.is_none_or(|last| *batch <= last)).collect();
+    found.sort_unstable();
+
+    let from = found.iter().rposition(|(_, compact)| *compact).unwrap_or(0);
+    found.into_iter().skip(from).map(|(batch, compact)| entry(batch, compact)).collect()
+}
+
 /// The files of the log below a folder, up to and with `last`; `None` if there is no log.
 fn logged(folder: &Path, last: Option<i64>) -> Result<Option<Vec<SinkFile>>, SparkError> {
     let Ok(entries) = std::fs::read_dir(folder.join(METADATA_FOLDER)) else { return Ok(None) };
-    let mut found: Vec<(i64, bool)> = entries
-        .filter_map(Result::ok)
-        .filter_map(|e| {
-            let name = e.file_name().into_string().ok()?;
-            match name.strip_suffix(".compact") {
-                Some(batch) => Some((batch.parse().ok()?, true)),
-                None => Some((name.parse().ok()?, false)),
-            }
-        })
-        .filter(|(batch, _)| last.is_none_or(|last| *batch <= last))
-        .collect();
-    found.sort_unstable();
-    let from = found.iter().rposition(|(_, compact)| *compact).unwrap_or(0);
+    let names = entries.filter_map(|entry| entry.ok()?.file_name().into_string().ok());
+
     let mut files = Vec::new();
-    for (batch, compact) in found.into_iter().skip(from) {
-        files.extend(decode(&std::fs::read_to_string(folder.join(entry(batch, compact)))?)?);
+    for key in entries_to_read(names, last) {
+        files.extend(decode(&std::fs::read_to_string(folder.join(key))?)?);
     }
     Ok(Some(files))
+}
+
+/// Like [`logged`], for an object store.
+async fn logged_objects(store: &Store, last: Option<i64>) -> Result<Vec<SinkFile>, SparkError> {
+    let read = |key: String| async move {
+        let missing = || format!("java.io.FileNotFoundException: {} does not exist", store.root().join(&key));
+        let content = store.get(&key).await?.ok_or_else(|| SparkError::plain(Exception::Spark, missing()))?;
+        decode(&String::from_utf8_lossy(&content))
+    };
+    let keys = entries_to_read(store.list(METADATA_FOLDER).await?.into_iter(), last);
+    futures::stream::iter(keys).map(read).buffered(REQUESTS_AT_ONCE).try_concat().await
+}
+
+/// Like [`committed_files`], for a folder in an object store that has a log. Sizes and times are those of the log.
+pub(super) async fn committed_objects(folder: &Remote, conf: &Conf) -> Result<Vec<FoundFile>, SparkError> {
+    let prefix = format!("{folder}/");
+    let found = |file: &SinkFile| {
+        let path = unescaped(&file.path);
+        let location = match path.strip_prefix(&prefix) {
+            Some(name) => folder.join(name).into(),
+            None if Location::is_local(&path) => {
+                return Err(SparkError::unsupported(format!(
+                    "reading {folder}, whose log names the local file {path}"
+                )));
+            }
+            None => Location::parse_streaming(&path, conf)?,
+        };
+        let modified = UNIX_EPOCH + Duration::from_millis(u64::try_from(file.modification_time).unwrap_or(0));
+        Ok(FoundFile { location, size: file.size, modified, e_tag: None, folders: Vec::new() })
+    };
+    let files = logged_objects(&Store::new(folder.clone().into()), None).await?;
+    files.iter().filter(|file| file.action == "add").map(found).collect()
 }
 
 /// The files that a reader of a streaming sink's folder sees; `None` if no stream has written there.
@@ -159,14 +204,14 @@ pub fn committed_files(folder: &Path) -> Result<Option<Vec<PathBuf>>, SparkError
 
 impl MicroBatchSink for FileSink {
     fn description(&self) -> String {
-        format!("FileSink[{}]", self.folder().display())
+        format!("FileSink[{}]", self.store.root().plain())
     }
 
     fn add_batch<'a>(&'a mut self, batch: &'a Batch<'a>) -> Pending<'a, Option<i64>> {
         Box::pin(async move {
-            let is_written = self.store.exists(&entry(batch.id, is_compacted(batch.id))).await;
-            if is_written || !self.is_log_synced {
-                durable::open_directory(&self.folder().join(METADATA_FOLDER)).await?;
+            let is_written = self.store.try_exists(&entry(batch.id, is_compacted(batch.id))).await?;
+            if let Some(folder) = self.store.root().local().filter(|_| is_written || !self.is_log_synced) {
+                durable::open_directory(&folder.join(METADATA_FOLDER)).await?;
                 self.is_log_synced = true;
             }
             if is_written {
@@ -174,7 +219,7 @@ impl MicroBatchSink for FileSink {
                     "batch {} of query {} is in {} already",
                     batch.id,
                     batch.query_id,
-                    self.folder().display()
+                    self.store.root().plain()
                 );
                 return Ok(None);
             }

@@ -132,14 +132,14 @@ impl RowReader for TextReader {
         columns: &[usize],
         give: &mut dyn FnMut(RecordBatch) -> bool,
     ) -> Result<(), SparkError> {
-        let path = &piece.file.file.path;
+        let file = &piece.file.file;
         let mut texts = StringViewBuilder::new();
         if self.whole {
-            texts.append_value(String::from_utf8_lossy(&read_whole(path, self.text.charset)?));
+            texts.append_value(String::from_utf8_lossy(&read_whole(file, self.text.charset)?));
             give(self.batch(&mut texts, 1, columns)?);
             return Ok(());
         }
-        let mut blocks = Blocks::open(path, piece.range, &self.text)?;
+        let mut blocks = Blocks::open(file, piece.range, &self.text)?;
         let (mut rows, mut bytes) = (0, 0);
         while let Some(block) = blocks.read_block()? {
             for line in lines(block, &self.text.line_end) {
@@ -160,6 +160,6 @@ impl RowReader for TextReader {
     }
 
     fn is_splittable(&self, file: &FoundFile) -> bool {
-        !self.whole && self.text.is_splittable(&file.path)
+        !self.whole && self.text.is_splittable(file.path())
     }
 }

@@ -1,30 +1,37 @@
 //! Rows to a folder of files: one for each task, and one for each partition if the write is partitioned.
 
 use std::collections::{BTreeSet, HashMap};
+use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use andiron_execution::Resolved;
 use andiron_execution::resolved::BatchStream;
 use andiron_plan::spec::{SaveMode, StructType};
-use andiron_store::Location;
+use andiron_store::{Location, Remote, Store, remote_error};
 use andiron_values::datetime::Zone;
 use andiron_values::print::to_text;
 use andiron_values::{Exception, Options, SparkError};
 use arrow::array::{Array, RecordBatch, StringViewArray, UInt64Array};
 use arrow::compute::take_record_batch;
 use arrow::datatypes::{Schema, SchemaRef};
-use futures::StreamExt;
+use futures::{StreamExt, TryStreamExt};
+use object_store::ObjectStoreExt;
+use serde::{Deserialize, Serialize};
 
 use super::format::{Encoder, FileFormat, FileWriter};
 use super::listing::check_names;
+use super::objects::{self, REQUESTS_AT_ONCE};
 use super::partitions::{NULL_PARTITION, escaped};
+use super::upload::{Upload, Uploads};
 use crate::connector::{ConnectorSession, DataWriter, Pending, SinkWrite, WriteInput, path_missing};
+
+const SUCCESS: &str = "_SUCCESS";
 
 /// Writes rows of one schema into a folder, for batch writes and for the streaming sink.
 #[derive(Clone)]
 pub struct FolderWriter {
-    folder: PathBuf,
+    folder: Location,
     encoder: Arc<dyn Encoder>,
     /// The partition columns.
     partitions: Vec<usize>,
@@ -32,26 +39,103 @@ pub struct FolderWriter {
     zone: Zone,
 }
 
-/// A hidden folder for the files of one write until all are complete. It is removed when the write ends, fails or is cancelled.
-struct Staging {
-    folder: PathBuf,
-    job: uuid::Uuid,
-    target: FolderWriter,
+/// A complete file of a write.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct WrittenFile {
+    /// The path, relative to the folder.
+    pub name: String,
+    pub size: u64,
 }
 
-impl DataWriter for Staging {
-    /// The files, relative to the staging folder.
-    type Message = Vec<String>;
+/// One run of a [`FolderWriter`].
+struct Job {
+    id: uuid::Uuid,
+    target: FolderWriter,
+    destination: Destination,
+}
 
-    fn write(&self, partition: usize, rows: BatchStream) -> Pending<'_, Vec<String>> {
+/// Where tasks put their files.
+enum Destination {
+    /// A hidden folder for the files until all are complete. It is removed when the write ends, fails or is cancelled.
+    Staging(PathBuf),
+    /// The folder itself, in an object store.
+    Objects(Remote, Uploads),
+}
+
+impl Drop for Destination {
+    fn drop(&mut self) {
+        if let Self::Staging(folder) = self {
+            // Readers skip it if it stays.
+            let _ = std::fs::remove_dir_all(folder);
+        }
+    }
+}
+
+impl DataWriter for Job {
+    type Message = Vec<WrittenFile>;
+
+    fn write(&self, partition: usize, rows: BatchStream) -> Pending<'_, Vec<WrittenFile>> {
         Box::pin(write_part(partition, rows, self))
     }
 }
 
-impl Drop for Staging {
-    fn drop(&mut self) {
-        // Readers skip it if it stays.
-        let _ = std::fs::remove_dir_all(&self.folder);
+impl Job {
+    /// Writes all partitions and returns the files in the order of their paths.
+    async fn run(
+        self: Arc<Self>,
+        session: &dyn ConnectorSession,
+        rows: &Resolved,
+    ) -> Result<Vec<WrittenFile>, SparkError> {
+        let messages = WriteInput::new(session, rows).await?.write(self).await?;
+        let mut files: Vec<_> = messages.into_iter().flatten().collect();
+        files.sort_unstable_by(|a, b| Path::new(&a.name).cmp(Path::new(&b.name)));
+        Ok(files)
+    }
+
+    fn create(&self, folder: &str, file_name: &str, schema: &SchemaRef) -> Result<OpenFile, SparkError> {
+        let name = Path::new(folder).join(file_name).display().to_string();
+        let (writer, content) = match &self.destination {
+            Destination::Staging(staging) => {
+                std::fs::create_dir_all(staging.join(folder))?;
+                let path = staging.join(&name);
+                (self.target.encoder.create(Box::new(File::create(&path)?), schema)?, FileContent::Staged(path))
+            }
+            Destination::Objects(root, uploads) => {
+                let (upload, buffer) = uploads.start(&root.join(&name));
+                (self.target.encoder.create(Box::new(buffer), schema)?, FileContent::Uploaded(upload))
+            }
+        };
+        Ok(OpenFile { name, writer, content })
+    }
+}
+
+struct OpenFile {
+    name: String,
+    writer: Box<dyn FileWriter>,
+    content: FileContent,
+}
+
+enum FileContent {
+    Staged(PathBuf),
+    Uploaded(Upload),
+}
+
+impl OpenFile {
+    async fn write(&mut self, rows: &RecordBatch) -> Result<(), SparkError> {
+        self.writer.write(rows)?;
+        match &mut self.content {
+            FileContent::Staged(_) => Ok(()),
+            FileContent::Uploaded(upload) => upload.send_parts().await,
+        }
+    }
+
+    async fn finish(self) -> Result<WrittenFile, SparkError> {
+        self.writer.finish()?;
+        let size = match self.content {
+            FileContent::Staged(path) => path.metadata()?.len(),
+            FileContent::Uploaded(upload) => upload.finish().await?,
+        };
+        Ok(WrittenFile { name: self.name, size })
     }
 }
 
@@ -60,7 +144,7 @@ impl FolderWriter {
     pub fn new(
         format: &dyn FileFormat,
         session: &dyn ConnectorSession,
-        folder: PathBuf,
+        folder: Location,
         rows: &Resolved,
         options: &Options,
         partition_by: &[String],
@@ -76,23 +160,31 @@ impl FolderWriter {
         Ok(Self { folder, encoder, partitions, schema: rows.arrow_schema(), zone })
     }
 
-    /// Runs the relation and returns the new files, relative to the folder. If a task fails, no file appears in the folder.
-    pub async fn write(&self, session: &dyn ConnectorSession, rows: &Resolved) -> Result<Vec<String>, SparkError> {
-        let job = uuid::Uuid::new_v4();
-        let staging =
-            Arc::new(Staging { folder: self.folder.join(format!("_temporary-{job}")), job, target: self.clone() });
-        tokio::fs::create_dir_all(&staging.folder).await?;
-
-        let mut names = WriteInput::new(session, rows).await?.write(Arc::clone(&staging)).await?.concat();
-        names.sort_unstable_by(|a, b| Path::new(a).cmp(Path::new(b)));
-
-        let publish = |name: String| {
-            let file = self.folder.join(&name);
-            std::fs::create_dir_all(file.parent().unwrap_or(&self.folder))?;
-            std::fs::rename(staging.folder.join(&name), &file)?;
-            Ok(name)
+    /// Runs the relation and returns the new files. If a task fails, no file appears in a local folder, and those that
+    /// have appeared in an object store are deleted.
+    pub async fn write(&self, session: &dyn ConnectorSession, rows: &Resolved) -> Result<Vec<WrittenFile>, SparkError> {
+        let id = uuid::Uuid::new_v4();
+        let job = |destination| Arc::new(Job { id, target: self.clone(), destination });
+        let folder = match &self.folder {
+            Location::Local(folder) => folder,
+            Location::Remote(folder) => {
+                let (uploads, rollback) = Uploads::new(folder.client());
+                let files = job(Destination::Objects(folder.clone(), uploads)).run(session, rows).await;
+                return rollback.unless_ok(files).await;
+            }
         };
-        names.into_iter().map(publish).collect()
+
+        let staging = folder.join(format!("_temporary-{id}"));
+        let job = job(Destination::Staging(staging.clone()));
+        tokio::fs::create_dir_all(&staging).await?;
+        let files = Arc::clone(&job).run(session, rows).await?;
+
+        for WrittenFile { name, .. } in &files {
+            let file = folder.join(name);
+            std::fs::create_dir_all(file.parent().unwrap_or(folder))?;
+            std::fs::rename(staging.join(name), &file)?;
+        }
+        Ok(files)
     }
 }
 
@@ -137,44 +229,79 @@ pub async fn write(
 ) -> Result<(), SparkError> {
     let path = request.options.get("path").ok_or_else(path_missing)?;
     let location = Location::parse(path, session.conf())?;
-    let folder = location.require_local("files")?.to_owned();
-    let writer = FolderWriter::new(format, session, folder.clone(), rows, &request.options, &request.partition_by)?;
+    let writer = FolderWriter::new(format, session, location.clone(), rows, &request.options, &request.partition_by)?;
 
-    let mut old = Vec::new();
-    if folder.exists() {
-        match request.mode {
-            SaveMode::ErrorIfExists => {
-                return Err(SparkError::analysis(
-                    "PATH_ALREADY_EXISTS",
-                    "42K04",
-                    format!(
-                        "Path {location} already exists. Set mode as \"overwrite\" to overwrite the existing path."
-                    ),
-                )
-                .with("outputPath", location.to_string()));
-            }
-            SaveMode::Ignore => return Ok(()),
-            SaveMode::Overwrite if folder.is_file() => std::fs::remove_file(&folder)?,
-            SaveMode::Overwrite => everything_below(&folder, &mut old)?,
-            SaveMode::Append => {}
+    let is_new_only = matches!(request.mode, SaveMode::ErrorIfExists | SaveMode::Ignore);
+    if is_new_only && exists(&location).await? {
+        if request.mode == SaveMode::Ignore {
+            return Ok(());
         }
+        let message =
+            format!("Path {location} already exists. Set mode as \"overwrite\" to overwrite the existing path.");
+        return Err(
+            SparkError::analysis("PATH_ALREADY_EXISTS", "42K04", message).with("outputPath", location.to_string())
+        );
     }
 
     let set = session.conf().get("spark.sql.sources.partitionOverwriteMode");
     let overwrite = request.options.get("partitionOverwriteMode").or(set.as_deref()).unwrap_or("static");
     let dynamic = overwrite.eq_ignore_ascii_case("dynamic") && !request.partition_by.is_empty();
-    let files: Vec<PathBuf> = writer.write(session, rows).await?.iter().map(|name| folder.join(name)).collect();
+    let mut old = if request.mode == SaveMode::Overwrite { old_files(&location, dynamic).await? } else { Vec::new() };
 
-    let written: BTreeSet<&Path> = files.iter().filter_map(|file| file.parent()).collect();
-    for file in old {
-        let parent = file.parent().unwrap_or(&folder);
-        if !dynamic || written.contains(parent) {
-            std::fs::remove_file(&file)?;
-            remove_empty(parent, &folder);
+    let files = writer.write(session, rows).await?;
+    if dynamic {
+        let written: BTreeSet<&Path> = files.iter().filter_map(|file| Path::new(&file.name).parent()).collect();
+        old.retain(|file| file.parent().is_some_and(|parent| written.contains(parent)));
+    }
+    complete(&location, old).await
+}
+
+async fn exists(location: &Location) -> Result<bool, SparkError> {
+    match location {
+        Location::Local(path) => Ok(path.exists()),
+        Location::Remote(_) => Store::new(location.clone()).try_exists("").await,
+    }
+}
+
+/// The files that an overwrite may replace, relative to the folder.
+async fn old_files(location: &Location, dynamic: bool) -> Result<Vec<PathBuf>, SparkError> {
+    let mut old = Vec::new();
+    let folder = match location {
+        Location::Local(folder) => {
+            if folder.is_file() {
+                std::fs::remove_file(folder)?;
+            } else if folder.exists() {
+                everything_below(folder, &mut old)?;
+            }
+            folder
+        }
+        Location::Remote(folder) => {
+            if folder.key().as_ref().is_empty() && !dynamic {
+                return Err(SparkError::unsupported(format!("overwriting the whole bucket {folder}")));
+            }
+            old.extend(objects::list(folder).await?.iter().map(|object| PathBuf::from(object.location.as_ref())));
+            Path::new(folder.key().as_ref())
+        }
+    };
+    Ok(old.iter().filter_map(|file| file.strip_prefix(folder).ok()).map(Path::to_owned).collect())
+}
+
+/// Deletes the replaced files and marks the folder as complete.
+async fn complete(location: &Location, replaced: Vec<PathBuf>) -> Result<(), SparkError> {
+    match location {
+        Location::Local(folder) => {
+            for file in replaced.iter().map(|name| folder.join(name)) {
+                std::fs::remove_file(&file)?;
+                remove_empty(file.parent().unwrap_or(folder), folder);
+            }
+            Ok(tokio::fs::write(folder.join(SUCCESS), b"").await?)
+        }
+        Location::Remote(folder) => {
+            let keys = replaced.iter().map(|name| folder.join(&name.to_string_lossy()).key().clone()).collect();
+            objects::delete(&folder.client(), keys).await?;
+            folder.client().put(folder.join(SUCCESS).key(), Default::default()).await.map(drop).map_err(remote_error)
         }
     }
-    tokio::fs::write(folder.join("_SUCCESS"), b"").await?;
-    Ok(())
 }
 
 /// Every file, hidden ones too: an overwrite leaves nothing.
@@ -195,11 +322,11 @@ fn remove_empty(folder: &Path, root: &Path) {
     }
 }
 
-async fn write_part(part: usize, mut rows: BatchStream, staging: &Staging) -> Result<Vec<String>, SparkError> {
-    let target = &staging.target;
-    let name = format!("part-{part:05}-{}-c000{}", staging.job, target.encoder.extension());
+async fn write_part(part: usize, mut rows: BatchStream, job: &Job) -> Result<Vec<WrittenFile>, SparkError> {
+    let target = &job.target;
+    let name = format!("part-{part:05}-{}-c000{}", job.id, target.encoder.extension());
     let own: Vec<usize> = (0..target.schema.fields().len()).filter(|i| !target.partitions.contains(i)).collect();
-    let mut open: HashMap<String, Box<dyn FileWriter>> = HashMap::new();
+    let mut open: HashMap<String, OpenFile> = HashMap::new();
     while let Some(batch) = rows.next().await {
         let batch = batch?;
         if batch.num_rows() == 0 {
@@ -210,24 +337,21 @@ async fn write_part(part: usize, mut rows: BatchStream, staging: &Staging) -> Re
             let file = match open.get_mut(&folder) {
                 Some(file) => file,
                 None => {
-                    let place = staging.folder.join(&folder);
-                    std::fs::create_dir_all(&place)?;
-                    let file = target.encoder.create(&place.join(&name), &rows.schema())?;
+                    let file = job.create(&folder, &name, &rows.schema())?;
                     open.entry(folder).or_insert(file)
                 }
             };
-            file.write(&rows)?;
+            file.write(&rows).await?;
         }
     }
 
     if open.is_empty() && part == 0 && target.partitions.is_empty() {
         // A folder without any file has no schema to be read back.
         let schema: Schema = target.schema.project(&own)?;
-        open.insert(String::new(), target.encoder.create(&staging.folder.join(&name), &Arc::new(schema))?);
+        open.insert(String::new(), job.create("", &name, &Arc::new(schema))?);
     }
-    open.into_iter()
-        .map(|(folder, file)| file.finish().map(|()| Path::new(&folder).join(&name).display().to_string()))
-        .collect()
+    let files: Vec<_> = open.into_values().map(OpenFile::finish).collect();
+    futures::stream::iter(files).buffer_unordered(REQUESTS_AT_ONCE).try_collect().await
 }
 
 /// The rows of a batch by their folders, such as `k=1/name=x%3Ay`.

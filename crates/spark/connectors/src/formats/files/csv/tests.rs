@@ -28,7 +28,8 @@ fn read(text: &[u8], schema: Option<&str>, options: &[(&str, &str)]) -> Result<S
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("a.csv");
     std::fs::write(&path, text).unwrap();
-    let files = files_of(&[path.to_string_lossy().into_owned()], &Options::default(), Zone::UTC)?;
+    let paths = [path.to_string_lossy().into_owned()];
+    let files = futures::executor::block_on(files_of(&paths, &Options::default(), &Conf::default(), Zone::UTC))?;
     let given = Options::new(options.iter().copied());
     let format = TextFormat::parse(&given)?;
     let options = CsvReadOptions::parse(&given, "_corrupt_record", Zone::UTC)?;

@@ -1,7 +1,5 @@
 //! Writes Parquet files.
 
-use std::fs::File;
-use std::path::Path;
 use std::sync::Arc;
 
 use andiron_plan::spec::StructType;
@@ -17,7 +15,7 @@ use parquet::errors::ParquetError;
 use parquet::file::metadata::KeyValue;
 use parquet::file::properties::{EnabledStatistics, WriterProperties, WriterPropertiesBuilder};
 
-use crate::formats::files::format::{Encoder, FileWriter};
+use crate::formats::files::format::{Encoder, FileWriter, Output};
 use crate::formats::files::options::PARQUET_WRITE;
 
 /// The properties of every Parquet file. Without a Spark version in the metadata, Spark assumes the hybrid calendar for
@@ -81,13 +79,13 @@ impl Encoder for ParquetEncoder {
         format!("{}.parquet", self.compression_extension)
     }
 
-    fn create(&self, path: &Path, schema: &SchemaRef) -> Result<Box<dyn FileWriter>, SparkError> {
-        let writer = ArrowWriter::try_new_with_options(File::create(path)?, Arc::clone(schema), self.options.clone());
+    fn create(&self, output: Output, schema: &SchemaRef) -> Result<Box<dyn FileWriter>, SparkError> {
+        let writer = ArrowWriter::try_new_with_options(output, Arc::clone(schema), self.options.clone());
         Ok(Box::new(ParquetWriter(writer.map_err(|e| parquet_failed(&e))?)))
     }
 }
 
-struct ParquetWriter(ArrowWriter<File>);
+struct ParquetWriter(ArrowWriter<Output>);
 
 impl FileWriter for ParquetWriter {
     fn write(&mut self, batch: &RecordBatch) -> Result<(), SparkError> {

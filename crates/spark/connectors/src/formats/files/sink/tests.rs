@@ -27,7 +27,7 @@ fn a_reader_starts_at_the_last_compacted_entry() {
     let log = folder.path().join(METADATA_FOLDER);
     std::fs::create_dir(&log).unwrap();
     let entry = |name: &str, files: &[&str]| {
-        let files: Vec<SinkFile> = files.iter().map(|f| described(Path::new(f), 1)).collect();
+        let files: Vec<SinkFile> = files.iter().map(|f| described(&PathBuf::from(f).into(), 1)).collect();
         std::fs::write(log.join(name), encode(&files)).unwrap();
     };
     entry("8", &["/o/a"]);
@@ -45,7 +45,7 @@ fn paths_are_escaped_as_in_a_uri_and_older_entries_are_found_too() {
     std::fs::create_dir(&log).unwrap();
     let names = ["a b%20ü.parquet", "c d%25.parquet"].map(|name| folder.path().join(name));
     names.iter().for_each(|name| std::fs::write(name, "x").unwrap());
-    let escaped = described(&names[0], 1);
+    let escaped = described(&names[0].clone().into(), 1);
     assert!(escaped.path.ends_with("/a%20b%2520ü.parquet"), "{}", escaped.path);
     let plain = SinkFile { path: format!("file://{}", names[1].display()), ..escaped.clone() };
     std::fs::write(log.join("0"), encode(&[escaped, plain])).unwrap();
