@@ -1,7 +1,6 @@
 //! Delta tables in the catalog and in statements.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
-use std::path::Path;
 
 use andiron_connectors::connector::{
     Connector, ConnectorSession, Pending, RowCounts, SinkWrite, SourceRead, TableDetails, TableFormat, TargetTable,
@@ -22,8 +21,8 @@ use super::log::{DIRECTORY, open};
 use super::{Delta, dml, insert, merge, not_a_table, properties, scan, schema, update};
 
 impl TableFormat for Delta {
-    fn is_table(&self, directory: &Path) -> bool {
-        directory.join(DIRECTORY).is_dir()
+    fn is_table<'a>(&'a self, directory: &'a Location) -> Pending<'a, bool> {
+        Box::pin(async move { andiron_store::catalog::is_directory(&directory.join(DIRECTORY)).await })
     }
 
     fn schema<'a>(&'a self, path: &'a str, conf: &'a Conf) -> Pending<'a, Option<StructType>> {

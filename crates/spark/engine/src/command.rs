@@ -102,7 +102,7 @@ async fn save_v2(session: &ResolverSession, write: &WriteV2) -> Result<CommandOu
     let (mode, mut options) = (&write.mode, write.options.clone());
     let known = match mode {
         WriteV2Mode::Create | WriteV2Mode::CreateOrReplace => None,
-        WriteV2Mode::Replace => Some(table_command::get(session, &write.table)?),
+        WriteV2Mode::Replace => Some(table_command::get(session, &write.table).await?),
         _ if views::temporary(session, &write.table).is_some() => {
             return Err(views::not_a_table(&write.table, "writeTo"));
         }
@@ -188,7 +188,7 @@ async fn run_statement(session: &ResolverSession, statement: &Statement) -> Resu
         }
         Statement::CreateTable(create) => table_command::create_table(session, create).await,
         Statement::Drop { kind: DropKind::View, name, if_exists, .. } => {
-            views::drop(session, name, *if_exists).map(done)
+            views::drop(session, name, *if_exists).await.map(done)
         }
         Statement::Drop { kind: DropKind::Table, name, if_exists, .. } => {
             table_command::drop_table(session, name, *if_exists).await
@@ -198,7 +198,7 @@ async fn run_statement(session: &ResolverSession, statement: &Statement) -> Resu
         }
         Statement::ShowTables { database, pattern } | Statement::ShowViews { database, pattern } => {
             let only_views = matches!(statement, Statement::ShowViews { .. });
-            catalog_command::show_tables(session, database.as_ref(), pattern.as_deref(), only_views).map(rows)
+            catalog_command::show_tables(session, database.as_ref(), pattern.as_deref(), only_views).await.map(rows)
         }
         Statement::DescribeTable { table, extended } => table_command::describe(session, table, *extended).await,
         Statement::Set { key: Some(key), value: Some(value) } => {
@@ -210,7 +210,7 @@ async fn run_statement(session: &ResolverSession, statement: &Statement) -> Resu
             session.conf().unset(key);
             Ok(CommandOutcome::Done)
         }
-        Statement::Use { name } => databases::set_current(session, name).map(done),
+        Statement::Use { name } => databases::set_current(session, name).await.map(done),
         Statement::Explain { query, extended } => {
             let mode = if *extended { ExplainMode::Extended } else { ExplainMode::Simple };
             let text = andiron_resolver::show::explain(session, query, mode).await?;
@@ -231,8 +231,12 @@ async fn run_statement(session: &ResolverSession, statement: &Statement) -> Resu
         Statement::Drop { kind: DropKind::Database, name, if_exists, cascade } => {
             databases::remove(session, name, *if_exists, *cascade).await.map(done)
         }
-        Statement::CreateDatabase { name, if_not_exists } => databases::create(session, name, *if_not_exists).map(done),
-        Statement::ShowDatabases { pattern } => catalog_command::show_databases(session, pattern.as_deref()).map(rows),
+        Statement::CreateDatabase { name, if_not_exists } => {
+            databases::create(session, name, *if_not_exists).await.map(done)
+        }
+        Statement::ShowDatabases { pattern } => {
+            catalog_command::show_databases(session, pattern.as_deref()).await.map(rows)
+        }
         Statement::ShowColumns { table } => catalog_command::show_columns(session, table).await.map(rows),
         Statement::DescribeQuery { query } => catalog_command::describe_query(session, query).await.map(rows),
         Statement::Catalog(operation) => catalog_command::run(session, operation).await.map(rows),

@@ -44,8 +44,8 @@ pub async fn from_statement(session: &ResolverSession, statement: &Statement) ->
 
     let is_permanent = *scope == ViewScope::Permanent;
     if is_permanent {
-        databases::get(session, &[tables::parts(session, name)?.0])?;
-        if tables::find(session, name)?.is_some() || views::is_stored(session, name) && !replace {
+        databases::get(session, &[tables::parts(session, name)?.0]).await?;
+        if tables::find(session, name).await?.is_some() || views::is_stored(session, name).await? && !replace {
             return if *if_not_exists { Ok(()) } else { Err(tables::exists(name)) };
         }
     } else if *if_not_exists && views::temporary(session, &full_name).is_some() {
@@ -73,7 +73,7 @@ pub async fn from_statement(session: &ResolverSession, statement: &Statement) ->
     };
 
     if is_permanent {
-        return views::store(session, name, definition, text);
+        return views::store(session, name, definition, text).await;
     }
     let view = TemporaryView { rows, definition: Some(Arc::new(definition)) };
     views::add_temporary(session, &name.concat(), view, *scope == ViewScope::Global, *replace)

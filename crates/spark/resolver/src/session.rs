@@ -8,6 +8,7 @@ use andiron_execution::resolved::{BatchStream, Resolved};
 use andiron_functions::python::UserCode;
 use andiron_plan::spec::{CatalogOperation, Relation};
 use andiron_store::Location;
+use andiron_values::SparkError;
 use andiron_values::conf::{Conf, Settings};
 use datafusion::execution::context::SessionContext;
 use datafusion::physical_plan::ExecutionPlan;
@@ -120,13 +121,13 @@ impl ResolverSession {
         !self.catalog.is_initial() || self.user_code.has_functions()
     }
 
-    /// Where a table without a path lives.
-    pub fn table_path(&self, name: &str) -> String {
-        let folder = self
-            .conf
-            .get("spark.sql.warehouse.dir")
-            .map(|dir| Location::parse_catalog(&dir, &self.conf).map_or(dir, |location| location.plain()).into());
-        let folder = folder.unwrap_or_else(|| self.shared.warehouse_dir.clone());
-        folder.join(name.to_lowercase()).to_string_lossy().into_owned()
+    /// Where tables without a path live.
+    pub fn warehouse(&self) -> Result<Location, SparkError> {
+        let default = &self.shared.warehouse_dir;
+        match self.conf.get("spark.sql.warehouse.dir") {
+            Some(directory) => Location::parse_catalog(&directory, &self.conf),
+            None if Location::is_local(&default.to_string_lossy()) => Ok(default.clone().into()),
+            None => Location::parse_catalog(&default.to_string_lossy(), &self.conf),
+        }
     }
 }

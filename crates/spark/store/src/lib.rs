@@ -1,5 +1,6 @@
 //! Where user data is and how it is written durably: tables, checkpoints and the catalog.
 
+pub mod catalog;
 pub mod durable;
 mod location;
 mod remote;
@@ -125,14 +126,7 @@ impl Store {
 
     /// Deletes the root and all below it, like [`Store::discard`].
     pub async fn discard_all(&self) -> bool {
-        match &self.root {
-            Location::Local(root) => tokio::fs::remove_dir_all(root).await.is_ok(),
-            Location::Remote(root) => {
-                let client = root.client();
-                let keys = client.list(Some(root.key())).map_ok(|object| object.location);
-                client.delete_stream(Box::pin(keys)).try_for_each(|_| async { Ok(()) }).await.is_ok()
-            }
-        }
+        catalog::remove_tree(&self.root).await.is_ok()
     }
 
     /// Makes the names in the root and in these directories durable. A process must do so before it relies on files of

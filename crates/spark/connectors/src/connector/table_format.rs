@@ -1,10 +1,9 @@
 //! Table formats, such as Delta. Unlike a directory of plain files, such a table keeps its schema, partitioning and
 //! properties in a transaction log, has versions, and supports DELETE, UPDATE and MERGE.
 
-use std::path::Path;
-
 use andiron_execution::Resolved;
 use andiron_plan::spec::{CreateTable, Expr, MergeIntoTable, StructType};
+use andiron_store::Location;
 use andiron_values::SparkError;
 use andiron_values::conf::Conf;
 use datafusion::catalog::TableProvider;
@@ -47,7 +46,7 @@ pub struct TableDetails {
 /// The operations on tables with a transaction log.
 pub trait TableFormat: Send + Sync {
     /// Whether a directory holds a table. The catalog needs no entry for such a directory in the warehouse.
-    fn is_table(&self, directory: &Path) -> bool;
+    fn is_table<'a>(&'a self, directory: &'a Location) -> Pending<'a, bool>;
 
     /// The columns of the table at a path; none if there is no table.
     fn schema<'a>(&'a self, path: &'a str, conf: &'a Conf) -> Pending<'a, Option<StructType>>;

@@ -10,7 +10,6 @@ use andiron_resolver::catalog::{DEFAULT_DATABASE, GLOBAL_DATABASE};
 use andiron_resolver::metastore::tables::{self, CATALOG};
 use andiron_resolver::metastore::{databases, views};
 use andiron_resolver::{ResolverSession, bindings};
-use andiron_store::Location;
 use andiron_values::SparkError;
 
 use crate::command::table_command::{self, matches, read, text};
@@ -69,18 +68,19 @@ pub(crate) async fn run(session: &ResolverSession, operation: &Op) -> Rows {
             let names = matching(vec![CATALOG.to_owned()], pattern.as_deref());
             rows("name string, description string", names.iter().map(|name| vec![text(name), optional(None)]))
         }
-        Op::ListDatabases { pattern } => rows(
-            DATABASE,
-            matching(databases::names(session), pattern.as_deref()).iter().map(|name| database_row(session, name)),
-        ),
-        Op::GetDatabase { database } => {
-            rows(DATABASE, [database_row(session, &databases::get(session, &name_parts(database)?)?)])
+        Op::ListDatabases { pattern } => {
+            let names = matching(databases::names(session).await?, pattern.as_deref());
+            rows(DATABASE, names.iter().map(|name| database_row(session, name)).collect::<Result<Vec<_>, _>>()?)
         }
-        Op::DatabaseExists { database } => flag(databases::get(session, &name_parts(database)?).is_ok()),
+        Op::GetDatabase { database } => {
+            rows(DATABASE, [database_row(session, &databases::get(session, &name_parts(database)?).await?)?])
+        }
+        Op::DatabaseExists { database } => flag(databases::exists(session, &name_parts(database)?).await?),
         Op::ListTables { database, pattern } | Op::ListViews { database, pattern } => {
             let (database, mut found) = (database.as_deref().map(name_parts).transpose()?, Vec::new());
             for name in
-                listed(session, database.as_ref(), pattern.as_deref(), matches!(operation, Op::ListViews { .. }))?
+                listed(session, database.as_ref(), pattern.as_deref(), matches!(operation, Op::ListViews { .. }))
+                    .await?
             {
                 found.push(table_row(session, &name).await?);
             }
@@ -90,7 +90,7 @@ pub(crate) async fn run(session: &ResolverSession, operation: &Op) -> Rows {
         Op::TableExists { table, .. } if table_command::as_path(session, table).is_some() => {
             flag(session.resolve(&read(table)).await.is_ok())
         }
-        Op::TableExists { table, database } => flag(entry(session, &within(database, table)).is_ok()),
+        Op::TableExists { table, database } => flag(exists(session, &within(database, table)).await?),
         Op::ListColumns { table, database } => columns(session, &within(database, table)).await,
         Op::TableProperties { table } => {
             let properties = described(session, table).await?.into_iter().flat_map(|entry| entry.properties);
@@ -104,7 +104,7 @@ pub(crate) async fn run(session: &ResolverSession, operation: &Op) -> Rows {
             flag(views::drop_temporary(session, &[GLOBAL_DATABASE.to_owned(), view.clone()]))
         }
         Op::IsCached { table } => {
-            entry(session, table)?;
+            entry(session, table).await?;
             flag(catalog.cached.read().contains(&tables::parts(session, table)?))
         }
         Op::CreateTable { table, path, source, description, schema, options } => {
@@ -140,9 +140,9 @@ pub(crate) async fn run(session: &ResolverSession, operation: &Op) -> Rows {
 async fn change(session: &ResolverSession, operation: &Op) -> Result<(), SparkError> {
     let cached = &session.catalog().cached;
     match operation {
-        Op::SetCurrentDatabase { database } => databases::set_current(session, &name_parts(database)?)?,
+        Op::SetCurrentDatabase { database } => databases::set_current(session, &name_parts(database)?).await?,
         Op::CacheTable { table } | Op::UncacheTable { table } => {
-            entry(session, table)?;
+            entry(session, table).await?;
             let name = tables::parts(session, table)?;
             if let Op::CacheTable { .. } = operation {
                 cached.write().insert(name)
@@ -154,7 +154,7 @@ async fn change(session: &ResolverSession, operation: &Op) -> Result<(), SparkEr
         // Only the view of a DataFrame keeps a list of files.
         Op::RefreshTable { table } | Op::RecoverPartitions { table } => match views::temporary(session, table) {
             Some(view) => bindings::refresh(&view.rows)?,
-            None => drop(entry(session, table)?),
+            None => drop(entry(session, table).await?),
         },
         Op::RefreshByPath { .. } | Op::SetCurrentCatalog { .. } => {}
         Op::Statement(statement) => drop(crate::command::boxed_statement(session, statement).await?),
@@ -168,16 +168,31 @@ fn is_temporary(session: &ResolverSession, name: &[String]) -> bool {
 }
 
 /// The table of a name, or nothing for a view.
-pub(crate) fn entry(session: &ResolverSession, name: &[String]) -> Result<Option<tables::TableEntry>, SparkError> {
-    if is_temporary(session, name) || views::is_stored(session, name) {
+pub(crate) async fn entry(
+    session: &ResolverSession,
+    name: &[String],
+) -> Result<Option<tables::TableEntry>, SparkError> {
+    if is_temporary(session, name) || views::is_stored(session, name).await? {
         return Ok(None);
     }
-    table_command::get(session, name).map(Some)
+    table_command::get(session, name).await.map(Some)
+}
+
+/// Whether a name is that of a table or view. An object store that does not answer is an error.
+async fn exists(session: &ResolverSession, name: &[String]) -> Result<bool, SparkError> {
+    match entry(session, name).await {
+        Err(error)
+            if error.exception() != andiron_values::Exception::Analysis && session.warehouse()?.remote().is_some() =>
+        {
+            Err(error)
+        }
+        found => Ok(found.is_ok()),
+    }
 }
 
 /// As [`entry`], with the metadata in the table's transaction log.
 async fn described(session: &ResolverSession, name: &[String]) -> Result<Option<tables::TableEntry>, SparkError> {
-    let mut found = entry(session, name)?;
+    let mut found = entry(session, name).await?;
     if let Some(table) = &mut found {
         let details = table_command::details(session, table).await?;
         (table.partition_by, table.comment, table.properties) =
@@ -187,7 +202,7 @@ async fn described(session: &ResolverSession, name: &[String]) -> Result<Option<
 }
 
 /// The tables and views of a database, and then the temporary views.
-fn listed(
+async fn listed(
     session: &ResolverSession,
     database: Option<&NameParts>,
     pattern: Option<&str>,
@@ -195,32 +210,35 @@ fn listed(
 ) -> Result<Vec<NameParts>, SparkError> {
     let database = match database {
         Some(name) if name.join(".").eq_ignore_ascii_case(GLOBAL_DATABASE) => GLOBAL_DATABASE.to_owned(),
-        Some(name) => databases::get(session, name)?,
+        Some(name) => databases::get(session, name).await?,
         None => session.catalog().database(),
     };
-    let mut names = views::stored_names(session, &database);
+    let mut names = views::stored_names(session, &database).await?;
     if database == GLOBAL_DATABASE {
         names.extend(session.shared().global_views.read().keys().cloned());
     } else if !only_views {
-        names.extend(tables::names(session, &database));
+        names.extend(tables::names(session, &database).await?);
     }
     let temporary = matching(session.catalog().view_names(), pattern).into_iter().map(|name| vec![name]);
     Ok(matching(names, pattern).into_iter().map(|name| vec![database.clone(), name]).chain(temporary).collect())
 }
 
-fn database_row(session: &ResolverSession, name: &str) -> Vec<Expr> {
-    let location = Location::from(databases::folder(session, name)).absolute().to_string();
-    vec![
+fn database_row(session: &ResolverSession, name: &str) -> Result<Vec<Expr>, SparkError> {
+    let location = databases::folder(session, name)?.absolute().to_string();
+    Ok(vec![
         text(name),
         text(CATALOG),
         text(if name == DEFAULT_DATABASE { "default database" } else { "" }),
         text(location.trim_end_matches('/')),
-    ]
+    ])
 }
 
 async fn table_row(session: &ResolverSession, name: &[String]) -> Result<Vec<Expr>, SparkError> {
     // A table whose log cannot be read is still listed.
-    let table = described(session, name).await.or_else(|_| entry(session, name))?;
+    let table = match described(session, name).await {
+        Ok(table) => table,
+        Err(_) => entry(session, name).await?,
+    };
     let (is_temporary, (database, own)) = (is_temporary(session, name), tables::parts(session, name)?);
     let kind = match &table {
         Some(table) if table.external => "EXTERNAL",
@@ -257,7 +275,7 @@ async fn columns(session: &ResolverSession, name: &NameParts) -> Rows {
 }
 
 /// SHOW TABLES and SHOW VIEWS.
-pub(crate) fn show_tables(
+pub(crate) async fn show_tables(
     session: &ResolverSession,
     database: Option<&NameParts>,
     pattern: Option<&str>,
@@ -269,11 +287,14 @@ pub(crate) fn show_tables(
     };
     let schema =
         format!("namespace string, {}Name string, isTemporary boolean", if only_views { "view" } else { "table" });
-    rows(&schema, listed(session, database, pattern, only_views)?.into_iter().map(row))
+    rows(&schema, listed(session, database, pattern, only_views).await?.into_iter().map(row))
 }
 
-pub(crate) fn show_databases(session: &ResolverSession, pattern: Option<&str>) -> Rows {
-    rows("namespace string", matching(databases::names(session), pattern).into_iter().map(|name| vec![text(name)]))
+pub(crate) async fn show_databases(session: &ResolverSession, pattern: Option<&str>) -> Rows {
+    rows(
+        "namespace string",
+        matching(databases::names(session).await?, pattern).into_iter().map(|name| vec![text(name)]),
+    )
 }
 
 pub(crate) async fn show_columns(session: &ResolverSession, table: &NameParts) -> Rows {

@@ -11,7 +11,7 @@ use andiron_plan::types::{schema_from_json, simple_string, to_json};
 use andiron_resolver::metastore::tables::{self, TableEntry};
 use andiron_resolver::metastore::views;
 use andiron_resolver::{ResolverSession, bindings};
-use andiron_store::{Location, durable};
+use andiron_store::catalog;
 use andiron_values::{Options, SparkError};
 
 use crate::CommandOutcome;
@@ -27,15 +27,18 @@ pub(crate) fn as_path(session: &ResolverSession, name: &[String]) -> Option<(Str
 }
 
 /// The table of a name or path.
-pub(crate) fn find(session: &ResolverSession, name: &[String]) -> Result<Option<TableEntry>, SparkError> {
+pub(crate) async fn find(session: &ResolverSession, name: &[String]) -> Result<Option<TableEntry>, SparkError> {
     match as_path(session, name) {
         Some((provider, location)) => Ok(Some(TableEntry::new(provider, location, true))),
-        None => tables::find(session, name),
+        None => tables::find(session, name).await,
     }
 }
 
-pub(crate) fn get(session: &ResolverSession, name: &[String]) -> Result<TableEntry, SparkError> {
-    find(session, name)?.ok_or_else(|| tables::not_found(session, name))
+pub(crate) async fn get(session: &ResolverSession, name: &[String]) -> Result<TableEntry, SparkError> {
+    match find(session, name).await? {
+        Some(table) => Ok(table),
+        None => Err(tables::not_found(session, name).await),
+    }
 }
 
 /// The table that an operation writes to. A temporary view hides a table of its name, and stands for a table only if it
@@ -48,8 +51,8 @@ pub(crate) async fn target(
     let table = match views::temporary(session, name) {
         Some(view) if operation == "INSERT" && view.definition.is_some() => None,
         Some(_) => bindings::sole_table(&andiron_resolver::resolve::stored(session, &read(name)).await?),
-        None if views::is_stored(session, name) => None,
-        None => Some(get(session, name)?),
+        None if views::is_stored(session, name).await? => None,
+        None => Some(get(session, name).await?),
     };
     table.ok_or_else(|| views::not_a_table(name, operation))
 }
@@ -84,7 +87,7 @@ pub(crate) async fn create_table(
     session: &ResolverSession,
     create: &CreateTable,
 ) -> Result<CommandOutcome, SparkError> {
-    if views::is_stored(session, &create.name) {
+    if views::is_stored(session, &create.name).await? {
         return if create.mode == SaveMode::Ignore {
             Ok(CommandOutcome::Done)
         } else {
@@ -95,9 +98,9 @@ pub(crate) async fn create_table(
     let provider = create.provider.clone().or_else(|| path.as_ref().map(|(format, _)| format.clone()));
     let provider = provider.unwrap_or_else(|| session.shared().default_provider.to_owned()).to_lowercase();
     let sink = session.connectors().get(&provider, Capability::Write)?;
-    let known = if path.is_some() { None } else { tables::find(session, &create.name)? };
+    let known = if path.is_some() { None } else { tables::find(session, &create.name).await? };
     if path.is_none() && known.is_none() {
-        tables::check_database(session, &create.name)?;
+        tables::check_database(session, &create.name).await?;
     }
     match (&known, create.mode) {
         (Some(_), SaveMode::Ignore) => return Ok(CommandOutcome::Done),
@@ -111,11 +114,10 @@ pub(crate) async fn create_table(
     let mut entry = TableEntry {
         provider: provider.clone(),
         external: location.is_some(),
-        location: match location {
-            Some(location) => location,
-            None => known
-                .as_ref()
-                .map_or_else(|| tables::managed_path(session, &create.name), |t| Ok(t.location.clone()))?,
+        location: match (location, &known) {
+            (Some(location), _) => location,
+            (None, Some(known)) => known.location.clone(),
+            (None, None) => tables::managed_location(session, &create.name)?.plain(),
         },
         options: create.options.clone(),
         partition_by: create.partitioning.clone(),
@@ -143,7 +145,7 @@ pub(crate) async fn create_table(
         entry.schema = Some(create_files(session, create, &entry, &request, sink).await?);
     }
     if path.is_none() {
-        tables::remember(session, &create.name, &entry)?;
+        tables::remember(session, &create.name, entry).await?;
     }
     Ok(CommandOutcome::Done)
 }
@@ -192,7 +194,7 @@ async fn create_files(
     if schema.fields.iter().any(|field| !field.nullable) {
         return Err(SparkError::unsupported(format!("NOT NULL in a table of the format {}", entry.provider)));
     }
-    durable::create_directory(Location::parse_catalog(&entry.location, session.conf())?.require_local("tables")?)?;
+    catalog::create_directory(&entry.folder(session)?).await?;
     Ok(text(&schema))
 }
 
@@ -204,12 +206,12 @@ pub(crate) async fn save_as_table(
     properties: &[(String, String)],
     replaces: bool,
 ) -> Result<CommandOutcome, SparkError> {
-    if views::is_stored(session, name) {
+    if views::is_stored(session, name).await? {
         return Err(tables::exists(name));
     }
-    let known = find(session, name)?;
+    let known = find(session, name).await?;
     if known.is_none() {
-        tables::check_database(session, name)?;
+        tables::check_database(session, name).await?;
     }
     let asked = write.source.clone().filter(|format| !format.is_empty()).map(|format| format.to_lowercase());
     if let Some(known) = known.as_ref().filter(|_| as_path(session, name).is_none()) {
@@ -240,7 +242,7 @@ pub(crate) async fn save_as_table(
     let location = match (&external, &known) {
         (Some(path), _) => path.clone(),
         (None, Some(known)) => known.location.clone(),
-        (None, None) => tables::managed_path(session, name)?,
+        (None, None) => tables::managed_location(session, name)?.plain(),
     };
     options.set("path", &location);
     let rows = session.resolve(&write.input).await?;
@@ -263,7 +265,7 @@ pub(crate) async fn save_as_table(
         entry.partition_by = write.partitioning_columns.clone();
         entry.options = write.options.iter().filter(|(key, _)| !key.eq_ignore_ascii_case("path")).cloned().collect();
     }
-    tables::remember(session, name, &entry)?;
+    tables::remember(session, name, entry).await?;
     Ok(CommandOutcome::Done)
 }
 
@@ -469,15 +471,14 @@ pub(crate) async fn insert_statement(
 
 /// TRUNCATE TABLE.
 pub(crate) async fn truncate(session: &ResolverSession, name: &NameParts) -> Result<(), SparkError> {
-    let Some(entry) = crate::command::catalog_command::entry(session, name)? else {
+    let Some(entry) = crate::command::catalog_command::entry(session, name).await? else {
         return Err(views::not_a_table(name, "TRUNCATE TABLE"));
     };
     if entry.format(session).is_some() || entry.external {
         let (format, table) = changed(session, name, None, "TRUNCATE TABLE").await?;
         return format.delete(session, &table, None).await;
     }
-    tokio::fs::remove_dir_all(&entry.location).await?;
-    durable::create_directory(entry.location.as_ref())
+    catalog::clear_directory(&entry.folder(session)?).await
 }
 
 /// DROP TABLE.
@@ -490,19 +491,18 @@ pub(crate) async fn drop_table(
     if views::drop_temporary(session, name) {
         return Ok(CommandOutcome::Done);
     }
-    if views::is_stored(session, name) {
+    if views::is_stored(session, name).await? {
         return Err(views::wrong_command(name, ("DROP TABLE", "EXTERNAL or MANAGED"), ("DROP VIEW", "VIEW")));
     }
-    match tables::find(session, name)? {
+    match tables::find(session, name).await? {
         Some(entry) => {
-            if !entry.external && std::path::Path::new(&entry.location).is_dir() {
-                tokio::fs::remove_dir_all(&entry.location).await?;
-                durable::sync_name(entry.location.as_ref()).await?;
+            if !entry.external && catalog::is_directory(&entry.folder(session)?).await? {
+                catalog::remove_directory(&entry.folder(session)?).await?;
             }
-            tables::forget(session, name)?;
+            tables::forget(session, name).await?;
         }
         None if if_exists => {}
-        None => return Err(tables::not_found(session, name)),
+        None => return Err(tables::not_found(session, name).await),
     }
     Ok(CommandOutcome::Done)
 }
@@ -545,7 +545,7 @@ pub(crate) async fn describe(
         let comment = field.metadata.get("comment").and_then(|comment| comment.as_str());
         row(&field.name, &simple_string(&field.data_type), comment)
     };
-    let entry = crate::command::catalog_command::entry(session, name)?;
+    let entry = crate::command::catalog_command::entry(session, name).await?;
     let schema = match &entry {
         Some(entry) => columns(session, entry).await?,
         None => session.analyze_schema(&read(name)).await?,
@@ -569,7 +569,7 @@ pub(crate) async fn describe(
         if let Some(comment) = comment {
             rows.push(row("Comment", &comment, Some("")));
         }
-        rows.push(row("Location", &Location::parse_catalog(&entry.location, session.conf())?.to_string(), Some("")));
+        rows.push(row("Location", &entry.folder(session)?.to_string(), Some("")));
         rows.push(row("Provider", &entry.provider, Some("")));
         if !properties.is_empty() {
             let shown: Vec<String> = properties.iter().map(|(key, value)| format!("{key}={value}")).collect();

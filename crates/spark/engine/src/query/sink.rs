@@ -14,7 +14,10 @@ use andiron_values::{Options, SparkError};
 use crate::Session;
 
 /// Finds the connector that `writeStream` names.
-pub(crate) fn connector(session: &Session, start: &WriteStreamStart) -> Result<&'static dyn Connector, SparkError> {
+pub(crate) async fn connector(
+    session: &Session,
+    start: &WriteStreamStart,
+) -> Result<&'static dyn Connector, SparkError> {
     if start.foreach_batch.is_some() {
         return Ok(&foreach_batch::ForeachBatch);
     }
@@ -23,7 +26,7 @@ pub(crate) fn connector(session: &Session, start: &WriteStreamStart) -> Result<&
     }
 
     // A connector for batch writes only is found too, and refuses when its sink is created.
-    let (format, connectors) = (target::format(session, start)?, session.connectors());
+    let (format, connectors) = (target::format(session, start).await?, session.connectors());
     connectors.get(&format, Capability::StreamWrite).or_else(|_| connectors.get(&format, Capability::Write))
 }
 

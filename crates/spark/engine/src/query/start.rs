@@ -74,7 +74,7 @@ pub(super) async fn prepare(
     }
     supported(&rows, &start.output_mode)?;
     let trigger = trigger(&start.trigger)?;
-    let connector = sink::connector(session, start)?;
+    let connector = sink::connector(session, start).await?;
     let name = (!start.query_name.is_empty()).then(|| start.query_name.clone());
 
     let configured = checkpoint_location(session, start, name.as_deref())?;

@@ -1,8 +1,6 @@
 //! Databases, which are the folders `NAME.db` of the warehouse.
 
-use std::path::PathBuf;
-
-use andiron_store::durable;
+use andiron_store::{Location, catalog};
 use andiron_values::{Exception, SparkError};
 
 use crate::catalog::DEFAULT_DATABASE;
@@ -18,30 +16,37 @@ fn own_name(name: &[String]) -> String {
     }
 }
 
-pub fn folder(session: &ResolverSession, name: &str) -> PathBuf {
-    let warehouse = tables::warehouse(session);
-    if name == DEFAULT_DATABASE { warehouse } else { warehouse.join(format!("{name}.db")) }
+pub fn folder(session: &ResolverSession, name: &str) -> Result<Location, SparkError> {
+    let warehouse = session.warehouse()?;
+    Ok(if name == DEFAULT_DATABASE { warehouse } else { warehouse.join(format!("{name}.db")) })
 }
 
-pub fn names(session: &ResolverSession) -> Vec<String> {
-    let folders = std::fs::read_dir(tables::warehouse(session))
-        .into_iter()
-        .flatten()
-        .flatten()
-        .filter(|entry| entry.path().is_dir());
-    let named = folders.filter_map(|entry| entry.file_name().to_str()?.strip_suffix(".db").map(str::to_owned));
-    let mut names: Vec<_> = named.chain([DEFAULT_DATABASE.to_owned()]).collect();
+pub async fn names(session: &ResolverSession) -> Result<Vec<String>, SparkError> {
+    let warehouse = session.warehouse()?;
+    let mut names = vec![DEFAULT_DATABASE.to_owned()];
+    for entry in catalog::names(&warehouse).await? {
+        if let Some(name) = entry.strip_suffix(".db")
+            && catalog::is_directory(&warehouse.join(&entry)).await?
+        {
+            names.push(name.to_owned());
+        }
+    }
     names.sort();
-    names
+    Ok(names)
+}
+
+/// Whether a database has a folder or a table.
+pub async fn exists(session: &ResolverSession, name: &[String]) -> Result<bool, SparkError> {
+    let name = own_name(name);
+    Ok(name == DEFAULT_DATABASE
+        || names(session).await?.contains(&name)
+        || is_valid(&name) && !tables::names(session, &name).await?.is_empty())
 }
 
 /// The name of a database that exists.
-pub fn get(session: &ResolverSession, name: &[String]) -> Result<String, SparkError> {
-    let name = own_name(name);
-    if names(session).contains(&name) || !tables::names(session, &name).is_empty() && is_valid(&name) {
-        return Ok(name);
-    }
-    Err(not_found(&name))
+pub async fn get(session: &ResolverSession, name: &[String]) -> Result<String, SparkError> {
+    let own = own_name(name);
+    if exists(session, name).await? { Ok(own) } else { Err(not_found(&own)) }
 }
 
 pub fn not_found(name: &str) -> SparkError {
@@ -56,14 +61,15 @@ fn is_valid(name: &str) -> bool {
 }
 
 /// USE. The name of the catalog alone changes nothing.
-pub fn set_current(session: &ResolverSession, name: &[String]) -> Result<(), SparkError> {
+pub async fn set_current(session: &ResolverSession, name: &[String]) -> Result<(), SparkError> {
     if !matches!(name, [catalog] if catalog.eq_ignore_ascii_case(CATALOG)) {
-        session.catalog().set_database(get(session, name)?);
+        let database = get(session, name).await?;
+        session.catalog().set_database(database);
     }
     Ok(())
 }
 
-pub fn create(session: &ResolverSession, name: &[String], if_not_exists: bool) -> Result<(), SparkError> {
+pub async fn create(session: &ResolverSession, name: &[String], if_not_exists: bool) -> Result<(), SparkError> {
     let own = own_name(name);
     if !is_valid(&own) {
         let message = format!(
@@ -75,14 +81,14 @@ pub fn create(session: &ResolverSession, name: &[String], if_not_exists: bool) -
         let message = format!("{own} is a system preserved database, you cannot create a database with this name.");
         return Err(SparkError::plain(Exception::Analysis, message));
     }
-    if get(session, name).is_ok() && !if_not_exists {
+    if !if_not_exists && exists(session, name).await? {
         return Err(SparkError::analysis(
             "SCHEMA_ALREADY_EXISTS",
             "42P06",
             format!("Cannot create schema `{own}` because it already exists."),
         ));
     }
-    durable::create_directory(&folder(session, &own))
+    catalog::create_directory(&folder(session, &own)?).await
 }
 
 pub async fn remove(
@@ -91,31 +97,32 @@ pub async fn remove(
     if_exists: bool,
     cascade: bool,
 ) -> Result<(), SparkError> {
-    let name = match get(session, name) {
-        Err(_) if if_exists => return Ok(()),
-        found => found?,
-    };
+    if if_exists && !exists(session, name).await? {
+        return Ok(());
+    }
+    let name = get(session, name).await?;
     if name == DEFAULT_DATABASE {
         let message = "The feature is not supported: Drop the default database `default`.";
         return Err(SparkError::new(Exception::Analysis, "UNSUPPORTED_FEATURE.DROP_DATABASE", "0A000", message));
     }
-    let (contents, folder) =
-        ([tables::names(session, &name), views::stored_names(session, &name)].concat(), folder(session, &name));
+
+    let contents = [tables::names(session, &name).await?, views::stored_names(session, &name).await?].concat();
+    let folder = folder(session, &name)?;
     // Files that the catalog does not know count as contents too.
-    if !cascade && (!contents.is_empty() || std::fs::read_dir(&folder)?.next().is_some()) {
+    if !cascade && (!contents.is_empty() || !catalog::is_empty(&folder).await?) {
         let message = format!(
             "Cannot drop a schema `{name}` because it contains objects.\nUse DROP SCHEMA ... CASCADE to drop the schema and all its objects."
         );
         return Err(SparkError::analysis("SCHEMA_NOT_EMPTY", "2BP01", message));
     }
+
     for own in contents {
         let own = [name.clone(), own];
-        views::drop_stored(session, &own)?;
-        tables::forget(session, &own)?;
+        views::drop_stored(session, &own).await?;
+        tables::forget(session, &own).await?;
     }
-    if folder.exists() {
-        tokio::fs::remove_dir_all(&folder).await?;
-        durable::sync_name(&folder).await?;
+    if catalog::is_directory(&folder).await? {
+        catalog::remove_directory(&folder).await?;
     }
     // As in Spark it stays the current database, so that bare names do not begin to mean the tables of another.
     Ok(())

@@ -1,13 +1,12 @@
 //! Tables by name. A Delta table in the warehouse tells all about itself; of any other table a file beside them says where it
 //! is and what its columns are, so that it is there after a restart too.
 
-use std::path::{Path, PathBuf};
-
-use andiron_connectors::connector::{Connector, TableFormat};
+use andiron_connectors::connector::TableFormat;
 use andiron_connectors::formats::files::partitions::{escaped, unescaped};
 use andiron_plan::spec::StructType;
-use andiron_store::durable;
+use andiron_store::{Location, catalog};
 use andiron_values::{Exception, SparkError};
+use futures::{StreamExt, TryStreamExt};
 use serde::{Deserialize, Serialize};
 
 use crate::catalog::DEFAULT_DATABASE;
@@ -16,6 +15,12 @@ use crate::session::ResolverSession;
 
 /// The folder of a warehouse that holds what is known of tables; listings of tables leave out names that begin like this.
 const KNOWN: &str = "_andiron_tables";
+/// The end of the name of a table's entry.
+const SUFFIX: &str = ".json";
+/// Directories that are checked for a table at the same time.
+const CHECKS_AT_ONCE: usize = 16;
+/// The prefixes of Hadoop's settings for object stores, which include credentials.
+const STORE_SETTINGS: [&str; 4] = ["fs.s3", "fs.azure.", "fs.gs.", "google.cloud.auth."];
 /// The catalog that names may begin with.
 pub const CATALOG: &str = "spark_catalog";
 
@@ -64,6 +69,11 @@ impl TableEntry {
         session.connectors().table_format(&self.provider)
     }
 
+    /// The parsed location, with the session's credentials.
+    pub fn folder(&self, session: &ResolverSession) -> Result<Location, SparkError> {
+        Location::parse_catalog(&self.location, session.conf())
+    }
+
     /// The columns, where they are known here.
     pub fn columns(&self) -> Result<Option<StructType>, SparkError> {
         Ok(self.schema.as_deref().map(andiron_plan::types::schema_from_json).transpose()?)
@@ -79,20 +89,13 @@ pub fn parts(session: &ResolverSession, name: &[String]) -> Result<(String, Stri
     match own {
         [table] => Ok((session.catalog().database(), table.to_lowercase())),
         [database, table] => Ok((database.to_lowercase(), table.to_lowercase())),
-        _ => Err(not_found(session, name)),
+        _ => Err(SparkError::table_not_found(&name.join("."))),
     }
 }
 
-pub(crate) fn warehouse(session: &ResolverSession) -> PathBuf {
-    PathBuf::from(session.table_path(""))
-}
-
 /// The place of a table that was given none: Spark's, `warehouse/table` or `warehouse/database.db/table`.
-pub fn managed_path(session: &ResolverSession, name: &[String]) -> Result<String, SparkError> {
+pub fn managed_location(session: &ResolverSession, name: &[String]) -> Result<Location, SparkError> {
     let (database, table) = parts(session, name)?;
-    let folder = warehouse(session);
-    let folder = if database == DEFAULT_DATABASE { folder } else { folder.join(format!("{database}.db")) };
-    let path = folder.join(&table);
     // Names come from users: none may lead out of the warehouse.
     if table.is_empty() || [&database, &table].iter().any(|part| part.contains('/') || part.starts_with('.')) {
         return Err(SparkError::analysis(
@@ -101,46 +104,50 @@ pub fn managed_path(session: &ResolverSession, name: &[String]) -> Result<String
             format!("`{}` is not a valid name for tables/schemas.", name.join(".")),
         ));
     }
-    Ok(path.to_string_lossy().into_owned())
+    Ok(databases::folder(session, &database)?.join(&table))
 }
 
-pub(crate) fn known_file(session: &ResolverSession, name: &[String]) -> Result<PathBuf, SparkError> {
+/// The file of a table or view; `suffix` tells which.
+pub(crate) fn known_file(session: &ResolverSession, name: &[String], suffix: &str) -> Result<Location, SparkError> {
     let (database, table) = parts(session, name)?;
-    Ok(warehouse(session).join(KNOWN).join(format!("{}.{}.json", escaped(&database), escaped(&table))))
+    Ok(session.warehouse()?.join(KNOWN).join(format!("{}.{}{suffix}", escaped(&database), escaped(&table))))
 }
 
 /// The provider of the table with a transaction log in a directory, if there is one.
-fn provider_at(session: &ResolverSession, directory: &Path) -> Option<&'static str> {
-    let is_table = |format: &dyn TableFormat| format.is_table(directory);
-    let found = session.connectors().iter().find(|connector| connector.table_format().is_some_and(is_table));
-    found.map(Connector::name)
+async fn provider_at(session: &ResolverSession, directory: &Location) -> Result<Option<&'static str>, SparkError> {
+    for connector in session.connectors().iter() {
+        if let Some(format) = connector.table_format()
+            && format.is_table(directory).await?
+        {
+            return Ok(Some(connector.name()));
+        }
+    }
+    Ok(None)
 }
 
 /// The table of a name, if there is one.
-pub fn find(session: &ResolverSession, name: &[String]) -> Result<Option<TableEntry>, SparkError> {
-    match std::fs::read(known_file(session, name)?) {
-        Ok(text) => {
-            let entry = serde_json::from_slice(&text).map_err(|error| {
-                SparkError::internal(format!("what is known of the table {} is damaged: {error}", name.join(".")))
-            })?;
-            return Ok(Some(entry));
-        }
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
-        Err(error) => return Err(error.into()),
+pub async fn find(session: &ResolverSession, name: &[String]) -> Result<Option<TableEntry>, SparkError> {
+    if let Some(text) = catalog::read(&known_file(session, name, SUFFIX)?).await? {
+        return serde_json::from_slice(&text).map(Some).map_err(|error| {
+            SparkError::internal(format!("what is known of the table {} is damaged: {error}", name.join(".")))
+        });
     }
-    let path = managed_path(session, name)?;
-    Ok(provider_at(session, Path::new(&path)).map(|provider| TableEntry::new(provider, path, false)))
+    let location = managed_location(session, name)?;
+    Ok(provider_at(session, &location).await?.map(|provider| TableEntry::new(provider, location.plain(), false)))
 }
 
 /// The table of a name, or Spark's error.
-pub fn get(session: &ResolverSession, name: &[String]) -> Result<TableEntry, SparkError> {
-    find(session, name)?.ok_or_else(|| not_found(session, name))
+pub async fn get(session: &ResolverSession, name: &[String]) -> Result<TableEntry, SparkError> {
+    match find(session, name).await? {
+        Some(table) => Ok(table),
+        None => Err(not_found(session, name).await),
+    }
 }
 
 /// Spark's error for a table that does not exist.
-pub fn not_found(session: &ResolverSession, name: &[String]) -> SparkError {
+pub async fn not_found(session: &ResolverSession, name: &[String]) -> SparkError {
     let error = SparkError::table_not_found(&name.join("."));
-    match bare_name_note(session, name) {
+    match bare_name_note(session, name).await {
         Some(note) => error.with_note(&note),
         None => error,
     }
@@ -148,12 +155,12 @@ pub fn not_found(session: &ResolverSession, name: &[String]) -> SparkError {
 
 /// Versions without databases stored a Delta table under the last part of its name. Says so if such a table may be
 /// meant.
-fn bare_name_note(session: &ResolverSession, name: &[String]) -> Option<String> {
+async fn bare_name_note(session: &ResolverSession, name: &[String]) -> Option<String> {
     let (table, database) = name.split_last()?;
-    let bare = managed_path(session, &[DEFAULT_DATABASE.to_owned(), table.clone()]).ok()?;
+    let bare = managed_location(session, &[DEFAULT_DATABASE.to_owned(), table.clone()]).ok()?;
     let is_meant = !database.is_empty()
-        && provider_at(session, Path::new(&bare)).is_some()
-        && databases::get(session, database).is_err();
+        && provider_at(session, &bare).await.ok()?.is_some()
+        && !databases::exists(session, database).await.ok()?;
     is_meant.then(|| {
         format!(
             "There is no database `{}`, but the database `default` has a table `{table}`. If a version of Andiron without \
@@ -166,9 +173,9 @@ fn bare_name_note(session: &ResolverSession, name: &[String]) -> Option<String> 
 
 /// Checks the database of a new table. One that does not exist is created with the table, unless the name may mean an
 /// old table.
-pub fn check_database(session: &ResolverSession, name: &[String]) -> Result<(), SparkError> {
+pub async fn check_database(session: &ResolverSession, name: &[String]) -> Result<(), SparkError> {
     let (database, _) = parts(session, name)?;
-    match bare_name_note(session, name) {
+    match bare_name_note(session, name).await {
         Some(note) => Err(databases::not_found(&database).with_note(&note)),
         None if database == crate::catalog::GLOBAL_DATABASE => Err(databases::not_found(&database)),
         None => Ok(()),
@@ -176,49 +183,59 @@ pub fn check_database(session: &ResolverSession, name: &[String]) -> Result<(), 
 }
 
 /// Makes a table known under its name. A managed table with a transaction log needs no entry.
-pub fn remember(session: &ResolverSession, name: &[String], entry: &TableEntry) -> Result<(), SparkError> {
-    let file = known_file(session, name)?;
+pub async fn remember(session: &ResolverSession, name: &[String], mut entry: TableEntry) -> Result<(), SparkError> {
+    let file = known_file(session, name, SUFFIX)?;
     if entry.format(session).is_some() && !entry.external {
-        return forget(session, name);
+        return forget(session, name).await;
     }
-    store(&file, entry)
+
+    // Credentials come from the session, so a table has no use for them.
+    entry.options.retain(|(key, _)| !is_store_setting(key));
+    entry.properties.retain(|(key, _)| !is_store_setting(key));
+    store(&file, &entry).await
+}
+
+fn is_store_setting(key: &str) -> bool {
+    let key = key.to_ascii_lowercase();
+    STORE_SETTINGS.iter().any(|prefix| key.trim_start_matches("spark.hadoop.").starts_with(prefix))
 }
 
 /// Writes a file of JSON atomically and durably.
-pub(crate) fn store(file: &Path, entry: &impl Serialize) -> Result<(), SparkError> {
+pub(crate) async fn store(file: &Location, entry: &(impl Serialize + Sync)) -> Result<(), SparkError> {
     let text = serde_json::to_vec_pretty(entry).map_err(|e| SparkError::internal(format!("a table's entry: {e}")))?;
-    durable::replace(file, &text)
+    catalog::replace(file, text).await
 }
 
 /// Forgets what is known of a name; the table's folder stays.
-pub fn forget(session: &ResolverSession, name: &[String]) -> Result<(), SparkError> {
-    durable::remove_file(&known_file(session, name)?)
+pub async fn forget(session: &ResolverSession, name: &[String]) -> Result<(), SparkError> {
+    catalog::remove_file(&known_file(session, name, SUFFIX)?).await
 }
 
 /// The tables of a database by name.
-pub fn names(session: &ResolverSession, database: &str) -> Vec<String> {
+pub async fn names(session: &ResolverSession, database: &str) -> Result<Vec<String>, SparkError> {
     let database = database.to_lowercase();
-    let folder = warehouse(session);
-    let own = if database == DEFAULT_DATABASE { folder.clone() } else { folder.join(format!("{database}.db")) };
-    let entries = |folder: &Path| std::fs::read_dir(folder).into_iter().flatten().flatten().collect::<Vec<_>>();
-    let mut names: Vec<String> = entries(&own)
-        .iter()
-        .filter(|entry| provider_at(session, &entry.path()).is_some())
-        .map(|entry| entry.file_name().to_string_lossy().into_owned())
-        .collect();
-    names.extend(known_names(session, &database, ".json"));
+    let folder = &databases::folder(session, &database)?;
+    let if_table =
+        |name: String| async move { provider_at(session, &folder.join(&name)).await.map(|found| found.map(|_| name)) };
+    let checks = futures::stream::iter(catalog::names(folder).await?).map(if_table);
+    let with_log: Vec<_> = checks.buffered(CHECKS_AT_ONCE).try_collect().await?;
+
+    let mut names = known_names(session, &database, SUFFIX).await?;
+    names.extend(with_log.into_iter().flatten());
     names.sort();
     names.dedup();
-    names
+    Ok(names)
 }
 
 /// The names in a database that have a file with this suffix.
-pub(crate) fn known_names(session: &ResolverSession, database: &str, suffix: &str) -> Vec<String> {
+pub(crate) async fn known_names(
+    session: &ResolverSession,
+    database: &str,
+    suffix: &str,
+) -> Result<Vec<String>, SparkError> {
     let prefix = format!("{}.", escaped(database));
-    let files = std::fs::read_dir(warehouse(session).join(KNOWN)).into_iter().flatten().flatten();
-    files
-        .filter_map(|file| file.file_name().to_str()?.strip_prefix(&prefix)?.strip_suffix(suffix).map(unescaped))
-        .collect()
+    let files = catalog::names(&session.warehouse()?.join(KNOWN)).await?;
+    Ok(files.iter().filter_map(|file| file.strip_prefix(&prefix)?.strip_suffix(suffix).map(unescaped)).collect())
 }
 
 /// What Spark answers to a second table of one name.

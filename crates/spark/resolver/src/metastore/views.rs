@@ -1,11 +1,9 @@
 //! Views. One made from a DataFrame keeps its resolved plan. One made by SQL keeps its query, whose names are bound
 //! whenever the view is read.
 
-use std::path::PathBuf;
-
 use andiron_plan::spec::{DataType, Relation, Statement};
 use andiron_plan::types::{schema_from_json, to_json};
-use andiron_store::durable;
+use andiron_store::{Location, catalog};
 use andiron_values::SparkError;
 use andiron_values::conf::Settings;
 use andiron_values::error::quote_name;
@@ -14,6 +12,9 @@ use serde::{Deserialize, Serialize};
 use crate::catalog::{Definition, GLOBAL_DATABASE, TemporaryView, view_exists};
 use crate::metastore::tables::{self, CATALOG};
 use crate::session::ResolverSession;
+
+/// The end of the name of a view's file.
+const SUFFIX: &str = ".view";
 
 /// A permanent view in the warehouse.
 #[derive(Serialize, Deserialize)]
@@ -74,26 +75,31 @@ pub(crate) fn full_name(session: &ResolverSession, name: &[String]) -> Result<Ve
     Ok(vec![CATALOG.to_owned(), database, own])
 }
 
-fn file(session: &ResolverSession, name: &[String]) -> Result<PathBuf, SparkError> {
-    Ok(tables::known_file(session, name)?.with_extension("view"))
+fn file(session: &ResolverSession, name: &[String]) -> Result<Location, SparkError> {
+    tables::known_file(session, name, SUFFIX)
 }
 
 /// The permanent views of a database.
-pub fn stored_names(session: &ResolverSession, database: &str) -> Vec<String> {
-    tables::known_names(session, database, ".view")
+pub async fn stored_names(session: &ResolverSession, database: &str) -> Result<Vec<String>, SparkError> {
+    tables::known_names(session, database, SUFFIX).await
 }
 
 /// Whether a name is that of a permanent view.
-pub fn is_stored(session: &ResolverSession, name: &[String]) -> bool {
-    file(session, name).is_ok_and(|file| file.is_file())
+pub async fn is_stored(session: &ResolverSession, name: &[String]) -> Result<bool, SparkError> {
+    // A path in place of a name must work whatever the warehouse is.
+    if tables::parts(session, name).map_or(true, |(_, own)| own.contains('/')) {
+        return Ok(false);
+    }
+    catalog::is_file(&file(session, name)?).await
 }
 
 /// The permanent view of a name.
-pub fn stored(session: &ResolverSession, name: &[String]) -> Result<Option<Definition>, SparkError> {
-    if !is_stored(session, name) {
+pub async fn stored(session: &ResolverSession, name: &[String]) -> Result<Option<Definition>, SparkError> {
+    if !is_stored(session, name).await? {
         return Ok(None);
     }
-    let stored: StoredView = serde_json::from_slice(&std::fs::read(file(session, name)?)?)
+    let Some(text) = catalog::read(&file(session, name)?).await? else { return Ok(None) };
+    let stored: StoredView = serde_json::from_slice(&text)
         .map_err(|error| SparkError::internal(format!("the stored view {} is damaged: {error}", name.join("."))))?;
     let (query, aliases) = parse(&stored.statement)?;
     Ok(Some(Definition {
@@ -119,19 +125,19 @@ pub fn drop_temporary(session: &ResolverSession, name: &[String]) -> bool {
 }
 
 /// Drops a permanent view; false if there is none.
-pub(crate) fn drop_stored(session: &ResolverSession, name: &[String]) -> Result<bool, SparkError> {
-    if !is_stored(session, name) {
+pub(crate) async fn drop_stored(session: &ResolverSession, name: &[String]) -> Result<bool, SparkError> {
+    if !is_stored(session, name).await? {
         return Ok(false);
     }
-    durable::remove_file(&file(session, name)?).map(|()| true)
+    catalog::remove_file(&file(session, name)?).await.map(|()| true)
 }
 
 /// DROP VIEW.
-pub fn drop(session: &ResolverSession, name: &[String], if_exists: bool) -> Result<(), SparkError> {
-    if drop_temporary(session, name) || drop_stored(session, name)? {
+pub async fn drop(session: &ResolverSession, name: &[String], if_exists: bool) -> Result<(), SparkError> {
+    if drop_temporary(session, name) || drop_stored(session, name).await? {
         return Ok(());
     }
-    match tables::find(session, name)? {
+    match tables::find(session, name).await? {
         Some(table) => {
             let found = if table.external { "EXTERNAL" } else { "MANAGED" };
             Err(wrong_command(name, ("DROP VIEW", "VIEW"), ("DROP TABLE", found)))
@@ -158,7 +164,7 @@ pub fn not_a_table(name: &[String], operation: &str) -> SparkError {
 }
 
 /// Writes a permanent view to the warehouse.
-pub(crate) fn store(
+pub(crate) async fn store(
     session: &ResolverSession,
     name: &[String],
     definition: Definition,
@@ -166,5 +172,5 @@ pub(crate) fn store(
 ) -> Result<(), SparkError> {
     let Definition { database, settings, columns, .. } = definition;
     let columns = columns.map(|columns| to_json(&DataType::Struct(columns)));
-    tables::store(&file(session, name)?, &StoredView { database, statement: text.to_owned(), columns, settings })
+    tables::store(&file(session, name)?, &StoredView { database, statement: text.to_owned(), columns, settings }).await
 }

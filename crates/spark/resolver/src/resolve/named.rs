@@ -68,7 +68,7 @@ impl Resolver<'_> {
             ([own], Some(view)) => vec![view.database.clone(), own.clone()],
             _ => name.to_vec(),
         };
-        if let Some(view) = views::stored(self.session, &qualified)? {
+        if let Some(view) = views::stored(self.session, &qualified).await? {
             refuse_time_travel(name, options)?;
             if is_streaming {
                 let message = format!(
@@ -90,14 +90,14 @@ impl Resolver<'_> {
         // delta.`path` and its likes, unless a database has the name of the format.
         if let [format, path] = name
             && let Ok(connector) = self.session.connectors().get(format, Capability::Read)
-            && !matches!(tables::find(self.session, name), Ok(Some(_)))
+            && (path.contains('/') || !matches!(tables::find(self.session, name).await, Ok(Some(_))))
         {
             if !connector.has(Capability::TimeTravel) {
                 refuse_time_travel(name, options)?;
             }
             return self.read(request(format, path, &[], None), None, is_streaming, names).await;
         }
-        let table = tables::get(self.session, &qualified)?;
+        let table = tables::get(self.session, &qualified).await?;
         if self.session.connectors().get(&table.provider, Capability::TimeTravel).is_err() {
             refuse_time_travel(name, options)?;
         }

@@ -8,10 +8,10 @@ use andiron_values::{Exception, Options, SparkError};
 use crate::command::table_command;
 
 /// The sink's format in lower case. An existing table is written in its own format: its readers would not see other files.
-pub(super) fn format(session: &ResolverSession, start: &WriteStreamStart) -> Result<String, SparkError> {
+pub(super) async fn format(session: &ResolverSession, start: &WriteStreamStart) -> Result<String, SparkError> {
     let format = start.format.to_ascii_lowercase();
     if let StreamTarget::Table(name) = &start.target
-        && let Some(table) = table_command::find(session, name)?
+        && let Some(table) = table_command::find(session, name).await?
     {
         let provider = table.provider.to_ascii_lowercase();
         if !format.is_empty() && format != provider {
@@ -41,15 +41,15 @@ pub(super) async fn resolve(session: &ResolverSession, request: &mut StreamWrite
             return Ok(());
         }
     };
-    if andiron_resolver::metastore::views::is_stored(session, name) {
+    if andiron_resolver::metastore::views::is_stored(session, name).await? {
         return Err(andiron_resolver::metastore::views::not_a_table(name, "toTable"));
     }
 
-    if table_command::find(session, name)?.is_none() {
+    if table_command::find(session, name).await?.is_none() {
         let create = CreateTable {
             name: name.clone(),
             mode: SaveMode::Ignore,
-            provider: Some(format(session, request.start)?),
+            provider: Some(format(session, request.start).await?),
             schema: Some(andiron_values::types::nullable_schema(&request.rows.schema()?)),
             partitioning: request.partition_by.clone(),
             location,
@@ -61,7 +61,7 @@ pub(super) async fn resolve(session: &ResolverSession, request: &mut StreamWrite
         table_command::create_table(session, &create).await?;
     }
 
-    let table = table_command::get(session, name)?;
+    let table = table_command::get(session, name).await?;
     let stored = table.options.iter().map(|(key, value)| (key.as_str(), value.as_str()));
     request.options = Options::new(stored.chain(request.options.iter()));
     if table.format(session).is_none() {

@@ -178,3 +178,26 @@ async fn the_scan_has_the_name_by_which_rules_find_it() {
     let plan = program.sql("EXPLAIN SELECT * FROM t").await.unwrap().concat();
     assert!(plan.contains(andiron_execution::workarounds::names::DELTA_SCAN), "{plan}");
 }
+
+#[tokio::test]
+async fn credentials_are_left_out_of_a_table_entry() {
+    let program = Program::new();
+    let options = "OPTIONS (header 'true', 'fs.s3a.secret.key' 'hidden')";
+    let properties = "TBLPROPERTIES ('spark.hadoop.fs.azure.account.key.a' = 'hidden')";
+    program.sql(&format!("CREATE TABLE t (id INT) USING csv {options} {properties}")).await.unwrap();
+
+    let entry = std::fs::read_to_string(program.path("warehouse/_andiron_tables/default.t.json")).unwrap();
+    assert!(entry.contains("header") && !entry.contains("hidden"), "{entry}");
+}
+
+#[tokio::test]
+async fn a_warehouse_in_another_file_system_is_refused_and_paths_still_work() {
+    let program = Program::new();
+    program.session.conf().set("spark.sql.warehouse.dir", "hdfs://node/warehouse");
+    for statement in ["CREATE TABLE t (id INT) USING parquet", "CREATE DATABASE d", "SHOW TABLES"] {
+        assert!(program.sql(statement).await.unwrap_err().message().contains("hdfs://"), "{statement}");
+    }
+
+    program.save("SELECT 1 AS id", "t", Append, &[]).await.unwrap();
+    assert_eq!(program.at("t").await, ["1"]);
+}

@@ -1,0 +1,149 @@
+//! The operations that the catalog needs on the warehouse. Unlike a [`Store`]'s, they replace files, delete durably and
+//! keep empty directories. In the local file system the short ones run on the caller's thread.
+//!
+//! The requests to an object store are boxed, because the resolver's recursive futures contain these.
+
+use std::io::ErrorKind;
+
+use andiron_values::SparkError;
+use futures::TryStreamExt;
+use object_store::ObjectStoreExt;
+
+use crate::{Location, Store, durable, found, remote_error};
+
+/// The empty object that keeps a directory in existence on an object store. Readers skip it as a hidden file.
+const DIRECTORY_MARKER: &str = "_andiron_directory";
+
+/// Reads a file; none if it does not exist.
+pub async fn read(file: &Location) -> Result<Option<Vec<u8>>, SparkError> {
+    match file.local().map(std::fs::read) {
+        Some(Err(error)) if error.kind() == ErrorKind::NotFound => Ok(None),
+        Some(content) => Ok(Some(content?)),
+        None => Box::pin(Store::new(file.clone()).get("")).await,
+    }
+}
+
+/// Whether a file exists. Only an object store reports errors.
+pub async fn is_file(file: &Location) -> Result<bool, SparkError> {
+    match file {
+        Location::Local(path) => Ok(path.is_file()),
+        // The answer to HEAD has no body that would give the reason of an error.
+        Location::Remote(_) => Ok(read(file).await?.is_some()),
+    }
+}
+
+/// Whether a directory exists. Only an object store reports errors.
+pub async fn is_directory(directory: &Location) -> Result<bool, SparkError> {
+    match directory {
+        Location::Local(path) => Ok(path.is_dir()),
+        Location::Remote(remote) => {
+            Ok(remote.client().list(Some(remote.key())).try_next().await.map_err(remote_error)?.is_some())
+        }
+    }
+}
+
+/// Creates or replaces a file atomically and durably.
+pub async fn replace(file: &Location, content: Vec<u8>) -> Result<(), SparkError> {
+    match file {
+        Location::Local(path) => durable::replace(path, &content),
+        Location::Remote(remote) => {
+            Box::pin(remote.client().put(remote.key(), content.into())).await.map(drop).map_err(remote_error)
+        }
+    }
+}
+
+/// Removes a file durably, if it exists.
+pub async fn remove_file(file: &Location) -> Result<(), SparkError> {
+    match file {
+        Location::Local(path) => durable::remove_file(path),
+        Location::Remote(remote) => found(Box::pin(remote.client().delete(remote.key())).await).map(drop),
+    }
+}
+
+/// The names in a directory, in no order. A local one that cannot be read counts as empty.
+pub async fn names(directory: &Location) -> Result<Vec<String>, SparkError> {
+    let Some(path) = directory.local() else {
+        let names = Box::pin(Store::new(directory.clone()).list("")).await?;
+        return Ok(names.into_iter().filter(|name| name != DIRECTORY_MARKER).collect());
+    };
+    let entries = std::fs::read_dir(path).into_iter().flatten().flatten();
+    Ok(entries.map(|entry| entry.file_name().to_string_lossy().into_owned()).collect())
+}
+
+/// Whether a directory has no entries.
+pub async fn is_empty(directory: &Location) -> Result<bool, SparkError> {
+    match directory {
+        Location::Local(path) => Ok(std::fs::read_dir(path)?.next().is_none()),
+        Location::Remote(_) => Ok(names(directory).await?.is_empty()),
+    }
+}
+
+/// Creates a directory durably, if it is missing.
+pub async fn create_directory(directory: &Location) -> Result<(), SparkError> {
+    match directory {
+        Location::Local(path) => durable::create_directory(path),
+        Location::Remote(_) if Box::pin(Store::new(directory.clone()).try_exists("")).await? => Ok(()),
+        Location::Remote(_) => replace(&directory.join(DIRECTORY_MARKER), Vec::new()).await,
+    }
+}
+
+/// Removes a directory and all below it, durably.
+pub async fn remove_directory(directory: &Location) -> Result<(), SparkError> {
+    remove_tree(directory).await?;
+    match directory {
+        Location::Local(path) => durable::sync_name(path).await,
+        Location::Remote(_) => Ok(()),
+    }
+}
+
+/// Replaces a directory with an empty one, durably.
+pub async fn clear_directory(directory: &Location) -> Result<(), SparkError> {
+    remove_tree(directory).await?;
+    create_directory(directory).await
+}
+
+pub(crate) async fn remove_tree(directory: &Location) -> Result<(), SparkError> {
+    match directory {
+        Location::Local(path) => Ok(tokio::fs::remove_dir_all(path).await?),
+        Location::Remote(remote) => {
+            let client = remote.client();
+            let keys = client.list(Some(remote.key())).map_ok(|object| object.location);
+            client.delete_stream(Box::pin(keys)).map_ok(drop).try_collect().await.map_err(remote_error)
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use std::sync::Arc;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn directories_behave_alike_on_disk_and_on_an_object_store() {
+        let disk = tempfile::tempdir().unwrap();
+        let client = Arc::new(object_store::memory::InMemory::new());
+        let bucket = crate::Remote::new("s3a://bucket/".parse().unwrap(), client);
+
+        for root in [Location::from(disk.path().to_owned()), bucket.into()] {
+            let (directory, file, sibling) = (root.join("a"), root.join("a/b"), root.join("ab"));
+            create_directory(&directory).await.unwrap();
+            assert!(is_directory(&directory).await.unwrap() && is_empty(&directory).await.unwrap());
+
+            for (file, content) in [(&file, "old"), (&file, "new"), (&sibling, "")] {
+                replace(file, content.into()).await.unwrap();
+            }
+            assert_eq!(read(&file).await.unwrap().unwrap(), b"new");
+            assert_eq!(names(&directory).await.unwrap(), ["b"]);
+
+            clear_directory(&directory).await.unwrap();
+            remove_file(&file).await.unwrap();
+            assert!(is_directory(&directory).await.unwrap() && !is_file(&file).await.unwrap());
+
+            remove_directory(&directory).await.unwrap();
+            assert_eq!(names(&root).await.unwrap(), ["ab"]);
+        }
+    }
+}
