@@ -17,7 +17,7 @@ use super::history::{Commit, History, parse_timestamp_ms};
 use super::log::{self, Table};
 use super::rules::Rules;
 use super::target::Target;
-use super::{failed, features, mapping, options, scan};
+use super::{failed, features, mapping, options};
 
 /// What happened to a row: `insert`, `delete`, `update_preimage`, `update_postimage`.
 pub(super) const CHANGE_TYPE: &str = "_change_type";
@@ -148,7 +148,6 @@ pub(super) async fn table(
     if mapping::is_mapped(&state.configuration())? {
         return Err(SparkError::unsupported("readChangeFeed of a table with delta.columnMapping.mode"));
     }
-    scan::register_store(session, &table)?;
     let feed = log::store::for_change_feed(&table)?.scan_cdf().with_starting_version(start).with_ending_version(end);
     let feed: Arc<dyn TableProvider> = Arc::new(DeltaCdfTableProvider::try_new(feed).map_err(failed)?);
 

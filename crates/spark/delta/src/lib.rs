@@ -167,7 +167,7 @@ impl Connector for Delta {
             let [path] = paths.as_slice() else { return Err(path_missing()) };
 
             let (path, travel) = TimeTravel::of(session, path, &read.options).await?;
-            let log = Log::at(path, session.conf())?;
+            let log = Log::with_options(path, session.conf(), &read.options)?;
             let Some(table) = log.open().await? else {
                 let exists = history::exists(&log.root()).await?;
                 return Err(if exists { not_a_table(path) } else { SparkError::path_not_found(path) });

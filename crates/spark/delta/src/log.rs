@@ -16,7 +16,7 @@ use andiron_store::durable::{self, io_error};
 use andiron_store::{Location, Remote, Store, blocking};
 use andiron_values::conf::Conf;
 use andiron_values::limits::{DELTA_DAMAGED_CHECKPOINTS_MAX, DELTA_REQUESTS_CONCURRENT_MAX};
-use andiron_values::{Exception, SparkError};
+use andiron_values::{Exception, Options, SparkError};
 use bytes::Bytes;
 use deltalake::logstore::{StorageConfig, default_logstore};
 use deltalake::{DeltaTable, DeltaTableError, ensure_table_uri};
@@ -82,6 +82,17 @@ impl Log {
     /// The log of the table at a path or URL.
     pub(super) fn at(path: &str, conf: &Conf) -> Result<Self, SparkError> {
         Ok(Self::new(Location::parse(path, conf)?))
+    }
+
+    /// [`Log::at`] for a reader or writer. Delta takes settings of the store from their options too; ignoring those
+    /// could send the requests to another endpoint than the user meant.
+    pub(super) fn with_options(path: &str, conf: &Conf, options: &Options) -> Result<Self, SparkError> {
+        match options.iter().find(|(key, _)| key.starts_with("fs.") && !Location::is_local(path)) {
+            Some((key, _)) => {
+                Err(SparkError::unsupported(format!("the option `{key}` for a Delta table; set it in the session")))
+            }
+            None => Self::at(path, conf),
+        }
     }
 
     fn new(root: Location) -> Self {

@@ -10,6 +10,7 @@ use andiron_functions::scalar::cast::CastRules;
 use andiron_functions::scalar::table::pair_of;
 use andiron_functions::scalar::udf::{ScalarKernel, SparkFunction};
 use andiron_plan::spec::{DataType as SparkType, StructType};
+use andiron_store::Remote;
 use andiron_values::datetime::{Zone, parse_timestamp_ntz};
 use andiron_values::{SparkError, types};
 use arrow::datatypes::{DataType, SchemaRef};
@@ -25,6 +26,7 @@ use datafusion::logical_expr::{Cast, Expr, LogicalPlan, LogicalPlanBuilder, Tabl
 use datafusion::physical_plan::ExecutionPlan;
 use deltalake::kernel::{Add, LogicalFileView};
 use futures::FutureExt as _;
+use object_store::memory::InMemory;
 
 use super::commit::TableState;
 use super::failed;
@@ -68,36 +70,12 @@ pub(super) async fn newest(
     rows(session, table, Scan::default(), true).await
 }
 
-/// Gives the session a store for the table's URL, without which DataFusion runs no scan.
-pub(super) fn register_store(session: &dyn ConnectorSession, table: &Table) -> Result<(), SparkError> {
-    let Some(root) = table.log.remote() else {
-        return table.update_datafusion_session(&session.context().state()).map_err(failed);
-    };
-    let (registry, url) = (Arc::clone(&session.context().runtime_env().object_store_registry), root.url());
-    if registry.get_store(&url).is_err() {
-        registry.register_store(&url, root.client());
-    }
-    Ok(())
-}
-
-/// The state with an empty registry of stores, to which the library adds the table's client; the scan keeps that client.
-/// The session's registry has one store for a host, whatever the credentials, the endpoint or Azure's container, and
-/// its cache of Parquet footers ignores even the host.
-fn with_own_registry(state: &dyn PlanSession) -> DataFusionResult<SessionState> {
-    let state = state.as_any().downcast_ref::<SessionState>();
-    let state = state.ok_or_else(|| internal_datafusion_err!("a Delta scan is planned without a session state"))?;
-    let runtime =
-        RuntimeEnvBuilder::new().with_memory_pool(Arc::clone(&state.runtime_env().memory_pool)).build_arc()?;
-    Ok(SessionStateBuilder::new_from_existing(state.clone()).with_runtime_env(runtime).build())
-}
-
 async fn rows(
     session: &dyn ConnectorSession,
     table: &Table,
     scan: Scan,
     is_tracked: bool,
 ) -> Result<Arc<dyn TableProvider>, SparkError> {
-    register_store(session, table)?;
     let zone = Zone::of_session(&session.conf().time_zone_name())?;
     let state = TableState::of(table)?;
     super::features::check_readable(table.table_url().as_str(), &state.protocol)?;
@@ -209,17 +187,32 @@ impl Filtered {
             reads::record_scan(&self.table, Predicate::Filters { schema: self.schema(), filters });
         }
         let limit = limit.filter(|_| filters.is_empty());
-        let plan: Planned<'a> = match self.table.log.remote() {
-            None => self.rows.scan(state, projection, filters, limit),
-            Some(_) => {
-                Box::pin(async move { self.rows.scan(&with_own_registry(state)?, projection, filters, limit).await })
-            }
-        };
+        let plan: Planned<'a> =
+            match self.table.log.remote() {
+                None => self.rows.scan(state, projection, filters, limit),
+                Some(root) => Box::pin(async move {
+                    self.rows.scan(&with_own_registry(state, root)?, projection, filters, limit).await
+                }),
+            };
         if self.schema().fields().iter().any(|field| has_struct_in_map(field.data_type(), false)) {
             return Box::pin(plan.map(|plan| with_fields_by_name(plan?)));
         }
         plan
     }
+}
+
+/// The state for planning the scan of a table on an object store. It has an empty registry of stores, to which the
+/// library adds the table's client, and the scan keeps that client. The session's registry has one store for a host,
+/// whatever the credentials, the endpoint or Azure's container, and its cache of Parquet footers ignores even the host.
+fn with_own_registry(state: &dyn PlanSession, root: &Remote) -> DataFusionResult<SessionState> {
+    // DataFusion looks up a store when it runs the scan, but does not use it.
+    state.runtime_env().register_object_store(&root.url(), Arc::new(InMemory::new()));
+
+    let state = state.as_any().downcast_ref::<SessionState>();
+    let state = state.ok_or_else(|| internal_datafusion_err!("a Delta scan is planned without a session state"))?;
+    let runtime =
+        RuntimeEnvBuilder::new().with_memory_pool(Arc::clone(&state.runtime_env().memory_pool)).build_arc()?;
+    Ok(SessionStateBuilder::new_from_existing(state.clone()).with_runtime_env(runtime).build())
 }
 
 fn has_struct_in_map(data_type: &DataType, is_in_map: bool) -> bool {

@@ -13,8 +13,8 @@ use super::{Assignment, DeltaOutcome, DeltaWrite, Txn, options, transaction};
 
 pub(super) struct DeltaSink {
     path: String,
-    /// Set by the first batch. On an object store it holds the files of the log that earlier batches fetched.
-    log: Option<Log>,
+    /// On an object store it holds the files of the log that earlier batches fetched.
+    log: Log,
     options: Options,
     partition_by: Vec<String>,
     merge_schema: bool,
@@ -25,9 +25,10 @@ impl DeltaSink {
     pub(super) fn new(session: &dyn ConnectorSession, request: StreamWrite) -> Result<Self, SparkError> {
         let StreamWrite { path, options, partition_by, .. } = request;
         let path = path.ok_or_else(path_missing)?;
+        let log = Log::with_options(&path, session.conf(), &options)?;
         let merge_schema = options::merge_schema(session, &options)?;
         let user_metadata = options::user_metadata(session, &options);
-        Ok(Self { path, log: None, options, partition_by, merge_schema, user_metadata })
+        Ok(Self { path, log, options, partition_by, merge_schema, user_metadata })
     }
 }
 
@@ -38,12 +39,8 @@ impl MicroBatchSink for DeltaSink {
 
     fn add_batch<'a>(&'a mut self, batch: &'a Batch<'a>) -> Pending<'a, Option<i64>> {
         Box::pin(async move {
-            let log = match &self.log {
-                Some(log) => log,
-                None => self.log.insert(Log::at(&self.path, batch.session.conf())?),
-            };
             let txn = Txn { app_id: batch.query_id.to_owned(), version: batch.id };
-            if batch.again && transaction::has_txn(log, &txn).await? {
+            if batch.again && transaction::has_txn(&self.log, &txn).await? {
                 tracing::info!("batch {} of query {} is in {} already", batch.id, batch.query_id, self.path);
                 return Ok(None);
             }
@@ -63,7 +60,7 @@ impl MicroBatchSink for DeltaSink {
                 options: self.options.clone(),
             };
             let rows = WriteInput::new(batch.session, batch.rows).await?;
-            let Some(prepared) = prepare_at(batch.session, log, &batch.rows.schema()?, &write).await? else {
+            let Some(prepared) = prepare_at(batch.session, &self.log, &batch.rows.schema()?, &write).await? else {
                 return Ok(None);
             };
             match prepared.run(rows).await? {

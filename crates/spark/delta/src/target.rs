@@ -5,13 +5,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use andiron_connectors::formats::files::upload;
 use andiron_store::durable::{self, io_error};
-use andiron_store::{Location, Remote, blocking, remote_error};
+use andiron_store::{Location, blocking};
 use andiron_values::SparkError;
 use andiron_values::limits::DELTA_REQUESTS_CONCURRENT_MAX;
 use arrow::datatypes::SchemaRef;
 use futures::StreamExt;
-use object_store::ObjectStoreExt;
 use parking_lot::Mutex;
 use parquet::basic::Compression;
 
@@ -65,12 +65,12 @@ impl NewFiles {
             }
             Location::Remote(object) => {
                 // A task of its own, so that a file whose writer is cancelled is still recorded and removed.
-                let upload = tokio::spawn(async move {
-                    let written = upload(&object, content).await;
+                let task = tokio::spawn(async move {
+                    let written = upload::put(&object, content).await;
                     files.record(name);
                     written
                 });
-                upload.await.map_err(|error| SparkError::internal(format!("the upload of a file ended: {error}")))?
+                task.await.map_err(|error| SparkError::internal(format!("the upload of a file ended: {error}")))?
             }
         }
     }
@@ -123,8 +123,4 @@ impl NewFiles {
 fn write_local(path: &Path, content: &[u8]) -> Result<(), SparkError> {
     let written = path.parent().map_or(Ok(()), std::fs::create_dir_all).and_then(|()| std::fs::write(path, content));
     written.map_err(|error| io_error("write", path, &error))
-}
-
-async fn upload(object: &Remote, content: Vec<u8>) -> Result<(), SparkError> {
-    object.client().put(object.key(), content.into()).await.map(drop).map_err(remote_error)
 }

@@ -39,7 +39,7 @@ pub async fn prepare<'a>(
     incoming: &StructType,
     write: &'a DeltaWrite,
 ) -> Result<Option<Prepared<'a>>, SparkError> {
-    prepare_at(session, &Log::at(&write.path, session.conf())?, incoming, write).await
+    prepare_at(session, &Log::with_options(&write.path, session.conf(), &write.options)?, incoming, write).await
 }
 
 /// [`prepare`] for a writer that keeps the table's log between writes.

@@ -1,5 +1,6 @@
 //! Tests of the lower layers that need a session, and what the tests of streaming queries share with them.
 
+pub(crate) mod buckets;
 mod delta;
 pub(crate) mod fake_kafka;
 mod files;

@@ -15,7 +15,7 @@ use object_store::{ObjectStoreExt, PutMode};
 
 use self::durable::io_error;
 pub use self::location::Location;
-pub use self::remote::{Remote, remote_error};
+pub use self::remote::{Remote, TEST_CLIENTS, remote_error};
 
 /// The files below a location, with only the operations that an object store has too: whole files are read, created
 /// and deleted, and nothing is renamed or appended to. A key is a relative path with `/` between its parts.

@@ -1,7 +1,7 @@
 //! A key in a bucket of an object store.
 
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use andiron_values::SparkError;
 use andiron_values::conf::Conf;
@@ -10,6 +10,12 @@ use object_store::path::{Path, PathPart};
 use url::Url;
 
 use crate::settings::{self, Service};
+
+/// Gives the client for the URL of a bucket; none for the real client.
+type TestClients = fn(&str, &Conf) -> Option<Arc<dyn ObjectStore>>;
+
+/// Only tests set it, to keep buckets in memory.
+pub static TEST_CLIENTS: OnceLock<TestClients> = OnceLock::new();
 
 /// An object, or the prefix of objects, with the client of its bucket.
 #[derive(Clone)]
@@ -51,7 +57,10 @@ impl Remote {
             ))
         })?;
 
-        let client = settings::client(service, &bucket, conf)?;
+        let client = match TEST_CLIENTS.get().and_then(|clients| clients(bucket.as_str(), conf)) {
+            Some(client) => client,
+            None => settings::client(service, &bucket, conf)?,
+        };
         Ok(Some(Self::new(bucket, client).join(key)))
     }
 

@@ -18,7 +18,7 @@ pub mod paths;
 pub mod scan;
 mod sink;
 mod text;
-mod upload;
+pub mod upload;
 pub mod write;
 
 use std::any::Any;

@@ -16,7 +16,7 @@ use object_store::{Attributes, Error, GetOptions, GetResult, GetResultPayload, O
 use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 
-use super::file::{DIRECTORY, LAST_CHECKPOINT, LogFile, commit_name};
+use super::file::{DIRECTORY, LogFile, commit_name};
 
 /// What an entry of the cache counts for besides its content.
 const ENTRY_BYTES: u64 = 512;
@@ -94,8 +94,12 @@ impl RemoteLog {
 
     /// Reads any object of the bucket for the kernel.
     pub(super) async fn get(&self, key: &Path, options: GetOptions) -> Result<GetResult> {
-        // The kernel encodes this path twice if the table's key has reserved characters.
-        let key = if key.filename() == Some(LAST_CHECKPOINT) { &self.key(LAST_CHECKPOINT) } else { key };
+        // In the paths of `_last_checkpoint` and of deletion vectors, the kernel encodes the table's key twice.
+        let encoded_root = Path::from(self.root.url().path());
+        let key = &match key.prefix_match(&encoded_root) {
+            Some(rest) => self.root.key().parts().chain(rest).collect(),
+            None => key.clone(),
+        };
         match self.get_cached(key, options).await {
             Err(error) if !matches!(error, Error::NotFound { .. }) => Err(generic(self.record_failure(error))),
             result => result,
@@ -157,5 +161,5 @@ impl RemoteLog {
 }
 
 fn generic(error: impl std::error::Error + Send + Sync + 'static) -> Error {
-    Error::Generic { store: "Delta log", source: Box::new(error) }
+    Error::Generic { store: "object store", source: Box::new(error) }
 }

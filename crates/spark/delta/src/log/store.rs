@@ -27,7 +27,7 @@ use object_store::{
 };
 use uuid::Uuid;
 
-use super::file::{DIRECTORY, LAST_CHECKPOINT, LogFile};
+use super::file::{DIRECTORY, LogFile};
 use super::{Log, Table};
 
 #[derive(Debug)]
@@ -104,7 +104,7 @@ impl ObjectStore for LogFileStore {
     }
 
     async fn get_opts(&self, location: &Path, options: GetOptions) -> Result<GetResult> {
-        if self.checkpoints_below.is_some() && location.filename() == Some(LAST_CHECKPOINT) {
+        if self.checkpoints_below.is_some() && location.filename() == Some("_last_checkpoint") {
             return Err(Error::NotFound { path: location.to_string(), source: "the file is ignored".into() });
         }
         match &self.log {

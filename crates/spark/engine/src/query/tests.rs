@@ -1,6 +1,7 @@
 //! A query from a Kafka in memory to real sinks, and a crash at every action of it.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
+mod delta_requests;
 mod outages;
 mod power_loss;
 

@@ -4,6 +4,7 @@
 mod concurrent;
 mod history;
 mod merge;
+mod object_store;
 mod rules;
 mod schedule;
 mod spark;
@@ -23,6 +24,7 @@ use arrow::array::{Array, Int32Array, RecordBatch, StringViewArray, TimestampMic
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef, TimeUnit};
 use futures::TryStreamExt;
 
+use super::buckets::{Bucket, DISK};
 use crate::{Engine, EngineOptions};
 
 async fn write(rows: WriteInput, schema: SchemaRef, write: &DeltaWrite) -> Result<DeltaOutcome, SparkError> {
@@ -217,8 +219,18 @@ impl Program {
         self.session.conf().set("spark.sql.session.timeZone", "UTC");
     }
 
+    /// The path of a name in the program's folder. A URL stays as it is.
     fn path(&self, name: &str) -> String {
-        self.folder.path().join(name).to_str().unwrap().to_owned()
+        if name.contains("://") {
+            return name.to_owned();
+        }
+
+        let path = self.folder.path().join(name).to_str().unwrap().to_owned();
+        if std::env::var_os(object_store::AS_BUCKET).is_none() {
+            return path;
+        }
+        Bucket::new(self.session.conf(), "s3a://memory/");
+        format!("{DISK}{}", &path[1..])
     }
 
     /// The rows of a statement, sorted, each with its values as text.

@@ -135,6 +135,14 @@ impl Upload {
     }
 }
 
+/// Uploads a file that is complete in memory.
+pub async fn put(file: &Remote, content: Vec<u8>) -> Result<(), SparkError> {
+    let buffer = Buffer(Arc::new(Mutex::new(Bytes::from(content).into())));
+    let (parts, received) = mpsc::channel(0);
+    let task = tokio::spawn(upload(file.clone(), received, mpsc::unbounded().0));
+    Upload { buffer, parts, task }.finish().await.map(drop)
+}
+
 /// Sends a file of one part as a single request, and any other as a multipart upload.
 async fn upload(
     file: Remote,

@@ -186,7 +186,8 @@ async fn credentials_are_left_out_of_a_table_entry() {
     let properties = "TBLPROPERTIES ('spark.hadoop.fs.azure.account.key.a' = 'hidden')";
     program.sql(&format!("CREATE TABLE t (id INT) USING csv {options} {properties}")).await.unwrap();
 
-    let entry = std::fs::read_to_string(program.path("warehouse/_andiron_tables/default.t.json")).unwrap();
+    let entry =
+        std::fs::read_to_string(program.folder.path().join("warehouse/_andiron_tables/default.t.json")).unwrap();
     assert!(entry.contains("header") && !entry.contains("hidden"), "{entry}");
 }
 
