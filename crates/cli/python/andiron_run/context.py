@@ -100,7 +100,7 @@ class SparkContext:
 
         self._session = session
         self._options = options_of(session)
-        self._jvm, self._jsc = jvm.jvm(), jvm.jsc()
+        self._jvm, self._jsc = jvm.jvm(), jvm.jsc(session, self._options)
         self.startTime = int(time.time() * 1000)
         self.environment: dict[str, str] = {}
         self.pythonVer = f"{sys.version_info[0]}.{sys.version_info[1]}"

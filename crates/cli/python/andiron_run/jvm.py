@@ -3,6 +3,7 @@ from __future__ import annotations
 
 import sys
 import time
+import weakref
 from types import SimpleNamespace
 from typing import Any
 
@@ -42,13 +43,38 @@ class Logger:
 
 
 class HadoopConfiguration:
-    """Hadoop's configuration as `sparkContext._jsc.hadoopConfiguration()` gives it: kept, and read by nothing else."""
+    """`sparkContext._jsc.hadoopConfiguration()`: the settings `spark.hadoop.*` of the context's sessions."""
 
-    def __init__(self) -> None:
-        self.values: dict[str, str] = {}
+    PREFIX = "spark.hadoop."
+
+    def __init__(self, session: Any, options: dict[str, str]) -> None:
+        self.sessions = weakref.WeakSet([session])
+        self.values = {key[len(self.PREFIX):]: str(value) for key, value in options.items()
+                       if key.startswith(self.PREFIX) and value is not None}
+
+    def attach(self, session: Any) -> None:
+        """Gives a new session the values, now and when they change."""
+        self.sessions.add(session)
+        for key, value in self.values.items():
+            session.conf.set(self.PREFIX + key, value)
+
+    def running_sessions(self) -> list[Any]:
+        return [session for session in self.sessions if not session.is_stopped]
 
     def set(self, key: str, value: Any) -> None:
         self.values[key] = str(value)
+        for session in self.running_sessions():
+            session.conf.set(self.PREFIX + key, str(value))
+
+    def setBoolean(self, key: str, value: bool) -> None:
+        self.set(key, str(value).lower())
+
+    setInt = setLong = set
+
+    def unset(self, key: str) -> None:
+        self.values.pop(key, None)
+        for session in self.running_sessions():
+            session.conf.unset(self.PREFIX + key)
 
     def get(self, key: str, default: str | None = None) -> str | None:
         return self.values.get(key, default)
@@ -74,7 +100,7 @@ def jvm() -> Java:
     return Java("_jvm", org=Java("_jvm.org", apache=Java("_jvm.org.apache", log4j=log4j)))
 
 
-def jsc() -> Java:
+def jsc(session: Any, options: dict[str, str]) -> Java:
     """`sparkContext._jsc`"""
-    hadoop = HadoopConfiguration()
+    hadoop = HadoopConfiguration(session, options)
     return Java("_jsc", hadoopConfiguration=lambda: hadoop)

@@ -14,7 +14,7 @@ from andiron_run.context import SparkContext
 SUBMITTED: dict[str, str] = json.loads(os.environ.get("ANDIRON_RUN_CONF", "{}"))
 # Settings of a JVM, its cluster or its jars; the server has no use for them.
 LOCAL = ("spark.remote", "spark.master", "spark.jars", "spark.submit.", "spark.driver.", "spark.executor.", "spark.cores.",
-         "spark.hadoop.", "spark.sql.catalogImplementation")
+         "spark.sql.catalogImplementation")
 
 
 class Builder(connect.SparkSession.Builder):
@@ -87,7 +87,9 @@ def adapt() -> None:
             original(self, connection, *arguments, **options)
 
     def new_session(self: Any) -> Any:
-        return cls(connection=os.environ["SPARK_REMOTE"])
+        session = cls(connection=os.environ["SPARK_REMOTE"])
+        self.sparkContext._jsc.hadoopConfiguration().attach(session)
+        return session
 
     cls.__new__ = new
     cls.__init__ = init

@@ -16,6 +16,9 @@ const OFFSETS: &str = "offsets";
 const COMMITS: &str = "commits";
 const SOURCES: &str = "sources";
 
+/// On an object store, old batches are deleted once in this many, so that the others take two requests: their two puts.
+const REMOTE_PRUNE_INTERVAL: i64 = 50;
+
 /// A query's checkpoint directory.
 #[derive(Debug, Clone)]
 pub struct CheckpointStore {
@@ -35,7 +38,7 @@ impl CheckpointStore {
 
     /// The query's id, which its first run generates and stores.
     pub async fn metadata(&self) -> Result<Metadata, SparkError> {
-        if !self.store.exists(METADATA).await {
+        if !self.store.try_exists(METADATA).await? {
             // If another run was faster, its id is read below.
             self.create(METADATA, Metadata { id: uuid::Uuid::new_v4().to_string() }.encode().into_bytes()).await?;
         }
@@ -45,8 +48,8 @@ impl CheckpointStore {
     }
 
     /// The offset log, if a batch was ever planned here.
-    pub async fn offset_log(&self) -> Option<Location> {
-        self.store.exists(OFFSETS).await.then(|| self.root().join(OFFSETS))
+    pub async fn offset_log(&self) -> Result<Option<Location>, SparkError> {
+        Ok(self.store.try_exists(OFFSETS).await?.then(|| self.root().join(OFFSETS)))
     }
 
     /// Reads the ends of both logs, for recovery.
@@ -73,8 +76,16 @@ impl CheckpointStore {
     /// Writes `offsets/batch`, which must not exist, then deletes the batches below `prune_below`.
     pub async fn write_offsets(&self, batch: i64, seq: &OffsetSeq, prune_below: Option<i64>) -> Result<(), SparkError> {
         self.append(OFFSETS, batch, seq.encode().into_bytes()).await?;
-        if let Some(below) = prune_below {
+
+        let Some(below) = prune_below else { return Ok(()) };
+        if self.is_local() {
             futures::join!(self.prune(OFFSETS, below), self.prune(COMMITS, below));
+        } else if below % REMOTE_PRUNE_INTERVAL == 0 {
+            let (offsets, commits) =
+                futures::join!(self.batches_below(OFFSETS, below), self.batches_below(COMMITS, below));
+            let offsets = offsets.into_iter().map(|batch| entry(OFFSETS, batch));
+            let commits = commits.into_iter().map(|batch| entry(COMMITS, batch));
+            self.store.discard_many(&offsets.chain(commits).collect::<Vec<_>>()).await;
         }
         Ok(())
     }
@@ -100,6 +111,10 @@ impl CheckpointStore {
         self.store.discard_all().await;
     }
 
+    fn is_local(&self) -> bool {
+        self.root().local().is_some()
+    }
+
     async fn read<T>(
         &self,
         key: &str,
@@ -114,7 +129,7 @@ impl CheckpointStore {
     /// Creates a file; false if it exists.
     async fn create(&self, key: &str, content: Vec<u8>) -> Result<bool, SparkError> {
         let created = self.store.put_if_absent(key, content, &[]).await?;
-        if created {
+        if created && self.is_local() {
             // The checksum that Spark may have left for an earlier file of this name would no longer match.
             self.store.discard(&checksum(key)).await;
         }
@@ -133,6 +148,13 @@ impl CheckpointStore {
         Ok(batches)
     }
 
+    /// None if the log cannot be listed now.
+    async fn batches_below(&self, log: &str, below: i64) -> Vec<i64> {
+        let mut batches = self.batches(log).await.unwrap_or_default();
+        batches.retain(|batch| *batch < below);
+        batches
+    }
+
     /// Normally deletes one file. Lists the log only if that file is missing or is not the oldest.
     async fn prune(&self, log: &str, below: i64) {
         if self.discard_entry(log, below - 1).await && !self.store.exists(&entry(log, below - 2)).await {
@@ -140,9 +162,7 @@ impl CheckpointStore {
         }
 
         // A file that cannot be deleted now is tried again with the next batch.
-        let mut batches = self.batches(log).await.unwrap_or_default();
-        batches.retain(|batch| *batch < below);
-        for batch in batches {
+        for batch in self.batches_below(log, below).await {
             self.discard_entry(log, batch).await;
         }
     }
@@ -181,4 +201,39 @@ fn concurrent(batch: i64) -> SparkError {
             "Concurrent update to the log. Multiple streaming jobs detected for {batch}.\nPlease make sure only one streaming job runs on a specific checkpoint location at a time."
         ),
     )
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use std::sync::Arc;
+
+    use andiron_store::Remote;
+    use object_store::memory::InMemory;
+
+    use super::{COMMITS, CheckpointStore, CommitMetadata, OFFSETS, OffsetSeq};
+
+    #[tokio::test]
+    async fn a_checkpoint_on_an_object_store_is_recovered_fenced_and_pruned() {
+        let bucket = Remote::new("s3a://bucket".parse().unwrap(), Arc::new(InMemory::new()));
+        let run = || CheckpointStore::new(bucket.join("checkpoint").into());
+        let (first, second) = (run(), run());
+        let id = first.metadata().await.unwrap().id;
+        assert_eq!(first.offset_log().await.unwrap(), None);
+
+        for batch in 0..60 {
+            first.write_offsets(batch, &OffsetSeq::default(), (batch > 2).then_some(batch - 2)).await.unwrap();
+            first.write_commit(batch, &CommitMetadata::default()).await.unwrap();
+        }
+
+        assert_eq!(second.metadata().await.unwrap().id, id);
+        let state = second.state(0).await.unwrap();
+        assert_eq!((state.latest_offsets.unwrap().0, state.latest_commit.unwrap().0), (59, 59));
+        let refused = second.write_offsets(59, &OffsetSeq::default(), None).await.unwrap_err();
+        assert_eq!(refused.class(), Some("CONCURRENT_STREAM_LOG_UPDATE"));
+        for log in [OFFSETS, COMMITS] {
+            assert_eq!(second.batches(log).await.unwrap(), Vec::from_iter(50..60));
+        }
+    }
 }

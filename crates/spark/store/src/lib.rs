@@ -1,6 +1,7 @@
 //! Where user data is and how it is written durably: tables, checkpoints and the catalog.
 
 pub mod catalog;
+mod client;
 pub mod durable;
 mod location;
 mod remote;
@@ -10,12 +11,13 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use andiron_values::SparkError;
-use futures::TryStreamExt;
+use futures::{StreamExt, TryStreamExt};
 use object_store::{ObjectStoreExt, PutMode};
 
+pub use self::client::remote_error;
 use self::durable::io_error;
 pub use self::location::Location;
-pub use self::remote::{Remote, TEST_CLIENTS, remote_error};
+pub use self::remote::{Remote, TEST_CLIENTS};
 
 /// The files below a location, with only the operations that an object store has too: whole files are read, created
 /// and deleted, and nothing is renamed or appended to. A key is a relative path with `/` between its parts.
@@ -122,6 +124,19 @@ impl Store {
             Location::Local(path) => tokio::fs::remove_file(path).await.is_ok(),
             Location::Remote(remote) => remote.client().delete(remote.key()).await.is_ok(),
         }
+    }
+
+    /// Deletes files like [`Store::discard`], on an object store many with one request.
+    pub async fn discard_many(&self, keys: &[String]) {
+        let Some(root) = self.root.remote() else {
+            for key in keys {
+                self.discard(key).await;
+            }
+            return;
+        };
+
+        let keys: Vec<_> = keys.iter().map(|key| Ok(root.join(key).key().clone())).collect();
+        root.client().delete_stream(Box::pin(futures::stream::iter(keys))).for_each(|_| async {}).await;
     }
 
     /// Deletes the root and all below it, like [`Store::discard`].

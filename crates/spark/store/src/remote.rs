@@ -121,8 +121,3 @@ impl fmt::Debug for Remote {
         fmt::Display::fmt(self, formatter)
     }
 }
-
-/// The error of a request to an object store, as users see it.
-pub fn remote_error(error: object_store::Error) -> SparkError {
-    SparkError::plain(andiron_values::Exception::Spark, error.to_string())
-}

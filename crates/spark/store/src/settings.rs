@@ -1,12 +1,38 @@
 //! The client of a bucket, from Hadoop's settings and the environment.
+//!
+//! Each service's module translates them to the options of `object_store`. No message repeats a value that may be secret.
 
+mod azure;
+mod gcs;
+mod s3;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use andiron_values::SparkError;
 use andiron_values::conf::Conf;
-use object_store::ObjectStore;
 use object_store::aws::AmazonS3Builder;
+use object_store::azure::MicrosoftAzureBuilder;
+use object_store::gcp::GoogleCloudStorageBuilder;
+use object_store::{BackoffConfig, ClientOptions, ObjectStore, RetryConfig};
+use parking_lot::Mutex;
 use url::Url;
+
+use crate::client::{Client, Connector};
+
+/// The time for one request, with its body. A download that takes longer is resumed.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
+const CLIENTS_MAX: usize = 256;
+
+/// The values of `object_store`'s configuration keys.
+type ClientConfig = BTreeMap<&'static str, String>;
+/// By the bucket's URL and the configuration, so that only sessions with the same credentials share a client.
+type Clients = BTreeMap<(String, ClientConfig), Arc<dyn ObjectStore>>;
+
+static CLIENTS: Mutex<Clients> = Mutex::new(BTreeMap::new());
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Service {
@@ -24,20 +50,151 @@ impl Service {
             _ => None,
         }
     }
-}
 
-pub(crate) fn client(service: Service, bucket: &Url, conf: &Conf) -> Result<Arc<dyn ObjectStore>, SparkError> {
-    if service != Service::S3 {
-        return Err(SparkError::unsupported(format!("files under {}://", bucket.scheme())));
-    }
-    let mut builder = AmazonS3Builder::from_env().with_bucket_name(bucket.authority()).with_allow_http(true);
-    for (name, key) in [("access.key", "access_key_id"), ("secret.key", "secret_access_key"), ("endpoint", "endpoint")]
-    {
-        if let Some(value) =
-            conf.get(&format!("fs.s3a.{name}")).or_else(|| conf.get(&format!("spark.hadoop.fs.s3a.{name}")))
-        {
-            builder = builder.with_config(key.parse().map_err(crate::remote_error)?, value);
+    fn config(self, bucket: &Url, sources: &Sources<'_>) -> Result<ClientConfig, SparkError> {
+        sources.refuse(bucket, ["hadoop.security.credential.provider.path".to_owned()], &[])?;
+        match self {
+            Self::S3 => s3::config(bucket, sources),
+            Self::Gcs => gcs::config(bucket, sources),
+            Self::Azure => azure::config(bucket, sources),
         }
     }
-    Ok(Arc::new(builder.build().map_err(crate::remote_error)?))
+
+    fn connector(self, bucket: String) -> Connector {
+        let (credential_settings, endpoint_setting) = match self {
+            Self::S3 => (s3::CREDENTIAL_SETTINGS, "fs.s3a.endpoint"),
+            Self::Gcs => (gcs::KEY_FILE, gcs::ENDPOINT),
+            Self::Azure => ("fs.azure.account.key or the other credentials", "fs.azure.endpoint"),
+        };
+        Connector { bucket, credential_settings, endpoint_setting }
+    }
+
+    fn build(self, config: &ClientConfig, connector: Connector) -> object_store::Result<Arc<dyn ObjectStore>> {
+        let options = ClientOptions::new().with_allow_http(true).with_timeout(REQUEST_TIMEOUT);
+        // The transport retries requests. This is for resuming downloads.
+        let retry = RetryConfig {
+            backoff: BackoffConfig { max_backoff: Duration::from_secs(1), ..BackoffConfig::default() },
+            max_retries: 100,
+            retry_timeout: Duration::MAX,
+        };
+
+        // The builders have the same methods, but no trait in common.
+        macro_rules! build {
+            ($builder:ty) => {{
+                let mut builder = <$builder>::new().with_client_options(options).with_retry(retry);
+                for (key, value) in config {
+                    builder = builder.with_config(key.parse()?, value);
+                }
+                Arc::new(builder.with_http_connector(connector).build()?)
+            }};
+        }
+        Ok(match self {
+            Self::S3 => build!(AmazonS3Builder),
+            Self::Gcs => build!(GoogleCloudStorageBuilder),
+            Self::Azure => build!(MicrosoftAzureBuilder),
+        })
+    }
+}
+
+/// The client of a bucket. Sends no request.
+pub(crate) fn client(service: Service, bucket: &Url, conf: &Conf) -> Result<Arc<dyn ObjectStore>, SparkError> {
+    let config = service.config(bucket, &Sources { conf, environment: &|name| std::env::var(name).ok() })?;
+    let key = (bucket.as_str().trim_end_matches('/').to_owned(), config);
+    if let Some(client) = CLIENTS.lock().get(&key) {
+        return Ok(Arc::clone(client));
+    }
+
+    let (name, config) = &key;
+    let connector = service.connector(name.clone());
+    let malformed = SparkError::illegal_argument(format!(
+        "The credentials for {name} are malformed or cannot be read; check {}.",
+        connector.credential_settings
+    ));
+    // `object_store` panics on a header with a control character, and its errors may quote a part of a secret.
+    if config.values().any(|value| value.contains(char::is_control)) {
+        return Err(malformed);
+    }
+    let inner = service.build(config, connector).map_err(|_| malformed)?;
+    let client = Arc::new(Client::new(inner, name.clone()));
+
+    let mut clients = CLIENTS.lock();
+    if clients.len() >= CLIENTS_MAX {
+        clients.clear();
+    }
+    Ok(Arc::clone(clients.entry(key).or_insert(client)))
+}
+
+/// Where settings come from. Values are trimmed, and an empty one counts as not set.
+struct Sources<'a> {
+    conf: &'a Conf,
+    environment: &'a dyn Fn(&str) -> Option<String>,
+}
+
+impl Sources<'_> {
+    /// The value of the first of Hadoop's keys that is set, as it is or behind `spark.hadoop.`.
+    fn setting(&self, keys: impl IntoIterator<Item = impl AsRef<str>>) -> Option<String> {
+        keys.into_iter().find_map(|key| {
+            let key = key.as_ref();
+            self.conf.get(key).or_else(|| self.conf.get(&format!("spark.hadoop.{key}"))).and_then(trimmed)
+        })
+    }
+
+    /// The value of the first environment variable that is set.
+    fn variable(&self, names: &[&str]) -> Option<String> {
+        names.iter().find_map(|name| (self.environment)(name).and_then(trimmed))
+    }
+
+    /// Refuses the first of the keys that is set, unless its value or the class that it names is one of `allowed`.
+    fn refuse(&self, bucket: &Url, keys: impl IntoIterator<Item = String>, allowed: &[&str]) -> Result<(), SparkError> {
+        match keys.into_iter().find_map(|key| Some((self.setting([&key])?, key))) {
+            Some((value, key)) if !allowed.iter().any(|name| name.eq_ignore_ascii_case(class_name(&value))) => {
+                let what = if allowed.is_empty() { "the setting" } else { "this value of the setting" };
+                Err(SparkError::unsupported(format!("{what} `{key}` for {}://", bucket.scheme())))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+fn trimmed(value: String) -> Option<String> {
+    Some(value.trim().to_owned()).filter(|value| !value.is_empty())
+}
+
+fn is_true(value: &str) -> bool {
+    value.eq_ignore_ascii_case("true")
+}
+
+/// A Java class without its package.
+fn class_name(class: &str) -> &str {
+    class.rsplit('.').next().unwrap_or(class).trim()
+}
+
+/// The entries that have a value.
+fn present<const N: usize>(entries: [(&'static str, Option<String>); N]) -> ClientConfig {
+    entries.into_iter().filter_map(|(key, value)| Some((key, value?))).collect()
+}
+
+/// Parses an endpoint, which may lack its scheme.
+fn endpoint_url(text: &str, default_scheme: &str, setting: &str) -> Result<Url, SparkError> {
+    let url = if text.contains("://") { Url::parse(text) } else { Url::parse(&format!("{default_scheme}://{text}")) };
+    let is_plain = |url: &Url| {
+        let is_allowed = |c: char| c.is_ascii_alphanumeric() || "-._~:/[]".contains(c);
+        ["http", "https"].contains(&url.scheme()) && url.as_str().chars().all(is_allowed)
+    };
+    url.ok().filter(is_plain).ok_or_else(|| {
+        SparkError::illegal_argument(format!(
+            "The endpoint ({setting}) must have the form http[s]://host[:port][/path]."
+        ))
+    })
+}
+
+fn without_final_slash(url: &Url) -> String {
+    url.as_str().trim_end_matches('/').to_owned()
+}
+
+fn missing(bucket: &Url, settings: &str) -> SparkError {
+    SparkError::illegal_argument(format!(
+        "The credentials for {} are missing; set {settings}.",
+        without_final_slash(bucket)
+    ))
 }

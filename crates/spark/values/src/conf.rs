@@ -1,6 +1,7 @@
 //! A session's settings, `spark.conf`: text by key, and the few of them that the engine itself reads.
 
 use std::collections::BTreeMap;
+use std::fmt;
 
 use parking_lot::RwLock;
 
@@ -96,7 +97,6 @@ impl SparkVersion {
 pub type Settings = BTreeMap<String, String>;
 
 /// Settings of one session.
-#[derive(Debug)]
 pub struct Conf {
     values: RwLock<BTreeMap<String, String>>,
     version: RwLock<SparkVersion>,
@@ -105,6 +105,15 @@ pub struct Conf {
 impl Default for Conf {
     fn default() -> Self {
         Self { values: RwLock::default(), version: RwLock::new(SparkVersion::V3_5) }
+    }
+}
+
+impl fmt::Debug for Conf {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter
+            .debug_map()
+            .entries(self.values.read().iter().map(|(key, value)| (key, redacted(key, value))))
+            .finish()
     }
 }
 
@@ -206,6 +215,18 @@ impl Conf {
     pub fn default_format(&self) -> String {
         self.get("spark.sql.sources.default").unwrap_or_else(|| "parquet".to_owned())
     }
+}
+
+/// The value of a setting as it may be shown.
+pub fn redacted<'a>(key: &str, value: &'a str) -> &'a str {
+    // Spark's default patterns, which it looks for in the key and in the value.
+    const OF_SPARK: [&str; 6] = ["secret", "password", "token", "access.key", "accesskey", "url"];
+    // The secrets of object stores that those miss.
+    const OF_STORES: [&str; 6] =
+        ["account.key", "azure.sas.", "private.key", "encryption.key", "encryption-key", "provided-key"];
+
+    let has = |text: &str, words: &[&str]| words.iter().any(|word| text.to_ascii_lowercase().contains(word));
+    if has(key, &OF_SPARK) || has(value, &OF_SPARK) || has(key, &OF_STORES) { "*********(redacted)" } else { value }
 }
 
 fn changes_results(key: &str) -> bool {

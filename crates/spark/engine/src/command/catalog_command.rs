@@ -11,6 +11,7 @@ use andiron_resolver::metastore::tables::{self, CATALOG};
 use andiron_resolver::metastore::{databases, views};
 use andiron_resolver::{ResolverSession, bindings};
 use andiron_values::SparkError;
+use andiron_values::conf::redacted;
 
 use crate::command::table_command::{self, matches, read, text};
 
@@ -314,7 +315,7 @@ pub(crate) fn settings(session: &ResolverSession, key: Option<&str>) -> Rows {
     let value = |key: &str| match key {
         "spark.sql.ansi.enabled" => conf.ansi().to_string(),
         "spark.sql.session.timeZone" => conf.time_zone_name(),
-        _ => conf.get(key).unwrap_or_else(|| "<undefined>".to_owned()),
+        _ => conf.get(key).map_or_else(|| "<undefined>".to_owned(), |value| redacted(key, &value).to_owned()),
     };
     let keys = key.map_or_else(|| conf.all().into_keys().collect(), |key| vec![key.to_owned()]);
     rows("key string, value string", keys.iter().map(|key| vec![text(key), text(value(key))]))

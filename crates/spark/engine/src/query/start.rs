@@ -82,7 +82,7 @@ pub(super) async fn prepare(
     let store = CheckpointStore::new(configured.map_or_else(|| temporary_checkpoint(connector), Ok)?);
     if connector.has(Capability::Volatile)
         && !is_complete(&start.output_mode)
-        && let Some(offsets) = store.offset_log().await
+        && let Some(offsets) = store.offset_log().await?
     {
         return Err(SparkError::analysis(
             "RECOVER_FROM_CHECKPOINT_UNSUPPORTED",

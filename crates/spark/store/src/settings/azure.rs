@@ -1,0 +1,160 @@
+//! Azure Storage: the keys of Hadoop's ABFS and WASB and the variables of Azure's tools. Both use the Blob service.
+
+use andiron_values::SparkError;
+use url::Url;
+
+use super::{ClientConfig, Sources, class_name, endpoint_url, missing, present, without_final_slash};
+
+/// The domains of Azure's clouds. A path alone must not send the machine's token anywhere else.
+const DOMAINS: [&str; 4] =
+    ["core.windows.net", "core.chinacloudapi.cn", "core.usgovcloudapi.net", "fabric.microsoft.com"];
+
+/// Settings that name Java classes or ask for encryption by the client's key, each with the values that are supported.
+const REFUSED: &[(&str, &[&str])] = &[
+    ("account.auth.type", &["SharedKey", "SAS", "OAuth"]),
+    ("account.keyprovider", &["SimpleKeyProvider"]),
+    ("account.oauth.provider.type", &["ClientCredsTokenProvider", "MsiTokenProvider", "WorkloadIdentityTokenProvider"]),
+    ("client-provided-encryption-key", &[]),
+    ("encryption.context.provider.type", &[]),
+    ("encryption.encoded.client-provided-key", &[]),
+    ("sas.token.provider.type", &["FixedSASTokenProvider"]),
+];
+
+struct Account<'a> {
+    /// The container's URL.
+    url: &'a Url,
+    name: &'a str,
+    /// What follows `account.dfs.` or `account.blob.`.
+    domain: &'a str,
+    sources: &'a Sources<'a>,
+}
+
+pub(super) fn config(url: &Url, sources: &Sources<'_>) -> Result<ClientConfig, SparkError> {
+    let mut labels = url.host_str().unwrap_or_default().splitn(3, '.');
+    let (name, domain) = (labels.next().unwrap_or_default(), labels.nth(1).unwrap_or(DOMAINS[0]));
+    let account = Account { url, name, domain, sources };
+    for (name, allowed) in REFUSED {
+        sources.refuse(url, account.keys(name), allowed)?;
+    }
+
+    let mut config = account.credentials()?;
+    config.insert("endpoint", account.endpoint()?);
+    config.insert("account_name", name.to_owned());
+    config.insert("container_name", url.username().to_owned());
+    Ok(config)
+}
+
+impl Account<'_> {
+    /// The account's own keys, under any of its host names, come before that of all accounts.
+    fn keys(&self, setting: &str) -> [String; 5] {
+        let Self { name, domain, .. } = self;
+        let key = format!("fs.azure.{setting}");
+        let host = self.url.host_str().unwrap_or_default();
+        [
+            format!("{key}.{host}"),
+            format!("{key}.{name}.dfs.{domain}"),
+            format!("{key}.{name}.blob.{domain}"),
+            format!("{key}.{name}"),
+            key,
+        ]
+    }
+
+    fn setting(&self, name: &str) -> Option<String> {
+        self.sources.setting(self.keys(name))
+    }
+
+    /// A variable or else a field of the connection string, unless the environment describes another account.
+    fn variable(&self, names: &[&str], field: &str) -> Option<String> {
+        let connection = self.sources.variable(&["AZURE_STORAGE_CONNECTION_STRING"]).unwrap_or_default();
+        let value_of =
+            |field: &str| connection.split(';').find_map(|pair| pair.trim().strip_prefix(field)?.strip_prefix('='));
+        let is_this = |account: Option<&str>| account.is_none_or(|account| account == self.name);
+
+        let account = self.sources.variable(&["AZURE_STORAGE_ACCOUNT_NAME", "AZURE_STORAGE_ACCOUNT"]);
+        let value = self.sources.variable(names).filter(|_| is_this(account.as_deref()));
+        value.or_else(|| value_of(field).filter(|_| is_this(value_of("AccountName"))).map(str::to_owned))
+    }
+
+    fn endpoint(&self) -> Result<String, SparkError> {
+        match self.setting("endpoint").or_else(|| self.variable(&["AZURE_STORAGE_ENDPOINT"], "BlobEndpoint")) {
+            Some(text) => Ok(without_final_slash(&endpoint_url(&text, "https", "fs.azure.endpoint")?)),
+            None if DOMAINS.contains(&self.domain) => Ok(format!("https://{}.blob.{}", self.name, self.domain)),
+            None => Err(SparkError::illegal_argument(format!(
+                "The host of {} is not one of Azure Storage; correct it or set fs.azure.endpoint.",
+                without_final_slash(self.url)
+            ))),
+        }
+    }
+
+    fn credentials(&self) -> Result<ClientConfig, SparkError> {
+        let key = |value: Option<String>| Some(ClientConfig::from([("account_key", value?)]));
+        let sas = |value: Option<String>| Some(ClientConfig::from([("sas_token", value?)]));
+
+        let container = self.url.username();
+        let set_key = key(self.setting("account.key"));
+        let set_sas = sas((self.setting(&format!("sas.{container}")))
+            .or_else(|| self.setting(&format!("sas.fixed.token.{container}")))
+            .or_else(|| self.setting("sas.fixed.token")));
+        let variable_key = key(self
+            .variable(&["AZURE_STORAGE_ACCOUNT_KEY", "AZURE_STORAGE_ACCESS_KEY", "AZURE_STORAGE_KEY"], "AccountKey"));
+        let variable_sas =
+            sas(self.variable(&["AZURE_STORAGE_SAS_TOKEN", "AZURE_STORAGE_SAS_KEY"], "SharedAccessSignature"));
+
+        match self.setting("account.auth.type").map(|kind| kind.to_ascii_lowercase()).as_deref() {
+            Some("oauth") => self.oauth(),
+            Some("sas") => set_sas.or(variable_sas).ok_or_else(|| missing(self.url, "fs.azure.sas.fixed.token")),
+            Some(_) => set_key.or(variable_key).ok_or_else(|| missing(self.url, "fs.azure.account.key")),
+            None => Ok(set_key.or(set_sas).or(variable_key).or(variable_sas).unwrap_or_else(|| self.identity())),
+        }
+    }
+
+    /// The service principal or workload identity of the environment; without one, the machine's managed identity.
+    fn identity(&self) -> ClientConfig {
+        let variable = |name: &str| self.sources.variable(&[name]);
+        present([
+            ("client_id", variable("AZURE_CLIENT_ID")),
+            ("client_secret", variable("AZURE_CLIENT_SECRET")),
+            ("tenant_id", variable("AZURE_TENANT_ID")),
+            ("authority_host", variable("AZURE_AUTHORITY_HOST")),
+            ("federated_token_file", variable("AZURE_FEDERATED_TOKEN_FILE")),
+            ("msi_endpoint", variable("IDENTITY_ENDPOINT")),
+        ])
+    }
+
+    fn oauth(&self) -> Result<ClientConfig, SparkError> {
+        let setting = |name: &str| self.setting(&format!("account.oauth2.{name}"));
+        let required =
+            |name: &str| setting(name).ok_or_else(|| missing(self.url, &format!("fs.azure.account.oauth2.{name}")));
+        let url = |text: &str, name: &str| endpoint_url(text, "https", &format!("fs.azure.account.oauth2.{name}"));
+
+        match self.setting("account.oauth.provider.type").as_deref().map(class_name) {
+            Some("MsiTokenProvider") => {
+                let endpoint = setting("msi.endpoint").map(|text| url(&text, "msi.endpoint")).transpose()?;
+                let endpoint = endpoint.map(String::from).or_else(|| self.sources.variable(&["IDENTITY_ENDPOINT"]));
+                Ok(present([("client_id", setting("client.id")), ("msi_endpoint", endpoint)]))
+            }
+            Some("WorkloadIdentityTokenProvider") => {
+                let mut config = self.identity();
+                config.extend(present([
+                    ("client_id", setting("client.id")),
+                    ("tenant_id", setting("msi.tenant")),
+                    ("federated_token_file", setting("token.file")),
+                ]));
+                let is_complete =
+                    ["client_id", "tenant_id", "federated_token_file"].iter().all(|key| config.contains_key(key));
+                let names = "fs.azure.account.oauth2.client.id, .msi.tenant and .token.file";
+                if is_complete { Ok(config) } else { Err(missing(self.url, names)) }
+            }
+            _ => {
+                // The endpoint has the form https://login.microsoftonline.com/tenant/oauth2/token.
+                let endpoint = url(&required("client.endpoint")?, "client.endpoint")?;
+                Ok(ClientConfig::from([
+                    ("client_id", required("client.id")?),
+                    ("client_secret", required("client.secret")?),
+                    ("tenant_id", endpoint.path().split('/').nth(1).unwrap_or_default().to_owned()),
+                    ("authority_host", endpoint.origin().ascii_serialization()),
+                ]))
+            }
+        }
+    }
+}

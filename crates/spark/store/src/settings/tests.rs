@@ -1,0 +1,163 @@
+//! From settings and variables to the configuration of a client. Nothing here sends a request.
+#![allow(clippy::unwrap_used)]
+
+use andiron_values::conf::Conf;
+use url::Url;
+
+use super::{Service, Sources};
+use crate::Location;
+
+const KEYS: &str = "fs.s3a.access.key=id fs.s3a.secret.key=hidden";
+const CONTAINER: &str = "abfss://data@acme.dfs.core.windows.net";
+
+/// From `key=value` words. Those in capitals serve as the environment.
+fn conf(words: &str) -> Conf {
+    let conf = Conf::default();
+    words.split_whitespace().filter_map(|word| word.split_once('=')).for_each(|(key, value)| conf.set(key, value));
+    conf
+}
+
+/// The configuration as `key=value` words, or the error.
+fn configured(url: &str, words: &str) -> String {
+    let (url, conf) = (Url::parse(url).unwrap(), conf(words));
+    let service = Service::of(url.scheme()).unwrap();
+    match service.config(&url, &Sources { conf: &conf, environment: &|name| conf.get(name) }) {
+        Ok(config) => {
+            // `object_store` must know every key.
+            let built = service.build(&config, service.connector(String::new()));
+            assert!(!matches!(built, Err(object_store::Error::UnknownConfigurationKey { .. })), "{words}");
+            config.iter().map(|(key, value)| format!("{key}={value} ")).collect()
+        }
+        Err(error) => error.to_string(),
+    }
+}
+
+fn check(url: &str, common: &str, cases: &[(&str, &str)]) {
+    for (words, expected) in cases {
+        let seen = configured(url, &format!("{common} {words}"));
+        assert!(seen.contains(expected), "{words}: {seen}");
+    }
+}
+
+#[test]
+fn the_address_of_s3_follows_hadoop() {
+    check(
+        "s3a://b",
+        KEYS,
+        &[
+            ("", "endpoint=https://b.s3.us-east-1.amazonaws.com "),
+            ("AWS_REGION=eu-west-1 fs.s3a.endpoint=s3.amazonaws.com", "endpoint=https://b.s3.eu-west-1.amazonaws.com "),
+            ("fs.s3a.endpoint=s3-eu-west-2.amazonaws.com", "region=eu-west-2 "),
+            (
+                "spark.hadoop.fs.s3a.endpoint=minio:9000 fs.s3a.connection.ssl.enabled=false",
+                "endpoint=http://minio:9000 ",
+            ),
+            ("fs.s3a.endpoint=http://127.0.0.1:1/ fs.s3a.path.style.access=false", "endpoint=http://127.0.0.1:1 "),
+            ("fs.s3a.endpoint=store.test", "endpoint=https://b.store.test "),
+            ("fs.s3a.endpoint=store.test fs.s3a.path.style.access=true", "endpoint=https://store.test "),
+            ("AWS_ENDPOINT_URL=http://store.test", "endpoint=http://store.test "),
+            ("fs.s3a.endpoint=all spark.hadoop.fs.s3a.bucket.b.endpoint=own", "endpoint=https://own "),
+            ("fs.s3a.endpoint=http://user:hidden@host", "must have the form"),
+        ],
+    );
+}
+
+#[test]
+fn the_first_provider_with_credentials_is_used() {
+    check(
+        "s3://b",
+        "AWS_ACCESS_KEY_ID=env AWS_SECRET_ACCESS_KEY=s AWS_SESSION_TOKEN=t",
+        &[
+            ("", "access_key_id=env "),
+            (KEYS, "secret_access_key=hidden virtual"),
+            ("fs.s3a.access.key=id", "set both fs.s3a.access.key and fs.s3a.secret.key"),
+            ("fs.s3a.aws.credentials.provider=a.SimpleAWSCredentialsProvider", "are missing"),
+            (
+                "fs.s3a.aws.credentials.provider=a.SimpleAWSCredentialsProvider,a.AnonymousAWSCredentialsProvider",
+                "skip_signature=true",
+            ),
+        ],
+    );
+    check(
+        "s3://b",
+        "",
+        &[
+            ("AWS_EC2_METADATA_DISABLED=true", "are missing"),
+            ("AWS_PROFILE=dev", "AWS_PROFILE"),
+            ("AWS_WEB_IDENTITY_TOKEN_FILE=/t AWS_ROLE_ARN=r", "role_arn=r "),
+        ],
+    );
+}
+
+#[test]
+fn encryption_and_roles_are_honoured_or_refused() {
+    check(
+        "s3a://b",
+        KEYS,
+        &[
+            ("fs.s3a.server-side-encryption-algorithm=AES256", "server_side_encryption=AES256 "),
+            ("fs.s3a.encryption.algorithm=SSE-KMS fs.s3a.encryption.key=k", "=aws:kms sse_kms_key_id=k "),
+            ("fs.s3a.encryption.algorithm=SSE-C", "`fs.s3a.encryption.algorithm`"),
+            ("fs.s3a.bucket.b.assumed.role.arn=r", "`fs.s3a.bucket.b.assumed.role.arn`"),
+            ("fs.s3a.bucket.other.assumed.role.arn=r", "bucket=b "),
+            ("fs.s3a.aws.credentials.provider=com.acme.Vault", "the class Vault"),
+            ("hadoop.security.credential.provider.path=jceks://x", "`hadoop.security.credential.provider.path`"),
+        ],
+    );
+}
+
+#[test]
+fn azure_takes_keys_tokens_and_principals() {
+    let principal = "fs.azure.account.auth.type=OAuth fs.azure.account.oauth2.client.id=i fs.azure.account.oauth2.client.secret=s \
+                     fs.azure.account.oauth2.client.endpoint=https://login.test/tenant/oauth2/token";
+    check(
+        CONTAINER,
+        "",
+        &[
+            ("fs.azure.account.key.acme.dfs.core.windows.net=a2V5", "account_key=a2V5 "),
+            ("fs.azure.account.key=a2V5", "endpoint=https://acme.blob.core.windows.net "),
+            ("fs.azure.sas.data.acme.blob.core.windows.net=sig=x", "sas_token=sig=x "),
+            ("fs.azure.account.auth.type=SAS fs.azure.account.key=a2V5", "set fs.azure.sas.fixed.token"),
+            (
+                "AZURE_STORAGE_CONNECTION_STRING=AccountName=acme;AccountKey=a2V5;BlobEndpoint=http://127.0.0.1:1/acme;",
+                "endpoint=http://127.0.0.1:1/acme ",
+            ),
+            ("AZURE_STORAGE_ACCOUNT=other AZURE_STORAGE_KEY=a2V5 fs.azure.account.auth.type=SharedKey", "are missing"),
+            (principal, "tenant_id=tenant "),
+            ("fs.azure.account.auth.type=Custom", "`fs.azure.account.auth.type`"),
+        ],
+    );
+    check("wasbs://data@acme.blob.example.test", "", &[("", "is not one of Azure Storage")]);
+}
+
+#[test]
+fn gcs_takes_a_key_file_and_an_endpoint() {
+    check(
+        "gs://b",
+        "",
+        &[
+            ("spark.hadoop.google.cloud.auth.service.account.json.keyfile=/k.json", "service_account_path=/k.json "),
+            ("GOOGLE_APPLICATION_CREDENTIALS=/k.json", "application_credentials=/k.json "),
+            ("STORAGE_EMULATOR_HOST=127.0.0.1:1", "base_url=http://127.0.0.1:1 bucket=b skip_signature=true "),
+            ("fs.gs.auth.impersonation.service.account=a", "`fs.gs.auth.impersonation.service.account`"),
+        ],
+    );
+}
+
+#[test]
+fn secrets_are_in_no_error_and_no_debug_output() {
+    let conf = conf(&format!(
+        "{KEYS} fs.s3a.endpoint=http://127.0.0.1:1 fs.azure.endpoint=http://127.0.0.1:1 fs.azure.account.key=hidden!"
+    ));
+    for url in ["s3a://id:hidden@b/k", "s3a://b/k?X-Amz-Signature=hidden", CONTAINER] {
+        assert!(!Location::parse(url, &conf).unwrap_err().to_string().contains("hidden"), "{url}");
+    }
+
+    let location = Location::parse("s3a://b//a b/./c%/", &conf).unwrap();
+    let remote = location.remote().unwrap();
+    assert_eq!(
+        format!("{remote:?} {:?} {}", remote.client(), remote.url()),
+        "s3a://b/a b/c% s3a://b s3a://b/a%20b/c%25"
+    );
+    assert!(!format!("{conf:?}").contains("hidden"));
+}
