@@ -74,7 +74,16 @@ pub async fn names(directory: &Location) -> Result<Vec<String>, SparkError> {
 pub async fn is_empty(directory: &Location) -> Result<bool, SparkError> {
     match directory {
         Location::Local(path) => Ok(std::fs::read_dir(path)?.next().is_none()),
-        Location::Remote(_) => Ok(names(directory).await?.is_empty()),
+        Location::Remote(remote) => {
+            // A hierarchical namespace keeps the directories of dropped tables, so only objects count.
+            let (marker, mut objects) = (remote.join(DIRECTORY_MARKER), remote.client().list(Some(remote.key())));
+            while let Some(object) = objects.try_next().await.map_err(remote_error)? {
+                if ![marker.key(), remote.key()].contains(&&object.location) {
+                    return Ok(false);
+                }
+            }
+            Ok(true)
+        }
     }
 }
 

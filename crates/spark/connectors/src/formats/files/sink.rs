@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
-use andiron_store::{Location, Remote, Store, blocking, durable};
+use andiron_store::{Location, Remote, Store, blocking, catalog, durable};
 use andiron_values::conf::Conf;
 use andiron_values::{Exception, SparkError};
 use futures::{StreamExt, TryStreamExt};
@@ -210,8 +210,12 @@ impl MicroBatchSink for FileSink {
     fn add_batch<'a>(&'a mut self, batch: &'a Batch<'a>) -> Pending<'a, Option<i64>> {
         Box::pin(async move {
             let is_written = self.store.try_exists(&entry(batch.id, is_compacted(batch.id))).await?;
-            if let Some(folder) = self.store.root().local().filter(|_| is_written || !self.is_log_synced) {
-                durable::open_directory(&folder.join(METADATA_FOLDER)).await?;
+            if is_written || !self.is_log_synced {
+                // Without the folder of the log, readers would see the files of the first batch before its commit.
+                match self.store.root().join(METADATA_FOLDER) {
+                    Location::Local(log) => durable::open_directory(&log).await?,
+                    log => catalog::create_directory(&log).await?,
+                }
                 self.is_log_synced = true;
             }
             if is_written {
