@@ -148,7 +148,7 @@ impl CheckpointStore {
         Ok(batches)
     }
 
-    /// None if the log cannot be listed now.
+    /// Empty if the log cannot be listed now.
     async fn batches_below(&self, log: &str, below: i64) -> Vec<i64> {
         let mut batches = self.batches(log).await.unwrap_or_default();
         batches.retain(|batch| *batch < below);

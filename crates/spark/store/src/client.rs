@@ -43,7 +43,8 @@ pub(crate) struct Client {
 enum Creator {
     ThisPut(PutResult),
     Another,
-    Nobody,
+    /// The object does not exist.
+    Absent,
 }
 
 impl Client {
@@ -87,8 +88,8 @@ impl Client {
                 Creator::ThisPut(result) => return Ok(result),
                 Creator::Another => return Err(Error::AlreadyExists { path: key.to_string(), source: error.into() }),
                 // S3 answers 409 while another put of the key is in progress.
-                Creator::Nobody if is_conflict => tokio::time::sleep(CONFLICT_BACKOFF * retry).await,
-                Creator::Nobody => return Err(error),
+                Creator::Absent if is_conflict => tokio::time::sleep(CONFLICT_BACKOFF * retry).await,
+                Creator::Absent => return Err(error),
             }
         }
         let bucket = &self.bucket;
@@ -97,7 +98,7 @@ impl Client {
 
     async fn creator(&self, key: &Path, id: &str, content: &PutPayload) -> Result<Creator> {
         let object = match self.inner.get(key).await {
-            Err(Error::NotFound { .. }) => return Ok(Creator::Nobody),
+            Err(Error::NotFound { .. }) => return Ok(Creator::Absent),
             object => object?,
         };
         let result = put_result(&object.meta);
