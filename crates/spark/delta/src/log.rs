@@ -84,15 +84,10 @@ impl Log {
         Ok(Self::new(Location::parse(path, conf)?))
     }
 
-    /// [`Log::at`] for a reader or writer. Delta takes settings of the store from their options too; ignoring those
-    /// could send the requests to another endpoint than the user meant.
+    /// [`Log::at`] for a reader or writer.
     pub(super) fn with_options(path: &str, conf: &Conf, options: &Options) -> Result<Self, SparkError> {
-        match options.iter().find(|(key, _)| key.starts_with("fs.") && !Location::is_local(path)) {
-            Some((key, _)) => {
-                Err(SparkError::unsupported(format!("the option `{key}` for a Delta table; set it in the session")))
-            }
-            None => Self::at(path, conf),
-        }
+        Location::check_options(path, options, "a Delta table")?;
+        Self::at(path, conf)
     }
 
     fn new(root: Location) -> Self {

@@ -3,8 +3,8 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-use andiron_values::SparkError;
 use andiron_values::conf::Conf;
+use andiron_values::{Options, SparkError};
 
 use crate::remote::Remote;
 
@@ -62,6 +62,17 @@ impl Location {
     /// Whether a path has no scheme other than `file:`.
     pub fn is_local(text: &str) -> bool {
         foreign_scheme(text).is_none()
+    }
+
+    /// Refuses settings of an object store among the options for a path on one. Spark takes them from there too, so
+    /// ignoring them could send the requests to another endpoint than the user meant.
+    pub fn check_options(text: &str, options: &Options, what: &str) -> Result<(), SparkError> {
+        match options.iter().find(|(key, _)| key.starts_with("fs.") && !Self::is_local(text)) {
+            Some((key, _)) => {
+                Err(SparkError::unsupported(format!("the option `{key}` for {what}; set it in the session")))
+            }
+            None => Ok(()),
+        }
     }
 
     /// The path, if this is in the local file system.

@@ -11,7 +11,7 @@ use andiron_plan::types::{schema_from_json, simple_string, to_json};
 use andiron_resolver::metastore::tables::{self, TableEntry};
 use andiron_resolver::metastore::views;
 use andiron_resolver::{ResolverSession, bindings};
-use andiron_store::catalog;
+use andiron_store::{Location, catalog};
 use andiron_values::{Options, SparkError};
 
 use crate::CommandOutcome;
@@ -126,6 +126,7 @@ pub(crate) async fn create_table(
         schema: None,
     };
     let mut options = Options::new(create.options.iter().cloned());
+    Location::check_options(&entry.location, &options, "a table")?;
     options.set("path", &entry.location);
     let request = SinkWrite {
         options,

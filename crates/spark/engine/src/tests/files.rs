@@ -271,3 +271,36 @@ async fn parquet_files_name_the_version_that_spark_looks_for() {
         ::parquet::file::reader::FileReader::metadata(&reader).file_metadata().key_value_metadata().unwrap().clone();
     assert!(metadata.iter().any(|pair| pair.key == "org.apache.spark.version"), "{metadata:?}");
 }
+
+#[tokio::test]
+async fn all_formats_are_written_to_a_bucket_and_read_back() {
+    let session = session();
+    let bucket = super::buckets::Bucket::new(session.conf(), "s3a://memory/");
+    let (two, one) = ("SELECT * FROM VALUES ('a', 1), ('b', 2) AS t(value, k)", "SELECT 'c' AS value, 2 AS k");
+    for format in ["avro", "csv", "json", "parquet", "text"] {
+        let path = Path::new("s3a://memory/").join(format);
+        let read = reading(format, &path, Some("value STRING"), &[]);
+        for (query, mode, options, rows) in [
+            (two, SaveMode::ErrorIfExists, &[][..], "{a, 1} {b, 2}"),
+            (one, SaveMode::Ignore, &[], "{a, 1} {b, 2}"),
+            (one, SaveMode::Append, &[], "{a, 1} {b, 2} {c, 2}"),
+            (one, SaveMode::Overwrite, &[("partitionOverwriteMode", "dynamic")], "{a, 1} {c, 2}"),
+            (one, SaveMode::Overwrite, &[], "{c, 2}"),
+        ] {
+            save(&session, format, &path, query, mode, options, &["k"]).await.unwrap();
+            assert_eq!(shown(&session, &read).await.unwrap(), format!("struct<value:string,k:int> {rows}"), "{format}");
+        }
+        assert!(bucket.keys().await.contains(&format!("{format}/_SUCCESS")));
+    }
+
+    let keys = bucket.keys().await;
+    for (path, mode, options, message) in [
+        ("s3a://memory/csv", SaveMode::ErrorIfExists, &[][..], "already exists"),
+        ("s3a://memory/", SaveMode::Overwrite, &[], "the whole bucket"),
+        ("s3a://memory/csv", SaveMode::Append, &[("fs.s3a.access.key", "other")], "set it in the session"),
+    ] {
+        let error = save(&session, "csv", Path::new(path), one, mode, options, &[]).await.unwrap_err();
+        assert!(error.message().contains(message), "{error}");
+    }
+    assert_eq!(bucket.keys().await, keys);
+}

@@ -154,7 +154,9 @@ pub async fn files_of(
     conf: &Conf,
     zone: Zone,
 ) -> Result<Vec<FoundFile>, SparkError> {
+    paths.iter().try_for_each(|path| Location::check_options(path, options, "files"))?;
     let choice = Choice::parse(options, conf, zone)?;
+
     let searches: Vec<_> = paths.iter().map(|path| files_at(path, &choice, conf)).collect();
     let mut found: Vec<FoundFile> = futures::stream::iter(searches).buffered(REQUESTS_AT_ONCE).try_concat().await?;
     found.retain(|file| choice.takes(file));

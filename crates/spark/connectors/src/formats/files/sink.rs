@@ -58,7 +58,9 @@ impl FileSink {
         session: &dyn ConnectorSession,
         request: &StreamWrite,
     ) -> Result<Self, SparkError> {
-        let location = Location::parse_streaming(request.path.as_deref().ok_or_else(path_missing)?, session.conf())?;
+        let path = request.path.as_deref().ok_or_else(path_missing)?;
+        Location::check_options(path, &request.options, "files")?;
+        let location = Location::parse_streaming(path, session.conf())?;
         let writer = FolderWriter::new(
             format,
             session,

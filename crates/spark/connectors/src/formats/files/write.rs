@@ -228,6 +228,7 @@ pub async fn write(
     request: &SinkWrite,
 ) -> Result<(), SparkError> {
     let path = request.options.get("path").ok_or_else(path_missing)?;
+    Location::check_options(path, &request.options, "files")?;
     let location = Location::parse(path, session.conf())?;
     let writer = FolderWriter::new(format, session, location.clone(), rows, &request.options, &request.partition_by)?;
 

@@ -176,3 +176,29 @@ async fn a_failed_request_is_reported_as_it_is() {
     assert!(error.message().ends_with("no response") && !error.message().contains("Kernel"), "{error}");
     assert_eq!(bucket.requests.lock().len(), 1, "no earlier checkpoint is tried");
 }
+
+#[tokio::test]
+async fn databases_tables_and_views_are_kept_in_a_warehouse_in_a_bucket() {
+    let (program, bucket) = start();
+    program.session.conf().set("spark.sql.warehouse.dir", "s3a://memory/warehouse");
+    for (statement, rows) in [
+        ("CREATE DATABASE d", &[][..]),
+        ("CREATE DATABASE empty", &[]),
+        ("SHOW DATABASES", &["d", "default", "empty"]),
+        ("CREATE TABLE d.files (id INT) USING csv", &[]),
+        ("CREATE TABLE d.logged USING delta AS SELECT 1 AS id", &[]),
+        ("CREATE VIEW d.v AS SELECT * FROM d.files UNION ALL SELECT * FROM d.logged", &[]),
+        ("SHOW TABLES IN d", &["d files false", "d logged false", "d v false"]),
+        ("INSERT INTO d.files VALUES (2)", &[]),
+        ("SELECT * FROM d.v", &["1", "2"]),
+        ("TRUNCATE TABLE d.files", &[]),
+        ("SELECT * FROM d.v", &["1"]),
+        ("DROP DATABASE empty", &[]),
+    ] {
+        assert_eq!(program.sql(statement).await.unwrap(), rows, "{statement}");
+    }
+
+    assert_eq!(program.sql("DROP DATABASE d").await.unwrap_err().class(), Some("SCHEMA_NOT_EMPTY"));
+    program.sql("DROP DATABASE d CASCADE").await.unwrap();
+    assert_eq!(bucket.keys().await, Vec::<String>::new());
+}
