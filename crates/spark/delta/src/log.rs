@@ -259,7 +259,8 @@ impl Log {
         for below in usable.map(|found| found + 1).chain(from_start).take(DELTA_DAMAGED_CHECKPOINTS_MAX + 1) {
             let mut table = self.table(Some(below))?;
             if table.loaded.update_incremental(version).await.is_ok() {
-                tracing::warn!(table = self.root().plain(), %error, "last checkpoint unusable; table loaded without it");
+                let path = self.root().plain();
+                tracing::warn!(table = path, %error, "last checkpoint unusable; table loaded without it");
                 return Ok(Some(table));
             }
         }

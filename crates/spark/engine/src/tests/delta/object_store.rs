@@ -83,6 +83,21 @@ async fn the_last_checkpoint_is_found_under_a_key_with_reserved_characters() {
 }
 
 #[tokio::test]
+async fn a_table_with_a_name_is_at_its_location() {
+    let (program, _) = start();
+    let feed = "TBLPROPERTIES ('delta.enableChangeDataFeed' = 'true')";
+    program.sql(&format!("CREATE TABLE t (n INT) USING delta LOCATION '{TABLE}' {feed}")).await.unwrap();
+    program.sql("CREATE TEMP VIEW v AS SELECT * FROM t").await.unwrap();
+
+    program.sql("INSERT INTO t VALUES (1), (2)").await.unwrap();
+    program.sql("DELETE FROM t WHERE n = 1").await.unwrap();
+    assert_eq!(program.sql("SELECT * FROM v").await.unwrap(), ["2"]);
+
+    program.sql("DROP TABLE t").await.unwrap();
+    assert_eq!(program.at(TABLE).await, ["2"]);
+}
+
+#[tokio::test]
 async fn a_large_file_is_uploaded_in_parts() {
     let (program, bucket) = start();
     let rows = "SELECT repeat('x', 9000000) s";
