@@ -1,9 +1,9 @@
 //! The log of a table on an object store.
 //!
-//! The kernel reads a file of the log several times while it loads a table, and a streaming sink loads its table for
+//! The kernel reads a file of the log several times while it loads a table, and a stream loads its table for
 //! every batch. So a file is fetched once, and kept for as long as each listing reports it unchanged.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 
 use andiron_store::{Remote, remote_error};
@@ -20,12 +20,19 @@ use super::file::{DIRECTORY, LogFile, commit_name};
 
 /// What an entry of the cache counts for besides its content.
 const ENTRY_BYTES: u64 = 512;
+const RECENT_TABLES_MAX: usize = 4;
+
+type Cache = HashMap<Path, Arc<CachedFile>>;
+
+/// The caches of the tables that were listed last, newest first. With them a statement, such as the append of a
+/// `foreachBatch`, does not fetch again what the one before it fetched.
+static RECENT: Mutex<VecDeque<(Remote, Cache)>> = Mutex::new(VecDeque::new());
 
 pub(crate) struct RemoteLog {
     pub(crate) root: Remote,
     pub(crate) directory: Remote,
     /// The newest files of the last listing.
-    cache: Mutex<HashMap<Path, Arc<CachedFile>>>,
+    cache: Mutex<Cache>,
     /// The last request that failed. The kernel reports such a failure like a damaged log.
     failure: Mutex<Option<SparkError>>,
 }
@@ -75,7 +82,13 @@ impl RemoteLog {
 
     fn replace_cache(&self, listed: &[ObjectMeta]) {
         let mut cache = self.cache.lock();
-        let mut old = std::mem::take(&mut *cache);
+        let mut recent = RECENT.lock();
+        // Sessions with other credentials have another client.
+        let is_same = |root: &Remote| *root == self.root && Arc::ptr_eq(&root.client(), &self.root.client());
+        let position = recent.iter().position(|(root, _)| is_same(root));
+        let mut old = position.and_then(|at| recent.remove(at)).map(|(_, files)| files).unwrap_or_default();
+        old.extend(cache.drain());
+
         let mut free_bytes = DELTA_LOG_CACHE_BYTES_MAX;
         for object in listed.iter().rev() {
             let Some(rest) = free_bytes.checked_sub(object.size.saturating_add(ENTRY_BYTES)) else { continue };
@@ -85,6 +98,9 @@ impl RemoteLog {
             let new = || Arc::new(CachedFile { listed: object.clone(), content: OnceCell::new() });
             cache.insert(object.location.clone(), unchanged.unwrap_or_else(new));
         }
+
+        recent.push_front((self.root.clone(), cache.clone()));
+        recent.truncate(RECENT_TABLES_MAX);
     }
 
     /// Drops the cached content of a file that is about to be written.
