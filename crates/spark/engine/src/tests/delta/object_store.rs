@@ -159,6 +159,7 @@ async fn nothing_is_committed_to_a_table_that_was_created_again() {
         bucket.objects.delete(&key.into()).await.unwrap();
     }
     program.save("SELECT 3 n", TABLE, Append, &[]).await.unwrap();
+    assert_eq!(program.at(TABLE).await, ["3"], "the cached commit of the old table is not used");
     assert_eq!(late.finish().await.unwrap_err().class(), Some("DELTA_METADATA_CHANGED"));
     assert_eq!(program.at(TABLE).await, ["3"]);
 }
