@@ -14,7 +14,8 @@ sys.path[:0] = [str(ROOT / "examples"), str(ROOT / "tests/peers")]
 import pairs  # noqa: E402
 from nodes import Cluster  # noqa: E402
 from peers import Missing, jars  # noqa: E402
-from server import Andiron  # noqa: E402
+from server import Andiron, free_port  # noqa: E402
+from stores import Minio  # noqa: E402
 from tools_table import DIFFERENT  # noqa: E402
 
 
@@ -87,6 +88,31 @@ def kafka_port():
 def java():
     """What is judged needs Java and Maven."""
     jars("kafka")
+
+
+@pytest.fixture(scope="module")
+def minio(tmp_path_factory):
+    """One S3 server for the cases of a file."""
+    server = Minio(tmp_path_factory.mktemp("minio"))
+    try:
+        yield server.start()
+    finally:
+        server.stop()
+
+
+@pytest.fixture(scope="module")
+def no_cloud():
+    """Replaces the user's cloud credentials by invalid ones and a closed port, so that no request leaves the machine."""
+    closed = f"http://127.0.0.1:{free_port()}"
+    with pytest.MonkeyPatch.context() as patch:
+        for name in [name for name in os.environ if name.startswith(("AWS_", "AZURE_", "GOOGLE_"))]:
+            patch.delenv(name)
+        for name in ["AWS_ENDPOINT_URL", "AWS_METADATA_ENDPOINT", "AZURE_STORAGE_ENDPOINT"]:
+            patch.setenv(name, closed)
+        for name in ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AZURE_STORAGE_ACCOUNT_KEY"]:
+            patch.setenv(name, "invalid0")
+        patch.setenv("AWS_EC2_METADATA_DISABLED", "true")
+        yield
 
 
 @pytest.fixture

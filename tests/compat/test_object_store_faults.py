@@ -1,0 +1,138 @@
+"""Delta tables and checkpoints on S3 under kill -9, failing requests and a second writer: every row once, as `deltalake` reads them."""
+import collections
+import concurrent.futures
+import json
+import os
+import random
+import re
+import subprocess
+import sys
+import time
+import uuid
+
+import pytest
+from confluent_kafka import Producer
+from confluent_kafka.admin import AdminClient, NewTopic
+from demo import HERE
+from server import free_port
+from stores import Minio, Proxy
+
+pytestmark = [pytest.mark.spark, pytest.mark.usefixtures("no_cloud")]
+
+ROWS_PER_BATCH = 30
+
+
+def send_flights(andiron, count):
+    """Every tenth flight never departed. Returns the numbers of the others."""
+    admin = AdminClient({"bootstrap.servers": andiron.bootstrap})
+    for future in admin.create_topics([NewTopic("flights", 3), NewTopic("flights.DLT", 1)]).values():
+        future.result()
+    producer = Producer({"bootstrap.servers": andiron.bootstrap})
+    for n in range(count):
+        producer.produce("flights", partition=n % 3, value=json.dumps({"flight": n, "dep_time": 500 if n % 10 else None}))
+    assert producer.flush(20) == 0
+    return [n for n in range(count) if n % 10]
+
+
+def pipeline(andiron, folder):
+    root = f"s3a://{Minio.BUCKET}/{folder}"
+    return subprocess.Popen(
+        [sys.executable, str(HERE / "flights.py"), "--bootstrap", andiron.bootstrap, "--available-now", "--table", f"{root}/table",
+         "--checkpoint", f"{root}/checkpoint", "--max-offsets-per-trigger", str(ROWS_PER_BATCH)],
+        env={**os.environ, "SPARK_REMOTE": andiron.remote}, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+
+
+def run_to_the_end(andiron, folder):
+    client = pipeline(andiron, folder)
+    output, _ = client.communicate(timeout=300)
+    assert client.returncode == 0, output
+    return output
+
+
+def column(minio, folder, name):
+    """The sorted values of a column of the table, as the `deltalake` package reads them."""
+    from deltalake import DeltaTable
+
+    table = DeltaTable(f"s3://{Minio.BUCKET}/{folder}/table", storage_options={**minio.variables(), "AWS_ALLOW_HTTP": "true"})
+    return sorted(table.to_pyarrow_table(columns=[name])[name].to_pylist())
+
+
+@pytest.fixture
+def behind_proxy(start, minio, monkeypatch):
+    """behind_proxy(proxy, **options) -> a server that reaches S3 through the proxy."""
+    def begin(proxy, **options):
+        for name, value in {**minio.variables(), "AWS_ENDPOINT_URL": proxy.endpoint}.items():
+            monkeypatch.setenv(name, value)
+        return start(kafka_port=free_port(), connect_port=free_port(), **options)
+
+    return begin
+
+
+@pytest.mark.parametrize("kills, fail_every", [(2, 10), pytest.param(10, 0, marks=pytest.mark.wide), pytest.param(10, 10, marks=pytest.mark.wide)])
+def test_every_flight_once_after_kills(behind_proxy, minio, kills, fail_every):
+    seed = int(os.environ.get("SEED", random.randrange(2**32)))
+    print(f"SEED={seed}")
+    draw, folder, batches = random.Random(seed), uuid.uuid4().hex, 3 * kills + 2
+
+    def newest(log):
+        return max((int(key) for key in minio.keys(f"{folder}/checkpoint/{log}/") if key.isdigit()), default=-1)
+
+    with Proxy(minio, fail_every) as proxy:
+        andiron = behind_proxy(proxy)
+        departed = send_flights(andiron, batches * ROWS_PER_BATCH)
+        interrupted = []
+        for target in range(1, 3 * kills, 3):
+            client, deadline = pipeline(andiron, folder), time.monotonic() + 120
+            while newest("offsets") < target:
+                assert client.poll() is None, client.communicate()[0]
+                assert time.monotonic() < deadline, f"batch {target} did not begin: {andiron.said()[-2000:]}"
+                time.sleep(0.01)
+
+            # The kill follows one of the next requests.
+            requests = len(proxy.requests) + draw.randrange(6)
+            while len(proxy.requests) < requests and client.poll() is None:
+                time.sleep(0.0005)
+            andiron.kill()
+            client.kill()
+            client.communicate()
+            if newest("offsets") > newest("commits"):
+                interrupted.append(newest("offsets"))
+            andiron.start()
+
+        run_to_the_end(andiron, folder)
+        print(f"batches killed before their commit: {interrupted}; {len(proxy.requests)} requests, failed: {dict(proxy.faults)}")
+        assert len(proxy.faults) == (len(Proxy.FAULTS) if fail_every else 0)
+    assert len(interrupted) >= kills // 3
+    assert column(minio, folder, "flight") == departed
+
+
+@pytest.mark.parametrize("writes, fail_every", [(8, 10), pytest.param(60, 0, marks=pytest.mark.wide), pytest.param(60, 10, marks=pytest.mark.wide)])
+def test_two_servers_append_to_one_table(behind_proxy, minio, spark, tmp_path, writes, fail_every):
+    folder = uuid.uuid4().hex
+
+    def append(session, first):
+        for n in range(first, first + writes):
+            session.range(n, n + 1).write.format("delta").mode("append").save(f"s3a://{Minio.BUCKET}/{folder}/table")
+
+    with Proxy(minio, fail_every) as proxy, concurrent.futures.ThreadPoolExecutor(2) as pool:
+        sessions = [type(spark).builder.remote(behind_proxy(proxy, folder=tmp_path / name).remote).create() for name in "ab"]
+        try:
+            list(pool.map(append, sessions, [0, writes]))
+        finally:
+            for session in sessions:
+                session.stop()
+    assert column(minio, folder, "id") == list(range(2 * writes))
+
+
+def test_requests_per_micro_batch(behind_proxy, minio):
+    folder = uuid.uuid4().hex
+    with Proxy(minio) as proxy:
+        andiron = behind_proxy(proxy)
+        send_flights(andiron, 8 * ROWS_PER_BATCH)
+        run_to_the_end(andiron, folder)
+
+    starts = [n for n, (method, target) in enumerate(proxy.requests) if method == "PUT" and re.search(r"/offsets/\d+$", target)]
+    for first, end in zip(starts[2:], starts[3:]):
+        print(dict(collections.Counter(method for method, _ in proxy.requests[first:end])))
+    print(*proxy.requests[starts[-2]:starts[-1]], sep="\n")
+    assert len(starts) == 8 and max(end - first for first, end in zip(starts[2:], starts[3:])) <= 12

@@ -1,0 +1,259 @@
+"""Object stores on loopback: MinIO for S3, Azurite for Azure, and a proxy that counts and fails S3 requests.
+
+Fetched once, MinIO from conda-forge and Azurite from npm, and kept beside the other peers.
+"""
+import base64
+import collections
+import email.utils
+import fcntl
+import hashlib
+import hmac
+import http.client
+import http.server
+import os
+import pathlib
+import shutil
+import subprocess
+import sys
+import threading
+import time
+import urllib.parse
+from xml.etree import ElementTree
+
+from peers import CACHE, Missing, Server, needs, wait_for_port
+from server import free_port
+
+MINIO_VERSION = "2025.01.20.14.49.07"
+AZURITE_VERSION = "3.35.0"
+# A conda client from PyPI, for machines without micromamba.
+RATTLER = "py-rattler==0.28.0"
+RATTLER_INSTALL = """
+import asyncio, sys, rattler
+async def install(package, prefix, cache):
+    gateway = rattler.Gateway(cache_dir=cache)
+    records = await rattler.solve(["conda-forge"], [package], gateway=gateway, virtual_packages=rattler.VirtualPackage.detect())
+    await rattler.install(records, prefix, cache_dir=cache, show_progress=False)
+asyncio.run(install(*sys.argv[1:]))
+"""
+
+
+def fetched(name, commands):
+    """The folder of a peer in the cache. `commands(folder)` are run to fill it, by one process at a time."""
+    folder = CACHE / name
+    CACHE.mkdir(parents=True, exist_ok=True)
+    with open(CACHE / f"{name}.lock", "w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if (folder / "complete").exists():
+            return folder
+
+        print(f"set-up: {name} -> {folder}", file=sys.stderr, flush=True)
+        shutil.rmtree(folder, ignore_errors=True)
+        folder.mkdir()
+        for command in commands(folder):
+            done = subprocess.run(command, cwd=folder, capture_output=True, text=True)
+            if done.returncode:
+                raise Missing(f"{name} could not be fetched: {done.stdout[-500:]}{done.stderr[-500:]}")
+        (folder / "complete").touch()
+    return folder
+
+
+def install_minio(folder):
+    package, prefix = f"minio-server={MINIO_VERSION}", folder / "prefix"
+    if shutil.which("micromamba"):
+        return [["micromamba", "create", "--yes", "--quiet", "--prefix", prefix, "--override-channels", "--channel", "conda-forge", package]]
+    return [[sys.executable, "-m", "pip", "install", "--quiet", "--target", folder, RATTLER],
+            [sys.executable, "-c", RATTLER_INSTALL, package, prefix, folder / "downloads"]]
+
+
+def install_azurite(folder):
+    return [["npm", "install", "--no-save", "--no-audit", "--no-fund", "--ignore-scripts", "--prefix", folder, f"azurite@{AZURITE_VERSION}"]]
+
+
+def exchange(port, method, target, headers, body=b""):
+    """(status, headers, body) of one HTTP request to a port on loopback."""
+    connection = http.client.HTTPConnection("127.0.0.1", port, timeout=60)
+    try:
+        connection.request(method, target, body, headers)
+        response = connection.getresponse()
+        return response.status, response.getheaders(), response.read()
+    finally:
+        connection.close()
+
+
+class Minio(Server):
+    """One MinIO with one bucket, without its console, update check and telemetry."""
+
+    BUCKET, REGION, ACCESS_KEY, SECRET_KEY = "lake", "us-east-1", "andiron-tests", "s3-secret-of-the-tests"
+
+    def __init__(self, folder):
+        self.folder, self.port = pathlib.Path(folder), free_port()
+        self.endpoint = f"http://127.0.0.1:{self.port}"
+
+    def start(self):
+        program = fetched(f"minio-{MINIO_VERSION}", install_minio) / "prefix/bin/minio"
+        (self.folder / "data").mkdir(parents=True, exist_ok=True)
+        self.process = subprocess.Popen(
+            [program, "server", "--quiet", "--address", f"127.0.0.1:{self.port}", self.folder / "data"],
+            stdout=open(self.folder / "minio.log", "a"), stderr=subprocess.STDOUT,
+            env={"PATH": os.environ["PATH"], "HOME": str(self.folder), "MINIO_ROOT_USER": self.ACCESS_KEY, "MINIO_ROOT_PASSWORD": self.SECRET_KEY,
+                 "MINIO_BROWSER": "off", "MINIO_UPDATE": "off", "MINIO_CALLHOME_ENABLE": "off", "MINIO_CI_CD": "on"})
+        wait_for_port(self.port, self.process)
+
+        deadline = time.monotonic() + 60
+        while (response := self.signed("PUT", f"/{self.BUCKET}"))[0] != 200:
+            assert time.monotonic() < deadline, response
+            time.sleep(0.05)
+        return self
+
+    def signed(self, method, target, body=b""):
+        """Sends a request with AWS Signature Version 4."""
+        now = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
+        digest = hashlib.sha256(body).hexdigest()
+        headers = {"host": f"127.0.0.1:{self.port}", "x-amz-content-sha256": digest, "x-amz-date": now}
+        path, _, query = target.partition("?")
+        query = urllib.parse.urlencode(sorted(urllib.parse.parse_qsl(query, keep_blank_values=True)), quote_via=urllib.parse.quote)
+        names = ";".join(headers)
+        canonical = "\n".join([method, path, query, *(f"{name}:{value}" for name, value in headers.items()), "", names, digest])
+
+        scope = f"{now[:8]}/{self.REGION}/s3/aws4_request"
+        signature = f"AWS4{self.SECRET_KEY}".encode()
+        for part in [*scope.split("/"), f"AWS4-HMAC-SHA256\n{now}\n{scope}\n{hashlib.sha256(canonical.encode()).hexdigest()}"]:
+            signature = hmac.digest(signature, part.encode(), "sha256")
+        headers["authorization"] = f"AWS4-HMAC-SHA256 Credential={self.ACCESS_KEY}/{scope}, SignedHeaders={names}, Signature={signature.hex()}"
+        return exchange(self.port, method, target, headers, body)
+
+    def request(self, method, key, body=b"", query=None):
+        """The body of the response to a request for an object, which must succeed."""
+        target = f"/{self.BUCKET}/{urllib.parse.quote(key)}" + (f"?{urllib.parse.urlencode(query)}" if query else "")
+        status, _, content = self.signed(method, target, body)
+        assert status < 300, (method, key, status, content)
+        return content
+
+    def keys(self, prefix):
+        """The keys that begin with a prefix, without it."""
+        keys, query = [], {"list-type": "2", "prefix": prefix}
+        while True:
+            page = ElementTree.fromstring(self.request("GET", "", query=query))
+            keys += [key.text[len(prefix):] for key in page.findall("{*}Contents/{*}Key")]
+            query["continuation-token"] = page.findtext("{*}NextContinuationToken")
+            if not query["continuation-token"]:
+                return keys
+
+    def hadoop_keys(self, endpoint=None):
+        return {"fs.s3a.endpoint": endpoint or self.endpoint, "fs.s3a.path.style.access": "true",
+                "fs.s3a.access.key": self.ACCESS_KEY, "fs.s3a.secret.key": self.SECRET_KEY}
+
+    def variables(self):
+        """The environment variables of AWS's tools; the `deltalake` package takes them as storage options."""
+        return {"AWS_ENDPOINT_URL": self.endpoint, "AWS_REGION": self.REGION,
+                "AWS_ACCESS_KEY_ID": self.ACCESS_KEY, "AWS_SECRET_ACCESS_KEY": self.SECRET_KEY}
+
+
+class Azurite(Server):
+    """Azurite's blob service with one account and one container, in memory and without telemetry."""
+
+    ACCOUNT, CONTAINER, KEY = "andiron", "lake", base64.b64encode(b"azure-secret-of-the-tests").decode()
+
+    def __init__(self, folder):
+        self.folder, self.port = pathlib.Path(folder), free_port()
+        self.endpoint = f"http://127.0.0.1:{self.port}/{self.ACCOUNT}"
+
+    def start(self):
+        needs("Azurite", "node", "npm")
+        program = fetched(f"azurite-{AZURITE_VERSION}", install_azurite) / "node_modules/.bin/azurite-blob"
+        self.process = subprocess.Popen(
+            [program, "--blobHost", "127.0.0.1", "--blobPort", str(self.port), "--inMemoryPersistence", "--disableTelemetry"],
+            stdout=open(self.folder / "azurite.log", "a"), stderr=subprocess.STDOUT, cwd=self.folder,
+            env={"PATH": os.environ["PATH"], "AZURITE_ACCOUNTS": f"{self.ACCOUNT}:{self.KEY}"})
+        wait_for_port(self.port, self.process)
+
+        path = f"/{self.ACCOUNT}/{self.CONTAINER}"
+        headers = {"x-ms-date": email.utils.formatdate(usegmt=True), "x-ms-version": "2023-11-03"}
+        lines = ["PUT", *[""] * 11, *(f"{name}:{value}" for name, value in headers.items()), f"/{self.ACCOUNT}{path}", "restype:container"]
+        signature = base64.b64encode(hmac.digest(base64.b64decode(self.KEY), "\n".join(lines).encode(), "sha256")).decode()
+        response = exchange(self.port, "PUT", f"{path}?restype=container", {**headers, "authorization": f"SharedKey {self.ACCOUNT}:{signature}"})
+        assert response[0] == 201, response
+        return self
+
+    def hadoop_keys(self, host):
+        return {"fs.azure.endpoint": self.endpoint, f"fs.azure.account.key.{host}": self.KEY}
+
+
+class Proxy(http.server.ThreadingHTTPServer):
+    """Forwards to a MinIO and records every request.
+
+    Every `fail_every`th request fails, in turn in each way of `FAULTS`. With `drop_conditions` it acts as a store that ignores If-None-Match.
+    """
+
+    # (whether the request is forwarded first, the status of the response or None to close the connection)
+    FAULTS = [(False, 503), (True, 500), (False, None), (True, None)]
+    request_queue_size = 128
+
+    def __init__(self, minio, fail_every=0, drop_conditions=False):
+        super().__init__(("127.0.0.1", 0), ProxyHandler)
+        self.minio, self.fail_every, self.drop_conditions = minio, fail_every, drop_conditions
+        self.endpoint = f"http://127.0.0.1:{self.server_port}"
+        self.requests, self.faults, self.lock = [], collections.Counter(), threading.Lock()
+
+    def __enter__(self):
+        threading.Thread(target=self.serve_forever, args=(0.02,), daemon=True).start()
+        return self
+
+    def __exit__(self, *_):
+        self.shutdown()
+        self.server_close()
+
+    def handle_error(self, request, client_address):
+        """A client that was killed is no error."""
+        if not isinstance(sys.exc_info()[1], ConnectionError):
+            super().handle_error(request, client_address)
+
+    def record(self, method, target):
+        """Records a request, and returns its fault if it is to fail."""
+        with self.lock:
+            self.requests.append(("LIST" if "list-type=" in target else method, urllib.parse.unquote(target)))
+            if not self.fail_every or len(self.requests) % self.fail_every:
+                return None
+            fault = self.FAULTS[len(self.requests) // self.fail_every % len(self.FAULTS)]
+            self.faults[fault] += 1
+            return fault
+
+
+class ProxyHandler(http.server.BaseHTTPRequestHandler):
+    protocol_version = "HTTP/1.1"
+    disable_nagle_algorithm = True
+
+    def serve(self):
+        length = int(self.headers.get("content-length", 0))
+        body = self.rfile.read(length)
+        if len(body) < length:
+            self.close_connection = True
+            return
+
+        fault = self.server.record(self.command, self.path)
+        if not fault:
+            self.respond(*self.forward(body))
+            return
+
+        forwarded, status = fault
+        if forwarded:
+            self.forward(body)
+        if status:
+            self.respond(status, [("content-length", "0")], b"")
+        else:
+            self.close_connection = True
+
+    do_GET = do_HEAD = do_PUT = do_POST = do_DELETE = serve
+
+    def forward(self, body):
+        if self.server.drop_conditions and "if-none-match" in self.headers:
+            # The client's signature covers the header.
+            return self.server.minio.signed(self.command, self.path, body)
+        return exchange(self.server.minio.port, self.command, self.path, dict(self.headers), body)
+
+    def respond(self, status, headers, body):
+        self.send_response_only(status)
+        for name, value in headers:
+            self.send_header(*(("content-length", len(body)) if name.lower() == "transfer-encoding" else (name, value)))
+        self.end_headers()
+        self.wfile.write(body)
