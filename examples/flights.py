@@ -15,8 +15,8 @@ arguments.add_argument("--bootstrap", default="localhost:9092", help="Kafka's ad
 arguments.add_argument("--kafka-option", action="append", default=[], metavar="NAME=VALUE",
                        help="a setting of the Kafka client, such as security.protocol=SASL_SSL; can be repeated")
 arguments.add_argument("--topic", default="flights", help="topic to read; TOPIC.DLT takes what cannot be used")
-arguments.add_argument("--table", default="andiron-data/delta/flights", help="folder of the Delta table")
-arguments.add_argument("--checkpoint", default="andiron-data/checkpoints/flights", help="folder of the checkpoint")
+arguments.add_argument("--table", default="andiron-data/delta/flights", help="folder of the Delta table, or a URL such as s3a://bucket/flights")
+arguments.add_argument("--checkpoint", default="andiron-data/checkpoints/flights", help="folder or URL of the checkpoint")
 arguments.add_argument("--max-offsets-per-trigger", type=int, default=100_000)
 arguments.add_argument("--available-now", action="store_true", help="stop when everything that is there has been read")
 args = arguments.parse_args()

@@ -1,7 +1,10 @@
 """Files, tables and checkpoints on object stores: the same calls give the same results as on a local path, and failures are clear."""
 import concurrent.futures
 import gzip
+import os
 import re
+import subprocess
+import sys
 import time
 import uuid
 
@@ -244,6 +247,19 @@ def test_spellings_of_hadoop_keys(session, minio, root, prefix):
     spark = session({name.replace("fs.s3a.", prefix): value for name, value in minio.hadoop_keys().items()})
     numbers(spark, 0, 6).write.parquet(root)
     assert rows(spark.read.parquet(root)) == ROWS
+
+
+def test_a_program_sets_its_hadoop_configuration(binary, andiron, minio, root, folder, tmp_path):
+    (tmp_path / "job.py").write_text(f"""
+from pyspark.sql import SparkSession
+spark = SparkSession.builder.config("spark.hadoop.fs.s3a.endpoint", {minio.endpoint!r}).getOrCreate()
+spark.sparkContext._jsc.hadoopConfiguration().set("fs.s3a.secret.key", {Minio.SECRET_KEY!r})
+spark.range(3).write.json({root!r})
+""")
+    command = [binary, "run", "--remote", andiron.remote, "--conf", f"spark.hadoop.fs.s3a.access.key={Minio.ACCESS_KEY}", "job.py"]
+    done = subprocess.run(command, cwd=tmp_path, env={**os.environ, "PYSPARK_PYTHON": sys.executable}, capture_output=True, text=True, timeout=120)
+    assert done.returncode == 0, done.stderr
+    assert "_SUCCESS" in minio.keys(f"{folder}/")
 
 
 def test_environment_variables_and_the_warehouse(start, session, minio, root, folder, tmp_path, monkeypatch):
