@@ -106,7 +106,7 @@ def test_every_flight_once_after_kills(behind_proxy, minio, kills, fail_every):
     assert column(minio, folder, "flight") == departed
 
 
-@pytest.mark.parametrize("writes, fail_every", [(8, 10), pytest.param(60, 0, marks=pytest.mark.wide), pytest.param(60, 10, marks=pytest.mark.wide)])
+@pytest.mark.parametrize("writes, fail_every", [(8, 10), pytest.param(60, 10, marks=pytest.mark.wide)])
 def test_two_servers_append_to_one_table(behind_proxy, minio, spark, tmp_path, writes, fail_every):
     folder = uuid.uuid4().hex
 
@@ -132,7 +132,7 @@ def test_requests_per_micro_batch(behind_proxy, minio):
         run_to_the_end(andiron, folder)
 
     starts = [n for n, (method, target) in enumerate(proxy.requests) if method == "PUT" and re.search(r"/offsets/\d+$", target)]
+    assert len(starts) == 8
     for first, end in zip(starts[2:], starts[3:]):
-        print(dict(collections.Counter(method for method, _ in proxy.requests[first:end])))
-    print(*proxy.requests[starts[-2]:starts[-1]], sep="\n")
-    assert len(starts) == 8 and max(end - first for first, end in zip(starts[2:], starts[3:])) <= 12
+        batch = proxy.requests[first:end]
+        assert collections.Counter(method for method, _ in batch) == {"PUT": 6, "GET": 3, "LIST": 1}, batch

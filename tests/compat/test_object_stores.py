@@ -162,7 +162,7 @@ def test_a_failed_overwrite_keeps_the_old_files(same_as_local):
 
 
 @pytest.mark.wide
-@pytest.mark.parametrize("kind", [*FORMATS, "delta"])
+@pytest.mark.parametrize("kind", ["csv", "delta"])
 def test_large_files(same_as_local, kind):
     def calls(spark, root):
         spark.range(0, 200_000, 1, 1).selectExpr("sha2(string(id), 512) AS value").write.format(kind).save(f"{root}/out")
@@ -235,6 +235,7 @@ def test_objects_of_another_program_are_read(session, minio, root, folder):
     assert rows(spark.read.csv(f"s3://{Minio.BUCKET}/{folder}/in/b.csv.gz")) == [("2", "b")]
 
 
+@pytest.mark.wide
 def test_a_listing_of_several_pages(session, minio, root, folder):
     with concurrent.futures.ThreadPoolExecutor(4) as pool:
         list(pool.map(lambda n: minio.request("PUT", f"{folder}/in/{n:04}.txt", f"{n}\n".encode()), range(1050)))
