@@ -336,3 +336,29 @@ def test_no_secret_is_shown_or_stored(start, session, minio, topic, root, folder
     texts += [minio.request("GET", f"{folder}/{key}") for key in minio.keys(f"{folder}/")]
     texts += [file.read_bytes() for file in tmp_path.rglob("*") if file.is_file() and server.log_dir not in file.parents]
     assert not [text for text in texts if Minio.SECRET_KEY in str(text)]
+
+
+def test_a_failed_write_leaves_no_object(session, minio, root, folder):
+    value = "if(id < 199999, sha2(string(id), 512), raise_error(concat('bad row ', id))) AS value"
+    failing = session(minio.hadoop_keys()).range(0, 200_000, 1, 2).selectExpr(value)
+    assert "bad row" in error_of(lambda: failing.write.text(root))
+    assert not minio.keys(f"{folder}/") and b"<Upload>" not in minio.request("GET", "", query={"uploads": ""})
+
+
+@pytest.mark.parametrize("kind", ["parquet", "csv"])
+def test_objects_and_local_files_are_read_together(session, minio, root, tmp_path, kind):
+    spark, paths = session(minio.hadoop_keys()), [f"{root}/a b", str(tmp_path / "local")]
+    for path in paths:
+        spark.sql("SELECT date'2024-01-31' AS day").write.format(kind).save(path)
+    found = rows(spark.read.format(kind).schema("day DATE").load(paths).selectExpr("input_file_name()", "string(day)"))
+    assert [(name.rsplit("/", 1)[0], day) for name, day in found] == [(f"file://{paths[1]}", "2024-01-31"), (f"{root}/a%20b", "2024-01-31")]
+
+
+def test_the_log_of_a_file_sink_is_compacted(session, andiron, minio, root, folder):
+    spark, kafka = session(minio.hadoop_keys()), {"kafka.bootstrap.servers": andiron.bootstrap}
+    numbers(spark, 0, 11).write.format("kafka").options(topic=folder, **kafka).save()
+    topic = {"subscribe": folder, "startingOffsets": "earliest", "maxOffsetsPerTrigger": 1, **kafka}
+    stream_writer(spark, topic, f"{root}/checkpoint").format("json").start(f"{root}/out").awaitTermination()
+    minio.request("PUT", f"{folder}/out/uncommitted.json", b'{"value": "stray"}')
+    assert "9.compact" in minio.keys(f"{folder}/out/_spark_metadata/")
+    assert rows(spark.read.json(f"{root}/out").select("value", "k")) == rows(numbers(spark, 0, 11))
