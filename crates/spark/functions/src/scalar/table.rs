@@ -1,4 +1,4 @@
-//! Function definitions and the helpers of their kernels. A definition has a name, argument types, a result type and a
+//! Function definitions and the code that their kernels share. A definition has a name, argument types, a result type and a
 //! kernel. The resolver casts the arguments, so a kernel can rely on their types.
 
 use std::sync::Arc;
