@@ -1,4 +1,5 @@
 //! Converts between Arrow columns and JSON, CSV, Avro and Protobuf, for functions and for files.
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests prepare and inspect files"))]
 
 pub mod avro;
 pub mod columns;

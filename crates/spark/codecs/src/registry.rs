@@ -152,6 +152,7 @@ fn flag(options: &Options, name: &str) -> Result<Option<bool>, SparkError> {
 
 impl SchemaRegistry {
     /// The registry that the options name, if they do.
+    #[expect(clippy::disallowed_methods, reason = "key stores are local files")]
     pub fn of(clients: &RegistryClients, options: &Options) -> Result<Option<Arc<Self>>, SparkError> {
         let Some(urls) = option(options, "url") else { return Ok(None) };
         let is_default = |value: &str| {

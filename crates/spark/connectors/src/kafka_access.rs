@@ -91,6 +91,7 @@ pub struct Sockets {
 }
 
 impl Sockets {
+    #[expect(clippy::disallowed_methods, reason = "key stores are local files")]
     fn client(&self, properties: &IndexMap<String, String>) -> Result<Client, SparkError> {
         let mut key: Vec<(String, String)> = properties.iter().map(|(k, v)| (k.clone(), v.clone())).collect();
         // Key stores are read once: a client made before they changed knows nothing of it.

@@ -1,7 +1,7 @@
 //! Time travel: which versions of a table can be read, and when each was committed; Delta's `DeltaHistoryManager`.
 
 use andiron_connectors::connector::ConnectorSession;
-use andiron_store::{Location, Store};
+use andiron_store::{Location, exists};
 use andiron_values::datetime::{Zone, parse_timestamp, write_local_timestamp};
 use andiron_values::{Exception, Options, SparkError};
 use serde_json::Value;
@@ -82,13 +82,6 @@ impl TimeTravel {
             Self::TimestampMs(time_ms) => History::read(session, newest, true).await?.version_at(time_ms)?,
         };
         newest.at_version(version).await
-    }
-}
-
-pub(super) async fn exists(location: &Location) -> Result<bool, SparkError> {
-    match location.local() {
-        Some(path) => Ok(path.exists()),
-        None => Store::new(location.clone()).try_exists("").await,
     }
 }
 

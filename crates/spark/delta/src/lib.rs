@@ -169,7 +169,7 @@ impl Connector for Delta {
             let (path, travel) = TimeTravel::of(session, path, &read.options).await?;
             let log = Log::with_options(path, session.conf(), &read.options)?;
             let Some(table) = log.open().await? else {
-                let exists = history::exists(&log.root()).await?;
+                let exists = andiron_store::exists(&log.root()).await?;
                 return Err(if exists { not_a_table(path) } else { SparkError::path_not_found(path) });
             };
             if read.options.bool("readChangeFeed")?.or(read.options.bool("readChangeData")?) == Some(true) {

@@ -5,14 +5,13 @@ mod remote;
 pub(super) mod store;
 
 use std::fmt;
-use std::fs::File;
 use std::io::{BufRead, BufReader, ErrorKind};
 use std::ops::{Deref, Range};
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use andiron_store::durable::{self, io_error};
+use andiron_store::local::{self, DirectoryIdentity};
 use andiron_store::{Location, Remote, Store, blocking};
 use andiron_values::conf::Conf;
 use andiron_values::limits::{DELTA_DAMAGED_CHECKPOINTS_MAX, DELTA_REQUESTS_CONCURRENT_MAX};
@@ -41,8 +40,7 @@ pub(super) enum Log {
 
 /// What distinguishes a log from that of another table, created in its place.
 pub(super) enum LogIdentity {
-    /// While the directory is open, a new directory cannot get its inode number.
-    Directory(File),
+    Directory(DirectoryIdentity),
     /// The version that was read and its commit, if the log has that.
     Commit(u64, Option<Bytes>),
 }
@@ -189,7 +187,7 @@ impl Log {
     /// The identity of the log from which a version was just loaded.
     pub(super) async fn identity(&self, version: u64) -> Result<LogIdentity, SparkError> {
         Ok(match self {
-            Self::Local(root) => LogIdentity::Directory(File::open(root.join(DIRECTORY))?),
+            Self::Local(root) => LogIdentity::Directory(DirectoryIdentity::of(&root.join(DIRECTORY))?),
             Self::Remote(log) => LogIdentity::Commit(version, log.listed_commit(version).await?),
         })
     }
@@ -198,8 +196,7 @@ impl Log {
         let files = self.files();
         match identity {
             LogIdentity::Directory(opened) => {
-                let present = files.root().local().and_then(|directory| std::fs::metadata(directory).ok());
-                Ok(present.map(|present| present.ino()) == Some(opened.metadata()?.ino()))
+                Ok(files.root().local().map_or(Ok(false), |directory| opened.is_at(directory))?)
             }
             LogIdentity::Commit(version, content) => {
                 Ok(files.get(&commit_name(*version)).await?.as_deref() == content.as_deref())
@@ -232,7 +229,7 @@ impl Log {
     /// The newest version; none if there is no table.
     pub(super) async fn open(&self) -> Result<Option<Table>, SparkError> {
         match self {
-            Self::Local(root) if !root.is_dir() => Ok(None),
+            Self::Local(root) if !local::is_directory(root) => Ok(None),
             _ => self.load(None).await,
         }
     }
@@ -282,7 +279,7 @@ pub(super) async fn open(path: &str, conf: &Conf) -> Result<Option<Table>, Spark
 }
 
 fn list_directory(log: &Path, after: &str) -> Result<Vec<LogFile>, SparkError> {
-    let names = std::fs::read_dir(log).and_then(|entries| entries.map(|entry| Ok(entry?.file_name())).collect());
+    let names = local::names(log).and_then(Iterator::collect);
     let names: Vec<std::ffi::OsString> = match names {
         Ok(names) => names,
         Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => Vec::new(),
@@ -301,7 +298,7 @@ fn gaps(files: &[LogFile]) -> Vec<Range<u64>> {
 
 fn first_action(path: &Path) -> Result<Value, SparkError> {
     let mut line = String::new();
-    File::open(path)
+    local::open(path)
         .and_then(|file| BufReader::new(file).read_line(&mut line))
         .map_err(|error| io_error("read", path, &error))?;
     Ok(serde_json::from_str(&line).unwrap_or_default())

@@ -11,7 +11,7 @@ use andiron_plan::spec::{
     CreateTable, DataType, Expr, LocalRelation, MergeIntoTable, RelationNode, SaveMode, StructField, StructType,
 };
 use andiron_plan::types::{simple_string, tree_string};
-use andiron_store::Location;
+use andiron_store::{Location, local};
 use andiron_values::SparkError;
 use andiron_values::conf::Conf;
 use datafusion::catalog::TableProvider;
@@ -92,9 +92,9 @@ impl TableFormat for Delta {
             return None;
         }
         let log = Location::parse(path, &Conf::default()).ok()?.local()?.join(DIRECTORY);
-        let files = std::fs::read_dir(&log).ok()?.flatten().map(|file| file.file_name());
+        let files = local::names(&log).ok()?.flatten();
         let newest = files.filter(|name| name.to_str().is_some_and(is_commit)).max()?;
-        let file = log.join(&newest).metadata().ok()?;
+        let file = local::metadata(&log.join(&newest)).ok()?;
 
         let mut hasher = DefaultHasher::new();
         (newest, file.len(), file.modified().ok()?).hash(&mut hasher);

@@ -1,17 +1,16 @@
 //! Where a write puts its data files, and which of them no commit names yet.
 
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use andiron_connectors::formats::files::upload;
 use andiron_store::durable::{self, io_error};
-use andiron_store::{Location, blocking};
+use andiron_store::{Location, Store, blocking, local};
 use andiron_values::SparkError;
 use andiron_values::limits::DELTA_REQUESTS_CONCURRENT_MAX;
 use arrow::datatypes::SchemaRef;
-use futures::StreamExt;
 use parking_lot::Mutex;
 use parquet::basic::Compression;
 
@@ -57,7 +56,7 @@ impl NewFiles {
         match self.root.join(&name) {
             Location::Local(path) => {
                 blocking(move || {
-                    let written = write_local(&path, &content);
+                    let written = local::write(&path, &content).map_err(|error| io_error("write", &path, &error));
                     files.record(name);
                     written
                 })
@@ -109,18 +108,6 @@ impl NewFiles {
 
     /// Objects are removed in the background. Failures are ignored: a file that stays is in no version of the table.
     fn remove(&self, names: Vec<String>) {
-        match &self.root {
-            Location::Local(root) => names.iter().for_each(|name| drop(std::fs::remove_file(root.join(name)))),
-            Location::Remote(root) => {
-                let Ok(runtime) = tokio::runtime::Handle::try_current() else { return };
-                let keys: Vec<_> = names.iter().map(|name| Ok(root.join(name).key().clone())).collect();
-                runtime.spawn(root.client().delete_stream(futures::stream::iter(keys).boxed()).count());
-            }
-        }
+        Store::new(self.root.clone()).discard_detached(names);
     }
-}
-
-fn write_local(path: &Path, content: &[u8]) -> Result<(), SparkError> {
-    let written = path.parent().map_or(Ok(()), std::fs::create_dir_all).and_then(|()| std::fs::write(path, content));
-    written.map_err(|error| io_error("write", path, &error))
 }

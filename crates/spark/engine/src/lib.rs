@@ -1,5 +1,6 @@
 //! The top layer of the engine: sessions, commands and streaming queries. It puts the resolver and the connectors
 //! together, and is the only layer that the server sees.
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests prepare and inspect files"))]
 
 mod command;
 mod connectors;

@@ -1,4 +1,5 @@
 //! Runs logical plans on DataFusion with Spark's semantics: optimizer rules, physical operators and the memory pool.
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests prepare and inspect files"))]
 
 pub mod column_ids;
 pub mod context;

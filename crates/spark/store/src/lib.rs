@@ -1,8 +1,10 @@
-//! Where user data is and how it is written durably: tables, checkpoints and the catalog.
+//! The locations of user data (tables, checkpoints and the catalog), and all access to them.
+#![allow(clippy::disallowed_methods, reason = "this crate is the one that accesses user data")]
 
 pub mod catalog;
 mod client;
 pub mod durable;
+pub mod local;
 mod location;
 mod remote;
 mod settings;
@@ -139,6 +141,16 @@ impl Store {
         root.client().delete_stream(Box::pin(futures::stream::iter(keys))).for_each(|_| async {}).await;
     }
 
+    /// Deletes files like [`Store::discard`], for callers that cannot wait. Local files are deleted at once, objects by
+    /// a task of the runtime, if there is one.
+    pub fn discard_detached(self, keys: Vec<String>) {
+        if let Some(root) = self.root.local() {
+            keys.iter().for_each(|key| drop(local::remove_file(&root.join(key))));
+        } else if let Ok(runtime) = tokio::runtime::Handle::try_current() {
+            runtime.spawn(async move { self.discard_many(&keys).await });
+        }
+    }
+
     /// Deletes the root and all below it, like [`Store::discard`].
     pub async fn discard_all(&self) -> bool {
         catalog::remove_tree(&self.root).await.is_ok()
@@ -152,6 +164,14 @@ impl Store {
         let paths: Vec<PathBuf> = directories.iter().map(|key| root.join(key)).chain(above).collect();
         let existing = blocking(move || Ok(paths.into_iter().filter(|path| path.is_dir()).collect()));
         durable::sync_all(existing.await?).await
+    }
+}
+
+/// [`Store::try_exists`] for a location, which may be a file. A local one is checked on the caller's thread.
+pub async fn exists(location: &Location) -> Result<bool, SparkError> {
+    match location {
+        Location::Local(path) => Ok(local::exists(path)),
+        Location::Remote(_) => Store::new(location.clone()).try_exists("").await,
     }
 }
 

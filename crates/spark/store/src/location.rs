@@ -12,48 +12,49 @@ const LOCAL_SCHEME: &str = "file:";
 
 /// A file or directory that a user named by a path or URL, in the local file system or on an object store.
 ///
-/// The constructors differ in how they read `file://name/path` and other schemes. Existing tables and checkpoints were
-/// placed by these rules. They take the credentials of an object store from the settings, and send no request.
+/// The parsers take the credentials of an object store from the settings, and send no request. They agree on object
+/// stores, plain paths and `file:/path`. They differ for `file://name/path`, because tables and checkpoints that exist
+/// were written to these paths and must still be found:
+///
+/// | parser                        | `file://name/path` | a relative path  |
+/// | ----------------------------- | ------------------ | ---------------- |
+/// | [`Location::parse`]           | `name/path`        | stays relative   |
+/// | [`Location::parse_streaming`] | `/path`            | is made absolute |
+/// | [`Location::parse_catalog`]   | `//name/path`      | stays relative   |
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Location {
-    /// In the local file system.
     Local(PathBuf),
-    /// On an object store.
     Remote(Remote),
 }
 
 impl Location {
-    /// Parses the path of files or of a Delta table, which may be a glob pattern. A relative path stays relative, and
-    /// `file://name/path` is one.
+    /// Parses the path of files or of a Delta table, which may be a glob pattern.
     pub fn parse(text: &str, conf: &Conf) -> Result<Self, SparkError> {
-        Self::parse_with(text, conf, "files", || {
-            let path = text.strip_prefix(LOCAL_SCHEME).map_or(text, |rest| rest.strip_prefix("//").unwrap_or(rest));
-            Ok(path.into())
-        })
+        Self::parse_with(text, conf, "files", |rest| rest.strip_prefix("//").unwrap_or(rest))
     }
 
-    /// Parses the path of a checkpoint or of a file sink and makes it absolute. The host of `file://host/path` is ignored.
+    /// Parses the path of a checkpoint or of a file sink.
     pub fn parse_streaming(text: &str, conf: &Conf) -> Result<Self, SparkError> {
-        Self::parse_with(text, conf, "a checkpoint or output", || {
-            let path = text
-                .strip_prefix(LOCAL_SCHEME)
-                .map_or(text, |rest| rest.strip_prefix("//").map_or(rest, |rest| &rest[rest.find('/').unwrap_or(0)..]));
-            Ok(std::path::absolute(path)?)
-        })
+        let location = Self::parse_with(text, conf, "a checkpoint or output", |rest| {
+            rest.strip_prefix("//").map_or(rest, |host_and_path| &host_and_path[host_and_path.find('/').unwrap_or(0)..])
+        })?;
+        match location {
+            Self::Local(path) => Ok(Self::Local(std::path::absolute(path)?)),
+            remote => Ok(remote),
+        }
     }
 
     /// Parses the warehouse directory or the location of a table in the catalog.
     pub fn parse_catalog(text: &str, conf: &Conf) -> Result<Self, SparkError> {
-        Self::parse_with(text, conf, "tables", || Ok(text.trim_start_matches(LOCAL_SCHEME).into()))
+        Self::parse_with(text, conf, "tables", |rest| rest.trim_start_matches(LOCAL_SCHEME))
     }
 
-    fn parse_with(
-        text: &str,
-        conf: &Conf,
-        what: &str,
-        local: impl FnOnce() -> Result<PathBuf, SparkError>,
-    ) -> Result<Self, SparkError> {
-        let Some((scheme, rest)) = foreign_scheme(text) else { return local().map(Self::Local) };
+    /// `what` names the data in the error for an unsupported scheme. `url_path` finds the path in the text after `file:`.
+    fn parse_with(text: &str, conf: &Conf, what: &str, url_path: fn(&str) -> &str) -> Result<Self, SparkError> {
+        let Some((scheme, rest)) = foreign_scheme(text) else {
+            return Ok(Self::Local(text.strip_prefix(LOCAL_SCHEME).map_or(text, url_path).into()));
+        };
+
         let slashes = if rest.starts_with("//") { "//" } else { "/" };
         let refused = || SparkError::unsupported(format!("{what} under {scheme}:{slashes}"));
         Remote::parse(scheme, rest, conf)?.map(Self::Remote).ok_or_else(refused)

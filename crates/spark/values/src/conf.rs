@@ -234,6 +234,7 @@ fn changes_results(key: &str) -> bool {
 }
 
 /// The machine's zone by name: `TZ`, else where `/etc/localtime` points to, else UTC.
+#[expect(clippy::disallowed_methods, reason = "the machine's time zone is not user data")]
 pub fn machine_time_zone() -> String {
     let known = |name: &str| name.parse::<chrono_tz::Tz>().is_ok();
     if let Ok(name) = std::env::var("TZ")

@@ -24,7 +24,7 @@ impl LogFile {
     /// The file in a local log. Blocks.
     pub(crate) fn read(log: &Path, name: String) -> Option<Self> {
         let file = Self::new(name, 0, 0)?;
-        let metadata = std::fs::metadata(log.join(&file.name)).ok()?;
+        let metadata = andiron_store::local::metadata(&log.join(&file.name)).ok()?;
         let modified_ms = metadata.mtime().saturating_mul(1000).saturating_add(metadata.mtime_nsec() / 1_000_000);
         Some(Self { size: metadata.len(), modified_ms, ..file })
     }

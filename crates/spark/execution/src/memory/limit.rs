@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 const UNKNOWN_BYTES: u64 = 4 << 30;
 
 /// The memory that this process may use, in bytes.
+#[expect(clippy::disallowed_methods, reason = "reads /proc and /sys")]
 pub fn process_memory_bytes() -> u64 {
     limit(&|path| std::fs::read_to_string(path).ok())
 }

@@ -29,6 +29,7 @@ impl SpillFolders {
 }
 
 impl TempFileFactory for SpillFolders {
+    #[expect(clippy::disallowed_methods, reason = "spill files are local and temporary")]
     fn create_temp_file(&self, _description: &str) -> DataFusionResult<Arc<dyn SpillFile>> {
         let folder = &self.folders[self.next.fetch_add(1, Ordering::Relaxed) % self.folders.len()];
         let made = std::fs::create_dir_all(folder).and_then(|()| tempfile::tempfile_in(folder));

@@ -1,5 +1,7 @@
 //! Each test shows a defect in DataFusion without any of our rules. If it fails, its workaround is no longer needed.
 
+mod parquet;
+
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Barrier};
 use std::time::Duration;

@@ -43,6 +43,7 @@ impl UserCode {
     ///
     /// # Errors
     /// When the file cannot be written.
+    #[expect(clippy::disallowed_methods, reason = "temporary files for Python workers")]
     pub fn add_file(&self, name: &str, content: &[u8]) -> Result<(), SparkError> {
         if !["pyfiles/", "files/"].iter().any(|kind| name.starts_with(kind)) {
             return Ok(());

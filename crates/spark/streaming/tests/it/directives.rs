@@ -1,4 +1,5 @@
 //! Directive files: a command, optional input lines, `----`, and what is expected. `UPDATE=1` rewrites the expectation.
+#![expect(clippy::disallowed_methods, reason = "reads and rewrites test data")]
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -1,10 +1,9 @@
 //! Parquet and Avro files of Spark 2, or of the rebase mode LEGACY, count days in the Julian calendar before 1582, and use other zone offsets
 //! before 1900. Such values would be read as other days, so a file that has one is refused. Later values are the same in both calendars.
 
-use std::fs::File;
 use std::io::Read;
 
-use andiron_store::{Location, blocking};
+use andiron_store::{Location, blocking, local};
 use andiron_values::SparkError;
 use arrow::array::{ArrayRef, AsArray, RecordBatch};
 use arrow::datatypes::{DataType as ArrowType, Date32Type, TimestampMicrosecondType};
@@ -41,7 +40,7 @@ pub(super) async fn check_files(files: Vec<FoundFile>, columns: Vec<String>) -> 
 fn check(file: &FoundFile, columns: &[String]) -> Result<(), SparkError> {
     let found = match &file.location {
         Location::Local(path) => {
-            File::open(path).map_err(Into::into).and_then(|file| column_with_old_value(file, columns))
+            local::open(path).map_err(Into::into).and_then(|file| column_with_old_value(file, columns))
         }
         Location::Remote(_) => column_with_old_value(Ranges(file.clone()), columns),
     };

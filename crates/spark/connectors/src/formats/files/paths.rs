@@ -1,11 +1,10 @@
 //! Which files a read means: paths, patterns and lists of them, without hidden files, as Spark chooses them.
 
-use std::fs::File;
 use std::io::{self, Read, Seek};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use andiron_store::{Location, Remote, Store};
+use andiron_store::{Location, Remote, Store, local};
 use andiron_values::conf::Conf;
 use andiron_values::datetime::{Zone, parse_timestamp};
 use andiron_values::{Options, SparkError};
@@ -64,7 +63,7 @@ impl FoundFile {
     /// Reading blocks.
     pub(super) fn open(&self) -> io::Result<Box<dyn Content>> {
         Ok(match &self.location {
-            Location::Local(path) => Box::new(File::open(path)?),
+            Location::Local(path) => Box::new(local::open(path)?),
             Location::Remote(remote) => Box::new(ObjectReader::new(remote.clone(), self.size, self.e_tag.clone())),
         })
     }
@@ -177,7 +176,7 @@ async fn files_at(path: &str, choice: &Choice, conf: &Conf) -> Result<Vec<FoundF
 }
 
 fn local_files(path: &Path, choice: &Choice) -> Result<Option<Vec<FoundFile>>, SparkError> {
-    let roots = if path.exists() { vec![path.to_owned()] } else { matching(&path.to_string_lossy())? };
+    let roots = if local::exists(path) { vec![path.to_owned()] } else { matching(&path.to_string_lossy())? };
     let mut found = Vec::new();
     for root in &roots {
         files_below(root, choice, &mut found)?;
@@ -197,7 +196,7 @@ async fn remote_files(path: &Remote, choice: &Choice, conf: &Conf) -> Result<Opt
 }
 
 fn described(path: PathBuf, folders: Vec<Folder>) -> Result<FoundFile, SparkError> {
-    let metadata = path.metadata()?;
+    let metadata = local::metadata(&path)?;
     let modified = metadata.modified().unwrap_or(UNIX_EPOCH);
     Ok(FoundFile { location: path.into(), size: metadata.len(), modified, e_tag: None, folders })
 }
@@ -208,22 +207,21 @@ fn folders_of(file: &Path, base: &Path) -> Vec<Folder> {
 }
 
 fn files_below(root: &Path, choice: &Choice, found: &mut Vec<FoundFile>) -> Result<(), SparkError> {
-    if root.is_file() {
+    if local::is_file(root) {
         found.push(described(root.to_owned(), folders_of(root, choice.base(root, true)))?);
         return Ok(());
     }
     if let Some(committed) = super::committed_files(root)? {
         // The log spells the folder as its writer did.
-        let base = choice.base(root, false).canonicalize()?;
+        let base = local::canonicalize(choice.base(root, false))?;
         for file in committed {
-            let folders = folders_of(&file.canonicalize()?, &base);
+            let folders = folders_of(&local::canonicalize(&file)?, &base);
             found.push(described(file, folders)?);
         }
         return Ok(());
     }
 
-    let mut below = Vec::new();
-    walk(root, &mut below)?;
+    let below = local::visible_files(root, is_hidden)?;
     for (folders, file) in choice.in_folder(root, below, PathBuf::as_path) {
         found.push(described(file, folders)?);
     }
@@ -260,18 +258,6 @@ async fn objects_below(root: &Remote, choice: &Choice, conf: &Conf) -> Result<Op
     Ok(Some(files.map(|(folders, file)| FoundFile { folders, ..file }).collect()))
 }
 
-fn walk(folder: &Path, found: &mut Vec<PathBuf>) -> Result<(), SparkError> {
-    for entry in std::fs::read_dir(folder)? {
-        let entry = entry?;
-        if is_hidden(&entry.file_name().to_string_lossy()) {
-            continue;
-        }
-        let path = entry.path();
-        if path.is_dir() { walk(&path, found)? } else { found.push(path) }
-    }
-    Ok(())
-}
-
 fn is_pattern(path: &str) -> bool {
     path.contains(['*', '?', '[', '{'])
 }
@@ -292,16 +278,16 @@ fn matching(path: &str) -> Result<Vec<PathBuf>, SparkError> {
         for name in path.split('/').filter(|name| !name.is_empty()) {
             if is_literal(name) {
                 places.iter_mut().for_each(|place| place.push(name));
-                places.retain(|place| place.exists());
+                places.retain(|place| local::exists(place));
                 continue;
             }
             let pattern = pattern(name)?;
             let mut next = Vec::new();
             for place in &places {
                 let folder = if place.as_os_str().is_empty() { Path::new(".") } else { place };
-                let Ok(entries) = std::fs::read_dir(folder) else { continue };
-                for entry in entries.flatten() {
-                    let name = entry.file_name().to_string_lossy().into_owned();
+                let Ok(names) = local::names(folder) else { continue };
+                for name in names.flatten() {
+                    let name = name.to_string_lossy().into_owned();
                     if !is_hidden(&name) && pattern.is_match(&name) {
                         next.push(place.join(name));
                     }

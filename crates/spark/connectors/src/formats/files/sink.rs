@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
-use andiron_store::{Location, Remote, Store, blocking, catalog, durable};
+use andiron_store::{Location, Remote, Store, blocking, catalog, durable, local};
 use andiron_values::conf::Conf;
 use andiron_values::{Exception, SparkError};
 use futures::{StreamExt, TryStreamExt};
@@ -70,7 +70,7 @@ impl FileSink {
             &request.partition_by,
         )?;
         if let Some(folder) = location.local() {
-            std::fs::create_dir_all(folder)?;
+            local::create_directory(folder)?;
         }
         Ok(Self { store: Store::new(location), writer, is_log_synced: false })
     }
@@ -106,7 +106,7 @@ fn path_of(file: &SinkFile) -> Result<PathBuf, SparkError> {
         location.require_local("a local file sink with files").map(Path::to_owned)
     };
     let (plain, meant) = (parse(&file.path)?, parse(&unescaped(&file.path))?);
-    Ok(if meant != plain && !meant.exists() && plain.exists() { plain } else { meant })
+    Ok(if meant != plain && !local::exists(&meant) && local::exists(&plain) { plain } else { meant })
 }
 
 fn described(file: &Location, size: u64) -> SinkFile {
@@ -156,12 +156,12 @@ fn entries_to_read(names: impl Iterator<Item = String>, last: Option<i64>) -> Ve
 
 /// The files of the log below a folder, up to and with `last`; `None` if there is no log.
 fn logged(folder: &Path, last: Option<i64>) -> Result<Option<Vec<SinkFile>>, SparkError> {
-    let Ok(entries) = std::fs::read_dir(folder.join(METADATA_FOLDER)) else { return Ok(None) };
-    let names = entries.filter_map(|entry| entry.ok()?.file_name().into_string().ok());
+    let Ok(names) = local::names(&folder.join(METADATA_FOLDER)) else { return Ok(None) };
+    let names = names.filter_map(|name| name.ok()?.into_string().ok());
 
     let mut files = Vec::new();
     for key in entries_to_read(names, last) {
-        files.extend(decode(&std::fs::read_to_string(folder.join(key))?)?);
+        files.extend(decode(&std::io::read_to_string(local::open(&folder.join(key))?)?)?);
     }
     Ok(Some(files))
 }

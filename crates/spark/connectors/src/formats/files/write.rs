@@ -1,14 +1,14 @@
 //! Rows to a folder of files: one for each task, and one for each partition if the write is partitioned.
 
 use std::collections::{BTreeSet, HashMap};
-use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use andiron_execution::Resolved;
 use andiron_execution::resolved::BatchStream;
 use andiron_plan::spec::{SaveMode, StructType};
-use andiron_store::{Location, Remote, Store, remote_error};
+use andiron_store::local::{self, StagingDirectory};
+use andiron_store::{Location, Remote, blocking, exists, remote_error};
 use andiron_values::datetime::Zone;
 use andiron_values::print::to_text;
 use andiron_values::{Exception, Options, SparkError};
@@ -56,19 +56,10 @@ struct Job {
 
 /// Where tasks put their files.
 enum Destination {
-    /// A hidden folder for the files until all are complete. It is removed when the write ends, fails or is cancelled.
-    Staging(PathBuf),
+    /// It is removed when the write ends, fails or is cancelled.
+    Staging(Arc<StagingDirectory>),
     /// The folder itself, in an object store.
     Objects(Remote, Uploads),
-}
-
-impl Drop for Destination {
-    fn drop(&mut self) {
-        if let Self::Staging(folder) = self {
-            // Readers skip it if it stays.
-            let _ = std::fs::remove_dir_all(folder);
-        }
-    }
 }
 
 impl DataWriter for Job {
@@ -96,9 +87,8 @@ impl Job {
         let name = Path::new(folder).join(file_name).display().to_string();
         let (writer, content) = match &self.destination {
             Destination::Staging(staging) => {
-                std::fs::create_dir_all(staging.join(folder))?;
-                let path = staging.join(&name);
-                (self.target.encoder.create(Box::new(File::create(&path)?), schema)?, FileContent::Staged(path))
+                let (file, path) = staging.create_file(&name)?;
+                (self.target.encoder.create(Box::new(file), schema)?, FileContent::Staged(path))
             }
             Destination::Objects(root, uploads) => {
                 let (upload, buffer) = uploads.start(&root.join(&name));
@@ -132,7 +122,7 @@ impl OpenFile {
     async fn finish(self) -> Result<WrittenFile, SparkError> {
         self.writer.finish()?;
         let size = match self.content {
-            FileContent::Staged(path) => path.metadata()?.len(),
+            FileContent::Staged(path) => local::metadata(&path)?.len(),
             FileContent::Uploaded(upload) => upload.finish().await?,
         };
         Ok(WrittenFile { name: self.name, size })
@@ -174,15 +164,10 @@ impl FolderWriter {
             }
         };
 
-        let staging = folder.join(format!("_temporary-{id}"));
-        let job = job(Destination::Staging(staging.clone()));
-        tokio::fs::create_dir_all(&staging).await?;
-        let files = Arc::clone(&job).run(session, rows).await?;
-
-        for WrittenFile { name, .. } in &files {
-            let file = folder.join(name);
-            std::fs::create_dir_all(file.parent().unwrap_or(folder))?;
-            std::fs::rename(staging.join(name), &file)?;
+        let staging = Arc::new(StagingDirectory::create(folder, &format!("_temporary-{id}")).await?);
+        let files = job(Destination::Staging(Arc::clone(&staging))).run(session, rows).await?;
+        for file in &files {
+            staging.publish(&file.name)?;
         }
         Ok(files)
     }
@@ -257,22 +242,15 @@ pub async fn write(
     complete(&location, old).await
 }
 
-async fn exists(location: &Location) -> Result<bool, SparkError> {
-    match location {
-        Location::Local(path) => Ok(path.exists()),
-        Location::Remote(_) => Store::new(location.clone()).try_exists("").await,
-    }
-}
-
-/// The files that an overwrite may replace, relative to the folder.
+/// The files that an overwrite may replace, relative to the folder. Hidden files are included.
 async fn old_files(location: &Location, dynamic: bool) -> Result<Vec<PathBuf>, SparkError> {
     let mut old = Vec::new();
     let folder = match location {
         Location::Local(folder) => {
-            if folder.is_file() {
-                std::fs::remove_file(folder)?;
-            } else if folder.exists() {
-                everything_below(folder, &mut old)?;
+            if local::is_file(folder) {
+                local::remove_file(folder)?;
+            } else if local::exists(folder) {
+                old = local::all_files(folder)?;
             }
             folder
         }
@@ -292,34 +270,17 @@ async fn complete(location: &Location, replaced: Vec<PathBuf>) -> Result<(), Spa
     match location {
         Location::Local(folder) => {
             for file in replaced.iter().map(|name| folder.join(name)) {
-                std::fs::remove_file(&file)?;
-                remove_empty(file.parent().unwrap_or(folder), folder);
+                local::remove_file(&file)?;
+                local::remove_empty_parents(&file, folder);
             }
-            Ok(tokio::fs::write(folder.join(SUCCESS), b"").await?)
+            let marker = folder.join(SUCCESS);
+            blocking(move || Ok(local::write(&marker, b"")?)).await
         }
         Location::Remote(folder) => {
             let keys = replaced.iter().map(|name| folder.join(&name.to_string_lossy()).key().clone()).collect();
             objects::delete(&folder.client(), keys).await?;
             folder.client().put(folder.join(SUCCESS).key(), Default::default()).await.map(drop).map_err(remote_error)
         }
-    }
-}
-
-/// Every file, hidden ones too: an overwrite leaves nothing.
-fn everything_below(folder: &Path, found: &mut Vec<PathBuf>) -> Result<(), SparkError> {
-    for entry in std::fs::read_dir(folder)? {
-        let path = entry?.path();
-        if path.is_dir() && !path.is_symlink() { everything_below(&path, found)? } else { found.push(path) }
-    }
-    Ok(())
-}
-
-/// Removes a folder and those above it as long as they are empty.
-fn remove_empty(folder: &Path, root: &Path) {
-    let mut folder = folder;
-    while folder != root && std::fs::remove_dir(folder).is_ok() {
-        let Some(above) = folder.parent() else { return };
-        folder = above;
     }
 }
 

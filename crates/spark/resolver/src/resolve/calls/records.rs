@@ -121,7 +121,7 @@ impl Scope<'_> {
                 return Ok(bytes.clone().unwrap_or_default());
             }
             let path = self.constant_text(expr)?;
-            std::fs::read(&path).map_err(|_| {
+            andiron_store::local::read(path.as_ref()).map_err(|_| {
                 SparkError::analysis(
                     "PROTOBUF_DESCRIPTOR_FILE_NOT_FOUND",
                     "42K0G",

@@ -3,6 +3,9 @@
 //! DataFusion's own adapter matches names by case, matches the fields of a map's values by position, and casts any type to any
 //! other. Like that one, this keeps `get_field(column, names...)` in the result: the scan reads only those fields, and drops a
 //! pushed-down filter that has a whole struct in it.
+//!
+//! Matching and converting are Spark's semantics. The workarounds for DataFusion here, in `binary_text` and in `stores` have
+//! their tests in `workarounds/tests/parquet.rs` of the crate `execution`.
 
 use std::fmt;
 use std::hash::{Hash, Hasher};
@@ -131,7 +134,7 @@ impl FileAdapter {
             _ if path.len() > 1 => {
                 Arc::new(ScalarFunctionExpr::try_new(get_field(), arguments, &self.file, Arc::default())?)
             }
-            // DataFusion would move the cast to the literal, and cut that off at the file's unit.
+            // Workaround: DataFusion would move the cast to the literal, and truncate that to the file's unit.
             Conversion::Cast(DataType::Timestamp(..)) if has_fraction => column,
             // With these two, row groups can still be skipped by their statistics.
             Conversion::Unchanged => return Ok(column),
@@ -151,7 +154,7 @@ struct Converted {
 }
 
 impl Converted {
-    /// Evaluates the source, with the nulls of the structs around a field, which `get_field` ignores.
+    /// Evaluates the source, with the nulls of the structs around a field. Workaround: `get_field` ignores them.
     fn stored(&self, batch: &RecordBatch) -> Result<ArrayRef, SparkError> {
         let Some((column, path)) = field_path(self.source.as_ref()) else {
             return Ok(self.source.evaluate(batch)?.into_array(batch.num_rows())?);

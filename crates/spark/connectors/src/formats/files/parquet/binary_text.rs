@@ -1,4 +1,4 @@
-//! Notices binary columns that are read as strings. DataFusion relabels their bytes as text without validating them, before the
+//! Notices binary columns that are read as strings. Workaround: DataFusion relabels their bytes as text without validating them, before the
 //! adapter sees the file's schema, so only the footer shows which strings need a check.
 
 use std::ops::Range;
