@@ -181,8 +181,8 @@ impl CommitMetadata {
     }
 }
 
-/// Encodes the Kafka source's initial offsets file, `sources/I/0`: a zero byte (for compatibility with Spark 2.1), the version
-/// line and the offsets as JSON.
+/// Encodes the Kafka source's initial offsets file, `sources/I/0`: a zero byte (for compatibility with Spark 2.1), the
+/// version line and the offsets as JSON.
 #[must_use]
 pub fn encode_initial_offset(json: &str) -> Vec<u8> {
     let mut out = vec![0];
@@ -197,10 +197,12 @@ pub fn encode_initial_offset(json: &str) -> Vec<u8> {
 pub fn decode_initial_offset(content: &[u8]) -> Result<String, CheckpointError> {
     let content = content.strip_prefix(&[0]).unwrap_or(content);
     let content = std::str::from_utf8(content).map_err(|e| CheckpointError::Json(e.to_string()))?;
+
     // Spark 2.1.0 wrote no version line.
     if content.starts_with('{') {
         return Ok(content.to_owned());
     }
+
     let (first, rest) = content
         .split_once('\n')
         .ok_or_else(|| CheckpointError::Malformed("failed to detect the log file version line".to_owned()))?;

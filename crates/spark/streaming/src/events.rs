@@ -19,25 +19,23 @@ pub enum EventKind {
 /// An event on the listener bus.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
-    /// The event type.
     pub kind: EventKind,
     /// The event in Spark's JSON format.
     pub json: String,
 }
 
-/// The query-started event. If a listener is registered, it is returned in the response to `start()`, not sent on the bus.
+/// The query-started event. If a listener is registered, it is returned in the response to `start()`, not sent on the
+/// bus.
 #[must_use]
 pub fn started(id: &str, run_id: &str, name: Option<&str>, now: i64) -> String {
     json!({"id": id, "runId": run_id, "name": name, "timestamp": iso_utc(now), "jobTags": []}).to_string()
 }
 
-/// A query-progress event.
 #[must_use]
 pub fn progress(progress: &Progress) -> Event {
     Event { kind: EventKind::Progress, json: json!({"progress": progress.to_value()}).to_string() }
 }
 
-/// A query-idle event.
 #[must_use]
 pub fn idle(id: &str, run_id: &str, now: i64) -> Event {
     Event { kind: EventKind::Idle, json: json!({"id": id, "runId": run_id, "timestamp": iso_utc(now)}).to_string() }

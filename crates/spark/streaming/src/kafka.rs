@@ -18,14 +18,11 @@ pub use planning::{Admission, OffsetRange, RangePlan};
 /// A partition of a topic. Ordered by topic, then by number, as Spark sorts them.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TopicPartition {
-    /// The topic's name.
     pub topic: Arc<str>,
-    /// The partition's number.
     pub partition: i32,
 }
 
 impl TopicPartition {
-    /// A partition by its topic's name and its number.
     pub fn new(topic: impl Into<Arc<str>>, partition: i32) -> Self {
         Self { topic: topic.into(), partition }
     }
@@ -81,7 +78,7 @@ pub fn offsets_to_json(offsets: &Offsets) -> String {
 /// # Errors
 /// When the text is not of that form.
 pub fn offsets_from_json(text: &str) -> Result<Offsets, OffsetJsonError> {
-    numbers(text).ok_or_else(|| OffsetJsonError::Offsets(text.to_owned()))
+    numbers_by_partition(text).ok_or_else(|| OffsetJsonError::Offsets(text.to_owned()))
 }
 
 /// Reads `{"topic":{"0":<ms>}}`.
@@ -89,10 +86,10 @@ pub fn offsets_from_json(text: &str) -> Result<Offsets, OffsetJsonError> {
 /// # Errors
 /// When the text is not of that form.
 pub fn timestamps_from_json(text: &str) -> Result<BTreeMap<TopicPartition, i64>, OffsetJsonError> {
-    numbers(text).ok_or_else(|| OffsetJsonError::Timestamps(text.to_owned()))
+    numbers_by_partition(text).ok_or_else(|| OffsetJsonError::Timestamps(text.to_owned()))
 }
 
-fn numbers(text: &str) -> Option<BTreeMap<TopicPartition, i64>> {
+fn numbers_by_partition(text: &str) -> Option<BTreeMap<TopicPartition, i64>> {
     let Ok(Value::Object(topics)) = serde_json::from_str(text) else {
         return None;
     };

@@ -1,8 +1,8 @@
-//! The Structured Streaming logic that needs no I/O or clock: the micro-batch state machine, checkpoint formats, recovery,
-//! triggers, Kafka offset planning, progress and events.
+//! The Structured Streaming logic that needs no I/O or clock: the micro-batch state machine, checkpoint formats,
+//! recovery, triggers, Kafka offset planning, progress and events.
 //!
-//! Plans, record batches, Kafka connections and files belong to the engine. `engine::query` drives a [`machine::MicroBatch`] by
-//! executing its actions and reporting their outcomes.
+//! Plans, record batches, Kafka connections and files belong to the engine. `engine::query` drives a
+//! [`machine::MicroBatch`] by executing its actions and reporting their outcomes.
 
 pub mod checkpoint;
 pub mod events;

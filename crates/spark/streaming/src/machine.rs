@@ -1,6 +1,6 @@
-//! The micro-batch state machine: emits a query's next action and receives its outcome. It follows Spark's order of durable
-//! writes: the offset log before the batch runs, the commit log after it. A source may discard a batch's data only once the
-//! next batch's offsets are written.
+//! The micro-batch state machine: emits a query's next action and receives its outcome. It follows Spark's order of
+//! durable writes: the offset log before the batch runs, the commit log after it. A source may discard a batch's data
+//! only once the next batch's offsets are written.
 //!
 //! Actions are numbered consecutively from 1, so that tests can inject a crash after any of them.
 
@@ -11,7 +11,6 @@ use crate::trigger::Trigger;
 /// The query settings that the state machine uses.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// When batches start.
     pub trigger: Trigger,
     /// The delay between polls when no source has new data.
     pub polling_delay_ms: i64,
@@ -31,7 +30,7 @@ impl Settings {
     }
 }
 
-/// What the driver is to do next.
+/// The driver's next action.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
     /// Get each source's latest offset, given the start offsets in `from`.
@@ -41,7 +40,6 @@ pub enum Action {
     },
     /// Write `offsets/batch` durably; then drop log entries below `prune_below`.
     WriteOffsets {
-        /// The batch's number.
         batch: i64,
         /// The end offset for each source.
         end: Vec<OffsetText>,
@@ -50,7 +48,6 @@ pub enum Action {
     },
     /// Run the batch over exactly these ranges and hand its rows to the sink.
     RunBatch {
-        /// The batch's number.
         batch: i64,
         /// The start offset for each source.
         start: Vec<OffsetText>,
@@ -60,15 +57,9 @@ pub enum Action {
         again: bool,
     },
     /// Write `commits/batch` durably.
-    WriteCommit {
-        /// The batch's number.
-        batch: i64,
-    },
+    WriteCommit { batch: i64 },
     /// Nothing to do before `until` (milliseconds since the epoch).
-    Sleep {
-        /// The wake-up time.
-        until: i64,
-    },
+    Sleep { until: i64 },
     /// Terminate the query.
     Stop,
 }
@@ -78,7 +69,6 @@ pub enum Action {
 pub struct Step {
     /// 1 for the first action of a run, and so on.
     pub number: u64,
-    /// What to do.
     pub action: Action,
 }
 
@@ -93,7 +83,7 @@ pub enum Outcome {
     BatchDone,
     /// `commits/N` is durable.
     CommitWritten,
-    /// The sleep is over.
+    /// The sleep has ended.
     Woken,
 }
 
@@ -101,7 +91,6 @@ pub enum Outcome {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("unexpected outcome {outcome} for the current step")]
 pub struct UnexpectedOutcome {
-    /// The reported outcome.
     pub outcome: &'static str,
 }
 
@@ -109,7 +98,7 @@ pub struct UnexpectedOutcome {
 enum Phase {
     /// Between triggers: the next action depends on the time and on whether the last poll found data.
     Idle,
-    Asking,
+    Polling,
     WritingOffsets {
         end: Vec<OffsetText>,
     },
@@ -144,14 +133,14 @@ pub struct MicroBatch {
 }
 
 impl MicroBatch {
-    /// A run that starts where `start` says; `sources` is the number of the query's sources.
+    /// A run that begins at `start`; `sources` is the number of the query's sources.
     #[must_use]
     pub fn new(settings: Settings, start: Start, sources: usize) -> Self {
-        let nothing = vec![None; sources];
+        let no_offsets = vec![None; sources];
         let (batch, committed, phase) = match start {
-            Start::NewQuery => (0, nothing, Phase::Idle),
+            Start::NewQuery => (0, no_offsets, Phase::Idle),
             Start::RunAgain { batch, start, end } => {
-                (batch, start.unwrap_or(nothing), Phase::Planned { end, again: true })
+                (batch, start.unwrap_or(no_offsets), Phase::Planned { end, again: true })
             }
             Start::StartAfter { batch, end } => (batch + 1, end, Phase::Idle),
         };
@@ -192,7 +181,6 @@ impl MicroBatch {
         self.stopping = true;
     }
 
-    /// The next action.
     pub fn next(&mut self, now: i64) -> Step {
         let action = self.decide(now);
         self.actions += 1;
@@ -203,6 +191,7 @@ impl MicroBatch {
         if self.stopping {
             self.phase = Phase::Stopped;
         }
+
         match self.phase.clone() {
             Phase::Stopped => Action::Stop,
             Phase::Idle => self.between_triggers(now),
@@ -212,7 +201,7 @@ impl MicroBatch {
                 Action::RunBatch { batch: self.batch, start: self.committed.clone(), end, again }
             }
             // Repeat an action whose outcome was not reported: the driver may have been interrupted.
-            Phase::Asking => Action::AskSources { from: self.committed.clone() },
+            Phase::Polling => Action::AskSources { from: self.committed.clone() },
             Phase::WritingOffsets { end } => self.write_offsets(end),
             Phase::Running { end } => {
                 Action::RunBatch { batch: self.batch, start: self.committed.clone(), end, again: true }
@@ -228,15 +217,17 @@ impl MicroBatch {
             self.phase = Phase::Stopped;
             return Action::Stop;
         }
+
         if let Some(due) = self.next_trigger
             && now < due
         {
             self.phase = Phase::Sleeping;
             return Action::Sleep { until: due };
         }
+
         self.next_trigger = None;
         self.trigger_started = Some(now);
-        self.phase = Phase::Asking;
+        self.phase = Phase::Polling;
         Action::AskSources { from: self.committed.clone() }
     }
 
@@ -252,7 +243,7 @@ impl MicroBatch {
     /// If the outcome does not match that action. The state is left unchanged.
     pub fn complete(&mut self, now: i64, outcome: Outcome) -> Result<(), UnexpectedOutcome> {
         match (self.phase.clone(), outcome) {
-            (Phase::Asking, Outcome::Latest(latest)) => self.on_latest(now, latest),
+            (Phase::Polling, Outcome::Latest(latest)) => self.on_latest(now, latest),
             (Phase::WritingOffsets { end }, Outcome::OffsetsWritten) => {
                 self.phase = Phase::Planned { end, again: false }
             }
@@ -278,7 +269,7 @@ impl MicroBatch {
     fn on_latest(&mut self, now: i64, latest: Vec<OffsetText>) {
         // A source that reports no offset keeps its committed one.
         let end: Vec<OffsetText> =
-            self.committed.iter().zip(latest).map(|(had, new)| new.or_else(|| had.clone())).collect();
+            self.committed.iter().zip(latest).map(|(committed, new)| new.or_else(|| committed.clone())).collect();
         if end == self.committed {
             self.nothing_new = true;
             self.end_trigger(now, self.settings.polling_delay_ms);

@@ -2,7 +2,7 @@
 
 use indexmap::IndexMap;
 use serde::Serialize;
-use serde_json::{Map, Value};
+use serde_json::{Value, json};
 
 use crate::time::iso_utc;
 
@@ -11,21 +11,16 @@ use crate::time::iso_utc;
 pub struct Progress {
     /// The query id, which is stable across restarts.
     pub id: String,
-    /// This run's id.
     pub run_id: String,
-    /// The query's name, if it has one.
     pub name: Option<String>,
     /// When the trigger started.
     pub timestamp_ms: i64,
-    /// The batch.
     pub batch_id: i64,
     /// How long each step took, by Spark's names (`addBatch`, `walCommit`, ...), in ms.
     pub durations_ms: IndexMap<&'static str, i64>,
     /// The event-time watermark, min, max and avg, as UTC timestamp strings.
     pub event_time: IndexMap<&'static str, String>,
-    /// The progress of each source.
     pub sources: Vec<SourceProgress>,
-    /// The progress of the sink.
     pub sink: SinkProgress,
 }
 
@@ -36,11 +31,10 @@ pub struct SourceProgress {
     pub description: String,
     /// The batch's start offset, as serialized by the source.
     pub start_offset: Option<String>,
-    /// The batch's end offset.
     pub end_offset: Option<String>,
     /// The source's latest available offset at the last poll.
     pub latest_offset: Option<String>,
-    /// Rows that came out of the source.
+    /// The number of rows that the source produced.
     pub num_input_rows: i64,
     /// Input rows divided by the seconds since the previous trigger.
     pub input_rows_per_second: f64,
@@ -86,35 +80,28 @@ impl Progress {
         self.sources.iter().map(|s| s.num_input_rows).sum()
     }
 
-    /// The report as a JSON value: offsets as objects and the totals that PySpark 4 reads, which PySpark 3.5 takes too.
+    /// The report as a JSON value: offsets as objects and the totals that PySpark 4 reads, which PySpark 3.5 also
+    /// accepts.
     #[must_use]
     pub fn to_value(&self) -> Value {
-        let mut out = Map::new();
-        let mut put = |key: &str, value: Value| {
-            out.insert(key.to_owned(), value);
-        };
-        put("id", Value::from(self.id.as_str()));
-        put("runId", Value::from(self.run_id.as_str()));
-        put("name", self.name.as_deref().map_or(Value::Null, Value::from));
-        put("timestamp", Value::from(iso_utc(self.timestamp_ms)));
-        put("batchId", Value::from(self.batch_id));
-        put("batchDuration", Value::from(self.durations_ms.get("triggerExecution").copied().unwrap_or(0)));
-        put("numInputRows", Value::from(self.num_input_rows()));
-        put("inputRowsPerSecond", Value::from(self.sources.iter().map(|s| s.input_rows_per_second).sum::<f64>()));
-        put(
-            "processedRowsPerSecond",
-            Value::from(self.sources.iter().map(|s| s.processed_rows_per_second).sum::<f64>()),
-        );
-        put("durationMs", self.durations_ms.iter().map(|(k, v)| ((*k).to_owned(), Value::from(*v))).collect());
-        put("eventTime", self.event_time.iter().map(|(k, v)| ((*k).to_owned(), Value::from(v.as_str()))).collect());
-        put("stateOperators", Value::Array(Vec::new()));
-        put("sources", self.sources.iter().map(SourceProgress::to_value).collect());
-        let mut sink = Map::new();
-        sink.insert("description".to_owned(), Value::from(self.sink.description.as_str()));
-        sink.insert("numOutputRows".to_owned(), Value::from(self.sink.num_output_rows));
-        put("sink", Value::Object(sink));
-        put("observedMetrics", Value::Object(Map::new()));
-        Value::Object(out)
+        let total = |rate: fn(&SourceProgress) -> f64| self.sources.iter().map(rate).sum::<f64>();
+        json!({
+            "id": self.id,
+            "runId": self.run_id,
+            "name": self.name,
+            "timestamp": iso_utc(self.timestamp_ms),
+            "batchId": self.batch_id,
+            "batchDuration": self.durations_ms.get("triggerExecution").copied().unwrap_or(0),
+            "numInputRows": self.num_input_rows(),
+            "inputRowsPerSecond": total(|source| source.input_rows_per_second),
+            "processedRowsPerSecond": total(|source| source.processed_rows_per_second),
+            "durationMs": self.durations_ms,
+            "eventTime": self.event_time,
+            "stateOperators": [],
+            "sources": self.sources.iter().map(SourceProgress::to_value).collect::<Value>(),
+            "sink": {"description": self.sink.description, "numOutputRows": self.sink.num_output_rows},
+            "observedMetrics": {},
+        })
     }
 
     /// The report as one line of JSON.
@@ -126,19 +113,16 @@ impl Progress {
 
 impl SourceProgress {
     fn to_value(&self) -> Value {
-        let mut out = Map::new();
-        let mut put = |key: &str, value: Value| {
-            out.insert(key.to_owned(), value);
-        };
-        put("description", Value::from(self.description.as_str()));
-        put("startOffset", offset(self.start_offset.as_ref()));
-        put("endOffset", offset(self.end_offset.as_ref()));
-        put("latestOffset", offset(self.latest_offset.as_ref()));
-        put("numInputRows", Value::from(self.num_input_rows));
-        put("inputRowsPerSecond", Value::from(self.input_rows_per_second));
-        put("processedRowsPerSecond", Value::from(self.processed_rows_per_second));
-        put("metrics", self.metrics.iter().map(|(k, v)| (k.clone(), Value::from(v.as_str()))).collect());
-        Value::Object(out)
+        json!({
+            "description": self.description,
+            "startOffset": offset(self.start_offset.as_ref()),
+            "endOffset": offset(self.end_offset.as_ref()),
+            "latestOffset": offset(self.latest_offset.as_ref()),
+            "numInputRows": self.num_input_rows,
+            "inputRowsPerSecond": self.input_rows_per_second,
+            "processedRowsPerSecond": self.processed_rows_per_second,
+            "metrics": self.metrics,
+        })
     }
 }
 

@@ -22,26 +22,23 @@ pub enum Start {
     NewQuery,
     /// `offsets/batch` exists without a commit, so the batch is rerun over the same range.
     RunAgain {
-        /// The batch's number.
         batch: i64,
-        /// Where it starts: the end of the batch before it; `None` for batch 0, which starts at the initial offsets.
+        /// The end offsets of the previous batch; `None` for batch 0, which starts at the initial offsets.
         start: Option<Vec<OffsetText>>,
-        /// Where it ends.
         end: Vec<OffsetText>,
     },
     /// `batch` is committed: the next one starts at its end.
     StartAfter {
         /// The last committed batch.
         batch: i64,
-        /// Where it ended.
         end: Vec<OffsetText>,
     },
 }
 
-/// Why a query cannot resume from a checkpoint.
+/// The reason why a query cannot resume from a checkpoint.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RecoveryError {
-    /// `offsets/N-1` is gone although N is not committed.
+    /// `offsets/N-1` is missing although N is not committed.
     #[error("batch {0} doesn't exist")]
     PreviousBatchMissing(i64),
     /// The number of sources changed since the checkpoint was written.
@@ -63,19 +60,21 @@ pub enum RecoveryError {
 ///
 /// # Errors
 /// When the checkpoint contradicts itself or belongs to another query.
-pub fn decide(facts: CheckpointState) -> Result<Start, RecoveryError> {
-    let Some((batch, offsets)) = facts.latest_offsets else {
-        return match facts.latest_commit {
+pub fn decide(state: CheckpointState) -> Result<Start, RecoveryError> {
+    let Some((batch, offsets)) = state.latest_offsets else {
+        return match state.latest_commit {
             Some((committed, _)) => Err(RecoveryError::CommitWithoutOffsets(committed)),
             None => Ok(Start::NewQuery),
         };
     };
-    let fits = |offsets: &OffsetSeq| {
+
+    let check_sources = |offsets: &OffsetSeq| {
         let had = offsets.sources.len();
-        if had == facts.sources { Ok(()) } else { Err(RecoveryError::SourcesChanged { had, has: facts.sources }) }
+        if had == state.sources { Ok(()) } else { Err(RecoveryError::SourcesChanged { had, has: state.sources }) }
     };
-    fits(&offsets)?;
-    if let Some((committed, _)) = facts.latest_commit {
+    check_sources(&offsets)?;
+
+    if let Some((committed, _)) = state.latest_commit {
         if committed > batch {
             return Err(RecoveryError::CommitWithoutOffsets(committed));
         }
@@ -83,10 +82,11 @@ pub fn decide(facts: CheckpointState) -> Result<Start, RecoveryError> {
             return Ok(Start::StartAfter { batch, end: offsets.sources });
         }
     }
-    let start = match (batch, facts.previous_offsets) {
+
+    let start = match (batch, state.previous_offsets) {
         (0, _) => None,
         (_, Some(previous)) => {
-            fits(&previous)?;
+            check_sources(&previous)?;
             Some(previous.sources)
         }
         (_, None) => return Err(RecoveryError::PreviousBatchMissing(batch - 1)),

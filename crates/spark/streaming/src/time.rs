@@ -1,12 +1,14 @@
 //! Parses and formats Spark's time strings: intervals (`10 seconds`), durations (`15m`) and UTC timestamps.
 
-/// Parses an interval such as `interval 1 minute 30 seconds` to milliseconds; `None` if it is invalid or contains months.
+/// Parses an interval such as `interval 1 minute 30 seconds` to milliseconds; `None` if it is invalid or contains
+/// months.
 #[must_use]
 pub fn interval_ms(text: &str) -> Option<i64> {
     let text = text.trim().to_ascii_lowercase();
     let text = text.strip_prefix("interval ").unwrap_or(&text);
     let mut words = text.split_ascii_whitespace().peekable();
     words.peek()?;
+
     let mut micros = 0i64;
     while let Some(number) = words.next() {
         let unit = words.next()?;
@@ -27,8 +29,8 @@ pub fn interval_ms(text: &str) -> Option<i64> {
 
 /// Multiplies a decimal string by `unit`. Integers are multiplied exactly.
 fn scaled(number: &str, unit: i64) -> Option<i64> {
-    if let Ok(whole) = number.parse::<i64>() {
-        return whole.checked_mul(unit);
+    if let Ok(integer) = number.parse::<i64>() {
+        return integer.checked_mul(unit);
     }
     let parsed: f64 = number.parse().ok()?;
     let scaled = parsed * unit as f64;
@@ -81,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn intervals_are_read_as_spark_reads_them() {
+    fn intervals_are_parsed_as_in_spark() {
         for (text, ms) in [
             ("10 seconds", Some(10_000)),
             ("interval 1 minute 30 seconds", Some(90_000)),
@@ -100,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn durations_carry_their_unit() {
+    fn durations_are_parsed_with_their_unit() {
         for (text, ms) in [
             ("15m", Some(900_000)),
             ("100ms", Some(100)),

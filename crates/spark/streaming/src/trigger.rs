@@ -10,7 +10,7 @@ pub enum Trigger {
     },
     /// Processes all data available at query start, in as many batches as the rate limits require, then stops.
     AvailableNow,
-    /// One batch, limits ignored, then stop.
+    /// Runs one batch without rate limits, then stops.
     Once,
 }
 
@@ -38,7 +38,7 @@ impl Trigger {
         matches!(self, Self::AvailableNow | Self::Once)
     }
 
-    /// Reads `processingTime`'s text: `10 seconds`, `500 milliseconds`, `1 minute`, also with a leading `interval`.
+    /// Parses `processingTime`: `10 seconds`, `500 milliseconds`, `1 minute`, also with a leading `interval`.
     ///
     /// # Errors
     /// If the interval is invalid, negative or contains months.
@@ -51,7 +51,7 @@ impl Trigger {
     }
 }
 
-/// Why a trigger was refused.
+/// An invalid trigger interval.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum TriggerError {
     /// The text is not an interval.

@@ -1,5 +1,4 @@
 //! The bytes are those of a checkpoint that Spark wrote.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::*;
 
@@ -13,7 +12,7 @@ fn metadata_is_one_line_without_version() {
 }
 
 #[test]
-fn an_offset_file_comes_back_byte_for_byte() {
+fn an_offset_file_round_trips_byte_for_byte() {
     let text = "v1\n{\"batchWatermarkMs\":0,\"batchTimestampMs\":1795392228765,\"conf\":{\"spark.sql.shuffle.partitions\":\"200\",\"spark.sql.streaming.multipleWatermarkPolicy\":\"min\"}}\n{\"topic\":{\"0\":23,\"1\":345}}\n-";
     let seq = OffsetSeq::decode(text).unwrap();
     assert_eq!(seq.sources, [Some(r#"{"topic":{"0":23,"1":345}}"#.to_owned()), None]);
@@ -46,16 +45,16 @@ fn the_initial_offset_begins_with_a_zero_byte() {
 }
 
 #[test]
-fn a_newer_version_is_refused_in_sparks_words() {
-    let said = OffsetSeq::decode("v99999\n{}").unwrap_err().to_string();
+fn a_newer_version_is_refused_with_sparks_message() {
+    let message = OffsetSeq::decode("v99999\n{}").unwrap_err().to_string();
     assert_eq!(
-        said,
+        message,
         "UnsupportedLogVersion: maximum supported log version is v1, but encountered v99999. The log file was produced by a newer version of Spark and cannot be read by this version. Please upgrade."
     );
     assert_eq!(CommitMetadata::decode("v2\n{}").unwrap_err(), CheckpointError::Unsupported(2));
     for bad in ["", "1\n", "v\n", "v0\n{}", "vx\n"] {
-        let said = OffsetSeq::decode(bad).unwrap_err().to_string();
-        assert!(said.contains("Log file was malformed") || said.contains("Incomplete"), "{bad:?}: {said}");
+        let message = OffsetSeq::decode(bad).unwrap_err().to_string();
+        assert!(message.contains("Log file was malformed") || message.contains("Incomplete"), "{bad:?}: {message}");
     }
 }
 

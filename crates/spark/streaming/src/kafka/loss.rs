@@ -10,15 +10,13 @@ pub enum DataLoss {
     /// A partition added while the query was running does not start at offset 0.
     #[error("Added partition {at} starts from {start} instead of 0.")]
     AddedPartitionDoesNotStartFromOffsetZero {
-        /// The partition.
         at: TopicPartition,
-        /// Its earliest offset.
+        /// The partition's earliest offset.
         start: i64,
     },
     /// Records in a batch's offset range are no longer available.
     #[error("Could not read records in offset [{start}, {end}) for topic partition {at}\nwith consumer group {group}.")]
     CouldNotReadOffsetRange {
-        /// The partition.
         at: TopicPartition,
         /// The first offset that could not be read.
         start: i64,
@@ -36,7 +34,6 @@ pub enum DataLoss {
     /// A partition's latest offset is below the batch's start offset.
     #[error("Partition {at} offset was changed from {from} to {to}.")]
     PartitionOffsetChanged {
-        /// The partition.
         at: TopicPartition,
         /// The query's current offset.
         from: i64,
@@ -46,11 +43,10 @@ pub enum DataLoss {
     /// A starting offset does not exist.
     #[error("Starting offset for {at} was reset from {from} to {to}.")]
     StartOffsetReset {
-        /// The partition.
         at: TopicPartition,
         /// The requested offset.
         from: i64,
-        /// The offset that Kafka gave.
+        /// The offset that Kafka returned.
         to: i64,
     },
 }

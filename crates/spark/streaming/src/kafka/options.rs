@@ -17,7 +17,7 @@ pub enum Mode {
     Stream,
 }
 
-/// What the source reads.
+/// The topics or partitions that the source reads.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Subscription {
     /// All partitions of these topics, including those added later.
@@ -52,9 +52,7 @@ impl Subscription {
 /// A starting or ending offset specification.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum OffsetRule {
-    /// The earliest offset.
     Earliest,
-    /// The latest offset.
     Latest,
     /// These offsets; -2 and -1 stand for earliest and latest.
     Specific(Offsets),
@@ -64,7 +62,7 @@ pub enum OffsetRule {
     ByTimestamp(BTreeMap<TopicPartition, i64>),
 }
 
-/// `startingOffsetsByTimestampStrategy`: what to do if a partition has no record at or after the timestamp.
+/// `startingOffsetsByTimestampStrategy`: the strategy for a partition that has no record at or after the timestamp.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OnNoMatch {
     /// The query fails.
@@ -94,15 +92,13 @@ impl std::ops::Deref for ClientSettings {
 /// The validated options of a Kafka source.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KafkaSourceOptions {
-    /// What to read.
     pub subscription: Subscription,
     /// The client's settings: every `kafka.*` option without its prefix.
     pub client: ClientSettings,
-    /// Where to start.
     pub starting: OffsetRule,
-    /// Where to end; a stream has no end.
+    /// Ignored by streams, which have no end.
     pub ending: OffsetRule,
-    /// What to do if no record matches a starting timestamp.
+    /// The strategy for a starting timestamp that no record matches.
     pub on_no_match: OnNoMatch,
     /// Whether lost records fail the query.
     pub fail_on_data_loss: bool,
@@ -179,12 +175,7 @@ pub enum OptionError {
     NoBootstrapServers,
     /// `minOffsetsPerTrigger` exceeds `maxOffsetsPerTrigger`.
     #[error("The value of minOffsetPerTrigger({min}) is higher than the maxOffsetsPerTrigger({max}).")]
-    MinAboveMax {
-        /// minOffsetsPerTrigger.
-        min: i64,
-        /// maxOffsetsPerTrigger.
-        max: i64,
-    },
+    MinAboveMax { min: i64, max: i64 },
     /// `minPartitions` is not positive.
     #[error("minPartitions must be positive")]
     MinPartitions,
@@ -215,9 +206,7 @@ pub enum OptionError {
     /// A number, word or duration that does not parse.
     #[error("Invalid value '{value}' for Kafka source option '{name}': {expected} expected")]
     BadValue {
-        /// The option.
         name: &'static str,
-        /// What it was set to.
         value: String,
         /// A description of the valid values.
         expected: &'static str,
@@ -227,15 +216,20 @@ pub enum OptionError {
     Json(#[from] OffsetJsonError),
 }
 
+/// The options by their names in lower case.
 struct RawOptions(BTreeMap<String, String>);
 
 impl RawOptions {
+    fn new<'a>(options: impl IntoIterator<Item = (&'a str, &'a str)>) -> Self {
+        Self(options.into_iter().map(|(name, value)| (name.to_ascii_lowercase(), value.to_owned())).collect())
+    }
+
     fn get(&self, name: &str) -> Option<&str> {
         self.0.get(name).map(String::as_str)
     }
 
     fn long(&self, name: &'static str) -> Result<Option<i64>, OptionError> {
-        self.get(name).map(|v| v.trim().parse().map_err(|_| bad(name, v, "a number"))).transpose()
+        self.get(name).map(|v| v.trim().parse().map_err(|_| bad_value(name, v, "a number"))).transpose()
     }
 
     fn flag(&self, name: &'static str, default: bool) -> Result<bool, OptionError> {
@@ -244,12 +238,12 @@ impl RawOptions {
             None => Ok(default),
             Some((_, word)) if word == "true" => Ok(true),
             Some((_, word)) if word == "false" => Ok(false),
-            Some((value, _)) => Err(bad(name, value, "true or false")),
+            Some((value, _)) => Err(bad_value(name, value, "true or false")),
         }
     }
 }
 
-fn bad(name: &'static str, value: &str, expected: &'static str) -> OptionError {
+fn bad_value(name: &'static str, value: &str, expected: &'static str) -> OptionError {
     OptionError::BadValue { name, value: value.to_owned(), expected }
 }
 
@@ -261,78 +255,83 @@ impl KafkaSourceOptions {
     /// # Errors
     /// On options that contradict each other, are missing, or do not parse.
     pub fn read<'a>(options: impl IntoIterator<Item = (&'a str, &'a str)>, mode: Mode) -> Result<Self, OptionError> {
-        let given = RawOptions(options.into_iter().map(|(k, v)| (k.to_ascii_lowercase(), v.to_owned())).collect());
-        let subscription = subscription(&given)?;
-        let positive = |name, error: OptionError| match given.long(name)? {
+        let raw = RawOptions::new(options);
+        let subscription = subscription(&raw)?;
+
+        let positive = |name, error: OptionError| match raw.long(name)? {
             Some(n) if n <= 0 => Err(error),
             n => Ok(n),
         };
         let min_partitions = positive("minpartitions", OptionError::MinPartitions)?;
         let max_records_per_partition = positive("maxrecordsperpartition", OptionError::MaxRecordsPerPartition)?;
-        let client = client_options(&given)?;
-        let max = given.long("maxoffsetspertrigger")?;
-        let min = given.long("minoffsetspertrigger")?;
+        let client = client_options(&raw)?;
+
+        let max = raw.long("maxoffsetspertrigger")?;
+        let min = raw.long("minoffsetspertrigger")?;
         if let (Some(min), Some(max)) = (min, max)
             && min > max
         {
             return Err(OptionError::MinAboveMax { min, max });
         }
+
         if mode == Mode::Stream {
-            if given.get("endingoffsets").is_some() || given.get("endingoffsetsbytimestamp").is_some() {
+            if raw.get("endingoffsets").is_some() || raw.get("endingoffsetsbytimestamp").is_some() {
                 return Err(OptionError::EndingOffsetInStream);
             }
-            if given.get("endingtimestamp").is_some() {
+            if raw.get("endingtimestamp").is_some() {
                 return Err(OptionError::EndingTimestampInStream);
             }
         }
+
         let default_start = if mode == Mode::Stream { OffsetRule::Latest } else { OffsetRule::Earliest };
         let starting =
-            rule(&given, ["startingtimestamp", "startingoffsetsbytimestamp", "startingoffsets"], default_start)?;
+            offset_rule(&raw, ["startingtimestamp", "startingoffsetsbytimestamp", "startingoffsets"], default_start)?;
         let ending =
-            rule(&given, ["endingtimestamp", "endingoffsetsbytimestamp", "endingoffsets"], OffsetRule::Latest)?;
+            offset_rule(&raw, ["endingtimestamp", "endingoffsetsbytimestamp", "endingoffsets"], OffsetRule::Latest)?;
         if mode == Mode::Batch {
-            batch_bounds(&starting, &ending)?;
+            check_batch_bounds(&starting, &ending)?;
         }
-        let on_no_match = match given.get("startingoffsetsbytimestampstrategy").map(str::to_ascii_lowercase).as_deref()
-        {
+
+        let on_no_match = match raw.get("startingoffsetsbytimestampstrategy").map(str::to_ascii_lowercase).as_deref() {
             None | Some("error") => OnNoMatch::Error,
             Some("latest") => OnNoMatch::Latest,
             Some(other) => {
-                return Err(bad("startingOffsetsByTimestampStrategy", other, "error or latest"));
+                return Err(bad_value("startingOffsetsByTimestampStrategy", other, "error or latest"));
             }
         };
-        let max_trigger_delay_ms = match given.get("maxtriggerdelay") {
+        let max_trigger_delay_ms = match raw.get("maxtriggerdelay") {
             None => MAX_TRIGGER_DELAY_MS,
-            Some(text) => duration_ms(text).ok_or_else(|| bad("maxTriggerDelay", text, "a duration"))?,
+            Some(text) => duration_ms(text).ok_or_else(|| bad_value("maxTriggerDelay", text, "a duration"))?,
         };
-        let retries = given.long("fetchoffset.numretries")?.unwrap_or(3);
+        let retries = raw.long("fetchoffset.numretries")?.unwrap_or(3);
+
         Ok(Self {
             subscription,
             client,
             starting,
             ending,
             on_no_match,
-            fail_on_data_loss: given.flag("failondataloss", true)?,
-            include_headers: given.flag("includeheaders", false)?,
+            fail_on_data_loss: raw.flag("failondataloss", true)?,
+            include_headers: raw.flag("includeheaders", false)?,
             max_offsets_per_trigger: max,
             min_offsets_per_trigger: min,
             max_trigger_delay_ms,
             min_partitions,
             max_records_per_partition,
-            group_id_prefix: given.get("groupidprefix").map_or_else(
+            group_id_prefix: raw.get("groupidprefix").map_or_else(
                 || if mode == Mode::Stream { "spark-kafka-source" } else { "spark-kafka-relation" }.to_owned(),
                 str::to_owned,
             ),
             fetch_offset_retries: i32::try_from(retries)
-                .map_err(|_| bad("fetchOffset.numRetries", &retries.to_string(), "a number"))?,
-            fetch_offset_retry_interval_ms: given.long("fetchoffset.retryintervalms")?.unwrap_or(1_000),
-            poll_timeout_ms: given.long("kafkaconsumer.polltimeoutms")?.unwrap_or(120_000),
+                .map_err(|_| bad_value("fetchOffset.numRetries", &retries.to_string(), "a number"))?,
+            fetch_offset_retry_interval_ms: raw.long("fetchoffset.retryintervalms")?.unwrap_or(1_000),
+            poll_timeout_ms: raw.long("kafkaconsumer.polltimeoutms")?.unwrap_or(120_000),
         })
     }
 }
 
-fn subscription(given: &RawOptions) -> Result<Subscription, OptionError> {
-    let (topics, pattern, assign) = (given.get("subscribe"), given.get("subscribepattern"), given.get("assign"));
+fn subscription(raw: &RawOptions) -> Result<Subscription, OptionError> {
+    let (topics, pattern, assign) = (raw.get("subscribe"), raw.get("subscribepattern"), raw.get("assign"));
     match (topics, pattern, assign) {
         (None, None, None) => Err(OptionError::NoSubscription),
         (Some(text), None, None) => {
@@ -360,8 +359,8 @@ fn subscription(given: &RawOptions) -> Result<Subscription, OptionError> {
     }
 }
 
-fn client_options(given: &RawOptions) -> Result<ClientSettings, OptionError> {
-    let has = |name: &str| given.0.contains_key(&format!("kafka.{name}"));
+fn client_options(raw: &RawOptions) -> Result<ClientSettings, OptionError> {
+    let has = |name: &str| raw.0.contains_key(&format!("kafka.{name}"));
     if has("auto.offset.reset") {
         return Err(OptionError::AutoOffsetReset);
     }
@@ -377,11 +376,11 @@ fn client_options(given: &RawOptions) -> Result<ClientSettings, OptionError> {
     if !has("bootstrap.servers") {
         return Err(OptionError::NoBootstrapServers);
     }
-    Ok(ClientSettings(without_prefix(given)))
+    Ok(ClientSettings(without_prefix(raw)))
 }
 
-fn without_prefix(given: &RawOptions) -> IndexMap<String, String> {
-    given.0.iter().filter_map(|(k, v)| Some((k.strip_prefix("kafka.")?.to_owned(), v.clone()))).collect()
+fn without_prefix(raw: &RawOptions) -> IndexMap<String, String> {
+    raw.0.iter().filter_map(|(k, v)| Some((k.strip_prefix("kafka.")?.to_owned(), v.clone()))).collect()
 }
 
 /// The producer's settings of a sink: every `kafka.*` option without its prefix.
@@ -391,8 +390,8 @@ fn without_prefix(given: &RawOptions) -> IndexMap<String, String> {
 pub fn sink_client_options<'a>(
     options: impl IntoIterator<Item = (&'a str, &'a str)>,
 ) -> Result<IndexMap<String, String>, OptionError> {
-    let given = RawOptions(options.into_iter().map(|(k, v)| (k.to_ascii_lowercase(), v.to_owned())).collect());
-    let has = |name: &str| given.0.contains_key(&format!("kafka.{name}"));
+    let raw = RawOptions::new(options);
+    let has = |name: &str| raw.0.contains_key(&format!("kafka.{name}"));
     if has("key.serializer") {
         return Err(OptionError::KeySerializer);
     }
@@ -402,18 +401,18 @@ pub fn sink_client_options<'a>(
     if !has("bootstrap.servers") {
         return Err(OptionError::NoBootstrapServers);
     }
-    Ok(without_prefix(&given))
+    Ok(without_prefix(&raw))
 }
 
-fn rule(given: &RawOptions, names: [&'static str; 3], default: OffsetRule) -> Result<OffsetRule, OptionError> {
+fn offset_rule(raw: &RawOptions, names: [&'static str; 3], default: OffsetRule) -> Result<OffsetRule, OptionError> {
     let [time, times, offsets] = names;
-    if let Some(text) = given.get(time) {
+    if let Some(text) = raw.get(time) {
         return Ok(OffsetRule::Timestamp(text.trim().parse().map_err(|_| OptionError::NotALong(text.to_owned()))?));
     }
-    if let Some(text) = given.get(times) {
+    if let Some(text) = raw.get(times) {
         return Ok(OffsetRule::ByTimestamp(timestamps_from_json(text)?));
     }
-    match given.get(offsets).map(str::trim) {
+    match raw.get(offsets).map(str::trim) {
         None => Ok(default),
         Some(word) if word.eq_ignore_ascii_case("earliest") => Ok(OffsetRule::Earliest),
         Some(word) if word.eq_ignore_ascii_case("latest") => Ok(OffsetRule::Latest),
@@ -421,7 +420,7 @@ fn rule(given: &RawOptions, names: [&'static str; 3], default: OffsetRule) -> Re
     }
 }
 
-fn batch_bounds(starting: &OffsetRule, ending: &OffsetRule) -> Result<(), OptionError> {
+fn check_batch_bounds(starting: &OffsetRule, ending: &OffsetRule) -> Result<(), OptionError> {
     match starting {
         OffsetRule::Latest => return Err(OptionError::BatchStartsLatest),
         OffsetRule::Specific(offsets) => {

@@ -46,35 +46,37 @@ impl Admission {
         self.available_now.as_ref()
     }
 
-    /// Computes the next batch's end offsets from its start and the latest offsets. `earliest` supplies the start of partitions
-    /// missing from `from`. Returns `None` instead of an empty set of offsets.
+    /// Computes the next batch's end offsets from its start and the latest offsets. `earliest` supplies the start of
+    /// partitions missing from `from`. Returns `None` instead of an empty set of offsets.
     pub fn end_of_batch(&mut self, from: &Offsets, latest: &Offsets, earliest: &Offsets, now: i64) -> Option<Offsets> {
         let latest = self.available_now.as_ref().unwrap_or(latest);
         if latest.is_empty() {
             // An empty object would later be read as "all partitions were deleted".
             return None;
         }
+
         if let Some(min) = self.min {
-            let news: i64 = latest
+            let backlog: i64 = latest
                 .iter()
                 .map(|(at, end)| end.saturating_sub(*from.get(at).or_else(|| earliest.get(at)).unwrap_or(&0)))
                 .fold(0, i64::saturating_add);
-            let waited = now.saturating_sub(self.last_trigger) >= self.max_delay_ms;
-            if news < min && !waited {
+            let is_overdue = now.saturating_sub(self.last_trigger) >= self.max_delay_ms;
+            if backlog < min && !is_overdue {
                 return (!from.is_empty()).then(|| from.clone());
             }
         }
+
         self.last_trigger = now;
         Some(match self.max {
-            Some(max) => split(max, from, latest, earliest),
+            Some(max) => apportion(max, from, latest, earliest),
             None => latest.clone(),
         })
     }
 }
 
-/// Divides `limit` among partitions in proportion to their backlog. Shares are rounded down, but a positive share is at least
-/// one.
-fn split(limit: i64, from: &Offsets, latest: &Offsets, earliest: &Offsets) -> Offsets {
+/// Divides `limit` among partitions in proportion to their backlog. Shares are rounded down, but a positive share is at
+/// least one.
+fn apportion(limit: i64, from: &Offsets, latest: &Offsets, earliest: &Offsets) -> Offsets {
     let begin = |at: &TopicPartition| from.get(at).or_else(|| earliest.get(at)).copied();
     let size = |at: &TopicPartition, end: i64| begin(at).map(|b| (b, end.saturating_sub(b))).filter(|(_, s)| *s > 0);
     let total: f64 = latest.iter().filter_map(|(at, end)| size(at, *end)).map(|(_, s)| s as f64).sum();
@@ -95,7 +97,6 @@ fn split(limit: i64, from: &Offsets, latest: &Offsets, earliest: &Offsets) -> Of
 /// One task's part of a batch: the records of a partition with `start <= offset < end`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct OffsetRange {
-    /// The partition.
     pub at: TopicPartition,
     /// The first offset.
     pub start: i64,
@@ -114,7 +115,6 @@ impl OffsetRange {
 /// A batch's offset ranges and any data loss detected while planning them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RangePlan {
-    /// What to read.
     pub ranges: Vec<OffsetRange>,
     /// Data loss, which fails the query or is logged, depending on `failOnDataLoss`.
     pub losses: Vec<DataLoss>,
@@ -130,20 +130,22 @@ pub fn new_partitions(from: &Offsets, until: &Offsets) -> BTreeSet<TopicPartitio
 #[must_use]
 pub fn ranges(from: &Offsets, until: &Offsets, earliest: &Offsets) -> RangePlan {
     let mut losses = Vec::new();
-    let fresh = new_partitions(from, until);
-    let lost: BTreeSet<TopicPartition> = fresh.iter().filter(|at| !earliest.contains_key(*at)).cloned().collect();
+    let added = new_partitions(from, until);
+    let lost: BTreeSet<TopicPartition> = added.iter().filter(|at| !earliest.contains_key(*at)).cloned().collect();
     if !lost.is_empty() {
         losses.push(DataLoss::InitialOffsetNotFoundForPartitions(lost));
     }
-    for at in &fresh {
+    for at in &added {
         if let Some(start) = earliest.get(at).filter(|o| **o != 0) {
             losses.push(DataLoss::AddedPartitionDoesNotStartFromOffsetZero { at: at.clone(), start: *start });
         }
     }
+
     let deleted: BTreeSet<TopicPartition> = from.keys().filter(|at| !until.contains_key(*at)).cloned().collect();
     if !deleted.is_empty() {
         losses.push(DataLoss::PartitionsDeleted(deleted));
     }
+
     let mut ranges = Vec::new();
     for (at, end) in until {
         let Some(start) = from.get(at).or_else(|| earliest.get(at)) else {
@@ -163,40 +165,35 @@ pub fn ranges(from: &Offsets, until: &Offsets, earliest: &Offsets) -> RangePlan 
 pub fn divide(ranges: Vec<OffsetRange>, min_partitions: Option<i64>, max_records: Option<i64>) -> Vec<OffsetRange> {
     let mut out = ranges;
     if let Some(max) = max_records.filter(|m| *m > 0) {
-        out = out
-            .into_iter()
-            .flat_map(|r| {
-                let n = parts_of(r.size(), max);
-                cut(r, n)
-            })
-            .collect();
+        let parts = |size: i64| size / max + i64::from(size % max != 0);
+        out = out.iter().flat_map(|range| split_range(range, parts(range.size()))).collect();
     }
+
     let Some(min) = min_partitions.filter(|m| *m > out.len() as i64) else {
         return out;
     };
+
     let total: f64 = out.iter().map(|r| r.size() as f64).sum();
     // Small ranges are not split; the remaining tasks are divided among the large ones in proportion to size.
     let (small, large): (Vec<_>, Vec<_>) =
         out.into_iter().partition(|r| ((r.size() as f64 / total) * min as f64).round() <= 1.0);
-    let wanted = (min - small.len() as i64).max(1) as f64;
+    let large_tasks = (min - small.len() as i64).max(1) as f64;
     let large_total: f64 = large.iter().map(|r| r.size() as f64).sum();
+
     let mut all = small;
     for range in large {
-        let share = ((range.size() as f64 / large_total) * wanted).round().max(1.0) as i64;
-        all.extend(cut(range, share));
+        let share = ((range.size() as f64 / large_total) * large_tasks).round().max(1.0) as i64;
+        all.extend(split_range(&range, share));
     }
     all.sort();
     all
 }
 
-fn parts_of(size: i64, max: i64) -> i64 {
-    size / max + i64::from(size % max != 0)
-}
-
-fn cut(range: OffsetRange, parts: i64) -> Vec<OffsetRange> {
+/// Splits a range evenly, into at most one part for each offset.
+fn split_range(range: &OffsetRange, parts: i64) -> Vec<OffsetRange> {
     let mut out = Vec::new();
     let mut start = range.start;
-    for left in (1..=parts.max(1)).rev() {
+    for left in (1..=parts.min(range.size()).max(1)).rev() {
         let end = if left == 1 { range.end } else { start + (range.end - start) / left };
         if end > start {
             out.push(OffsetRange { at: range.at.clone(), start, end });
@@ -273,4 +270,15 @@ pub fn lag(consumed: Option<&Offsets>, latest: &Offsets) -> IndexMap<String, Str
         ("maxOffsetsBehindLatest".to_owned(), max.to_string()),
         ("minOffsetsBehindLatest".to_owned(), min.to_string()),
     ])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_huge_min_partitions_gives_one_range_per_offset() {
+        let range = |start, end| OffsetRange { at: TopicPartition::new("t", 0), start, end };
+        assert_eq!(divide(vec![range(3, 5)], Some(i64::MAX), None), [range(3, 4), range(4, 5)]);
+    }
 }

@@ -13,9 +13,7 @@ pub const EARLIEST: i64 = -2;
 /// The offset lookup needed for one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OffsetLookup {
-    /// The earliest offset.
     Earliest,
-    /// The latest offset.
     Latest,
     /// The first offset at or after a time, in ms.
     At(i64),
@@ -30,26 +28,15 @@ pub enum StartError {
     #[error(
         "Partitions specified for Kafka start offsets don't match what are assigned. Maybe topic partitions are created or deleted while the query is running. If startingOffsets contains specific offsets, you must specify all TopicPartitions.\nUse -1 for latest, -2 for earliest.\nSpecified: {} Assigned: {}", set_text(.specified), set_text(.assigned)
     )]
-    DoesNotMatchAssigned {
-        /// The partitions that were named.
-        specified: BTreeSet<TopicPartition>,
-        /// The assigned partitions.
-        assigned: BTreeSet<TopicPartition>,
-    },
+    DoesNotMatchAssigned { specified: BTreeSet<TopicPartition>, assigned: BTreeSet<TopicPartition> },
     /// The timestamps do not name exactly the assigned partitions.
     #[error(
         "If starting/endingOffsetsByTimestamp contains specific offsets, you must specify all topics. Specified: {} Assigned: {}", set_text(.specified), set_text(.assigned)
     )]
-    TimesDoNotMatchAssigned {
-        /// The partitions that were named.
-        specified: BTreeSet<TopicPartition>,
-        /// The assigned partitions.
-        assigned: BTreeSet<TopicPartition>,
-    },
+    TimesDoNotMatchAssigned { specified: BTreeSet<TopicPartition>, assigned: BTreeSet<TopicPartition> },
     /// No record at or after the time.
     #[error("No offset matched from request of topic-partition {at} and timestamp {time}.")]
     NoMatch {
-        /// The partition.
         at: TopicPartition,
         /// The requested timestamp in ms.
         time: i64,
@@ -60,15 +47,15 @@ pub enum StartError {
 ///
 /// # Errors
 /// If the specified partitions do not match the assigned ones.
-pub fn asks(
+pub fn lookups(
     rule: &OffsetRule,
     assigned: &BTreeSet<TopicPartition>,
 ) -> Result<BTreeMap<TopicPartition, OffsetLookup>, StartError> {
-    let each = |ask: OffsetLookup| assigned.iter().map(|at| (at.clone(), ask)).collect();
+    let for_all = |lookup: OffsetLookup| assigned.iter().map(|at| (at.clone(), lookup)).collect();
     match rule {
-        OffsetRule::Earliest => Ok(each(OffsetLookup::Earliest)),
-        OffsetRule::Latest => Ok(each(OffsetLookup::Latest)),
-        OffsetRule::Timestamp(time) => Ok(each(OffsetLookup::At(*time))),
+        OffsetRule::Earliest => Ok(for_all(OffsetLookup::Earliest)),
+        OffsetRule::Latest => Ok(for_all(OffsetLookup::Latest)),
+        OffsetRule::Timestamp(time) => Ok(for_all(OffsetLookup::At(*time))),
         OffsetRule::Specific(offsets) => {
             let specified: BTreeSet<TopicPartition> = offsets.keys().cloned().collect();
             if specified != *assigned {
@@ -77,12 +64,12 @@ pub fn asks(
             Ok(offsets
                 .iter()
                 .map(|(at, offset)| {
-                    let ask = match *offset {
+                    let lookup = match *offset {
                         EARLIEST => OffsetLookup::Earliest,
                         LATEST => OffsetLookup::Latest,
                         known => OffsetLookup::Known(known),
                     };
-                    (at.clone(), ask)
+                    (at.clone(), lookup)
                 })
                 .collect())
         }
@@ -96,20 +83,20 @@ pub fn asks(
     }
 }
 
-/// Resolves lookup results to offsets. `None` means that no record matched the timestamp; the offset from `latest` is then used
-/// if `on_no_match` allows it.
+/// Resolves lookup results to offsets. `None` means that no record matched the timestamp; the offset from `latest` is
+/// then used if `on_no_match` allows it.
 ///
 /// # Errors
 /// If no record matches a timestamp and there is no fallback to the latest offset.
-pub fn settle(
-    asked: &BTreeMap<TopicPartition, OffsetLookup>,
-    answers: &BTreeMap<TopicPartition, Option<i64>>,
+pub fn resolve(
+    lookups: &BTreeMap<TopicPartition, OffsetLookup>,
+    results: &BTreeMap<TopicPartition, Option<i64>>,
     on_no_match: OnNoMatch,
     latest: &Offsets,
 ) -> Result<Offsets, StartError> {
     let mut out = Offsets::new();
-    for (at, ask) in asked {
-        let offset = match (*ask, answers.get(at).copied().flatten()) {
+    for (at, lookup) in lookups {
+        let offset = match (*lookup, results.get(at).copied().flatten()) {
             (OffsetLookup::Known(offset), _) | (_, Some(offset)) => Some(offset),
             (OffsetLookup::At(time), None) => match (on_no_match, latest.get(at)) {
                 (OnNoMatch::Latest, Some(end)) => Some(*end),

@@ -1,5 +1,4 @@
-//! Offsets as text.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
+//! The JSON form of offsets.
 
 use super::*;
 
@@ -11,14 +10,14 @@ fn offsets_are_sorted_by_topic_and_partition_number() {
 }
 
 #[test]
-fn texts_of_another_form_are_refused_with_an_example() {
+fn json_of_another_shape_is_refused_with_an_example() {
     for bad in ["", "[]", r#"{"t":5}"#, r#"{"t":{"x":1}}"#, r#"{"t":{"0":"1"}}"#, r#"{"t":{"0":1.5}}"#] {
-        let said = offsets_from_json(bad).unwrap_err().to_string();
-        assert_eq!(said, format!(r#"Expected e.g. {{"topicA":{{"0":23,"1":-1}},"topicB":{{"0":-2}}}}, got {bad}"#));
+        let message = offsets_from_json(bad).unwrap_err().to_string();
+        assert_eq!(message, format!(r#"Expected e.g. {{"topicA":{{"0":23,"1":-1}},"topicB":{{"0":-2}}}}, got {bad}"#));
     }
     for bad in [r#"{"t":{"0":1}}"#, r#"{"t":["0"]}"#] {
-        let said = partitions_from_json(bad).unwrap_err().to_string();
-        assert_eq!(said, format!(r#"Expected e.g. {{"topicA":[0,1],"topicB":[0,1]}}, got {bad}"#));
+        let message = partitions_from_json(bad).unwrap_err().to_string();
+        assert_eq!(message, format!(r#"Expected e.g. {{"topicA":[0,1],"topicB":[0,1]}}, got {bad}"#));
     }
     assert_eq!(partitions_from_json(r#"{"t":[1,0]}"#).unwrap().len(), 2);
 }

@@ -1,5 +1,4 @@
-//! What PySpark parses.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
+//! The JSON that PySpark parses.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! Die before, in the middle of and after every numbered action, recover, and require the same output.
+//! Crashes a query before and after every numbered action, recovers it, and requires the same output.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use andiron_streaming::recovery::{self, CheckpointState};
 use andiron_streaming::trigger::Trigger;
 use andiron_streaming::{Action, MicroBatch, Outcome};
 
-/// What survives a crash: the checkpoint's two logs and a sink that remembers which batches it has.
+/// The state that survives a crash: the checkpoint's two logs and a sink that remembers which batches it has.
 #[derive(Default, Clone)]
 struct Durable {
     offsets: BTreeMap<i64, String>,
@@ -19,7 +19,7 @@ struct Durable {
 }
 
 impl Durable {
-    fn facts(&self) -> CheckpointState {
+    fn checkpoint(&self) -> CheckpointState {
         let decode = |text: &String| OffsetSeq::decode(text).unwrap();
         let latest = self.offsets.iter().next_back().map(|(n, t)| (*n, decode(t)));
         CheckpointState {
@@ -32,7 +32,7 @@ impl Durable {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Death {
+enum Crash {
     /// The process dies before the action has any effect.
     Before,
     /// The action took effect, but its outcome was not reported.
@@ -44,10 +44,11 @@ fn number(text: &OffsetText) -> i64 {
 }
 
 /// One run until it stops or dies at action `at`; returns the number of actions.
-fn run(durable: &mut Durable, trigger: Trigger, retain: i64, death: Option<(u64, Death)>) -> u64 {
+fn run(durable: &mut Durable, trigger: Trigger, retain: i64, crash: Option<(u64, Crash)>) -> u64 {
     const STEP: i64 = 10;
     const ALL: i64 = 95;
-    let start = recovery::decide(durable.facts()).unwrap();
+
+    let start = recovery::decide(durable.checkpoint()).unwrap();
     let mut settings = Settings::new(trigger);
     settings.min_batches_to_retain = retain;
     let mut machine = MicroBatch::new(settings, start, 1);
@@ -55,9 +56,10 @@ fn run(durable: &mut Durable, trigger: Trigger, retain: i64, death: Option<(u64,
     loop {
         let step = machine.next(now);
         now += 1;
-        if death == Some((step.number, Death::Before)) {
+        if crash == Some((step.number, Crash::Before)) {
             return step.number;
         }
+
         let outcome = match step.action {
             Action::AskSources { from } => Outcome::Latest(vec![Some((number(&from[0]) + STEP).min(ALL).to_string())]),
             Action::WriteOffsets { batch, end, prune_below } => {
@@ -72,8 +74,8 @@ fn run(durable: &mut Durable, trigger: Trigger, retain: i64, death: Option<(u64,
             }
             Action::RunBatch { batch, start, end, again } => {
                 let range = (number(&start[0]), number(&end[0]));
-                if let Some(had) = durable.sink.insert(batch, range) {
-                    assert_eq!(had, range, "a batch has the same rows every time");
+                if let Some(earlier) = durable.sink.insert(batch, range) {
+                    assert_eq!(earlier, range, "a batch has the same rows every time");
                     assert!(again, "only a batch that may be in the sink already is run twice");
                     durable.repeats += 1;
                 }
@@ -89,7 +91,8 @@ fn run(durable: &mut Durable, trigger: Trigger, retain: i64, death: Option<(u64,
             }
             Action::Stop => return step.number,
         };
-        if death == Some((step.number, Death::After)) {
+
+        if crash == Some((step.number, Crash::After)) {
             return step.number;
         }
         machine.complete(now, outcome).unwrap();
@@ -97,22 +100,23 @@ fn run(durable: &mut Durable, trigger: Trigger, retain: i64, death: Option<(u64,
 }
 
 #[test]
-fn a_crash_at_any_act_changes_nothing() {
+fn a_crash_at_any_action_changes_no_output() {
     for retain in [1, 100] {
-        let mut golden = Durable::default();
-        let actions = run(&mut golden, Trigger::AvailableNow, retain, None);
-        assert!(actions > 30, "{actions} actions are too few to say anything");
-        assert_eq!(golden.sink.values().last(), Some(&(90, 95)));
+        let mut expected = Durable::default();
+        let actions = run(&mut expected, Trigger::AvailableNow, retain, None);
+        assert!(actions > 30, "{actions} actions are too few for this test");
+        assert_eq!(expected.sink.values().last(), Some(&(90, 95)));
+
         let mut repeats = 0;
         for at in 1..=actions {
-            for death in [Death::Before, Death::After] {
+            for crash in [Crash::Before, Crash::After] {
                 let mut durable = Durable::default();
-                run(&mut durable, Trigger::AvailableNow, retain, Some((at, death)));
+                run(&mut durable, Trigger::AvailableNow, retain, Some((at, crash)));
                 run(&mut durable, Trigger::AvailableNow, retain, None);
-                assert_eq!(durable.sink, golden.sink, "died {death:?} action {at}");
-                assert_eq!(durable.offsets, golden.offsets, "died {death:?} action {at}");
-                assert_eq!(durable.commits, golden.commits, "died {death:?} action {at}");
-                assert!(durable.repeats <= 1, "at most the batch that was cut is repeated");
+                assert_eq!(durable.sink, expected.sink, "died {crash:?} action {at}");
+                assert_eq!(durable.offsets, expected.offsets, "died {crash:?} action {at}");
+                assert_eq!(durable.commits, expected.commits, "died {crash:?} action {at}");
+                assert!(durable.repeats <= 1, "at most the interrupted batch is repeated");
                 repeats += durable.repeats;
             }
         }
@@ -121,15 +125,15 @@ fn a_crash_at_any_act_changes_nothing() {
 }
 
 #[test]
-fn a_query_that_dies_at_every_second_act_arrives_all_the_same() {
-    let mut golden = Durable::default();
-    run(&mut golden, Trigger::AvailableNow, 100, None);
+fn a_query_that_crashes_every_few_actions_gives_the_same_output() {
+    let mut expected = Durable::default();
+    run(&mut expected, Trigger::AvailableNow, 100, None);
     let mut durable = Durable::default();
     for n in 0..200 {
         let at = 2 + n % 4;
-        let death = if n % 2 == 0 { Death::Before } else { Death::After };
-        run(&mut durable, Trigger::AvailableNow, 100, Some((at, death)));
+        let crash = if n % 2 == 0 { Crash::Before } else { Crash::After };
+        run(&mut durable, Trigger::AvailableNow, 100, Some((at, crash)));
     }
     run(&mut durable, Trigger::AvailableNow, 100, None);
-    assert_eq!(durable.sink, golden.sink);
+    assert_eq!(durable.sink, expected.sink);
 }

@@ -1,4 +1,5 @@
-//! Directive files: a command, optional input lines, `----`, and what is expected. `UPDATE=1` rewrites the expectation.
+//! Directive files: a command, optional input lines, `----`, and the expected output. `UPDATE=1` rewrites the
+//! expectation.
 #![expect(clippy::disallowed_methods, reason = "reads and rewrites test data")]
 
 use std::collections::BTreeMap;
@@ -38,12 +39,13 @@ impl Directive {
     }
 }
 
-/// Runs every file of a folder of `testdata`; `fresh` makes the state that a file starts with.
+/// Runs every file of a folder of `testdata`; `fresh` creates the state that a file starts with.
 pub fn run<S>(folder: &str, fresh: impl Fn() -> S, mut step: impl FnMut(&mut S, &Directive) -> String) {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata").join(folder);
     let mut files: Vec<_> = std::fs::read_dir(&folder).unwrap().map(|f| f.unwrap().path()).collect();
     files.sort();
     assert!(!files.is_empty(), "no directive files in {}", folder.display());
+
     for file in files {
         let text = std::fs::read_to_string(&file).unwrap();
         let mut state = fresh();
@@ -54,11 +56,13 @@ pub fn run<S>(folder: &str, fresh: impl Fn() -> S, mut step: impl FnMut(&mut S, 
                 out.push_str(&format!("{head}\n\n"));
                 continue;
             }
+
             // An empty line would end the block.
-            let got = step(&mut state, &Directive::parse(head)).replace("\n\n", "\n.\n");
-            let got = if got.starts_with('\n') { format!(".{got}") } else { got };
-            out.push_str(&format!("{}\n----\n{}\n\n", head.trim_end(), got.trim_end()));
+            let actual = step(&mut state, &Directive::parse(head)).replace("\n\n", "\n.\n");
+            let actual = if actual.starts_with('\n') { format!(".{actual}") } else { actual };
+            out.push_str(&format!("{}\n----\n{}\n\n", head.trim_end(), actual.trim_end()));
         }
+
         let out = format!("{}\n", out.trim_end());
         if std::env::var_os("UPDATE").is_some() {
             std::fs::write(&file, out).unwrap();

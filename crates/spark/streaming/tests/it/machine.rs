@@ -1,4 +1,4 @@
-//! `testdata/machine`: a query's run told action by action.
+//! `testdata/machine`: the actions of a query's run, step by step.
 
 use andiron_streaming::checkpoint::{CommitMetadata, OffsetSeq};
 use andiron_streaming::machine::{OffsetText, Settings};
@@ -36,8 +36,8 @@ fn next(machine: &mut MicroBatch, now: i64) -> String {
     format!("{}: {action}", step.number)
 }
 
-fn trigger(d: &Directive) -> Trigger {
-    match d.args.get("trigger").map(String::as_str) {
+fn trigger(directive: &Directive) -> Trigger {
+    match directive.args.get("trigger").map(String::as_str) {
         Some("available-now") => Trigger::AvailableNow,
         Some("once") => Trigger::Once,
         Some(ms) => Trigger::ProcessingTime { interval_ms: ms.parse().unwrap() },
@@ -45,20 +45,20 @@ fn trigger(d: &Directive) -> Trigger {
     }
 }
 
-fn facts(d: &Directive, sources: usize) -> CheckpointState {
-    let mut facts = CheckpointState { sources, ..CheckpointState::default() };
-    for line in &d.input {
+fn checkpoint(directive: &Directive, sources: usize) -> CheckpointState {
+    let mut checkpoint = CheckpointState { sources, ..CheckpointState::default() };
+    for line in &directive.input {
         let words: Vec<String> = line.split_whitespace().map(str::to_owned).collect();
         let batch: i64 = words[0].split_once('/').unwrap().1.parse().unwrap();
         let seq = || OffsetSeq { metadata: None, sources: offsets(&words[1..]) };
         if words[0].starts_with("commits/") {
-            facts.latest_commit = Some((batch, CommitMetadata::default()));
+            checkpoint.latest_commit = Some((batch, CommitMetadata::default()));
         } else {
-            facts.previous_offsets = facts.latest_offsets.take().map(|(_, seq)| seq);
-            facts.latest_offsets = Some((batch, seq()));
+            checkpoint.previous_offsets = checkpoint.latest_offsets.take().map(|(_, seq)| seq);
+            checkpoint.latest_offsets = Some((batch, seq()));
         }
     }
-    facts
+    checkpoint
 }
 
 #[test]
@@ -66,24 +66,25 @@ fn every_scenario_gives_its_expected_actions() {
     run(
         "machine",
         || None::<MicroBatch>,
-        |state, d| {
-            let now: i64 = d.arg("now", 0);
-            if d.name == "start" {
-                let sources = d.arg("sources", 1);
-                let start = match recovery::decide(facts(d, sources)) {
+        |state, directive| {
+            let now: i64 = directive.arg("now", 0);
+            if directive.name == "start" {
+                let sources = directive.arg("sources", 1);
+                let start = match recovery::decide(checkpoint(directive, sources)) {
                     Ok(start) => start,
-                    Err(refused) => return format!("refused: {refused}"),
+                    Err(error) => return format!("refused: {error}"),
                 };
-                let mut settings = Settings::new(trigger(d));
-                settings.min_batches_to_retain = d.arg("retain", settings.min_batches_to_retain);
+                let mut settings = Settings::new(trigger(directive));
+                settings.min_batches_to_retain = directive.arg("retain", settings.min_batches_to_retain);
                 let mut machine = MicroBatch::new(settings, start, sources);
-                let said = next(&mut machine, now);
+                let output = next(&mut machine, now);
                 *state = Some(machine);
-                return said;
+                return output;
             }
+
             let machine = state.as_mut().unwrap();
-            let outcome = match d.name.as_str() {
-                "latest" => Outcome::Latest(offsets(&d.words)),
+            let outcome = match directive.name.as_str() {
+                "latest" => Outcome::Latest(offsets(&directive.words)),
                 "offsets-written" => Outcome::OffsetsWritten,
                 "batch-done" => Outcome::BatchDone,
                 "commit-written" => Outcome::CommitWritten,

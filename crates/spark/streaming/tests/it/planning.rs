@@ -1,4 +1,4 @@
-//! `testdata/planning`: where a batch ends, which ranges it has, where a query starts.
+//! `testdata/planning`: the end offsets and ranges of a batch, and the starting offsets of a query.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,12 +8,12 @@ use andiron_streaming::kafka::{KafkaSourceOptions, Mode, Offsets, TopicPartition
 
 use crate::directives::{Directive, run};
 
-fn offsets(d: &Directive, name: &str) -> Offsets {
-    d.args.get(name).map(|t| offsets_from_json(t).unwrap()).unwrap_or_default()
+fn offsets(directive: &Directive, name: &str) -> Offsets {
+    directive.args.get(name).map(|t| offsets_from_json(t).unwrap()).unwrap_or_default()
 }
 
-fn options(d: &Directive, mode: Mode) -> Result<KafkaSourceOptions, String> {
-    let pairs: Vec<(String, String)> = d
+fn options(directive: &Directive, mode: Mode) -> Result<KafkaSourceOptions, String> {
+    let pairs: Vec<(String, String)> = directive
         .input
         .iter()
         .filter(|l| !l.trim().is_empty())
@@ -24,47 +24,52 @@ fn options(d: &Directive, mode: Mode) -> Result<KafkaSourceOptions, String> {
     KafkaSourceOptions::read(pairs.iter().map(|(k, v)| (k.as_str(), v.as_str())), mode).map_err(|e| e.to_string())
 }
 
-fn mode(d: &Directive) -> Mode {
-    if d.words.iter().any(|w| w == "batch") { Mode::Batch } else { Mode::Stream }
+fn mode(directive: &Directive) -> Mode {
+    if directive.words.iter().any(|w| w == "batch") { Mode::Batch } else { Mode::Stream }
 }
 
-fn assigned(d: &Directive) -> BTreeSet<TopicPartition> {
-    offsets(d, "assigned").into_keys().collect()
+fn assigned(directive: &Directive) -> BTreeSet<TopicPartition> {
+    offsets(directive, "assigned").into_keys().collect()
 }
 
-fn resolve(d: &Directive) -> String {
-    let options = match options(d, mode(d)) {
+fn resolve(directive: &Directive) -> String {
+    let options = match options(directive, mode(directive)) {
         Ok(options) => options,
         Err(error) => return error,
     };
-    let rule = if d.words.iter().any(|w| w == "end") { &options.ending } else { &options.starting };
-    let asks = match starting::asks(rule, &assigned(d)) {
-        Ok(asks) => asks,
+
+    let rule = if directive.words.iter().any(|w| w == "end") { &options.ending } else { &options.starting };
+    let lookups = match starting::lookups(rule, &assigned(directive)) {
+        Ok(lookups) => lookups,
         Err(error) => return error.to_string(),
     };
-    let (earliest, latest, timed) = (offsets(d, "earliest"), offsets(d, "latest"), offsets(d, "timed"));
-    let answers: BTreeMap<TopicPartition, Option<i64>> = asks
+
+    let (earliest, latest, timed) =
+        (offsets(directive, "earliest"), offsets(directive, "latest"), offsets(directive, "timed"));
+    let results: BTreeMap<TopicPartition, Option<i64>> = lookups
         .iter()
-        .map(|(at, ask)| {
-            let answer = match ask {
+        .map(|(at, lookup)| {
+            let result = match lookup {
                 OffsetLookup::Earliest => earliest.get(at),
                 OffsetLookup::Latest => latest.get(at),
                 OffsetLookup::At(_) => timed.get(at),
                 OffsetLookup::Known(_) => None,
             };
-            (at.clone(), answer.copied())
+            (at.clone(), result.copied())
         })
         .collect();
-    match starting::settle(&asks, &answers, options.on_no_match, &latest) {
+
+    match starting::resolve(&lookups, &results, options.on_no_match, &latest) {
         Ok(offsets) => offsets_to_json(&offsets),
         Err(error) => error.to_string(),
     }
 }
 
-fn plan(d: &Directive) -> String {
-    let plan = planning::ranges(&offsets(d, "from"), &offsets(d, "until"), &offsets(d, "earliest"));
-    let min = d.args.get("min-partitions").map(|n| n.parse().unwrap());
-    let max = d.args.get("max-records").map(|n| n.parse().unwrap());
+fn plan(directive: &Directive) -> String {
+    let plan =
+        planning::ranges(&offsets(directive, "from"), &offsets(directive, "until"), &offsets(directive, "earliest"));
+    let min = directive.args.get("min-partitions").map(|n| n.parse().unwrap());
+    let max = directive.args.get("max-records").map(|n| n.parse().unwrap());
     let mut out = String::new();
     for range in planning::divide(plan.ranges, min, max) {
         out.push_str(&format!("{} [{}, {})\n", range.at, range.start, range.end));
@@ -76,35 +81,42 @@ fn plan(d: &Directive) -> String {
 }
 
 #[test]
-fn tables() {
-    run("planning", Admission::default, |admission, d| match d.name.as_str() {
+fn every_planning_scenario_gives_its_expected_output() {
+    run("planning", Admission::default, |admission, directive| match directive.name.as_str() {
         "limits" => {
-            let number = |name: &str| d.args.get(name).map(|n| n.parse().unwrap());
-            *admission = Admission::new(number("max"), number("min"), d.arg("delay", 900_000));
+            let number = |name: &str| directive.args.get(name).map(|n| n.parse().unwrap());
+            *admission = Admission::new(number("max"), number("min"), directive.arg("delay", 900_000));
             "ok".to_owned()
         }
         "available-now" => {
-            admission.prepare_available_now(offsets(d, "latest"));
+            admission.prepare_available_now(offsets(directive, "latest"));
             "ok".to_owned()
         }
         "end-of-batch" => {
-            let (from, latest) = (offsets(d, "from"), offsets(d, "latest"));
-            let end = admission.end_of_batch(&from, &latest, &offsets(d, "earliest"), d.arg("now", 1_000_000));
+            let (from, latest) = (offsets(directive, "from"), offsets(directive, "latest"));
+            let end = admission.end_of_batch(
+                &from,
+                &latest,
+                &offsets(directive, "earliest"),
+                directive.arg("now", 1_000_000),
+            );
             end.map_or("nothing to read".to_owned(), |end| offsets_to_json(&end))
         }
-        "verify-available-now" => match planning::verify_available_now(&offsets(d, "end"), &offsets(d, "latest")) {
-            Ok(()) => "ok".to_owned(),
-            Err(error) => format!("{}: {error}", error.class()),
-        },
-        "ranges" => plan(d),
-        "resolve" => resolve(d),
-        "options" => match options(d, mode(d)) {
+        "verify-available-now" => {
+            match planning::verify_available_now(&offsets(directive, "end"), &offsets(directive, "latest")) {
+                Ok(()) => "ok".to_owned(),
+                Err(error) => format!("{}: {error}", error.class()),
+            }
+        }
+        "ranges" => plan(directive),
+        "resolve" => resolve(directive),
+        "options" => match options(directive, mode(directive)) {
             Ok(options) => format!("{options:#?}"),
             Err(error) => error,
         },
         "lag" => {
-            let consumed = d.args.contains_key("consumed").then(|| offsets(d, "consumed"));
-            format!("{:?}", planning::lag(consumed.as_ref(), &offsets(d, "latest")))
+            let consumed = directive.args.contains_key("consumed").then(|| offsets(directive, "consumed"));
+            format!("{:?}", planning::lag(consumed.as_ref(), &offsets(directive, "latest")))
         }
         other => panic!("no directive {other}"),
     });
