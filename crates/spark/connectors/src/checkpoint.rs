@@ -1,5 +1,5 @@
-//! The checkpoint of a streaming query, in Spark's layout. A file appears whole or not at all, is durable before the
-//! query goes on, and is never replaced: of two runs that write the same file, one fails.
+//! The checkpoint of a streaming query, in Spark's layout. A file appears atomically, is durable before the
+//! query continues, and is never replaced: of two runs that write the same file, one fails.
 
 use std::io;
 
@@ -31,7 +31,6 @@ impl CheckpointStore {
         Self { store: Store::new(root) }
     }
 
-    /// The checkpoint location.
     pub fn root(&self) -> &Location {
         self.store.root()
     }
@@ -42,6 +41,7 @@ impl CheckpointStore {
             // If another run was faster, its id is read below.
             self.create(METADATA, Metadata { id: uuid::Uuid::new_v4().to_string() }.encode().into_bytes()).await?;
         }
+
         let removed =
             || io_error("read", self.root().join(METADATA).plain().as_ref(), &io::Error::from_raw_os_error(ENOENT));
         self.read(METADATA, Metadata::decode).await?.ok_or_else(removed)
@@ -205,7 +205,6 @@ fn concurrent(batch: i64) -> SparkError {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
 
     use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! The interface of a data source, for batch and streaming reads and writes: what `format(name)` finds.
+//! The interface of a data source, for batch and streaming reads and writes. `format(name)` selects one.
 
 mod origin;
 mod session;
@@ -28,20 +28,20 @@ use andiron_values::SparkError;
 /// The result of an asynchronous method of a connector. `table_scan.rs` says why these traits avoid `async_trait`.
 pub type Pending<'a, T> = BoxFuture<'a, Result<T, SparkError>>;
 
-/// What callers need to know about a connector before they call it.
+/// A property that callers check before they call a connector.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Capability {
-    /// `read` and `readStream` find it.
+    /// Supports `read` and `readStream`.
     Read,
-    /// `write` and CREATE TABLE find it.
+    /// Supports `write` and CREATE TABLE.
     Write,
-    /// `writeStream` finds it.
+    /// Supports `writeStream`.
     StreamWrite,
     /// A streaming write goes to a directory: that of `start(path)`, or that of the table of `toTable(name)`.
     Directory,
     /// A streaming write without a checkpoint location gets a temporary one.
     TemporaryCheckpoint,
-    /// A streaming write keeps nothing over a restart, so it cannot continue from a checkpoint.
+    /// A streaming write keeps no state across restarts, so it cannot continue from a checkpoint.
     Volatile,
     /// A read lists files and infers their schema. Views and streaming queries do that only once.
     ListsFiles,
@@ -49,15 +49,13 @@ pub enum Capability {
     TimeTravel,
 }
 
-/// A data source. It implements the methods that its capabilities announce; the others refuse.
+/// A data source. It implements the methods that its capabilities announce; the others return an error.
 pub trait Connector: Debug + Send + Sync {
     /// The name in `format(name)` and `USING name`, in lower case.
     fn name(&self) -> &'static str;
 
-    /// What the connector supports.
     fn capabilities(&self) -> &'static [Capability];
 
-    /// Whether [`Connector::capabilities`] lists this one.
     fn has(&self, capability: Capability) -> bool {
         self.capabilities().contains(&capability)
     }

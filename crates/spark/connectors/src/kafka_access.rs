@@ -1,5 +1,5 @@
-//! What the engine asks of Kafka, and the client that answers it over a socket. A caller with a broker in the same process
-//! may answer instead.
+//! The engine's interface to Kafka, and its implementation by the network client. A caller with a broker in the same
+//! process may implement it instead.
 
 use std::collections::HashMap;
 use std::fmt::Debug;
@@ -17,25 +17,25 @@ use futures::stream::{BoxStream, StreamExt};
 use indexmap::IndexMap;
 use parking_lot::Mutex;
 
-/// Runs of whole batches of one range, in order.
+/// Runs of complete record batches of one range, in order.
 pub type RunStream = BoxStream<'static, Result<BatchRun, FetchError>>;
 
 /// One cluster as a source sees it.
 #[async_trait]
 pub trait KafkaAccess: Send + Sync + Debug {
-    /// The topics meant, with their partitions as they are now.
-    async fn topics(&self, which: &Topics) -> Result<Vec<Arc<TopicInfo>>, MetadataError>;
+    /// The selected topics with their current partitions.
+    async fn topics(&self, selection: &Topics) -> Result<Vec<Arc<TopicInfo>>, MetadataError>;
 
-    /// Offsets of many partitions at once, in the order asked.
+    /// Lists the offsets of many partitions, in the order of the requests.
     async fn list_offsets(
         &self,
-        asked: &[(TopicPartition, OffsetSpec)],
+        requests: &[(TopicPartition, OffsetSpec)],
         isolation: Isolation,
     ) -> Result<Vec<ListedOffset>, ListOffsetsError>;
 
-    /// One stream per range, fetched ahead within the client's bounds; a range whose records do not come within `patience`
-    /// fails. Must be called within a runtime.
-    fn read(&self, ranges: Vec<ReadRange>, isolation: Isolation, patience: Duration) -> Vec<RunStream>;
+    /// One stream per range, prefetched within the client's limits. A range fails if its records do not arrive within
+    /// `timeout`. Must be called within a runtime.
+    fn read(&self, ranges: Vec<ReadRange>, isolation: Isolation, timeout: Duration) -> Vec<RunStream>;
 
     /// Fails if no broker can be connected to within this time.
     async fn reach(&self, _within: Duration) -> Result<(), MetadataError> {
@@ -45,24 +45,24 @@ pub trait KafkaAccess: Send + Sync + Debug {
 
 #[async_trait]
 impl KafkaAccess for Client {
-    async fn topics(&self, which: &Topics) -> Result<Vec<Arc<TopicInfo>>, MetadataError> {
-        Client::topics(self, which).await
+    async fn topics(&self, selection: &Topics) -> Result<Vec<Arc<TopicInfo>>, MetadataError> {
+        Client::topics(self, selection).await
     }
 
     async fn list_offsets(
         &self,
-        asked: &[(TopicPartition, OffsetSpec)],
+        requests: &[(TopicPartition, OffsetSpec)],
         isolation: Isolation,
     ) -> Result<Vec<ListedOffset>, ListOffsetsError> {
-        Client::list_offsets(self, asked, isolation).await
+        Client::list_offsets(self, requests, isolation).await
     }
 
     async fn reach(&self, within: Duration) -> Result<(), MetadataError> {
         Client::reach(self, within).await
     }
 
-    fn read(&self, ranges: Vec<ReadRange>, isolation: Isolation, patience: Duration) -> Vec<RunStream> {
-        Client::read_within(self, ranges, isolation, patience)
+    fn read(&self, ranges: Vec<ReadRange>, isolation: Isolation, timeout: Duration) -> Vec<RunStream> {
+        Client::read_within(self, ranges, isolation, timeout)
             .into_iter()
             .map(|reader| {
                 futures::stream::unfold(
@@ -75,16 +75,14 @@ impl KafkaAccess for Client {
     }
 }
 
-/// Gives the access to a cluster by the client's properties (`bootstrap.servers` among them).
+/// Connects to the cluster that a client's properties name in `bootstrap.servers`.
 pub trait KafkaConnector: Send + Sync {
-    /// For reading.
     fn access(&self, properties: &IndexMap<String, String>) -> Result<Arc<dyn KafkaAccess>, SparkError>;
 
-    /// For writing.
     fn producer(&self, properties: &IndexMap<String, String>) -> Result<Producer, SparkError>;
 }
 
-/// Clients over sockets, one for each set of properties, kept so that batches and queries share connections.
+/// Network clients, one for each set of properties, cached so that batches and queries share connections.
 #[derive(Default)]
 pub struct Sockets {
     clients: Mutex<HashMap<Vec<(String, String)>, Client>>,
@@ -94,21 +92,23 @@ impl Sockets {
     #[expect(clippy::disallowed_methods, reason = "key stores are local files")]
     fn client(&self, properties: &IndexMap<String, String>) -> Result<Client, SparkError> {
         let mut key: Vec<(String, String)> = properties.iter().map(|(k, v)| (k.clone(), v.clone())).collect();
-        // Key stores are read once: a client made before they changed knows nothing of it.
+        // A client reads its key stores once, so a changed file needs a new client.
         let stores = properties.iter().filter(|(name, _)| name.ends_with(".location"));
         key.extend(stores.filter_map(|(name, file)| {
             let modified = std::fs::metadata(file).ok()?.modified().ok()?;
             Some((format!("{name} modified"), format!("{modified:?}")))
         }));
         key.sort();
+
         let mut clients = self.clients.lock();
         if let Some(client) = clients.get(&key) {
             return Ok(client.clone());
         }
+
         let config = ClientConfig::from_properties(properties.iter().map(|(k, v)| (k.clone(), v.clone())))
-            .map_err(|e| refused(&e))?;
+            .map_err(|e| config_error(&e))?;
         if clients.len() >= KAFKA_CLIENTS_MAX {
-            // A query that still uses one of them keeps it; the next query makes its own again.
+            // A query that still uses one of them keeps it; the next query creates a new one.
             clients.clear();
         }
         let client = Client::new(config);
@@ -123,11 +123,11 @@ impl KafkaConnector for Sockets {
     }
 
     fn producer(&self, properties: &IndexMap<String, String>) -> Result<Producer, SparkError> {
-        self.client(properties)?.producer().map_err(|e| refused(&e))
+        self.client(properties)?.producer().map_err(|e| config_error(&e))
     }
 }
 
-fn refused(error: &andiron_client::ConfigError) -> SparkError {
+fn config_error(error: &andiron_client::ConfigError) -> SparkError {
     SparkError::plain(
         andiron_values::Exception::Spark,
         format!("org.apache.kafka.common.config.ConfigException: {error}"),

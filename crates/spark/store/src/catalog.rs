@@ -27,7 +27,7 @@ pub async fn read(file: &Location) -> Result<Option<Vec<u8>>, SparkError> {
 pub async fn is_file(file: &Location) -> Result<bool, SparkError> {
     match file {
         Location::Local(path) => Ok(path.is_file()),
-        // The answer to HEAD has no body that would give the reason of an error.
+        // The response to HEAD has no body that would give the reason of an error.
         Location::Remote(_) => Ok(read(file).await?.is_some()),
     }
 }
@@ -124,7 +124,6 @@ pub(crate) async fn remove_tree(directory: &Location) -> Result<(), SparkError> 
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
 
     use std::sync::Arc;
 

@@ -27,7 +27,7 @@ pub(crate) use self::transport::Connector;
 /// drop headers with an underscore.
 const PUT_ID: Attribute = Attribute::Metadata(std::borrow::Cow::Borrowed("andironput"));
 
-/// How often a put is repeated that conflicted with another one which then created nothing.
+/// The attempts of a put that conflicts with other puts, which then create nothing.
 const CONFLICT_RETRIES: u32 = 8;
 const CONFLICT_BACKOFF: Duration = Duration::from_millis(100);
 
@@ -39,7 +39,7 @@ pub(crate) struct Client {
     is_verified: OnceCell<()>,
 }
 
-/// Who created the object that a conditional put was meant to create.
+/// The writer of the object that a conditional put was meant to create.
 enum Creator {
     ThisPut(PutResult),
     Another,
@@ -83,15 +83,17 @@ impl Client {
                 Ok(result) => return Ok(result),
                 Err(error) => error,
             };
+
             let is_conflict = matches!(error, Error::AlreadyExists { .. } | Error::Precondition { .. });
             match self.creator(key, &id, &content).await? {
                 Creator::ThisPut(result) => return Ok(result),
                 Creator::Another => return Err(Error::AlreadyExists { path: key.to_string(), source: error.into() }),
-                // S3 answers 409 while another put of the key is in progress.
+                // S3 responds with 409 while another put of the key is in progress.
                 Creator::Absent if is_conflict => tokio::time::sleep(CONFLICT_BACKOFF * retry).await,
                 Creator::Absent => return Err(error),
             }
         }
+
         let bucket = &self.bucket;
         Err(generic(failure(format!("The store refuses to create {bucket}/{key} although it does not exist."))))
     }
@@ -209,20 +211,21 @@ fn put_result(object: &ObjectMeta) -> PutResult {
 
 /// The error of a request to an object store, as users see it.
 pub fn remote_error(error: Error) -> SparkError {
-    described(&error).unwrap_or_else(|| failure(error.to_string()))
+    transport_error(&error).unwrap_or_else(|| failure(error.to_string()))
 }
 
-/// The transport's sentence, if that is among the causes.
-fn described(error: &Error) -> Option<SparkError> {
+/// The transport's error, if that is among the causes.
+fn transport_error(error: &Error) -> Option<SparkError> {
     std::iter::successors(error.source(), |&cause| cause.source()).find_map(|cause| cause.downcast_ref()).cloned()
 }
 
-/// Drops what `object_store` adds to the transport's sentence, and the URL and body of a response about one object.
+/// Drops the text that `object_store` adds to the transport's message, and the URL and body of a response about one
+/// object.
 fn shortened(error: Error) -> Error {
     match error {
         Error::NotFound { path, .. } => Error::NotFound { path, source: "no such object".into() },
         Error::AlreadyExists { path, .. } => Error::AlreadyExists { path, source: "another writer created it".into() },
-        error => described(&error).map_or(error, generic),
+        error => transport_error(&error).map_or(error, generic),
     }
 }
 
@@ -230,8 +233,8 @@ fn generic(error: SparkError) -> Error {
     Error::Generic { store: "object store", source: Box::new(error) }
 }
 
-fn failure(sentence: String) -> SparkError {
-    SparkError::plain(Exception::Spark, sentence)
+fn failure(message: String) -> SparkError {
+    SparkError::plain(Exception::Spark, message)
 }
 
 fn unconditional(bucket: &str) -> String {

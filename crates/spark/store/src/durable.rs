@@ -17,7 +17,7 @@ use futures::{StreamExt, TryStreamExt};
 
 use super::blocking;
 
-/// An operation that decides what a power loss leaves.
+/// An operation that determines which data survives a power loss.
 #[derive(Debug, Clone, Copy)]
 pub enum Operation {
     Sync,
@@ -44,6 +44,7 @@ fn sync(path: &Path) -> Result<(), SparkError> {
         before(Operation::Sync, path)?;
         File::open(path)?.sync_all()
     };
+
     // Some file systems cannot sync directories, and those above the user's own need not be readable.
     let is_refusal = |kind| {
         use ErrorKind::{InvalidInput, PermissionDenied, ReadOnlyFilesystem, Unsupported};
@@ -157,11 +158,13 @@ fn rename_if_absent(from: &Path, to: &Path) -> io::Result<()> {
     if !is_unsupported(&renamed) {
         return renamed;
     }
+
     // NFS has only hard links.
     let linked = std::fs::hard_link(from, to);
     if !is_unsupported(&linked) {
         return linked;
     }
+
     // Some FUSE file systems have neither; like Hadoop's local file system, this does not exclude another process.
     if to.try_exists()? { Err(ErrorKind::AlreadyExists.into()) } else { std::fs::rename(from, to) }
 }

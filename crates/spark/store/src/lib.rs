@@ -21,8 +21,8 @@ use self::durable::io_error;
 pub use self::location::Location;
 pub use self::remote::{Remote, TEST_CLIENTS};
 
-/// The files below a location, with only the operations that an object store has too: whole files are read, created
-/// and deleted, and nothing is renamed or appended to. A key is a relative path with `/` between its parts.
+/// The files below a location, with only the operations that an object store has too: files are read, created and
+/// deleted in one piece, and nothing is renamed or appended to. A key is a relative path with `/` between its parts.
 #[derive(Debug, Clone)]
 pub struct Store {
     root: Location,
@@ -34,7 +34,6 @@ impl Store {
         Self { root }
     }
 
-    /// The location that keys are relative to.
     pub fn root(&self) -> &Location {
         &self.root
     }
@@ -119,8 +118,8 @@ impl Store {
         }
     }
 
-    /// Deletes a file that does no harm if it stays, or returns after a power loss; false if it was not deleted. An
-    /// object store may answer true for a file that did not exist.
+    /// Deletes a file that does no harm if it stays or reappears after a power loss; false if it was not deleted. An
+    /// object store may return true for a file that did not exist.
     pub async fn discard(&self, key: &str) -> bool {
         match self.root.join(key) {
             Location::Local(path) => tokio::fs::remove_file(path).await.is_ok(),
@@ -157,7 +156,7 @@ impl Store {
     }
 
     /// Makes the names in the root and in these directories durable. A process must do so before it relies on files of
-    /// a process that was killed. An object store needs nothing of the kind.
+    /// a process that was killed. Does nothing on an object store.
     pub async fn sync_directories(&self, directories: &[String]) -> Result<(), SparkError> {
         let Some(root) = self.root.local() else { return Ok(()) };
         let above = root.ancestors().map(Path::to_owned);

@@ -49,7 +49,8 @@ impl Location {
         Self::parse_with(text, conf, "tables", |rest| rest.trim_start_matches(LOCAL_SCHEME))
     }
 
-    /// `what` names the data in the error for an unsupported scheme. `url_path` finds the path in the text after `file:`.
+    /// `what` names the data in the error for an unsupported scheme. `url_path` finds the path in the text after
+    /// `file:`.
     fn parse_with(text: &str, conf: &Conf, what: &str, url_path: fn(&str) -> &str) -> Result<Self, SparkError> {
         let Some((scheme, rest)) = foreign_scheme(text) else {
             return Ok(Self::Local(text.strip_prefix(LOCAL_SCHEME).map_or(text, url_path).into()));
@@ -165,7 +166,6 @@ impl fmt::Display for Location {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
 
     use super::{Conf, Location};
 

@@ -11,7 +11,7 @@ use url::Url;
 
 use crate::settings::{self, Service};
 
-/// Gives the client for the URL of a bucket; none for the real client.
+/// Returns the client for the URL of a bucket; none for the real client.
 type TestClients = fn(&str, &Conf) -> Option<Arc<dyn ObjectStore>>;
 
 /// Only tests set it, to keep buckets in memory.
@@ -49,6 +49,7 @@ impl Remote {
             ),
             Service::S3 | Service::Gcs => (is_name(authority), "bucket"),
         };
+
         let is_signed = ["?sig=", "&sig=", "Signature="].iter().any(|parameter| key.contains(parameter));
         let bucket = Url::parse(&format!("{scheme}://{authority}/")).ok().filter(|_| is_valid && !is_signed);
         let bucket = bucket.ok_or_else(|| {

@@ -1,6 +1,7 @@
 //! The client of a bucket, from Hadoop's settings and the environment.
 //!
-//! Each service's module translates them to the options of `object_store`. No message repeats a value that may be secret.
+//! Each service's module translates them to the options of `object_store`. No message repeats a value that may be
+//! secret.
 
 mod azure;
 mod gcs;
@@ -110,6 +111,7 @@ pub(crate) fn client(service: Service, bucket: &Url, conf: &Conf) -> Result<Arc<
         "The credentials for {name} are malformed or cannot be read; check {}.",
         connector.credential_settings
     ));
+
     // `object_store` panics on a header with a control character, and its errors may quote a part of a secret.
     if config.values().any(|value| value.contains(char::is_control)) {
         return Err(malformed);
@@ -124,14 +126,14 @@ pub(crate) fn client(service: Service, bucket: &Url, conf: &Conf) -> Result<Arc<
     Ok(Arc::clone(clients.entry(key).or_insert(client)))
 }
 
-/// Where settings come from. Values are trimmed, and an empty one counts as not set.
+/// The sources of settings. Values are trimmed, and an empty one counts as not set.
 struct Sources<'a> {
     conf: &'a Conf,
     environment: &'a dyn Fn(&str) -> Option<String>,
 }
 
 impl Sources<'_> {
-    /// The value of the first of Hadoop's keys that is set, as it is or behind `spark.hadoop.`.
+    /// The value of the first of Hadoop's keys that is set, as it is or with the prefix `spark.hadoop.`.
     fn setting(&self, keys: impl IntoIterator<Item = impl AsRef<str>>) -> Option<String> {
         keys.into_iter().find_map(|key| {
             let key = key.as_ref();

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use arrow::datatypes::{Field, Schema, SchemaRef};
 use datafusion::common::ScalarValue;
 
-/// What a function says about a row's file. A file is one block.
+/// A property of a row's file that an SQL function returns. A file is one block.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FileProperty {
     /// The URI of the file.

@@ -1,4 +1,4 @@
-//! What a connector may ask of the session that calls it. The resolver, a layer above, implements it.
+//! The session as a connector uses it. The resolver, a layer above, implements it.
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ pub trait ConnectorSession: Send + Sync + 'static {
 
     fn context(&self) -> &SessionContext;
 
-    /// How many partitions of a plan run side by side.
+    /// The number of partitions of a plan that run in parallel.
     fn partitions(&self) -> usize;
 
     fn kafka(&self) -> Arc<dyn KafkaConnector>;
@@ -28,7 +28,7 @@ pub trait ConnectorSession: Send + Sync + 'static {
     /// Resolves a relation in which `CachedRemoteRelation` may refer to `inputs` by their ids.
     fn resolve_with<'a>(&'a self, inputs: Vec<(String, Resolved)>, relation: &'a Relation) -> Pending<'a, Resolved>;
 
-    /// Makes a relation of a table. Columns beyond `names` keep the table's names.
+    /// Wraps a table in a relation. Columns beyond `names` keep the table's names.
     fn table(&self, table: Arc<dyn TableProvider>, names: &[String]) -> Result<Resolved, SparkError>;
 
     /// Prints an expression as Spark does in messages.

@@ -1,5 +1,5 @@
-//! Writes. A streaming sink gets each batch with its id. After a crash it may get the last one again, and skips it if it
-//! can tell that the batch was written.
+//! Writes. A streaming sink gets each batch with its id. After a crash it may get the last one again, and skips it if
+//! it can detect that the batch was written.
 
 use andiron_execution::Resolved;
 use andiron_plan::spec::{Expr, SaveMode, StructType, WriteStreamStart};
@@ -14,9 +14,8 @@ use crate::connector::ConnectorSession;
 pub struct SinkWrite {
     /// The writer's options; `path` is among them when there is one.
     pub options: Options,
-    /// What is done with data that is there already.
+    /// The treatment of existing data.
     pub mode: SaveMode,
-    /// `partitionBy`.
     pub partition_by: Vec<String>,
     /// The clauses of a write to a named table.
     pub table: TableWrite,
@@ -27,17 +26,15 @@ pub struct SinkWrite {
 pub struct TableWrite {
     /// INSERT, `insertInto`, `saveAsTable` and `writeTo`: values are cast as Spark's store assignment does.
     pub by_name: bool,
-    /// The table as a whole is replaced, whatever the session says of partitions.
+    /// The entire table is replaced, regardless of `partitionOverwriteMode`.
     pub replaces: bool,
-    /// With overwrite: the rows that are replaced, where they are not all.
+    /// The rows that an overwrite replaces; none for all rows.
     pub replaced: Option<Replaced>,
-    /// Columns as CREATE TABLE declares them; there are no rows then.
+    /// The columns that CREATE TABLE declares. Such a write has no rows.
     pub declared: Option<StructType>,
-    /// COMMENT.
     pub comment: Option<String>,
-    /// TBLPROPERTIES.
     pub properties: Vec<(String, String)>,
-    /// What the table's history calls the operation.
+    /// The operation's name in the table's history.
     pub operation: Option<&'static str>,
 }
 
@@ -46,13 +43,12 @@ pub struct TableWrite {
 pub struct Replaced {
     /// The condition as the user wrote it.
     pub sql: String,
-    /// It is true for them, and must be true for the new rows.
+    /// It is true for the replaced rows, and must be true for the new rows.
     pub condition: Expr,
 }
 
 /// A streaming write.
 pub struct StreamWrite<'a> {
-    /// The client's request.
     pub start: &'a WriteStreamStart,
     /// The query's relation, with its sources still unbounded.
     pub rows: &'a Resolved,
@@ -73,27 +69,24 @@ pub fn path_missing() -> SparkError {
 
 /// One batch for a sink.
 pub struct Batch<'a> {
-    /// The batch id.
     pub id: i64,
-    /// An earlier run may have written it.
+    /// Whether an earlier run may have written the batch.
     pub again: bool,
-    /// Its rows, as a plan over fixed offsets: running it again gives the same rows.
+    /// The rows, as a plan over fixed offsets: running it again gives the same rows.
     pub rows: &'a Resolved,
-    /// The query's session.
     pub session: &'a dyn ConnectorSession,
-    /// The query's id.
     pub query_id: &'a str,
 }
 
 /// A streaming sink of one query.
 pub trait MicroBatchSink: Send {
-    /// Its name in progress reports.
+    /// The sink's name in progress reports.
     fn description(&self) -> String;
 
-    /// Writes a batch; the number of rows, where the sink counts them.
+    /// Writes a batch. Returns the number of rows if the sink counts them.
     fn add_batch<'a>(&'a mut self, batch: &'a Batch<'a>) -> Pending<'a, Option<i64>>;
 
-    /// The query is over.
+    /// Called when the query terminates.
     fn close<'a>(&'a mut self) -> BoxFuture<'a, ()> {
         Box::pin(async {})
     }

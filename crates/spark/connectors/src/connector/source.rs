@@ -16,17 +16,17 @@ use crate::checkpoint::CheckpointStore;
 pub struct BoundedRows {
     /// Reads the range whenever it is scanned, with the same rows each time.
     pub table: Arc<dyn TableProvider>,
-    /// Counts what a scan has read.
+    /// Returns the number of rows that scans have read.
     pub counted: Arc<dyn Fn() -> i64 + Send + Sync>,
 }
 
 /// A streaming source of one query.
 #[async_trait]
 pub trait MicroBatchSource: Send {
-    /// Its name in progress reports.
+    /// The source's name in progress reports.
     fn description(&self) -> String;
 
-    /// Loads the initial offset or, for a new query, resolves and stores it. `index` counts the query's sources.
+    /// Loads the initial offset or, for a new query, resolves and stores it. `index` is its position in the query.
     async fn initialize(&mut self, checkpoint: &CheckpointStore, index: usize) -> Result<(), SparkError>;
 
     /// Fixes the current latest offset as the upper bound of an `availableNow` query.
@@ -50,8 +50,7 @@ pub trait MicroBatchSource: Send {
     }
 
     /// Source-specific metrics for a progress report.
-    fn metrics(&self, consumed: Option<&str>) -> IndexMap<String, String> {
-        let _ = consumed;
+    fn metrics(&self, _consumed: Option<&str>) -> IndexMap<String, String> {
         IndexMap::new()
     }
 }

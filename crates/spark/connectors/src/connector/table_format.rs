@@ -24,20 +24,15 @@ pub struct TargetTable {
 /// How many rows an UPDATE or a MERGE has changed.
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
 pub struct RowCounts {
-    /// Rows that got new values.
     pub updated: u64,
-    /// Rows that were deleted.
     pub deleted: u64,
-    /// New rows.
     pub inserted: u64,
 }
 
 /// The metadata of a table apart from its schema.
 #[derive(Debug, Clone)]
 pub struct TableDetails {
-    /// PARTITIONED BY.
     pub partition_by: Vec<String>,
-    /// COMMENT.
     pub comment: Option<String>,
     /// TBLPROPERTIES, sorted by key.
     pub properties: Vec<(String, String)>,

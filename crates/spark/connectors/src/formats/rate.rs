@@ -1,5 +1,5 @@
-//! The `rate` source: generates increasing values at a given number of rows per second. The checkpoint format is Spark's: the
-//! time of the query's first start, with elapsed seconds as offsets.
+//! The `rate` source: generates increasing values at a given number of rows per second. The checkpoint format is
+//! Spark's: the time of the query's first start, with elapsed seconds as offsets.
 
 use std::sync::Arc;
 
@@ -82,10 +82,12 @@ impl RateOptions {
                 "The user-specified schema doesn't match the actual schema: rate source has a fixed schema",
             ));
         }
+
         let positive = |option: &str, default: i64| match read.options.integer(option)? {
             Some(value) if value <= 0 => Err(invalid(&value.to_string(), option, "be positive")),
             value => Ok(value.unwrap_or(default)),
         };
+
         let ramp_up_seconds = match read.options.get("rampUpTime") {
             None => 0,
             // The default unit is seconds.
@@ -99,12 +101,14 @@ impl RateOptions {
                 }
             },
         };
+
         let partitions = i64::try_from(session.partitions()).unwrap_or(1);
         let rate = Self {
             rows_per_second: positive("rowsPerSecond", 1)?,
             ramp_up_seconds,
             partitions: positive("numPartitions", partitions)?.min(i64::from(i32::MAX)),
         };
+
         if ramp_up_seconds > rate.seconds_max() {
             return Err(SparkError::plain(
                 Exception::Spark,
@@ -204,6 +208,7 @@ impl MicroBatchSource for RateSource {
                 ),
             ));
         }
+
         let (first, until) = (self.rate.value_at(start), self.rate.value_at(end));
         let rows = until - first;
         let range = Range {
@@ -213,6 +218,7 @@ impl MicroBatchSource for RateSource {
             ms_per_value: if rows == 0 { 0.0 } else { ((end - start) * 1000) as f64 / rows as f64 },
             partitions: self.rate.partitions,
         };
+
         let schema = schema();
         let partitions = if rows == 0 { 0..1 } else { 0..self.rate.partitions.min(rows) };
         let partition =
@@ -262,22 +268,23 @@ impl PartitionStream for Partition {
     }
 
     fn execute(&self, _context: Arc<TaskContext>) -> SendableRecordBatchStream {
-        let own = Self { range: self.range, number: self.number, schema: Arc::clone(&self.schema) };
-        let step = own.range.partitions.saturating_mul(LOCAL_BATCH_ROWS as i64);
-        let starts = std::iter::successors(own.range.first.checked_add(own.number), move |from| from.checked_add(step));
-        let until = own.range.until;
-        let batches = starts.take_while(move |from| *from < until).map(move |from| Ok(own.batch(from)?));
+        let partition = Self { range: self.range, number: self.number, schema: Arc::clone(&self.schema) };
+        let step = partition.range.partitions.saturating_mul(LOCAL_BATCH_ROWS as i64);
+        let starts = std::iter::successors(partition.range.first.checked_add(partition.number), move |from| {
+            from.checked_add(step)
+        });
+        let until = partition.range.until;
+        let batches = starts.take_while(move |from| *from < until).map(move |from| Ok(partition.batch(from)?));
         Box::pin(RecordBatchStreamAdapter::new(Arc::clone(&self.schema), futures::stream::iter(batches)))
     }
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
 
     #[test]
-    fn the_rate_grows_until_the_ramp_ends() {
+    fn the_rate_grows_until_the_ramp_up_ends() {
         let rate = RateOptions { rows_per_second: 10, ramp_up_seconds: 4, partitions: 1 };
         let ends: Vec<i64> = (0..=6).map(|second| rate.value_at(second)).collect();
         assert_eq!(ends, [0, 2, 6, 12, 20, 30, 40]);

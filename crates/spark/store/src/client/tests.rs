@@ -1,5 +1,4 @@
-//! The S3 client against a small server on loopback that fails as it is told.
-#![allow(clippy::unwrap_used)]
+//! The S3 client against a small server on loopback that injects faults.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -14,7 +13,7 @@ use crate::{Location, Store};
 
 #[derive(Clone, Copy)]
 enum Fault {
-    /// Answers with this status and error code instead of executing the request.
+    /// Responds with this status and error code instead of executing the request.
     Status(u16, &'static str),
     /// Executes the request and closes the connection without a response.
     LostResponse,
@@ -64,7 +63,7 @@ impl Bucket {
     }
 }
 
-async fn answer(stream: TcpStream, bucket: Arc<Mutex<Bucket>>) {
+async fn respond(stream: TcpStream, bucket: Arc<Mutex<Bucket>>) {
     let mut stream = BufReader::new(stream);
     let (mut line, mut headers) = (String::new(), BTreeMap::new());
     stream.read_line(&mut line).await.unwrap();
@@ -74,12 +73,13 @@ async fn answer(stream: TcpStream, bucket: Arc<Mutex<Bucket>>) {
         let Some((name, value)) = header.trim().split_once(": ") else { break };
         headers.insert(name.to_owned(), value.to_owned());
     }
+
     let mut body = vec![0; headers.get("content-length").map_or(0, |length| length.parse().unwrap())];
     stream.read_exact(&mut body).await.unwrap();
 
     bucket.lock().requests += 1;
     let fault = bucket.lock().faults.pop_front();
-    let (status, more, body) = match fault {
+    let (status, extra_headers, body) = match fault {
         Some(Fault::Silence) => std::future::pending().await,
         Some(Fault::Status(status, code)) => {
             (status, String::new(), format!("<Error><Code>{code}</Code><Region>eu-west-1</Region>hidden</Error>"))
@@ -88,7 +88,7 @@ async fn answer(stream: TcpStream, bucket: Arc<Mutex<Bucket>>) {
     };
 
     let head = format!(
-        "HTTP/1.1 {status} X\r\nconnection: close\r\netag: \"1\"\r\ncontent-length: {}\r\n{more}\r\n",
+        "HTTP/1.1 {status} X\r\nconnection: close\r\netag: \"1\"\r\ncontent-length: {}\r\n{extra_headers}\r\n",
         body.len()
     );
     let response = match fault {
@@ -114,7 +114,7 @@ async fn serve(bucket: Bucket) -> (Store, Arc<Mutex<Bucket>>) {
     let served = Arc::clone(&bucket);
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
-            tokio::spawn(answer(stream, Arc::clone(&served)));
+            tokio::spawn(respond(stream, Arc::clone(&served)));
         }
     });
     (store, bucket)
@@ -172,7 +172,7 @@ async fn throttling_server_errors_conflicts_and_cut_connections_are_retried() {
 }
 
 #[tokio::test]
-async fn a_wrong_key_bucket_region_or_endpoint_gives_one_sentence_soon() {
+async fn a_wrong_key_bucket_region_or_endpoint_fails_with_one_sentence_within_ten_seconds() {
     let cases = [
         (
             Fault::Status(403, "SignatureDoesNotMatch"),
@@ -184,6 +184,7 @@ async fn a_wrong_key_bucket_region_or_endpoint_gives_one_sentence_soon() {
         (Fault::LostResponse, "Cannot reach s3a://b at http://127.0.0.1:"),
         (Fault::Silence, "(no answer); check fs.s3a.endpoint."),
     ];
+
     let started = Instant::now();
     let checks = cases.map(|(fault, expected)| async move {
         let (store, _) = serve(Bucket { faults: [fault; 20].into(), ..Bucket::default() }).await;

@@ -16,20 +16,20 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::failure;
 
-/// How long a request is retried while the endpoint has never answered, and so is probably wrong.
-const FIRST_CONTACT_RETRIES: Duration = Duration::from_secs(3);
+/// How long a request is retried while the endpoint has never responded, and so is probably wrong.
+const FIRST_CONTACT_RETRY_PERIOD: Duration = Duration::from_secs(3);
 /// How long such an endpoint may be silent, unless the request is an upload of more than `SMALL_BODY_BYTES`.
 const FIRST_CONTACT_TIMEOUT: Duration = Duration::from_secs(8);
 const SMALL_BODY_BYTES: usize = 64 * 1024;
-/// How long a request is retried after its first failure, once the endpoint has answered.
-const RETRIES: Duration = Duration::from_secs(60);
+/// How long a request is retried after its first failure, once the endpoint has responded.
+const RETRY_PERIOD: Duration = Duration::from_secs(60);
 const BACKOFF_MIN: Duration = Duration::from_millis(50);
 const BACKOFF_MAX: Duration = Duration::from_secs(5);
 
 /// The hosts that give a cloud machine its credentials.
 const METADATA_HOSTS: [&str; 3] = ["169.254.169.254", "169.254.170.2", "metadata.google.internal"];
 
-/// Makes the transports of one bucket: one for the store, and one for each service that issues credentials.
+/// Creates the transports of one bucket: one for the store, and one for each service that issues credentials.
 #[derive(Debug, Clone)]
 pub(crate) struct Connector {
     /// The bucket's URL.
@@ -43,7 +43,7 @@ pub(crate) struct Connector {
 impl HttpConnector for Connector {
     fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
         let http = ReqwestConnector::default().connect(options)?;
-        Ok(HttpClient::new(Transport { http, names: self.clone(), has_answered: AtomicBool::new(false) }))
+        Ok(HttpClient::new(Transport { http, names: self.clone(), has_responded: AtomicBool::new(false) }))
     }
 }
 
@@ -51,13 +51,13 @@ impl HttpConnector for Connector {
 struct Transport {
     http: HttpClient,
     names: Connector,
-    has_answered: AtomicBool,
+    has_responded: AtomicBool,
 }
 
 enum Failure {
     /// Another attempt may succeed. Holds the cause.
     Transient(String),
-    /// Holds the sentence for the user.
+    /// Holds the message for the user.
     Permanent(String),
 }
 
@@ -68,9 +68,9 @@ impl HttpService for Transport {
         let mut first_failure = None;
         let mut backoff = BACKOFF_MIN;
 
-        let sentence = loop {
+        let message = loop {
             let attempt = self.attempt(&request);
-            let outcome = if self.has_answered() || request.body().content_length() > SMALL_BODY_BYTES {
+            let outcome = if self.has_responded() || request.body().content_length() > SMALL_BODY_BYTES {
                 attempt.await
             } else {
                 let outcome = timeout_at(started + FIRST_CONTACT_TIMEOUT, attempt).await;
@@ -78,12 +78,13 @@ impl HttpService for Transport {
             };
             let cause = match outcome {
                 Ok(response) => return Ok(response),
-                Err(Failure::Permanent(sentence)) => break sentence,
+                Err(Failure::Permanent(message)) => break message,
                 Err(Failure::Transient(cause)) => cause,
             };
 
             let failed = *first_failure.get_or_insert_with(Instant::now);
-            let deadline = if self.has_answered() { failed + RETRIES } else { started + FIRST_CONTACT_RETRIES };
+            let deadline =
+                if self.has_responded() { failed + RETRY_PERIOD } else { started + FIRST_CONTACT_RETRY_PERIOD };
             if Instant::now() + backoff > deadline {
                 break self.unreachable(&request, &cause);
             }
@@ -94,13 +95,13 @@ impl HttpService for Transport {
         };
 
         // `object_store` does not retry an error of this kind.
-        Err(HttpError::new(HttpErrorKind::Unknown, failure(sentence)))
+        Err(HttpError::new(HttpErrorKind::Unknown, failure(message)))
     }
 }
 
 impl Transport {
-    fn has_answered(&self) -> bool {
-        self.has_answered.load(Ordering::Relaxed)
+    fn has_responded(&self) -> bool {
+        self.has_responded.load(Ordering::Relaxed)
     }
 
     async fn attempt(&self, request: &HttpRequest) -> Result<HttpResponse, Failure> {
@@ -110,7 +111,7 @@ impl Transport {
         if matches!(status.as_u16(), 408 | 429 | 500 | 502..) {
             return Err(Failure::Transient(format!("HTTP {status}")));
         }
-        self.has_answered.store(true, Ordering::Relaxed);
+        self.has_responded.store(true, Ordering::Relaxed);
 
         // `object_store` resumes a download that is cut. Every other body is read here, so that it is retried.
         let query = request.uri().query().unwrap_or_default();
@@ -118,6 +119,7 @@ impl Transport {
         if status.is_success() && request.method() == "GET" && !is_listing {
             return Ok(response);
         }
+
         let (head, body) = response.into_parts();
         let body = body.bytes().await.map_err(transient)?;
         let response = HttpResponse::from_parts(head, body.clone().into());
@@ -129,7 +131,7 @@ impl Transport {
         let code = element(&body, "Code").or_else(|| header(&response, "x-ms-error-code")).unwrap_or_default();
         let is_bucket_missing = is_listing || ["NoSuchBucket", "ContainerNotFound"].contains(&code);
         match status.as_u16() {
-            // These are answers about one object, which the caller expects.
+            // These are responses about one object, which the caller expects.
             304 | 409 | 412 => Ok(response),
             404 if !is_bucket_missing => Ok(response),
             400 if code == "RequestTimeout" => Err(Failure::Transient(code.to_owned())),
@@ -141,7 +143,7 @@ impl Transport {
     fn refused(&self, request: &HttpRequest, response: &HttpResponse, code: &str, body: &str) -> String {
         let Connector { bucket, credential_settings, endpoint_setting } = &self.names;
         let (origin, status) = (origin(request), response.status());
-        let answer =
+        let status_text =
             if code.is_empty() { format!("HTTP {status}") } else { format!("HTTP {} {code}", status.as_u16()) };
         let region = element(body, "Region").or_else(|| header(response, "x-amz-bucket-region"));
         let is_wrong_region = status == 301 || code == "AuthorizationHeaderMalformed";
@@ -156,10 +158,10 @@ impl Transport {
             (501, _) if request.headers().contains_key("if-none-match") => super::unconditional(bucket),
             _ if status == 401 || status == 403 || code.contains("Token") => {
                 format!(
-                    "Access to {bucket} at {origin} was denied ({answer}); check {credential_settings}, and their permissions."
+                    "Access to {bucket} at {origin} was denied ({status_text}); check {credential_settings}, and their permissions."
                 )
             }
-            _ => format!("{origin} refused a {} request for {bucket} ({answer}).", request.method()),
+            _ => format!("{origin} refused a {} request for {bucket} ({status_text}).", request.method()),
         }
     }
 
@@ -169,10 +171,10 @@ impl Transport {
 
         if request.uri().host().is_some_and(|host| METADATA_HOSTS.contains(&host)) {
             format!("No credentials for {bucket} are set, and this machine provides none; set {credential_settings}.")
-        } else if self.has_answered() {
+        } else if self.has_responded() {
             format!(
                 "A request for {bucket} at {origin} still failed after {} s of retries ({cause}).",
-                RETRIES.as_secs()
+                RETRY_PERIOD.as_secs()
             )
         } else {
             format!("Cannot reach {bucket} at {origin} ({cause}); check {endpoint_setting}.")

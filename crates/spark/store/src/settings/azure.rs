@@ -24,7 +24,7 @@ struct Account<'a> {
     /// The container's URL.
     url: &'a Url,
     name: &'a str,
-    /// What follows `account.dfs.` or `account.blob.`.
+    /// The part of the host name after `account.dfs.` or `account.blob.`.
     domain: &'a str,
     sources: &'a Sources<'a>,
 }

@@ -43,7 +43,7 @@ fn keys(name: &str) -> [String; 2] {
     [format!("fs.gs.{name}"), format!("google.cloud.{name}")]
 }
 
-/// Without any, `object_store` reads the file of `gcloud`'s default credentials, or asks the machine.
+/// Without any, `object_store` reads the file of `gcloud`'s default credentials, or queries the metadata service.
 fn credentials(url: &Url, sources: &Sources<'_>, is_emulated: bool) -> Result<ClientConfig, SparkError> {
     let setting = |name: &str| sources.setting(keys(&format!("auth.{name}")));
     let kind = setting("type").unwrap_or_default().to_ascii_uppercase();
@@ -55,6 +55,7 @@ fn credentials(url: &Url, sources: &Sources<'_>, is_emulated: bool) -> Result<Cl
     if let Some(file) = setting("service.account.json.keyfile") {
         return Ok(ClientConfig::from([("service_account_path", file)]));
     }
+
     if let Some(key) = setting("service.account.private.key") {
         let required = |name: &str| setting(name).ok_or_else(|| missing(url, &format!("fs.gs.auth.{name}")));
         let account = serde_json::json!({

@@ -22,7 +22,7 @@ const REFUSED: &[(&str, &[&str])] = &[
     ("signing-algorithm", &["AWSS3V4SignerType", "AWS4SignerType"]),
 ];
 
-/// Where one of Hadoop's credential providers looks.
+/// The source that one of Hadoop's credential providers reads.
 #[derive(Clone, Copy)]
 enum Provider {
     Settings,
@@ -78,6 +78,7 @@ impl Bucket<'_> {
             .or_else(|| region_of(given.as_ref()?.domain()?))
             .or_else(|| self.sources.variable(&["AWS_REGION", "AWS_DEFAULT_REGION"]))
             .unwrap_or_else(|| "us-east-1".to_owned());
+
         let is_custom = given.is_some();
         // The global endpoint serves only the buckets of us-east-1 without a redirect.
         let mut endpoint = match given.filter(|url| url.domain() != Some("s3.amazonaws.com")) {
@@ -88,7 +89,8 @@ impl Bucket<'_> {
             }
         };
 
-        // Hadoop's default is the host name. It cannot work for `localhost`, and is not that of the environment's endpoint.
+        // Hadoop's default is the host name. It cannot work for `localhost`, and is not that of the environment's
+        // endpoint.
         let domain = endpoint.domain().unwrap_or_default().to_owned();
         let is_path_style = match self.setting("path.style.access") {
             Some(value) => is_true(&value),
@@ -127,7 +129,7 @@ impl Bucket<'_> {
         Ok(present([("server_side_encryption", Some(header.to_owned())), ("sse_kms_key_id", kms_key)]))
     }
 
-    /// Those of the first provider that has any.
+    /// The credentials of the first provider that has any.
     fn credentials(&self) -> Result<ClientConfig, SparkError> {
         let classes = self.setting("aws.credentials.provider");
         let classes = classes.as_deref().unwrap_or("SimpleAWSCredentialsProvider,DefaultCredentialsProvider");
@@ -203,7 +205,7 @@ impl Bucket<'_> {
     }
 }
 
-/// What a class of Hadoop or of the AWS SDKs stands for.
+/// The providers that a class of Hadoop or of the AWS SDKs corresponds to.
 fn providers(class: &str) -> Result<&'static [Provider], SparkError> {
     use Provider::{Anonymous, Container, Environment, Instance, Settings, WebIdentity};
 

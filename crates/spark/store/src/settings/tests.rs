@@ -1,5 +1,4 @@
 //! From settings and variables to the configuration of a client. Nothing here sends a request.
-#![allow(clippy::unwrap_used)]
 
 use andiron_values::conf::Conf;
 use url::Url;
@@ -34,8 +33,8 @@ fn configured(url: &str, words: &str) -> String {
 
 fn check(url: &str, common: &str, cases: &[(&str, &str)]) {
     for (words, expected) in cases {
-        let seen = configured(url, &format!("{common} {words}"));
-        assert!(seen.contains(expected), "{words}: {seen}");
+        let actual = configured(url, &format!("{common} {words}"));
+        assert!(actual.contains(expected), "{words}: {actual}");
     }
 }
 

@@ -22,9 +22,9 @@ use datafusion::catalog::TableProvider;
 use super::format::{Encoder, FileFormat, FileWriter, Output};
 use super::legacy_calendar;
 use super::listing::Listing;
-use super::options::{AVRO_READ, AVRO_WRITE, CHOOSING, check};
+use super::options::{AVRO_READ, AVRO_WRITE, FILE_SELECTION, check};
 use super::paths::{Content, FoundFile};
-use super::scan::{Piece, RowReader};
+use super::scan::{FileSplit, RowReader};
 use crate::connector::{ConnectorSession, Pending};
 
 /// Avro's object container files.
@@ -47,7 +47,7 @@ impl FileFormat for Avro {
         mut listing: Listing,
     ) -> Pending<'a, Arc<dyn TableProvider>> {
         Box::pin(async move {
-            check(options, "reading avro", [AVRO_READ, CHOOSING])?;
+            check(options, "reading avro", [AVRO_READ, FILE_SELECTION])?;
             let (options, files) = (options.clone(), listing.files.clone());
             let (columns, case_sensitive) = (listing.schema.take(), listing.case_sensitive);
             let reader = blocking(move || AvroFileReader::new(&options, &files, columns, case_sensitive)).await?;
@@ -98,11 +98,10 @@ impl FileWriter for AvroWriter {
     }
 }
 
-/// Reads Avro files.
 #[derive(Debug)]
 struct AvroFileReader {
     /// The option `avroSchema`.
-    wanted: Option<Arc<DataSchema>>,
+    reader_schema: Option<Arc<DataSchema>>,
     matching: Matching,
     schema: SchemaRef,
 }
@@ -126,19 +125,19 @@ impl AvroFileReader {
     fn new(
         options: &Options,
         files: &[FoundFile],
-        own: Option<StructType>,
+        columns: Option<StructType>,
         case_sensitive: bool,
     ) -> Result<Self, SparkError> {
         let shape = Shape::parse(options)?;
-        let wanted = options.get("avroSchema").map(parse).transpose()?;
-        let own = match (own, &wanted, files.first()) {
-            (Some(own), ..) => own,
-            (None, Some(wanted), _) => columns_of(wanted, shape)?,
+        let reader_schema = options.get("avroSchema").map(parse).transpose()?;
+        let columns = match (columns, &reader_schema, files.first()) {
+            (Some(columns), ..) => columns,
+            (None, Some(reader_schema), _) => columns_of(reader_schema, shape)?,
             (None, None, Some(file)) => columns_of(&open(file)?.schema, shape)?,
             (None, None, None) => return Err(SparkError::internal("no file and no schema")),
         };
         let matching = Matching { shape, record_names: RecordNames::Ignored, case_sensitive };
-        Ok(Self { wanted, matching, schema: types::arrow_schema(&types::nullable_schema(&own))? })
+        Ok(Self { reader_schema, matching, schema: types::arrow_schema(&types::nullable_schema(&columns))? })
     }
 
     /// The columns, all of which may be null.
@@ -150,31 +149,33 @@ impl AvroFileReader {
 impl RowReader for AvroFileReader {
     fn read(
         &self,
-        piece: &Piece,
+        split: &FileSplit,
         columns: &[usize],
-        give: &mut dyn FnMut(RecordBatch) -> bool,
+        emit: &mut dyn FnMut(RecordBatch) -> bool,
     ) -> Result<(), SparkError> {
-        let mut file = open(&piece.file.file)?;
+        let mut file = open(&split.file.file)?;
         let writer = Arc::clone(&file.schema);
-        let reader = self.wanted.as_ref().unwrap_or(&writer);
+        let reader = self.reader_schema.as_ref().unwrap_or(&writer);
         let schema: SchemaRef = Arc::new(self.schema.project(columns)?);
-        let returns = DataType::Struct(schema.fields().clone());
-        let target = types::from_arrow_type(&returns)?;
+        let row_type = DataType::Struct(schema.fields().clone());
+        let target = types::from_arrow_type(&row_type)?;
         let schemas = Schemas { writer: &writer, reader };
-        let end = match piece.range {
+
+        let end = match split.range {
             Some((start, end)) => {
                 file.seek(start)?;
                 end
             }
             None => u64::MAX,
         };
+
         let mut free = Input::free_elements();
-        let malformed = |why: &dyn std::fmt::Display| {
+        let malformed = |reason: &dyn std::fmt::Display| {
             SparkError::new(
                 Exception::Spark,
                 "FAILED_READ_FILE.NO_HINT",
                 "KD001",
-                format!("Encountered error while reading file {}. Details: {why}", piece.file.file.url()),
+                format!("Encountered error while reading file {}. Details: {reason}", split.file.file.url()),
             )
         };
         check_target(reader, &target, self.matching)
@@ -184,26 +185,26 @@ impl RowReader for AvroFileReader {
         while let Some((count, bytes)) = file.block(end)? {
             let buffer = Buffer::from_vec(bytes);
             let mut input = Input::of_buffer(&buffer, free);
-            let mut left = count;
-            while left > 0 {
-                let rows = left.min(BATCH_ROWS);
-                let mut column = Column::new(&returns)?;
+            let mut remaining = count;
+            while remaining > 0 {
+                let rows = remaining.min(BATCH_ROWS);
+                let mut column = Column::new(&row_type)?;
                 for _ in 0..rows {
                     let before = input.left();
-                    step.read(schemas, &mut input, &mut column).map_err(|bad| malformed(&bad))?;
+                    step.read(schemas, &mut input, &mut column).map_err(|error| malformed(&error))?;
                     if input.left() == before {
-                        input.free_element().map_err(|bad| malformed(&bad))?;
+                        input.free_element().map_err(|error| malformed(&error))?;
                     }
                 }
-                left -= rows;
+                remaining -= rows;
 
                 let columns = column.finish(std::slice::from_ref(&buffer))?.values.as_struct().columns().to_vec();
                 let options = RecordBatchOptions::new().with_row_count(Some(rows));
                 let batch = RecordBatch::try_new_with_options(Arc::clone(&schema), columns, &options)?;
                 if file.has_legacy_calendar {
-                    legacy_calendar::check_batch(&piece.file.file, &batch)?;
+                    legacy_calendar::check_batch(&split.file.file, &batch)?;
                 }
-                if !give(batch) {
+                if !emit(batch) {
                     return Ok(());
                 }
             }

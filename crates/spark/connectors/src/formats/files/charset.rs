@@ -1,21 +1,20 @@
-//! Character sets by Java's names, and text in them as UTF-8.
+//! Character sets by Java's names, and their decoding to UTF-8.
 
 use std::io::{self, Read};
 
 use andiron_values::{Exception, SparkError};
 
-/// A character set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Charset {
-    /// UTF-8, and ASCII with it.
+    /// UTF-8, which includes ASCII.
     Utf8,
-    /// ISO-8859-1 as Java has it: each byte is the character of its number.
+    /// ISO-8859-1 as in Java: each byte is a code point.
     Latin1,
-    /// UTF-32, big-endian or not; none where a mark decides.
+    /// Holds whether it is big-endian; none if the byte order mark decides.
     Utf32(Option<bool>),
-    /// UTF-16 whose mark decides, big-endian without one.
+    /// Big-endian unless a byte order mark says otherwise.
     Utf16,
-    /// One that is looked up in tables.
+    /// A character set that `encoding_rs` decodes.
     Other(&'static encoding_rs::Encoding),
 }
 
@@ -33,26 +32,7 @@ impl Charset {
             "UTF-32BE" => Self::Utf32(Some(true)),
             "UTF-32LE" => Self::Utf32(Some(false)),
             other => {
-                // Java also says Cp1252 and MS932.
-                let label = match other.strip_prefix("CP").or_else(|| other.strip_prefix("IBM")) {
-                    Some(
-                        number @ ("866" | "1250" | "1251" | "1252" | "1253" | "1254" | "1255" | "1256" | "1257"
-                        | "1258"),
-                    ) => {
-                        if number == "866" {
-                            "ibm866".to_owned()
-                        } else {
-                            format!("windows-{number}")
-                        }
-                    }
-                    Some("936") => "gbk".to_owned(),
-                    Some("932") => "shift_jis".to_owned(),
-                    _ => match other {
-                        "MS932" | "WINDOWS-31J" => "shift_jis".to_owned(),
-                        "MS936" => "gbk".to_owned(),
-                        _ => name.trim().to_owned(),
-                    },
-                };
+                let label = standard_label(other).unwrap_or_else(|| name.trim().to_owned());
                 Self::Other(encoding_rs::Encoding::for_label(label.as_bytes()).ok_or_else(|| {
                     SparkError::plain(
                         Exception::IllegalArgument,
@@ -63,7 +43,7 @@ impl Charset {
         })
     }
 
-    /// A character below 128 is one byte of the same number, so that lines can be found without decoding.
+    /// Whether ASCII characters are encoded as in ASCII, so that lines can be found without decoding.
     pub fn is_ascii_compatible(self) -> bool {
         match self {
             Self::Utf8 | Self::Latin1 => true,
@@ -72,18 +52,32 @@ impl Charset {
         }
     }
 
-    /// The same text as UTF-8.
+    /// Wraps a reader so that it yields UTF-8.
     pub fn decoding(self, from: Box<dyn Read + Send>) -> Box<dyn Read + Send> {
         let decoder = match self {
             Self::Utf8 => return from,
             Self::Latin1 => Decoder::Latin1,
-            Self::Utf32(big) => Decoder::Utf32(big),
-            // A mark of the other byte order is followed.
+            Self::Utf32(big_endian) => Decoder::Utf32(big_endian),
+            // This decoder honours a little-endian byte order mark.
             Self::Utf16 => Decoder::Table(Box::new(encoding_rs::UTF_16BE.new_decoder())),
             Self::Other(encoding) => Decoder::Table(Box::new(encoding.new_decoder_with_bom_removal())),
         };
-        Box::new(Decoding { from, decoder, input: Vec::new(), output: Vec::new(), given: 0, ended: false })
+        Box::new(Decoding { from, decoder, input: Vec::new(), output: Vec::new(), consumed: 0, is_at_end: false })
     }
+}
+
+/// The label of the Encoding Standard for one of Java's aliases in upper case, such as `CP1252` or `MS932`.
+fn standard_label(alias: &str) -> Option<String> {
+    let code_page = alias.strip_prefix("CP").or_else(|| alias.strip_prefix("IBM"));
+    Some(match (alias, code_page) {
+        (_, Some(number @ ("1250" | "1251" | "1252" | "1253" | "1254" | "1255" | "1256" | "1257" | "1258"))) => {
+            format!("windows-{number}")
+        }
+        (_, Some("866")) => "ibm866".to_owned(),
+        (_, Some("936")) | ("MS936", _) => "gbk".to_owned(),
+        (_, Some("932")) | ("MS932" | "WINDOWS-31J", _) => "shift_jis".to_owned(),
+        _ => return None,
+    })
 }
 
 enum Decoder {
@@ -98,8 +92,8 @@ struct Decoding {
     decoder: Decoder,
     input: Vec<u8>,
     output: Vec<u8>,
-    given: usize,
-    ended: bool,
+    consumed: usize,
+    is_at_end: bool,
 }
 
 const BLOCK_BYTES: usize = 64 * 1024;
@@ -107,7 +101,8 @@ const BLOCK_BYTES: usize = 64 * 1024;
 impl Decoding {
     fn decode(&mut self) -> io::Result<()> {
         self.output.clear();
-        self.given = 0;
+        self.consumed = 0;
+
         let kept = self.input.len();
         self.input.resize(kept + BLOCK_BYTES, 0);
         let read = loop {
@@ -117,7 +112,8 @@ impl Decoding {
             }
         };
         self.input.truncate(kept + read);
-        self.ended = read == 0;
+        self.is_at_end = read == 0;
+
         let mut push = |c: char| {
             let mut bytes = [0; 4];
             self.output.extend_from_slice(c.encode_utf8(&mut bytes).as_bytes());
@@ -127,28 +123,29 @@ impl Decoding {
                 self.input.iter().for_each(|b| push(char::from(*b)));
                 self.input.len()
             }
-            Decoder::Utf32(big) => {
+            Decoder::Utf32(big_endian) => {
                 let (units, rest) = self.input.as_chunks::<4>();
                 for unit in units {
-                    let is_big = *big.get_or_insert(*unit != [0xff, 0xfe, 0, 0]);
+                    let is_big = *big_endian.get_or_insert(*unit != [0xff, 0xfe, 0, 0]);
                     let number = if is_big { u32::from_be_bytes(*unit) } else { u32::from_le_bytes(*unit) };
                     if number != 0xfeff {
                         push(char::from_u32(number).unwrap_or(char::REPLACEMENT_CHARACTER));
                     }
                 }
-                if self.ended && !rest.is_empty() {
+                if self.is_at_end && !rest.is_empty() {
                     push(char::REPLACEMENT_CHARACTER);
                 }
                 self.input.len() - rest.len()
             }
             Decoder::Table(decoder) => {
-                let room = decoder.max_utf8_buffer_length(self.input.len()).unwrap_or(self.input.len() * 4 + 16);
-                self.output.resize(room, 0);
-                let (_, used, written, _) = decoder.decode_to_utf8(&self.input, &mut self.output, self.ended);
+                let capacity = decoder.max_utf8_buffer_length(self.input.len()).unwrap_or(self.input.len() * 4 + 16);
+                self.output.resize(capacity, 0);
+                let (_, used, written, _) = decoder.decode_to_utf8(&self.input, &mut self.output, self.is_at_end);
                 self.output.truncate(written);
                 used
             }
         };
+
         self.input.drain(..used);
         Ok(())
     }
@@ -156,12 +153,12 @@ impl Decoding {
 
 impl Read for Decoding {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        while self.given == self.output.len() && !self.ended {
+        while self.consumed == self.output.len() && !self.is_at_end {
             self.decode()?;
         }
-        let length = buffer.len().min(self.output.len() - self.given);
-        buffer[..length].copy_from_slice(&self.output[self.given..self.given + length]);
-        self.given += length;
+        let length = buffer.len().min(self.output.len() - self.consumed);
+        buffer[..length].copy_from_slice(&self.output[self.consumed..self.consumed + length]);
+        self.consumed += length;
         Ok(length)
     }
 }

@@ -22,12 +22,12 @@ use arrow::datatypes::{Schema, SchemaRef};
 use datafusion::catalog::TableProvider;
 
 use super::format::{Encoder, FileFormat};
-use super::input::{Blocks, TextFormat, lines, read_whole};
+use super::input::{Blocks, LineEnd, TextFormat, lines, read_whole};
 use super::listing::Listing;
-use super::options::{CHOOSING, corrupt_column, only_corrupt_records};
+use super::options::{FILE_SELECTION, corrupt_column, only_corrupt_records};
 use super::output::{RowFormatter, text_encoder};
 use super::paths::FoundFile;
-use super::scan::{Piece, RowReader};
+use super::scan::{FileSplit, RowReader};
 use crate::connector::{ConnectorSession, Pending};
 
 /// Delimited values.
@@ -52,7 +52,7 @@ impl FileFormat for Csv {
         Box::pin(async move {
             let (conf, case_sensitive) = (session.conf(), listing.case_sensitive);
             let parsed = CsvReadOptions::parse(options, &corrupt_column(conf), conf.time_settings()?)?;
-            options.check("reading csv", CHOOSING)?;
+            options.check("reading csv", FILE_SELECTION)?;
             let text = TextFormat::parse(options)?;
 
             let columns = match listing.schema.take() {
@@ -85,15 +85,15 @@ impl RowFormatter for CsvWriter {
     }
 }
 
-/// How one table's CSV files are read.
+/// Reads the CSV files of one table.
 #[derive(Debug)]
 struct CsvReader {
     options: CsvReadOptions,
     text: TextFormat,
-    /// The files' columns, the one for corrupt records among them.
+    /// The files' columns, including the one for corrupt records.
     fields: StructType,
     schema: SchemaRef,
-    /// The column for corrupt records.
+    /// The index of the column for corrupt records.
     corrupt: Option<usize>,
     case_sensitive: bool,
 }
@@ -104,7 +104,6 @@ impl CsvReader {
         Arc::clone(&self.schema)
     }
 
-    /// A reader for a schema.
     fn new(
         options: CsvReadOptions,
         text: TextFormat,
@@ -115,6 +114,7 @@ impl CsvReader {
         for field in &fields.fields {
             Column::new(&field.name, &field.data_type, 0)?;
         }
+
         if let Some(field) = corrupt.map(|i| &fields.fields[i])
             && field.data_type != SparkType::String
         {
@@ -128,7 +128,8 @@ impl CsvReader {
                 ),
             ));
         }
-        // Files promise nothing, whatever the schema says.
+
+        // Any column of a file may be null, regardless of the schema.
         let mut nullable = fields.clone();
         nullable.fields.iter_mut().for_each(|field| field.nullable = true);
         let schema = types::arrow_schema(&nullable)?;
@@ -136,7 +137,7 @@ impl CsvReader {
     }
 }
 
-/// Text as it is, or with replacement characters where it is not UTF-8.
+/// Replaces invalid UTF-8 with U+FFFD.
 fn text_of(bytes: &[u8]) -> std::borrow::Cow<'_, str> {
     String::from_utf8_lossy(bytes)
 }
@@ -151,7 +152,7 @@ fn has_record(line: &str, options: &CsvReadOptions) -> bool {
 }
 
 fn refused(refused: &Refused, file: &FoundFile) -> SparkError {
-    let why = match refused {
+    let reason = match refused {
         Refused::TooManyColumns(max) => format!(
             "Number of columns processed may have exceeded limit of {max} columns. Use the option maxColumns to define the maximum number of columns your input can have"
         ),
@@ -162,31 +163,32 @@ fn refused(refused: &Refused, file: &FoundFile) -> SparkError {
     };
     SparkError::plain(
         Exception::Spark,
-        format!("com.univocity.parsers.common.TextParsingException: {why}. File: {}", file.url()),
+        format!("com.univocity.parsers.common.TextParsingException: {reason}. File: {}", file.url()),
     )
 }
 
-/// Calls a function with every record of a file until it says that it has enough.
+/// Calls `visit` with every record of a file until it returns false.
 fn for_each_record(
     options: &CsvReadOptions,
     format: &TextFormat,
     file: &FoundFile,
-    mut take: impl FnMut(&Records<'_>, &str) -> bool,
+    mut visit: impl FnMut(&Records<'_>, &str) -> bool,
 ) -> Result<(), SparkError> {
     if options.multi_line {
         let bytes = read_whole(file, format.charset)?;
         let text = text_of(&bytes);
-        let signs = with_signs(&text, &options.format);
+        let marked = with_signs(&text, &options.format);
         let mut records = Records::new(&options.format, record_end(&text, format));
-        let mut at = 0;
-        while let Some(next) = records.read_next(&signs, at).map_err(|r| refused(&r, file))? {
-            at = next;
-            if !take(&records, &text) {
+        let mut offset = 0;
+        while let Some(next) = records.read_next(&marked, offset).map_err(|r| refused(&r, file))? {
+            offset = next;
+            if !visit(&records, &text) {
                 return Ok(());
             }
         }
         return Ok(());
     }
+
     let mut records = Records::new(&options.format, RecordEnd::Text);
     let mut blocks = Blocks::open(file, None, format)?;
     while let Some(block) = blocks.read_block()? {
@@ -194,7 +196,7 @@ fn for_each_record(
             let line = text_of(line);
             if has_record(&line, options) {
                 records.line(&line).map_err(|r| refused(&r, file))?;
-                if !take(&records, &line) {
+                if !visit(&records, &line) {
                     return Ok(());
                 }
             }
@@ -205,12 +207,12 @@ fn for_each_record(
 
 fn record_end(text: &str, format: &TextFormat) -> RecordEnd {
     match &format.line_end {
-        super::input::LineEnd::Only(end) => RecordEnd::Separator(end[0], end.get(1).copied()),
-        super::input::LineEnd::Any => RecordEnd::detect(text),
+        LineEnd::Only(end) => RecordEnd::Separator(end[0], end.get(1).copied()),
+        LineEnd::Any => RecordEnd::detect(text),
     }
 }
 
-/// The columns of files without a given schema: names by the first record, types by the values if they are asked for.
+/// Infers the names from the first record and, with the option `inferSchema`, the types from the values.
 fn infer_schema(
     files: &[FoundFile],
     options: &CsvReadOptions,
@@ -220,26 +222,29 @@ fn infer_schema(
     let mut names: Option<Vec<Option<String>>> = None;
     let mut guesses: Vec<Guess> = Vec::new();
     let mut row = 0;
+
     for file in files {
         // The first record of the first file that has one gives the names; the same record elsewhere is a header too.
         let mut is_first = true;
         for_each_record(options, format, file, |record, text| {
             let cells = || (0..record.len()).filter_map(|i| record.cell(text, i));
-            let known = names.get_or_insert_with(|| {
+            let header = names.get_or_insert_with(|| {
                 guesses.resize(record.len(), Guess::default());
-                cells().map(|cell| shown(cell, options)).collect()
+                cells().map(|cell| cell_text(cell, options)).collect()
             });
+
             let first = std::mem::take(&mut is_first);
             if !options.infer_schema {
                 return false;
             }
             if options.header
                 && (first || !options.multi_line)
-                && record.len() == known.len()
-                && cells().zip(known.iter()).all(|(cell, name)| shown(cell, options) == *name)
+                && record.len() == header.len()
+                && cells().zip(header.iter()).all(|(cell, name)| cell_text(cell, options) == *name)
             {
                 return true;
             }
+
             if sampled(row, options.sampling_ratio) {
                 for (guess, cell) in guesses.iter_mut().zip(cells()) {
                     guess.see(cell, options);
@@ -248,10 +253,12 @@ fn infer_schema(
             row += 1;
             !guesses.iter().all(Guess::is_settled)
         })?;
+
         if names.is_some() && (!options.infer_schema || guesses.iter().all(Guess::is_settled)) {
             break;
         }
     }
+
     let names = header_names(names.unwrap_or_default(), options, case_sensitive);
     let fields = names.into_iter().zip(guesses).map(|(name, guess)| {
         let data_type = if options.infer_schema { guess.data_type() } else { SparkType::String };
@@ -260,8 +267,8 @@ fn infer_schema(
     Ok(StructType { fields: fields.collect() })
 }
 
-/// A cell's text, as a name of a column.
-fn shown(cell: Cell<'_>, options: &CsvReadOptions) -> Option<String> {
+/// A cell's text as a column name.
+fn cell_text(cell: Cell<'_>, options: &CsvReadOptions) -> Option<String> {
     match cell {
         Cell::Missing => None,
         Cell::Empty => Some(options.empty_value.clone()),
@@ -269,7 +276,7 @@ fn shown(cell: Cell<'_>, options: &CsvReadOptions) -> Option<String> {
     }
 }
 
-/// Names for columns: those that occur twice get their place behind them, those that are missing are `_c` and their place.
+/// The column names. A duplicate gets its index as a suffix; a missing name becomes `_c` and the index.
 fn header_names(cells: Vec<Option<String>>, options: &CsvReadOptions, case_sensitive: bool) -> Vec<String> {
     let key = |name: &str| if case_sensitive { name.to_owned() } else { name.to_lowercase() };
     let mut count = std::collections::HashMap::new();
@@ -285,68 +292,72 @@ fn header_names(cells: Vec<Option<String>>, options: &CsvReadOptions, case_sensi
     named.collect()
 }
 
-/// Rows under construction.
-struct Rows<'r> {
+/// Builds record batches.
+struct RowBuilder<'r> {
     reader: &'r CsvReader,
-    /// The wanted columns: where each is in a record (none for the corrupt record), and its values.
+    /// For each projected column, its position in a record (none for the corrupt record) and its builder.
     columns: Vec<(Option<usize>, Column)>,
     corrupt: StringViewBuilder,
     schema: SchemaRef,
-    /// How many cells a whole record has; none if too many or too few do not matter.
+    /// The expected number of cells in a record; none if it is not checked.
     cells: Option<usize>,
     rows: usize,
-    /// Rows to leave out.
+    /// The indices of the malformed rows that DROPMALFORMED removes.
     dropped: Vec<usize>,
 }
 
-impl<'r> Rows<'r> {
-    fn new(reader: &'r CsvReader, wanted: &[usize]) -> Result<Self, SparkError> {
+impl<'r> RowBuilder<'r> {
+    fn new(reader: &'r CsvReader, projection: &[usize]) -> Result<Self, SparkError> {
         let corrupt = reader.corrupt;
-        let place = |column: usize| match corrupt {
+        let position = |column: usize| match corrupt {
             Some(corrupt) if column == corrupt => None,
             Some(corrupt) if column > corrupt => Some(column - 1),
             _ => Some(column),
         };
-        let columns = wanted.iter().map(|column| {
+        let columns = projection.iter().map(|column| {
             let field = &reader.fields.fields[*column];
-            Ok((place(*column), Column::new(&field.name, &field.data_type, BATCH_ROWS)?))
+            Ok((position(*column), Column::new(&field.name, &field.data_type, BATCH_ROWS)?))
         });
+
         let all = reader.fields.fields.len() - usize::from(corrupt.is_some());
-        // Spark cuts out the wanted columns first, and then no record is too short.
-        let is_whole = wanted.len() == reader.fields.fields.len() || corrupt.is_some_and(|c| wanted.contains(&c));
+        // Spark prunes columns first, and a pruned record is never too short.
+        let checks_length =
+            projection.len() == reader.fields.fields.len() || corrupt.is_some_and(|c| projection.contains(&c));
         Ok(Self {
             reader,
             columns: columns.collect::<Result<_, SparkError>>()?,
             corrupt: StringViewBuilder::new(),
-            schema: Arc::new(reader.schema.project(wanted)?),
-            cells: is_whole.then_some(all),
+            schema: Arc::new(reader.schema.project(projection)?),
+            cells: checks_length.then_some(all),
             rows: 0,
             dropped: Vec::new(),
         })
     }
 
     #[inline]
-    fn add(&mut self, record: &Records<'_>, text: &str, whole: impl Fn() -> String) -> Result<(), SparkError> {
+    fn add(&mut self, record: &Records<'_>, text: &str, raw_record: impl Fn() -> String) -> Result<(), SparkError> {
         let options = &self.reader.options;
-        let mut fits = self.cells.is_none_or(|cells| cells == record.len());
-        for (place, column) in &mut self.columns {
-            if let Some(place) = place {
-                match record.cell(text, *place) {
-                    Some(cell) => fits &= column.append(cell, options)?,
+        let mut is_valid = self.cells.is_none_or(|cells| cells == record.len());
+        for (position, column) in &mut self.columns {
+            if let Some(position) = position {
+                match record.cell(text, *position) {
+                    Some(cell) => is_valid &= column.append(cell, options)?,
                     None => column.append_null(),
                 }
             }
         }
+
         if self.reader.corrupt.is_some() {
-            self.corrupt.append_option((!fits).then(&whole));
+            self.corrupt.append_option((!is_valid).then(&raw_record));
         }
-        if !fits {
+        if !is_valid {
             match options.mode {
                 ParseMode::Permissive => {}
                 ParseMode::DropMalformed => self.dropped.push(self.rows),
-                ParseMode::FailFast => return Err(malformed(&whole())),
+                ParseMode::FailFast => return Err(malformed(&raw_record())),
             }
         }
+
         self.rows += 1;
         Ok(())
     }
@@ -354,15 +365,17 @@ impl<'r> Rows<'r> {
     fn finish(&mut self) -> Result<RecordBatch, SparkError> {
         let rows = std::mem::take(&mut self.rows);
         let corrupt: ArrayRef = Arc::new(self.corrupt.finish());
-        let arrays = self.columns.iter_mut().map(|(place, column)| match place {
+        let arrays = self.columns.iter_mut().map(|(position, column)| match position {
             Some(_) => column.finish(),
             None => Arc::clone(&corrupt),
         });
+
         let options = RecordBatchOptions::new().with_row_count(Some(rows));
         let batch = RecordBatch::try_new_with_options(Arc::clone(&self.schema), arrays.collect(), &options)?;
         if self.dropped.is_empty() {
             return Ok(batch);
         }
+
         let mut keep = vec![true; rows];
         self.dropped.drain(..).for_each(|row| keep[row] = false);
         Ok(filter_record_batch(&batch, &keep.into())?)
@@ -370,64 +383,70 @@ impl<'r> Rows<'r> {
 }
 
 impl CsvReader {
-    /// Names that do not fit the schema are an error without `enforceSchema`.
+    /// Without `enforceSchema`, names that differ from the schema are an error.
     fn check_header(&self, record: &Records<'_>, text: &str, file: &FoundFile) -> Result<(), SparkError> {
         if self.options.enforce_schema {
             return Ok(());
         }
+
         let found: Vec<String> = (0..record.len())
             .filter_map(|i| record.cell(text, i))
-            .map(|cell| shown(cell, &self.options).unwrap_or_else(|| "null".to_owned()))
+            .map(|cell| cell_text(cell, &self.options).unwrap_or_else(|| "null".to_owned()))
             .collect();
         let fields = self.fields.fields.iter().enumerate().filter(|(i, _)| Some(*i) != self.corrupt);
-        let wanted: Vec<&str> = fields.map(|(_, field)| field.name.as_str()).collect();
+        let names: Vec<&str> = fields.map(|(_, field)| field.name.as_str()).collect();
+
         let source = format!("CSV file: {}", file.url());
-        if found.len() != wanted.len() {
+        if found.len() != names.len() {
             return Err(SparkError::illegal_argument(format!(
                 "Number of column in CSV header is not equal to number of fields in the schema:\n \
                  Header length: {}, schema size: {}\n{source}",
                 found.len(),
-                wanted.len()
+                names.len()
             )));
         }
+
         let same = |a: &str, b: &str| if self.case_sensitive { a == b } else { a.to_lowercase() == b.to_lowercase() };
-        match wanted.iter().zip(&found).find(|(wanted, found)| !same(wanted, found)) {
+        match names.iter().zip(&found).find(|(name, found)| !same(name, found)) {
             None => Ok(()),
-            Some((expected, but)) => Err(SparkError::illegal_argument(format!(
-                "CSV header does not conform to the schema.\n Header: {}\n Schema: {}\nExpected: {expected} but found: {but}\n{source}",
+            Some((expected, actual)) => Err(SparkError::illegal_argument(format!(
+                "CSV header does not conform to the schema.\n Header: {}\n Schema: {}\nExpected: {expected} but found: {actual}\n{source}",
                 found.join(", "),
-                wanted.join(", ")
+                names.join(", ")
             ))),
         }
     }
 
     fn read_lines(
         &self,
-        piece: &Piece,
-        rows: &mut Rows<'_>,
-        give: &mut dyn FnMut(RecordBatch) -> bool,
+        split: &FileSplit,
+        rows: &mut RowBuilder<'_>,
+        emit: &mut dyn FnMut(RecordBatch) -> bool,
     ) -> Result<(), SparkError> {
-        let file = &piece.file.file;
-        let mut header = self.options.header && piece.is_first();
+        let file = &split.file.file;
+        let mut header = self.options.header && split.is_first();
         let mut records = Records::new(&self.options.format, RecordEnd::Text);
-        let mut blocks = Blocks::open(file, piece.range, &self.text)?;
+        let mut blocks = Blocks::open(file, split.range, &self.text)?;
+
         let mut bytes = 0;
         while let Some(block) = blocks.read_block()? {
             let block = text_of(block);
             for line in lines(block.as_bytes(), &self.text.line_end) {
-                // The block is valid text and lines end at whole characters.
+                // The block is valid text and lines end at character boundaries.
                 let line = std::str::from_utf8(line).unwrap_or_default();
                 if !has_record(line, &self.options) {
                     continue;
                 }
+
                 records.line(line).map_err(|r| refused(&r, file))?;
                 if std::mem::take(&mut header) {
                     self.check_header(&records, line, file)?;
                     continue;
                 }
+
                 bytes = line.len() + if rows.rows == 0 { 0 } else { bytes };
                 rows.add(&records, line, || line.to_owned())?;
-                if (rows.rows == BATCH_ROWS || bytes >= BATCH_BYTES) && !give(rows.finish()?) {
+                if (rows.rows == BATCH_ROWS || bytes >= BATCH_BYTES) && !emit(rows.finish()?) {
                     return Ok(());
                 }
             }
@@ -437,25 +456,27 @@ impl CsvReader {
 
     fn read_records(
         &self,
-        piece: &Piece,
-        rows: &mut Rows<'_>,
-        give: &mut dyn FnMut(RecordBatch) -> bool,
+        split: &FileSplit,
+        rows: &mut RowBuilder<'_>,
+        emit: &mut dyn FnMut(RecordBatch) -> bool,
     ) -> Result<(), SparkError> {
-        let file = &piece.file.file;
+        let file = &split.file.file;
         let bytes = read_whole(file, self.text.charset)?;
         let text = text_of(&bytes);
-        let signs = with_signs(&text, &self.options.format);
+        let marked = with_signs(&text, &self.options.format);
         let mut records = Records::new(&self.options.format, record_end(&text, &self.text));
-        let (mut at, mut header) = (0, self.options.header);
-        while let Some(next) = records.read_next(&signs, at).map_err(|r| refused(&r, file))? {
-            let record = signs.get(records.start()..next).unwrap_or_default();
-            at = next;
+
+        let (mut offset, mut header) = (0, self.options.header);
+        while let Some(next) = records.read_next(&marked, offset).map_err(|r| refused(&r, file))? {
+            let record = marked.get(records.start()..next).unwrap_or_default();
+            offset = next;
             if std::mem::take(&mut header) {
                 self.check_header(&records, &text, file)?;
                 continue;
             }
+
             rows.add(&records, &text, || text_of(record).trim_end_matches(['\r', '\n']).to_owned())?;
-            if rows.rows == BATCH_ROWS && !give(rows.finish()?) {
+            if rows.rows == BATCH_ROWS && !emit(rows.finish()?) {
                 return Ok(());
             }
         }
@@ -466,18 +487,18 @@ impl CsvReader {
 impl RowReader for CsvReader {
     fn read(
         &self,
-        piece: &Piece,
+        split: &FileSplit,
         columns: &[usize],
-        give: &mut dyn FnMut(RecordBatch) -> bool,
+        emit: &mut dyn FnMut(RecordBatch) -> bool,
     ) -> Result<(), SparkError> {
-        let mut rows = Rows::new(self, columns)?;
+        let mut rows = RowBuilder::new(self, columns)?;
         if self.options.multi_line {
-            self.read_records(piece, &mut rows, give)?;
+            self.read_records(split, &mut rows, emit)?;
         } else {
-            self.read_lines(piece, &mut rows, give)?;
+            self.read_lines(split, &mut rows, emit)?;
         }
         if rows.rows > 0 {
-            give(rows.finish()?);
+            emit(rows.finish()?);
         }
         Ok(())
     }

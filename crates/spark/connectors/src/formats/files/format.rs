@@ -39,7 +39,7 @@ pub trait FileFormat: Debug + Send + Sync {
     fn encoder(&self, conf: &Conf, options: &Options, columns: &StructType) -> Result<Arc<dyn Encoder>, SparkError>;
 }
 
-/// Takes the bytes of a file.
+/// Receives the bytes of a file.
 pub type Output = Box<dyn Write + Send>;
 
 /// A format with the options of one write. All tasks of the write share it.
@@ -53,7 +53,6 @@ pub trait Encoder: Send + Sync {
 
 /// A file that is being written. Its methods block.
 pub trait FileWriter: Send {
-    /// Appends rows.
     fn write(&mut self, batch: &RecordBatch) -> Result<(), SparkError>;
 
     /// Writes buffered rows and the end of the file. Does not sync it.

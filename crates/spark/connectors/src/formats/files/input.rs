@@ -1,4 +1,4 @@
-//! A file's text: decompressed by the ending of its name, decoded, and cut into blocks of whole lines.
+//! Reads a file as text: decompresses it by its extension, decodes it, and divides it into blocks of complete lines.
 
 use std::io::{Read, Seek, SeekFrom};
 use std::path::Path;
@@ -10,29 +10,26 @@ use andiron_values::{Exception, Options, SparkError};
 use super::charset::Charset;
 use super::paths::{Content, FoundFile};
 
-/// How much is read at once.
+/// The size of one read.
 const BLOCK_BYTES: usize = 1 << 20;
 
-/// What ends a line.
+/// The line separator.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum LineEnd {
     /// `\n`, `\r\n` or `\r`.
     Any,
-    /// This text.
     Only(Vec<u8>),
 }
 
-/// How a file becomes text.
+/// The options `encoding` and `lineSep`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TextFormat {
-    /// `encoding`.
     pub charset: Charset,
-    /// `lineSep`.
     pub line_end: LineEnd,
 }
 
 impl TextFormat {
-    /// What the user gave, over UTF-8 and any line end.
+    /// The defaults are UTF-8 and any line separator.
     pub fn parse(options: &Options) -> Result<Self, SparkError> {
         let charset = options.get("encoding").or_else(|| options.get("charset"));
         let line_end = match options.get("lineSep") {
@@ -45,7 +42,7 @@ impl TextFormat {
         Ok(Self { charset: charset.map_or(Ok(Charset::Utf8), Charset::parse)?, line_end })
     }
 
-    /// Whether a part of a file can be read without what stands before it.
+    /// Whether a range of a file can be read without the preceding bytes.
     pub fn is_splittable(&self, path: &Path) -> bool {
         self.charset.is_ascii_compatible()
             && self.line_end == LineEnd::Any
@@ -53,7 +50,6 @@ impl TextFormat {
     }
 }
 
-/// How a file is compressed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Compression {
     None,
@@ -64,7 +60,7 @@ enum Compression {
 }
 
 impl Compression {
-    /// By the ending of the name, as Hadoop has it.
+    /// Chooses by the file extension, as Hadoop does.
     fn of(path: &Path) -> Self {
         match path.extension().and_then(|e| e.to_str()) {
             Some("gz") => Self::Gzip,
@@ -76,7 +72,7 @@ impl Compression {
     }
 }
 
-/// Opens a file and undoes its compression.
+/// Opens a file and decompresses it.
 pub fn open(found: &FoundFile) -> Result<Box<dyn Read + Send>, SparkError> {
     let (path, file) = (found.path(), found.open().map_err(|e| failed(found, &e))?);
     Ok(match Compression::of(path) {
@@ -94,7 +90,7 @@ pub fn open(found: &FoundFile) -> Result<Box<dyn Read + Send>, SparkError> {
     })
 }
 
-/// A file that cannot be read, by name.
+/// The error for a file that cannot be read.
 pub fn failed(file: &FoundFile, error: &std::io::Error) -> SparkError {
     if error.kind() == std::io::ErrorKind::NotFound {
         return SparkError::plain(
@@ -108,7 +104,7 @@ pub fn failed(file: &FoundFile, error: &std::io::Error) -> SparkError {
     )
 }
 
-/// The whole text of a file as bytes of UTF-8 (if it is valid), without a mark at its start.
+/// Reads an entire file as UTF-8, which is not validated, without its byte order mark.
 pub fn read_whole(file: &FoundFile, charset: Charset) -> Result<Vec<u8>, SparkError> {
     let mut bytes = Vec::new();
     charset
@@ -117,6 +113,7 @@ pub fn read_whole(file: &FoundFile, charset: Charset) -> Result<Vec<u8>, SparkEr
         .read_to_end(&mut bytes)
         .map_err(|e| failed(file, &e))?;
     check_length(file, "a file that is read as a whole", bytes.len())?;
+
     if bytes.starts_with(BYTE_ORDER_MARK) {
         bytes.drain(..BYTE_ORDER_MARK.len());
     }
@@ -132,16 +129,16 @@ fn check_length(file: &FoundFile, what: &str, bytes: usize) -> Result<(), SparkE
 
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
-/// The text of a file or of a part of it, a block of whole lines at a time.
+/// The text of a file or of a part of it, a block of complete lines at a time.
 pub struct Blocks<'p> {
     file: &'p FoundFile,
     from: Box<dyn Read + Send>,
     line_end: LineEnd,
     buffer: Vec<u8>,
-    /// How much of the buffer was given out.
-    given: usize,
-    first: bool,
-    ended: bool,
+    /// The length of the block that was returned last, at the start of the buffer.
+    returned: usize,
+    is_at_start: bool,
+    is_at_end: bool,
 }
 
 impl<'p> Blocks<'p> {
@@ -158,100 +155,102 @@ impl<'p> Blocks<'p> {
                 (Box::new(content.take(end.saturating_sub(start))), start)
             }
         };
+
         Ok(Self {
             file,
             from: format.charset.decoding(from),
             line_end: format.line_end.clone(),
             buffer: Vec::new(),
-            given: 0,
-            first: start == 0,
-            ended: false,
+            returned: 0,
+            is_at_start: start == 0,
+            is_at_end: false,
         })
     }
 
-    /// The next block; its last line may lack its end if the file does.
+    /// The next block; the last line of a file may have no separator.
     pub fn read_block(&mut self) -> Result<Option<&[u8]>, SparkError> {
-        self.buffer.drain(..self.given);
-        self.given = 0;
-        let mut looked = 0;
+        self.buffer.drain(..self.returned);
+        self.returned = 0;
+
+        let mut searched = 0;
         loop {
-            if !self.ended {
-                let kept = self.buffer.len();
-                let wanted = (kept + BLOCK_BYTES) as u64 - kept as u64;
-                let read = self.from.by_ref().take(wanted).read_to_end(&mut self.buffer);
-                self.ended = read.map_err(|e| failed(self.file, &e))? == 0;
-                if self.first {
-                    self.first = false;
-                    if self.buffer.starts_with(BYTE_ORDER_MARK) {
-                        self.buffer.drain(..BYTE_ORDER_MARK.len());
-                    }
+            if !self.is_at_end {
+                let read = self.from.by_ref().take(BLOCK_BYTES as u64).read_to_end(&mut self.buffer);
+                self.is_at_end = read.map_err(|e| failed(self.file, &e))? == 0;
+                if std::mem::take(&mut self.is_at_start) && self.buffer.starts_with(BYTE_ORDER_MARK) {
+                    self.buffer.drain(..BYTE_ORDER_MARK.len());
                 }
             }
-            if self.ended {
-                self.given = self.buffer.len();
-                return Ok((self.given > 0).then_some(&self.buffer[..]));
+
+            if self.is_at_end {
+                self.returned = self.buffer.len();
+                return Ok((self.returned > 0).then_some(&self.buffer[..]));
             }
-            if let Some(end) = self.last_line_end(looked) {
-                self.given = end;
+            if let Some(end) = self.last_line_end(searched) {
+                self.returned = end;
                 return Ok(Some(&self.buffer[..end]));
             }
+
             check_length(self.file, "a line", self.buffer.len())?;
-            looked = self.buffer.len().saturating_sub(8);
+            searched = self.buffer.len().saturating_sub(8);
         }
     }
 
-    /// Behind the last line end from a place on.
+    /// The index after the last line separator at or after `from`.
     fn last_line_end(&self, from: usize) -> Option<usize> {
         let text = &self.buffer[from..];
         match &self.line_end {
             LineEnd::Any => {
                 // A `\r` at the very end may be half of a line end.
                 let lone = || text[..text.len().saturating_sub(1)].iter().rposition(|b| *b == b'\r');
-                text.iter().rposition(|b| *b == b'\n').or_else(lone).map(|at| from + at + 1)
+                text.iter().rposition(|b| *b == b'\n').or_else(lone).map(|index| from + index + 1)
             }
-            LineEnd::Only(end) => text.windows(end.len()).rposition(|w| w == end).map(|at| from + at + end.len()),
+            LineEnd::Only(end) => text.windows(end.len()).rposition(|w| w == end).map(|index| from + index + end.len()),
         }
     }
 }
 
-/// Where the first line begins that does not begin before a position.
+/// The offset of the first line that begins at or after a position.
 fn line_start(file: &mut dyn Content, position: u64) -> std::io::Result<u64> {
     if position == 0 {
         return Ok(0);
     }
-    let mut at = position - 1;
-    file.seek(SeekFrom::Start(at))?;
+
+    let mut offset = position - 1;
+    file.seek(SeekFrom::Start(offset))?;
     let mut buffer = vec![0; 64 * 1024];
     loop {
         let read = file.read(&mut buffer)?;
         if read == 0 {
-            return Ok(at);
+            return Ok(offset);
         }
         if let Some(found) = search::find(b'\n', &buffer[..read]) {
-            return Ok(at + found as u64 + 1);
+            return Ok(offset + found as u64 + 1);
         }
-        at += read as u64;
+        offset += read as u64;
     }
 }
 
-/// The lines of a block without their ends.
+/// The lines of a block without their separators.
 pub fn lines<'a>(block: &'a [u8], line_end: &'a LineEnd) -> impl Iterator<Item = &'a [u8]> {
     let mut rest = block;
     std::iter::from_fn(move || {
         if rest.is_empty() {
             return None;
         }
+
         let (line, skipped) = match line_end {
             LineEnd::Any => match search::find_either(b'\n', b'\r', rest) {
-                Some(at) if rest[at] == b'\r' && rest.get(at + 1) == Some(&b'\n') => (at, 2),
-                Some(at) => (at, 1),
+                Some(index) if rest[index] == b'\r' && rest.get(index + 1) == Some(&b'\n') => (index, 2),
+                Some(index) => (index, 1),
                 None => (rest.len(), 0),
             },
             LineEnd::Only(end) => match search::find_text(end, rest) {
-                Some(at) => (at, end.len()),
+                Some(index) => (index, end.len()),
                 None => (rest.len(), 0),
             },
         };
+
         let found = &rest[..line];
         rest = &rest[line + skipped..];
         Some(found)

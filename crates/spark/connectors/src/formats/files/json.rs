@@ -16,10 +16,10 @@ use datafusion::catalog::TableProvider;
 use super::format::{Encoder, FileFormat};
 use super::input::{Blocks, TextFormat, lines, read_whole};
 use super::listing::Listing;
-use super::options::{CHOOSING, JSON_READ, JSON_WRITE, check, corrupt_column, only_corrupt_records};
+use super::options::{FILE_SELECTION, JSON_READ, JSON_WRITE, check, corrupt_column, only_corrupt_records};
 use super::output::{RowFormatter, line_separator, text_encoder};
 use super::paths::FoundFile;
-use super::scan::{Piece, RowReader};
+use super::scan::{FileSplit, RowReader};
 use crate::connector::{ConnectorSession, Pending};
 
 /// JSON lines, or one document in each file.
@@ -42,7 +42,7 @@ impl FileFormat for Json {
         mut listing: Listing,
     ) -> Pending<'a, Arc<dyn TableProvider>> {
         Box::pin(async move {
-            check(options, "reading json", [JSON_READ, CHOOSING])?;
+            check(options, "reading json", [JSON_READ, FILE_SELECTION])?;
             let values = value_options(options, &corrupt_column(session.conf()), session.conf().time_settings()?)?;
             let text = TextFormat::parse(options)?;
 
@@ -90,7 +90,6 @@ impl RowFormatter for JsonLines {
     }
 }
 
-/// Reads JSON files.
 #[derive(Debug)]
 struct JsonFileReader {
     options: JsonReadOptions,
@@ -101,7 +100,7 @@ struct JsonFileReader {
     schema: SchemaRef,
 }
 
-/// The options of the values, without the mode: files can leave out records, `from_json` cannot.
+/// The options of the values, without the mode: a file reader can drop records, `from_json` cannot.
 fn value_options(
     options: &Options,
     corrupt_column: &str,
@@ -115,7 +114,7 @@ fn value_options(
     Ok(read)
 }
 
-/// The columns of files without a given schema.
+/// Infers the schema from all files.
 fn infer_schema(
     files: &[FoundFile],
     rules: &InferRules,
@@ -125,11 +124,13 @@ fn infer_schema(
 ) -> Result<StructType, SparkError> {
     let mut schema = Inference::new(rules);
     let mut row = 0;
+
     for file in files {
         if multi_line {
             schema.see(&read_whole(file, text.charset)?)?;
             continue;
         }
+
         let mut blocks = Blocks::open(file, None, text)?;
         while let Some(block) = blocks.read_block()? {
             for line in lines(block, &text.line_end) {
@@ -144,7 +145,6 @@ fn infer_schema(
 }
 
 impl JsonFileReader {
-    /// A reader for a schema.
     fn new(
         options: &Options,
         values: JsonReadOptions,
@@ -153,7 +153,7 @@ impl JsonFileReader {
     ) -> Result<Self, SparkError> {
         let reader = JsonReader::new(&SparkType::Struct(fields.clone()), values.clone())?;
         let SparkType::Struct(nullable) = reader.data_type() else {
-            return Err(SparkError::internal("records that are no structs"));
+            return Err(SparkError::internal("the type of JSON records is not a struct"));
         };
         let schema = types::arrow_schema(nullable)?;
         let multi_line = options.bool("multiLine")?.unwrap_or(false);
@@ -165,49 +165,45 @@ impl JsonFileReader {
         Arc::clone(&self.schema)
     }
 
-    fn give(
+    /// Emits a batch in slices of at most [`BATCH_ROWS`] rows; false if the receiver is gone.
+    fn emit(
         &self,
         batch: &RecordBatch,
         columns: &[usize],
-        give: &mut dyn FnMut(RecordBatch) -> bool,
+        emit: &mut dyn FnMut(RecordBatch) -> bool,
     ) -> Result<bool, SparkError> {
         let schema: Arc<Schema> = Arc::new(self.schema.project(columns)?);
         let options = RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));
         let batch = RecordBatch::try_new_with_options(schema, batch.columns().to_vec(), &options)?;
-        let mut from = 0;
-        while from < batch.num_rows() {
-            let rows = BATCH_ROWS.min(batch.num_rows() - from);
-            if !give(batch.slice(from, rows)) {
-                return Ok(false);
-            }
-            from += rows;
-        }
-        Ok(true)
+        let rows = batch.num_rows();
+        Ok((0..rows).step_by(BATCH_ROWS).all(|start| emit(batch.slice(start, BATCH_ROWS.min(rows - start)))))
     }
 }
 
 impl RowReader for JsonFileReader {
     fn read(
         &self,
-        piece: &Piece,
+        split: &FileSplit,
         columns: &[usize],
-        give: &mut dyn FnMut(RecordBatch) -> bool,
+        emit: &mut dyn FnMut(RecordBatch) -> bool,
     ) -> Result<(), SparkError> {
-        let file = &piece.file.file;
+        let file = &split.file.file;
         let fields = columns.iter().map(|column| self.fields.fields[*column].clone()).collect();
         let reader = JsonReader::new(&SparkType::Struct(StructType { fields }), self.options.clone())?;
+
         if self.multi_line {
             let document = read_whole(file, self.text.charset)?;
             let batch = reader.read_records(std::iter::once(&document[..]), self.mode)?;
-            self.give(&batch, columns, give)?;
+            self.emit(&batch, columns, emit)?;
             return Ok(());
         }
-        let mut blocks = Blocks::open(file, piece.range, &self.text)?;
+
+        let mut blocks = Blocks::open(file, split.range, &self.text)?;
         while let Some(block) = blocks.read_block()? {
             let mut records = lines(block, &self.text.line_end).peekable();
             while records.peek().is_some() {
                 let batch = reader.read_records(records.by_ref().take(BATCH_ROWS), self.mode)?;
-                if !self.give(&batch, columns, give)? {
+                if !self.emit(&batch, columns, emit)? {
                     return Ok(());
                 }
             }

@@ -1,5 +1,6 @@
-//! Parquet and Avro files of Spark 2, or of the rebase mode LEGACY, count days in the Julian calendar before 1582, and use other zone offsets
-//! before 1900. Such values would be read as other days, so a file that has one is refused. Later values are the same in both calendars.
+//! Parquet and Avro files of Spark 2, or of the rebase mode LEGACY, count days in the Julian calendar before 1582, and
+//! use other zone offsets before 1900. Such values would be read as other days, so a file that has one is refused.
+//! Later values are the same in both calendars.
 
 use std::io::Read;
 
@@ -48,7 +49,7 @@ fn check(file: &FoundFile, columns: &[String]) -> Result<(), SparkError> {
     Err(refused(file, &column))
 }
 
-/// An object as Parquet's blocking reader needs it.
+/// Adapts an object to Parquet's blocking reader.
 struct Ranges(FoundFile);
 
 impl Length for Ranges {
@@ -108,29 +109,34 @@ fn column_with_old_value(file: impl ChunkReader + 'static, columns: &[String]) -
     let metadata = file.metadata().file_metadata();
     let entry = |key: &str| metadata.key_value_metadata()?.iter().find(|entry| entry.key == key);
     let version = entry("org.apache.spark.version").and_then(|entry| entry.value.as_deref());
-    let is_legacy = |before: &str, mark: &str| version.is_some_and(|version| version < before) || entry(mark).is_some();
+    let is_legacy =
+        |before: &str, marker: &str| version.is_some_and(|version| version < before) || entry(marker).is_some();
     let (datetime, int96) =
         (is_legacy("3.0", "org.apache.spark.legacyDateTime"), is_legacy("3.1", "org.apache.spark.legacyINT96"));
     if !datetime && !int96 {
         return Ok(None);
     }
+
     for (index, column) in metadata.schema_descr().columns().iter().enumerate() {
         if !column.path().parts().first().is_some_and(|name| columns.iter().any(|read| read.eq_ignore_ascii_case(name)))
         {
             continue;
         }
+
         for group in 0..file.num_row_groups() {
             let is_old = match (file.get_row_group(group)?.get_column_reader(index)?, column.converted_type()) {
                 (ColumnReader::Int96ColumnReader(reader), _) if int96 => {
-                    any(reader, |time| time.to_millis() < FIRST_MILLIS)?
+                    any_value(reader, |time| time.to_millis() < FIRST_MILLIS)?
                 }
                 _ if !datetime => false,
-                (ColumnReader::Int32ColumnReader(reader), ConvertedType::DATE) => any(reader, |day| *day < FIRST_DAY)?,
+                (ColumnReader::Int32ColumnReader(reader), ConvertedType::DATE) => {
+                    any_value(reader, |day| *day < FIRST_DAY)?
+                }
                 (ColumnReader::Int64ColumnReader(reader), ConvertedType::TIMESTAMP_MILLIS) => {
-                    any(reader, |time| *time < FIRST_MILLIS)?
+                    any_value(reader, |time| *time < FIRST_MILLIS)?
                 }
                 (ColumnReader::Int64ColumnReader(reader), ConvertedType::TIMESTAMP_MICROS) => {
-                    any(reader, |time| *time < FIRST_MILLIS * 1000)?
+                    any_value(reader, |time| *time < FIRST_MILLIS * 1000)?
                 }
                 _ => false,
             };
@@ -142,7 +148,10 @@ fn column_with_old_value(file: impl ChunkReader + 'static, columns: &[String]) -
     Ok(None)
 }
 
-fn any<T: DataType>(mut reader: ColumnReaderImpl<T>, is_old: impl Fn(&T::T) -> bool) -> Result<bool, ParquetError> {
+fn any_value<T: DataType>(
+    mut reader: ColumnReaderImpl<T>,
+    is_old: impl Fn(&T::T) -> bool,
+) -> Result<bool, ParquetError> {
     loop {
         let mut values = Vec::new();
         let (records, ..) =

@@ -39,7 +39,7 @@ impl Listing {
             }
         }
 
-        let schema = read.schema.as_ref().map(|schema| without(schema, &partitions, case_sensitive));
+        let schema = read.schema.as_ref().map(|schema| without_partitions(schema, &partitions, case_sensitive));
         Ok(Self { files, schema, partitions, case_sensitive, zone })
     }
 
@@ -65,18 +65,18 @@ impl Listing {
     }
 }
 
-fn without(schema: &StructType, partitions: &StructType, case_sensitive: bool) -> StructType {
+fn without_partitions(schema: &StructType, partitions: &StructType, case_sensitive: bool) -> StructType {
     let same = |a: &str, b: &str| if case_sensitive { a == b } else { a.eq_ignore_ascii_case(b) };
-    let is_own = |name: &str| !partitions.fields.iter().any(|partition| same(&partition.name, name));
-    StructType { fields: schema.fields.iter().filter(|field| is_own(&field.name)).cloned().collect() }
+    let is_data_column = |name: &str| !partitions.fields.iter().any(|partition| same(&partition.name, name));
+    StructType { fields: schema.fields.iter().filter(|field| is_data_column(&field.name)).cloned().collect() }
 }
 
-/// Two columns must not have one name.
+/// Refuses duplicate column names.
 pub(super) fn check_names<'a>(names: impl Iterator<Item = &'a str>, case_sensitive: bool) -> Result<(), SparkError> {
-    let mut known = std::collections::HashSet::new();
+    let mut seen = std::collections::HashSet::new();
     for name in names {
         let name = if case_sensitive { name.to_owned() } else { name.to_lowercase() };
-        if !known.insert(name.clone()) {
+        if !seen.insert(name.clone()) {
             let quoted = andiron_values::error::quote_name(&name);
             return Err(SparkError::analysis(
                 "COLUMN_ALREADY_EXISTS",

@@ -1,12 +1,10 @@
-//! What the formats of files have in common: the options that choose files, the ways to treat rows that do not fit;
-//! and for each format the options that Spark documents.
+//! The options that Spark documents for each file format, and those that all formats share.
 
 use andiron_values::conf::Conf;
 use andiron_values::options::OptionTable;
 use andiron_values::options::OptionUse::{self, Harmless, Honoured, Only, Refused};
 use andiron_values::{Options, SparkError};
 
-/// Options of reading JSON.
 pub const JSON_READ: &OptionTable = &[
     ("path", Honoured),
     ("timeZone", Honoured),
@@ -37,7 +35,6 @@ pub const JSON_READ: &OptionTable = &[
     ("ignoreNullFields", Harmless),
 ];
 
-/// Options of reading text.
 pub const TEXT_READ: &OptionTable = &[
     ("path", Honoured),
     ("wholetext", Honoured),
@@ -46,7 +43,6 @@ pub const TEXT_READ: &OptionTable = &[
     ("compression", Harmless),
 ];
 
-/// Options of reading parquet.
 pub const PARQUET_READ: &OptionTable = &[
     ("path", Honoured),
     ("mergeSchema", Honoured),
@@ -55,7 +51,6 @@ pub const PARQUET_READ: &OptionTable = &[
     ("compression", Harmless),
 ];
 
-/// Options of reading Avro.
 pub const AVRO_READ: &OptionTable = &[
     ("path", Honoured),
     ("avroSchema", Honoured),
@@ -69,8 +64,8 @@ pub const AVRO_READ: &OptionTable = &[
     ("compression", Harmless),
 ];
 
-/// Options that choose files, for every format.
-pub const CHOOSING: &OptionTable = &[
+/// Options that select files, for every format.
+pub const FILE_SELECTION: &OptionTable = &[
     ("basePath", Honoured),
     ("recursiveFileLookup", Honoured),
     ("pathGlobFilter", Honoured),
@@ -80,7 +75,6 @@ pub const CHOOSING: &OptionTable = &[
     ("ignoreCorruptFiles", Only("false")),
 ];
 
-/// Options of writing JSON.
 pub const JSON_WRITE: &OptionTable = &[
     ("path", Honoured),
     ("dateFormat", Honoured),
@@ -96,15 +90,12 @@ pub const JSON_WRITE: &OptionTable = &[
     ("maxRecordsPerFile", Harmless),
 ];
 
-/// Options of writing text.
 pub const TEXT_WRITE: &OptionTable =
     &[("path", Honoured), ("lineSep", Honoured), ("compression", Honoured), ("maxRecordsPerFile", Harmless)];
 
-/// Options of writing parquet.
 pub const PARQUET_WRITE: &OptionTable =
     &[("path", Honoured), ("compression", Honoured), ("maxRecordsPerFile", Harmless)];
 
-/// Options of writing Avro.
 pub const AVRO_WRITE: &OptionTable = &[
     ("path", Honoured),
     ("avroSchema", Honoured),
@@ -116,7 +107,7 @@ pub const AVRO_WRITE: &OptionTable = &[
     ("maxRecordsPerFile", Harmless),
 ];
 
-/// Spark has nothing to tell about a file that only the column of corrupt records is asked of.
+/// Spark's error for a query that reads only the column of corrupt records.
 pub fn only_corrupt_records(format: &str) -> SparkError {
     SparkError::analysis(
         "UNSUPPORTED_FEATURE.QUERY_ONLY_CORRUPT_RECORD_COLUMN",

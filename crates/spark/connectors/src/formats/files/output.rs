@@ -108,7 +108,7 @@ impl TextCompression {
     }
 }
 
-/// A text file that is being written; compressors write their end when they are finished.
+/// A text file that is being written; compressors write their trailer when they are finished.
 enum TextFile {
     None(BufWriter<Output>),
     Gzip(flate2::write::GzEncoder<Output>),

@@ -1,4 +1,4 @@
-//! Parquet files as a table: DataFusion reads them, with the columns of their folders.
+//! Parquet files as a table: DataFusion reads them, with the partition columns of their folders.
 
 pub mod adapter;
 mod binary_text;
@@ -34,7 +34,7 @@ use self::binary_text::{BinaryText, Inspecting};
 use self::stores::{ReaderFactory, object, partitioned_file, store_of};
 use super::format::{Encoder, FileFormat};
 use super::listing::Listing;
-use super::options::{CHOOSING, PARQUET_READ, check};
+use super::options::{FILE_SELECTION, PARQUET_READ, check};
 use super::paths::FoundFile;
 use super::scan::{TableFile, may_pass};
 use crate::connector::{ConnectorSession, FileProperty, Pending};
@@ -62,7 +62,7 @@ impl FileFormat for Parquet {
         mut listing: Listing,
     ) -> Pending<'a, Arc<dyn TableProvider>> {
         Box::pin(async move {
-            check(options, "reading parquet", [PARQUET_READ, CHOOSING])?;
+            check(options, "reading parquet", [PARQUET_READ, FILE_SELECTION])?;
             let merge = options.bool("mergeSchema")?;
             let merge = merge.unwrap_or_else(|| session.conf().bool("spark.sql.parquet.mergeSchema", false));
             let columns = match listing.schema.take() {
@@ -97,7 +97,7 @@ pub struct ParquetTable {
     files: Vec<TableFile>,
 }
 
-/// The columns of parquet files: of the first one, or of all if they are to be merged.
+/// Infers the schema from the first Parquet file, or from all files if `merge` is set.
 pub async fn infer_schema(
     session: &dyn ConnectorSession,
     files: &[FoundFile],
@@ -120,7 +120,7 @@ pub async fn infer_schema(
 }
 
 impl ParquetTable {
-    /// The table whose columns are these, which must be nullable at every depth, and behind them those of the partitions.
+    /// The table has `columns`, which must be nullable at every depth, followed by the partition columns.
     fn new(columns: &Schema, partitions: SchemaRef, files: Vec<TableFile>, case_sensitive: bool) -> Self {
         let table = TableSchema::builder(Arc::new(columns.clone()))
             .with_table_partition_cols(partitions.fields().clone())
@@ -151,13 +151,15 @@ impl TableProvider for ParquetTable {
         Ok(vec![TableProviderFilterPushDown::Inexact; filters.len()])
     }
 
-    table_scan!(planned);
+    table_scan!(plan_scan);
 }
 
-/// The files of each task: neighbours, about as many bytes in each, so that partitions one after another are the files in their order.
-fn in_order(files: Vec<PartitionedFile>, tasks: usize) -> Vec<Vec<PartitionedFile>> {
+/// Divides the files among tasks, with about the same number of bytes for each. Each task gets adjacent files, so that
+/// reading the partitions in order reads the files in order.
+fn task_groups(files: Vec<PartitionedFile>, tasks: usize) -> Vec<Vec<PartitionedFile>> {
     let total: u64 = files.iter().map(|file| file.object_meta.size).sum();
     let share = total.div_ceil(tasks.max(1) as u64).max(1);
+
     let (mut groups, mut before) = (Vec::<Vec<PartitionedFile>>::new(), 0);
     let mut last = None;
     for file in files {
@@ -186,7 +188,7 @@ impl ParquetTable {
         })
     }
 
-    fn planned<'a>(
+    fn plan_scan<'a>(
         &'a self,
         state: &'a dyn PlanSession,
         projection: Option<&'a Vec<usize>>,
@@ -196,22 +198,25 @@ impl ParquetTable {
         Box::pin(async move {
             let schema =
                 projection.map_or(Ok(self.schema()), |columns| self.schema().project(columns).map(Arc::new))?;
-            let (mut files, mut found) = (Vec::with_capacity(self.files.len()), Vec::new());
+
+            let (mut files, mut scanned) = (Vec::with_capacity(self.files.len()), Vec::new());
             for file in &self.files {
                 if !may_pass(state, filters, &self.partitions, &file.values)? {
                     continue;
                 }
-                let mut part = partitioned_file(&file.file, state.runtime_env())?;
-                part.partition_values.clone_from(&file.values);
-                files.push(part);
-                found.push(&file.file);
+                let mut partitioned = partitioned_file(&file.file, state.runtime_env())?;
+                partitioned.partition_values.clone_from(&file.values);
+                files.push(partitioned);
+                scanned.push(&file.file);
             }
+
             if schema.flattened_fields().iter().any(|field| field.data_type().is_temporal()) {
                 let columns: Vec<String> = schema.fields().iter().map(|field| field.name().clone()).collect();
-                let found = found.into_iter().cloned().collect();
-                super::legacy_calendar::check_files(found, columns).await.map_err(SparkError::into_datafusion)?;
+                let scanned = scanned.into_iter().cloned().collect();
+                super::legacy_calendar::check_files(scanned, columns).await.map_err(SparkError::into_datafusion)?;
             }
-            let groups = in_order(files, state.config().target_partitions());
+
+            let groups = task_groups(files, state.config().target_partitions());
             if groups.is_empty() {
                 return Ok(Arc::new(EmptyExec::new(schema)) as Arc<dyn ExecutionPlan>);
             }

@@ -1,4 +1,4 @@
-//! Folders named `k=1` are a column `k`: their types as Spark infers them, and their values.
+//! Partition discovery: folders named `k=1` form a column `k`, whose type is inferred as in Spark.
 
 use std::path::Path;
 
@@ -14,20 +14,20 @@ use datafusion::common::ScalarValue;
 use super::paths::FoundFile;
 use crate::connector::ConnectorSession;
 
-/// What stands for null in the name of a folder.
+/// The value in the name of a folder that means null.
 pub const NULL_PARTITION: &str = "__HIVE_DEFAULT_PARTITION__";
 
 /// A folder of a partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Folder {
-    /// The column.
+    /// The name of the partition column.
     pub name: String,
-    /// The value; none for null.
+    /// None for null.
     pub value: Option<String>,
 }
 
 impl Folder {
-    /// The partitions that a path tells: its last folders, each of them one.
+    /// Parses the last run of `name=value` folders in a path.
     pub fn all_of(path: &Path) -> Vec<Self> {
         let mut found = Vec::new();
         for part in path.components().rev() {
@@ -64,12 +64,13 @@ pub fn escaped(text: &str) -> String {
     out
 }
 
-/// The columns that the folders of some files tell, with their types.
+/// The partition columns of some files, with their inferred types.
 pub fn columns(files: &[FoundFile], session: &dyn ConnectorSession) -> Result<StructType, SparkError> {
     let Some(first) = files.first() else { return Ok(StructType { fields: Vec::new() }) };
+
     let names = |file: &FoundFile| file.folders.iter().map(|f| f.name.clone()).collect::<Vec<_>>();
-    let known = names(first);
-    if let Some(other) = files.iter().find(|file| names(file) != known) {
+    let expected = names(first);
+    if let Some(other) = files.iter().find(|file| names(file) != expected) {
         return Err(SparkError::plain(
             Exception::Spark,
             format!(
@@ -77,14 +78,15 @@ pub fn columns(files: &[FoundFile], session: &dyn ConnectorSession) -> Result<St
                  Partition column name list #0: {}\n\tPartition column name list #1: {}\n\n\
                  For partitioned table directories, data files should only live in leaf directories.\n\
                  And directories at the same level should have the same partition column name.",
-                known.join(", "),
+                expected.join(", "),
                 names(other).join(", ")
             ),
         ));
     }
+
     let infer = session.conf().bool("spark.sql.sources.partitionColumnTypeInference.enabled", true);
     let times = TimeFormats::new(Zone::of_session(&session.conf().time_zone_name())?);
-    let fields = known.iter().enumerate().map(|(i, name)| {
+    let fields = expected.iter().enumerate().map(|(i, name)| {
         let values = files.iter().filter_map(|file| file.folders[i].value.as_deref());
         let data_type = if infer {
             values.map(|value| type_of(value, &times)).reduce(common_type).unwrap_or(SparkType::String)
@@ -129,7 +131,7 @@ fn common_type(a: SparkType, b: SparkType) -> SparkType {
     }
 }
 
-/// The values that a file has in the columns of its folders.
+/// The values of a file in the partition columns.
 pub fn values(file: &FoundFile, columns: &StructType, zone: Zone) -> Result<Vec<ScalarValue>, SparkError> {
     let rules = andiron_functions::scalar::cast::CastRules { ansi: false, zone };
     columns

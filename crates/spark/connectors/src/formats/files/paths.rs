@@ -1,4 +1,4 @@
-//! Which files a read means: paths, patterns and lists of them, without hidden files, as Spark chooses them.
+//! Selects the files of a read as Spark does: expands paths and glob patterns, and skips hidden files.
 
 use std::io::{self, Read, Seek};
 use std::path::{Path, PathBuf};
@@ -18,15 +18,12 @@ use super::sink::{METADATA_FOLDER, committed_objects};
 /// A file that is read.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FoundFile {
-    /// Where it is.
     pub location: Location,
-    /// Its length in bytes.
     pub size: u64,
-    /// When it was changed.
     pub modified: SystemTime,
-    /// The version of an object, if a listing gave it.
+    /// The version of an object, if a listing returned it.
     pub e_tag: Option<String>,
-    /// Columns and values that the names of its folders tell, outermost first.
+    /// The partition columns and values in the names of the file's folders, outermost first.
     pub folders: Vec<Folder>,
 }
 
@@ -60,7 +57,7 @@ impl FoundFile {
         }
     }
 
-    /// Reading blocks.
+    /// The reader blocks its thread.
     pub(super) fn open(&self) -> io::Result<Box<dyn Content>> {
         Ok(match &self.location {
             Location::Local(path) => Box::new(local::open(path)?),
@@ -76,20 +73,20 @@ fn path_or_key(location: &Location) -> &Path {
     }
 }
 
-/// The options that choose files.
+/// The options that select files.
 #[derive(Debug, Default)]
-struct Choice {
+struct Selection {
     recursive: bool,
     base: Option<Location>,
     name: Option<regex::Regex>,
     before: Option<SystemTime>,
     after: Option<SystemTime>,
-    missing_is_fine: bool,
+    ignores_missing: bool,
 }
 
-impl Choice {
+impl Selection {
     fn parse(options: &Options, conf: &Conf, zone: Zone) -> Result<Self, SparkError> {
-        let moment = |key: &str| {
+        let timestamp = |key: &str| {
             let Some(text) = options.get(key) else { return Ok(None) };
             let zone = options.get("timeZone").map(Zone::of_session).transpose()?.unwrap_or(zone);
             let us = parse_timestamp(text, zone).ok_or_else(|| {
@@ -99,13 +96,14 @@ impl Choice {
             })?;
             Ok::<_, SparkError>(Some(UNIX_EPOCH + Duration::from_micros(u64::try_from(us).unwrap_or(0))))
         };
+
         Ok(Self {
             recursive: options.bool("recursiveFileLookup")?.unwrap_or(false),
             base: options.get("basePath").map(|path| Location::parse(path, conf)).transpose()?,
             name: options.get("pathGlobFilter").map(pattern).transpose()?,
-            before: moment("modifiedBefore")?,
-            after: moment("modifiedAfter")?,
-            missing_is_fine: options.bool("ignoreMissingFiles")?.unwrap_or(false),
+            before: timestamp("modifiedBefore")?,
+            after: timestamp("modifiedAfter")?,
+            ignores_missing: options.bool("ignoreMissingFiles")?.unwrap_or(false),
         })
     }
 
@@ -133,7 +131,7 @@ impl Choice {
         all
     }
 
-    fn takes(&self, file: &FoundFile) -> bool {
+    fn accepts(&self, file: &FoundFile) -> bool {
         let name = file.path().file_name().map(|n| n.to_string_lossy().into_owned()).unwrap_or_default();
         self.name.as_ref().is_none_or(|pattern| pattern.is_match(&name))
             && self.before.is_none_or(|time| file.modified < time)
@@ -141,7 +139,7 @@ impl Choice {
     }
 }
 
-/// Spark passes over such files and folders; a folder `_k=1` is one of a partition.
+/// Spark skips such files and folders, except for partition folders such as `_k=1`.
 fn is_hidden(name: &str) -> bool {
     name.starts_with('.') || (name.starts_with('_') && !name.contains('=')) || name.ends_with("._COPYING_")
 }
@@ -154,48 +152,48 @@ pub async fn files_of(
     zone: Zone,
 ) -> Result<Vec<FoundFile>, SparkError> {
     paths.iter().try_for_each(|path| Location::check_options(path, options, "files"))?;
-    let choice = Choice::parse(options, conf, zone)?;
+    let selection = Selection::parse(options, conf, zone)?;
 
-    let searches: Vec<_> = paths.iter().map(|path| files_at(path, &choice, conf)).collect();
+    let searches: Vec<_> = paths.iter().map(|path| files_at(path, &selection, conf)).collect();
     let mut found: Vec<FoundFile> = futures::stream::iter(searches).buffered(REQUESTS_AT_ONCE).try_concat().await?;
-    found.retain(|file| choice.takes(file));
+    found.retain(|file| selection.accepts(file));
     Ok(found)
 }
 
 /// The files of one path, which is a pattern only if nothing has that name.
-async fn files_at(path: &str, choice: &Choice, conf: &Conf) -> Result<Vec<FoundFile>, SparkError> {
+async fn files_at(path: &str, selection: &Selection, conf: &Conf) -> Result<Vec<FoundFile>, SparkError> {
     let location = Location::parse(path, conf)?;
     let found = match &location {
-        Location::Local(path) => local_files(path, choice)?,
-        Location::Remote(remote) => remote_files(remote, choice, conf).await?,
+        Location::Local(path) => local_files(path, selection)?,
+        Location::Remote(remote) => remote_files(remote, selection, conf).await?,
     };
     match found {
-        None if !choice.missing_is_fine => Err(SparkError::path_not_found(&location.absolute().to_string())),
+        None if !selection.ignores_missing => Err(SparkError::path_not_found(&location.absolute().to_string())),
         found => Ok(found.unwrap_or_default()),
     }
 }
 
-fn local_files(path: &Path, choice: &Choice) -> Result<Option<Vec<FoundFile>>, SparkError> {
-    let roots = if local::exists(path) { vec![path.to_owned()] } else { matching(&path.to_string_lossy())? };
+fn local_files(path: &Path, selection: &Selection) -> Result<Option<Vec<FoundFile>>, SparkError> {
+    let roots = if local::exists(path) { vec![path.to_owned()] } else { matching_paths(&path.to_string_lossy())? };
     let mut found = Vec::new();
     for root in &roots {
-        files_below(root, choice, &mut found)?;
+        files_below(root, selection, &mut found)?;
     }
     Ok((!roots.is_empty()).then_some(found))
 }
 
-async fn remote_files(path: &Remote, choice: &Choice, conf: &Conf) -> Result<Option<Vec<FoundFile>>, SparkError> {
-    if let Some(found) = objects_below(path, choice, conf).await? {
+async fn remote_files(path: &Remote, selection: &Selection, conf: &Conf) -> Result<Option<Vec<FoundFile>>, SparkError> {
+    if let Some(found) = objects_below(path, selection, conf).await? {
         return Ok(Some(found));
     }
 
     let roots = matching_keys(path).await?;
-    let searches: Vec<_> = roots.iter().map(|root| objects_below(root, choice, conf)).collect();
+    let searches: Vec<_> = roots.iter().map(|root| objects_below(root, selection, conf)).collect();
     let found: Vec<_> = futures::stream::iter(searches).buffered(REQUESTS_AT_ONCE).try_collect().await?;
     Ok(found.iter().any(Option::is_some).then(|| found.into_iter().flatten().flatten().collect()))
 }
 
-fn described(path: PathBuf, folders: Vec<Folder>) -> Result<FoundFile, SparkError> {
+fn local_file(path: PathBuf, folders: Vec<Folder>) -> Result<FoundFile, SparkError> {
     let metadata = local::metadata(&path)?;
     let modified = metadata.modified().unwrap_or(UNIX_EPOCH);
     Ok(FoundFile { location: path.into(), size: metadata.len(), modified, e_tag: None, folders })
@@ -206,34 +204,40 @@ fn folders_of(file: &Path, base: &Path) -> Vec<Folder> {
     below.map(Folder::all_of).unwrap_or_default()
 }
 
-fn files_below(root: &Path, choice: &Choice, found: &mut Vec<FoundFile>) -> Result<(), SparkError> {
+fn files_below(root: &Path, selection: &Selection, found: &mut Vec<FoundFile>) -> Result<(), SparkError> {
     if local::is_file(root) {
-        found.push(described(root.to_owned(), folders_of(root, choice.base(root, true)))?);
+        found.push(local_file(root.to_owned(), folders_of(root, selection.base(root, true)))?);
         return Ok(());
     }
+
     if let Some(committed) = super::committed_files(root)? {
         // The log spells the folder as its writer did.
-        let base = local::canonicalize(choice.base(root, false))?;
+        let base = local::canonicalize(selection.base(root, false))?;
         for file in committed {
             let folders = folders_of(&local::canonicalize(&file)?, &base);
-            found.push(described(file, folders)?);
+            found.push(local_file(file, folders)?);
         }
         return Ok(());
     }
 
     let below = local::visible_files(root, is_hidden)?;
-    for (folders, file) in choice.in_folder(root, below, PathBuf::as_path) {
-        found.push(described(file, folders)?);
+    for (folders, file) in selection.in_folder(root, below, PathBuf::as_path) {
+        found.push(local_file(file, folders)?);
     }
     Ok(())
 }
 
 /// The files of an object or of a folder of objects; none if there is neither.
-async fn objects_below(root: &Remote, choice: &Choice, conf: &Conf) -> Result<Option<Vec<FoundFile>>, SparkError> {
+async fn objects_below(
+    root: &Remote,
+    selection: &Selection,
+    conf: &Conf,
+) -> Result<Option<Vec<FoundFile>>, SparkError> {
     let listed = objects::list(root).await?;
     if listed.is_empty() {
         return Ok(None);
     }
+
     let mut files: Vec<_> = listed.into_iter().map(|object| FoundFile::of_object(root, object)).collect();
     let folder = Path::new(root.key().as_ref());
     let with_folders = |file: FoundFile, base: &Path| FoundFile { folders: folders_of(file.path(), base), ..file };
@@ -241,20 +245,20 @@ async fn objects_below(root: &Remote, choice: &Choice, conf: &Conf) -> Result<Op
     let log = folder.join(METADATA_FOLDER);
     if files.iter().any(|file| file.path().starts_with(&log)) {
         let committed = committed_objects(root, conf).await?.into_iter();
-        return Ok(Some(committed.map(|file| with_folders(file, choice.base(folder, false))).collect()));
+        return Ok(Some(committed.map(|file| with_folders(file, selection.base(folder, false))).collect()));
     }
 
-    // An empty object has no rows, and cannot be told from the marker of a directory.
+    // An empty object has no rows, and cannot be distinguished from the marker of a directory.
     files.retain(|file| file.size > 0);
     if let [file] = &files[..]
         && file.path() == folder
     {
-        return Ok(Some(vec![with_folders(file.clone(), choice.base(folder, true))]));
+        return Ok(Some(vec![with_folders(file.clone(), selection.base(folder, true))]));
     }
 
     let is_visible = |below: &Path| !below.iter().any(|name| is_hidden(&name.to_string_lossy()));
     files.retain(|file| file.path().strip_prefix(folder).is_ok_and(is_visible));
-    let files = choice.in_folder(folder, files, FoundFile::path).into_iter();
+    let files = selection.in_folder(folder, files, FoundFile::path).into_iter();
     Ok(Some(files.map(|(folders, file)| FoundFile { folders, ..file }).collect()))
 }
 
@@ -268,35 +272,37 @@ fn is_literal(name: &str) -> bool {
 }
 
 /// The paths that a pattern matches, in order.
-fn matching(path: &str) -> Result<Vec<PathBuf>, SparkError> {
+fn matching_paths(path: &str) -> Result<Vec<PathBuf>, SparkError> {
     if !is_pattern(path) {
         return Ok(Vec::new());
     }
+
     let mut found = Vec::new();
     for path in alternatives(path) {
-        let mut places = vec![if path.starts_with('/') { PathBuf::from("/") } else { PathBuf::new() }];
+        let mut prefixes = vec![if path.starts_with('/') { PathBuf::from("/") } else { PathBuf::new() }];
         for name in path.split('/').filter(|name| !name.is_empty()) {
             if is_literal(name) {
-                places.iter_mut().for_each(|place| place.push(name));
-                places.retain(|place| local::exists(place));
+                prefixes.iter_mut().for_each(|prefix| prefix.push(name));
+                prefixes.retain(|prefix| local::exists(prefix));
                 continue;
             }
+
             let pattern = pattern(name)?;
             let mut next = Vec::new();
-            for place in &places {
-                let folder = if place.as_os_str().is_empty() { Path::new(".") } else { place };
+            for prefix in &prefixes {
+                let folder = if prefix.as_os_str().is_empty() { Path::new(".") } else { prefix };
                 let Ok(names) = local::names(folder) else { continue };
                 for name in names.flatten() {
                     let name = name.to_string_lossy().into_owned();
                     if !is_hidden(&name) && pattern.is_match(&name) {
-                        next.push(place.join(name));
+                        next.push(prefix.join(name));
                     }
                 }
             }
             next.sort();
-            places = next;
+            prefixes = next;
         }
-        found.extend(places);
+        found.extend(prefixes);
     }
     Ok(found)
 }
@@ -309,17 +315,18 @@ async fn matching_keys(path: &Remote) -> Result<Vec<Remote>, SparkError> {
     }
 
     for key in alternatives(path.key().as_ref()) {
-        let mut places = vec![path.with_key(Default::default())];
+        let mut prefixes = vec![path.with_key(Default::default())];
         for name in key.split('/') {
             if is_literal(name) {
-                places.iter_mut().for_each(|place| *place = place.join(name));
+                prefixes.iter_mut().for_each(|prefix| *prefix = prefix.join(name));
                 continue;
             }
+
             let pattern = pattern(name)?;
-            let listings: Vec<_> = places.iter().map(|place| matching_children(place, &pattern)).collect();
-            places = futures::stream::iter(listings).buffered(REQUESTS_AT_ONCE).try_concat().await?;
+            let listings: Vec<_> = prefixes.iter().map(|prefix| matching_children(prefix, &pattern)).collect();
+            prefixes = futures::stream::iter(listings).buffered(REQUESTS_AT_ONCE).try_concat().await?;
         }
-        found.extend(places);
+        found.extend(prefixes);
     }
     Ok(found)
 }
@@ -332,20 +339,21 @@ async fn matching_children(folder: &Remote, pattern: &regex::Regex) -> Result<Ve
     Ok(names.iter().map(|name| folder.join(name)).collect())
 }
 
-/// `a{b,c}` as `ab` and `ac`.
+/// Expands `a{b,c}` to `ab` and `ac`.
 fn alternatives(text: &str) -> Vec<String> {
     let Some(open) = text.find('{') else { return vec![text.to_owned()] };
+
     let (mut depth, mut from, mut parts) = (0, open + 1, Vec::new());
-    for (at, c) in text.char_indices().skip_while(|(at, _)| *at < open) {
+    for (index, c) in text.char_indices().skip_while(|(index, _)| *index < open) {
         match c {
             '{' => depth += 1,
             ',' if depth == 1 => {
-                parts.push(&text[from..at]);
-                from = at + 1;
+                parts.push(&text[from..index]);
+                from = index + 1;
             }
             '}' if depth == 1 => {
-                parts.push(&text[from..at]);
-                let rest = &text[at + 1..];
+                parts.push(&text[from..index]);
+                let rest = &text[index + 1..];
                 return parts.iter().flat_map(|part| alternatives(&format!("{}{part}{rest}", &text[..open]))).collect();
             }
             '}' => depth -= 1,
@@ -355,39 +363,41 @@ fn alternatives(text: &str) -> Vec<String> {
     vec![text.to_owned()]
 }
 
-/// A pattern of one name: `*`, `?`, `[a-z]`, `[^a]`, `{a,b}`, and a backslash before what is to be taken as it is.
+/// Compiles the glob pattern of one name: `*`, `?`, `[a-z]`, `[^a]`, `{a,b}`, and a backslash as escape character.
 fn pattern(text: &str) -> Result<regex::Regex, SparkError> {
-    let mut out = String::from("^(?s:");
+    let mut expression = String::from("^(?s:");
     for (i, text) in alternatives(text).into_iter().enumerate() {
         if i > 0 {
-            out.push('|');
+            expression.push('|');
         }
+
         let mut chars = text.chars();
         let mut in_class = false;
         while let Some(c) = chars.next() {
             match c {
-                '*' if !in_class => out.push_str(".*"),
-                '?' if !in_class => out.push('.'),
+                '*' if !in_class => expression.push_str(".*"),
+                '?' if !in_class => expression.push('.'),
                 '[' if !in_class => {
                     in_class = true;
-                    out.push('[');
+                    expression.push('[');
                     if chars.as_str().starts_with(['^', '!']) {
                         chars.next();
-                        out.push('^');
+                        expression.push('^');
                     }
                 }
                 ']' if in_class => {
                     in_class = false;
-                    out.push(']');
+                    expression.push(']');
                 }
-                '-' if in_class => out.push('-'),
-                '\\' => out.push_str(&regex::escape(&chars.next().unwrap_or('\\').to_string())),
-                other => out.push_str(&regex::escape(&other.to_string())),
+                '-' if in_class => expression.push('-'),
+                '\\' => expression.push_str(&regex::escape(&chars.next().unwrap_or('\\').to_string())),
+                other => expression.push_str(&regex::escape(&other.to_string())),
             }
         }
     }
-    out.push_str(")$");
-    regex::Regex::new(&out).map_err(|_| SparkError::illegal_argument(format!("Illegal file pattern: {text}")))
+
+    expression.push_str(")$");
+    regex::Regex::new(&expression).map_err(|_| SparkError::illegal_argument(format!("Illegal file pattern: {text}")))
 }
 
 #[cfg(test)]

@@ -1,5 +1,5 @@
-//! Files of text as a table: it reads them when it is scanned, large ones in parts side by side, and passes over files whose
-//! folders say that no row of theirs is wanted.
+//! Scans the files of row formats as a table. Large files are read in parallel splits, and files whose partition values
+//! fail the filters are skipped.
 
 use std::fmt;
 use std::sync::Arc;
@@ -24,14 +24,13 @@ use super::paths::FoundFile;
 use crate::connector::FileProperty;
 
 /// Below this size two tasks are slower than one.
-const PART_BYTES_MIN: u64 = 4 << 20;
+const SPLIT_BYTES_MIN: u64 = 4 << 20;
 
-/// A file of a table with what its folders say.
+/// A file of a table with its partition values.
 #[derive(Debug, Clone)]
 pub struct TableFile {
-    /// The file.
     pub file: FoundFile,
-    /// Its values in the columns of the partitions.
+    /// One value for each partition column.
     pub values: Vec<ScalarValue>,
 }
 
@@ -48,17 +47,16 @@ impl TableFile {
     }
 }
 
-/// A file or a range of its bytes: the lines that begin there.
+/// A file, or the records that begin in a range of its bytes.
 #[derive(Debug, Clone)]
-pub struct Piece {
-    /// The file.
+pub struct FileSplit {
     pub file: Arc<TableFile>,
-    /// The bytes; none for all.
+    /// None for the entire file.
     pub range: Option<(u64, u64)>,
 }
 
-impl Piece {
-    /// Whether the file begins here.
+impl FileSplit {
+    /// Whether the split is at the start of its file.
     pub fn is_first(&self) -> bool {
         self.range.is_none_or(|(start, _)| start == 0)
     }
@@ -66,18 +64,18 @@ impl Piece {
 
 /// Reads rows of a format.
 pub trait RowReader: Send + Sync + fmt::Debug {
-    /// Reads a piece into batches of some of the file's columns, until `give` reports that the receiver is gone.
+    /// Reads some columns of a split into batches, until `emit` reports that the receiver is gone.
     fn read(
         &self,
-        piece: &Piece,
+        split: &FileSplit,
         columns: &[usize],
-        give: &mut dyn FnMut(RecordBatch) -> bool,
+        emit: &mut dyn FnMut(RecordBatch) -> bool,
     ) -> Result<(), SparkError>;
 
-    /// Whether parts of this file can be read by themselves.
+    /// Whether ranges of this file can be read independently.
     fn is_splittable(&self, file: &FoundFile) -> bool;
 
-    /// Refuses what Spark refuses to read by itself.
+    /// Refuses the projections that Spark refuses.
     fn check_columns(&self, _columns: &[usize]) -> Result<(), SparkError> {
         Ok(())
     }
@@ -93,7 +91,7 @@ pub struct FileTable {
 }
 
 impl FileTable {
-    /// The table whose columns are those of the files and, behind them, those of the partitions.
+    /// The table has the files' columns, followed by the partition columns.
     pub fn new(columns: &Schema, partitions: SchemaRef, files: Vec<TableFile>, reader: Arc<dyn RowReader>) -> Self {
         let fields: Vec<_> = columns.fields().iter().chain(partitions.fields()).cloned().collect();
         let files = files.into_iter().map(Arc::new).collect();
@@ -110,13 +108,13 @@ impl FileTable {
     }
 }
 
-/// The filters that folders can answer.
-pub fn is_of_partitions(filter: &Expr, partitions: &Schema) -> bool {
+/// Whether a filter refers to partition columns only.
+fn is_partition_filter(filter: &Expr, partitions: &Schema) -> bool {
     let columns = filter.column_refs();
     !columns.is_empty() && columns.iter().all(|column| partitions.index_of(&column.name).is_ok())
 }
 
-/// Whether a file can have rows that pass the filters, by its folders.
+/// Whether a file can have rows that pass the filters, judged by its partition values.
 pub fn may_pass(
     state: &dyn Session,
     filters: &[Expr],
@@ -124,12 +122,12 @@ pub fn may_pass(
     values: &[ScalarValue],
 ) -> DataFusionResult<bool> {
     let schema = DFSchema::try_from(Arc::clone(partitions))?;
-    for filter in filters.iter().filter(|filter| is_of_partitions(filter, partitions)) {
+    for filter in filters.iter().filter(|filter| is_partition_filter(filter, partitions)) {
         let row = values.iter().map(|value| value.to_array_of_size(1)).collect::<Result<Vec<ArrayRef>, _>>()?;
         let row = RecordBatch::try_new(Arc::clone(partitions), row)?;
-        let answer = state.create_physical_expr(filter.clone(), &schema)?.evaluate(&row)?.into_array(1)?;
-        if let Some(answer) = answer.as_any().downcast_ref::<BooleanArray>()
-            && !(answer.is_valid(0) && answer.value(0))
+        let result = state.create_physical_expr(filter.clone(), &schema)?.evaluate(&row)?.into_array(1)?;
+        if let Some(result) = result.as_any().downcast_ref::<BooleanArray>()
+            && !(result.is_valid(0) && result.value(0))
         {
             return Ok(false);
         }
@@ -147,18 +145,18 @@ impl TableProvider for FileTable {
     }
 
     fn supports_filters_pushdown(&self, filters: &[&Expr]) -> DataFusionResult<Vec<TableProviderFilterPushDown>> {
-        let of = |filter: &&Expr| match is_of_partitions(filter, &self.partitions) {
+        let pushdown = |filter: &&Expr| match is_partition_filter(filter, &self.partitions) {
             true => TableProviderFilterPushDown::Inexact,
             false => TableProviderFilterPushDown::Unsupported,
         };
-        Ok(filters.iter().map(of).collect())
+        Ok(filters.iter().map(pushdown).collect())
     }
 
-    table_scan!(planned);
+    table_scan!(plan_scan);
 }
 
 impl FileTable {
-    fn planned<'a>(
+    fn plan_scan<'a>(
         &'a self,
         state: &'a dyn Session,
         projection: Option<&'a Vec<usize>>,
@@ -169,21 +167,24 @@ impl FileTable {
             let all: Vec<usize> = (0..self.schema.fields().len()).collect();
             let columns = projection.unwrap_or(&all).clone();
             let schema = Arc::new(self.schema.project(&columns)?);
-            let own = self.schema.fields().len() - self.partitions.fields().len();
-            let of_file: Vec<usize> = columns.iter().copied().filter(|column| *column < own).collect();
-            self.reader.check_columns(&of_file).map_err(SparkError::into_datafusion)?;
+            let file_columns = self.schema.fields().len() - self.partitions.fields().len();
+            let file_projection: Vec<usize> = columns.iter().copied().filter(|column| *column < file_columns).collect();
+            self.reader.check_columns(&file_projection).map_err(SparkError::into_datafusion)?;
+
             let mut files = Vec::with_capacity(self.files.len());
             for file in &self.files {
                 if may_pass(state, filters, &self.partitions, &file.values)? {
                     files.push(Arc::clone(file));
                 }
             }
+
             // The first rows are those of the first file, and one task finds them soonest.
             let tasks = if limit.is_some() { 1 } else { state.config().target_partitions() };
             let groups = self.groups(&files, tasks);
             if groups.is_empty() {
                 return Ok(Arc::new(EmptyExec::new(schema)) as Arc<dyn ExecutionPlan>);
             }
+
             let properties = PlanProperties::new(
                 EquivalenceProperties::new(Arc::clone(&schema)),
                 Partitioning::UnknownPartitioning(groups.len()),
@@ -191,37 +192,38 @@ impl FileTable {
                 Boundedness::Bounded,
             );
             let reader = Arc::clone(&self.reader);
-            Ok(Arc::new(FileScan { reader, groups, columns, own, properties: Arc::new(properties) }))
+            Ok(Arc::new(FileScan { reader, groups, columns, file_columns, properties: Arc::new(properties) }))
         })
     }
-}
 
-impl FileTable {
-    /// The pieces of each task, in the order of the files and about as many bytes in each.
-    fn groups(&self, files: &[Arc<TableFile>], tasks: usize) -> Vec<Arc<[Piece]>> {
+    /// Divides the files among tasks, in order and with about the same number of bytes for each.
+    fn groups(&self, files: &[Arc<TableFile>], tasks: usize) -> Vec<Arc<[FileSplit]>> {
         let total: u64 = files.iter().map(|file| file.file.size).sum();
-        let tasks = (total / PART_BYTES_MIN).clamp(1, tasks.max(1) as u64);
+        let tasks = (total / SPLIT_BYTES_MIN).clamp(1, tasks.max(1) as u64);
         let share = total.div_ceil(tasks).max(1);
-        let (mut groups, mut group, mut room) = (Vec::new(), Vec::new(), share);
+
+        let (mut groups, mut group, mut remaining) = (Vec::new(), Vec::new(), share);
         for file in files {
             let size = file.file.size;
             let mut start = 0;
             if self.reader.is_splittable(&file.file) {
-                while size - start > room {
-                    group.push(Piece { file: Arc::clone(file), range: Some((start, start + room)) });
-                    start += room;
+                while size - start > remaining {
+                    group.push(FileSplit { file: Arc::clone(file), range: Some((start, start + remaining)) });
+                    start += remaining;
                     groups.push(std::mem::take(&mut group));
-                    room = share;
+                    remaining = share;
                 }
             }
+
             let range = (start > 0).then_some((start, size));
-            group.push(Piece { file: Arc::clone(file), range });
-            room = room.saturating_sub(size - start);
-            if room == 0 {
+            group.push(FileSplit { file: Arc::clone(file), range });
+            remaining = remaining.saturating_sub(size - start);
+            if remaining == 0 {
                 groups.push(std::mem::take(&mut group));
-                room = share;
+                remaining = share;
             }
         }
+
         if !group.is_empty() {
             groups.push(group);
         }
@@ -229,13 +231,13 @@ impl FileTable {
     }
 }
 
-/// Reads groups of files side by side, one to a partition.
+/// Reads groups of splits in parallel, one for each output partition.
 struct FileScan {
     reader: Arc<dyn RowReader>,
-    groups: Vec<Arc<[Piece]>>,
+    groups: Vec<Arc<[FileSplit]>>,
     columns: Vec<usize>,
-    /// How many columns are the files' own.
-    own: usize,
+    /// The number of columns that are stored in the files.
+    file_columns: usize,
     properties: Arc<PlanProperties>,
 }
 
@@ -249,8 +251,8 @@ impl DisplayAs for FileScan {
     fn fmt_as(&self, _t: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let names: Vec<&str> =
             self.properties.eq_properties.schema().fields().iter().map(|f: &Arc<Field>| f.name().as_str()).collect();
-        let pieces: usize = self.groups.iter().map(|group| group.len()).sum();
-        write!(f, "FileScan: columns=[{}], pieces={pieces}", names.join(", "))
+        let splits: usize = self.groups.iter().map(|group| group.len()).sum();
+        write!(f, "FileScan: columns=[{}], pieces={splits}", names.join(", "))
     }
 }
 
@@ -284,20 +286,23 @@ impl ExecutionPlan for FileScan {
     fn execute(&self, partition: usize, _context: Arc<TaskContext>) -> DataFusionResult<SendableRecordBatchStream> {
         let group = self.groups.get(partition).map(Arc::clone);
         let group = group.ok_or_else(|| DataFusionError::Internal(format!("a scan has no partition {partition}")))?;
+
         let schema = Arc::clone(self.properties.eq_properties.schema());
         let mut builder = RecordBatchReceiverStreamBuilder::new(Arc::clone(&schema), 2);
-        let (reader, columns, own, out) = (Arc::clone(&self.reader), self.columns.clone(), self.own, builder.tx());
+        let (reader, columns, file_columns, sender) =
+            (Arc::clone(&self.reader), self.columns.clone(), self.file_columns, builder.tx());
+
         builder.spawn_blocking(move || {
-            let of_file: Vec<usize> = columns.iter().copied().filter(|column| *column < own).collect();
-            for piece in group.iter() {
-                let mut wanted = true;
-                let read = reader.read(piece, &of_file, &mut |batch| {
-                    let batch = with_partitions(&batch, piece, &columns, own, &schema);
-                    wanted = out.blocking_send(batch).is_ok();
-                    wanted
+            let file_projection: Vec<usize> = columns.iter().copied().filter(|column| *column < file_columns).collect();
+            for split in group.iter() {
+                let mut is_open = true;
+                let read = reader.read(split, &file_projection, &mut |batch| {
+                    let batch = with_partitions(&batch, split, &columns, file_columns, &schema);
+                    is_open = sender.blocking_send(batch).is_ok();
+                    is_open
                 });
                 read.map_err(SparkError::into_datafusion)?;
-                if !wanted {
+                if !is_open {
                     break;
                 }
             }
@@ -307,21 +312,22 @@ impl ExecutionPlan for FileScan {
     }
 }
 
-/// The wanted columns in their order, those of the folders among them.
+/// Adds the partition columns to a batch, in the order of the projection.
 fn with_partitions(
     batch: &RecordBatch,
-    piece: &Piece,
+    split: &FileSplit,
     columns: &[usize],
-    own: usize,
+    file_columns: usize,
     schema: &SchemaRef,
 ) -> DataFusionResult<RecordBatch> {
     let rows = batch.num_rows();
     let mut read = batch.columns().iter();
-    let arrays = columns.iter().map(|column| match column.checked_sub(own).map(|i| piece.file.values.get(i)) {
-        None => read.next().cloned().ok_or_else(|| DataFusionError::Internal("a column was not read".to_owned())),
-        Some(Some(value)) => value.to_array_of_size(rows),
-        Some(None) => Err(DataFusionError::Internal("a partition has no value".to_owned())),
-    });
+    let arrays =
+        columns.iter().map(|column| match column.checked_sub(file_columns).map(|i| split.file.values.get(i)) {
+            None => read.next().cloned().ok_or_else(|| DataFusionError::Internal("a column was not read".to_owned())),
+            Some(Some(value)) => value.to_array_of_size(rows),
+            Some(None) => Err(DataFusionError::Internal("a partition has no value".to_owned())),
+        });
     let arrays = arrays.collect::<DataFusionResult<Vec<_>>>()?;
     let options = RecordBatchOptions::new().with_row_count(Some(rows));
     Ok(RecordBatch::try_new_with_options(Arc::clone(schema), arrays, &options)?)

@@ -1,4 +1,4 @@
-//! The file formats as sinks: files, and beside them Spark's log `_spark_metadata` of which files belong to which
+//! The file formats as sinks: files, and beside them Spark's log `_spark_metadata` that lists the files of each
 //! batch. A reader that follows the log sees every batch once, and no file that a crashed run left behind.
 
 use std::path::{Path, PathBuf};
@@ -20,10 +20,10 @@ use crate::connector::{Batch, ConnectorSession, MicroBatchSink, Pending, StreamW
 /// Spark's `spark.sql.streaming.fileSink.log.compactInterval`: every tenth entry holds all the files before it too.
 const COMPACT_INTERVAL: i64 = 10;
 
-/// The folder of the log.
+/// The folder of the log, in the output folder.
 pub const METADATA_FOLDER: &str = "_spark_metadata";
 
-/// A file of a batch, as the log has it.
+/// A file of a batch, as the log records it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct SinkFile {
@@ -69,6 +69,7 @@ impl FileSink {
             &request.options,
             &request.partition_by,
         )?;
+
         if let Some(folder) = location.local() {
             local::create_directory(folder)?;
         }
@@ -76,20 +77,23 @@ impl FileSink {
     }
 
     /// Adds a batch's files to the log. They are synced first: the log must never name a file that a power loss could
-    /// take.
+    /// destroy.
     async fn commit(&self, batch: i64, written: Vec<WrittenFile>) -> Result<(), SparkError> {
         let mut listed = match self.store.root().clone() {
             _ if !is_compacted(batch) => Vec::new(),
-            Location::Local(folder) => blocking(move || logged(&folder, Some(batch - 1))).await?.unwrap_or_default(),
+            Location::Local(folder) => {
+                blocking(move || logged_files(&folder, Some(batch - 1))).await?.unwrap_or_default()
+            }
             Location::Remote(_) => logged_objects(&self.store, Some(batch - 1)).await?,
         };
-        listed.extend(written.iter().map(|file| described(&self.store.root().join(&file.name), file.size)));
+        listed.extend(written.iter().map(|file| sink_file(&self.store.root().join(&file.name), file.size)));
         let content = blocking(move || Ok(encode(&listed).into_bytes())).await?;
 
         let files: Vec<String> = written.into_iter().map(|file| file.name).collect();
         if self.store.put_if_absent(&entry(batch, is_compacted(batch)), content, &files).await? {
             return Ok(());
         }
+
         for file in &files {
             // No entry names the file, so readers skip it if it stays.
             self.store.discard(file).await;
@@ -105,11 +109,11 @@ fn path_of(file: &SinkFile) -> Result<PathBuf, SparkError> {
         let location = Location::parse_streaming(text, &Conf::default())?;
         location.require_local("a local file sink with files").map(Path::to_owned)
     };
-    let (plain, meant) = (parse(&file.path)?, parse(&unescaped(&file.path))?);
-    Ok(if meant != plain && !local::exists(&meant) && local::exists(&plain) { plain } else { meant })
+    let (plain, decoded) = (parse(&file.path)?, parse(&unescaped(&file.path))?);
+    Ok(if decoded != plain && !local::exists(&decoded) && local::exists(&plain) { plain } else { decoded })
 }
 
-fn described(file: &Location, size: u64) -> SinkFile {
+fn sink_file(file: &Location, size: u64) -> SinkFile {
     SinkFile {
         path: file.uri(),
         size,
@@ -125,22 +129,25 @@ fn encode(files: &[SinkFile]) -> String {
     let mut out = String::from("v1");
     for file in files {
         out.push('\n');
-        // A struct of texts and numbers always has a JSON form.
+        // Serializing strings and numbers cannot fail.
         out.push_str(&serde_json::to_string(file).unwrap_or_default());
     }
     out
 }
 
 fn decode(text: &str) -> Result<Vec<SinkFile>, SparkError> {
-    let bad = |why: String| SparkError::plain(Exception::Spark, format!("java.lang.IllegalStateException: {why}"));
+    let malformed =
+        |reason: String| SparkError::plain(Exception::Spark, format!("java.lang.IllegalStateException: {reason}"));
     let mut lines = text.lines();
     if lines.next() != Some("v1") {
-        return Err(bad(format!("Log file was malformed: failed to read correct log version from {text}.")));
+        return Err(malformed(format!("Log file was malformed: failed to read correct log version from {text}.")));
     }
-    lines.map(|line| serde_json::from_str(line).map_err(|e| bad(format!("Log file was malformed: {e}")))).collect()
+    lines
+        .map(|line| serde_json::from_str(line).map_err(|e| malformed(format!("Log file was malformed: {e}"))))
+        .collect()
 }
 
-/// Of the names in the log, the keys of the entries that list all files up to and with the batch `last`.
+/// Selects from the names in the log the keys of the entries that list all files up to and including the batch `last`.
 fn entries_to_read(names: impl Iterator<Item = String>, last: Option<i64>) -> Vec<String> {
     let parse = |name: String| match name.strip_suffix(".compact") {
         Some(batch) => Some((batch.parse().ok()?, true)),
@@ -154,8 +161,8 @@ fn entries_to_read(names: impl Iterator<Item = String>, last: Option<i64>) -> Ve
     found.into_iter().skip(from).map(|(batch, compact)| entry(batch, compact)).collect()
 }
 
-/// The files of the log below a folder, up to and with `last`; `None` if there is no log.
-fn logged(folder: &Path, last: Option<i64>) -> Result<Option<Vec<SinkFile>>, SparkError> {
+/// The files of the log below a folder, up to and including `last`; `None` if there is no log.
+fn logged_files(folder: &Path, last: Option<i64>) -> Result<Option<Vec<SinkFile>>, SparkError> {
     let Ok(names) = local::names(&folder.join(METADATA_FOLDER)) else { return Ok(None) };
     let names = names.filter_map(|name| name.ok()?.into_string().ok());
 
@@ -166,7 +173,7 @@ fn logged(folder: &Path, last: Option<i64>) -> Result<Option<Vec<SinkFile>>, Spa
     Ok(Some(files))
 }
 
-/// Like [`logged`], for an object store.
+/// Like [`logged_files`], for an object store.
 async fn logged_objects(store: &Store, last: Option<i64>) -> Result<Vec<SinkFile>, SparkError> {
     let read = |key: String| async move {
         let missing = || format!("java.io.FileNotFoundException: {} does not exist", store.root().join(&key));
@@ -194,13 +201,14 @@ pub(super) async fn committed_objects(folder: &Remote, conf: &Conf) -> Result<Ve
         let modified = UNIX_EPOCH + Duration::from_millis(u64::try_from(file.modification_time).unwrap_or(0));
         Ok(FoundFile { location, size: file.size, modified, e_tag: None, folders: Vec::new() })
     };
+
     let files = logged_objects(&Store::new(folder.clone().into()), None).await?;
     files.iter().filter(|file| file.action == "add").map(found).collect()
 }
 
 /// The files that a reader of a streaming sink's folder sees; `None` if no stream has written there.
 pub fn committed_files(folder: &Path) -> Result<Option<Vec<PathBuf>>, SparkError> {
-    let Some(files) = logged(folder, None)? else { return Ok(None) };
+    let Some(files) = logged_files(folder, None)? else { return Ok(None) };
     files.iter().filter(|f| f.action == "add").map(path_of).collect::<Result<_, _>>().map(Some)
 }
 
@@ -220,6 +228,7 @@ impl MicroBatchSink for FileSink {
                 }
                 self.is_log_synced = true;
             }
+
             if is_written {
                 tracing::info!(
                     "batch {} of query {} is in {} already",
@@ -229,6 +238,7 @@ impl MicroBatchSink for FileSink {
                 );
                 return Ok(None);
             }
+
             let files = self.writer.write(batch.session, batch.rows).await?;
             self.commit(batch.id, files).await?;
             // Spark's file sink does not count its rows.

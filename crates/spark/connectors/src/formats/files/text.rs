@@ -1,4 +1,4 @@
-//! Files of text: a row for each line, or for each file.
+//! Text files: a row for each line, or for each file.
 
 use std::sync::Arc;
 
@@ -14,10 +14,10 @@ use datafusion::catalog::TableProvider;
 use super::format::{Encoder, FileFormat};
 use super::input::{Blocks, TextFormat, lines, read_whole};
 use super::listing::Listing;
-use super::options::{CHOOSING, TEXT_READ, TEXT_WRITE, check};
+use super::options::{FILE_SELECTION, TEXT_READ, TEXT_WRITE, check};
 use super::output::{RowFormatter, line_separator, text_encoder};
 use super::paths::FoundFile;
-use super::scan::{Piece, RowReader};
+use super::scan::{FileSplit, RowReader};
 use crate::connector::{ConnectorSession, Pending};
 
 /// One column of strings.
@@ -92,26 +92,24 @@ impl RowFormatter for Lines {
     }
 }
 
-/// Reads files as text.
 #[derive(Debug)]
 struct TextReader {
     text: TextFormat,
-    whole: bool,
+    whole_text: bool,
     schema: SchemaRef,
 }
 
 impl TextReader {
     /// A reader whose one column has this name.
     fn new(options: &Options, name: &str) -> Result<Self, SparkError> {
-        check(options, "reading text", [TEXT_READ, CHOOSING])?;
+        check(options, "reading text", [TEXT_READ, FILE_SELECTION])?;
         Ok(Self {
             text: TextFormat::parse(options)?,
-            whole: options.bool("wholetext")?.unwrap_or(false),
+            whole_text: options.bool("wholetext")?.unwrap_or(false),
             schema: Arc::new(Schema::new(vec![Field::new(name, DataType::Utf8View, true)])),
         })
     }
 
-    /// The one column.
     fn schema(&self) -> SchemaRef {
         Arc::clone(&self.schema)
     }
@@ -128,38 +126,40 @@ impl TextReader {
 impl RowReader for TextReader {
     fn read(
         &self,
-        piece: &Piece,
+        split: &FileSplit,
         columns: &[usize],
-        give: &mut dyn FnMut(RecordBatch) -> bool,
+        emit: &mut dyn FnMut(RecordBatch) -> bool,
     ) -> Result<(), SparkError> {
-        let file = &piece.file.file;
+        let file = &split.file.file;
         let mut texts = StringViewBuilder::new();
-        if self.whole {
+        if self.whole_text {
             texts.append_value(String::from_utf8_lossy(&read_whole(file, self.text.charset)?));
-            give(self.batch(&mut texts, 1, columns)?);
+            emit(self.batch(&mut texts, 1, columns)?);
             return Ok(());
         }
-        let mut blocks = Blocks::open(file, piece.range, &self.text)?;
+
+        let mut blocks = Blocks::open(file, split.range, &self.text)?;
         let (mut rows, mut bytes) = (0, 0);
         while let Some(block) = blocks.read_block()? {
             for line in lines(block, &self.text.line_end) {
                 texts.append_value(String::from_utf8_lossy(line));
                 (rows, bytes) = (rows + 1, bytes + line.len());
                 if rows == BATCH_ROWS || bytes >= BATCH_BYTES {
-                    if !give(self.batch(&mut texts, rows, columns)?) {
+                    if !emit(self.batch(&mut texts, rows, columns)?) {
                         return Ok(());
                     }
                     (rows, bytes) = (0, 0);
                 }
             }
         }
+
         if rows > 0 {
-            give(self.batch(&mut texts, rows, columns)?);
+            emit(self.batch(&mut texts, rows, columns)?);
         }
         Ok(())
     }
 
     fn is_splittable(&self, file: &FoundFile) -> bool {
-        !self.whole && self.text.is_splittable(file.path())
+        !self.whole_text && self.text.is_splittable(file.path())
     }
 }

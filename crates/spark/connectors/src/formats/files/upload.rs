@@ -17,7 +17,7 @@ use tokio::task::JoinHandle;
 
 use super::objects;
 
-/// All parts but the last have this size, as some stores demand. S3 takes 10,000 parts, so a file may have 78 GiB.
+/// All parts but the last have this size, as some stores require. S3 allows 10,000 parts, so a file may have 78 GiB.
 const PART_BYTES: usize = 8 << 20;
 
 /// How long the error of a write is held back while its files are deleted. The deletion continues afterwards.

@@ -1,4 +1,4 @@
-//! Rows to a folder of files: one for each task, and one for each partition if the write is partitioned.
+//! Writes rows to a folder: each task writes one file, or one for each partition folder if the write is partitioned.
 
 use std::collections::{BTreeSet, HashMap};
 use std::path::{Path, PathBuf};
@@ -33,7 +33,7 @@ const SUCCESS: &str = "_SUCCESS";
 pub struct FolderWriter {
     folder: Location,
     encoder: Arc<dyn Encoder>,
-    /// The partition columns.
+    /// The indices of the partition columns.
     partitions: Vec<usize>,
     schema: SchemaRef,
     zone: Zone,
@@ -54,9 +54,9 @@ struct Job {
     destination: Destination,
 }
 
-/// Where tasks put their files.
+/// The location to which tasks write their files.
 enum Destination {
-    /// It is removed when the write ends, fails or is cancelled.
+    /// A local directory that is removed when the write ends, fails or is cancelled.
     Staging(Arc<StagingDirectory>),
     /// The folder itself, in an object store.
     Objects(Remote, Uploads),
@@ -66,7 +66,7 @@ impl DataWriter for Job {
     type Message = Vec<WrittenFile>;
 
     fn write(&self, partition: usize, rows: BatchStream) -> Pending<'_, Vec<WrittenFile>> {
-        Box::pin(write_part(partition, rows, self))
+        Box::pin(write_partition(partition, rows, self))
     }
 }
 
@@ -141,12 +141,13 @@ impl FolderWriter {
     ) -> Result<Self, SparkError> {
         let schema = rows.schema()?;
         check_names(schema.fields.iter().map(|field| field.name.as_str()), session.conf().case_sensitive())?;
+
         let partitions = partition_columns(session, &schema, partition_by)?;
-        let own = schema.fields.iter().enumerate().filter(|(i, _)| !partitions.contains(i));
-        let own = StructType { fields: own.map(|(_, field)| field.clone()).collect() };
+        let data_columns = schema.fields.iter().enumerate().filter(|(i, _)| !partitions.contains(i));
+        let data_columns = StructType { fields: data_columns.map(|(_, field)| field.clone()).collect() };
 
         let zone = Zone::of_session(&session.conf().time_zone_name())?;
-        let encoder = format.encoder(session.conf(), options, &own)?;
+        let encoder = format.encoder(session.conf(), options, &data_columns)?;
         Ok(Self { folder, encoder, partitions, schema: rows.arrow_schema(), zone })
     }
 
@@ -180,11 +181,11 @@ fn partition_columns(
 ) -> Result<Vec<usize>, SparkError> {
     let mut partitions = Vec::new();
     for name in partition_by {
-        let same = |field: &str| match session.conf().case_sensitive() {
+        let matches = |field: &str| match session.conf().case_sensitive() {
             true => field == name,
             false => field.eq_ignore_ascii_case(name),
         };
-        let Some(column) = schema.fields.iter().position(|field| same(&field.name)) else {
+        let Some(column) = schema.fields.iter().position(|field| matches(&field.name)) else {
             return Err(SparkError::plain(
                 Exception::Analysis,
                 format!(
@@ -195,6 +196,7 @@ fn partition_columns(
         };
         partitions.push(column);
     }
+
     if !partitions.is_empty() && partitions.len() == schema.fields.len() {
         return Err(SparkError::analysis(
             "ALL_PARTITION_COLUMNS_NOT_ALLOWED",
@@ -229,8 +231,8 @@ pub async fn write(
         );
     }
 
-    let set = session.conf().get("spark.sql.sources.partitionOverwriteMode");
-    let overwrite = request.options.get("partitionOverwriteMode").or(set.as_deref()).unwrap_or("static");
+    let setting = session.conf().get("spark.sql.sources.partitionOverwriteMode");
+    let overwrite = request.options.get("partitionOverwriteMode").or(setting.as_deref()).unwrap_or("static");
     let dynamic = overwrite.eq_ignore_ascii_case("dynamic") && !request.partition_by.is_empty();
     let mut old = if request.mode == SaveMode::Overwrite { old_files(&location, dynamic).await? } else { Vec::new() };
 
@@ -284,18 +286,21 @@ async fn complete(location: &Location, replaced: Vec<PathBuf>) -> Result<(), Spa
     }
 }
 
-async fn write_part(part: usize, mut rows: BatchStream, job: &Job) -> Result<Vec<WrittenFile>, SparkError> {
+async fn write_partition(partition: usize, mut rows: BatchStream, job: &Job) -> Result<Vec<WrittenFile>, SparkError> {
     let target = &job.target;
-    let name = format!("part-{part:05}-{}-c000{}", job.id, target.encoder.extension());
-    let own: Vec<usize> = (0..target.schema.fields().len()).filter(|i| !target.partitions.contains(i)).collect();
+    let name = format!("part-{partition:05}-{}-c000{}", job.id, target.encoder.extension());
+    let data_columns: Vec<usize> =
+        (0..target.schema.fields().len()).filter(|i| !target.partitions.contains(i)).collect();
+
     let mut open: HashMap<String, OpenFile> = HashMap::new();
     while let Some(batch) = rows.next().await {
         let batch = batch?;
         if batch.num_rows() == 0 {
             continue;
         }
+
         for (folder, rows) in split_by_partition(&batch, target)? {
-            let rows = rows.project(&own)?;
+            let rows = rows.project(&data_columns)?;
             let file = match open.get_mut(&folder) {
                 Some(file) => file,
                 None => {
@@ -307,20 +312,22 @@ async fn write_part(part: usize, mut rows: BatchStream, job: &Job) -> Result<Vec
         }
     }
 
-    if open.is_empty() && part == 0 && target.partitions.is_empty() {
+    if open.is_empty() && partition == 0 && target.partitions.is_empty() {
         // A folder without any file has no schema to be read back.
-        let schema: Schema = target.schema.project(&own)?;
+        let schema: Schema = target.schema.project(&data_columns)?;
         open.insert(String::new(), job.create("", &name, &Arc::new(schema))?);
     }
+
     let files: Vec<_> = open.into_values().map(OpenFile::finish).collect();
     futures::stream::iter(files).buffer_unordered(REQUESTS_AT_ONCE).try_collect().await
 }
 
-/// The rows of a batch by their folders, such as `k=1/name=x%3Ay`.
+/// Groups the rows of a batch by their folders, such as `k=1/name=x%3Ay`.
 fn split_by_partition(batch: &RecordBatch, target: &FolderWriter) -> Result<Vec<(String, RecordBatch)>, SparkError> {
     if target.partitions.is_empty() {
         return Ok(vec![(String::new(), batch.clone())]);
     }
+
     let columns = target.partitions.iter().map(|column| {
         let name = escaped(target.schema.field(*column).name());
         Ok((name, to_text(batch.column(*column), target.zone)?))

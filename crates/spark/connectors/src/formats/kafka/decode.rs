@@ -1,5 +1,5 @@
-//! Decodes Kafka record batches to Arrow. Keys and values are zero-copy views into the fetch or decompression buffers. Only
-//! projected columns are built.
+//! Decodes Kafka record batches to Arrow. Keys and values are zero-copy views into the fetch or decompression buffers.
+//! Only projected columns are built.
 
 use std::sync::Arc;
 
@@ -20,17 +20,11 @@ use bytes::Bytes;
 /// The columns of a Kafka source, in their order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Column {
-    /// The record's key.
     Key,
-    /// The record's value.
     Value,
-    /// The topic's name.
     Topic,
-    /// The partition's number.
     Partition,
-    /// The record's offset.
     Offset,
-    /// The record's timestamp.
     Timestamp,
     /// The timestamp type: 0 for CreateTime, 1 for LogAppendTime.
     TimestampType,
@@ -52,7 +46,7 @@ impl Column {
     ];
 
     fn field(self) -> Field {
-        let (name, kind) = match self {
+        let (name, data_type) = match self {
             Self::Key => ("key", DataType::BinaryView),
             Self::Value => ("value", DataType::BinaryView),
             Self::Topic => ("topic", DataType::Utf8View),
@@ -62,7 +56,7 @@ impl Column {
             Self::TimestampType => ("timestampType", DataType::Int32),
             Self::Headers => ("headers", DataType::List(Arc::new(header_element()))),
         };
-        Field::new(name, kind, true)
+        Field::new(name, data_type, true)
     }
 }
 
@@ -81,8 +75,9 @@ pub fn schema(include_headers: bool) -> SchemaRef {
 }
 
 /// A Kafka batch header and the location of its records in a buffer.
-struct Placed {
+struct LocatedBatch {
     header: BatchHeader,
+    /// 0 for the fetched bytes, 1 for the decompressed ones.
     block: usize,
     start: usize,
     end: usize,
@@ -102,93 +97,104 @@ impl Decoder {
         Self { topic, partition, columns, schema }
     }
 
-    /// Decodes the next in-range records of `run` into batches of up to [`BATCH_ROWS`] rows and advances the byte position
-    /// `at`. Decoding is incremental because a run can decompress to many times its size.
-    pub fn next(&self, run: &BatchRun, at: &mut usize) -> Result<Option<Vec<RecordBatch>>, SparkError> {
-        while *at < run.records.len() {
-            let (blocks, placed, rows, next) = self.gather(run, *at)?;
-            *at = next;
+    /// Decodes the next in-range records of `run` into batches of up to [`BATCH_ROWS`] rows and advances the byte
+    /// position `position`. Decoding is incremental because a run can decompress to many times its size.
+    pub fn next(&self, run: &BatchRun, position: &mut usize) -> Result<Option<Vec<RecordBatch>>, SparkError> {
+        while *position < run.records.len() {
+            let (blocks, batches, rows, next) = self.gather(run, *position)?;
+            *position = next;
             if rows == 0 {
                 continue;
             }
-            let batch = self.build(run, &blocks, &placed, rows)?;
+
+            let batch = self.build(run, &blocks, &batches, rows)?;
             // A single Kafka batch may exceed the target row count; slicing is zero-copy.
             let starts = (0..batch.num_rows()).step_by(BATCH_ROWS);
-            let cut = starts.map(|from| batch.slice(from, (batch.num_rows() - from).min(BATCH_ROWS)));
-            return Ok(Some(cut.collect()));
+            let slices = starts.map(|from| batch.slice(from, (batch.num_rows() - from).min(BATCH_ROWS)));
+            return Ok(Some(slices.collect()));
         }
         Ok(None)
     }
 
-    /// Collects and decompresses batches from `at` until the row or decompressed-size target is reached.
-    fn gather(&self, run: &BatchRun, at: usize) -> Result<(Vec<Bytes>, Vec<Placed>, usize, usize), SparkError> {
-        let whole_counts = self.columns.is_empty();
-        let mut unpacked: Vec<u8> = Vec::new();
-        let mut placed = Vec::new();
-        let (mut at, mut rows) = (at, 0);
-        while at < run.records.len() && rows < BATCH_ROWS && unpacked.len() < UNPACKED_BLOCK_BYTES {
-            let batch = Batch::first(&run.records[at..]).map_err(|e| self.malformed(&e))?;
-            let (start, header) = (at, batch.header);
-            at += batch.bytes.len();
-            let inside = header.base_offset >= run.from && header.last_offset() < run.until;
+    /// Collects and decompresses batches from `position` until the row or decompressed-size target is reached.
+    fn gather(
+        &self,
+        run: &BatchRun,
+        position: usize,
+    ) -> Result<(Vec<Bytes>, Vec<LocatedBatch>, usize, usize), SparkError> {
+        let counts_only = self.columns.is_empty();
+        let mut decompressed: Vec<u8> = Vec::new();
+        let mut batches = Vec::new();
+        let (mut position, mut rows) = (position, 0);
+
+        while position < run.records.len() && rows < BATCH_ROWS && decompressed.len() < UNPACKED_BLOCK_BYTES {
+            let batch = Batch::first(&run.records[position..]).map_err(|e| self.malformed(&e))?;
+            let (start, header) = (position, batch.header);
+            position += batch.bytes.len();
+
+            let is_in_range = header.base_offset >= run.from && header.last_offset() < run.until;
             if header.last_offset() < run.from || header.base_offset >= run.until || header.record_count <= 0 {
                 continue;
             }
-            if whole_counts && inside {
+            if counts_only && is_in_range {
                 // No columns are projected, so the header's record count is enough.
                 rows += header.record_count as usize;
                 continue;
             }
+
             let codec = header.attributes.codec().map_err(|e| self.malformed(&e))?;
-            let place = if codec == Codec::None {
-                Placed { header, block: 0, start: start + HEADER_BYTES, end: at }
+            let located = if codec == Codec::None {
+                LocatedBatch { header, block: 0, start: start + HEADER_BYTES, end: position }
             } else {
-                let from = unpacked.len();
+                let from = decompressed.len();
                 let limit = from.saturating_add(andiron_protocol::compression::DECOMPRESSED_BATCH_BYTES_MAX);
-                codec.decompress(batch.body(), &mut unpacked, limit).map_err(|e| self.malformed(&e))?;
-                Placed { header, block: 1, start: from, end: unpacked.len() }
+                codec.decompress(batch.body(), &mut decompressed, limit).map_err(|e| self.malformed(&e))?;
+                LocatedBatch { header, block: 1, start: from, end: decompressed.len() }
             };
+
             // The header's count is untrusted until the records are parsed, so it is used only for sizing.
-            rows += (header.record_count as usize).min(place.end - place.start);
-            placed.push(place);
+            rows += (header.record_count as usize).min(located.end - located.start);
+            batches.push(located);
         }
-        Ok((vec![run.records.clone(), Bytes::from(unpacked)], placed, rows, at))
+        Ok((vec![run.records.clone(), Bytes::from(decompressed)], batches, rows, position))
     }
 
     fn build(
         &self,
         run: &BatchRun,
         blocks: &[Bytes],
-        placed: &[Placed],
+        batches: &[LocatedBatch],
         rows: usize,
     ) -> Result<RecordBatch, SparkError> {
         if self.columns.is_empty() {
             let mut count = rows;
-            for place in placed {
-                let claimed = (place.header.record_count as usize).min(place.end - place.start);
-                let mut wanted = 0;
-                for record in Records::new(&place.header, &blocks[place.block][place.start..place.end]) {
+            for located in batches {
+                let claimed = (located.header.record_count as usize).min(located.end - located.start);
+                let mut in_range = 0;
+                for record in Records::new(&located.header, &blocks[located.block][located.start..located.end]) {
                     let record = record.map_err(|e| self.malformed(&e))?;
-                    wanted += usize::from(record.offset >= run.from && record.offset < run.until);
+                    in_range += usize::from(record.offset >= run.from && record.offset < run.until);
                 }
-                count = count - claimed + wanted;
+                count = count - claimed + in_range;
             }
             let options = RecordBatchOptions::new().with_row_count(Some(count));
             return Ok(RecordBatch::try_new_with_options(Arc::clone(&self.schema), Vec::new(), &options)?);
         }
-        let mut building = Building::new(&self.columns, blocks, rows);
-        for place in placed {
-            let block = &blocks[place.block];
+
+        let mut builders = ColumnBuilders::new(&self.columns, blocks, rows);
+        for located in batches {
+            let block = &blocks[located.block];
             let base = block.as_ptr() as usize;
-            let log_append = i32::from(place.header.attributes.timestamp_type() == TimestampType::LogAppendTime);
-            for record in Records::new(&place.header, &block[place.start..place.end]) {
+            let log_append = i32::from(located.header.attributes.timestamp_type() == TimestampType::LogAppendTime);
+            for record in Records::new(&located.header, &block[located.start..located.end]) {
                 let record = record.map_err(|e| self.malformed(&e))?;
                 if record.offset >= run.from && record.offset < run.until {
-                    building.push(&record, place.block, base, log_append).map_err(|e| self.trouble(&e))?;
+                    builders.push(&record, located.block, base, log_append).map_err(|e| self.record_error(&e))?;
                 }
             }
         }
-        let columns = building.finish(&self.topic, self.partition);
+
+        let columns = builders.finish(&self.topic, self.partition);
         let options = RecordBatchOptions::new().with_row_count(columns.first().map(arrow::array::Array::len));
         Ok(RecordBatch::try_new_with_options(Arc::clone(&self.schema), columns, &options)?)
     }
@@ -204,11 +210,11 @@ impl Decoder {
         )
     }
 
-    fn trouble(&self, trouble: &Trouble) -> SparkError {
-        match trouble {
-            Trouble::Headers(error) => self.malformed(error),
-            Trouble::Arrow(error) => SparkError::internal(error),
-            Trouble::Timestamp { offset, timestamp } => SparkError::new(
+    fn record_error(&self, error: &RecordError) -> SparkError {
+        match error {
+            RecordError::Headers(error) => self.malformed(error),
+            RecordError::Arrow(error) => SparkError::internal(error),
+            RecordError::Timestamp { offset, timestamp } => SparkError::new(
                 Exception::Spark,
                 "KAFKA_MALFORMED_RECORD_TIMESTAMP",
                 "22008",
@@ -221,14 +227,14 @@ impl Decoder {
     }
 }
 
-enum Trouble {
+enum RecordError {
     Headers(andiron_protocol::batch::BatchError),
     Arrow(arrow::error::ArrowError),
     Timestamp { offset: i64, timestamp: i64 },
 }
 
 /// The builders of the projected columns.
-struct Building<'a> {
+struct ColumnBuilders<'a> {
     columns: &'a [Column],
     key: Option<Views>,
     value: Option<Views>,
@@ -252,19 +258,21 @@ impl Views {
         Self { builder, blocks }
     }
 
-    fn push(&mut self, bytes: Option<&[u8]>, block: usize, base: usize) -> Result<(), Trouble> {
+    fn push(&mut self, bytes: Option<&[u8]>, block: usize, base: usize) -> Result<(), RecordError> {
         match bytes {
             None => self.builder.append_null(),
             Some(bytes) => {
                 let offset = (bytes.as_ptr() as usize).wrapping_sub(base) as u32;
-                self.builder.try_append_view(self.blocks[block], offset, bytes.len() as u32).map_err(Trouble::Arrow)?;
+                self.builder
+                    .try_append_view(self.blocks[block], offset, bytes.len() as u32)
+                    .map_err(RecordError::Arrow)?;
             }
         }
         Ok(())
     }
 }
 
-impl<'a> Building<'a> {
+impl<'a> ColumnBuilders<'a> {
     fn new(columns: &'a [Column], blocks: &[Bytes], rows: usize) -> Self {
         let has = |column| columns.contains(&column);
         let numbers = |column| has(column).then(|| Vec::with_capacity(rows));
@@ -287,7 +295,7 @@ impl<'a> Building<'a> {
         }
     }
 
-    fn push(&mut self, record: &Record<'_>, block: usize, base: usize, log_append: i32) -> Result<(), Trouble> {
+    fn push(&mut self, record: &Record<'_>, block: usize, base: usize, log_append: i32) -> Result<(), RecordError> {
         self.rows += 1;
         if let Some(key) = &mut self.key {
             key.push(record.key, block, base)?;
@@ -300,10 +308,11 @@ impl<'a> Building<'a> {
         }
         if let Some(timestamp) = &mut self.timestamp {
             let micros = record.timestamp.checked_mul(1000);
-            timestamp.push(micros.ok_or(Trouble::Timestamp { offset: record.offset, timestamp: record.timestamp })?);
+            timestamp
+                .push(micros.ok_or(RecordError::Timestamp { offset: record.offset, timestamp: record.timestamp })?);
         }
-        if let Some(kind) = &mut self.timestamp_type {
-            kind.push(log_append);
+        if let Some(types) = &mut self.timestamp_type {
+            types.push(log_append);
         }
         if let Some(headers) = &mut self.headers {
             push_headers(headers, record.headers.clone())?;
@@ -353,13 +362,13 @@ fn repeated(text: &str, rows: usize) -> StringViewArray {
         .unwrap_or_else(|_| StringViewArray::from_iter_values(std::iter::repeat_n(text, rows)))
 }
 
-fn push_headers(list: &mut ListBuilder<StructBuilder>, headers: Headers<'_>) -> Result<(), Trouble> {
+fn push_headers(list: &mut ListBuilder<StructBuilder>, headers: Headers<'_>) -> Result<(), RecordError> {
     if headers.is_empty() {
         list.append_null();
         return Ok(());
     }
     for header in headers {
-        let (key, value) = header.map_err(Trouble::Headers)?;
+        let (key, value) = header.map_err(RecordError::Headers)?;
         let element = list.values();
         if let Some(keys) = element.field_builder::<StringViewBuilder>(0) {
             keys.append_value(String::from_utf8_lossy(key));

@@ -1,5 +1,5 @@
-//! A repeatable scan of fixed offset ranges. Each range is one plan partition, described only by (topic, partition, start,
-//! end), so that the plan can be sent to another node.
+//! A repeatable scan of fixed offset ranges. Each range is one plan partition, described only by (topic, partition,
+//! start, end), so that the plan can be sent to another node.
 
 use std::fmt;
 use std::sync::Arc;
@@ -30,22 +30,19 @@ use crate::kafka_access::{KafkaAccess, RunStream};
 
 /// Read settings shared by all ranges of a source.
 #[derive(Clone, Debug)]
-pub struct Reading {
-    /// The cluster.
+pub struct ReadSettings {
     pub access: Arc<dyn KafkaAccess>,
     /// `kafka.isolation.level`.
     pub isolation: Isolation,
     /// `kafkaConsumer.pollTimeoutMs`: how long a range may wait for its records.
     pub poll_timeout: Duration,
-    /// `failOnDataLoss`.
     pub fail_on_data_loss: bool,
-    /// `includeHeaders`.
     pub include_headers: bool,
     /// The group id shown in error messages.
     pub group: String,
 }
 
-impl Reading {
+impl ReadSettings {
     fn read(&self, ranges: Vec<ReadRange>) -> Vec<RunStream> {
         self.access.read(ranges, self.isolation, self.poll_timeout)
     }
@@ -54,16 +51,15 @@ impl Reading {
 /// Fixed ranges as a table.
 #[derive(Debug)]
 pub struct KafkaTable {
-    reading: Reading,
+    settings: ReadSettings,
     ranges: Arc<[OffsetRange]>,
     counts: Arc<[AtomicI64]>,
 }
 
 impl KafkaTable {
-    /// The table of these ranges.
-    pub fn new(reading: Reading, ranges: Vec<OffsetRange>) -> Self {
+    pub fn new(settings: ReadSettings, ranges: Vec<OffsetRange>) -> Self {
         let counts = ranges.iter().map(|_| AtomicI64::new(0)).collect();
-        Self { reading, ranges: ranges.into(), counts }
+        Self { settings, ranges: ranges.into(), counts }
     }
 
     /// Returns a counter of the records read so far. Rescanning a range does not count them twice.
@@ -76,7 +72,7 @@ impl KafkaTable {
 #[async_trait]
 impl TableProvider for KafkaTable {
     fn schema(&self) -> SchemaRef {
-        schema(self.reading.include_headers)
+        schema(self.settings.include_headers)
     }
 
     fn table_type(&self) -> TableType {
@@ -92,18 +88,19 @@ impl TableProvider for KafkaTable {
     ) -> DataFusionResult<Arc<dyn ExecutionPlan>> {
         let full = self.schema();
         let (columns, schema) = match projection {
-            Some(wanted) => {
-                let columns = wanted.iter().filter_map(|i| Column::ALL.get(*i).copied()).collect();
-                (columns, Arc::new(full.project(wanted)?))
+            Some(projection) => {
+                let columns = projection.iter().filter_map(|i| Column::ALL.get(*i).copied()).collect();
+                (columns, Arc::new(full.project(projection)?))
             }
             None => (Column::ALL[..full.fields().len()].to_vec(), full),
         };
+
         if self.ranges.is_empty() {
             // Operators expect at least one partition.
             return Ok(Arc::new(EmptyExec::new(schema)));
         }
         Ok(Arc::new(KafkaScan::new(
-            self.reading.clone(),
+            self.settings.clone(),
             Arc::clone(&self.ranges),
             Arc::clone(&self.counts),
             columns,
@@ -114,7 +111,7 @@ impl TableProvider for KafkaTable {
 
 /// Reads ranges in parallel, one per output partition.
 pub struct KafkaScan {
-    reading: Reading,
+    settings: ReadSettings,
     ranges: Arc<[OffsetRange]>,
     counts: Arc<[AtomicI64]>,
     columns: Vec<Column>,
@@ -125,7 +122,7 @@ pub struct KafkaScan {
 
 impl KafkaScan {
     fn new(
-        reading: Reading,
+        settings: ReadSettings,
         ranges: Arc<[OffsetRange]>,
         counts: Arc<[AtomicI64]>,
         columns: Vec<Column>,
@@ -137,20 +134,20 @@ impl KafkaScan {
             EmissionType::Incremental,
             Boundedness::Bounded,
         );
-        Self { reading, ranges, counts, columns, properties: Arc::new(properties), opened: Mutex::new(None) }
+        Self { settings, ranges, counts, columns, properties: Arc::new(properties), opened: Mutex::new(None) }
     }
 
     fn stream(&self, partition: usize) -> DataFusionResult<RunStream> {
         let mut opened = self.opened.lock();
         let streams = opened.get_or_insert_with(|| {
             let ranges = self.ranges.iter().map(read_range).collect();
-            self.reading.read(ranges).into_iter().map(Some).collect()
+            self.settings.read(ranges).into_iter().map(Some).collect()
         });
         if let Some(stream) = streams.get_mut(partition).and_then(Option::take) {
             return Ok(stream);
         }
         let range = self.ranges.get(partition).ok_or_else(|| no_partition(partition))?;
-        self.reading.read(vec![read_range(range)]).pop().ok_or_else(|| no_partition(partition))
+        self.settings.read(vec![read_range(range)]).pop().ok_or_else(|| no_partition(partition))
     }
 }
 
@@ -216,7 +213,7 @@ impl ExecutionPlan for KafkaScan {
         let decoder =
             Decoder::new(Arc::clone(&range.at.topic), range.at.partition, self.columns.clone(), Arc::clone(schema));
         let reader = RangeReader {
-            reading: self.reading.clone(),
+            settings: self.settings.clone(),
             position: range.start,
             range,
             stream,
@@ -225,6 +222,7 @@ impl ExecutionPlan for KafkaScan {
             counts: Arc::clone(&self.counts),
             finished: false,
         };
+
         let batches =
             futures::stream::try_unfold((reader, decoder, None), |(mut reader, decoder, mut current)| async move {
                 loop {
@@ -250,7 +248,7 @@ impl ExecutionPlan for KafkaScan {
 
 /// Reads one range, handling out-of-range offsets according to `failOnDataLoss`.
 struct RangeReader {
-    reading: Reading,
+    settings: ReadSettings,
     range: OffsetRange,
     position: i64,
     stream: RunStream,
@@ -276,7 +274,7 @@ impl RangeReader {
                     return Ok(Some(run));
                 }
                 Some(Err(FetchError::OffsetOutOfRange { log_start_offset, .. })) => {
-                    self.gone(log_start_offset).await?;
+                    self.handle_data_loss(log_start_offset).await?;
                 }
                 Some(Err(error)) => return Err(fetch_failed(&error)),
                 None => self.finished = true,
@@ -285,34 +283,38 @@ impl RangeReader {
         Ok(None)
     }
 
-    /// Handles data loss at the current position. `start` is the log start offset, or negative if the broker did not report it.
-    async fn gone(&mut self, start: i64) -> Result<(), SparkError> {
+    /// Handles data loss at the current position. `start` is the log start offset, or negative if the broker did not
+    /// report it.
+    async fn handle_data_loss(&mut self, start: i64) -> Result<(), SparkError> {
         let loss = DataLoss::CouldNotReadOffsetRange {
             at: self.range.at.clone(),
             start: self.position,
             end: self.range.end,
-            group: self.reading.group.clone(),
+            group: self.settings.group.clone(),
         };
-        if self.reading.fail_on_data_loss {
+        if self.settings.fail_on_data_loss {
             return Err(data_loss(&loss));
         }
         tracing::warn!("{}", loss.warning());
+
         let at = TopicPartition::new(Arc::clone(&self.range.at.topic), self.range.at.partition);
         let start = if start >= 0 {
             start
         } else {
-            let asked = [(at.clone(), andiron_client::OffsetSpec::Earliest)];
-            let listed = self.reading.access.list_offsets(&asked, self.reading.isolation).await;
+            let request = [(at.clone(), andiron_client::OffsetSpec::Earliest)];
+            let listed = self.settings.access.list_offsets(&request, self.settings.isolation).await;
             listed.map_err(|e| offsets_failed(&e))?.first().and_then(|l| l.offset).unwrap_or(i64::MAX)
         };
+
         if start <= self.position || start >= self.range.end {
             // The rest of the range was deleted or truncated, so skip it.
             self.finished = true;
             return Ok(());
         }
+
         self.position = start;
         let rest = ReadRange { partition: at, start, end: self.range.end };
-        match self.reading.read(vec![rest]).pop() {
+        match self.settings.read(vec![rest]).pop() {
             Some(stream) => self.stream = stream,
             None => self.finished = true,
         }

@@ -1,5 +1,6 @@
-//! Rows to Kafka, from a stream or from `df.write`: the columns `value`, `key`, `topic`, `headers` and `partition` make a
-//! record each. At least once: a batch ends when every record has been acknowledged, and is sent again if it is run again.
+//! The Kafka sink for `write` and `writeStream`. The columns `value`, `key`, `topic`, `headers` and `partition` form
+//! one record for each row. Delivery is at least once: a batch ends when every record is acknowledged, and a rerun
+//! sends it again.
 
 use std::sync::Arc;
 
@@ -8,6 +9,7 @@ use andiron_execution::Resolved;
 use andiron_execution::resolved::BatchStream;
 use andiron_plan::spec::SaveMode;
 use andiron_streaming::kafka::options::sink_client_options;
+use andiron_values::types::{is_bytes, is_text};
 use andiron_values::{Exception, Options, SparkError};
 use arrow::array::{Array, ArrayRef, AsArray, BinaryViewArray, Int32Array, ListArray, RecordBatch, StringViewArray};
 use arrow::compute::cast;
@@ -16,10 +18,10 @@ use futures::StreamExt;
 
 use crate::connector::{Batch, ConnectorSession, DataWriter, MicroBatchSink, Pending, SinkWrite, WriteInput};
 
-/// Where the parts of a record are among a batch's columns.
+/// The indices of the columns that form a record.
 #[derive(Debug, Clone, Default)]
-struct Columns {
-    /// The option `topic`, which stands over the column.
+struct ColumnIndices {
+    /// The option `topic`, which overrides the column.
     fixed_topic: Option<Arc<str>>,
     topic: Option<usize>,
     key: Option<usize>,
@@ -28,16 +30,8 @@ struct Columns {
     partition: Option<usize>,
 }
 
-fn is_text(kind: &DataType) -> bool {
-    matches!(kind, DataType::Utf8 | DataType::LargeUtf8 | DataType::Utf8View)
-}
-
-fn is_bytes(kind: &DataType) -> bool {
-    matches!(kind, DataType::Binary | DataType::LargeBinary | DataType::BinaryView | DataType::FixedSizeBinary(_))
-}
-
-fn is_headers(kind: &DataType) -> bool {
-    let (DataType::List(element) | DataType::LargeList(element) | DataType::ListView(element)) = kind else {
+fn is_headers(data_type: &DataType) -> bool {
+    let (DataType::List(element) | DataType::LargeList(element) | DataType::ListView(element)) = data_type else {
         return false;
     };
     match element.data_type() {
@@ -52,28 +46,30 @@ fn is_headers(kind: &DataType) -> bool {
     }
 }
 
-fn wrong_type(name: &str, kind: &DataType, wanted: &str) -> SparkError {
-    let kind = andiron_values::types::from_arrow_type(kind)
-        .map_or_else(|_| kind.to_string(), |kind| andiron_plan::types::simple_string(&kind));
+fn wrong_type(name: &str, data_type: &DataType, expected: &str) -> SparkError {
+    let data_type = andiron_values::types::from_arrow_type(data_type)
+        .map_or_else(|_| data_type.to_string(), |data_type| andiron_plan::types::simple_string(&data_type));
     SparkError::plain(
         Exception::Analysis,
-        format!("{name} attribute unsupported type {kind}. {name} must be a(n) {wanted}"),
+        format!("{name} attribute unsupported type {data_type}. {name} must be a(n) {expected}"),
     )
 }
 
-impl Columns {
-    /// Finds the columns by their exact names; refuses what Spark refuses, in its order.
+impl ColumnIndices {
+    /// Finds the columns by their exact names; reports Spark's errors, in Spark's order.
     fn of(schema: &SchemaRef, topic_option: Option<&str>) -> Result<Self, SparkError> {
-        let find = |name: &str, wanted: &str, fits: fn(&DataType) -> bool| -> Result<Option<usize>, SparkError> {
-            let Some(at) = schema.fields().iter().position(|f| f.name() == name) else { return Ok(None) };
-            let kind = schema.field(at).data_type();
-            // `lit(None)` has no type of its own.
-            if fits(kind) || matches!(kind, DataType::Null) {
-                Ok(Some(at))
-            } else {
-                Err(wrong_type(name, kind, wanted))
-            }
-        };
+        let find =
+            |name: &str, expected: &str, is_supported: fn(&DataType) -> bool| -> Result<Option<usize>, SparkError> {
+                let Some(index) = schema.fields().iter().position(|f| f.name() == name) else { return Ok(None) };
+                let data_type = schema.field(index).data_type();
+                // `lit(None)` has no type of its own.
+                if is_supported(data_type) || matches!(data_type, DataType::Null) {
+                    Ok(Some(index))
+                } else {
+                    Err(wrong_type(name, data_type, expected))
+                }
+            };
+
         let topic = if topic_option.is_some() { None } else { find("topic", "string", is_text)? };
         if topic_option.is_none() && topic.is_none() {
             return Err(SparkError::plain(
@@ -81,18 +77,20 @@ impl Columns {
                 "topic option required when no 'topic' attribute is present. Use the topic option for setting a topic.",
             ));
         }
-        let text_or_bytes = |kind: &DataType| is_text(kind) || is_bytes(kind);
+
+        let text_or_bytes = |data_type: &DataType| is_text(data_type) || is_bytes(data_type);
         let key = find("key", "string or binary", text_or_bytes)?;
         let value = find("value", "string or binary", text_or_bytes)?
             .ok_or_else(|| SparkError::plain(Exception::Analysis, "Required attribute 'value' not found"))?;
         let headers = find("headers", "array<struct<key:string,value:binary>>", is_headers)?;
-        let partition = find("partition", "int", |kind| *kind == DataType::Int32)?;
+        let partition = find("partition", "int", |data_type| *data_type == DataType::Int32)?;
+
         Ok(Self { fixed_topic: topic_option.map(Arc::from), topic, key, value, headers, partition })
     }
 }
 
-/// One batch's columns in the forms that records are made of.
-struct Parts {
+/// The columns of one batch, cast to the types from which records are built.
+struct RecordColumns {
     topic: Option<StringViewArray>,
     key: Option<BinaryViewArray>,
     value: BinaryViewArray,
@@ -105,15 +103,15 @@ fn bytes_column(column: &ArrayRef) -> Result<BinaryViewArray, SparkError> {
     Ok(cast(&column, &DataType::BinaryView)?.as_binary_view().clone())
 }
 
-impl Parts {
-    fn of(batch: &RecordBatch, columns: &Columns) -> Result<Self, SparkError> {
+impl RecordColumns {
+    fn of(batch: &RecordBatch, columns: &ColumnIndices) -> Result<Self, SparkError> {
         let headers = match columns.headers {
-            Some(at) if !matches!(batch.column(at).data_type(), DataType::Null) => {
-                let element = match batch.column(at).data_type() {
+            Some(index) if !matches!(batch.column(index).data_type(), DataType::Null) => {
+                let element = match batch.column(index).data_type() {
                     DataType::List(f) | DataType::LargeList(f) | DataType::ListView(f) => Arc::clone(f),
                     other => return Err(wrong_type("headers", other, "array<struct<key:string,value:binary>>")),
                 };
-                let list = cast(batch.column(at), &DataType::List(element))?.as_list::<i32>().clone();
+                let list = cast(batch.column(index), &DataType::List(element))?.as_list::<i32>().clone();
                 let entries = list.values().as_struct();
                 let keys = cast(entries.column(0), &DataType::Utf8View)?.as_string_view().clone();
                 let values = bytes_column(entries.column(1))?;
@@ -121,18 +119,23 @@ impl Parts {
             }
             _ => None,
         };
+
         Ok(Self {
             topic: columns
                 .topic
-                .map(|at| Ok::<_, SparkError>(cast(batch.column(at), &DataType::Utf8View)?.as_string_view().clone()))
+                .map(|index| {
+                    Ok::<_, SparkError>(cast(batch.column(index), &DataType::Utf8View)?.as_string_view().clone())
+                })
                 .transpose()?,
-            key: columns.key.map(|at| bytes_column(batch.column(at))).transpose()?,
+            key: columns.key.map(|index| bytes_column(batch.column(index))).transpose()?,
             value: bytes_column(batch.column(columns.value))?,
             headers,
             partition: columns
                 .partition
-                .map(|at| {
-                    Ok::<_, SparkError>(cast(batch.column(at), &DataType::Int32)?.as_primitive::<Int32Type>().clone())
+                .map(|index| {
+                    Ok::<_, SparkError>(
+                        cast(batch.column(index), &DataType::Int32)?.as_primitive::<Int32Type>().clone(),
+                    )
                 })
                 .transpose()?,
         })
@@ -143,11 +146,11 @@ fn value_at(array: &BinaryViewArray, row: usize) -> Option<&[u8]> {
     array.is_valid(row).then(|| array.value(row))
 }
 
-async fn send(batch: &RecordBatch, columns: &Columns, producer: &Producer) -> Result<(), SparkError> {
-    let parts = Parts::of(batch, columns)?;
+async fn send(batch: &RecordBatch, columns: &ColumnIndices, producer: &Producer) -> Result<(), SparkError> {
+    let arrays = RecordColumns::of(batch, columns)?;
     let mut headers: Vec<Header<'_>> = Vec::new();
     for row in 0..batch.num_rows() {
-        let topic = match (&columns.fixed_topic, &parts.topic) {
+        let topic = match (&columns.fixed_topic, &arrays.topic) {
             (Some(topic), _) => topic.as_ref(),
             (None, Some(topics)) if topics.is_valid(row) => topics.value(row),
             _ => {
@@ -159,19 +162,21 @@ async fn send(batch: &RecordBatch, columns: &Columns, producer: &Producer) -> Re
                 ));
             }
         };
+
         headers.clear();
-        if let Some((list, keys, values)) = &parts.headers
+        if let Some((list, keys, values)) = &arrays.headers
             && list.is_valid(row)
         {
             let (from, to) = (list.value_offsets()[row] as usize, list.value_offsets()[row + 1] as usize);
             headers.extend((from..to).map(|i| Header { key: keys.value(i), value: value_at(values, i) }));
         }
+
         let record = ProducerRecord {
             topic,
-            partition: parts.partition.as_ref().filter(|p| p.is_valid(row)).map(|p| p.value(row)),
+            partition: arrays.partition.as_ref().filter(|p| p.is_valid(row)).map(|p| p.value(row)),
             timestamp: None,
-            key: parts.key.as_ref().and_then(|k| value_at(k, row)),
-            value: value_at(&parts.value, row),
+            key: arrays.key.as_ref().and_then(|k| value_at(k, row)),
+            value: value_at(&arrays.value, row),
             headers: &headers,
         };
         match producer.try_send(&record) {
@@ -202,7 +207,7 @@ fn produce_failed(error: &ProduceError) -> SparkError {
 }
 
 struct KafkaWriter {
-    columns: Columns,
+    columns: ColumnIndices,
     producer: Producer,
 }
 
@@ -227,7 +232,7 @@ impl DataWriter for KafkaWriter {
 async fn write(
     session: &dyn ConnectorSession,
     rows: &Resolved,
-    columns: &Columns,
+    columns: &ColumnIndices,
     producer: &Producer,
 ) -> Result<i64, SparkError> {
     let writer = Arc::new(KafkaWriter { columns: columns.clone(), producer: producer.clone() });
@@ -243,7 +248,7 @@ fn producer(session: &dyn ConnectorSession, options: &Options) -> Result<Produce
 
 /// The streaming sink.
 pub(super) struct KafkaSink {
-    columns: Columns,
+    columns: ColumnIndices,
     options: Options,
     producer: Option<Producer>,
 }
@@ -251,7 +256,7 @@ pub(super) struct KafkaSink {
 impl KafkaSink {
     pub(super) fn new(options: Options, rows: &Resolved) -> Result<Self, SparkError> {
         sink_client_options(options.iter()).map_err(|e| SparkError::illegal_argument(e.to_string()))?;
-        let columns = Columns::of(&rows.arrow_schema(), options.get("topic"))?;
+        let columns = ColumnIndices::of(&rows.arrow_schema(), options.get("topic"))?;
         Ok(Self { columns, options, producer: None })
     }
 }
@@ -290,7 +295,7 @@ pub(super) async fn write_batch(
         return Err(SparkError::plain(Exception::Analysis, message));
     }
 
-    let columns = Columns::of(&rows.arrow_schema(), request.options.get("topic"))?;
+    let columns = ColumnIndices::of(&rows.arrow_schema(), request.options.get("topic"))?;
     let producer = producer(session, &request.options)?;
     write(session, rows, &columns, &producer).await.map(drop)
 }

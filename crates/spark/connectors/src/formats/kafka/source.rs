@@ -1,5 +1,5 @@
-//! The Kafka source for `read` (fixed offsets) and `readStream` (micro-batches). `andiron_streaming::kafka` plans the offset
-//! ranges; this module makes the requests to Kafka.
+//! The Kafka source for `read` (fixed offsets) and `readStream` (micro-batches). `andiron_streaming::kafka` plans the
+//! offset ranges; this module makes the requests to Kafka.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -24,7 +24,7 @@ use datafusion::common::utils::datafusion_strsim::levenshtein;
 use indexmap::IndexMap;
 
 use super::decode;
-use super::scan::{KafkaTable, Reading, data_loss, offsets_failed, topics_failed, unknown_topic};
+use super::scan::{KafkaTable, ReadSettings, data_loss, offsets_failed, topics_failed, unknown_topic};
 use crate::checkpoint::CheckpointStore;
 use crate::connector::{BoundedRows, ConnectorSession, MicroBatchSource, SourceRead};
 use crate::kafka_access::KafkaAccess;
@@ -35,12 +35,12 @@ const NO_BROKER_AFTER: Duration = Duration::from_secs(10);
 const SUGGESTION_TIMEOUT: Duration = Duration::from_secs(5);
 
 fn cluster(session: &dyn ConnectorSession, read: &SourceRead, mode: Mode) -> Result<Cluster, SparkError> {
-    let options = checked(read, mode)?;
+    let options = parse_options(read, mode)?;
     let access = session.kafka().access(&options.client)?;
     Cluster::new(access, options)
 }
 
-fn checked(read: &SourceRead, mode: Mode) -> Result<KafkaSourceOptions, SparkError> {
+fn parse_options(read: &SourceRead, mode: Mode) -> Result<KafkaSourceOptions, SparkError> {
     if read.schema.is_some() {
         return Err(SparkError::illegal_argument(
             "Kafka source has a fixed schema and cannot be set with a custom one",
@@ -50,7 +50,7 @@ fn checked(read: &SourceRead, mode: Mode) -> Result<KafkaSourceOptions, SparkErr
 }
 
 pub(super) fn stream_schema(read: &SourceRead) -> Result<SchemaRef, SparkError> {
-    Ok(decode::schema(checked(read, Mode::Stream)?.include_headers))
+    Ok(decode::schema(parse_options(read, Mode::Stream)?.include_headers))
 }
 
 pub(super) fn stream(
@@ -68,7 +68,7 @@ pub(super) async fn table(
     let cluster = cluster(session, read, Mode::Batch)?;
     let options = &cluster.options;
     // Fail fast on a wrong address, because the user is waiting for this query.
-    cluster.reading.access.reach(NO_BROKER_AFTER).await.map_err(|e| topics_failed(&e))?;
+    cluster.settings.access.reach(NO_BROKER_AFTER).await.map_err(|e| topics_failed(&e))?;
 
     let assigned = cluster.assigned().await?;
     let from = cluster.resolve(&options.starting, options.on_no_match, &assigned).await?;
@@ -78,21 +78,21 @@ pub(super) async fn table(
     let plan = planning::ranges(&from, &until, &Offsets::new());
     cluster.report(&plan.losses)?;
     let ranges = planning::divide(plan.ranges, options.min_partitions, options.max_records_per_partition);
-    Ok(Arc::new(KafkaTable::new(cluster.reading.clone(), ranges)))
+    Ok(Arc::new(KafkaTable::new(cluster.settings.clone(), ranges)))
 }
 
 /// A cluster with the options of one source.
 struct Cluster {
     options: KafkaSourceOptions,
-    reading: Reading,
+    settings: ReadSettings,
 }
 
 /// The closest name to a misspelled one, by edit distance.
-fn nearest<'a>(wrong: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
-    let most = wrong.chars().count().div_ceil(3).min(3);
-    let lower = wrong.to_lowercase();
+fn nearest<'a>(misspelled: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
+    let distance_max = misspelled.chars().count().div_ceil(3).min(3);
+    let lower = misspelled.to_lowercase();
     let near = names.map(|name| (levenshtein(&lower, &name.to_lowercase()), name)).min()?;
-    (near.0 <= most).then_some(near.1)
+    (near.0 <= distance_max).then_some(near.1)
 }
 
 fn client_partition(at: &TopicPartition) -> ClientPartition {
@@ -110,12 +110,13 @@ impl Cluster {
                 )));
             }
         };
+
         let group = options
             .client
             .get("group.id")
             .cloned()
             .unwrap_or_else(|| format!("{}-{}", options.group_id_prefix, uuid::Uuid::new_v4()));
-        let reading = Reading {
+        let settings = ReadSettings {
             access,
             isolation,
             poll_timeout: Duration::from_millis(options.poll_timeout_ms.max(0) as u64),
@@ -123,30 +124,32 @@ impl Cluster {
             include_headers: options.include_headers,
             group,
         };
-        Ok(Self { options, reading })
+        Ok(Self { options, settings })
     }
 
     /// The partitions that currently match the subscription.
     async fn assigned(&self) -> Result<BTreeSet<TopicPartition>, SparkError> {
-        let which = match &self.options.subscription {
+        let selection = match &self.options.subscription {
             Subscription::Topics(names) => Topics::Names(names.clone()),
             Subscription::Pattern(_) => Topics::All,
             Subscription::Assign(partitions) => return Ok(partitions.clone()),
         };
-        let mut left = self.options.fetch_offset_retries;
+
+        let mut attempts_left = self.options.fetch_offset_retries;
         let topics = loop {
-            match self.reading.access.topics(&which).await {
+            match self.settings.access.topics(&selection).await {
                 Ok(topics) => break topics,
                 // A topic can be briefly unknown during a rolling restart.
-                Err(MetadataError::UnknownTopic { .. }) if left > 1 => {
-                    left -= 1;
-                    tokio::time::sleep(self.pause()).await;
+                Err(MetadataError::UnknownTopic { .. }) if attempts_left > 1 => {
+                    attempts_left -= 1;
+                    tokio::time::sleep(self.retry_interval()).await;
                 }
                 Err(error) => return Err(self.topics_failed(&error).await),
             }
         };
-        let wanted = self.pattern()?;
-        let topics = topics.iter().filter(|topic| wanted.as_ref().is_none_or(|wanted| wanted(topic)));
+
+        let filter = self.pattern()?;
+        let topics = topics.iter().filter(|topic| filter.as_ref().is_none_or(|matches| matches(topic)));
         let partitions = topics.flat_map(|topic| {
             topic.partitions.iter().map(|p| TopicPartition::new(Arc::clone(&topic.name), p.partition))
         });
@@ -166,14 +169,14 @@ impl Cluster {
     }
 
     /// `fetchOffset.retryIntervalMs`.
-    fn pause(&self) -> Duration {
+    fn retry_interval(&self) -> Duration {
         Duration::from_millis(self.options.fetch_offset_retry_interval_ms.max(0) as u64)
     }
 
     /// Converts a metadata error, suggesting a similar name for an unknown topic.
     async fn topics_failed(&self, error: &MetadataError) -> SparkError {
         let MetadataError::UnknownTopic { topic } = error else { return topics_failed(error) };
-        let listed = tokio::time::timeout(SUGGESTION_TIMEOUT, self.reading.access.topics(&Topics::All)).await;
+        let listed = tokio::time::timeout(SUGGESTION_TIMEOUT, self.settings.access.topics(&Topics::All)).await;
         let known = listed.ok().and_then(Result::ok).unwrap_or_default();
         let names = known.iter().filter(|known| !known.internal).map(|known| &*known.name);
         match nearest(topic, names) {
@@ -182,25 +185,27 @@ impl Cluster {
         }
     }
 
-    /// Checks explicit ending offsets against the latest offsets, so that the query does not wait for records that do not
-    /// exist. An offset beyond the end is an error, or is clamped if `failOnDataLoss` is false.
+    /// Checks explicit ending offsets against the latest offsets, so that the query does not wait for records that do
+    /// not exist. An offset beyond the end is an error, or is clamped if `failOnDataLoss` is false.
     async fn within_log(&self, mut until: Offsets) -> Result<Offsets, SparkError> {
         if !matches!(self.options.ending, OffsetRule::Specific(_)) {
             return Ok(until);
         }
+
         // Use read_uncommitted: records in an open transaction will become readable.
-        let asks = until.keys().map(|at| (at.clone(), OffsetSpec::Latest));
-        let ends = self.list_under(asks, Isolation::ReadUncommitted).await?;
-        for (at, wanted) in &mut until {
-            let Some(end) = ends.get(at).copied().flatten().filter(|end| *end < *wanted) else { continue };
-            let beyond = format!("endingOffsets has offset {wanted} for partition {at}, which ends at offset {end}");
+        let lookups = until.keys().map(|at| (at.clone(), OffsetSpec::Latest));
+        let ends = self.list_with_isolation(lookups, Isolation::ReadUncommitted).await?;
+
+        for (at, offset) in &mut until {
+            let Some(end) = ends.get(at).copied().flatten().filter(|end| *end < *offset) else { continue };
+            let message = format!("endingOffsets has offset {offset} for partition {at}, which ends at offset {end}");
             if self.options.fail_on_data_loss {
                 return Err(SparkError::illegal_argument(format!(
-                    "{beyond}. Set -1 for the latest offset, or failOnDataLoss to false to read up to the end."
+                    "{message}. Set -1 for the latest offset, or failOnDataLoss to false to read up to the end."
                 )));
             }
-            tracing::warn!("{beyond}: the batch reads up to there");
-            *wanted = end;
+            tracing::warn!("{message}: the batch reads up to there");
+            *offset = end;
         }
         Ok(until)
     }
@@ -208,44 +213,49 @@ impl Cluster {
     /// Lists offsets, with up to `fetchOffset.numRetries` attempts.
     async fn list(
         &self,
-        asks: impl IntoIterator<Item = (TopicPartition, OffsetSpec)>,
+        lookups: impl IntoIterator<Item = (TopicPartition, OffsetSpec)>,
     ) -> Result<BTreeMap<TopicPartition, Option<i64>>, SparkError> {
-        self.list_under(asks, self.reading.isolation).await
+        self.list_with_isolation(lookups, self.settings.isolation).await
     }
 
-    async fn list_under(
+    async fn list_with_isolation(
         &self,
-        asks: impl IntoIterator<Item = (TopicPartition, OffsetSpec)>,
+        lookups: impl IntoIterator<Item = (TopicPartition, OffsetSpec)>,
         isolation: Isolation,
     ) -> Result<BTreeMap<TopicPartition, Option<i64>>, SparkError> {
-        let asked: Vec<(TopicPartition, OffsetSpec)> = asks.into_iter().collect();
-        if asked.is_empty() {
+        let lookups: Vec<(TopicPartition, OffsetSpec)> = lookups.into_iter().collect();
+        if lookups.is_empty() {
             return Ok(BTreeMap::new());
         }
-        let wire: Vec<_> = asked.iter().map(|(at, spec)| (client_partition(at), *spec)).collect();
-        let mut left = self.options.fetch_offset_retries;
+
+        let requests: Vec<_> = lookups.iter().map(|(at, spec)| (client_partition(at), *spec)).collect();
+        let mut attempts_left = self.options.fetch_offset_retries;
         loop {
-            match self.reading.access.list_offsets(&wire, isolation).await {
+            match self.settings.access.list_offsets(&requests, isolation).await {
                 Ok(listed) => {
-                    return Ok(asked.into_iter().map(|(at, _)| at).zip(listed.into_iter().map(|l| l.offset)).collect());
+                    return Ok(lookups
+                        .into_iter()
+                        .map(|(at, _)| at)
+                        .zip(listed.into_iter().map(|l| l.offset))
+                        .collect());
                 }
-                Err(ListOffsetsError::Metadata(MetadataError::UnknownTopic { .. })) if left > 1 => {
-                    left -= 1;
-                    tokio::time::sleep(self.pause()).await;
+                Err(ListOffsetsError::Metadata(MetadataError::UnknownTopic { .. })) if attempts_left > 1 => {
+                    attempts_left -= 1;
+                    tokio::time::sleep(self.retry_interval()).await;
                 }
                 Err(error @ ListOffsetsError::Metadata(_)) => return Err(offsets_failed(&error)),
                 Err(error) => {
-                    left -= 1;
-                    if left <= 0 {
+                    attempts_left -= 1;
+                    if attempts_left <= 0 {
                         return Err(offsets_failed(&error));
                     }
-                    tokio::time::sleep(self.pause()).await;
+                    tokio::time::sleep(self.retry_interval()).await;
                 }
             }
         }
     }
 
-    async fn all(&self, partitions: &BTreeSet<TopicPartition>, spec: OffsetSpec) -> Result<Offsets, SparkError> {
+    async fn offsets_of(&self, partitions: &BTreeSet<TopicPartition>, spec: OffsetSpec) -> Result<Offsets, SparkError> {
         let listed = self.list(partitions.iter().map(|at| (at.clone(), spec))).await?;
         Ok(listed.into_iter().filter_map(|(at, offset)| Some((at, offset?))).collect())
     }
@@ -255,23 +265,23 @@ impl Cluster {
         if partitions.is_empty() {
             return Ok(Offsets::new());
         }
-        let there = self.assigned().await?;
-        self.all(&partitions.intersection(&there).cloned().collect(), OffsetSpec::Earliest).await
+        let assigned = self.assigned().await?;
+        self.offsets_of(&partitions.intersection(&assigned).cloned().collect(), OffsetSpec::Earliest).await
     }
 
-    /// The latest offsets of all partitions. Retries if one is below `known`: a newly elected leader may report a stale offset,
-    /// which would cause duplicate reads or a false data loss error.
+    /// The latest offsets of all partitions. Retries if one is below `known`: a newly elected leader may report a stale
+    /// offset, which would cause duplicate reads or a false data loss error.
     async fn latest(&self, known: &Offsets) -> Result<Offsets, SparkError> {
         let assigned = self.assigned().await?;
-        let mut left = self.options.fetch_offset_retries;
+        let mut attempts_left = self.options.fetch_offset_retries;
         loop {
-            let latest = self.all(&assigned, OffsetSpec::Latest).await?;
+            let latest = self.offsets_of(&assigned, OffsetSpec::Latest).await?;
             let behind = latest.iter().find(|(at, end)| known.get(*at).is_some_and(|known| known > *end));
-            left -= 1;
+            attempts_left -= 1;
             match behind {
-                Some((at, end)) if left > 0 => {
+                Some((at, end)) if attempts_left > 0 => {
                     tracing::warn!("the latest offset of {at} is {end}, below the query's offset; fetching it again");
-                    tokio::time::sleep(self.pause()).await;
+                    tokio::time::sleep(self.retry_interval()).await;
                 }
                 _ => return Ok(latest),
             }
@@ -295,9 +305,10 @@ impl Cluster {
                 }
             }
         };
-        let asks = starting::asks(rule, assigned).map_err(refused)?;
-        let wire = asks.iter().filter_map(|(at, ask)| {
-            let spec = match ask {
+
+        let lookups = starting::lookups(rule, assigned).map_err(refused)?;
+        let requests = lookups.iter().filter_map(|(at, lookup)| {
+            let spec = match lookup {
                 OffsetLookup::Earliest => OffsetSpec::Earliest,
                 OffsetLookup::Latest => OffsetSpec::Latest,
                 OffsetLookup::At(time) => OffsetSpec::Timestamp(*time),
@@ -305,15 +316,16 @@ impl Cluster {
             };
             Some((at.clone(), spec))
         });
-        let answers = self.list(wire).await?;
+        let results = self.list(requests).await?;
+
         let unmatched: BTreeSet<TopicPartition> =
-            answers.iter().filter(|(_, offset)| offset.is_none()).map(|(at, _)| at.clone()).collect();
+            results.iter().filter(|(_, offset)| offset.is_none()).map(|(at, _)| at.clone()).collect();
         let ends = if on_no_match == OnNoMatch::Latest && !unmatched.is_empty() {
-            self.all(&unmatched, OffsetSpec::Latest).await?
+            self.offsets_of(&unmatched, OffsetSpec::Latest).await?
         } else {
             Offsets::new()
         };
-        starting::settle(&asks, &answers, on_no_match, &ends).map_err(refused)
+        starting::resolve(&lookups, &results, on_no_match, &ends).map_err(refused)
     }
 
     /// Fails on the first data loss or logs them all, depending on `failOnDataLoss`.
@@ -338,8 +350,12 @@ pub struct KafkaSource {
 
 impl KafkaSource {
     fn new(cluster: Cluster) -> Self {
-        let o = &cluster.options;
-        let admission = Admission::new(o.max_offsets_per_trigger, o.min_offsets_per_trigger, o.max_trigger_delay_ms);
+        let options = &cluster.options;
+        let admission = Admission::new(
+            options.max_offsets_per_trigger,
+            options.min_offsets_per_trigger,
+            options.max_trigger_delay_ms,
+        );
         Self { cluster, admission, initial: Offsets::new(), latest: Offsets::new() }
     }
 
@@ -363,6 +379,7 @@ impl MicroBatchSource for KafkaSource {
             self.initial = offsets(&text)?;
             return Ok(());
         }
+
         let options = &self.cluster.options;
         let assigned = self.cluster.assigned().await?;
         self.initial = self.cluster.resolve(&options.starting, options.on_no_match, &assigned).await?;
@@ -382,14 +399,16 @@ impl MicroBatchSource for KafkaSource {
     async fn latest(&mut self, from: Option<&str>, now: i64) -> Result<OffsetText, SparkError> {
         let from = self.position(from)?;
         self.latest = self.cluster.latest(&from).await?;
+
         // The `availableNow` bound was fetched before the start offsets were known, and a newly elected leader may have
         // reported stale offsets. If so, refresh it.
         let is_behind = |ends: &Offsets| ends.iter().any(|(at, end)| from.get(at).is_some_and(|from| from > end));
         if self.admission.available_now().is_some_and(is_behind) {
             self.admission.prepare_available_now(self.latest.clone());
         }
-        let fresh = planning::new_partitions(&from, &self.latest);
-        let earliest = self.cluster.all(&fresh, OffsetSpec::Earliest).await?;
+
+        let new_partitions = planning::new_partitions(&from, &self.latest);
+        let earliest = self.cluster.offsets_of(&new_partitions, OffsetSpec::Earliest).await?;
         let end = self.admission.end_of_batch(&from, &self.latest, &earliest, now);
         if let (Some(end), Some(_)) = (&end, self.admission.available_now()) {
             planning::verify_available_now(end, &self.latest)
@@ -404,13 +423,14 @@ impl MicroBatchSource for KafkaSource {
 
     async fn rows(&mut self, start: Option<&str>, end: &str) -> Result<BoundedRows, SparkError> {
         let (from, until) = (self.position(start)?, offsets(end)?);
-        let fresh = planning::new_partitions(&from, &until);
-        let earliest = self.cluster.earliest(&fresh).await?;
+        let new_partitions = planning::new_partitions(&from, &until);
+        let earliest = self.cluster.earliest(&new_partitions).await?;
         let plan = planning::ranges(&from, &until, &earliest);
         self.cluster.report(&plan.losses)?;
+
         let options = &self.cluster.options;
         let ranges = planning::divide(plan.ranges, options.min_partitions, options.max_records_per_partition);
-        let table = KafkaTable::new(self.cluster.reading.clone(), ranges);
+        let table = KafkaTable::new(self.cluster.settings.clone(), ranges);
         let counted = table.counter();
         Ok(BoundedRows { table: Arc::new(table), counted })
     }

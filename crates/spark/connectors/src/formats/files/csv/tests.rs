@@ -1,5 +1,4 @@
-//! What the writer writes is read back; options are honoured or refused.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
+//! Round trips through the CSV writer and reader, and the validation of options.
 
 use std::sync::Arc;
 
@@ -16,7 +15,7 @@ use super::*;
 use crate::formats::files::paths::files_of;
 use crate::formats::files::scan::TableFile;
 
-fn structure(schema: &str) -> StructType {
+fn struct_type(schema: &str) -> StructType {
     match schema_from_text(schema).unwrap() {
         SparkType::Struct(fields) => fields,
         other => panic!("{other:?}"),
@@ -30,23 +29,26 @@ fn read(text: &[u8], schema: Option<&str>, options: &[(&str, &str)]) -> Result<S
     std::fs::write(&path, text).unwrap();
     let paths = [path.to_string_lossy().into_owned()];
     let files = futures::executor::block_on(files_of(&paths, &Options::default(), &Conf::default(), Zone::UTC))?;
+
     let given = Options::new(options.iter().copied());
     let format = TextFormat::parse(&given)?;
     let options = CsvReadOptions::parse(&given, "_corrupt_record", Zone::UTC)?;
     let fields = match schema {
-        Some(schema) => structure(schema),
+        Some(schema) => struct_type(schema),
         None => infer_schema(&files, &options, &format, false)?,
     };
+
     let mut out: Vec<String> = Vec::new();
     if schema.is_none() {
         let shown =
             fields.fields.iter().map(|f| format!("{} {}", f.name, andiron_plan::types::catalog_string(&f.data_type)));
         out.push(shown.collect::<Vec<_>>().join(", "));
     }
+
     let all: Vec<usize> = (0..fields.fields.len()).collect();
     let reader = CsvReader::new(options, format, fields, false)?;
     let file = Arc::new(TableFile { file: files[0].clone(), values: Vec::new() });
-    reader.read(&Piece { file, range: None }, &all, &mut |batch| {
+    reader.read(&FileSplit { file, range: None }, &all, &mut |batch| {
         let rows: ArrayRef = Arc::new(arrow::array::StructArray::from(batch));
         let printer = Printer::new(&rows, Zone::UTC, true).unwrap();
         out.extend((0..rows.len()).map(|row| {
@@ -67,10 +69,10 @@ fn options_are_honoured_or_refused_by_name() {
     assert!(read(b"1,222", None, &[("maxCharsPerColumn", "2")]).unwrap_err().message().contains("maxCharsPerColumn"));
 }
 
-/// Numbers that are the same in every run.
-struct Numbers(u64);
+/// A xorshift generator, so that a seed reproduces a run.
+struct Random(u64);
 
-impl Numbers {
+impl Random {
     fn below(&mut self, limit: usize) -> usize {
         self.0 ^= self.0 << 13;
         self.0 ^= self.0 >> 7;
@@ -80,8 +82,8 @@ impl Numbers {
 }
 
 #[test]
-fn what_is_written_is_read_back() {
-    const SIGNS: &[&str] = &["a", "b", " ", ",", ";", "\"", "'", "\\", "\n", "é", "#", "1", "\t", "||"];
+fn written_values_are_read_back_in_every_dialect() {
+    const FRAGMENTS: &[&str] = &["a", "b", " ", ",", ";", "\"", "'", "\\", "\n", "é", "#", "1", "\t", "||"];
     let dialects: &[&[(&str, &str)]] = &[
         &[],
         &[("sep", ";")],
@@ -91,23 +93,26 @@ fn what_is_written_is_read_back() {
         &[("quoteAll", "true")],
         &[("header", "true")],
     ];
+
     for seed in 1..=300u64 {
-        let mut numbers = Numbers(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15));
-        let (columns, rows) = (1 + numbers.below(4), 1 + numbers.below(5));
-        let value = |numbers: &mut Numbers| {
-            let text: String = (0..numbers.below(7)).map(|_| SIGNS[numbers.below(SIGNS.len())]).collect();
-            (numbers.below(6) > 0).then_some(text)
+        let mut random = Random(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15));
+        let (columns, rows) = (1 + random.below(4), 1 + random.below(5));
+        let value = |random: &mut Random| {
+            let text: String = (0..random.below(7)).map(|_| FRAGMENTS[random.below(FRAGMENTS.len())]).collect();
+            (random.below(6) > 0).then_some(text)
         };
         let mut arrays: Vec<ArrayRef> =
             vec![Arc::new(StringViewArray::from_iter_values((0..rows).map(|i| i.to_string())))];
         for _ in 0..columns {
-            arrays.push(Arc::new(StringViewArray::from_iter((0..rows).map(|_| value(&mut numbers)))));
+            arrays.push(Arc::new(StringViewArray::from_iter((0..rows).map(|_| value(&mut random)))));
         }
+
         let names: Vec<String> = (0..arrays.len()).map(|i| format!("c{i}")).collect();
         let fields = names.iter().map(|name| Field::new(name, DataType::Utf8View, true)).collect::<Vec<_>>();
         let batch = RecordBatch::try_new(Arc::new(Schema::new(fields)), arrays).unwrap();
         let schema = names.iter().map(|name| format!("{name} string")).collect::<Vec<_>>().join(", ");
-        let mut options = dialects[numbers.below(dialects.len())].to_vec();
+
+        let mut options = dialects[random.below(dialects.len())].to_vec();
         options.extend([("ignoreLeadingWhiteSpace", "false"), ("ignoreTrailingWhiteSpace", "false")]);
         options.push(("nullValue", "NULL"));
         let mut writing = Options::new(options.clone());
@@ -115,13 +120,15 @@ fn what_is_written_is_read_back() {
             // Spark writes `""` whatever the quote is.
             writing.set("emptyValue", "''");
         }
+
         let written = CsvWriteOptions::parse(&writing, Zone::UTC).unwrap();
-        let writer = CsvWriter::new(written, &structure(&schema)).unwrap();
+        let writer = CsvWriter::new(written, &struct_type(&schema)).unwrap();
         let mut text = String::new();
         writer.write_header(&names.iter().map(String::as_str).collect::<Vec<_>>(), &mut text);
         writer.write(&batch, &mut text).unwrap();
+
         options.push(("multiLine", "true"));
-        let wanted: Vec<String> = (0..rows)
+        let expected: Vec<String> = (0..rows)
             .map(|row| {
                 let cells = batch.columns().iter().map(|column| {
                     let column = column.as_string_view();
@@ -130,7 +137,7 @@ fn what_is_written_is_read_back() {
                 format!("{{{}}}", cells.collect::<Vec<_>>().join(", "))
             })
             .collect();
-        let seen = read(text.as_bytes(), Some(&schema), &options).unwrap();
-        assert_eq!(seen, wanted.join("\n"), "seed {seed}, {options:?}: {text:?}");
+        let actual = read(text.as_bytes(), Some(&schema), &options).unwrap();
+        assert_eq!(actual, expected.join("\n"), "seed {seed}, {options:?}: {text:?}");
     }
 }

@@ -1,5 +1,4 @@
 //! Reads and uploads against a store in memory.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use std::io::Write;
 
@@ -40,8 +39,8 @@ async fn files_of_any_number_of_parts_are_read_back_from_any_position() {
         let content = &pattern.repeat(size / pattern.len() + 1)[..size];
         let (uploads, rollback) = Uploads::new(file.client());
         let (mut upload, mut buffer) = uploads.start(&file);
-        for piece in content.chunks(3 << 20) {
-            buffer.write_all(piece).unwrap();
+        for chunk in content.chunks(3 << 20) {
+            buffer.write_all(chunk).unwrap();
             upload.send_parts().await.unwrap();
         }
         assert_eq!(rollback.unless_ok(upload.finish().await).await.unwrap(), size as u64);

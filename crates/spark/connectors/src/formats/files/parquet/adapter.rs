@@ -1,11 +1,11 @@
 //! Rewrites the projection and the filters of a scan for the schema of one file.
 //!
-//! DataFusion's own adapter matches names by case, matches the fields of a map's values by position, and casts any type to any
-//! other. Like that one, this keeps `get_field(column, names...)` in the result: the scan reads only those fields, and drops a
-//! pushed-down filter that has a whole struct in it.
+//! DataFusion's own adapter matches names by case, matches the fields of a map's values by position, and casts any type
+//! to any other. Like that one, this keeps `get_field(column, names...)` in the result: the scan reads only those
+//! fields, and drops a pushed-down filter that has an entire struct in it.
 //!
-//! Matching and converting are Spark's semantics. The workarounds for DataFusion here, in `binary_text` and in `stores` have
-//! their tests in `workarounds/tests/parquet.rs` of the crate `execution`.
+//! Matching and converting are Spark's semantics. The workarounds for DataFusion here, in `binary_text` and in `stores`
+//! have their tests in `workarounds/tests/parquet.rs` of the crate `execution`.
 
 use std::fmt;
 use std::hash::{Hash, Hasher};
@@ -27,7 +27,7 @@ use datafusion::physical_expr_adapter::{PhysicalExprAdapter, PhysicalExprAdapter
 use super::binary_text::BinaryText;
 use super::conversion::{Conversion, field_of, mismatch, position};
 
-/// Makes the adapter of each file.
+/// Creates the adapter of each file.
 #[derive(Debug)]
 pub struct ByName {
     pub case_sensitive: bool,
@@ -105,8 +105,8 @@ impl FileAdapter {
 
     /// The expression over the file's columns for a column or field of the table. `has_fraction` says whether it may be
     /// compared with a timestamp between two seconds.
-    fn read(&self, path: &[&str], wanted: &DataType, has_fraction: bool) -> Result<Arc<dyn PhysicalExpr>, SparkError> {
-        let null = || Ok(lit(ScalarValue::try_new_null(wanted)?));
+    fn read(&self, path: &[&str], target: &DataType, has_fraction: bool) -> Result<Arc<dyn PhysicalExpr>, SparkError> {
+        let null = || Ok(lit(ScalarValue::try_new_null(target)?));
         let Some(index) = position(self.file.fields(), path[0], self.case_sensitive)? else { return null() };
         let mut stored = self.file.field(index);
         let column: Arc<dyn PhysicalExpr> = Arc::new(Column::new(stored.name(), index));
@@ -118,7 +118,7 @@ impl FileAdapter {
                 DataType::Null => return null(),
                 other => {
                     let parent = &path[..depth];
-                    return Err(mismatch(other, self.table_type(parent).unwrap_or(wanted), &parent.join(", ")));
+                    return Err(mismatch(other, self.table_type(parent).unwrap_or(target), &parent.join(", ")));
                 }
             };
             let Some(index) = position(fields, name, self.case_sensitive)? else { return null() };
@@ -126,10 +126,11 @@ impl FileAdapter {
             arguments.push(lit(stored.name().as_str()));
         }
 
-        let conversion = match Conversion::new(stored.data_type(), wanted, &path.join(", "), self.case_sensitive)? {
-            Conversion::Unchanged if self.validates_text && *wanted == DataType::Utf8View => Conversion::Text,
+        let conversion = match Conversion::new(stored.data_type(), target, &path.join(", "), self.case_sensitive)? {
+            Conversion::Unchanged if self.validates_text && *target == DataType::Utf8View => Conversion::Text,
             conversion => conversion,
         };
+
         let source = match conversion {
             _ if path.len() > 1 => {
                 Arc::new(ScalarFunctionExpr::try_new(get_field(), arguments, &self.file, Arc::default())?)
@@ -141,7 +142,7 @@ impl FileAdapter {
             Conversion::Cast(to) => return Ok(Arc::new(CastExpr::new(column, to, None))),
             _ => column,
         };
-        Ok(Arc::new(Converted { source, conversion: Arc::new(conversion), data_type: wanted.clone() }))
+        Ok(Arc::new(Converted { source, conversion: Arc::new(conversion), data_type: target.clone() }))
     }
 }
 

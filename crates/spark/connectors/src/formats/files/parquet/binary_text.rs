@@ -1,5 +1,5 @@
-//! Notices binary columns that are read as strings. Workaround: DataFusion relabels their bytes as text without validating them, before the
-//! adapter sees the file's schema, so only the footer shows which strings need a check.
+//! Notices binary columns that are read as strings. Workaround: DataFusion relabels their bytes as text without
+//! validating them, before the adapter sees the file's schema, so only the footer shows which strings need a check.
 
 use std::ops::Range;
 use std::sync::Arc;

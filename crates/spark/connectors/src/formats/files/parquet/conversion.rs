@@ -1,4 +1,5 @@
-//! How the values of a parquet file become those of a table with another schema. Fields of structs match by name at every depth.
+//! Converts the values of a Parquet file to the types of a table with another schema. Fields of structs match by name
+//! at every depth.
 
 use std::sync::Arc;
 
@@ -19,7 +20,7 @@ pub(super) enum Conversion {
     Unchanged,
     /// Arrow's cast; an overflow is an error.
     Cast(DataType),
-    /// Bytes as text, with U+FFFD for what is not UTF-8.
+    /// Bytes as text, with U+FFFD for invalid UTF-8.
     Text,
     Null(DataType),
     /// For each of the table's fields, the index and conversion of the file's, if it has one.
@@ -39,12 +40,12 @@ impl Conversion {
         Ok(match (from, to) {
             _ if from == to => Self::Unchanged,
             (DataType::Null, _) => Self::Null(to.clone()),
-            (DataType::Struct(stored), DataType::Struct(wanted)) => {
-                let fields = wanted.iter().map(|field| {
+            (DataType::Struct(stored), DataType::Struct(target)) => {
+                let fields = target.iter().map(|field| {
                     let found = position(stored, field.name(), case_sensitive)?;
                     found.map(|index| Ok((index, inner(&stored[index], field)?))).transpose()
                 });
-                Self::Struct(wanted.clone(), fields.collect::<Result<_, SparkError>>()?)
+                Self::Struct(target.clone(), fields.collect::<Result<_, SparkError>>()?)
             }
             (
                 DataType::List(stored)
@@ -52,11 +53,11 @@ impl Conversion {
                 | DataType::FixedSizeList(stored, _)
                 | DataType::ListView(stored)
                 | DataType::LargeListView(stored),
-                DataType::List(wanted),
-            ) => Self::List(Arc::clone(wanted), Box::new(inner(stored, wanted)?)),
+                DataType::List(target),
+            ) => Self::List(Arc::clone(target), Box::new(inner(stored, target)?)),
             (DataType::Map(stored, _), DataType::Map(entries, _)) => match (stored.data_type(), entries.data_type()) {
-                (DataType::Struct(stored), DataType::Struct(wanted)) if stored.len() == 2 && wanted.len() == 2 => {
-                    let both = [inner(&stored[0], &wanted[0])?, inner(&stored[1], &wanted[1])?];
+                (DataType::Struct(stored), DataType::Struct(target)) if stored.len() == 2 && target.len() == 2 => {
+                    let both = [inner(&stored[0], &target[0])?, inner(&stored[1], &target[1])?];
                     Self::Map(Arc::clone(entries), Box::new(both))
                 }
                 _ => return Err(mismatch(from, to, path)),
@@ -126,7 +127,7 @@ pub fn field_of(parent: &StructArray, index: usize) -> Result<ArrayRef, SparkErr
     Ok(make_array(column.to_data().into_builder().nulls(nulls).build()?))
 }
 
-/// Any of Arrow's lists, which a file can ask for in its metadata, as the engine's.
+/// Converts any of Arrow's list types, which a file's metadata can request, to the engine's.
 fn as_list(values: &ArrayRef) -> Result<ListArray, SparkError> {
     let values = match values.data_type() {
         DataType::LargeList(element)
@@ -135,15 +136,19 @@ fn as_list(values: &ArrayRef) -> Result<ListArray, SparkError> {
         | DataType::LargeListView(element) => &cast(values, &DataType::List(Arc::clone(element)))?,
         _ => values,
     };
-    values.as_list_opt::<i32>().cloned().ok_or_else(|| SparkError::internal("a list of a parquet file that is none"))
+    values
+        .as_list_opt::<i32>()
+        .cloned()
+        .ok_or_else(|| SparkError::internal("a list column of a Parquet file has another type"))
 }
 
-/// For types without types within them: what Spark 4's vectorized reader converts, unless it would get another number.
+/// Whether Spark 4's vectorized reader converts between these atomic types, except where that would change the value.
 fn is_readable(stored: &DataType, from: &SparkType, to: &SparkType) -> bool {
     use SparkType::{
         Binary, Byte, Date, Decimal, Double, Float, Integer, Long, Short, String, Timestamp, TimestampNtz,
     };
     let integer_digits = |precision: &u8, scale: &i8| i16::from(*precision) - i16::from(*scale);
+
     match (from, to) {
         _ if from == to => true,
         (Byte | Short | Integer, Byte | Short | Integer | Long | Double)
@@ -157,16 +162,17 @@ fn is_readable(stored: &DataType, from: &SparkType, to: &SparkType) -> bool {
         (Binary, String) => !matches!(stored, DataType::FixedSizeBinary(_)),
         (Byte | Short | Integer, Decimal { precision, scale }) => integer_digits(precision, scale) >= 10,
         (Long, Decimal { precision, scale }) => integer_digits(precision, scale) >= 20,
-        (Decimal { precision, scale }, Decimal { precision: wanted, scale: wanted_scale }) => {
-            wanted_scale >= scale && integer_digits(wanted, wanted_scale) >= integer_digits(precision, scale)
+        (Decimal { precision, scale }, Decimal { precision: target, scale: target_scale }) => {
+            target_scale >= scale && integer_digits(target, target_scale) >= integer_digits(precision, scale)
         }
         _ => false,
     }
 }
 
 pub(super) fn mismatch(from: &DataType, to: &DataType, path: &str) -> SparkError {
-    let shown = |of: &DataType| types::from_arrow_type(of).map_or_else(|_| of.to_string(), |spark| sql_string(&spark));
-    let (column, actual, expected) = (format!("[{path}]"), shown(from), shown(to));
+    let type_name =
+        |of: &DataType| types::from_arrow_type(of).map_or_else(|_| of.to_string(), |spark| sql_string(&spark));
+    let (column, actual, expected) = (format!("[{path}]"), type_name(from), type_name(to));
     SparkError::new(
         Exception::Spark,
         "FAILED_READ_FILE.PARQUET_COLUMN_DATA_TYPE_MISMATCH",

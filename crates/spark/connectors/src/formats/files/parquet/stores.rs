@@ -31,8 +31,8 @@ pub(super) fn object(file: &FoundFile) -> DataFusionResult<ObjectMeta> {
     let (location, last_modified) = match &file.location {
         Location::Local(path) => (Key::from_absolute_path(std::path::absolute(path)?)?, file.modified.into()),
         Location::Remote(remote) => {
-            // Workaround: DataFusion caches footers by key, size and time. An object's time may be whole seconds, and another bucket
-            // may have the same key, so a hash of the URL and the version stands in for the time.
+            // Workaround: DataFusion caches footers by key, size and time. An object's time may be whole seconds, and
+            // another bucket may have the same key, so a hash of the URL and the version stands in for the time.
             let mut hasher = DefaultHasher::new();
             (remote.to_string(), file.modified, &file.e_tag).hash(&mut hasher);
             (remote.key().clone(), DateTime::from_timestamp_nanos(hasher.finish() as i64))

@@ -1,5 +1,4 @@
-//! The same paths choose the same files in a local folder and in an object store.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
+//! The same paths select the same files in a local folder and in an object store.
 
 use super::*;
 use crate::formats::files::objects::tests::{bucket, put};
@@ -35,7 +34,7 @@ const CASES: [Case; 14] = [
     (&["a"], &[("modifiedAfter", "2001-01-01T00:00:00")], "1 2"),
 ];
 
-fn shown(files: &[FoundFile]) -> String {
+fn summary(files: &[FoundFile]) -> String {
     let named = files.iter().map(|file| {
         let folders: Vec<String> =
             file.folders.iter().map(|f| format!("{}={}", f.name, f.value.as_deref().unwrap_or("-"))).collect();
@@ -45,7 +44,7 @@ fn shown(files: &[FoundFile]) -> String {
 }
 
 #[tokio::test]
-async fn paths_patterns_and_options_choose_files() {
+async fn paths_patterns_and_options_select_files() {
     let folder = tempfile::tempdir().unwrap();
     for path in NAMES.map(|name| folder.path().join(name)) {
         std::fs::create_dir_all(path.parent().unwrap()).unwrap();
@@ -53,10 +52,10 @@ async fn paths_patterns_and_options_choose_files() {
     }
 
     let (root, conf) = (folder.path().to_str().unwrap(), Conf::default());
-    for (paths, options, wanted) in CASES {
+    for (paths, options, expected) in CASES {
         let paths: Vec<String> = paths.iter().map(|path| format!("{root}/{path}")).collect();
         let options = Options::new(options.iter().map(|(key, value)| (*key, value.replace("ROOT", root))));
-        assert_eq!(shown(&files_of(&paths, &options, &conf, Zone::UTC).await.unwrap()), wanted, "{paths:?}");
+        assert_eq!(summary(&files_of(&paths, &options, &conf, Zone::UTC).await.unwrap()), expected, "{paths:?}");
     }
 
     let error = async |path: String| files_of(&[path], &Options::default(), &conf, Zone::UTC).await.unwrap_err();
@@ -65,32 +64,32 @@ async fn paths_patterns_and_options_choose_files() {
 }
 
 #[tokio::test]
-async fn paths_patterns_and_options_choose_objects() {
+async fn paths_patterns_and_options_select_objects() {
     let (root, conf) = (bucket().join("root"), Conf::default());
     for name in NAMES {
         put(&root.join(name), b"x").await;
     }
     put(&root.join("b/k=3"), b"").await;
 
-    for (paths, options, wanted) in CASES {
-        let mut choice = Choice::parse(&Options::new(options.iter().copied()), &conf, Zone::UTC).unwrap();
-        choice.base = choice.base.map(|_| root.join("b").into());
+    for (paths, options, expected) in CASES {
+        let mut selection = Selection::parse(&Options::new(options.iter().copied()), &conf, Zone::UTC).unwrap();
+        selection.base = selection.base.map(|_| root.join("b").into());
         let mut files = Vec::new();
         for path in paths {
-            files.extend(remote_files(&root.join(path), &choice, &conf).await.unwrap().unwrap());
+            files.extend(remote_files(&root.join(path), &selection, &conf).await.unwrap().unwrap());
         }
-        files.retain(|file| choice.takes(file));
-        assert_eq!(shown(&files), wanted, "{paths:?}");
+        files.retain(|file| selection.accepts(file));
+        assert_eq!(summary(&files), expected, "{paths:?}");
     }
 
     for path in ["none", "a/1", "none/*", "*/none"] {
-        assert_eq!(remote_files(&root.join(path), &Choice::default(), &conf).await.unwrap(), None, "{path}");
+        assert_eq!(remote_files(&root.join(path), &Selection::default(), &conf).await.unwrap(), None, "{path}");
     }
 }
 
 #[tokio::test]
 async fn only_the_objects_in_the_log_of_a_sink_are_read() {
-    let (root, choice, conf) = (bucket().join("out"), Choice::default(), Conf::default());
+    let (root, selection, conf) = (bucket().join("out"), Selection::default(), Conf::default());
     let entry = |path: &str| {
         let rest = r#""size":1,"isDir":false,"modificationTime":5,"blockReplication":1,"blockSize":1,"action":"add""#;
         format!("v1\n{{\"path\":\"{path}\",{rest}}}")
@@ -98,8 +97,8 @@ async fn only_the_objects_in_the_log_of_a_sink_are_read() {
     put(&root.join("k=a%2Fb/1.csv"), b"x").await;
     put(&root.join("k=c/2.csv"), b"x").await;
     put(&root.join("_spark_metadata/0"), entry("s3a://bucket/out/k=a%252Fb/1.csv").as_bytes()).await;
-    assert_eq!(shown(&remote_files(&root, &choice, &conf).await.unwrap().unwrap()), "1k=a/b");
+    assert_eq!(summary(&remote_files(&root, &selection, &conf).await.unwrap().unwrap()), "1k=a/b");
 
     put(&root.join("_spark_metadata/1"), entry("file:///out/3.csv").as_bytes()).await;
-    assert!(remote_files(&root, &choice, &conf).await.unwrap_err().message().contains("names the local file"));
+    assert!(remote_files(&root, &selection, &conf).await.unwrap_err().message().contains("names the local file"));
 }

@@ -1,5 +1,4 @@
-//! The log of the file sink: Spark's text, and what a reader sees.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
+//! The format of the file sink's log, and the files that a reader finds through it.
 
 use super::*;
 
@@ -27,15 +26,15 @@ fn a_reader_starts_at_the_last_compacted_entry() {
     let log = folder.path().join(METADATA_FOLDER);
     std::fs::create_dir(&log).unwrap();
     let entry = |name: &str, files: &[&str]| {
-        let files: Vec<SinkFile> = files.iter().map(|f| described(&PathBuf::from(f).into(), 1)).collect();
+        let files: Vec<SinkFile> = files.iter().map(|f| sink_file(&PathBuf::from(f).into(), 1)).collect();
         std::fs::write(log.join(name), encode(&files)).unwrap();
     };
     entry("8", &["/o/a"]);
     entry("9.compact", &["/o/a", "/o/b"]);
     entry("10", &["/o/c"]);
     std::fs::write(log.join(".10.crc"), "x").unwrap();
-    let seen = committed_files(folder.path()).unwrap().unwrap();
-    assert_eq!(seen, [PathBuf::from("/o/a"), PathBuf::from("/o/b"), PathBuf::from("/o/c")]);
+    let files = committed_files(folder.path()).unwrap().unwrap();
+    assert_eq!(files, [PathBuf::from("/o/a"), PathBuf::from("/o/b"), PathBuf::from("/o/c")]);
 }
 
 #[test]
@@ -45,7 +44,7 @@ fn paths_are_escaped_as_in_a_uri_and_older_entries_are_found_too() {
     std::fs::create_dir(&log).unwrap();
     let names = ["a b%20ü.parquet", "c d%25.parquet"].map(|name| folder.path().join(name));
     names.iter().for_each(|name| std::fs::write(name, "x").unwrap());
-    let escaped = described(&names[0].clone().into(), 1);
+    let escaped = sink_file(&names[0].clone().into(), 1);
     assert!(escaped.path.ends_with("/a%20b%2520ü.parquet"), "{}", escaped.path);
     let plain = SinkFile { path: format!("file://{}", names[1].display()), ..escaped.clone() };
     std::fs::write(log.join("0"), encode(&[escaped, plain])).unwrap();

@@ -1,5 +1,4 @@
 //! Record batches as Arrow columns.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use andiron_protocol::batch::{BatchBuilder, BatchOptions};
 use arrow::array::{Array, AsArray};
@@ -7,7 +6,7 @@ use arrow::datatypes::{Int32Type, Int64Type, TimestampMicrosecondType};
 
 use super::*;
 
-fn packed(codec: Codec, base_offset: i64, count: i64) -> Bytes {
+fn encoded(codec: Codec, base_offset: i64, count: i64) -> Bytes {
     let mut batch = BatchBuilder::new(BatchOptions { codec, base_offset, ..BatchOptions::default() });
     for i in 0..count {
         let (key, value) = (format!("key {i}"), format!("a value that is no longer inline {}", base_offset + i));
@@ -25,25 +24,26 @@ fn run(batches: &[Bytes], from: i64, until: i64) -> BatchRun {
 
 fn decoder(columns: &[Column]) -> Decoder {
     let full = schema(true);
-    let wanted: Vec<usize> = columns.iter().map(|c| Column::ALL.iter().position(|a| a == c).unwrap()).collect();
-    Decoder::new("orders".into(), 3, columns.to_vec(), Arc::new(full.project(&wanted).unwrap()))
+    let projection: Vec<usize> = columns.iter().map(|c| Column::ALL.iter().position(|a| a == c).unwrap()).collect();
+    Decoder::new("orders".into(), 3, columns.to_vec(), Arc::new(full.project(&projection).unwrap()))
 }
 
 /// All records of a run.
 fn all(decoder: &Decoder, run: &BatchRun) -> Result<Vec<RecordBatch>, SparkError> {
-    let (mut at, mut found) = (0, Vec::new());
-    while let Some(batches) = decoder.next(run, &mut at)? {
+    let (mut position, mut found) = (0, Vec::new());
+    while let Some(batches) = decoder.next(run, &mut position)? {
         found.extend(batches);
     }
     Ok(found)
 }
 
 #[test]
-fn every_column_of_plain_and_compressed_batches() {
+fn all_columns_are_decoded_from_plain_and_compressed_batches() {
     for codec in [Codec::None, Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd] {
-        let run = run(&[packed(codec, 10, 4), packed(Codec::None, 14, 2)], 11, 15);
+        let run = run(&[encoded(codec, 10, 4), encoded(Codec::None, 14, 2)], 11, 15);
         let batches = all(&decoder(&Column::ALL), &run).unwrap();
         assert_eq!(batches.len(), 1, "{codec:?}");
+
         let b = &batches[0];
         assert_eq!(b.column(4).as_primitive::<Int64Type>().values(), &[11, 12, 13, 14]);
         let keys: Vec<_> = b.column(0).as_binary_view().iter().collect();
@@ -57,6 +57,7 @@ fn every_column_of_plain_and_compressed_batches() {
             &[1_001_000, 1_002_000, 1_003_000, 1_000_000]
         );
         assert_eq!(b.column(6).as_primitive::<Int32Type>().values(), &[0; 4]);
+
         let headers = b.column(7).as_list::<i32>();
         assert!(headers.is_null(0) && headers.is_valid(1), "no headers is null");
         let first = headers.value(1);
@@ -67,17 +68,17 @@ fn every_column_of_plain_and_compressed_batches() {
 }
 
 #[test]
-fn values_point_into_the_bytes_that_came() {
-    let run = run(&[packed(Codec::None, 0, 2)], 0, 2);
+fn values_point_into_the_fetched_bytes() {
+    let run = run(&[encoded(Codec::None, 0, 2)], 0, 2);
     let batch = all(&decoder(&[Column::Value]), &run).unwrap().remove(0);
-    let place = batch.column(0).as_binary_view().value(0).as_ptr() as usize;
+    let address = batch.column(0).as_binary_view().value(0).as_ptr() as usize;
     let records = run.records.as_ptr() as usize;
-    assert!((records..records + run.records.len()).contains(&place), "a value was copied");
+    assert!((records..records + run.records.len()).contains(&address), "a value was copied");
 }
 
 #[test]
-fn counting_needs_no_record_but_at_the_edges() {
-    let batches = [packed(Codec::Zstd, 0, 10), packed(Codec::None, 10, 10), packed(Codec::Zstd, 20, 10)];
+fn a_scan_without_columns_counts_only_the_records_in_the_range() {
+    let batches = [encoded(Codec::Zstd, 0, 10), encoded(Codec::None, 10, 10), encoded(Codec::Zstd, 20, 10)];
     for (from, until) in [(0, 30), (3, 30), (0, 21), (12, 13), (5, 5)] {
         let counted: usize =
             all(&decoder(&[]), &run(&batches, from, until)).unwrap().iter().map(RecordBatch::num_rows).sum();
@@ -86,16 +87,16 @@ fn counting_needs_no_record_but_at_the_edges() {
 }
 
 #[test]
-fn a_large_batch_is_cut_for_the_operators() {
+fn a_large_batch_is_sliced() {
     let count = BATCH_ROWS as i64 + 10;
-    let batches = all(&decoder(&[Column::Offset]), &run(&[packed(Codec::None, 0, count)], 0, count)).unwrap();
+    let batches = all(&decoder(&[Column::Offset]), &run(&[encoded(Codec::None, 0, count)], 0, count)).unwrap();
     let rows: Vec<usize> = batches.iter().map(RecordBatch::num_rows).collect();
     assert_eq!(rows, [BATCH_ROWS, 10]);
 }
 
 #[test]
-fn bytes_that_are_no_batch_are_an_error_that_names_the_partition() {
-    let mut bytes = packed(Codec::None, 0, 3).to_vec();
+fn a_corrupt_batch_is_an_error_that_names_the_partition() {
+    let mut bytes = encoded(Codec::None, 0, 3).to_vec();
     let middle = bytes.len() / 2;
     bytes[middle..].fill(0xff);
     let error = all(&decoder(&Column::ALL), &run(&[bytes.into()], 0, 3)).unwrap_err();
@@ -103,11 +104,11 @@ fn bytes_that_are_no_batch_are_an_error_that_names_the_partition() {
 }
 
 #[test]
-fn a_run_is_unpacked_piece_by_piece() {
-    let batches: Vec<Bytes> = (0..10).map(|i| packed(Codec::Zstd, i * 6000, 6000)).collect();
+fn a_run_is_decompressed_incrementally() {
+    let batches: Vec<Bytes> = (0..10).map(|i| encoded(Codec::Zstd, i * 6000, 6000)).collect();
     let run = run(&batches, 0, 60_000);
-    let (mut at, mut rows) = (0, Vec::new());
-    while let Some(batches) = decoder(&[Column::Value]).next(&run, &mut at).unwrap() {
+    let (mut position, mut rows) = (0, Vec::new());
+    while let Some(batches) = decoder(&[Column::Value]).next(&run, &mut position).unwrap() {
         rows.push(batches.iter().map(RecordBatch::num_rows).sum::<usize>());
     }
     assert_eq!(rows, [12_000; 5]);
