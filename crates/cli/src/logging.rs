@@ -69,7 +69,7 @@ impl Output {
 
 /// Crates whose level also applies to the crates that are their parts, unless those are named themselves.
 const PARTS: [(&str, &[&str]); 3] = [
-    ("engine", &["values", "codecs", "functions", "execution", "store", "connectors", "delta", "resolver"]),
+    ("engine", &["values", "codecs", "python", "functions", "execution", "store", "connectors", "delta", "resolver"]),
     ("client", &["security"]),
     ("registry", &["schemas"]),
 ];

@@ -24,7 +24,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("streaming", &[]),
     ("values", &["plan", "client"]),
     ("codecs", &["values", "schemas"]),
-    ("functions", &["codecs"]),
+    ("python", &["codecs"]),
+    ("functions", &["python"]),
     ("execution", &["functions"]),
     ("store", &["values"]),
     ("connectors", &["execution", "store", "streaming"]),
@@ -46,6 +47,7 @@ const RESTRICTED: [(&[&str], &[&str], &str); 2] = [
             "security",
             "client",
             "codecs",
+            "python",
             "functions",
             "execution",
             "store",
@@ -60,7 +62,7 @@ const RESTRICTED: [(&[&str], &[&str], &str); 2] = [
     ),
     (
         &["datafusion", "deltalake", "buoyant_kernel", "arrow", "parquet", "ballista"],
-        &["values", "codecs", "functions", "execution", "store", "connectors", "delta", "resolver", "engine"],
+        &["values", "codecs", "python", "functions", "execution", "store", "connectors", "delta", "resolver", "engine"],
         "DataFusion and Arrow are known to the engine's layers only, so that the broker half builds without them",
     ),
 ];

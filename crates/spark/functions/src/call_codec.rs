@@ -8,6 +8,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use andiron_codecs::registry::RegistryClients;
+use andiron_python::UserCode;
 use andiron_values::SparkError;
 use arrow::datatypes::{DataType, FieldRef, SchemaRef};
 use datafusion::catalog::TableProvider;
@@ -20,7 +21,6 @@ use prost::Message as _;
 use serde::{Deserialize, Serialize};
 
 use crate::aggregates::spec::AggregateSpec;
-use crate::python::UserCode;
 use crate::scalar::bound::{Binding, BoundCall};
 use crate::scalar::compiled::{self, Compiled};
 use crate::scalar::conditional::{Conditional, Form};

@@ -5,8 +5,8 @@ use std::collections::HashSet;
 
 use andiron_execution::optimizer::lowered;
 use andiron_functions::call_codec::CallCodec;
-use andiron_functions::python::UserCode;
 use andiron_functions::scalar::compiled::{Compiled, has_conditional};
+use andiron_python::UserCode;
 use datafusion::common::tree_node::{TreeNode as _, TreeNodeRecursion};
 use datafusion::logical_expr::{AggregateUDF, Expr, LogicalPlan, ScalarUDF, WindowFunctionDefinition};
 use datafusion_proto::logical_plan::LogicalExtensionCodec as _;

@@ -3,6 +3,7 @@
 use std::net::TcpListener;
 
 use andiron_plan::spec::{DataType as SparkType, PythonUdf};
+use andiron_python::PythonSpec;
 use andiron_values::Options;
 use andiron_values::datetime::Zone;
 use arrow::datatypes::Field;
@@ -10,7 +11,6 @@ use datafusion::logical_expr::col;
 use serde_json::json;
 
 use super::*;
-use crate::python::PythonSpec;
 use crate::scalar::bound::KernelSpec;
 
 const AVRO: &str = r#"{"type":"record","name":"r","fields":[{"name":"x","type":"int"},{"name":"y","type":"int"}]}"#;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use andiron_codecs::kernel::BoundKernel;
 use andiron_codecs::registry::RegistryClients;
+use andiron_python::{PythonFunction, PythonSpec, UserCode};
 use andiron_values::datetime::TimeSettings;
 use andiron_values::{Options, SparkError};
 use arrow::datatypes::DataType;
@@ -15,7 +16,6 @@ use serde_json::Value;
 
 use super::records::Binder;
 use super::udf::{ScalarKernel, SparkFunction};
-use crate::python::{PythonFunction, PythonSpec, UserCode};
 
 /// The constant arguments of a call, from which its kernel is made. `values` is the type that is written. The options
 /// may hold the credentials of a registry.

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use andiron_connectors::connector::{Batch, Capability, Connector, MicroBatchSink, Pending};
-use andiron_functions::python::{BatchWorker, WorkerSetup};
 use andiron_plan::spec::WriteStreamStart;
+use andiron_python::{BatchWorker, WorkerSetup};
 use andiron_resolver::ResolverSession;
 use andiron_values::SparkError;
 use andiron_values::limits::FOREACH_BATCH_KEPT_BYTES_MAX;

@@ -1,8 +1,8 @@
 //! Calls of Python functions.
 
-use andiron_functions::python::PythonSpec;
 use andiron_functions::scalar::bound::KernelSpec;
 use andiron_plan::spec;
+use andiron_python::PythonSpec;
 use andiron_values::SparkError;
 
 use super::super::scope::{Scope, Typed};
