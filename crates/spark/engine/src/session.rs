@@ -89,7 +89,7 @@ impl Session {
     pub async fn execute(&self, relation: &Relation) -> Result<Execution, SparkError> {
         let resolved = self.resolve(relation).await?;
         let schema = resolved.schema()?;
-        let arrow_schema = types::client_schema(&resolved.arrow_schema(), &schema, &self.conf().time_zone_name());
+        let arrow_schema = types::client_schema(&resolved.arrow_schema(), &self.conf().time_zone_name());
         let target = Arc::clone(&arrow_schema);
         let batches = self.runner().run(&resolved).await?;
         let batches = batches.map(move |batch| types::to_client(&batch?, &target)).boxed();

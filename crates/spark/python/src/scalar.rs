@@ -135,7 +135,7 @@ impl PythonFunction {
 }
 
 fn client_schema(fields: Vec<Field>, zone: &str) -> SchemaRef {
-    types::client_schema(&Schema::new(fields), &andiron_plan::spec::StructType { fields: Vec::new() }, zone)
+    types::client_schema(&Schema::new(fields), zone)
 }
 
 fn stream(schema: &SchemaRef, batch: Option<&RecordBatch>) -> Result<Vec<u8>, SparkError> {

@@ -192,8 +192,7 @@ pub fn under_names(batch: &RecordBatch, names: &Schema) -> Result<RecordBatch, S
 }
 
 /// The Arrow schema that Spark's clients expect: plain text and bytes, timestamps under the session's zone.
-pub fn client_schema(engine: &Schema, spark: &StructType, time_zone: &str) -> SchemaRef {
-    let _ = spark;
+pub fn client_schema(engine: &Schema, time_zone: &str) -> SchemaRef {
     let fields = engine.fields().iter().map(|f| client_field(f, time_zone));
     Arc::new(Schema::new(fields.collect::<Vec<_>>()))
 }
